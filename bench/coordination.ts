@@ -7,17 +7,17 @@ import { availableParallelism, loadavg } from "node:os";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
-import type { Clerk, Transaction } from "../kvraft/index.js";
-import { compileGo, EtcdCluster, hasEtcd, PACKAGES } from "./etcd/cluster.js";
-import { percentile, rateOf, sorted } from "./figures.js";
+import type { Clerk } from "../kvraft/index.js";
+import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
+import { percentile } from "./figures.js";
 import { finding, findingsTable, type Finding } from "./goals.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
+import { etcdSide, kvraftSide, ratioOf, takeTurn, type Turn } from "./sides.js";
 import { measureWatches } from "./watches.js";
 
+const BUILD = fileURLToPath(new URL("..", import.meta.url));
 const PROGRAM = fileURLToPath(new URL("../cli/main.js", import.meta.url));
 const NODES = 3;
-const KEYS = 10_000;
-const VALUE = "v".repeat(256);
 /** Leaders let others hear from them this often, unless it is set otherwise. */
 const HEARTBEAT_MS = 50;
 
@@ -26,7 +26,7 @@ const HELP = `npm run bench:coordination -- [options]
   --parts etcd,hand-over,watches   which parts; the first needs Debian's ${PACKAGES}
   --clients 64                     of locks and transactions
   --seconds 5                      measured for each load
-  --rounds 3                       etcd and kvraft, idle and busy clusters take turns, and the median counts
+  --rounds 10                      etcd and kvraft, idle and busy clusters take turns, and the median counts
   --dir build/bench                where the data are, on a disk; removed afterwards
 `;
 
@@ -35,7 +35,7 @@ const { values: options } = parseArgs({
     parts: { type: "string", default: "etcd,hand-over,watches" },
     clients: { type: "string", default: "64" },
     seconds: { type: "string", default: "5" },
-    rounds: { type: "string", default: "3" },
+    rounds: { type: "string", default: "10" },
     dir: { type: "string", default: "build/bench" },
     help: { type: "boolean", default: false },
   },
@@ -46,69 +46,32 @@ const clients = Number(options.clients);
 
 const prepare = (): Promise<Nodes> => Nodes.prepare(PROGRAM, options.dir, NODES, serving());
 
-const anyKey = (): string => `bench${String(Math.floor(Math.random() * KEYS)).padStart(4, "0")}`;
+const MIXES = ["put", "lock", "transaction"] as const;
 
-/** What client i does again and again; the same as in etcd/load.go. */
-const OPERATIONS: Readonly<Record<string, (clerk: Clerk, i: number) => Promise<unknown>>> = {
-  put: (clerk) => clerk.put(anyKey(), VALUE),
-  async lock(clerk, i) {
-    await (await clerk.lock(`lock${i}`)).release();
-  },
-  transaction: (clerk) => {
-    const keys = [anyKey(), anyKey(), anyKey()];
-    return clerk.transaction(async (tx: Transaction) => {
-      for (const key of keys) await tx.get(key);
-      for (const key of keys) tx.put(key, VALUE);
-    });
-  },
-};
-
-/** Operations a second, by name. */
-type Speeds = Readonly<Record<string, number>>;
-
-async function ownSpeeds(): Promise<Speeds> {
-  await using nodes = await prepare();
-  await nodes.startAll();
-  await using client = nodes.connect();
-  await nodes.until(client, isLeader);
-  const speeds: Record<string, number> = {};
-  for (const [name, operate] of Object.entries(OPERATIONS)) {
-    const clerks = Array.from({ length: clients }, () => client.makeClerk());
-    const run = (ms: number): ReturnType<typeof rateOf> =>
-      rateOf(clients, ms, async (i) => void (await operate(clerks[i] as Clerk, i)));
-    await run(seconds * 250);
-    speeds[name] = (await run(seconds * 1000)).perSecond;
-  }
-  return speeds;
-}
-
-async function etcdSpeeds(load: string): Promise<Speeds> {
-  await using etcd = await EtcdCluster.start(options.dir, load);
-  const speeds: Record<string, number> = {};
-  for (const name of Object.keys(OPERATIONS)) speeds[name] = (await etcd.measure(name, clients, seconds)).perSecond;
-  return speeds;
-}
-
+/** Each round measures all three on both clusters, so that a machine that changes its speed favours none of them. */
 async function besideEtcd(): Promise<Finding[]> {
   if (!(await hasEtcd())) return [finding(`beside etcd: not measured, because ${PACKAGES} are not all installed`, "")];
-  const load = await compileGo("bench/etcd/load.go", options.dir);
-  const rounds: { own: Speeds; etcd: Speeds }[] = [];
-  for (let round = 0; round < Number(options.rounds); round++) {
-    // Whoever comes second finds a warmer machine.
-    const own = round % 2 === 0 ? await ownSpeeds() : undefined;
-    const etcd = await etcdSpeeds(load);
-    rounds.push({ own: own ?? (await ownSpeeds()), etcd });
+  await using own = await kvraftSide("kvraft", BUILD, options.dir);
+  await using etcd = await etcdSide(options.dir);
+  const turns = { put: [] as Turn[], lock: [] as Turn[], transaction: [] as Turn[] };
+  for (let round = 0; round <= Number(options.rounds); round++) {
+    for (const mix of MIXES) {
+      const turn = await takeTurn([own, etcd], { mix, clients, connections: 1 }, seconds, round);
+      // The first round warms up.
+      if (round > 0) turns[mix].push(turn);
+    }
   }
-  const ratiosOf = (name: string): number[] => sorted(rounds.map(({ own, etcd }) => own[name]! / etcd[name]!));
-  const least = percentile(ratiosOf("put"), 0.5);
-  return Object.keys(OPERATIONS).map((name) => {
-    const ratios = ratiosOf(name);
-    const median = percentile(ratios, 0.5);
-    const speeds = (whose: "own" | "etcd"): string =>
-      rounds.map((round) => Math.round(round[whose][name]!).toLocaleString("en")).join(" ");
-    const found = `${median.toFixed(2)} (${ratios[0]!.toFixed(2)} to ${ratios.at(-1)!.toFixed(2)}: ${speeds("own")} / ${speeds("etcd")})`;
-    const what = `${name}, ${clients} clients: operations a second / those of etcd`;
-    return name === "put" ? finding(what, found) : finding(what, found, "as for put", median >= least);
+  const least = percentile(turns.put.map(ratioOf), 0.5);
+  return MIXES.map((mix) => {
+    const ratios = turns[mix].map(ratioOf);
+    const [median, lowest, highest] = [0.5, 0, 1].map((part) => percentile(ratios, part).toFixed(2));
+    const speedOf = (side: 0 | 1): string => {
+      const speeds = turns[mix].map((turn) => turn[side].perSecond);
+      return Math.round(percentile(speeds, 0.5)).toLocaleString("en");
+    };
+    const found = `${median} (${lowest} to ${highest}): ${speedOf(0)} / ${speedOf(1)}`;
+    const what = `${mix}, ${clients} clients: operations a second / those of etcd`;
+    return mix === "put" ? finding(what, found) : finding(what, found, "as for put", percentile(ratios, 0.5) >= least);
   });
 }
 

@@ -11,7 +11,8 @@ import { parseArgs } from "node:util";
 import { table } from "../cli/table.js";
 import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
 import { percentile } from "./figures.js";
-import { etcdSide, kvraftSide, processorTime, type Side, type SideFigures, type SideLoad } from "./sides.js";
+import { etcdSide, kvraftSide, processorTime, ratioOf, takeTurn } from "./sides.js";
+import type { Side, SideFigures, SideLoad, Turn } from "./sides.js";
 
 const BUILD = fileURLToPath(new URL("..", import.meta.url));
 
@@ -20,7 +21,7 @@ const HELP = `npm run bench:etcd -- [options]
   --rival etcd           needs Debian's ${PACKAGES};
                          or the folder "build" of another version, made there with: node compile.mjs build bench
   --loads 256,256x256,64,1   clients; with x and how many connections to each node they have, else one for all
-  --mixes put,get        gets are linearizable
+  --mixes put,get        gets are linearizable; there are also lock and transaction
   --seconds 1            of each turn, after a quarter of that to warm up
   --rounds 10            each side has so many turns with each load
   --busy 0               other programs that run meanwhile, each of which keeps a core busy
@@ -40,24 +41,18 @@ const { values: options } = parseArgs({
   },
 });
 
-type Turn = readonly [own: SideFigures, other: SideFigures];
-
 async function measure(sides: readonly [Side, Side], load: SideLoad): Promise<Turn[]> {
   const seconds = Number(options.seconds);
   // Nobody's first turn counts.
   for (const side of sides) await side.measure(load, seconds);
   const turns: Turn[] = [];
-  for (let round = 0; round < Number(options.rounds); round++) {
-    const [one, other] = sides;
-    if (round % 2 === 0) turns.push([await one.measure(load, seconds), await other.measure(load, seconds)]);
-    else turns.push([await other.measure(load, seconds), await one.measure(load, seconds)].toReversed() as never);
-  }
+  for (let round = 0; round < Number(options.rounds); round++) turns.push(await takeTurn(sides, load, seconds, round));
   return turns;
 }
 
 function rowOf({ mix, clients, connections }: SideLoad, turns: readonly Turn[]): string[] {
   const median = (values: readonly number[]): number => percentile(values, 0.5);
-  const ratios = turns.map(([own, other]) => own.perSecond / other.perSecond);
+  const ratios = turns.map(ratioOf);
   const pair = (field: keyof SideFigures, digits: number): string =>
     [0, 1]
       .map((side) => median(turns.map((turn) => turn[side]![field])))

@@ -2,12 +2,15 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 
+import { keyOf } from "../cli/load.js";
+import type { Clerk } from "../kvraft/index.js";
 import type { KvClient } from "../server/index.js";
 import { compileGo, EtcdCluster } from "./etcd/cluster.js";
+import { rateOf, type Rate } from "./figures.js";
 import { cpuMsOf } from "./nodes.js";
 
 export interface SideLoad {
-  readonly mix: "put" | "get";
+  readonly mix: "put" | "get" | keyof typeof RECIPES;
   /** Each makes a call, waits for its answer, and makes the next one. */
   readonly clients: number;
   /** To each node; the clients share them. */
@@ -31,6 +34,45 @@ const NODES = 3;
 const PLAN = { keys: 10_000, valueBytes: 256, patienceMs: 10_000 };
 /** A part of what is measured; so that connections and clients are there. */
 const WARM_UP = 1 / 4;
+
+const VALUE = "v".repeat(PLAN.valueBytes);
+const anyKey = (): string => keyOf(Math.floor(Math.random() * PLAN.keys));
+
+/** Client i does this again and again; the same as in etcd/load.go. */
+const RECIPES = {
+  async lock(clerk: Clerk, i: number): Promise<void> {
+    await (await clerk.lock(`lock${i}`)).release();
+  },
+  transaction(clerk: Clerk): Promise<void> {
+    const keys = [anyKey(), anyKey(), anyKey()];
+    return clerk.transaction(async (tx) => {
+      for (const key of keys) await tx.get(key);
+      for (const key of keys) tx.put(key, VALUE);
+    });
+  },
+};
+
+async function runRecipe(clerks: readonly Clerk[], name: keyof typeof RECIPES, seconds: number): Promise<Rate> {
+  const run = (ms: number): Promise<Rate> => rateOf(clerks.length, ms, (i) => RECIPES[name](clerks[i] as Clerk, i));
+  await run(seconds * WARM_UP * 1000);
+  return run(seconds * 1000);
+}
+
+export type Turn = readonly [own: SideFigures, other: SideFigures];
+
+/** Gives each side one turn with a load. They alternate in going first from round to round. */
+export async function takeTurn(
+  [own, other]: readonly [Side, Side],
+  load: SideLoad,
+  seconds: number,
+  round: number,
+): Promise<Turn> {
+  const first = round % 2 === 0 ? await own.measure(load, seconds) : undefined;
+  const ofOther = await other.measure(load, seconds);
+  return [first ?? (await own.measure(load, seconds)), ofOther];
+}
+
+export const ratioOf = ([own, other]: Turn): number => own.perSecond / other.perSecond;
 
 /** What is compiled in `build`, of this or another version, nodes and client: three `kvraft serve`. */
 export async function kvraftSide(name: string, build: string, folder: string): Promise<Side> {
@@ -56,7 +98,10 @@ export async function kvraftSide(name: string, build: string, folder: string): P
       const nodesBefore = nodes.cpuMs();
       const before = process.cpuUsage();
       const warmUpSeconds = seconds * WARM_UP;
-      const { perSecond, p99Ms } = await runLoad(clerks, { ...plan, mix, seconds, warmUpSeconds }, realRuntime());
+      const { perSecond, p99Ms } =
+        mix === "put" || mix === "get"
+          ? await runLoad(clerks, { ...plan, mix, seconds, warmUpSeconds }, realRuntime())
+          : await runRecipe(clerks, mix, seconds);
       const { user, system } = process.cpuUsage(before);
       const ofNodes = nodes.cpuMs()?.reduce((sum, ms, i) => sum + ms - (nodesBefore?.[i] ?? 0), 0) ?? NaN;
       const cpuMicros = (ofNodes * 1000 + user + system) / (perSecond * (seconds + warmUpSeconds));

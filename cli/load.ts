@@ -33,7 +33,7 @@ export interface LoadFigures {
 
 /** Eight bytes each, for up to 46,656 of them. */
 export const MAX_KEYS = 36 ** 3;
-const keyOf = (i: number): string => `bench${i.toString(36).padStart(3, "0")}`;
+export const keyOf = (i: number): string => `bench${i.toString(36).padStart(3, "0")}`;
 
 /**
  * Every Clerk is a client: it makes a call, waits for the answer, and makes the next one. Keys are drawn at random.
