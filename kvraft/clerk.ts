@@ -1,8 +1,8 @@
 import { Backoff, forkRandom, InvalidArgumentError, isCount, KvraftError, randomBytes } from "../runtime/index.js";
 import { utf8Length, within } from "../runtime/index.js";
-import type { CallOptions, Runtime } from "../runtime/index.js";
+import type { CallOptions, Random, Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/index.js";
-import { Client, type ClientOptions, type Lanes } from "../service/index.js";
+import { Client, type ClientOptions, type Lanes, type ServiceCallOptions } from "../service/index.js";
 import {
   isText,
   isWriteOp,
@@ -23,7 +23,7 @@ import { Line, type LineStore, type Lock, type LockOptions } from "./lock.js";
 import { observe, type Holder } from "./observe.js";
 import { KV_SERVICE } from "./server.js";
 import { conditionOf, operationOf, putOf, resultOf, transact } from "./transaction.js";
-import type { Comparison, Outcome, Step, Transaction } from "./transaction.js";
+import type { Comparison, Outcome, Step, Steps, Transaction } from "./transaction.js";
 import { watch, type WatchOptions } from "./watch.js";
 
 const LONG_TEXT = 1024;
@@ -46,6 +46,7 @@ export class KVClerk implements Clerk {
   readonly #runtime: Runtime;
   /** Leases that this client keeps up. Each of its places in the line of a lock has one. */
   readonly #leases = new Set<KeptLease>();
+  #madeStore: (LineStore & LeaseStore) | undefined;
 
   /** `lanes`: shared with other clients. Default: its own. */
   constructor(options: ClientOptions, lanes?: Lanes) {
@@ -98,7 +99,7 @@ export class KVClerk implements Clerk {
 
   async #entry(name: string, key: string, options?: KvCallOptions): Promise<Entry | null> {
     checkKey(key);
-    const answer = await this.#client.ask([QuestionKind.entry, key, 0], { ...options, key, name });
+    const answer = await this.#client.ask([QuestionKind.entry, key, 0], callOf(name, options, key));
     const [revision, row] = answer as EntryResult;
     options?.onRevision?.(revision);
     return entryOf(row);
@@ -115,7 +116,7 @@ export class KVClerk implements Clerk {
     // No text is between a key and the same one with a zero behind it.
     const from = after === undefined ? "" : `${after}\0`;
     const question: Question = [QuestionKind.list, prefix, from, before, limit, keysOnly, at];
-    const answer = (await this.#client.ask(question, { ...limits, name: "list" })) as ListResult | Compacted;
+    const answer = (await this.#client.ask(question, callOf("list", limits))) as ListResult | Compacted;
     if (answer.length === 1) throw new CompactedError("list", at, answer[0]);
     const [revision, rows, more] = answer;
     return { entries: rows.map((row) => entryOf(row)), revision, more };
@@ -132,12 +133,10 @@ export class KVClerk implements Clerk {
     const { clock, random } = this.#runtime;
     const backoff = new Backoff(random, FIRST_PAUSE_MS, LONGEST_PAUSE_MS);
     const name = "transaction";
-    const attempts = (signal: AbortSignal): Promise<T> =>
+    const attempts = (limits: CallOptions): Promise<T> =>
       transact(body, {
-        read: async (key, at) => {
-          const answer = await this.#client.ask([QuestionKind.entry, key, at], { signal, key, name, isPart: true });
-          return (answer as EntryResult | Compacted).length === 1 ? null : (answer as EntryResult);
-        },
+        read: (key, at) =>
+          this.#client.ask([QuestionKind.entry, key, at], callOf(name, limits, key, true)) as ReturnType<Steps["read"]>,
         check: (key, value = "") => {
           checkKey(key);
           checkValue(value);
@@ -145,14 +144,16 @@ export class KVClerk implements Clerk {
         textOf,
         commit: async (conditions, ops) => {
           const op: WriteOp = [OpKind.transaction, conditions, ops, []];
-          const result = (await this.#client.submit(op, { signal, name, isPart: true })) as TransactionResult | Refusal;
+          const result = (await this.#client.submit(op, callOf(name, limits, undefined, true))) as
+            | TransactionResult
+            | Refusal;
           if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf(ops), result);
           if (result[0]) options.onRevision?.(result[1]);
           return result[0];
         },
         hasRead: (revision) => options.onRevision?.(revision),
-        pause: () => clock.sleep(backoff.next(), signal),
-        signal,
+        pause: () => clock.sleep(backoff.next(), limits.signal),
+        signal: limits.signal,
       });
     return this.#client.whole(() => within(clock, name, options, attempts));
   }
@@ -176,7 +177,7 @@ export class KVClerk implements Clerk {
           "1024 elements",
       );
     }
-    const result = (await this.#client.submit(op, { ...options, name })) as TransactionResult | Refusal;
+    const result = (await this.#client.submit(op, callOf(name, options))) as TransactionResult | Refusal;
     if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf([...then, ...otherwise]), result);
     const [ok, revision, results] = result;
     return { ok, revision, results: results.map(resultOf) };
@@ -228,26 +229,26 @@ export class KVClerk implements Clerk {
   }
 
   get #store(): LineStore & LeaseStore {
-    return {
+    return (this.#madeStore ??= {
       clock: this.#runtime.clock,
       leases: this.#leases,
       newLease: () => this.#newLease(),
       grant: async (lease, ttlMs, limits) => {
-        const result = await this.#client.submit([OpKind.grant, lease, ttlMs], { ...limits, name: "lease" });
+        const result = await this.#client.submit([OpKind.grant, lease, ttlMs], callOf("lease", limits));
         if (typeof result !== "number") throw errorOfRefusal("lease", undefined, result as Refusal);
       },
-      revoke: (lease, limits) => this.#client.submit([OpKind.revoke, lease], { ...limits, name: "lease" }),
+      revoke: (lease, limits) => this.#client.submit([OpKind.revoke, lease], callOf("lease", limits)),
       join: async (line, key, value, lease, ttlMs, limits) => {
         const [created, ahead] = await this.#write("lock", [OpKind.putFor, key, value, lease, ttlMs, line], limits);
         return { created, ahead };
       },
       keep: (lease, limits) =>
-        this.#client.ask([QuestionKind.keepLease, lease], { ...limits, name: "lease" }) as Promise<number>,
+        this.#client.ask([QuestionKind.keepLease, lease], callOf("lease", limits)) as Promise<number>,
       delete: (key, limits) => this.delete(key, limits),
       entries: (prefix, limits) => this.#all(prefix, limits),
       watch: (watched, given) => this.watch(watched, given),
-      unique: () => this.#runtime.random.int(1, Number.MAX_SAFE_INTEGER - 1).toString(36),
-    };
+      unique: () => drawName(this.#runtime.random),
+    });
   }
 
   /** All pages of a list, at one revision. */
@@ -270,8 +271,10 @@ export class KVClerk implements Clerk {
 
   /** Draws a number that nobody can guess, because any client that knows it can end the lease and its keys. */
   #newLease(): number {
-    const [first = 0, ...rest] = randomBytes(this.#runtime, LEASE_BYTES);
-    return rest.reduce((number, byte) => number * 256 + byte, first % 16) + 1;
+    const bytes = randomBytes(this.#runtime, LEASE_BYTES);
+    let number = (bytes[0] as number) % 16;
+    for (let i = 1; i < LEASE_BYTES; i++) number = number * 256 + (bytes[i] as number);
+    return number + 1;
   }
 
   watch(prefix: string, options: WatchOptions = {}): AsyncIterable<Changes> {
@@ -300,7 +303,7 @@ export class KVClerk implements Clerk {
       return entry && { value: textOf(name, key, entry.value), version: entry.version };
     }
     checkKey(key);
-    const item = (await this.#client.ask(key, { ...options, key, name })) as ReadResult;
+    const item = (await this.#client.ask(key, callOf(name, options, key))) as ReadResult;
     return item === null ? null : { value: textOf(name, key, item[0]), version: item[1] };
   }
 
@@ -313,12 +316,23 @@ export class KVClerk implements Clerk {
     checkKey(key);
     if (kind === OpKind.append) checkKey(value, "value");
     else if (op.length > 2) checkValue(value);
-    const result = await this.#client.submit(op, { ...options, key, name });
+    const result = await this.#client.submit(op, callOf(name, options, key));
     if (typeof result !== "number" && result.length === 3) throw errorOfRefusal(name, key, result as Refusal);
     const [revision, effect] = typeof result === "number" ? [Math.abs(result), result] : (result as [number, number]);
     options?.onRevision?.(revision);
     return [revision, effect];
   }
+}
+
+/** Copies the limits field by field: V8 takes microseconds for a spread that further fields follow. */
+function callOf(name: string, limits: CallOptions | undefined, key?: string, isPart = false): ServiceCallOptions {
+  return { name, key, isPart, signal: limits?.signal, timeoutMs: limits?.timeoutMs } as ServiceCallOptions;
+}
+
+/** Draws ten letters and digits. Two small numbers turn into text faster than a large one. */
+function drawName(random: Random): string {
+  const half = (): string => random.int(36 ** 4, 36 ** 5 - 1).toString(36);
+  return half() + half();
 }
 
 /** The store does not say which step of a transaction it refused. */

@@ -8,6 +8,12 @@ export interface Past {
   readonly key: string;
   /** Null: it was absent. */
   readonly before: Item | null;
+  /** About the memory that it takes. The same on every server. */
+  readonly bytes: number;
+}
+
+export function pastOf(revision: number, key: string, before: Item | null): Past {
+  return { revision, key, before, bytes: 100 + (before === null ? 2 * key.length : costOf(before)) };
 }
 
 /** Looks up what a key is now. */
@@ -30,14 +36,14 @@ export class History {
   /** Forgets the oldest beyond `maxBytes`. */
   add(past: Past, maxBytes: number): void {
     this.#changes.set(this.#changes.last + 1, past);
-    this.#bytes += bytesOf(past);
+    this.#bytes += past.bytes;
     while (this.#bytes > maxBytes) this.#forget();
   }
 
   #forget(): void {
     const index = this.#changes.base + 1;
     const past = this.#changes.at(index) as Past;
-    this.#bytes -= bytesOf(past);
+    this.#bytes -= past.bytes;
     this.oldest = past.revision + 1;
     this.#changes.drop(index);
   }
@@ -55,22 +61,31 @@ export class History {
   /** Returns the keys that have changed since then, as they were at `revision`, which must not be before `oldest - 1`. */
   since(revision: number): Map<string, Item | null> {
     const then = new Map<string, Item | null>();
-    for (const { key, before } of this.#backwards(revision)) then.set(key, before);
+    for (const { key, before } of this.#backwards(revision, "")) then.set(key, before);
     return then;
+  }
+
+  /** Returns one key as it was at `revision`, under the same condition. */
+  itemAt(key: string, revision: number, now: Item | null): Item | null {
+    const first = this.#backwards(revision, key).findLast((past) => past.key === key);
+    return first === undefined ? now : first.before;
   }
 
   /** The changes from `revision` on to keys with this prefix. */
   changes(prefix: string, revision: number, now: Now): RevisionRow[] {
-    return changesIn(this.#backwards(revision - 1), prefix, now);
+    const backwards = this.#backwards(revision - 1, prefix);
+    return backwards.length === 0 ? [] : changesIn(backwards, prefix, now);
   }
 
-  /** Newest first, down to the one after `revision`. */
-  *#backwards(revision: number): Generator<Past> {
+  /** Returns the changes to keys with this prefix: newest first, down to the one after `revision`. */
+  #backwards(revision: number, prefix: string): Past[] {
+    const found: Past[] = [];
     for (let index = this.#changes.last; index > this.#changes.base; index--) {
       const past = this.#changes.at(index) as Past;
-      if (past.revision <= revision) return;
-      yield past;
+      if (past.revision <= revision) break;
+      if (past.key.startsWith(prefix)) found.push(past);
     }
+    return found;
   }
 
   /** All that is kept, oldest first; it does not change with the history. */
@@ -97,9 +112,4 @@ export function changesIn(backwards: Iterable<Past>, prefix: string, now: Now): 
   }
   const told = found.filter(({ length }) => length > 1).toReversed();
   return told.map(([revision, ...rows]) => [revision, ...rows.toReversed()]);
-}
-
-/** About the memory that it takes. The same on every server. */
-function bytesOf({ key, before }: Past): number {
-  return before === null ? 100 + 2 * key.length : 100 + costOf(before);
 }

@@ -16,7 +16,7 @@ import type {
   WriteOp,
   WriteResult,
 } from "./commands.js";
-import { History, type Past } from "./history.js";
+import { History, pastOf, type Past } from "./history.js";
 import { copyOf, costOf, holds, ITEM_BYTES, rowOf, sizeOf, type Item } from "./items.js";
 import { Leases } from "./leases.js";
 import { OrderedMap } from "./ordered-map.js";
@@ -98,6 +98,13 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
       case QuestionKind.keepLease:
         return this.#leases.keep(question[1]);
     }
+  }
+
+  /** A read at a revision that is here has one answer for ever, and a watch names the revision up to which it reports. */
+  isTimeless(question: Question): boolean {
+    if (typeof question === "string" || question[0] === QuestionKind.keepLease) return false;
+    const revision = question[0] === QuestionKind.list ? question[6] : question[2];
+    return revision > 0 && (revision <= this.#revision || question[0] === QuestionKind.changes);
   }
 
   get #shown(): Shown {
@@ -195,7 +202,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     const isTrue = conditions.every((condition) => holds(condition, this.#items.get(condition[0])));
     const before = { revision: this.#revision, deletedVersion: this.#deletedVersion };
     this.#undo = [];
-    this.#endedLeases.clear();
+    if (this.#endedLeases.size > 0) this.#endedLeases.clear();
     const results: (number | Row | null)[] = [];
     let readBytes = 0;
     for (const op of isTrue ? then : otherwise) {
@@ -330,7 +337,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   #note(revision: number, key: string, before: Item | null, { limits: { historyBytes = 0 } }: Rules): void {
     if (historyBytes === 0) this.#history.forgetUpTo(revision);
     if (this.#undo === null && this.#told === null && historyBytes === 0) return;
-    const past = { revision, key, before: before && copyOf(before) };
+    const past = pastOf(revision, key, before && copyOf(before));
     this.#told?.push(past);
     if (this.#undo !== null) this.#undo.push(past);
     else if (historyBytes > 0) this.#history.add(past, historyBytes);

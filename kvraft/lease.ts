@@ -56,19 +56,19 @@ export function checkTtl(ttlMs: unknown, least = 1): void {
 /** Opens a lease for any number of keys. */
 export async function openLease(
   store: LeaseStore,
-  { ttlMs = DEFAULT_TTL_MS, ...limits }: LeaseOptions,
+  { ttlMs = DEFAULT_TTL_MS, ...options }: LeaseOptions,
 ): Promise<Lease> {
   checkTtl(ttlMs, LEAST_KEPT_MS);
-  return within(store.clock, "lease", limits, async (signal) => {
+  return within(store.clock, "lease", options, async (limits) => {
     for (;;) {
       const lease: KeptLease = new KeptLease(store, {
         ttlMs,
         end: (given) => store.revoke(lease.id, given),
         lossOf: () => new LeaseEndedError("lease"),
       });
-      await lease.begin((id) => store.grant(id, ttlMs, { signal }));
+      await lease.begin((id) => store.grant(id, ttlMs, limits));
       if (lease.isClosed) throw new ClosedError();
-      if (await lease.promise(signal)) return lease;
+      if (await lease.promise(limits)) return lease;
       // The answer came so late that the lease may have ended.
       void lease.release();
     }
@@ -90,7 +90,9 @@ export class KeptLease implements Lease {
   isClosed = false;
   readonly #store: KeepStore;
   readonly #terms: Terms;
+  /** Node makes the signal when it is first asked for, and that is slow. So this class checks `#isLost` instead. */
   readonly #lost = new AbortController();
+  #isLost = false;
   /** Its owner counts on it, and hears of its end in time. */
   #isPromised = false;
   /** By this clock the lease lasts until then at least. */
@@ -126,9 +128,9 @@ export class KeptLease implements Lease {
   }
 
   /** From now on its owner counts on it. False: it may have ended by now, because an answer came too late. */
-  async promise(signal: AbortSignal): Promise<boolean> {
+  async promise({ signal }: CallOptions): Promise<boolean> {
     if (this.#isLate) await this.#keep(signal);
-    if (this.#isLate || this.signal.aborted) return false;
+    if (this.#isLate || this.#isLost) return false;
     this.#isPromised = true;
     this.#watchEnd();
     return true;
@@ -137,7 +139,7 @@ export class KeptLease implements Lease {
   /** Asks the cluster, for this process may have slept. False: it has ended, or may have. */
   async isStillHeld(signal: AbortSignal): Promise<boolean> {
     await this.#keep(signal);
-    return !this.#isLate && !this.signal.aborted;
+    return !this.#isLate && !this.#isLost;
   }
 
   get #isLate(): boolean {
@@ -170,7 +172,7 @@ export class KeptLease implements Lease {
     const sentAt = clock.now();
     // null: no answer.
     const keptMs = await this.#store.keep(this.id, { timeoutMs: ttlMs, ...(signal && { signal }) }).catch(() => null);
-    if (this.#isOver || this.signal.aborted) return;
+    if (this.#isOver || this.#isLost) return;
     // Its owner was promised to hear of its end in time, and a process that slept hears the answer first.
     if (keptMs === 0 || (this.#isPromised && this.#isLate)) this.#lose();
     else if (keptMs === null) this.#keepAt(clock.now() + ttlMs / KEEP_TIMES);
@@ -179,6 +181,7 @@ export class KeptLease implements Lease {
 
   #lose(): void {
     this.#stop();
+    this.#isLost = true;
     this.#lost.abort(this.#terms.lossOf());
   }
 
@@ -191,7 +194,7 @@ export class KeptLease implements Lease {
   close(): void {
     this.isClosed = true;
     void this.release();
-    this.#lost.abort(this.#terms.lossOf());
+    this.#lose();
   }
 
   /** Where the cluster does not answer, the end of the lease does the same. */

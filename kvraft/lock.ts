@@ -64,20 +64,17 @@ export class Line {
   }
 
   /** Waits until its turn has come. Null where `isPatient` is false and it would have to wait. */
-  async enter(
-    value: string,
-    { ttlMs = DEFAULT_TTL_MS, ...limits }: LockOptions,
-    isPatient: boolean,
-  ): Promise<Place | null> {
+  async enter(value: string, options: LockOptions, isPatient: boolean): Promise<Place | null> {
+    const { ttlMs = DEFAULT_TTL_MS } = options;
     checkTtl(ttlMs, LEAST_KEPT_MS);
     const store = this.#store;
-    return within(store.clock, "lock", limits, async (signal) => {
-      if (!isPatient && (await this.#all(signal)).entries.length >= this.#places) return null;
+    return await within(store.clock, "lock", options, async (limits) => {
+      if (!isPatient && (await this.#all(limits)).entries.length >= this.#places) return null;
       for (;;) {
         const key = `${this.#prefix}${store.unique()}`;
         const place = new Place(store, key, ttlMs);
         const { created, ahead } = await place.begin((lease) =>
-          store.join(this.#prefix, key, value, lease, ttlMs, { signal }),
+          store.join(this.#prefix, key, value, lease, ttlMs, limits),
         );
         try {
           const isIn = ahead < this.#places;
@@ -85,12 +82,12 @@ export class Line {
             await place.release();
             return null;
           }
-          const token = isIn ? created : await place.whileHeld(signal, (over) => this.#untilIn(key, over));
-          if (token > 0 && (await place.hold(token, signal))) return place;
+          const token = isIn ? created : await place.whileHeld(limits, (over) => this.#untilIn(key, over));
+          if (token > 0 && (await place.hold(token, limits))) return place;
         } catch (error) {
           void place.release();
           if (place.isClosed) throw new ClosedError();
-          if (signal.aborted || !place.signal.aborted) throw error;
+          if (limits.signal?.aborted || !place.signal.aborted) throw error;
         }
         // Its lease has ended while it stood in line, or may have: this process slept, or was cut off.
         void place.release();
@@ -98,15 +95,15 @@ export class Line {
     });
   }
 
-  async #all(signal: AbortSignal): Promise<{ readonly entries: readonly Entry[]; readonly revision: number }> {
-    const { entries, revision } = await this.#store.entries(this.#prefix, { signal, keysOnly: true });
+  async #all(limits: CallOptions): Promise<{ readonly entries: readonly Entry[]; readonly revision: number }> {
+    const { entries, revision } = await this.#store.entries(this.#prefix, { keysOnly: true, ...limits });
     return { entries: entries.filter(({ key }) => isInLine(this.#prefix, key)), revision };
   }
 
   /** Returns the revision that created the key; 0: the key is gone. */
   async #untilIn(key: string, signal: AbortSignal): Promise<number> {
     for (;;) {
-      const { entries, revision } = await this.#all(signal);
+      const { entries, revision } = await this.#all({ signal });
       const own = entries.find((entry) => entry.key === key);
       if (own === undefined) return 0;
       const before = entries.filter(({ created }) => created < own.created).toSorted((a, b) => b.created - a.created);
@@ -139,18 +136,18 @@ export class Place extends KeptLease implements Lock {
   }
 
   /** Its turn has come. False: its lease may have ended by now. */
-  async hold(token: number, signal: AbortSignal): Promise<boolean> {
+  async hold(token: number, limits: CallOptions): Promise<boolean> {
     // The first in line stays first as long as its lease lasts, so it is enough to ask for that.
-    if (!(await this.promise(signal))) return false;
+    if (!(await this.promise(limits))) return false;
     this.token = token;
     return true;
   }
 
   /** Does some work that should stop when `signal` is aborted or this place is lost. */
-  async whileHeld<T>(signal: AbortSignal, work: (over: AbortSignal) => Promise<T>): Promise<T> {
+  async whileHeld<T>({ signal }: CallOptions, work: (over: AbortSignal) => Promise<T>): Promise<T> {
     const over = new AbortController();
     const end = (): void => over.abort();
-    const signals = [signal, this.signal];
+    const signals = signal === undefined ? [this.signal] : [signal, this.signal];
     if (signals.some(({ aborted }) => aborted)) end();
     const releases = signals.map((each) => onAbort(each, end));
     try {

@@ -13,8 +13,8 @@ interface Block<T> {
   /** No key in here is smaller, and none in the block before is as large. Has no meaning in the very first block. */
   readonly first: string;
   readonly items: T[];
-  /** New items go to the end: V8 takes microseconds to move the others. Whoever reads the block in order sorts it first. */
-  isSorted: boolean;
+  /** This many of the first items are in order. New items go to the end, and are put in their places when the block is read. */
+  inOrder: number;
 }
 
 /** A larger block makes fewer of them to search in, and more to copy at the first write to each after a copy. */
@@ -43,7 +43,7 @@ export class SortedItems<T extends MapItem> {
   *from(key = ""): Generator<T, void, undefined> {
     const { blocks } = this;
     let at = this.blockOf(key);
-    const smaller = sorted(blocks[at] as Block<T>).filter((item) => item.key < key).length;
+    const smaller = placeOf(key, sorted(blocks[at] as Block<T>));
     for (let i = smaller; at < blocks.length; at++, i = 0) {
       const items = sorted(blocks[at] as Block<T>);
       for (; i < items.length; i++) yield items[i] as T;
@@ -65,13 +65,25 @@ export class SortedItems<T extends MapItem> {
 
 /** The items of the block, from now on in their order. Copies may share the block, and see the same items. */
 function sorted<T extends MapItem>(block: Block<T>): readonly T[] {
-  if (!block.isSorted) block.items.sort(byKey);
-  block.isSorted = true;
-  return block.items;
+  const { items } = block;
+  for (; block.inOrder < items.length; block.inOrder++) {
+    const item = items[block.inOrder] as T;
+    const place = placeOf(item.key, items, block.inOrder);
+    for (let at = block.inOrder; at > place; at--) items[at] = items[at - 1] as T;
+    items[place] = item;
+  }
+  return items;
 }
 
-function byKey(one: MapItem, other: MapItem): number {
-  return one.key < other.key ? -1 : 1;
+/** Returns how many of the first `count` items, which are in order, have smaller keys. */
+function placeOf(key: string, items: readonly MapItem[], count = items.length): number {
+  let low = 0;
+  for (let high = count; low < high;) {
+    const middle = (low + high) >>> 1;
+    if ((items[middle] as MapItem).key < key) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 /**
@@ -89,7 +101,7 @@ export class OrderedMap<T extends MapItem> extends SortedItems<T> {
   #copiedAt = -1;
 
   constructor() {
-    super([{ owner: null, first: "", items: [], isSorted: true }], 0);
+    super([{ owner: null, first: "", items: [], inOrder: 0 }], 0);
   }
 
   get(key: string): T | undefined {
@@ -104,7 +116,7 @@ export class OrderedMap<T extends MapItem> extends SortedItems<T> {
     const at = this.blockOf(key);
     const block = this.#ownBlock(at);
     const last = block.items.at(-1);
-    block.isSorted &&= last === undefined || last.key < key;
+    if (block.inOrder === block.items.length && (last === undefined || last.key < key)) block.inOrder++;
     if (block.items.push(item) > MAX_BLOCK) this.#split(at);
   }
 
@@ -125,8 +137,11 @@ export class OrderedMap<T extends MapItem> extends SortedItems<T> {
     this.#shards[hashString(key) % SHARDS]?.delete(key);
     this.count--;
     const at = this.blockOf(key);
-    const { items } = this.#ownBlock(at);
-    items.splice(items.indexOf(item), 1);
+    const block = this.#ownBlock(at);
+    const { items } = block;
+    const place = items.indexOf(item);
+    if (place < block.inOrder) block.inOrder--;
+    items.splice(place, 1);
     if (items.length === 0 && this.blocks.length > 1) this.#ownList().splice(at, 1);
   }
 
@@ -150,7 +165,7 @@ export class OrderedMap<T extends MapItem> extends SortedItems<T> {
       owner: this.#owner,
       first: block.first,
       items: block.items.slice(),
-      isSorted: block.isSorted,
+      inOrder: block.inOrder,
     });
   }
 
@@ -164,8 +179,8 @@ export class OrderedMap<T extends MapItem> extends SortedItems<T> {
     this.#ownList().splice(
       at,
       1,
-      { owner: this.#owner, first, items: halves[0], isSorted: true },
-      { owner: this.#owner, first: second, items: halves[1], isSorted: true },
+      { owner: this.#owner, first, items: halves[0], inOrder: halves[0].length },
+      { owner: this.#owner, first: second, items: halves[1], inOrder: halves[1].length },
     );
   }
 }

@@ -18,8 +18,10 @@ export interface Shown {
 export function entryAt({ items, history, revision: newest }: Shown, key: string, at: number): Answer {
   const revision = Math.min(at || newest, newest);
   if (revision < history.oldest - 1) return [history.oldest];
-  const then = revision < newest ? history.since(revision).get(key) : undefined;
-  const item = then === undefined ? items.get(key) : then;
+  const now = items.get(key);
+  // Keys that version 0.1 wrote do not say when they changed.
+  const isUnchanged = now !== undefined && now.modified > 0 && now.modified <= revision;
+  const item = isUnchanged ? now : history.itemAt(key, revision, now ?? null);
   return [revision, item ? rowOf(item) : null];
 }
 

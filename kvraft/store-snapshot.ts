@@ -1,6 +1,6 @@
 import { decode, encodeBriefly, InvariantError } from "../runtime/index.js";
 import type { Value } from "./commands.js";
-import type { Past } from "./history.js";
+import { pastOf, type Past } from "./history.js";
 import { costOf, sizeOf, type Item } from "./items.js";
 import type { LeaseRow } from "./leases.js";
 
@@ -94,7 +94,7 @@ export function readPart(bytes: Uint8Array, to: Restored): void {
     case PartKind.history:
       for (const [revision, ...cells] of rows(PAST_CELLS)) {
         const key = cells[0] as string;
-        to.past({ revision: revision as number, key, before: cells[2] === 0 ? null : itemOf(cells) });
+        to.past(pastOf(revision as number, key, cells[2] === 0 ? null : itemOf(cells)));
       }
       return;
     default:

@@ -1,6 +1,6 @@
 import { InvalidArgumentError, isCount, onAbort } from "../runtime/index.js";
 import { Field, MAX_TRANSACTION_OPS, OpKind } from "./commands.js";
-import type { Condition, EntryResult, Relation, Row, SimpleOp, TransactionOp, Value } from "./commands.js";
+import type { Compacted, Condition, EntryResult, Relation, Row, SimpleOp, TransactionOp, Value } from "./commands.js";
 import { entryOf, type Entry } from "./entry.js";
 import type { Lease } from "./lease.js";
 
@@ -19,8 +19,8 @@ export interface Transaction {
 }
 
 export interface Steps {
-  /** At a revision; 0: the newest. Null: the store does not remember that far. */
-  readonly read: (key: string, at: number) => Promise<EntryResult | null>;
+  /** Reads at a revision; 0: the newest. */
+  readonly read: (key: string, at: number) => Promise<EntryResult | Compacted>;
   readonly textOf: (name: string, key: string, value: Value) => string;
   readonly check: (key: unknown, value?: unknown) => void;
   /** Whether it was carried out: nothing that it read had changed. */
@@ -29,8 +29,8 @@ export interface Steps {
   readonly hasRead: (revision: number) => void;
   /** Before another try. */
   readonly pause: () => Promise<void>;
-  /** Aborted when a limit of the whole is met. */
-  readonly signal: AbortSignal;
+  /** Aborted when a limit of the whole is met; undefined without limits. */
+  readonly signal: AbortSignal | undefined;
 }
 
 /** Something that was read has changed, so the body must run again. */
@@ -42,7 +42,7 @@ export async function transact<T>(body: (tx: Transaction) => T | Promise<T>, ste
     const attempt = new Attempt(steps);
     try {
       // The body may wait for something else than this store, for ever.
-      const result = await unlessAborted(steps.signal, async () => body(attempt));
+      const result = await unlessAborted(steps.signal, () => body(attempt));
       if (await attempt.commit()) return result;
     } catch (error) {
       if (!(error instanceof Conflict)) throw error;
@@ -53,11 +53,17 @@ export async function transact<T>(body: (tx: Transaction) => T | Promise<T>, ste
   }
 }
 
-function unlessAborted<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T> {
+function unlessAborted<T>(signal: AbortSignal | undefined, work: () => T | Promise<T>): T | Promise<T> {
+  if (signal === undefined) return work();
   return new Promise((resolve, reject) => {
     const release = onAbort(signal, () => reject(signal.reason as Error));
-    work().then(resolve, reject).finally(release);
+    new Promise<T>((done) => done(work())).then(resolve, reject).finally(release);
   });
+}
+
+function remembered(found: EntryResult | Compacted): EntryResult {
+  if (found.length === 1) throw new Conflict("the store has forgotten the revision of this transaction");
+  return found;
 }
 
 class Attempt implements Transaction {
@@ -99,9 +105,9 @@ class Attempt implements Transaction {
   async entry(key: string): Promise<Entry | null> {
     this.#check(key);
     const written = this.#writes.get(key);
-    let [revision, row] = await this.#read(key);
+    let [revision, row] = remembered(await this.#read(key));
     // Of several reads that began together, the first answer decides.
-    if (revision !== (this.#revision ??= revision)) [revision, row] = await this.#read(key);
+    if (revision !== (this.#revision ??= revision)) [revision, row] = remembered(await this.#read(key));
     if (revision !== this.#revision) throw new Conflict("the store was empty, which no question can ask for");
     this.#seen.set(key, row?.[4] ?? 0);
     if (written === undefined) return entryOf(row);
@@ -109,10 +115,8 @@ class Attempt implements Transaction {
     return { key, version: 0, created: 0, modified: 0, ...entryOf(row), value: ownOf(written[2]) };
   }
 
-  async #read(key: string): Promise<EntryResult> {
-    const found = await this.#steps.read(key, this.#revision ?? 0);
-    if (found === null) throw new Conflict("the store has forgotten the revision of this transaction");
-    return found;
+  #read(key: string): Promise<EntryResult | Compacted> {
+    return this.#steps.read(key, this.#revision ?? 0);
   }
 
   put(key: string, value: Value, { lease }: { readonly lease?: LeaseId | undefined } = {}): void {
@@ -131,7 +135,8 @@ class Attempt implements Transaction {
       this.#steps.hasRead(this.#revision ?? 0);
       return true;
     }
-    const conditions = Array.from(this.#seen, ([key, modified]): Condition => [key, Field.modified, "=", modified]);
+    const conditions: Condition[] = [];
+    for (const [key, modified] of this.#seen) conditions.push([key, Field.modified, "=", modified]);
     if (Math.max(this.#seen.size, this.#writes.size) > MAX_TRANSACTION_OPS) {
       const found = `this one reads ${this.#seen.size} and writes ${this.#writes.size}`;
       throw new InvalidArgumentError(

@@ -1,5 +1,5 @@
-import { InvalidArgumentError, onAbort } from "../runtime/index.js";
-import type { Client } from "../service/index.js";
+import { AbortError, InvalidArgumentError, onAbort } from "../runtime/index.js";
+import { endEarly, type Call, type Client } from "../service/index.js";
 import {
   QuestionKind,
   type Answer,
@@ -30,16 +30,20 @@ export function watch(
   prefix: string,
   { from = 0, progress = false, signal }: WatchOptions,
 ): AsyncIterable<Changes> {
-  const over = new AbortController();
-  const end = (): void => over.abort(signal?.reason);
-  if (signal?.aborted) end();
+  let isOver = signal?.aborted === true;
+  let open: Call | undefined;
+  const aborted = (): Error => new AbortError("watch was aborted", false, signal?.reason);
+  const end = (): void => {
+    isOver = true;
+    if (open?.isOver === false) endEarly(open, aborted);
+  };
   const forget = signal && onAbort(signal, end);
-  const ask = (revision: number): Promise<ChangesResult | Compacted> =>
-    client.ask([QuestionKind.changes, prefix, revision], {
-      name: "watch",
-      waits: revision > 0,
-      signal: over.signal,
-    }) as Promise<ChangesResult | Compacted>;
+  const onBegin = (call: Call): void => void (open = call);
+  const ask = (revision: number): Promise<ChangesResult | Compacted> => {
+    if (isOver) return Promise.reject(aborted());
+    const options = { name: "watch", waits: revision > 0, onBegin };
+    return client.ask([QuestionKind.changes, prefix, revision], options) as Promise<ChangesResult | Compacted>;
+  };
   const first = ask(from);
   first.catch(() => {});
   let isLeft = false;

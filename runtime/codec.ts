@@ -96,7 +96,7 @@ function fits64Bits(value: bigint): boolean {
 }
 
 /** V8 answers at once for strings of one-byte characters. (ES2024, in Node since 20.) */
-function isWellFormed(text: string): boolean {
+export function isWellFormed(text: string): boolean {
   return (text as string & { isWellFormed(): boolean }).isWellFormed();
 }
 

@@ -24,7 +24,7 @@ export { Queue } from "./queue.js";
 export { Tail } from "./tail.js";
 export { TURN } from "./turn.js";
 export { realRuntime, sleepOn } from "./real.js";
-export { encode, encodeBriefly, EncodeError } from "./codec.js";
+export { encode, encodeBriefly, EncodeError, isWellFormed } from "./codec.js";
 export { decode, DecodeError, valuesDecoded } from "./decode.js";
 export {
   allOf,

@@ -107,17 +107,26 @@ export function untilLimit<T>(
 }
 
 /**
- * Does something that takes several calls. They get `signal`, which is aborted when the first limit of the whole is met; whether
- * it may have happened all the same, the call says that was under way then.
+ * Runs work that takes several calls. They get `limits`, whose signal is aborted when the first limit of the whole is met. The call
+ * that was under way then says whether the work may have happened. Unlimited work gets no signal, which Node is slow to make.
  */
-export async function within<T>(
+export function within<T>(
   clock: Clock,
   what: string,
   options: CallOptions,
-  work: (signal: AbortSignal) => Promise<T>,
+  work: (limits: CallOptions) => Promise<T>,
 ): Promise<T> {
   const refused = refusal(what, options);
-  if (refused !== undefined) throw refused;
+  if (refused !== undefined) return Promise.reject(refused);
+  return !options.signal && options.timeoutMs === undefined ? work({}) : withSignal(clock, what, options, work);
+}
+
+async function withSignal<T>(
+  clock: Clock,
+  what: string,
+  options: CallOptions,
+  work: (limits: CallOptions) => Promise<T>,
+): Promise<T> {
   const over = new AbortController();
   let limit: LimitError | undefined;
   const release = watchLimits(clock, what, options, (error) => {
@@ -125,7 +134,7 @@ export async function within<T>(
     over.abort();
   });
   try {
-    return await work(over.signal);
+    return await work({ signal: over.signal });
   } catch (error) {
     throw limit === undefined ? error : limit(error instanceof KvraftError && error.maybeApplied);
   } finally {

@@ -1,4 +1,4 @@
-import { randomBytes, randomInt } from "node:crypto";
+import { randomFillSync, randomInt } from "node:crypto";
 import { getHeapStatistics } from "node:v8";
 
 import { SeededRandom } from "./random.js";
@@ -72,6 +72,19 @@ function endTurn(): void {
   }
 }
 
+const DRAWN_BYTES = 4096;
+let drawn: Uint8Array = new Uint8Array(0);
+let drawnUsed = 0;
+
+/** Draws many bytes at a time, because asking the system costs as much as taking a lock. Each byte is handed out once. */
+function drawBytes(count: number): Uint8Array {
+  if (drawnUsed + count > drawn.length) {
+    drawn = randomFillSync(new Uint8Array(Math.max(count, DRAWN_BYTES)));
+    drawnUsed = 0;
+  }
+  return drawn.slice(drawnUsed, (drawnUsed += count));
+}
+
 /**
  * The runtime of real life: the monotonic clock of the process, and a random source seeded from the system's entropy.
  * `seed` fixes `random` only; time and `randomBytes` stay real.
@@ -81,7 +94,7 @@ export function realRuntime(seed?: number): Runtime {
     clock: new RealClock(),
     random: new SeededRandom(seed ?? randomInt(2 ** 47)),
     atTurnEnd,
-    randomBytes: (count) => randomBytes(count),
+    randomBytes: drawBytes,
     timeOfDay: () => Date.now(),
     pid: process.pid,
     heapBytes: getHeapStatistics().heap_size_limit,

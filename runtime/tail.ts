@@ -54,7 +54,8 @@ export class Tail<T> {
     if (whole > 0) this.#pieces.splice(0, whole);
     // Dropping values one at a time must not clear the places before them again.
     const first = whole > 0 ? 0 : this.base + 1 - this.#start;
-    this.#pieces[0]?.fill(undefined, first, place & (PIECE - 1));
+    const piece = this.#pieces[0] ?? [];
+    for (let at = Math.min(place & (PIECE - 1), piece.length) - 1; at >= first; at--) piece[at] = undefined;
     this.#start += whole * PIECE;
     this.base = index;
   }

@@ -18,8 +18,8 @@ const MAX_WAITING = 16;
 export class Access {
   /** Of the key/value groups. */
   readonly guard: Guard<WriteOp, Question> = {
-    command: (caller, op) => this.#denial(caller, touchedByWrite(op)),
-    question: (caller, question) => this.#denial(caller, touchedByQuestion(question)),
+    command: (caller, op) => this.#denial(caller, op, touchedByWrite),
+    question: (caller, question) => this.#denial(caller, question, touchedByQuestion),
   };
   readonly #users: UserBook;
   readonly #clock: Clock;
@@ -88,10 +88,11 @@ export class Access {
     return end;
   }
 
-  #denial(caller: Caller, touched: Touched): string | null {
+  #denial<T>(caller: Caller, what: T, touchedBy: (what: T) => Touched): string | null {
     const { role, name } = caller;
     if (role === "node" || name === "") return null;
     const user = this.#users.find(name);
+    const touched = touchedBy(what);
     for (const right of ["read", "write"] as const) {
       const key = touched[right].find((each) => !user?.[right].some((prefix) => each.startsWith(prefix)));
       if (key === undefined) continue;

@@ -57,7 +57,7 @@ export class KvClient implements AsyncDisposable {
   readonly #onWaiting: (waiting: Waiting) => void;
   /** From then on it counts as unreachable; Infinity once it was reached. */
   #unreachableAt: number;
-  readonly #closed = new AbortController();
+  readonly #owner = { name: "the client", isClosed: false };
 
   /** Use `connect`. */
   constructor(options: ClientOptions) {
@@ -76,8 +76,9 @@ export class KvClient implements AsyncDisposable {
       const to = { host, port, as: "client", expectNodeId: String(id) } as const;
       return connectTo({ ...to, runtime, sockets, clusterId, secret, tls, logger, limits });
     });
-    const owner = { name: "the client", closed: this.#closed.signal };
-    const ends = this.#ends.map((end) => untilClosed(unlessHopeless(groupEnd(end, group), this.#hopeless), owner));
+    const ends = this.#ends.map((end) =>
+      untilClosed(unlessHopeless(groupEnd(end, group), this.#hopeless), this.#owner),
+    );
     this.#clerks = new Clerks(ends, { runtime, onWaiting: this.#onWaiting });
     this.clerk = this.#clerks.make();
     this.users = new ClusterUsers({
@@ -191,7 +192,7 @@ export class KvClient implements AsyncDisposable {
   /** Ends this client's sessions and closes its connections. Calls that have no answer after a second fail (STOPPED). */
   async close(): Promise<void> {
     await this.#clerks[Symbol.asyncDispose]();
-    this.#closed.abort();
+    this.#owner.isClosed = true;
     await Promise.all(this.#ends.map((end) => end.close()));
   }
 

@@ -32,23 +32,20 @@ export function refusalOf(nodes: Iterable<TcpEnd>): RefusedError | null {
 
 /** An end whose calls fail, instead of being tried again for ever, once `hopeless` says why they are in vain. */
 export function unlessHopeless(end: ClientEnd, hopeless: () => Error | null): ClientEnd {
-  return {
-    ...end,
-    call: <Reply>(method: string, args: unknown): Promise<Reply | null> =>
-      end.call<Reply>(method, args).then((reply) => {
-        const reason = reply === null ? hopeless() : null;
-        if (reason !== null) throw reason;
-        return reply;
-      }),
+  const check = <Reply>(reply: Reply | null): Reply | null => {
+    const reason = reply === null ? hopeless() : null;
+    if (reason !== null) throw reason;
+    return reply;
   };
+  return { ...end, call: <Reply>(method: string, args: unknown) => end.call<Reply>(method, args).then(check) };
 }
 
 /** An end for a client that goes with its owner: after that its calls fail, instead of being tried again for ever. */
-export function untilClosed(end: ClientEnd, owner: { readonly name: string; readonly closed: AbortSignal }): ClientEnd {
+export function untilClosed(end: ClientEnd, owner: { readonly name: string; readonly isClosed: boolean }): ClientEnd {
   return {
     ...end,
     call: (method, args) => {
-      if (!owner.closed.aborted) return end.call(method, args);
+      if (!owner.isClosed) return end.call(method, args);
       return Promise.reject(new StoppedError(`${owner.name} was closed before this call had its answer`));
     },
   };

@@ -20,8 +20,8 @@ export class OwnClients {
   readonly #clerks = new Map<string, Clerk>();
   readonly #groupClients = new Map<string, GroupClient<unknown, unknown, unknown>>();
   #isClosing = false;
-  /** Aborted when the clients have had their time to end. */
-  readonly #closed = new AbortController();
+  /** Closed when the clients have had their time to end. */
+  readonly #owner = { name: "the node", isClosed: false };
 
   constructor(options: OwnClientsOptions) {
     this.#options = options;
@@ -50,7 +50,7 @@ export class OwnClients {
     this.#isClosing = true;
     const clients = [...this.#clerks.values(), ...this.#groupClients.values()];
     await Promise.all(clients.map((client) => closeWithin(client, timeoutMs)));
-    this.#closed.abort();
+    this.#owner.isClosed = true;
   }
 
   /** They may send what the clients of other processes may. */
@@ -63,7 +63,6 @@ export class OwnClients {
     if (this.#isClosing) throw new ClosedError();
     const { peers } = this.#options;
     const others = Array.from(peers.endsOf(group.name).values(), (end) => unlessHopeless(end, () => peers.refusal()));
-    const owner = { name: "the node", closed: this.#closed.signal };
-    return [group.localEnd, ...others].map((end) => untilClosed(end, owner));
+    return [group.localEnd, ...others].map((end) => untilClosed(end, this.#owner));
   }
 }

@@ -26,6 +26,8 @@ export interface ServiceCallOptions extends CallOptions {
   readonly waits?: boolean;
   /** It belongs to a `whole` that began before the client was closed, and is not refused. */
   readonly isPart?: boolean;
+  /** Gets the call, for `endEarly`. Cheaper than a signal for a caller that asks again and again. */
+  readonly onBegin?: (call: Call) => void;
 }
 
 export const DISPOSE_TIMEOUT_MS = 1000;
@@ -152,13 +154,18 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
         isHeld: false,
         isOver: false,
       };
-      call.release = watchLimits(this.#clock, name, options, (error) =>
-        endEarly(call, (maybeApplied) => error(maybeApplied, this.#heard())),
-      );
+      if (options.signal !== undefined || options.timeoutMs !== undefined) this.#limit(call, name, options);
+      options.onBegin?.(call);
       this.#waiting++;
       if (options.waits === true) this.#endless.add(call);
       this.begin(call);
     });
+  }
+
+  #limit(call: Call, name: string, options: CallOptions): void {
+    call.release = watchLimits(this.#clock, name, options, (error) =>
+      endEarly(call, (maybeApplied) => error(maybeApplied, this.#heard())),
+    );
   }
 
   /**

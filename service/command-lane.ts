@@ -1,11 +1,11 @@
 import { EncodeError, KvraftError, type Runtime } from "../runtime/index.js";
 import { RemoteError } from "../labrpc/index.js";
+import { decodeAnswer, type Answer } from "./answers.js";
 import { fail, settle, type Call } from "./call.js";
 import { drawToken } from "./entries.js";
 import { LostAnswerError, NotPermittedError, SessionExpiredError } from "./errors.js";
 import { hasEnded, Lane, type LaneOptions, type Request } from "./lane.js";
 import { LEAVE, Status, type Denial, type Reply } from "./messages.js";
-import { decodeAnswer, type Answer } from "./sessions.js";
 
 /**
  * A session that was idle for long may have been dropped for others, and a command in it could only end in an error. So after

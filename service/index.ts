@@ -1,4 +1,5 @@
-export type { Call } from "./call.js";
+export type { Answer } from "./answers.js";
+export { endEarly, type Call } from "./call.js";
 export { Client, DISPOSE_TIMEOUT_MS, type ClientOptions, type ServiceCallOptions } from "./client.js";
 export { EntryKind, MAX_COMMANDS, type Check, type Entry, type RequestArgs, type Slot } from "./entries.js";
 export {
@@ -24,6 +25,6 @@ export {
   type ReadMode,
   type ServiceOptions,
 } from "./server.js";
-export { Sessions, type Answer, type Answers, type OldFormat, type SessionRow } from "./sessions.js";
+export { Sessions, type Answers, type OldFormat, type SessionRow } from "./sessions.js";
 export { NO_LIMITS } from "./state-machine.js";
 export type { ApplyContext, Place, Replicated, StateLimits, StateMachine } from "./state-machine.js";

@@ -18,6 +18,17 @@ export interface Request {
   firstSeq: number;
 }
 
+/** One copy of a request, sent to one server. */
+interface Copy {
+  /** The same for all copies of a request. */
+  readonly key: unknown;
+  readonly servers: Servers;
+  readonly target: number;
+  readonly askedAt: number;
+  readonly resolve: (reply: Reply | null) => void;
+  readonly reject: (error: Error) => void;
+}
+
 /** What lanes to the same servers share. */
 export interface LaneOptions {
   /** The full name of each method. */
@@ -89,8 +100,6 @@ export abstract class Lane implements Carrier {
   /** Since when the request has been under way; Infinity while there is none. */
   #begunAt = Infinity;
   #waitingTimer: TimerHandle | undefined;
-  /** Since when it waits for a reply; Infinity while it does not. */
-  #askedAt = Infinity;
   /** The end that it asked last, and the number of the server that this one believes to lead. */
   #asked = 0;
   #hint: number | null = null;
@@ -98,12 +107,11 @@ export abstract class Lane implements Carrier {
   #detours = 0;
   /** Servers whose state machine has stopped. */
   readonly #stopped = new Map<number, boolean>();
-  /** The request that waits for a reply. */
-  #open: { readonly key: unknown; readonly resolve: (reply: Reply | null) => void } | null = null;
+  /** The copy that waits for a reply. */
+  #open: Copy | null = null;
   /** A reply to a copy that was given up, which came while no other one waited. */
   #late: { readonly key: unknown; readonly reply: Reply } | null = null;
-  /** Ends the wait for a reply, or a pause, before its time. */
-  #interrupt: (() => void) | undefined;
+  #endPause: (() => void) | undefined;
 
   /** `isForOne`: it carries one question at a time, whose answer may take long. */
   constructor(options: LaneOptions, isForOne = false) {
@@ -150,7 +158,9 @@ export abstract class Lane implements Carrier {
 
   /** Where nobody waits for the request any more, the next one may go. */
   onLimit(): void {
-    if (this.#request !== undefined && hasEnded(this.#request)) this.#interrupt?.();
+    if (this.#request === undefined || !hasEnded(this.#request)) return;
+    this.#endPause?.();
+    this.#take(null);
   }
 
   /** Ends all calls that are here. */
@@ -223,8 +233,9 @@ export abstract class Lane implements Carrier {
       count++;
     }
     this.#queuedBytes -= bytes;
+    const calls = this.#queue.splice(0, count);
     // Calls that have ended are not sent, and take no number.
-    return { calls: this.#queue.splice(0, count).filter((call) => !call.isOver), firstSeq: 0 };
+    return { calls: calls.some((call) => call.isOver) ? calls.filter((call) => !call.isOver) : calls, firstSeq: 0 };
   }
 
   #isDone(request: Request): Promise<boolean> | true {
@@ -247,10 +258,10 @@ export abstract class Lane implements Carrier {
     if ((this.isForOne && hasEnded(request)) || !this.turnAway(request) || hasEnded(request)) return;
     this.#detours = 0;
     await new Promise<void>((resolve) => {
-      this.#interrupt = resolve;
+      this.#endPause = resolve;
       clock.setTimeout(resolve, this.#backoff.next());
     });
-    this.#interrupt = undefined;
+    this.#endPause = undefined;
   }
 
   /** The server that was asked is of no use. Returns whether it is time to pause. */
@@ -270,48 +281,48 @@ export abstract class Lane implements Carrier {
     this.#late = null;
     if (late !== null && late.key === key) return Promise.resolve(late.reply);
     const { clock, servers } = this.options;
-    const { ends, route, lastWords } = servers;
-    const { target } = route;
+    const { target } = servers.route;
     this.#asked = target;
     this.#hint = null;
     const askedAt = clock.now();
-    lastWords.asked(target, askedAt);
-    this.#askedAt = askedAt;
+    servers.lastWords.asked(target, askedAt);
     this.#patienceTimer ??= clock.setTimeout(this.#onPatience, this.#patienceMs);
-    // Callbacks instead of async functions: every call of every client passes here.
-    return new Promise<Reply | null>((resolve, reject) => {
-      let isOver = false;
-      const end = (): void => {
-        isOver = true;
-        this.#interrupt = undefined;
+    return new Promise((resolve, reject) =>
+      this.#send({ key, servers, target, askedAt, resolve, reject }, method, args),
+    );
+  }
+
+  /** Every call of every client passes here, and may wait for long. So a copy holds few functions, and not its arguments. */
+  #send(copy: Copy, method: string, args: unknown): void {
+    this.#open = copy;
+    (copy.servers.ends[copy.target] as ClientEnd).call<Reply>(method, args).then(
+      (reply) => this.#onReply(copy, reply),
+      (error: Error) => {
+        if (this.#open !== copy) return;
         this.#open = null;
-        this.#askedAt = Infinity;
-      };
-      const take = (reply: Reply | null): void => {
-        end();
-        const stopped = reply === null ? null : this.#learn(reply);
-        if (stopped === null) resolve(reply);
-        else reject(stopped);
-      };
-      this.#interrupt = () => take(null);
-      this.#open = { key, resolve: take };
-      (ends[target] as ClientEnd).call<Reply>(method, args).then(
-        (reply) => {
-          lastWords.answered(target, reply);
-          if (reply !== null && route.target === target) route.learn(reply[1]);
-          if (reply?.[0] === Status.ok) this.#learnPatience(clock.now() - askedAt);
-          if (!isOver) take(reply);
-          else if (reply?.[0] !== Status.ok) return;
-          else if (this.#open !== null && this.#open.key === key) this.#open.resolve(reply);
-          else if (this.#request !== undefined) this.#late = { key, reply };
-        },
-        (error: Error) => {
-          if (isOver) return;
-          end();
-          reject(error);
-        },
-      );
-    });
+        copy.reject(error);
+      },
+    );
+  }
+
+  #onReply(copy: Copy, reply: Reply | null): void {
+    const { key, target, servers } = copy;
+    servers.lastWords.answered(target, reply);
+    if (reply !== null && servers.route.target === target) servers.route.learn(reply[1]);
+    if (reply?.[0] === Status.ok) this.#learnPatience(this.options.clock.now() - copy.askedAt);
+    if (this.#open === copy) this.#take(reply);
+    else if (reply?.[0] !== Status.ok) return;
+    else if (this.#open !== null && this.#open.key === key) this.#take(reply);
+    else if (this.#request !== undefined) this.#late = { key, reply };
+  }
+
+  /** Ends the wait for a reply, if there is one. */
+  #take(reply: Reply | null): void {
+    const copy = this.#open;
+    this.#open = null;
+    const stopped = reply === null ? null : this.#learn(reply);
+    if (stopped === null) copy?.resolve(reply);
+    else copy?.reject(stopped);
   }
 
   /** What an answer says about the servers. An error where it is in vain to ask any other. */
@@ -335,16 +346,16 @@ export abstract class Lane implements Carrier {
   /** One timer serves all calls: when it rings for one that is long answered, it is set anew for the present one. */
   readonly #onPatience = (): void => {
     this.#patienceTimer = undefined;
-    if (this.#askedAt === Infinity) return;
+    if (this.#open === null) return;
     const { clock } = this.options;
-    const left = this.#askedAt + this.#patienceMs - clock.now();
+    const left = this.#open.askedAt + this.#patienceMs - clock.now();
     if (left > 0) {
       this.#patienceTimer = clock.setTimeout(this.#onPatience, left);
       return;
     }
     // Not the server but the network may be this slow; then it takes more patience to ever get an answer.
     this.#patienceMs = Math.min(this.#patienceMs * 2, MAX_PATIENCE_MS);
-    this.#interrupt?.();
+    this.#take(null);
   };
 }
 

@@ -1,9 +1,9 @@
 import { RemoteError } from "../labrpc/index.js";
+import { decodeAnswer } from "./answers.js";
 import { fail, settle, type Call } from "./call.js";
 import { deny, isAnswerTooLarge, isOfOne } from "./command-lane.js";
 import { hasEnded, Lane, type Request } from "./lane.js";
 import { Status, type Reply } from "./messages.js";
-import { decodeAnswer } from "./sessions.js";
 
 /** Carries questions, which change nothing and need no session. */
 export class QuestionLane extends Lane {

@@ -79,7 +79,7 @@ export class Rsm<E, R> {
   #leastLogBytes = 0;
   #snapshotBytes = 0;
   #saving: Promise<void> | null = null;
-  /** Ends when the state is that of the snapshot with which this server has started. */
+  /** Ends when the state is that of the snapshot that this server started with, or received. */
   #restoring: Promise<void> | null = null;
   #failure: Error | null = null;
 
@@ -121,6 +121,11 @@ export class Rsm<E, R> {
   /** Entries that were submitted here and are not applied yet, and their bytes. */
   get pending(): { readonly entries: number; readonly bytes: number } {
     return { entries: this.#waiters.size, bytes: this.#pendingBytes };
+  }
+
+  /** The state machine is restoring a snapshot, and must not be asked anything. */
+  get isRestoring(): boolean {
+    return this.#restoring !== null;
   }
 
   /** Why the state machine stopped; null while it works. */
@@ -251,7 +256,9 @@ export class Rsm<E, R> {
 
   async #install(message: ApplyMsg & { type: "snapshot" }): Promise<void> {
     const data = message.data ?? new Bulk([message.snapshot]);
-    await this.#restore(data, message.index, `the snapshot up to entry ${message.index}`);
+    this.#restoring = this.#restore(data, message.index, `the snapshot up to entry ${message.index}`) ?? null;
+    await this.#restoring;
+    this.#restoring = null;
     this.#lastApplied = message.index;
     this.#snapshotBytes = data.length;
     // Their commands may be in it or not; the results are gone in either case.

@@ -8,15 +8,16 @@ import {
 } from "../runtime/index.js";
 import { makeService, type Caller, type ClientEnd, type Service } from "../labrpc/index.js";
 import { NotLeaderError, type ReplicatedLog } from "../consensus/index.js";
-import { sizeOf } from "../storage/index.js";
+import { replyWith } from "./answers.js";
 import { END_SESSION, EntryKind, parseFields, parseList, parseRequest, REGISTER } from "./entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "./entries.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "./errors.js";
 import { LEAVE, Method, Status, type Denial, type Reply } from "./messages.js";
+import { Questions } from "./questions.js";
 import { Rsm, type ServerOptions } from "./rsm.js";
 import { SessionQueue } from "./session-queue.js";
-import { encodeAnswer, FIRST_RULES, SESSION_IDLE_MS, Sessions } from "./sessions.js";
-import type { Answer, Answers, OldFormat } from "./sessions.js";
+import { FIRST_RULES, SESSION_IDLE_MS, Sessions } from "./sessions.js";
+import type { Answers, OldFormat } from "./sessions.js";
 import { NO_LIMITS, writtenLimits } from "./state-machine.js";
 import type { Replicated, StateLimits, StateMachine } from "./state-machine.js";
 
@@ -60,8 +61,6 @@ export interface ServiceOptions<C, R, Q, A> extends ServerOptions {
 }
 
 export const DEFAULT_MAX_SESSIONS = 10_000;
-/** A single answer may take more; a frame of the transport is much larger. */
-const MAX_REPLY_BYTES = 4 << 20;
 const ANYTHING: Check = () => true;
 /** The time in the log is at most so much behind the leader's clock, as a part of the time after which sessions are idle. */
 const TIME_PART = 1 / 6;
@@ -76,10 +75,6 @@ interface UnderWay {
   readonly reply: Promise<Reply>;
 }
 
-/** What the store answers: quicker copied than encoded. */
-const isItem = (answer: unknown): answer is [string, number] =>
-  Array.isArray(answer) && answer.length === 2 && typeof answer[0] === "string" && typeof answer[1] === "number";
-
 /** One server of a replicated service. */
 export class ReplicatedService<C, R, Q, A> {
   /** Its replicated log, whose own service must be registered beside `service`. */
@@ -87,10 +82,8 @@ export class ReplicatedService<C, R, Q, A> {
   /** What clients and the other servers call. */
   readonly service: Service;
   readonly #peers: readonly ClientEnd[];
-  readonly #machine: StateMachine<C, R, Q, A>;
   readonly #state: Sessions<C, R>;
   readonly #rsm: Rsm<Entry<C>, Answers>;
-  readonly #readMode: ReadMode;
   readonly #newestRules: number;
   #isRaisingRules = false;
   readonly #clock: Clock;
@@ -127,8 +120,6 @@ export class ReplicatedService<C, R, Q, A> {
       throw new InvalidArgumentError(`maxSessions must be a whole number from 1 on, not ${String(maxSessions)}`);
     }
     this.#peers = servers.filter((_, i) => i !== me);
-    this.#machine = stateMachine;
-    this.#readMode = readMode;
     this.#newestRules = newestRules;
     this.#clock = runtime.clock;
     this.#limits = limits;
@@ -141,6 +132,12 @@ export class ReplicatedService<C, R, Q, A> {
     this.raft = this.#rsm.log;
     this.#queue = new SessionQueue(runtime.clock);
     this.raft.onStateChange(() => this.#queue.callAll());
+    const answerer = new Questions(stateMachine, {
+      id: this.raft.id,
+      clock: runtime.clock,
+      isRestoring: () => this.#rsm.isRestoring,
+      confirm: () => (readMode === "log" ? this.#passLog() : this.#passBarrier()),
+    });
     this.service = makeService(name, {
       [Method.register]: (args) => {
         const [token] = parseFields(args, REGISTER) as [string];
@@ -162,7 +159,8 @@ export class ReplicatedService<C, R, Q, A> {
         const [list, isAlone] = Array.isArray(args) ? (args as unknown[]) : [];
         const questions = parseList(list, isQuestion) as readonly Q[];
         const why = (question: Q, by: Caller): string | null => guard!.question(by, question);
-        return this.#denial(guard && why, questions, caller) ?? this.#ask(questions, isAlone === true, caller);
+        const refusal = this.#denial(guard && why, questions, caller) ?? this.#elsewhere();
+        return refusal ?? answerer.ask(questions, isAlone === true, caller);
       },
       [Method.rules]: (): Reply => [Status.ok, this.raft.id, [newestRules]],
     });
@@ -284,7 +282,7 @@ export class ReplicatedService<C, R, Q, A> {
   }
 
   readonly #onAnswers = (answers: Answers): Reply => {
-    return answers === null ? [Status.expired, this.raft.id] : this.#reply(answers);
+    return answers === null ? [Status.expired, this.raft.id] : replyWith(this.raft.id, answers);
   };
 
   /**
@@ -347,51 +345,15 @@ export class ReplicatedService<C, R, Q, A> {
 
   // ---- questions ----------------------------------------------------------------------------------------------------------
 
-  async #ask(questions: readonly Q[], isAlone: boolean, caller: Caller | undefined): Promise<Reply> {
-    const elsewhere = this.#elsewhere();
-    if (elsewhere !== null) return elsewhere;
-    if (this.#readMode === "log") {
-      const passed = await this.#propose([EntryKind.pass]);
-      if (passed[0] !== Status.ok) return passed;
-    } else {
-      try {
-        await this.#rsm.read(() => {});
-      } catch (error) {
-        return this.#refuse(error);
-      }
-    }
-    if (isAlone) {
-      const answer = this.#machine.query(questions[0] as Q);
-      if (answer instanceof Promise) caller?.onRest?.();
-      return [Status.ok, this.raft.id, [encodeAnswer(await answer)]];
-    }
-    const open: number[] = [];
-    const answers = questions.map((question, i) => {
-      try {
-        const answer = this.#machine.query(question);
-        if (!(answer instanceof Promise))
-          return isItem(answer) ? ([answer[0], answer[1]] as const) : encodeAnswer(answer ?? null);
-        answer.catch(() => {});
-      } catch {
-        // The client who asked this hears of it when it asks alone.
-      }
-      open.push(i);
-      return null;
-    });
-    return this.#reply(answers, open);
+  #passLog(): Promise<Reply | null> {
+    return this.#propose([EntryKind.pass]).then((reply) => (reply[0] === Status.ok ? null : reply));
   }
 
-  /** As many answers as one reply carries, but always one. Who wants the rest asks again. */
-  #reply(answers: readonly (Answer | readonly [string, number])[], open: readonly number[] = []): Reply {
-    if (answers.length === 1 && open.length === 0) return [Status.ok, this.raft.id, answers];
-    let bytes = 0;
-    // The first ones: the sum only grows.
-    const told = answers.filter((answer, i) => {
-      bytes += sizeOf(answer);
-      return i === 0 || bytes <= MAX_REPLY_BYTES;
-    });
-    return open.length === 0 ? [Status.ok, this.raft.id, told] : [Status.ok, this.raft.id, told, open];
+  #passBarrier(): Promise<Reply | null> {
+    return this.#rsm.read(() => null).catch((error: unknown) => this.#refuse(error));
   }
+
+  // ---- refusals -----------------------------------------------------------------------------------------------------------
 
   /** What most calls to a follower come to, without the cost of an error that says so. */
   #elsewhere(): Reply | null {

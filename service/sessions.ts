@@ -1,15 +1,10 @@
-import { decode, encode, EncodeError, InvariantError } from "../runtime/index.js";
+import { decode, encode, InvariantError } from "../runtime/index.js";
+import { bytesOf, keep, type Answer } from "./answers.js";
 import { ByUse, Linked } from "./by-use.js";
 import { EntryKind, type Entry, type Proof, type Slot } from "./entries.js";
 import { limitsIn, NO_LIMITS, writtenLimits } from "./state-machine.js";
 import type { ApplyContext, Place, Replicated, StateLimits, StateMachine, WrittenLimits } from "./state-machine.js";
 import type { SnapshotParts } from "./parts.js";
-
-/**
- * The part of an answer that is kept: a number as it is, anything else as the bytes of `encode`, so that it cannot change with the
- * state machine. null: a command of this number was applied or given up, but its answer is not known any more.
- */
-export type Answer = number | Uint8Array | null;
 
 /**
  * The result of an entry: answers, or the id of a new session. Null if nothing was done, because there is no such session or no
@@ -304,29 +299,4 @@ function* allParts(head: Uint8Array, rows: readonly SessionRow[], state: Iterabl
 
 function isRules(entry: unknown): boolean {
   return Array.isArray(entry) && entry[0] === EntryKind.rules;
-}
-
-/** At once, for what a state machine returns may change with its state. @throws EncodeError */
-export function encodeAnswer(answer: unknown): number | Uint8Array {
-  // A copy: the bytes of `encode` are a part of something larger, and these may be kept for long.
-  return typeof answer === "number" ? answer : new Uint8Array(encode(answer, "the answer"));
-}
-
-export function decodeAnswer(answer: unknown): unknown {
-  return answer instanceof Uint8Array ? decode(answer) : answer;
-}
-
-function keep(answer: unknown): Answer {
-  try {
-    return encodeAnswer(answer);
-  } catch (error) {
-    if (error instanceof EncodeError) return null;
-    throw error;
-  }
-}
-
-function bytesOf(answers: readonly Answer[]): number {
-  let bytes = 0;
-  for (const answer of answers) if (answer instanceof Uint8Array) bytes += answer.length;
-  return bytes;
 }

@@ -57,6 +57,11 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    * later commands; it then holds up nobody else.
    */
   query(question: Q): A | Promise<A>;
+  /**
+   * Returns whether the answer is right even if other servers have applied later commands, as for a question about the past. The
+   * leader then answers without asking a majority. Default: false.
+   */
+  isTimeless?(question: Q): boolean;
   /** The whole state in as many parts as it likes. Each is copied before the next one is asked for. */
   snapshot(): Iterable<Uint8Array>;
   /**

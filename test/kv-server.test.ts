@@ -2,7 +2,8 @@ import { describe, expect, test } from "vitest";
 
 import { OpKind, startKVServer } from "../kvraft/index.js";
 import type { KVServer, KVServerOptions, WriteOp } from "../kvraft/index.js";
-import { MAX_COMMANDS, Status } from "../service/index.js";
+import { QuestionKind } from "../kvraft/commands.js";
+import { MAX_COMMANDS, NO_LIMITS, Status } from "../service/index.js";
 import type { Reply } from "../service/index.js";
 import { forSeeds } from "./harness/seeds.js";
 import { ServiceCluster } from "../labs/service-cluster.js";
@@ -102,7 +103,7 @@ describe("kv server: the RPCs", () => {
     forSeeds(10, async (runtime) => {
       const cluster = kvCluster(runtime, 3);
       const leader = await cluster.leader();
-      expect(await call(cluster, leader, "Ask", [["x"]])).toEqual([Status.ok, leader, [Uint8Array.of(0xc0)]]);
+      expect(await call(cluster, leader, "Ask", [["x"]])).toEqual([Status.ok, leader, [null]]);
       cluster.isolate(leader);
       const stuck = track(call(cluster, leader, "Ask", [["x"]]));
       await runtime.clock.sleep(400);
@@ -110,6 +111,41 @@ describe("kv server: the RPCs", () => {
       await runtime.clock.sleep(5000);
       expect(stuck.value).toEqual([Status.notLeader, leader, null]);
       expect(await call(cluster, leader, "Ask", [["x"]])).toEqual([Status.notLeader, leader, null]);
+    }));
+
+  test("questions about the past need no majority, but a leader that was cut off soon stops answering them", () =>
+    forSeeds(5, async (runtime) => {
+      const limits = { ...NO_LIMITS, historyBytes: 10_000 };
+      const cluster = kvCluster(runtime, 3, { config: { checkQuorum: false }, limits });
+      const leader = await cluster.leader();
+      await call(cluster, leader, "Request", [
+        await register(cluster, leader),
+        TOKEN,
+        1,
+        [put("x", "a"), put("x", "b")],
+      ]);
+      const entry = (at: number): unknown => [QuestionKind.entry, "x", at];
+      const list = (at: number): unknown => [QuestionKind.list, "", "", "", 0, false, at];
+      const changes = (from: number): unknown => [QuestionKind.changes, "", from];
+      const ask = (...questions: unknown[]): Promise<Reply> => call(cluster, leader, "Ask", [questions]);
+      await ask(entry(1));
+      cluster.isolate(leader);
+      const [first, second] = [
+        ["x", "a", 1, 1, 1],
+        ["x", "b", 2, 1, 2],
+      ];
+      const past = track(ask(entry(1), list(2), changes(2)));
+      const ofNow = ["x", entry(0), entry(3), list(0), list(3), changes(0), [QuestionKind.keepLease, 1]];
+      const stuck = ofNow.map((question) => track(ask(entry(1), question)));
+      await runtime.clock.sleep(200);
+      expect(past.value?.[2]).toEqual([
+        [1, first],
+        [2, [second], false],
+        [3, [[2, second]]],
+      ]);
+      stuck.push(track(ask(changes(2))));
+      await runtime.clock.sleep(3000);
+      expect(stuck.filter(({ settled }) => settled)).toEqual([]);
     }));
 
   test("a write in the minority waits, and is told to try again once the term changes", () =>
@@ -146,7 +182,7 @@ describe("kv server: the RPCs", () => {
         await cluster.leader();
         await eventually(runtime, () => cluster.node(0).raft.status().commitIndex === 1);
         const { lastIndex } = cluster.node(0).raft.status();
-        expect(await call(cluster, 0, "Ask", [["x"]])).toEqual([Status.ok, 0, [Uint8Array.of(0xc0)]]);
+        expect(await call(cluster, 0, "Ask", [["x"]])).toEqual([Status.ok, 0, [null]]);
         expect(cluster.node(0).raft.status().lastIndex - lastIndex).toBe(readMode === "log" ? 3 : 0);
         cluster.shutdownAll();
       }

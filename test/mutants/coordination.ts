@@ -14,6 +14,7 @@ const WATCHERS = "kvraft/watchers.ts";
 const leases = ["test/kv-leases.test.ts"];
 const COORDINATION = "test/kv-coordination.test.ts";
 const RECIPES = "test/kv-recipes.test.ts";
+const RPCS = "test/kv-server.test.ts";
 const DETACH = "      this.#detach(own);\n";
 const ANSWER = "return changes.length > 0 ? pageOf(changes, next) :";
 
@@ -117,6 +118,21 @@ const told = (name: string, mistake: string, script: string, ...edits: readonly 
 });
 
 const toldMutants: readonly Mutant[] = [
+  told("future-counts-as-past", "a deposed leader answers a read at a revision that it does not have", RPCS, [
+    STORE,
+    "(revision <= this.#revision || question[0] === QuestionKind.changes)",
+    "true",
+  ]),
+  told("one-timeless-question-is-enough", "a read skips the majority if it travels with one about the past", RPCS, [
+    "service/questions.ts",
+    "questions.every(",
+    "questions.some(",
+  ]),
+  told("leader-trusted-for-ever", "a leader that is cut off keeps its watchers", RPCS, [
+    "service/questions.ts",
+    "TRUSTED_MS = 100;",
+    "TRUSTED_MS = Infinity;",
+  ]),
   told("compare-reads-without-end", "one request makes all servers keep gigabytes as its answer", COORDINATION, [
     STORE,
     "const isTooMuch = readBytes > MAX_READ_BYTES;",
@@ -130,12 +146,12 @@ const toldMutants: readonly Mutant[] = [
   ),
   told("reads-at-two-revisions", "reads of a transaction that overlap see different revisions", COORDINATION, [
     TRANSACTION,
-    "if (revision !== (this.#revision ??= revision)) [revision, row] = await this.#read(key);\n    if (revision !== this.#revision)",
+    "if (revision !== (this.#revision ??= revision)) [revision, row] = remembered(await this.#read(key));\n    if (revision !== this.#revision)",
     "this.#revision ??= revision;\n    if (this.#revision < 0)",
   ]),
   told("endless-body-has-no-limit", "a transaction whose function waits for something else never ends", COORDINATION, [
     TRANSACTION,
-    "await unlessAborted(steps.signal, async () => body(attempt))",
+    "await unlessAborted(steps.signal, () => body(attempt))",
     "await body(attempt)",
   ]),
   told("job-stands-in-another-line", "what is known of the job a/b counts as somebody in the line of a", RECIPES, [
@@ -168,8 +184,8 @@ const transactionMutants: readonly Mutant[] = [
   ]),
   seen("transaction-ignores-absent-keys", "a transaction does not check that a key is still absent", 400, [
     TRANSACTION,
-    "Array.from(this.#seen, ",
-    "Array.from([...this.#seen].filter(([, modified]) => modified > 0), ",
+    "of this.#seen) conditions",
+    "of this.#seen) if (modified > 0) conditions",
   ]),
   seen("transaction-checks-nothing", "a transaction writes although others have changed what it read", 400, [
     CLERK,
@@ -226,8 +242,8 @@ const lockMutants: readonly Mutant[] = [
   ]),
   seen("lease-lost-in-silence", "nobody hears that a lease has ended", 400, [
     LEASE,
-    "    this.#stop();\n    this.#lost.abort(this.#terms.lossOf());\n",
-    "    this.#stop();\n",
+    "    this.#isLost = true;\n    this.#lost.abort(this.#terms.lossOf());\n",
+    "    if (this.isClosed) this.#lost.abort(this.#terms.lossOf());\n",
   ]),
   seen("waiter-misses-the-release", "who waits for a lock misses a release right after it has looked", 1500, [
     LOCK,
@@ -238,7 +254,7 @@ const lockMutants: readonly Mutant[] = [
     name: "late-lock",
     mistake: "a client gets a lock by an answer so late that others may have it",
     edits: [
-      [LEASE, "    if (this.#isLate || this.signal.aborted) return false;\n", ""],
+      [LEASE, "    if (this.#isLate || this.#isLost) return false;\n", ""],
       [LEASE, "    if (this.#isLate) await this.#keep(signal);\n", ""],
     ],
     scripts: leases,

@@ -248,7 +248,7 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "answers-of-a-later-moment",
     mistake: "a question is answered with a part of the state, which changes before the answer is sent",
-    edits: [["service/server.ts", ": encodeAnswer(answer ?? null);", ": (answer as never);"]],
+    edits: [["service/questions.ts", "return copyAnswer(answer ?? null);", "return answer as never;"]],
     scripts: ["test/service.test.ts"],
     note: "the answers of the store are made for each question",
   },

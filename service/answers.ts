@@ -1,0 +1,74 @@
+import { decode, encode, EncodeError, isWellFormed } from "../runtime/index.js";
+import { sizeOf, type Field } from "../storage/index.js";
+import { Status, type Reply } from "./messages.js";
+
+// An answer of a state machine may be a part of its state, and change with it. So it is copied at once.
+
+/**
+ * An answer as a session keeps it: a number as it is, anything else as the bytes of `encode`. null: a command of this number was
+ * applied or given up, but its answer is not known any more.
+ */
+export type Answer = number | Uint8Array | null;
+
+/** Deeper lists are encoded, which also detects those that contain themselves. */
+const MAX_COPIED_DEPTH = 5;
+
+/** A single answer may take more; a frame of the transport is much larger. */
+const MAX_REPLY_BYTES = 4 << 20;
+
+/** Replies with as many answers as fit, but always one. The client asks again for the rest. */
+export function replyWith(server: number, answers: readonly Field[], open: readonly number[] = []): Reply {
+  if (answers.length === 1 && open.length === 0) return [Status.ok, server, answers];
+  let bytes = 0;
+  // The first ones: the sum only grows.
+  const told = answers.filter((answer, i) => {
+    bytes += sizeOf(answer);
+    return i === 0 || bytes <= MAX_REPLY_BYTES;
+  });
+  return open.length === 0 ? [Status.ok, server, told] : [Status.ok, server, told, open];
+}
+
+/** Copies the answer to a question. Lists of numbers and texts stay lists, so they are encoded only once. @throws EncodeError */
+export function copyAnswer(answer: unknown): Field {
+  const copy = copyPlain(answer, 0);
+  return copy === undefined ? encodeAnswer(answer) : copy;
+}
+
+/** Returns undefined if the value holds anything but lists, texts, numbers, booleans and null. */
+function copyPlain(value: unknown, depth: number): Field | undefined {
+  if (typeof value === "number" || typeof value === "boolean" || value === null) return value;
+  if (typeof value === "string") return isWellFormed(value) ? value : undefined;
+  if (!Array.isArray(value) || value.constructor !== Array || depth === MAX_COPIED_DEPTH) return undefined;
+  const copy = new Array<Field>(value.length);
+  for (let i = 0; i < copy.length; i++) {
+    const element = copyPlain(value[i], depth + 1);
+    if (element === undefined) return undefined;
+    copy[i] = element;
+  }
+  return copy;
+}
+
+function encodeAnswer(answer: unknown): number | Uint8Array {
+  // A copy: the bytes of `encode` are a part of something larger, and these may be kept for long.
+  return typeof answer === "number" ? answer : new Uint8Array(encode(answer, "the answer"));
+}
+
+export function decodeAnswer(answer: unknown): unknown {
+  return answer instanceof Uint8Array ? decode(answer) : answer;
+}
+
+/** Copies the answer to a command; null if it cannot be carried. */
+export function keep(answer: unknown): Answer {
+  try {
+    return encodeAnswer(answer);
+  } catch (error) {
+    if (error instanceof EncodeError) return null;
+    throw error;
+  }
+}
+
+export function bytesOf(answers: readonly Answer[]): number {
+  let bytes = 0;
+  for (const answer of answers) if (answer instanceof Uint8Array) bytes += answer.length;
+  return bytes;
+}
