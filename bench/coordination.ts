@@ -12,7 +12,7 @@ import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
 import { percentile } from "./figures.js";
 import { finding, findingsTable, type Finding } from "./goals.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
-import { etcdSide, kvraftSide, ratioOf, takeTurn, type Turn } from "./sides.js";
+import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, type Turn } from "./sides.js";
 import { measureWatches } from "./watches.js";
 
 const BUILD = fileURLToPath(new URL("..", import.meta.url));
@@ -53,6 +53,7 @@ async function besideEtcd(): Promise<Finding[]> {
   if (!(await hasEtcd())) return [finding(`beside etcd: not measured, because ${PACKAGES} are not all installed`, "")];
   await using own = await kvraftSide("kvraft", BUILD, options.dir);
   await using etcd = await etcdSide(options.dir);
+  for (const side of [own, etcd]) await warmUp(side, 2 * seconds);
   const turns = { put: [] as Turn[], lock: [] as Turn[], transaction: [] as Turn[] };
   for (let round = 0; round <= Number(options.rounds); round++) {
     for (const mix of MIXES) {

@@ -11,7 +11,7 @@ import { parseArgs } from "node:util";
 import { table } from "../cli/table.js";
 import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
 import { percentile } from "./figures.js";
-import { etcdSide, kvraftSide, processorTime, ratioOf, takeTurn } from "./sides.js";
+import { etcdSide, kvraftSide, processorTime, ratioOf, takeTurn, warmUp } from "./sides.js";
 import type { Side, SideFigures, SideLoad, Turn } from "./sides.js";
 
 const BUILD = fileURLToPath(new URL("..", import.meta.url));
@@ -24,7 +24,9 @@ const HELP = `npm run bench:etcd -- [options]
   --mixes put,get        gets are linearizable; there are also lock and transaction
   --seconds 1            of each turn, after a quarter of that to warm up
   --rounds 10            each side has so many turns with each load
+  --warm-up 10           seconds of load for each side before all that, in which V8 compiles; 0 measures fresh processes
   --busy 0               other programs that run meanwhile, each of which keeps a core busy
+  --delay 0              milliseconds from node to node; only beside another version
   --dir build/bench      where the data are, on a disk; removed afterwards
 `;
 
@@ -35,7 +37,9 @@ const { values: options } = parseArgs({
     mixes: { type: "string", default: "put,get" },
     seconds: { type: "string", default: "1" },
     rounds: { type: "string", default: "10" },
+    "warm-up": { type: "string", default: "10" },
     busy: { type: "string", default: "0" },
+    delay: { type: "string", default: "0" },
     dir: { type: "string", default: "build/bench" },
     help: { type: "boolean", default: false },
   },
@@ -81,11 +85,15 @@ function startPrograms(count: number): ChildProcess[] {
 async function main(): Promise<void> {
   const { rival, dir } = options;
   if (rival === "etcd" && !(await hasEtcd())) throw new Error(`install ${PACKAGES}, or name another --rival`);
+  const delayMs = Number(options.delay);
+  if (rival === "etcd" && delayMs > 0) throw new Error("--delay needs another version as --rival");
   mkdirSync(dir, { recursive: true });
+  await using own = await kvraftSide("kvraft", BUILD, dir, delayMs);
+  await using other =
+    rival === "etcd" ? await etcdSide(dir) : await kvraftSide("the other version", rival, dir, delayMs);
+  for (const side of [own, other]) await warmUp(side, Number(options["warm-up"]));
   const programs = startPrograms(Number(options.busy));
   const before = processorTime();
-  await using own = await kvraftSide("kvraft", BUILD, dir);
-  await using other = rival === "etcd" ? await etcdSide(dir) : await kvraftSide("the other version", rival, dir);
   const rows = [["load", "", `ratio (spread)`, `operations a second`, "p99 in ms", "processor µs for one"]];
   for (const text of options.loads.split(",")) {
     const [clients, connections = 1] = text.split("x").map(Number) as [number, number?];

@@ -72,15 +72,23 @@ export async function takeTurn(
   return [first ?? (await own.measure(load, seconds)), ofOther];
 }
 
+/** V8 optimizes the path of a message after some thousand messages. A single client causes most of them in a given time. */
+export async function warmUp(side: Side, seconds: number): Promise<void> {
+  if (seconds === 0) return;
+  await side.measure({ mix: "get", clients: 1, connections: 1 }, seconds * 0.2);
+  await side.measure({ mix: "put", clients: 1, connections: 1 }, seconds * 0.8);
+}
+
 export const ratioOf = ([own, other]: Turn): number => own.perSecond / other.perSecond;
 
-/** What is compiled in `build`, of this or another version, nodes and client: three `kvraft serve`. */
-export async function kvraftSide(name: string, build: string, folder: string): Promise<Side> {
+/** Runs three `kvraft serve` and their client from `build`, of this or another version. `delayMs`: between the nodes. */
+export async function kvraftSide(name: string, build: string, folder: string, delayMs = 0): Promise<Side> {
   const load = async <T>(file: string): Promise<T> => (await import(pathToFileURL(join(build, file)).href)) as T;
   const { Nodes, serving, isLeader } = await load<typeof import("./nodes.js")>("bench/nodes.js");
   const { fillKeys, runLoad } = await load<typeof import("../cli/load.js")>("cli/load.js");
   const { realRuntime } = await load<typeof import("../runtime/index.js")>("runtime/index.js");
   const nodes = await Nodes.prepare(join(build, "cli/main.js"), folder, NODES, serving());
+  if (delayMs > 0) (await nodes.link(realRuntime().random)).changeAll({ delayMs });
   await nodes.startAll();
   const first = nodes.connect();
   await nodes.until(first, isLeader);
