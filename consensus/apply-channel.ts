@@ -1,4 +1,4 @@
-import { assert, concatBytes, decode, KvraftError, type Runtime } from "../runtime/index.js";
+import { assert, concatBytes, decode, KvraftError, TURN, type Runtime } from "../runtime/index.js";
 import { EntryType, type CommittedEntries, type Snapshot } from "./core/index.js";
 import type { ApplyMessages, ApplyMsg } from "./types.js";
 
@@ -89,11 +89,24 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     const { atTurnEnd, clock } = this.#runtime;
     if (this.#isPausing || atTurnEnd === undefined || clock.now() - this.#busySince < STREAK_MS) return;
     this.#isPausing = true;
-    atTurnEnd(() => {
-      this.#isPausing = false;
-      this.wake();
-    });
+    atTurnEnd(this.#resume);
   }
+
+  /**
+   * Wakes the consumer after everything else in this turn. A follower hears of a commit together with new entries. The leader
+   * waits for these to be stored, so they go to the disk first, and the older ones are applied while it works.
+   */
+  wakeLast(): void {
+    const { atTurnEnd } = this.#runtime;
+    if (atTurnEnd === undefined) return this.wake();
+    if (!this.#isPausing) atTurnEnd(() => void TURN.then(this.#resume));
+    this.#isPausing = true;
+  }
+
+  readonly #resume = (): void => {
+    this.#isPausing = false;
+    this.wake();
+  };
 
   /** A consumer that leaves its loop has done with its last message and wants no more. */
   return(): Promise<Result> {
@@ -176,7 +189,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   /** Decodes a batch of commands; passes over entries without one while no command stands before them. */
   #fill(): void {
     const { commitIndex, log } = this.#log;
-    this.#batch.length = 0;
+    if (this.#batch.length > 0) this.#batch = [];
     this.#next = 0;
     // The log may have been replaced by a snapshot that is not durable yet and comes later.
     if (this.#takenIndex < log.lastIncludedIndex) return;

@@ -2,7 +2,7 @@ import {
   Bulk,
   concatBytes,
   BytePool,
-  encode,
+  encodeBriefly,
   EncodeError,
   forkRandom,
   InvalidArgumentError,
@@ -124,12 +124,11 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   start(command: unknown): { index: number; term: number; isLeader: boolean } {
     const { state } = this.#core;
     if (this.#isKilled || !state.isLeader()) return { index: -1, term: state.term, isLeader: false };
-    const bytes = encode(command, "command");
+    const bytes = encodeBriefly(command, "command");
     if (bytes.length > this.#maxEntryBytes) {
       const allowed = `and an entry of the log may take ${this.#maxEntryBytes}`;
       throw new EncodeError(`the command takes ${bytes.length} bytes, ${allowed}; write less at a time`);
     }
-    // The bytes of `encode` are a slice of something larger, which the log would keep alive for long.
     const index = this.#core.propose(this.#now(), [this.#entryBytes.own(bytes)]);
     if (index === 0) return { index: -1, term: state.term, isLeader: false };
     const { term } = state;
@@ -193,7 +192,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     data.release();
   }
 
-  async readBarrier(options: CallOptions = {}): Promise<void> {
+  readBarrier(options: CallOptions = {}): Promise<void> {
     const { id, promise } = this.#reads.calls.open(options);
     if (!this.#reads.calls.has(id)) return promise;
     if (this.#isKilled || !this.#core.read(this.#now(), id)) this.#reads.calls.reject(id, this.#notLeader());
@@ -301,7 +300,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
         else this.#release(effect);
         break;
       case "commit":
-        this.#channel.wake();
+        if (this.#core.state.isLeader()) this.#channel.wake();
+        else this.#channel.wakeLast();
         break;
       case "readReady":
         this.#reads.confirm(effect.reads, effect.index);

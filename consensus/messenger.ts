@@ -19,6 +19,8 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   readonly #step: (event: ReplicaEvent<Q, A>) => void;
   /** By number. Most requests are answered within their own step: see `#current`. */
   readonly #open = new Numbered<OpenRequest>();
+  /** The full name of each method, built once: a new string takes longer to look up. */
+  readonly #fullNames: ReadonlyMap<string, string>;
   #requests = 0;
   #current = 0;
   #currentReply: unknown;
@@ -35,6 +37,7 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     this.#id = id;
     this.#peers = peers;
     this.#step = step;
+    this.#fullNames = new Map(Array.from(engine.wire.methods.keys(), (method) => [method, `${engine.name}.${method}`]));
     const handlers = [...engine.wire.methods].map(
       ([method, type]) => [method, (args: unknown, caller?: Caller) => this.#handle(type, args, caller)] as const,
     );
@@ -80,8 +83,9 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     // The log names a member to which this server knows no way.
     if (peer === undefined) return;
     const { type, seq } = message;
-    const { name, wire, filled } = this.#engine;
-    const call = (sent: Q): Promise<unknown> => peer.call(`${name}.${wire.methodOf(sent)}`, wire.encode(sent));
+    const { wire, filled } = this.#engine;
+    const call = (sent: Q): Promise<unknown> =>
+      peer.call(this.#fullNames.get(wire.methodOf(sent)) as string, wire.encode(sent));
     const answered = slice === undefined ? call(message) : read(slice).then((data) => call(filled(message, data)));
     answered.then(
       (reply) => {

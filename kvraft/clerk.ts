@@ -55,7 +55,8 @@ export class KVClerk implements Clerk {
   }
 
   async get(key: string, options?: KvCallOptions): Promise<string> {
-    return (await this.#read("get", key, options))?.value ?? "";
+    const item = await this.#read("get", key, options);
+    return item === null ? "" : textOf("get", key, item[0]);
   }
 
   async put(key: string, value: Value, options?: PutOptions): Promise<void> {
@@ -71,7 +72,8 @@ export class KVClerk implements Clerk {
   }
 
   async read(key: string, options?: KvCallOptions): Promise<{ value: string; version: number } | null> {
-    return this.#read("read", key, options);
+    const item = await this.#read("read", key, options);
+    return item && { value: textOf("read", key, item[0]), version: item[1] };
   }
 
   async putIf(
@@ -297,14 +299,11 @@ export class KVClerk implements Clerk {
     for (const lease of this.#leases) lease.close();
   }
 
-  async #read(name: string, key: string, options?: KvCallOptions): Promise<{ value: string; version: number } | null> {
-    if (options?.onRevision !== undefined) {
-      const entry = await this.#entry(name, key, options);
-      return entry && { value: textOf(name, key, entry.value), version: entry.version };
-    }
+  #read(name: string, key: string, options?: KvCallOptions): Promise<ReadResult> {
     checkKey(key);
-    const item = (await this.#client.ask(key, callOf(name, options, key))) as ReadResult;
-    return item === null ? null : { value: textOf(name, key, item[0]), version: item[1] };
+    if (options?.onRevision === undefined)
+      return this.#client.ask(key, callOf(name, options, key)) as Promise<ReadResult>;
+    return this.#entry(name, key, options).then((entry) => entry && [entry.value, entry.version]);
   }
 
   async #write(

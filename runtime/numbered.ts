@@ -1,17 +1,19 @@
-/** Almost every value is deleted before this many newer ones arrive. */
+/** Almost every value is deleted before this many newer ones arrive. A power of two. */
 const RECENT = 1024;
-const NOBODY = -1;
+const NOBODY = -(2 ** 30);
 
 /**
  * A map for short-lived values whose numbers mostly grow, such as calls by their id. A built-in Map allocates a new table every few
  * hundred changes, and the old tables keep deleted values alive until the next full garbage collection.
  */
 export class Numbered<V> {
-  /** Each value lies at its number modulo RECENT. */
+  /** Each value lies at its distance from `#base`, modulo RECENT. */
   readonly #numbers: number[] = [];
   readonly #recent: (V | undefined)[] = [];
   /** Values that had to make room for a newer one. */
   readonly #older = new Map<number, V>();
+  /** Moves whenever the map is empty, so that one value at a time always uses the same place in memory. */
+  #base = 0;
   #last = 0;
   #size = 0;
 
@@ -19,18 +21,23 @@ export class Numbered<V> {
     return this.#size;
   }
 
+  #placeOf(number: number): number {
+    return (number - this.#base) & (RECENT - 1);
+  }
+
   has(number: number): boolean {
-    return this.#numbers[number % RECENT] === number || this.#older.has(number);
+    return this.#numbers[this.#placeOf(number)] === number || this.#older.has(number);
   }
 
   get(number: number): V | undefined {
-    const place = number % RECENT;
+    const place = this.#placeOf(number);
     return this.#numbers[place] === number ? this.#recent[place] : this.#older.get(number);
   }
 
   set(number: number, value: V): void {
-    if (this.has(number)) this.delete(number);
-    const place = number % RECENT;
+    if (this.#size === 0) this.#base = number;
+    else if (this.has(number)) this.delete(number);
+    const place = this.#placeOf(number);
     const before = this.#numbers[place] ?? NOBODY;
     if (before !== NOBODY) this.#older.set(before, this.#recent[place] as V);
     this.#numbers[place] = number;
@@ -40,7 +47,7 @@ export class Numbered<V> {
   }
 
   delete(number: number): void {
-    const place = number % RECENT;
+    const place = this.#placeOf(number);
     if (this.#numbers[place] === number) {
       this.#numbers[place] = NOBODY;
       this.#recent[place] = undefined;
@@ -59,7 +66,7 @@ export class Numbered<V> {
     if (this.#size === 0) return;
     yield* this.#older;
     for (let i = 1; i <= RECENT; i++) {
-      const place = (this.#last + i) % RECENT;
+      const place = this.#placeOf(this.#last + i);
       const number = this.#numbers[place] ?? NOBODY;
       if (number !== NOBODY) yield [number, this.#recent[place] as V];
     }

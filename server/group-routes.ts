@@ -24,13 +24,19 @@ export interface Offering {
 /** The groups of a node, which may become more. */
 type Offerings = Pick<ReadonlyMap<string, Offering>, "get"> & { keys(): Iterable<string> };
 
+function split(route: string): { readonly route: string; readonly name: string; readonly method: string } {
+  const slash = route.indexOf("/");
+  return { route, name: route.slice(0, Math.max(slash, 0)), method: route.slice(slash + 1) };
+}
+
 /** Finds what one role may call, in all groups of this node. */
 export function groupServices(groups: Offerings, role: Role): Services {
+  let last = split("");
   const accept = (route: string): Handler | RemoteError => {
-    const slash = route.indexOf("/");
-    const name = route.slice(0, Math.max(slash, 0));
+    if (route !== last.route) last = split(route);
+    const { name, method } = last;
     const group = groups.get(name);
-    if (group !== undefined) return group.servers[role].accept(route.slice(slash + 1));
+    if (group !== undefined) return group.servers[role].accept(method);
     const known = Array.from(groups.keys(), (each) => `"${each}"`).join(", ");
     const message = `no group "${name.slice(0, MAX_QUOTED_LENGTH)}" on this node; known are ${known}`;
     return new RemoteError("UNKNOWN_SERVICE", message);

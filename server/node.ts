@@ -294,7 +294,12 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       ends: (this.#peers as Peers).endsOf(group),
       runtime: this.#runtime,
       engine: engines[engine],
-      config: { heartbeatMs: learningInterval, electionTimeoutMinMs: timeout, electionTimeoutMaxMs: 2 * timeout },
+      config: {
+        restMs: Math.min(this.#config.followerRest, learningInterval),
+        heartbeatMs: learningInterval,
+        electionTimeoutMinMs: timeout,
+        electionTimeoutMaxMs: 2 * timeout,
+      },
       maxRaftState,
       maxPendingBytes,
       maxFrameBytes: resolveLimits(this.#limits).maxFrameBytes,

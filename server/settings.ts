@@ -194,6 +194,11 @@ export const nodeSettings = {
     "<ms>",
     "pause between a leader's signs of life (default: timeout/5)",
   ),
+  /**
+   * A nearby follower that the majority does not need gets its entries together, this often, which saves processor time and
+   * syncs. If another node stalls, calls wait up to this long. At most `learningInterval` counts; 0: all get everything at once.
+   */
+  followerRest: setting(milliseconds(0), 20, "<ms>", "batch messages to followers that the majority does not need"),
   /** This node keeps its data in `<dataDir>/node-<myid>/<group>`. A local file system. */
   dataDir: setting(nonEmpty, DEFAULT_DATA_DIR, "<path>", "directory for data: <path>/node-<myid>/<group>"),
   /**

@@ -1,4 +1,4 @@
-import { decode, encode, EncodeError, isWellFormed } from "../runtime/index.js";
+import { decode, encodeBriefly, EncodeError, isWellFormed } from "../runtime/index.js";
 import { sizeOf, type Field } from "../storage/index.js";
 import { Status, type Reply } from "./messages.js";
 
@@ -49,8 +49,7 @@ function copyPlain(value: unknown, depth: number): Field | undefined {
 }
 
 function encodeAnswer(answer: unknown): number | Uint8Array {
-  // A copy: the bytes of `encode` are a part of something larger, and these may be kept for long.
-  return typeof answer === "number" ? answer : new Uint8Array(encode(answer, "the answer"));
+  return typeof answer === "number" ? answer : new Uint8Array(encodeBriefly(answer, "the answer"));
 }
 
 export function decodeAnswer(answer: unknown): unknown {

@@ -3,14 +3,33 @@ import { InvalidArgumentError, isCount, randomBytes, type Runtime } from "../run
 import type { WrittenLimits } from "./state-machine.js";
 
 /** What an entry of the log does. These numbers are part of the log's format and never change their meaning. */
-export const EntryKind = { open: 0, end: 1, batch: 2, pass: 3, plain: 4, settings: 5, rules: "kvraft rules" } as const;
+export const EntryKind = {
+  open: 0,
+  end: 1,
+  batch: 2,
+  pass: 3,
+  plain: 4,
+  settings: 5,
+  bundle: 6,
+  rules: "kvraft rules",
+} as const;
+
+/** One request of a client. Its commands are numbered upwards from `firstSeq`. */
+export type Batch<C> = readonly [
+  kind: typeof EntryKind.batch,
+  session: number,
+  token: Proof,
+  firstSeq: number,
+  slots: readonly Slot<C>[],
+];
 
 export type Entry<C> =
   /** Opens a session, whose id is the index of this entry. The limit rides along so that all servers decide alike. */
   | readonly [kind: typeof EntryKind.open, token: string, maxSessions: number]
   | readonly [kind: typeof EntryKind.end, session: number, token: Proof]
-  /** The commands are numbered upwards from `firstSeq`. */
-  | readonly [kind: typeof EntryKind.batch, session: number, token: Proof, firstSeq: number, slots: readonly Slot<C>[]]
+  | Batch<C>
+  /** Requests that reached the leader in the same turn. Each is applied as if it had its own entry. */
+  | readonly [kind: typeof EntryKind.bundle, batches: readonly Batch<C>[]]
   /** Changes nothing. A read through the log waits for it. */
   | readonly [kind: typeof EntryKind.pass]
   /** A command without a session: of the server itself, or of version 0.1. */
@@ -20,13 +39,19 @@ export type Entry<C> =
   /** From here on commands are applied by these rules. A name, because before the first rules an entry may be anything. */
   | readonly [kind: typeof EntryKind.rules, rules: number];
 
+/** Returns the requests of clients in an entry. */
+export function batchesIn<C>(entry: Entry<C>): readonly Batch<C>[] {
+  if (entry[0] === EntryKind.bundle) return entry[1];
+  return entry[0] === EntryKind.batch ? [entry] : [];
+}
+
 /** The token that a client has shown; null: the leader knew the session, and has compared the token itself. */
 export type Proof = string | null;
 
 /** A command, or null where its caller has given up. The null keeps its number. */
 export type Slot<C> = C | null;
 
-/** Most commands in one request, so in one entry of the log. */
+/** Most commands in one request. */
 export const MAX_COMMANDS = 1024;
 
 /** Arguments of the method "Request". */

@@ -1,7 +1,16 @@
 export type { Answer } from "./answers.js";
 export { endEarly, type Call } from "./call.js";
 export { Client, DISPOSE_TIMEOUT_MS, type ClientOptions, type ServiceCallOptions } from "./client.js";
-export { EntryKind, MAX_COMMANDS, type Check, type Entry, type RequestArgs, type Slot } from "./entries.js";
+export {
+  batchesIn,
+  EntryKind,
+  MAX_COMMANDS,
+  type Batch,
+  type Check,
+  type Entry,
+  type RequestArgs,
+  type Slot,
+} from "./entries.js";
 export {
   ClosedError,
   LeadershipLostError,

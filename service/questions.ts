@@ -1,4 +1,4 @@
-import type { Clock } from "../runtime/index.js";
+import type { Runtime } from "../runtime/index.js";
 import type { Caller } from "../labrpc/index.js";
 import { copyAnswer, replyWith } from "./answers.js";
 import type { Reply } from "./messages.js";
@@ -7,7 +7,7 @@ import type { StateMachine } from "./state-machine.js";
 /** The server that answers. */
 export interface Leader {
   readonly id: number;
-  readonly clock: Clock;
+  readonly runtime: Runtime;
   isRestoring(): boolean;
   /** Resolves to null once the state holds every command that was answered before the call, or else to the refusal. */
   confirm(): Promise<Reply | null>;
@@ -24,6 +24,8 @@ export class Questions<Q, A> {
   readonly #machine: StateMachine<never, unknown, Q, A>;
   readonly #leader: Leader;
   #trustedUntil = -Infinity;
+  /** The confirmation that will begin at the end of this turn. */
+  #next: Promise<Reply | null> | null = null;
 
   constructor(machine: StateMachine<never, unknown, Q, A>, leader: Leader) {
     this.#machine = machine;
@@ -35,14 +37,27 @@ export class Questions<Q, A> {
     const leader = this.#leader;
     const answer = (): Reply | Promise<Reply> =>
       isAlone ? this.#answerOne(questions[0] as Q, caller) : this.#answerAll(questions);
-    if (leader.isRestoring() || !questions.every(this.#isTimeless)) {
-      return leader.confirm().then((refusal) => refusal ?? answer());
-    }
-    if (leader.clock.now() < this.#trustedUntil) return answer();
-    return leader.confirm().then((refusal) => {
-      if (refusal === null) this.#trustedUntil = leader.clock.now() + TRUSTED_MS;
-      return refusal ?? answer();
-    });
+    const isTimeless = !leader.isRestoring() && questions.every(this.#isTimeless);
+    if (isTimeless && leader.runtime.clock.now() < this.#trustedUntil) return answer();
+    return this.#confirmSoon().then((refusal) => refusal ?? answer());
+  }
+
+  /** The questions of one turn share a confirmation. None may join one that has begun: it could miss a write. */
+  #confirmSoon(): Promise<Reply | null> {
+    const { atTurnEnd } = this.#leader.runtime;
+    if (atTurnEnd === undefined) return this.#confirm();
+    return (this.#next ??= new Promise((resolve, reject) => {
+      atTurnEnd(() => {
+        this.#next = null;
+        this.#confirm().then(resolve, reject);
+      });
+    }));
+  }
+
+  async #confirm(): Promise<Reply | null> {
+    const refusal = await this.#leader.confirm();
+    if (refusal === null) this.#trustedUntil = this.#leader.runtime.clock.now() + TRUSTED_MS;
+    return refusal;
   }
 
   readonly #isTimeless = (question: Q): boolean => this.#machine.isTimeless?.(question) === true;

@@ -9,6 +9,7 @@ import {
 import { makeService, type Caller, type ClientEnd, type Service } from "../labrpc/index.js";
 import { NotLeaderError, type ReplicatedLog } from "../consensus/index.js";
 import { replyWith } from "./answers.js";
+import { Bundler } from "./bundler.js";
 import { END_SESSION, EntryKind, parseFields, parseList, parseRequest, REGISTER } from "./entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "./entries.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "./errors.js";
@@ -101,6 +102,7 @@ export class ReplicatedService<C, R, Q, A> {
   /** Registrations, by token. */
   readonly #entering = new Map<string, Promise<Reply>>();
   readonly #queue: SessionQueue;
+  readonly #bundler: Bundler<C>;
 
   constructor(options: ServiceOptions<C, R, Q, A>) {
     const { name, servers, me, stateMachine, readMode = "barrier", maxSessions = DEFAULT_MAX_SESSIONS } = options;
@@ -132,11 +134,12 @@ export class ReplicatedService<C, R, Q, A> {
     this.raft = this.#rsm.log;
     this.#queue = new SessionQueue(runtime.clock);
     this.raft.onStateChange(() => this.#queue.callAll());
+    this.#bundler = new Bundler(runtime, (entry, onAnswers) => this.#propose(entry, onAnswers), this.#replyTo);
     const answerer = new Questions(stateMachine, {
       id: this.raft.id,
-      clock: runtime.clock,
+      runtime,
       isRestoring: () => this.#rsm.isRestoring,
-      confirm: () => (readMode === "log" ? this.#passLog() : this.#passBarrier()),
+      confirm: () => (readMode === "log" ? this.#propose([EntryKind.pass], () => null) : this.#passBarrier()),
     });
     this.service = makeService(name, {
       [Method.register]: (args) => {
@@ -147,11 +150,11 @@ export class ReplicatedService<C, R, Q, A> {
       [Method.request]: (args, caller) => {
         const request = parseRequest<C>(args, isCommand);
         const why = (slot: Slot<C>, by: Caller): string | null => (slot === null ? null : guard!.command(by, slot));
-        return this.#denial(guard && why, request[3], caller) ?? this.#request(request);
+        return this.#denial(guard && why, request[3], caller) ?? this.#elsewhere() ?? this.#request(request);
       },
       [Method.endSession]: async (args) => {
         const [session, token] = parseFields(args, END_SESSION) as [number, string];
-        const reply = await this.#propose([EntryKind.end, session, this.#proofOf(session, token)]);
+        const reply = await this.#propose([EntryKind.end, session, this.#proofOf(session, token)], this.#replyTo);
         this.#queue.callNext();
         return reply;
       },
@@ -239,7 +242,7 @@ export class ReplicatedService<C, R, Q, A> {
       if (this.#underWay.get(session) === one) this.#underWay.delete(session);
     };
     const entry = [EntryKind.batch, session, this.#proofOf(session, token), firstSeq, slots] as const;
-    const reply = this.#propose(entry).then(
+    const reply = this.#bundler.add(entry).then(
       (answer) => {
         forget();
         return this.#withWish(answer);
@@ -272,16 +275,16 @@ export class ReplicatedService<C, R, Q, A> {
    * Uses callbacks instead of async functions, because every write passes here. While too much is under way the entry waits: the
    * client could only try other servers in vain. `isFirst`: the entry has not waited yet.
    */
-  #propose(entry: Entry<C>, isFirst = true): Promise<Reply> {
+  #propose<T>(entry: Entry<C>, onAnswers: (answers: Answers) => T, isFirst = true): Promise<T | Reply> {
     const elsewhere = this.#elsewhere();
     if (elsewhere !== null) return Promise.resolve(elsewhere);
-    return this.#submit(entry, isFirst).then(this.#onAnswers, (error: unknown) => {
+    return this.#submit(entry, isFirst).then(onAnswers, (error: unknown) => {
       if (!(error instanceof OverloadedError)) return this.#refuse(error);
-      return this.#rsm.drained().then(() => this.#propose(entry, false));
+      return this.#rsm.drained().then(() => this.#propose(entry, onAnswers, false));
     });
   }
 
-  readonly #onAnswers = (answers: Answers): Reply => {
+  readonly #replyTo = (answers: Answers): Reply => {
     return answers === null ? [Status.expired, this.raft.id] : replyWith(this.raft.id, answers);
   };
 
@@ -333,7 +336,7 @@ export class ReplicatedService<C, R, Q, A> {
       const elsewhere = this.#elsewhere();
       if (elsewhere !== null) return elsewhere;
       if ((isNext || this.#queue.isNobodyWaiting) && this.#state.hasRoom(this.#maxSessions, this.#logTime())) {
-        const reply = await this.#propose([EntryKind.open, token, this.#maxSessions]);
+        const reply = await this.#propose([EntryKind.open, token, this.#maxSessions], this.#replyTo);
         if (reply[0] === Status.ok) return [reply[0], reply[1], [reply[2][0], this.#idleMs]];
         // Another one may have been quicker.
         if (reply[0] !== Status.expired) return reply;
@@ -344,10 +347,6 @@ export class ReplicatedService<C, R, Q, A> {
   }
 
   // ---- questions ----------------------------------------------------------------------------------------------------------
-
-  #passLog(): Promise<Reply | null> {
-    return this.#propose([EntryKind.pass]).then((reply) => (reply[0] === Status.ok ? null : reply));
-  }
 
   #passBarrier(): Promise<Reply | null> {
     return this.#rsm.read(() => null).catch((error: unknown) => this.#refuse(error));

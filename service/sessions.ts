@@ -1,16 +1,16 @@
 import { decode, encode, InvariantError } from "../runtime/index.js";
 import { bytesOf, keep, type Answer } from "./answers.js";
 import { ByUse, Linked } from "./by-use.js";
-import { EntryKind, type Entry, type Proof, type Slot } from "./entries.js";
+import { EntryKind, type Batch, type Entry, type Proof, type Slot } from "./entries.js";
 import { limitsIn, NO_LIMITS, writtenLimits } from "./state-machine.js";
 import type { ApplyContext, Place, Replicated, StateLimits, StateMachine, WrittenLimits } from "./state-machine.js";
 import type { SnapshotParts } from "./parts.js";
 
 /**
  * The result of an entry: answers, or the id of a new session. Null if nothing was done, because there is no such session or no
- * room for a new one.
+ * room for a new one. For a bundle, the result of each request.
  */
-export type Answers = readonly Answer[] | null;
+export type Answers = readonly (Answer | Answers)[] | null;
 
 /** One client's memory in the replicated state (dissertation §6.3). */
 class Session extends Linked {
@@ -136,10 +136,10 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
     const entry = isOld ? this.#old.entry(written) : written;
     const context = { index, term, rules: this.#rules, limits: this.#limits };
     switch (entry[0]) {
-      case EntryKind.batch: {
-        const session = this.#use(entry[1], entry[2]);
-        return session === undefined ? null : this.#applyAll(session, entry[3], entry[4], context);
-      }
+      case EntryKind.batch:
+        return this.#applyBatch(entry, context);
+      case EntryKind.bundle:
+        return entry[1].map((batch) => this.#applyBatch(batch, context));
       case EntryKind.open:
         return this.#open(index, entry[1], entry[2], isOld);
       case EntryKind.end:
@@ -177,6 +177,11 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
     this.#sessions.add(index, new Session(index, token, 0, this.#timeMs));
     if (isOld) this.#makeRoom(maxSessions);
     return [index];
+  }
+
+  #applyBatch(batch: Batch<C>, context: ApplyContext): Answers {
+    const session = this.#use(batch[1], batch[2]);
+    return session === undefined ? null : this.#applyAll(session, batch[3], batch[4], context);
   }
 
   /**

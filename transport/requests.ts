@@ -15,6 +15,17 @@ const MAX_ERROR_LENGTH = 2000;
  */
 const MAX_CLIENT_VALUES = 65_536;
 
+let lastRoute = "";
+
+/** Reads the route of a request. Most name the same one as the last, and a string that is known is quicker to look up. */
+function routeIn(body: Buffer, end: number): string {
+  let isSame = end - 2 === lastRoute.length;
+  for (let at = 2; isSame && at < end; at++)
+    isSame = body[at] === lastRoute.charCodeAt(at - 2) && (body[at] as number) < 0x80;
+  if (!isSame) lastRoute = body.toString("utf8", 2, end);
+  return lastRoute;
+}
+
 /** What the requests of all connections share. */
 export interface RequestHost {
   readonly party: Party;
@@ -120,7 +131,7 @@ export class Requests {
       this.#channel.send(FrameKind.busy, id, null, null);
       return;
     }
-    const route = body.toString("utf8", 2, routeEnd);
+    const route = routeIn(body, routeEnd);
     // Before anything is decoded: what nobody serves must cost nothing.
     const handler = this.#sender.services.accept(route);
     if (handler instanceof RemoteError) {
@@ -145,7 +156,8 @@ export class Requests {
   #wait(request: Request, args: Uint8Array): void {
     const copy = Uint8Array.from(args);
     const { clock } = this.#host.party.runtime;
-    request.begin = () => {
+    // A constant first: V8 would keep a function that is written straight into a property, and its bytes, until a full collection.
+    const begin = (): void => {
       this.#waiting.set(this.#waiting.bytes - request.bytes, clock.now());
       try {
         this.#begin(request, copy);
@@ -153,6 +165,7 @@ export class Requests {
         this.#channel.destroy(error as Error);
       }
     };
+    request.begin = begin;
     this.#waiting.set(this.#waiting.bytes + request.bytes, this.#waiting.bytes === 0 ? clock.now() : undefined);
   }
 

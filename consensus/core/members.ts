@@ -52,9 +52,11 @@ export class Members {
   /** The largest value that a majority reaches, where this server, if it is one, has `own` and each other one `of(item)`. */
   majority<T>(own: number, others: readonly T[], of: (item: T) => number): number {
     const values = this.#scratch;
-    values.length = 0;
-    if (this.others.length < this.ids.length) values.push(own);
-    for (const other of others) values.push(of(other));
+    let count = 0;
+    if (this.others.length < this.ids.length) values[count++] = own;
+    for (const other of others) values[count++] = of(other);
+    // Setting a length is slow, even to the same.
+    if (values.length > count) values.length = count;
     return majorityValue(values);
   }
 }

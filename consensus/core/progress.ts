@@ -26,6 +26,10 @@ export abstract class Progress extends Window {
   failures = 0;
   /** One of the requests in flight will never be answered. */
   hasLost = false;
+  /** It gets only heartbeats for a moment, because the others are enough: see rest.ts. */
+  isResting = false;
+  /** The shortest time that it has taken to acknowledge entries. */
+  quickestMs = Infinity;
 
   constructor(id: number, nextIndex: number, now: number) {
     super();

@@ -1,5 +1,6 @@
 import { assert, InvalidArgumentError, type Bulk } from "../../runtime/index.js";
 import type { Progress } from "./progress.js";
+import { isSpare, rest } from "./rest.js";
 import type { ServerState } from "./server-state.js";
 import {
   EntryType,
@@ -102,7 +103,7 @@ export class ServerCore<
 
   deadline(): number {
     const { state } = this;
-    if (state.isLeader()) return Math.min(state.heartbeatAt, state.transferDeadline);
+    if (state.isLeader()) return Math.min(state.heartbeatAt, state.wakeAt, state.transferDeadline);
     return Math.min(state.electionDeadline, state.askAgainAt);
   }
 
@@ -116,7 +117,7 @@ export class ServerCore<
         this.#protocol.requests[event.message.type as Q["type"]](state, event.request, event.message);
         break;
       case "reply":
-        this.#protocol.replies[event.message.type as A["type"]](state, event.from, event.message);
+        this.#handleReply(event.from, event.message);
         break;
       case "unanswered":
         this.#handleUnanswered(event.to, event.seq);
@@ -148,6 +149,7 @@ export class ServerCore<
     const { state } = this;
     if (state.isLeader()) {
       if (state.now >= state.transferDeadline) state.endTransfer(false);
+      if (state.now >= state.wakeAt) this.#wakeFollowers();
       if (state.now < state.heartbeatAt) return;
       if (state.config.checkQuorum && !this.#hasQuorumContact()) return state.becomeFollower(state.term, null);
       this.#heartbeat();
@@ -211,11 +213,45 @@ export class ServerCore<
     if (!state.needsFlush) return;
     state.needsFlush = false;
     const isRound = this.#openReadRound();
-    for (const follower of state.followers) {
-      const wasSent = this.#protocol.replicate(state, follower);
-      if (isRound && !wasSent) this.#protocol.sendHeartbeat(state, follower);
-    }
+    for (const follower of state.followers) this.#update(follower, isRound && !follower.isResting);
     if (isRound) this.#confirmReads();
+  }
+
+  /** Sends a follower what it lacks; with `isRound` at least a heartbeat, for reads wait. False where nothing was sent. */
+  #update(follower: P, isRound: boolean): boolean {
+    const wasSent = this.#protocol.replicate(this.state, follower);
+    if (isRound && !wasSent) this.#protocol.sendHeartbeat(this.state, follower);
+    return wasSent || isRound;
+  }
+
+  #handleReply(from: number, message: A): void {
+    const { state } = this;
+    const handle = this.#protocol.replies[message.type as A["type"]];
+    const follower = state.config.restMs > 0 ? state.progressOf(from) : undefined;
+    if (follower === undefined) return handle(state, from, message);
+    const { matchIndex: stored, readContext: confirmed, oldestSentAt } = follower;
+    handle(state, from, message);
+    const hasStored = follower.matchIndex > stored;
+    if (hasStored && oldestSentAt < Infinity)
+      follower.quickestMs = Math.min(follower.quickestMs, state.now - oldestSentAt);
+    if (!hasStored && follower.readContext === confirmed) return;
+    if (isSpare(state, follower)) rest(state, follower);
+    else if (follower.isResting) this.#wake(follower);
+  }
+
+  #wakeFollowers(): void {
+    const { state } = this;
+    state.wakeAt = Infinity;
+    for (const follower of state.followers) {
+      // Its answer will show whether it is needed. Where there was nothing to send, the next entry goes out at once.
+      if (follower.isResting && this.#wake(follower)) rest(state, follower);
+    }
+  }
+
+  #wake(follower: P): boolean {
+    const { reads } = this.state;
+    follower.isResting = false;
+    return this.#update(follower, reads.isRoundOpen && follower.readContext < reads.context);
   }
 
   /** Every follower hears something, and everything that went unanswered for too long is sent again. */

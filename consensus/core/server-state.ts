@@ -79,6 +79,8 @@ export abstract class ServerState<
   /** All other servers. Empty while this server does not lead. */
   followers: readonly P[] = [];
   heartbeatAt = Infinity;
+  /** When the followers that rest are woken. */
+  wakeAt = Infinity;
   /** Requests up to this one belong to earlier roles of this server. */
   seqBeforeLeading = 0;
   readonly reads = new ReadRounds();
@@ -285,7 +287,7 @@ export abstract class ServerState<
   #endLeadership(isNewTerm: boolean): void {
     this.resetElectionTimer();
     this.followers = [];
-    this.heartbeatAt = Infinity;
+    this.heartbeatAt = this.wakeAt = Infinity;
     this.needsFlush = false;
     const lost = this.reads.reset();
     if (lost.length > 0) this.effects.push({ type: "readLost", reads: lost });

@@ -13,6 +13,10 @@ export class FollowerProgress extends Progress {
   /** In state "snapshot": what is being sent. */
   snapshot: Snapshot | null = null;
 
+  override canSend(maxMessages: number, maxBytes: number): boolean {
+    return !this.isResting && super.canSend(maxMessages, maxBytes);
+  }
+
   override sent(request: InflightRequest): void {
     super.sent(request);
     if (this.state === "replicate") this.nextIndex = Math.max(this.nextIndex, request.lastIndex + 1);

@@ -1,6 +1,6 @@
 import { Bulk } from "../../runtime/index.js";
 import { KvStore, OpKind, touchedByWrite, type ReadResult, type SimpleOp, type WriteOp } from "../../kvraft/index.js";
-import { EntryKind, Sessions, SnapshotParts } from "../../service/index.js";
+import { batchesIn, EntryKind, Sessions, SnapshotParts } from "../../service/index.js";
 import type { StoreChange } from "./format.js";
 import type { Interner } from "./interner.js";
 import { textOf, type KvEntry } from "./words.js";
@@ -51,7 +51,7 @@ export class StoreReplica {
 
   /** Each key that the entry may write, once. */
   #writtenKeys(entry: KvEntry): string[] {
-    const slots = entry[0] === EntryKind.batch ? entry[4] : entry[0] === EntryKind.plain ? [entry[1]] : [];
+    const slots = entry[0] === EntryKind.plain ? [entry[1]] : batchesIn(entry).flatMap((batch) => batch[4]);
     return [...new Set(slots.flatMap((slot) => (slot === null ? [] : [...this.#keysOf(slot)])))];
   }
 

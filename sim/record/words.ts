@@ -18,6 +18,8 @@ export function describeEntry(entry: KvEntry): string {
       return `end session ${entry[1]}`;
     case EntryKind.batch:
       return describeRequest(entry[1], entry[3], entry[4]);
+    case EntryKind.bundle:
+      return entry[1].map(describeEntry).join("; ");
     case EntryKind.plain:
       return describeSlot(entry[1]);
     case EntryKind.pass:

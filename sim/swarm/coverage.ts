@@ -1,4 +1,4 @@
-import { EntryKind } from "../../service/index.js";
+import { EntryKind, type Answers, type Batch } from "../../service/index.js";
 import type { Mark, PaxosMark } from "./marks.js";
 import type { WorldEventOf, WorldObserver } from "./observer.js";
 import type { Plan } from "./plan.js";
@@ -129,7 +129,12 @@ export class Coverage implements WorldObserver {
   applied({ index, entry, answers }: WorldEventOf<"applied">): void {
     if (entry[0] === EntryKind.open) this.#opened(index, entry[2]);
     if (entry[0] === EntryKind.end) this.mark("sessionEnded");
-    if (entry[0] !== EntryKind.batch) return;
+    if (entry[0] === EntryKind.batch) this.#requested(index, entry, answers);
+    if (entry[0] !== EntryKind.bundle) return;
+    for (const [i, batch] of entry[1].entries()) this.#requested(index, batch, answers?.[i] as Answers);
+  }
+
+  #requested(index: number, entry: Batch<unknown>, answers: Answers): void {
     if (answers === null) return this.mark("sessionExpired");
     // All other answers of the store are numbers.
     if (answers.some((answer) => answer instanceof Uint8Array)) this.mark("refused");

@@ -154,6 +154,9 @@ export abstract class LogOracle implements WorldObserver {
 /** Cheap, and different where servers answer differently. */
 function hashAnswers(answers: Answers): number {
   let hash = answers === null ? 1 : 2;
-  for (const answer of answers ?? []) hash = (Math.imul(hash, 31) + (typeof answer === "number" ? answer : -1)) | 0;
+  for (const answer of answers ?? []) {
+    const part = typeof answer === "number" ? answer : answer instanceof Uint8Array ? -1 : hashAnswers(answer);
+    hash = (Math.imul(hash, 31) + part) | 0;
+  }
   return hash;
 }

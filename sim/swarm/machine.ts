@@ -1,6 +1,6 @@
 import { concatBytes } from "../../runtime/index.js";
 import { startKVServer, type KVServer, type WriteOp } from "../../kvraft/index.js";
-import { EntryKind, joinParts, NO_LIMITS, type Answers, type Replicated } from "../../service/index.js";
+import { batchesIn, joinParts, NO_LIMITS, type Answers, type Replicated } from "../../service/index.js";
 import { resolveReplicaConfig, type ReplicaState } from "../../consensus/index.js";
 import { openStorage, withWrite, type DurableStorage, type Storage } from "../../storage/index.js";
 import { Machine, type KvEntry, type LinkNetwork, type Process, type SimRuntime } from "../index.js";
@@ -348,7 +348,8 @@ export class KvMachine extends Machine {
 
   #work(entryMs: number, entry: KvEntry): void {
     let length = 0;
-    if (entry[0] === EntryKind.batch) for (const slot of entry[4]) length += slot === null ? 0 : lengthOf(slot);
+    for (const batch of batchesIn<WriteOp>(entry))
+      for (const slot of batch[4]) length += slot === null ? 0 : lengthOf(slot);
     this.processor?.work(entryMs);
     this.processor?.code(length);
   }

@@ -1,4 +1,4 @@
-import { EntryKind, Sessions, type Answers } from "../../service/index.js";
+import { EntryKind, Sessions, type Answer, type Answers } from "../../service/index.js";
 import { OpKind, type WriteOp, type WriteResult } from "../../kvraft/index.js";
 import { equalBytes } from "./hash.js";
 import type { WorldEventOf, WorldObserver } from "./observer.js";
@@ -69,15 +69,13 @@ export class Truth implements WorldObserver {
   }
 }
 
-function isSame(own: Answers, given: Answers): boolean {
-  if (own === null || given === null) return own === given;
-  return own.every((answer, i) => {
-    const other = given[i];
-    return answer instanceof Uint8Array && other instanceof Uint8Array ? equalBytes(answer, other) : answer === other;
-  });
+function isSame(own: Answer | Answers, given: unknown): boolean {
+  if (own instanceof Uint8Array) return given instanceof Uint8Array && equalBytes(own, given);
+  if (own === null || typeof own === "number") return own === given;
+  return Array.isArray(given) && own.every((answer, i) => isSame(answer, given[i]));
 }
 
-const show = (answers: Answers): string =>
-  answers === null
-    ? "nothing"
-    : `[${answers.map((answer) => (answer instanceof Uint8Array ? "…" : answer)).join(", ")}]`;
+function show(answers: Answer | Answers): string {
+  if (answers === null || typeof answers === "number") return String(answers ?? "nothing");
+  return answers instanceof Uint8Array ? "…" : `[${answers.map(show).join(", ")}]`;
+}

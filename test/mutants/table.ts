@@ -10,6 +10,7 @@ import { logMutants } from "./replication.js";
 import { registerMutants } from "./paxos-registers.js";
 import { readMutants, serviceMutants } from "./service.js";
 import { revisionMutants } from "./revisions.js";
+import { sharingMutants } from "./sharing.js";
 import { snapshotMutants } from "./snapshots.js";
 import { strangerMutants } from "./strangers.js";
 import { weightMutants } from "./weight.js";
@@ -20,6 +21,7 @@ export const mutants: readonly Mutant[] = [
   ...readMutants,
   ...snapshotMutants,
   ...serviceMutants,
+  ...sharingMutants,
   ...coordinationMutants,
   ...revisionMutants,
   ...strangerMutants,

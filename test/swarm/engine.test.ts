@@ -67,7 +67,11 @@ describe("swarm engine", () => {
     const events: WorldEvent[] = [];
     await runPlan(plan, { observers: [{ any: (event) => void events.push(event) }] });
     const arrived = events.find(
-      (event) => event.type === "delivered" && event.seq > 500 && event.message.method === "Raft.AppendEntries",
+      (event) =>
+        event.type === "delivered" &&
+        event.seq > 500 &&
+        event.message.method === "Raft.AppendEntries" &&
+        event.message.leg === "request",
     ) as WorldEventOf<"delivered">;
     const sent = { seq: arrived.message.id };
     const struck: Record<string, string[]> = {};

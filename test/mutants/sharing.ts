@@ -1,0 +1,52 @@
+import type { Edit, Mutant } from "./mutant.js";
+
+// Mistakes in the ways in which a leader saves work: followers that rest, and requests that share an entry or a barrier.
+
+const CORE = "consensus/core/server-core.ts";
+const REST = "consensus/core/rest.ts";
+const BUNDLER = "service/bundler.ts";
+
+const caughtBy =
+  (script: string) =>
+  (name: string, mistake: string, ...edits: readonly Edit[]): Mutant => ({ name, mistake, edits, scripts: [script] });
+const ofRests = caughtBy("test/raft-core/rest.test.ts");
+const ofTurns = caughtBy("test/kv-turns.test.ts");
+
+export const sharingMutants: readonly Mutant[] = [
+  ofRests("rest-has-no-timer", "a follower rests until the next heartbeat", [
+    CORE,
+    "state.heartbeatAt, state.wakeAt,",
+    "state.heartbeatAt,",
+  ]),
+  ofRests("needed-follower-rests-on", "a follower keeps resting although every write waits for it", [
+    CORE,
+    "    else if (follower.isResting) this.#wake(follower);\n",
+    "",
+  ]),
+  ofRests("rest-ignores-the-leaders-disk", "a follower rests although the leader's disk has stalled", [
+    REST,
+    "without(leader.durableIndex,",
+    "without(leader.log.lastIndex,",
+  ]),
+  ofRests("rest-ignores-reads", "the only follower that confirms reads rests", [
+    REST,
+    ">= follower.readContext",
+    ">= 0",
+  ]),
+  ofRests("far-followers-rest", "followers rest over long links", [REST, "NEAR_PART = 1 / 4", "NEAR_PART = 100"]),
+  ofTurns("bundle-shares-one-answer", "all requests of a bundle get the answer of the first", [
+    BUNDLER,
+    "results?.[i]",
+    "results?.[0]",
+  ]),
+  ofTurns("bundle-refused-as-a-whole", "a request is refused because its neighbour is too large", [
+    BUNDLER,
+    "refusal?.[0] === Status.refused",
+    "false",
+  ]),
+  ofTurns("read-joins-a-running-barrier", "a read shares a barrier that began before it came", [
+    "service/questions.ts",
+    "this.#next = null;\n        this.#confirm()",
+    "this.#confirm().finally(() => (this.#next = null))",
+  ]),
+];

@@ -1,0 +1,85 @@
+import { describe, expect, test } from "vitest";
+
+import { CoreCluster, serving } from "../harness/core-cluster.js";
+import { PaxosCluster } from "../harness/paxos-cluster.js";
+
+const restMs = 20;
+
+/** Proposes one entry and lets no time pass. Returns whether it is committed then. */
+function commits(cluster: CoreCluster | PaxosCluster): boolean {
+  const index = cluster.propose(0, "x");
+  cluster.deliverAll();
+  return cluster.commitIndex(0) === index;
+}
+
+describe("followers that the majority does not need rest", () => {
+  test.each([2, 3, 4, 5, 7])("of %i servers a bare majority works, and the others get all in one message", (size) => {
+    const cluster = serving({ restMs }, size);
+    for (let i = 0; i < 10; i++) expect(commits(cluster)).toBe(true);
+    cluster.run(restMs);
+    const followers = cluster.all.slice(1);
+    expect(followers.map((to) => cluster.count({ to }))).toEqual(followers.map((n) => (n <= size / 2 ? 10 : 1)));
+    for (const n of followers) expect(cluster.logTerms(n)).toEqual(cluster.logTerms(0));
+  });
+
+  test.each([
+    ["the working follower dies", (cluster: CoreCluster) => cluster.crash(1)],
+    ["its disk stalls", (cluster: CoreCluster) => cluster.holdDisk(1)],
+    ["the leader's disk stalls", (cluster: CoreCluster) => cluster.holdDisk(0)],
+  ])("when %s, one write waits for the end of the rest, and no other", (_, stall) => {
+    const cluster = serving({ restMs });
+    stall(cluster);
+    expect(commits(cluster)).toBe(false);
+    cluster.run(restMs);
+    expect(cluster.commitIndex(0)).toBe(2);
+    for (let i = 0; i < 10; i++) {
+      expect(commits(cluster)).toBe(true);
+      cluster.run(55);
+    }
+  });
+
+  test.each([
+    ["Raft", () => serving({ restMs })],
+    ["Paxos", () => PaxosCluster.led(3, { config: { restMs } })],
+  ])("%s: reads ask one follower, and the other one when that dies", (_, make) => {
+    const cluster = make();
+    const read = (ms = 0): unknown => {
+      const number = cluster.read(0);
+      cluster.run(ms);
+      return cluster.reads.get(number);
+    };
+    commits(cluster);
+    const index = cluster.commitIndex(0);
+    cluster.sent.length = 0;
+    expect([read(), read(), cluster.count({ to: 2 })]).toEqual([index, index, 0]);
+    cluster.run(restMs);
+    read();
+    cluster.crash(1);
+    expect([read(restMs), read(), read()]).toEqual([index, index, index]);
+  });
+
+  test("after a quiet moment all followers get the next entry at once", () => {
+    const cluster = serving({ restMs });
+    cluster.run(restMs);
+    cluster.crash(1);
+    expect(commits(cluster)).toBe(true);
+  });
+
+  test("followers that are far away never rest", () => {
+    const cluster = new CoreCluster(3, { config: { restMs } }).begin();
+    for (let i = 0; i < 3; i++) {
+      cluster.propose(0, "x");
+      expect(cluster.mail.map(({ to }) => to)).toEqual([1, 2]);
+      cluster.now += 10;
+      cluster.deliverAll();
+    }
+  });
+
+  test("a follower that rests can take over", () => {
+    const cluster = serving({ restMs });
+    commits(cluster);
+    cluster.act(0, (core) => core.transfer(cluster.now, 2));
+    cluster.run(restMs);
+    expect(cluster.leader()).toBe(2);
+  });
+});
