@@ -24,7 +24,7 @@ const HELP = `npm run bench:etcd -- [options]
   --mixes put,get        gets are linearizable; there are also lock and transaction
   --seconds 1            of each turn, after a quarter of that to warm up
   --rounds 10            each side has so many turns with each load
-  --warm-up 10           seconds of load for each side before all that, in which V8 compiles; 0 measures fresh processes
+  --warm-up 10           seconds of load for each side before all that, in which V8 compiles
   --busy 0               other programs that run meanwhile, each of which keeps a core busy
   --delay 0              milliseconds from node to node; only beside another version
   --dir build/bench      where the data are, on a disk; removed afterwards

@@ -72,7 +72,7 @@ export async function takeTurn(
   return [first ?? (await own.measure(load, seconds)), ofOther];
 }
 
-/** V8 optimizes the path of a message after some thousand messages. A single client causes most of them in a given time. */
+/** V8 optimizes the path of a message after some thousand messages. One client gets there soonest, because it shares none. */
 export async function warmUp(side: Side, seconds: number): Promise<void> {
   if (seconds === 0) return;
   await side.measure({ mix: "get", clients: 1, connections: 1 }, seconds * 0.2);
@@ -126,6 +126,8 @@ export async function kvraftSide(name: string, build: string, folder: string, de
 /** Three etcd processes, under the load program of etcd/load.go. */
 export async function etcdSide(folder: string): Promise<Side> {
   const etcd = await EtcdCluster.start(folder, await compileGo("bench/etcd/load.go", folder));
+  // Random puts, until nearly every key is there.
+  for (let puts = 0; puts < 4 * PLAN.keys;) puts += (await etcd.measure("put", 256, 1)).perSecond;
   return {
     name: "etcd",
     async measure({ mix, clients, connections }, seconds) {

@@ -39,7 +39,7 @@ export interface KVServerStatus {
   readonly watchers: number;
   /** Index of the last log entry that is in the store. */
   readonly lastApplied: number;
-  /** Requests that wait here for their place in the log to be applied, and the bytes they have added to it. */
+  /** Entries that were proposed here and are not applied yet, and the bytes they have added to the log. */
   readonly pendingEntries: number;
   readonly pendingBytes: number;
 }

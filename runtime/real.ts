@@ -76,7 +76,7 @@ const DRAWN_BYTES = 4096;
 let drawn: Uint8Array = new Uint8Array(0);
 let drawnUsed = 0;
 
-/** Draws many bytes at a time, because asking the system costs as much as taking a lock. Each byte is handed out once. */
+/** Draws many bytes at a time, because each call to the system takes microseconds. Each byte is handed out once. */
 function drawBytes(count: number): Uint8Array {
   if (drawnUsed + count > drawn.length) {
     drawn = randomFillSync(new Uint8Array(Math.max(count, DRAWN_BYTES)));

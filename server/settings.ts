@@ -195,8 +195,8 @@ export const nodeSettings = {
     "pause between a leader's signs of life (default: timeout/5)",
   ),
   /**
-   * A nearby follower that the majority does not need gets its entries together, this often, which saves processor time and
-   * syncs. If another node stalls, calls wait up to this long. At most `learningInterval` counts; 0: all get everything at once.
+   * A nearby follower that the majority does not need hears from the leader only this often: about reads, and with Raft about
+   * writes too. If another node stalls, calls wait up to this long. Capped at `learningInterval`; 0 turns it off.
    */
   followerRest: setting(milliseconds(0), 20, "<ms>", "batch messages to followers that the majority does not need"),
   /** This node keeps its data in `<dataDir>/node-<myid>/<group>`. A local file system. */

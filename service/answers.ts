@@ -1,6 +1,5 @@
-import { decode, encodeBriefly, EncodeError, isWellFormed } from "../runtime/index.js";
-import { sizeOf, type Field } from "../storage/index.js";
-import { Status, type Reply } from "./messages.js";
+import { decode, encodeBriefly, EncodeError, isWellFormed, utf8Length } from "../runtime/index.js";
+import type { Field } from "../storage/index.js";
 
 // An answer of a state machine may be a part of its state, and change with it. So it is copied at once.
 
@@ -16,16 +15,28 @@ const MAX_COPIED_DEPTH = 5;
 /** A single answer may take more; a frame of the transport is much larger. */
 const MAX_REPLY_BYTES = 4 << 20;
 
-/** Replies with as many answers as fit, but always one. The client asks again for the rest. */
-export function replyWith(server: number, answers: readonly Field[], open: readonly number[] = []): Reply {
-  if (answers.length === 1 && open.length === 0) return [Status.ok, server, answers];
-  let bytes = 0;
-  // The first ones: the sum only grows.
-  const told = answers.filter((answer, i) => {
-    bytes += sizeOf(answer);
-    return i === 0 || bytes <= MAX_REPLY_BYTES;
-  });
-  return open.length === 0 ? [Status.ok, server, told] : [Status.ok, server, told, open];
+const LONG_TEXT = 1024;
+
+/** Returns as many answers as fit into a reply, but always one, and computes at most one more. The client asks again for the rest. */
+export function firstAnswers<T>(asked: readonly T[], answerTo: (one: T, place: number) => Field): Field[] {
+  if (asked.length === 1) return [answerTo(asked[0] as T, 0)];
+  const answers: Field[] = [];
+  for (let i = 0, bytes = 0; i < asked.length; i++) {
+    const answer = answerTo(asked[i] as T, i);
+    bytes += mostBytesOf(answer);
+    if (i > 0 && bytes > MAX_REPLY_BYTES) break;
+    answers.push(answer);
+  }
+  return answers;
+}
+
+/** Returns an upper bound of the bytes that a value takes in a message. */
+function mostBytesOf(value: Field): number {
+  let bytes = 9;
+  if (typeof value === "string") bytes += value.length < LONG_TEXT ? 3 * value.length : utf8Length(value);
+  else if (value instanceof Uint8Array) bytes += value.length;
+  else if (Array.isArray(value)) for (const part of value) bytes += mostBytesOf(part);
+  return bytes;
 }
 
 /** Copies the answer to a question. Lists of numbers and texts stay lists, so they are encoded only once. @throws EncodeError */

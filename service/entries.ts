@@ -28,7 +28,7 @@ export type Entry<C> =
   | readonly [kind: typeof EntryKind.open, token: string, maxSessions: number]
   | readonly [kind: typeof EntryKind.end, session: number, token: Proof]
   | Batch<C>
-  /** Requests that reached the leader in the same turn. Each is applied as if it had its own entry. */
+  /** Requests that reached the leader in the same turn. They are applied in order, each in its own session. */
   | readonly [kind: typeof EntryKind.bundle, batches: readonly Batch<C>[]]
   /** Changes nothing. A read through the log waits for it. */
   | readonly [kind: typeof EntryKind.pass]

@@ -292,7 +292,7 @@ export abstract class Lane implements Carrier {
     );
   }
 
-  /** Every call of every client passes here, and may wait for long. So a copy holds few functions, and not its arguments. */
+  /** Every call of every client passes here, and may wait for long. So a copy holds as few closures as possible. */
   #send(copy: Copy, method: string, args: unknown): void {
     this.#open = copy;
     (copy.servers.ends[copy.target] as ClientEnd).call<Reply>(method, args).then(

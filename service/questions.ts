@@ -1,14 +1,15 @@
 import type { Runtime } from "../runtime/index.js";
 import type { Caller } from "../labrpc/index.js";
-import { copyAnswer, replyWith } from "./answers.js";
-import type { Reply } from "./messages.js";
+import { copyAnswer, firstAnswers } from "./answers.js";
+import { Status, type Reply } from "./messages.js";
 import type { StateMachine } from "./state-machine.js";
 
 /** The server that answers. */
 export interface Leader {
   readonly id: number;
   readonly runtime: Runtime;
-  isRestoring(): boolean;
+  /** Whether its state machine may be called: it has not failed, and restores no snapshot. */
+  isReady(): boolean;
   /** Resolves to null once the state holds every command that was answered before the call, or else to the refusal. */
   confirm(): Promise<Reply | null>;
 }
@@ -24,34 +25,27 @@ export class Questions<Q, A> {
   readonly #machine: StateMachine<never, unknown, Q, A>;
   readonly #leader: Leader;
   #trustedUntil = -Infinity;
-  /** The confirmation that will begin at the end of this turn. */
-  #next: Promise<Reply | null> | null = null;
+  /** The questions of one turn share a confirmation. None may join one that has begun: it could miss a write. */
+  readonly #confirmed: () => Promise<Reply | null>;
+  /** Timeless questions wait for the end of the turn too: the transport limits only clients whose requests stay open. */
+  readonly #trusted: () => Promise<Reply | null>;
 
   constructor(machine: StateMachine<never, unknown, Q, A>, leader: Leader) {
     this.#machine = machine;
     this.#leader = leader;
+    const { runtime } = leader;
+    this.#confirmed = oncePerTurn(runtime, () => this.#confirm());
+    this.#trusted = oncePerTurn(runtime, () =>
+      leader.isReady() && runtime.clock.now() < this.#trustedUntil ? Promise.resolve(null) : this.#confirm(),
+    );
   }
 
   /** `isAlone`: there is one question, and its answer may take long. */
-  ask(questions: readonly Q[], isAlone: boolean, caller: Caller | undefined): Reply | Promise<Reply> {
-    const leader = this.#leader;
-    const answer = (): Reply | Promise<Reply> =>
-      isAlone ? this.#answerOne(questions[0] as Q, caller) : this.#answerAll(questions);
-    const isTimeless = !leader.isRestoring() && questions.every(this.#isTimeless);
-    if (isTimeless && leader.runtime.clock.now() < this.#trustedUntil) return answer();
-    return this.#confirmSoon().then((refusal) => refusal ?? answer());
-  }
-
-  /** The questions of one turn share a confirmation. None may join one that has begun: it could miss a write. */
-  #confirmSoon(): Promise<Reply | null> {
-    const { atTurnEnd } = this.#leader.runtime;
-    if (atTurnEnd === undefined) return this.#confirm();
-    return (this.#next ??= new Promise((resolve, reject) => {
-      atTurnEnd(() => {
-        this.#next = null;
-        this.#confirm().then(resolve, reject);
-      });
-    }));
+  ask(questions: readonly Q[], isAlone: boolean, caller: Caller | undefined): Promise<Reply> {
+    const isTimeless = this.#leader.isReady() && questions.every(this.#isTimeless);
+    return (isTimeless ? this.#trusted() : this.#confirmed()).then(
+      (refusal) => refusal ?? (isAlone ? this.#answerOne(questions[0] as Q, caller) : this.#answerAll(questions)),
+    );
   }
 
   async #confirm(): Promise<Reply | null> {
@@ -69,11 +63,11 @@ export class Questions<Q, A> {
     return answer.then(this.#replyOne);
   }
 
-  readonly #replyOne = (answer: A): Reply => replyWith(this.#leader.id, [copyAnswer(answer)]);
+  readonly #replyOne = (answer: A): Reply => [Status.ok, this.#leader.id, [copyAnswer(answer)]];
 
   #answerAll(questions: readonly Q[]): Reply {
     const open: number[] = [];
-    const answers = questions.map((question, i) => {
+    const answers = firstAnswers(questions, (question, i) => {
       try {
         const answer = this.#machine.query(question);
         if (!(answer instanceof Promise)) return copyAnswer(answer ?? null);
@@ -84,6 +78,20 @@ export class Questions<Q, A> {
       open.push(i);
       return null;
     });
-    return replyWith(this.#leader.id, answers, open);
+    const { id } = this.#leader;
+    return open.length === 0 ? [Status.ok, id, answers] : [Status.ok, id, answers, open];
   }
+}
+
+/** Returns a function whose callers share one run of `work`, which begins at the end of their turn. */
+function oncePerTurn<T>({ atTurnEnd }: Runtime, work: () => Promise<T>): () => Promise<T> {
+  if (atTurnEnd === undefined) return work;
+  let next: Promise<T> | null = null;
+  return () =>
+    (next ??= new Promise((resolve, reject) => {
+      atTurnEnd(() => {
+        next = null;
+        work().then(resolve, reject);
+      });
+    }));
 }

@@ -8,7 +8,7 @@ import {
 } from "../runtime/index.js";
 import { makeService, type Caller, type ClientEnd, type Service } from "../labrpc/index.js";
 import { NotLeaderError, type ReplicatedLog } from "../consensus/index.js";
-import { replyWith } from "./answers.js";
+import { firstAnswers } from "./answers.js";
 import { Bundler } from "./bundler.js";
 import { END_SESSION, EntryKind, parseFields, parseList, parseRequest, REGISTER } from "./entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "./entries.js";
@@ -138,7 +138,7 @@ export class ReplicatedService<C, R, Q, A> {
     const answerer = new Questions(stateMachine, {
       id: this.raft.id,
       runtime,
-      isRestoring: () => this.#rsm.isRestoring,
+      isReady: () => !this.#rsm.isRestoring && this.#rsm.failure === null,
       confirm: () => (readMode === "log" ? this.#propose([EntryKind.pass], () => null) : this.#passBarrier()),
     });
     this.service = makeService(name, {
@@ -285,7 +285,8 @@ export class ReplicatedService<C, R, Q, A> {
   }
 
   readonly #replyTo = (answers: Answers): Reply => {
-    return answers === null ? [Status.expired, this.raft.id] : replyWith(this.raft.id, answers);
+    if (answers === null) return [Status.expired, this.raft.id];
+    return [Status.ok, this.raft.id, firstAnswers(answers, (answer) => answer)];
   };
 
   /**

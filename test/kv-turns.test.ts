@@ -77,9 +77,9 @@ describe("requests that reach the leader in one turn", () => {
     forSeeds(1, async (runtime) => {
       const barriers: ((refusal: null) => void)[] = [];
       const confirm = (): Promise<null> => new Promise((resolve) => barriers.push(resolve));
-      const leader = { id: 0, runtime: withTurns(runtime), isRestoring: () => false, confirm };
+      const leader = { id: 0, runtime: withTurns(runtime), isReady: () => true, confirm };
       const questions = new Questions(new KvStore(), leader);
-      const ask = () => track(Promise.resolve(questions.ask(["x"], false, undefined)));
+      const ask = () => track(questions.ask(["x"], false, undefined));
       const asked = [ask(), ask()];
       await runtime.clock.sleep(1);
       asked.push(ask());
@@ -89,3 +89,18 @@ describe("requests that reach the leader in one turn", () => {
       expect(barriers).toHaveLength(2);
     }));
 });
+
+test("timeless questions wait for the end of the turn, and cost no more answers than one reply carries", () =>
+  forSeeds(1, async (runtime) => {
+    let asked = 0;
+    // Each answer takes 1.5 MB as UTF-8.
+    const query = (): unknown => [asked++, "語".repeat(500_000)];
+    const machine = { query, isTimeless: () => true, apply() {}, snapshot: () => [], restore() {} };
+    const leader = { id: 0, runtime: withTurns(runtime), isReady: () => true, confirm: async () => null };
+    const questions = new Questions<number, unknown>(machine, leader);
+    for (const round of [0, 1]) {
+      const reply = questions.ask(new Array<number>(100).fill(0), false, undefined);
+      expect(asked).toBe(3 * round);
+      expect(((await reply)[2] as unknown[]).length).toBe(2);
+    }
+  }));

@@ -7,7 +7,7 @@ import { clip, inWords } from "./text.js";
  * Two nodes that do not speak the same version do not talk. Raise it with every change that an older node would
  * misunderstand; only the first two fields of `hello` and of `challenge`, and `refused`, must stay as they are.
  */
-export const PROTOCOL_VERSION = 3;
+export const PROTOCOL_VERSION = 4;
 const MAGIC = "kvraft";
 const NONCE_BYTES = 32;
 const MAX_NAME_LENGTH = 256;

@@ -15,7 +15,7 @@ const replicaSettings = {
   noopOnElection: setting(yesOrNo, false),
   /** Answer reads from the leader's lease (dissertation §6.4.1): no round trip, but correct only while clocks run at nearly the same rate. */
   leaseReads: setting(yesOrNo, false),
-  /** A follower that the majority did not need gets its next entries together, after this time. 0: all get everything at once. */
+  /** A follower that the majority did not need rests for this time: see rest.ts. 0: all get everything at once. */
   restMs: setting(whole(0), 0),
   /** How many appends to one follower, or chunks of a snapshot, may be unanswered. Beyond that entries wait and travel together. */
   maxInflightMessages: setting(whole(1), 64),

@@ -55,7 +55,7 @@ export class Members {
     let count = 0;
     if (this.others.length < this.ids.length) values[count++] = own;
     for (const other of others) values[count++] = of(other);
-    // Setting a length is slow, even to the same.
+    // Setting a length is slow, even if it does not change.
     if (values.length > count) values.length = count;
     return majorityValue(values);
   }

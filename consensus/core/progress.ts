@@ -1,5 +1,7 @@
 import { Window } from "./window.js";
 
+export type Duty = "reads" | "everything";
+
 /**
  * A leader's view of one other server: how far its log has come, whether it answers, and how much is on its way to it.
  * Each engine adds how it continues from there.
@@ -26,8 +28,8 @@ export abstract class Progress extends Window {
   failures = 0;
   /** One of the requests in flight will never be answered. */
   hasLost = false;
-  /** It gets only heartbeats for a moment, because the others are enough: see rest.ts. */
-  isResting = false;
+  /** The others are enough for now, so it is left out of read rounds, or gets its entries later too: see rest.ts. */
+  restsFrom: Duty | null = null;
   /** The shortest time that it has taken to acknowledge entries. */
   quickestMs = Infinity;
 

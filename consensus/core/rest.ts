@@ -1,4 +1,4 @@
-import type { Progress } from "./progress.js";
+import type { Duty, Progress } from "./progress.js";
 import type { ServerState } from "./server-state.js";
 import type { Message, RequestMessage } from "./types.js";
 
@@ -24,7 +24,7 @@ type Leader = Pick<
 export function isSpare(leader: Leader, follower: Progress): boolean {
   const { followers, members } = leader;
   const without = (own: number, field: "matchIndex" | "readContext"): number =>
-    members.majority(own, followers, (other) => (other === follower || other.isResting ? -1 : other[field]));
+    members.majority(own, followers, (other) => (other === follower || other.restsFrom !== null ? -1 : other[field]));
   return (
     without(leader.durableIndex, "matchIndex") >= follower.matchIndex &&
     without(leader.reads.context, "readContext") >= follower.readContext
@@ -32,10 +32,10 @@ export function isSpare(leader: Leader, follower: Progress): boolean {
 }
 
 /** Lets a follower rest, unless it is far away, is catching up, or may have to take over. */
-export function rest(leader: Leader, follower: Progress): void {
+export function rest(leader: Leader, follower: Progress, duty: Duty): void {
   const { restMs } = leader.config;
   if (follower.quickestMs > restMs * NEAR_PART || leader.transferTarget !== null) return;
   if (follower.state !== "replicate" || follower.nextIndex <= leader.log.lastIndex) return;
-  follower.isResting = true;
+  follower.restsFrom = duty;
   leader.wakeAt = Math.min(leader.wakeAt, leader.now + restMs);
 }

@@ -213,11 +213,11 @@ export class ServerCore<
     if (!state.needsFlush) return;
     state.needsFlush = false;
     const isRound = this.#openReadRound();
-    for (const follower of state.followers) this.#update(follower, isRound && !follower.isResting);
+    for (const follower of state.followers) this.#update(follower, isRound && follower.restsFrom === null);
     if (isRound) this.#confirmReads();
   }
 
-  /** Sends a follower what it lacks; with `isRound` at least a heartbeat, for reads wait. False where nothing was sent. */
+  /** Sends a follower what it lacks, and in a round of reads at least a heartbeat. False where nothing was sent. */
   #update(follower: P, isRound: boolean): boolean {
     const wasSent = this.#protocol.replicate(this.state, follower);
     if (isRound && !wasSent) this.#protocol.sendHeartbeat(this.state, follower);
@@ -235,22 +235,24 @@ export class ServerCore<
     if (hasStored && oldestSentAt < Infinity)
       follower.quickestMs = Math.min(follower.quickestMs, state.now - oldestSentAt);
     if (!hasStored && follower.readContext === confirmed) return;
-    if (isSpare(state, follower)) rest(state, follower);
-    else if (follower.isResting) this.#wake(follower);
+    // A round of reads says nothing about disks: the server that confirmed it first may be the slowest to store.
+    if (isSpare(state, follower)) rest(state, follower, hasStored ? "everything" : (follower.restsFrom ?? "reads"));
+    else if (follower.restsFrom !== null) this.#wake(follower);
   }
 
   #wakeFollowers(): void {
     const { state } = this;
     state.wakeAt = Infinity;
     for (const follower of state.followers) {
+      const duty = follower.restsFrom;
       // Its answer will show whether it is needed. Where there was nothing to send, the next entry goes out at once.
-      if (follower.isResting && this.#wake(follower)) rest(state, follower);
+      if (duty !== null && this.#wake(follower)) rest(state, follower, duty);
     }
   }
 
   #wake(follower: P): boolean {
     const { reads } = this.state;
-    follower.isResting = false;
+    follower.restsFrom = null;
     return this.#update(follower, reads.isRoundOpen && follower.readContext < reads.context);
   }
 
@@ -292,6 +294,8 @@ export class ServerCore<
       throw new InvalidArgumentError(`snapshot at ${index} is ahead of the commit index ${state.commitIndex}`);
     }
     if (index <= state.snapshotIndex) return false;
+    // Entries that are held back must leave before they are dropped.
+    this.#wakeFollowers();
     const { term } = state.log.entryAt(index);
     state.persistSnapshot({ index, term, data, members: state.membersAt(index) }, false, false);
     this.#protocol.compactLog(state, state.droppable());
@@ -361,6 +365,7 @@ export class ServerCore<
     state.endTransfer(false);
     state.transferTarget = to;
     state.transferDeadline = now + state.config.electionTimeoutMaxMs;
+    this.#wakeFollowers();
     this.#continueTransfer();
     return true;
   }

@@ -41,10 +41,21 @@ function decideVote(state: RaftState, message: RequestVote): boolean {
   if (message.term < state.term) return false;
   if (!message.transfer && state.leaderIsAlive()) return false;
   const upToDate = state.log.isUpToDate(message.lastLogIndex, message.lastLogTerm);
-  // A pre-vote changes nothing here, neither term nor vote nor timer.
+  if (message.preVote && !upToDate) standInstead(state);
+  // A pre-vote changes neither term nor vote, and never delays this server's own election.
   if (message.preVote) return message.term > state.term && upToDate;
   if (message.term > state.term) state.becomeFollower(message.term, null);
   return upToDate && (state.votedFor === null || state.votedFor === message.candidate);
+}
+
+/**
+ * A follower that rested when its leader died lacks the last entries, and cannot win. Its timer must not run out in vain, so the
+ * followers that refuse it stand soon. They draw their times, because there may be several.
+ */
+function standInstead(state: RaftState): void {
+  const { restMs } = state.config;
+  if (restMs === 0 || state.leader === null) return;
+  state.electionDeadline = Math.min(state.electionDeadline, state.now + state.random.next() * restMs);
 }
 
 export function handleRequestVoteReply(state: RaftState, from: number, message: RequestVoteReply): void {

@@ -14,7 +14,7 @@ export class FollowerProgress extends Progress {
   snapshot: Snapshot | null = null;
 
   override canSend(maxMessages: number, maxBytes: number): boolean {
-    return !this.isResting && super.canSend(maxMessages, maxBytes);
+    return this.restsFrom !== "everything" && super.canSend(maxMessages, maxBytes);
   }
 
   override sent(request: InflightRequest): void {

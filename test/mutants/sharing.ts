@@ -20,7 +20,7 @@ export const sharingMutants: readonly Mutant[] = [
   ]),
   ofRests("needed-follower-rests-on", "a follower keeps resting although every write waits for it", [
     CORE,
-    "    else if (follower.isResting) this.#wake(follower);\n",
+    "    else if (follower.restsFrom !== null) this.#wake(follower);\n",
     "",
   ]),
   ofRests("rest-ignores-the-leaders-disk", "a follower rests although the leader's disk has stalled", [
@@ -32,6 +32,26 @@ export const sharingMutants: readonly Mutant[] = [
     REST,
     ">= follower.readContext",
     ">= 0",
+  ]),
+  ofRests("read-rests-the-fast-disk", "a follower that reads did not need gets its entries late", [
+    CORE,
+    '?? "reads"',
+    '?? "everything"',
+  ]),
+  ofRests("rest-costs-a-snapshot", "entries are dropped that a resting follower lacks", [
+    CORE,
+    "    this.#wakeFollowers();\n    const { term }",
+    "    const { term }",
+  ]),
+  ofRests("successor-rests", "a handover waits for the end of a rest", [
+    CORE,
+    "    this.#wakeFollowers();\n    this.#continueTransfer",
+    "    this.#continueTransfer",
+  ]),
+  ofRests("rest-slows-elections", "only the timer of the follower that did not rest starts an election", [
+    "raft/core/election.ts",
+    "restMs === 0",
+    "restMs >= 0",
   ]),
   ofRests("far-followers-rest", "followers rest over long links", [REST, "NEAR_PART = 1 / 4", "NEAR_PART = 100"]),
   ofTurns("bundle-shares-one-answer", "all requests of a bundle get the answer of the first", [
@@ -46,7 +66,7 @@ export const sharingMutants: readonly Mutant[] = [
   ]),
   ofTurns("read-joins-a-running-barrier", "a read shares a barrier that began before it came", [
     "service/questions.ts",
-    "this.#next = null;\n        this.#confirm()",
-    "this.#confirm().finally(() => (this.#next = null))",
+    "next = null;\n        work()",
+    "work().finally(() => (next = null))",
   ]),
 ];

@@ -204,7 +204,7 @@ export const weightMutants: readonly Mutant[] = [
   {
     name: "all-answers-in-one-reply",
     mistake: "answers go into one reply, however large that gets",
-    edits: [["service/answers.ts", "return i === 0 || bytes <= MAX_REPLY_BYTES;", "return i >= 0;"]],
+    edits: [["service/answers.ts", "i > 0 && bytes > MAX_REPLY_BYTES", "false"]],
     scripts: ["test/service.test.ts"],
   },
   {

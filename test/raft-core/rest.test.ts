@@ -75,11 +75,38 @@ describe("followers that the majority does not need rest", () => {
     }
   });
 
-  test("a follower that rests can take over", () => {
+  test("a follower that rests takes over at once when it is asked to", () => {
     const cluster = serving({ restMs });
     commits(cluster);
     cluster.act(0, (core) => core.transfer(cluster.now, 2));
-    cluster.run(restMs);
+    cluster.deliverAll();
     expect(cluster.leader()).toBe(2);
+  });
+
+  test("a follower that reads did not need still gets entries at once", () => {
+    const cluster = serving({ restMs });
+    cluster.run(restMs);
+    cluster.read(0);
+    cluster.deliverAll();
+    cluster.holdDisk(1);
+    expect(commits(cluster)).toBe(true);
+  });
+
+  test("a rest never costs a snapshot", () => {
+    const cluster = serving({ restMs });
+    commits(cluster);
+    cluster.compact(0);
+    cluster.run(restMs);
+    expect([cluster.restores, cluster.core(2).state.log.lastIndex]).toEqual([0, 2]);
+  });
+
+  test("when the leader dies, the first timer starts the election, even that of the follower that rested", () => {
+    const cluster = serving({ restMs });
+    commits(cluster);
+    cluster.crash(0);
+    cluster.core(1).state.electionDeadline = cluster.now + 1000;
+    cluster.core(2).state.electionDeadline = cluster.now + 550;
+    cluster.run(550 + restMs);
+    expect(cluster.leader()).toBe(1);
   });
 });
