@@ -36,6 +36,16 @@ class LimitedStore extends KvStore {
 }
 
 describe("limits of the store", () => {
+  test("a transaction that is refused halfway takes no room", () => {
+    const store = new LimitedStore({ valueBytes: 4 });
+    const puts = [
+      [OpKind.put, "a", "1"],
+      [OpKind.put, "b", "12345"],
+    ] as const;
+    expect(store.apply([OpKind.transaction, [], puts, []])).toEqual([Refused.valueBytes, 5, 4]);
+    expect([store.size, store.bytes]).toEqual([0, 0]);
+  });
+
   test("a value may grow up to the limit, by whatever write, and is refused beyond it", () => {
     const store = new LimitedStore({ valueBytes: 4 });
     expect(store.put("x", "abcd")).toBe(1);

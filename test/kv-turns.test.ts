@@ -90,6 +90,18 @@ describe("requests that reach the leader in one turn", () => {
     }));
 });
 
+test("a request that is repeated in a later turn, while it still waits, takes no second entry", () =>
+  forSeeds(1, async (runtime) => {
+    const { cluster, id, append, entries } = await start(runtime);
+    cluster.isolate(id);
+    const first = append(0, "a");
+    await runtime.clock.sleep(10);
+    const second = append(0, "a");
+    cluster.heal();
+    expect(await second).toEqual(await first);
+    expect(entries()).toBe(1);
+  }));
+
 test("timeless questions wait for the end of the turn, and cost no more answers than one reply carries", () =>
   forSeeds(1, async (runtime) => {
     let asked = 0;

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 
-import { streamParts } from "../service/parts.js";
+import { concatBytes } from "../runtime/index.js";
+import { joinParts, splitParts, streamParts } from "../service/parts.js";
 import { simulate } from "../sim/index.js";
 
 const bytes = Uint8Array.of(1, 2, 3);
@@ -17,3 +18,9 @@ test("a snapshot does not rest for long because its process slept, or its disk h
     expect(pieces).toBe(4);
     expect(clock.now() - hour).toBeLessThanOrEqual(1000);
   }));
+
+test("a service may change the parts that it is restored from", () => {
+  const stored = [concatBytes([...joinParts([bytes])])];
+  splitParts(stored)[0]!.fill(0);
+  expect(splitParts(stored)).toEqual([bytes]);
+});

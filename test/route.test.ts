@@ -1,6 +1,8 @@
 import { expect, test } from "vitest";
 
+import { Client, Status } from "../service/index.js";
 import { Route } from "../service/route.js";
+import { simulate } from "../sim/index.js";
 
 /** Which ends a request is sent to, where the servers answer like this: what they say of the leader, or null. */
 function ask(hints: readonly (number | null)[], isLarge: boolean): number[] {
@@ -28,3 +30,18 @@ test("a large request goes back to the leader that others name, before it goes t
   // Once: two that name each other cannot hide the third.
   expect(ask([1, 0, null], true).toSorted()).toEqual([0, 0, 1, 2]);
 });
+
+test("a client that has seen how slow its server is sends each request once", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    let calls = 0;
+    const call = async <Reply>(): Promise<Reply> => {
+      calls++;
+      await runtime.clock.sleep(1400);
+      return [Status.ok, 0, [1]] as Reply;
+    };
+    const client = new Client<never, never, string>({ name: "Slow", servers: [{ call }], runtime });
+    await client.ask("first");
+    calls = 0;
+    for (let i = 0; i < 5; i++) await client.ask("later");
+    expect(calls).toBe(5);
+  }));

@@ -252,7 +252,7 @@ export const logMutants: readonly Mutant[] = [
     name: "refused-append-stays-in-flight",
     mistake: "an append that overtook another one is waited for although it was refused",
     edits: [[LEADER, "      if (progress.isInflight(message.seq)) progress.retreat();\n", ""]],
-    scripts: ["test/swarm/weight.test.ts"],
+    scripts: ["test/raft-core/replication.test.ts"],
     swarm: 3000,
   },
   {

@@ -16,7 +16,6 @@ const reads = ["test/raft-core/reads.test.ts", "test/stories/reads.test.ts"];
 const store = ["test/kv-store.test.ts", "test/kv-server.test.ts"];
 const clerks = ["test/clerk-sessions.test.ts", "test/clerk.test.ts"];
 const machine = ["test/rsm.test.ts"];
-const weight = ["test/swarm/weight.test.ts"];
 const limits = ["test/kv-limits.test.ts"];
 const NO_LIMITS = "how much room is left in the end does not show in answers that all servers give alike";
 
@@ -176,7 +175,7 @@ export const serviceMutants: readonly Mutant[] = [
     name: "patience-falls-too-low",
     mistake: "a client waits less for the next answer than the last one has taken",
     edits: [["service/lane.ts", "Math.min(2 * tookMs, MAX_LEARNED_MS), ", ""]],
-    scripts: weight,
+    scripts: ["test/route.test.ts"],
     note: "costs values that are carried several times",
   },
   ...limitMutants,

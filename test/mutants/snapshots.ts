@@ -242,7 +242,7 @@ export const snapshotMutants: readonly Mutant[] = [
     edits: [
       ["service/parts.ts", "return concatBytes(found === null ? [] : [found]);", "return found ?? concatBytes([]);"],
     ],
-    scripts: ["test/service.test.ts"],
+    scripts: ["test/parts.test.ts"],
     note: "the swarm's services read their snapshot, and keep nothing of it",
   },
   {

@@ -181,7 +181,7 @@ export const weightMutants: readonly Mutant[] = [
     name: "repeated-request-logged-again",
     mistake: "a request that is repeated while it waits becomes a second entry in the log",
     edits: [[SERVER, "    if (isRepeated && known.gaps === gaps) return known.reply;\n", ""]],
-    scripts: load,
+    scripts: ["test/kv-turns.test.ts"],
   },
   {
     name: "nobody-makes-room",

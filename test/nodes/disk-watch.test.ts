@@ -1,5 +1,7 @@
 import { describe, expect, test } from "vitest";
 
+import { watchDisk } from "../../server/disk-watch.js";
+import { simulate } from "../../sim/index.js";
 import type { NodeCluster } from "../../sim/nodes/index.js";
 import { kvOf, listener, nodeStory, withNodes } from "../harness/node-story.js";
 
@@ -30,6 +32,21 @@ test("a busy node does not take its disk for a hanging one, whatever it looks at
     { nodes: 1, settings: { logger }, disk: { syncMs: [5, 5] }, processor: { bytesPerMs: BYTES_PER_MS } },
   );
 });
+
+test("only the time in which the watch could look counts, however long a write has waited", () =>
+  simulate({ seed: 1 }, async ({ clock }) => {
+    let hangs = 0;
+    const stats = { syncs: 1, waitingWrites: 1, busyBytes: 0, oldestWaitMs: 60_000 };
+    watchDisk(
+      clock,
+      () => stats,
+      () => hangs++,
+    );
+    await clock.sleep(4000);
+    expect(hangs).toBe(0);
+    await clock.sleep(4000);
+    expect(hangs).toBeGreaterThan(0);
+  }));
 
 describe.each(engines)("a disk that is slow does not hang (%s)", (engine) => {
   const MB = 1 << 20;

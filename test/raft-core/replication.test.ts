@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { AppendEntries, ReplicaConfig } from "../../raft/core/index.js";
 import type { FollowerProgress } from "../../raft/core/progress.js";
-import { CoreCluster } from "../harness/core-cluster.js";
+import { CoreCluster, serving } from "../harness/core-cluster.js";
 import type { Packet } from "../harness/core-packets.js";
 import { appendEntries, appendReply, bytes, entriesFrom } from "../harness/core-messages.js";
 
@@ -229,4 +229,13 @@ describe("a follower that has forgotten what it acknowledged", () => {
     cluster.run(200);
     expect(cluster.core(0).state.progressOf(1)).toMatchObject({ state: "replicate", matchIndex: 3 });
   });
+});
+
+test("an append that overtook another one is sent again, even if its refusal arrives last", () => {
+  const cluster = serving({ lossyNetwork: false }, 2);
+  cluster.propose(0, "a");
+  const last = cluster.propose(0, "b");
+  for (const to of [1, 0]) for (const packet of cluster.take({ to }).toReversed()) cluster.arrive(packet);
+  cluster.deliverAll();
+  expect(cluster.commitIndex(0)).toBe(last);
 });
