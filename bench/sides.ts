@@ -72,7 +72,7 @@ export async function takeTurn(
   return [first ?? (await own.measure(load, seconds)), ofOther];
 }
 
-/** V8 optimizes the path of a message after some thousand messages. One client gets there soonest, because it shares none. */
+/** V8 optimizes the path of a message after a few thousand messages. A single client sends the most, one for each call. */
 export async function warmUp(side: Side, seconds: number): Promise<void> {
   if (seconds === 0) return;
   await side.measure({ mix: "get", clients: 1, connections: 1 }, seconds * 0.2);

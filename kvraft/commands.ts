@@ -1,4 +1,4 @@
-import { isCount } from "../runtime/index.js";
+import { isCount, isWellFormed } from "../runtime/index.js";
 
 // Commands, questions and their answers travel and rest as positional tuples of numbers and strings: the log limits of a small
 // cluster are a few thousand bytes. Numbers below are part of the log's format and never change their meaning.
@@ -218,8 +218,7 @@ export function isQuestion(question: unknown): boolean {
 
 /** UTF-8 cannot carry half a surrogate pair, so it could not be part of a snapshot. */
 export function isText(value: unknown): value is string {
-  // The library types of the compiler's target do not know the method; every Node that we support has it.
-  return typeof value === "string" && (value as string & { isWellFormed(): boolean }).isWellFormed();
+  return typeof value === "string" && isWellFormed(value);
 }
 
 /** Which keys something reads and writes; for whole spans the prefix. A lease is known to its owner alone. */

@@ -65,7 +65,7 @@ export class History {
     return then;
   }
 
-  /** Returns one key as it was at `revision`, under the same condition. */
+  /** Returns one key as it was at `revision`, which must not be before `oldest - 1`. */
   itemAt(key: string, revision: number, now: Item | null): Item | null {
     const first = this.#backwards(revision, key).findLast((past) => past.key === key);
     return first === undefined ? now : first.before;
