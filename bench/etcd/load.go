@@ -63,7 +63,7 @@ func operation(client *clientv3.Client, part string, i int) func(context.Context
 	case "transaction":
 		return func(ctx context.Context) error {
 			names := []string{key(random), key(random), key(random)}
-			_, err := concurrency.NewSTM(client, func(tx concurrency.STM) error {
+			body := func(tx concurrency.STM) error {
 				for _, name := range names {
 					tx.Get(name)
 				}
@@ -71,12 +71,13 @@ func operation(client *clientv3.Client, part string, i int) func(context.Context
 					tx.Put(name, value)
 				}
 				return nil
-			}, concurrency.WithAbortContext(ctx))
-			// The next read went to a member that is behind the first one's: an application tries again.
-			if err == rpctypes.ErrFutureRev {
-				return nil
 			}
-			return err
+			for {
+				// A read can go to a member that is behind the first one's. An application then tries again.
+				if _, err := concurrency.NewSTM(client, body, concurrency.WithAbortContext(ctx)); err != rpctypes.ErrFutureRev {
+					return err
+				}
+			}
 		}
 	}
 	log.Fatalf("there is no part %q", part)
@@ -112,6 +113,12 @@ func main() {
 		defer client.Close()
 		connections[i] = client
 	}
+	// A fresh cluster may need longer for its election than the whole measurement lasts.
+	starting, started := context.WithTimeout(context.Background(), 30*time.Second)
+	if _, err := connections[0].Get(starting, "leader"); err != nil {
+		log.Fatal(err)
+	}
+	started()
 	operations := make([]func(context.Context) error, clients)
 	for i := range operations {
 		operations[i] = operation(connections[i%len(connections)], os.Args[2], i)
