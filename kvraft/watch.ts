@@ -52,6 +52,8 @@ export function watch(
       for (let answer = await first, asked = from; ; answer = await ask(asked)) {
         if (answer.length === 1) throw new CompactedError("watch", asked, answer[0]);
         const [next, changes] = answer;
+        // The server has not reached the revision yet.
+        if (next < asked) continue;
         for (const each of changes) yield changesOf(each);
         if (progress && changes.length === 0) yield { revision: next - 1, changes: [] };
         asked = next;

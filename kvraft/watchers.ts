@@ -51,7 +51,7 @@ export class Watchers {
   /** Call it now and then: a watcher that has waited since before the last time hears that nothing has happened. */
   turn(next: number): void {
     for (const [prefix, group] of this.#watchers) {
-      this.#answer(prefix, [next, []], ({ isOld, from }) => isOld && from <= next);
+      this.#answer(prefix, [next, []], ({ isOld }) => isOld);
       for (const watcher of group) watcher.isOld = true;
     }
   }

@@ -1,4 +1,5 @@
 import type { Runtime } from "../runtime/index.js";
+import { sizeOf } from "../storage/index.js";
 import { EntryKind, type Batch, type Entry } from "./entries.js";
 import { Status, type Reply } from "./messages.js";
 import type { Answers } from "./sessions.js";
@@ -34,7 +35,7 @@ export class Bundler<C> {
 
   add(batch: Batch<C>): Promise<Reply> {
     if (this.#atTurnEnd === undefined) return this.#propose(batch, this.#replyTo);
-    const bytes = roughSize(batch);
+    const bytes = sizeOf(batch);
     if (this.#bytes + bytes > BUNDLE_BYTES) this.#flush();
     if (bytes > BUNDLE_BYTES) return this.#propose(batch, this.#replyTo);
     if (this.#waiters.length === 0) this.#atTurnEnd(this.#flush);
@@ -63,13 +64,4 @@ export class Bundler<C> {
     if (refusal?.[0] === Status.refused) this.#proposeEach(waiters);
     else if (refusal !== null) for (const { resolve } of waiters) resolve(refusal);
   }
-}
-
-/** Estimates the bytes of plain data. */
-function roughSize(value: unknown): number {
-  if (typeof value === "string" || value instanceof Uint8Array) return value.length + 2;
-  if (typeof value !== "object" || value === null) return 4;
-  let bytes = 1;
-  for (const part of Array.isArray(value) ? (value as unknown[]) : Object.entries(value)) bytes += roughSize(part);
-  return bytes;
 }

@@ -308,7 +308,10 @@ export abstract class Lane implements Carrier {
   #onReply(copy: Copy, reply: Reply | null): void {
     const { key, target, servers } = copy;
     servers.lastWords.answered(target, reply);
-    if (reply !== null && servers.route.target === target) servers.route.learn(reply[1]);
+    if (reply !== null && servers.route.target === target) {
+      servers.route.learn(reply[1]);
+      if (reply[0] === Status.notLeader && reply[2] === null) servers.route.noteUndecided();
+    }
     if (reply?.[0] === Status.ok) this.#learnPatience(this.options.clock.now() - copy.askedAt);
     if (this.#open === copy) this.#take(reply);
     else if (reply?.[0] !== Status.ok) return;

@@ -100,7 +100,7 @@ export class Lanes {
     }
   }
 
-  /** A client stays where it was, with those who were there too, unless it would have to wait while there is room elsewhere. */
+  /** The calls of one turn gather in one lane. A call waits behind a request only if all lanes are busy. */
   #choose<L extends Lane>(lanes: L[], last: L | undefined, bytes: number, make: () => L): L {
     const most = this.#most;
     if (last !== undefined && most === 1) return last;
@@ -110,17 +110,15 @@ export class Lanes {
       return lane;
     };
     if (bytes >= LARGE_BYTES) return last?.isIdle === true ? last : (lanes.find(({ isIdle }) => isIdle) ?? open());
-    const isReady = (lane: L): boolean => !lane.isBusy && !lane.isFull;
-    if (last !== undefined && isReady(last) && lanes.indexOf(last) < most) return last;
-    // After a time of larger values there are more lanes than small ones need. So these gather in the first that are ready.
-    const ready = lanes.filter(isReady).slice(0, most);
-    const idle = ready.find(({ isIdle }) => isIdle);
+    let idle: L | undefined;
+    for (const lane of lanes) {
+      if (lane.isIdle) idle ??= lane;
+      else if (!lane.isBusy && !lane.isFull) return lane;
+    }
     if (idle !== undefined) return idle;
     const roomy = lanes.filter(({ isFull, isSlow }) => !isSlow && !isFull);
     if (roomy.length < most) return open();
-    if (last !== undefined && ready.length === 0 && roomy.includes(last)) return last;
-    const choice = ready.length > 0 ? ready : roomy;
-    return choice[this.#turn++ % choice.length] as L;
+    return last !== undefined && roomy.includes(last) ? last : (roomy[this.#turn++ % roomy.length] as L);
   }
 }
 

@@ -78,6 +78,8 @@ export class Rsm<E, R> {
   /** The least the log has measured since the last snapshot, and the size of that. */
   #leastLogBytes = 0;
   #snapshotBytes = 0;
+  /** The last snapshot left enough entries for another one, up to this index. Otherwise Infinity. */
+  #backlogEnd = Infinity;
   #saving: Promise<void> | null = null;
   /** Ends when the state is that of the snapshot that this server started with, or received. */
   #restoring: Promise<void> | null = null;
@@ -192,9 +194,11 @@ export class Rsm<E, R> {
     if (index <= this.log.status().lastIncludedIndex) return;
     this.#saving ??= this.#save().finally(() => (this.#saving = null));
     await this.#saving;
+    this.#snapshotIfCaughtUp();
   }
 
   async #save(): Promise<void> {
+    this.#backlogEnd = Infinity;
     const index = this.#lastApplied;
     const machine = this.#machine;
     const parts = machine.snapshot();
@@ -204,6 +208,7 @@ export class Rsm<E, R> {
     this.#snapshotBytes = 0;
     await this.log.saveSnapshot(index, this.#counted(stream));
     this.#leastLogBytes = this.log.stateSize();
+    if (this.#isLarge(this.#leastLogBytes, 0)) this.#backlogEnd = this.log.status().lastIndex;
   }
 
   async *#counted(pieces: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
@@ -233,6 +238,7 @@ export class Rsm<E, R> {
           if (message.type === "command") this.#apply(message);
           else await this.#install(message);
         }
+        this.#snapshotIfCaughtUp();
       }
       this.#rejectAll(new StoppedError("this server was stopped"));
     } catch (error) {
@@ -261,6 +267,7 @@ export class Rsm<E, R> {
     this.#restoring = null;
     this.#lastApplied = message.index;
     this.#snapshotBytes = data.length;
+    if (this.#backlogEnd <= message.index) this.#backlogEnd = Infinity;
     // Their commands may be in it or not; the results are gone in either case.
     for (const [index] of this.#waiters) if (index <= message.index) this.#reject(index, true);
   }
@@ -308,9 +315,25 @@ export class Rsm<E, R> {
   #snapshotIfLarge(): void {
     const bytes = this.log.stateSize();
     if (bytes < this.#leastLogBytes) this.#leastLogBytes = bytes;
+    if (this.#isLarge(bytes, this.#leastLogBytes)) this.#beginSnapshot();
+  }
+
+  /** A server that catches up takes its first snapshot early. The rest must not stay in the log until that grows again. */
+  #snapshotIfCaughtUp(): void {
+    if (this.#backlogEnd === Infinity) return;
+    const { appliedIndex, killed } = this.log.status();
+    if (appliedIndex >= this.#backlogEnd && !killed && !this.isRestoring) this.#beginSnapshot();
+  }
+
+  /** Returns whether a log that has grown from `fromBytes` to `bytes` is worth a snapshot. */
+  #isLarge(bytes: number, fromBytes: number): boolean {
     const limit = this.#maxRaftState;
     const step = Math.max(limit * SNAPSHOT_STEP, this.#growsWithState ? this.#snapshotBytes : 0);
-    if (bytes < Math.max(limit * SNAPSHOT_AT, this.#leastLogBytes + step) || this.#saving !== null) return;
+    return limit > 0 && bytes >= Math.max(limit * SNAPSHOT_AT, fromBytes + step);
+  }
+
+  #beginSnapshot(): void {
+    if (this.#saving !== null) return;
     this.snapshot().catch((cause: unknown) => {
       if (!DISK_ERRORS.includes((cause as { code?: string }).code ?? "")) {
         this.#fail(failed(`make a snapshot up to entry ${this.#lastApplied}`, cause));

@@ -1,5 +1,5 @@
 import { assert, Tail } from "../runtime/index.js";
-import { type Field, type Packed, type Row, type StorageWrite } from "./types.js";
+import { type Packed, type Row, type StorageWrite } from "./types.js";
 
 const sizeOfNumber = (value: number): number =>
   value < 128 ? 1 : value < 256 ? 2 : value < 65_536 ? 3 : value < 2 ** 32 ? 5 : 9;
@@ -7,12 +7,13 @@ const sizeOfNumber = (value: number): number =>
 const sizeOfBytes = ({ length }: Uint8Array): number => length + (length < 256 ? 2 : length < 65_536 ? 3 : 5);
 
 /** Bytes that plain data take in a file: exact for numbers and bytes, near enough for text. */
-export function sizeOf(field: Field): number {
+export function sizeOf(field: unknown): number {
   if (typeof field === "number") return sizeOfNumber(field);
   if (field instanceof Uint8Array) return sizeOfBytes(field);
   if (typeof field === "string") return field.length + 2;
+  if (typeof field !== "object" || field === null) return 1;
   let size = 1;
-  if (Array.isArray(field)) for (const item of field) size += sizeOf(item);
+  for (const item of Array.isArray(field) ? (field as unknown[]) : Object.entries(field)) size += sizeOf(item);
   return size;
 }
 

@@ -28,18 +28,24 @@ describe("clients that share their connections", () => {
         const values = await Promise.all(clerks.map((clerk, i) => clerk.get(`k${i}`)));
         expect(new Set(values)).toEqual(new Set(["01234".slice(0, round + 1)]));
       }
-      // Eight for each kind; more only while they look for the leader.
-      expect(tap.calls.length).toBeLessThanOrEqual(16);
-      expect(cluster.node(await cluster.leader()).status().sessions).toBe(8);
+      // One for the writes, and one for the reads.
+      expect(tap.calls).toHaveLength(2);
+      expect(cluster.node(await cluster.leader()).status().sessions).toBe(1);
     }));
 
-  test("one that is alone waits for none of the others", () =>
-    sharedStory(1, async ({ make, tap }) => {
-      const clerks = make(8);
-      await Promise.all(clerks.map((clerk) => clerk.put("k", "v")));
+  test("a call does not wait for the answer to another client's request", () =>
+    sharedStory(1, async ({ cluster, make, runtime, tap }) => {
+      await make(1)[0]?.get("k");
+      cluster.isolate(await cluster.leader());
       tap.calls.length = 0;
-      await Promise.all(clerks.map((clerk) => clerk.put("k", "w")));
-      expect(tap.requests).toHaveLength(8);
+      const calls: Promise<unknown>[] = [];
+      for (const clerk of make(8)) {
+        calls.push(clerk.put("k", "v"), clerk.get("other"));
+        await runtime.clock.sleep(1);
+        expect(tap.calls).toHaveLength(calls.length);
+      }
+      cluster.heal();
+      await Promise.all(calls);
     }));
 
   test("the calls of each keep their order, through lost answers and a new leader", () =>

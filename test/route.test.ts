@@ -25,6 +25,37 @@ test("each server is asked once a round, whatever they say of one another", () =
   expect(ask([null, 0, 0, 0], false).toSorted()).toEqual([0, 1, 2, 3]);
 });
 
+test.each([0, 1])("a client goes straight to a leader that it has never asked, where ids count from %i", (first) => {
+  const route = new Route(7);
+  route.learn(first);
+  route.moveOn(first + 5);
+  expect(route.target).toBe(5);
+});
+
+test("a client finds the leader within a round, in whatever order its servers are listed", () => {
+  const servers = [3, 0, 40, 1, 2];
+  for (const leader of servers) {
+    const route = new Route(servers.length);
+    while (servers[route.target] !== leader) {
+      route.learn(servers[route.target] as number);
+      expect(route.moveOn(leader)).toBe(false);
+    }
+  }
+});
+
+test("a client returns to a candidate as soon as another server names it", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    const asked: number[] = [];
+    const servers = [0, 1, 2, 3, 4].map((id) => ({
+      async call<Reply>(): Promise<Reply> {
+        const leader = asked.push(id) > 1 ? 0 : null;
+        return (id === leader ? [Status.ok, id, [1]] : [Status.notLeader, id, leader]) as Reply;
+      },
+    }));
+    await new Client<never, never, string>({ name: "Electing", servers, runtime }).ask("anything");
+    expect(asked).toEqual([0, 1, 0]);
+  }));
+
 test("a large request goes back to the leader that others name, before it goes to all of them", () => {
   expect(ask([null, 0, 0, 0], true).slice(0, 3)).toEqual([0, 1, 0]);
   // Once: two that name each other cannot hide the third.

@@ -104,6 +104,25 @@ test("the log grows by the size of an installed snapshot before the next one is 
   });
 });
 
+test.each([0, 5])("a backlog that is applied in steps of %i ms does not stay in the log", (stepMs) =>
+  forSeeds(1, async (runtime) => {
+    const log = new FakeLog();
+    const covered = (): number => log.snapshots.at(-1)?.index ?? 0;
+    const rsm = rsmOn(log, new Sum(() => []), { maxRaftState: 100, runtime });
+    const save = log.saveSnapshot.bind(log);
+    log.saveSnapshot = (index, pieces) => runtime.clock.sleep(10).then(() => save(index, pieces));
+    log.stateSize = () => 10 * (log.entries.length - covered());
+    log.status = () => ({ lastIncludedIndex: covered(), lastIndex: 50, appliedIndex: rsm.lastApplied }) as never;
+    for (let i = 0; i < 50; i++) log.start(1);
+    for (let index = 1; index <= 50; index++) {
+      log.commit(index);
+      await runtime.clock.sleep(stepMs);
+    }
+    await runtime.clock.sleep(100);
+    expect(log.snapshots.map(({ index }) => index)).toEqual([1, 50]);
+  }),
+);
+
 test("who asks while a snapshot is being made gets one that holds all that was applied", async () => {
   await forSeeds(1, async (runtime) => {
     const log = new FakeLog();

@@ -12,6 +12,9 @@ interface Invoked {
 /** What carries the entries of the log. Snapshots travel apart. */
 const CARRIES_ENTRIES = new Set(["Raft.AppendEntries", "Paxos.Accept"]);
 
+/** A call that finds no leader asks every server at least this often. */
+const SEARCH_MS = 100;
+
 /** Counts messages, and bytes of entries by the server that gets them. */
 class Traffic implements WorldObserver {
   messages = 0;
@@ -35,6 +38,8 @@ export class Budget implements WorldObserver {
   readonly #invoked = new Map<number, Invoked>();
   #answers = 0;
   #firstAnswerMs = Infinity;
+  /** The time that calls have waited before the first answer, added up. */
+  #searchedMs = 0;
   #slowestMs = 0;
   #writtenBytes = 0;
   /** Until the end of the chaos. */
@@ -78,10 +83,10 @@ export class Budget implements WorldObserver {
     if (end.type !== "ok") return;
     if (this.#answers++ === 0) {
       this.#firstAnswerMs = atMs;
-      // A leader that has just handed over counts before the next one does.
-      const isBetween = this.#coverage.handOvers > 0 && this.#electionsWon === 0;
-      this.#firstElections = this.#electionsWon + (isBetween ? 1 : 0);
+      // A leader may answer while a successor, or a rival from the first election, already has a higher term.
+      this.#firstElections = this.#electionsWon + (this.#coverage.isElecting ? 1 : 0);
     }
+    this.#searchedMs += Math.max(0, this.#firstAnswerMs - invokedAtMs);
     // A transaction asks several times, and all over again where it has met another write.
     const tookMs = operation.kind === "transaction" ? 0 : atMs - Math.max(invokedAtMs, this.#firstAnswerMs);
     this.#slowestMs = Math.max(this.#slowestMs, tookMs);
@@ -113,7 +118,9 @@ export class Budget implements WorldObserver {
       this.#fail("slowest", `one took ${Math.round(this.#slowestMs)} ms`);
     }
     const heartbeats = (2 * (servers - 1) * nowMs) / (raft.heartbeatMs ?? Infinity);
-    const messages = (this.#traffic.messages - heartbeats) / Math.max(1, this.#answers);
+    // Like heartbeats, these grow with time and not with the operations.
+    const searches = (2 * servers * this.#searchedMs) / SEARCH_MS;
+    const messages = (this.#traffic.messages - heartbeats - searches) / Math.max(1, this.#answers);
     if (messages > (limits.messagesPerOperation ?? Infinity)) {
       this.#fail("messages", `${messages.toFixed(1)} messages were sent for each of ${this.#answers} operations`);
     }

@@ -157,6 +157,12 @@ export class Coverage implements WorldObserver {
 
   // ---- engines ------------------------------------------------------------------------------------------------------------
 
+  /** Whether somebody has stood for election in a term that has no leader yet. */
+  get isElecting(): boolean {
+    const highest = Math.max(...this.#seen.map(({ term }) => term));
+    return highest > 0 && !this.#seen.some(({ role, term }) => role === "leader" && term === highest);
+  }
+
   protected seenOf(server: number): Readonly<Seen> {
     return this.#at(server);
   }

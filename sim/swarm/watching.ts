@@ -20,8 +20,6 @@ export class Watching {
   #told: number;
   /** That of the store when it began. */
   #begunAt = 0;
-  /** Resolves once nothing is left to hear. */
-  #wake: () => void = () => {};
 
   constructor(all: Party, number: number, plan: WatcherPlan, process: ClientProcess) {
     this.#all = all;
@@ -34,6 +32,7 @@ export class Watching {
   async run(): Promise<void> {
     const { clock } = this.#all;
     for (const { afterMs, awayMs, dies } of this.#plan.breaks) {
+      if (this.#isOver) return;
       const watching = this.#watch();
       await Promise.race([clock.sleep(afterMs), this.#all.hurried]);
       if (this.#all.isCalm()) {
@@ -60,7 +59,6 @@ export class Watching {
   stop(): void {
     this.#isOver = true;
     this.#over.abort();
-    this.#wake();
   }
 
   async #watch(): Promise<void> {

@@ -105,7 +105,7 @@ function makeCalm(random: Random, plan: Plan): Plan {
     faults: handOvers,
     core: everybody(servers),
     limits: {
-      ...{ ...limits, elections: 0, messagesPerOperation: 15 * servers },
+      ...{ ...limits, elections: 0, messagesPerOperation: 11 * servers },
       // Where hardly anything may wait to be applied, the writes of all clients go one after the other.
       slowestMs: kv.maxPendingBytes === undefined ? 700 : 1000,
     },

@@ -276,4 +276,16 @@ export const coordinationMutants: readonly Mutant[] = [
   ...transactionMutants,
   ...toldMutants,
   ...lockMutants,
+  {
+    name: "future-watcher-kept",
+    mistake: "a server keeps every question of a watch from a future revision",
+    edits: [["kvraft/watchers.ts", "({ isOld }) => isOld", "({ isOld, from }) => isOld && from <= next"]],
+    scripts: ["test/watch-ahead.test.ts"],
+  },
+  {
+    name: "watch-steps-back",
+    mistake: "a watch continues from the revision of a server that is behind it",
+    edits: [["kvraft/watch.ts", "        if (next < asked) continue;\n", ""]],
+    scripts: ["test/watch-ahead.test.ts"],
+  },
 ];

@@ -60,7 +60,8 @@ export const diskMutants: readonly Mutant[] = [
         "this.#tidying = this.#removeReplaced();",
       ],
     ],
-    swarm: 3000,
+    scripts: ["test/storage/storage.test.ts"],
+    note: "the disk must fill up during the removal, which 3,000 seeds do not reach",
   },
   {
     name: "no-checksum",

@@ -272,7 +272,7 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "large-request-goes-to-everybody",
     mistake: "a client sends a large value to each follower before it asks a slow leader again",
-    edits: [["service/route.ts", "const mayReturn = isLarge &&", "const mayReturn = !isLarge &&"]],
+    edits: [["service/route.ts", "const isWorthIt = isLarge ||", "const isWorthIt = !isLarge ||"]],
     scripts: ["test/route.test.ts"],
   },
   {

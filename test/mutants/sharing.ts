@@ -13,6 +13,21 @@ const ofRests = caughtBy("test/raft-core/rest.test.ts");
 const ofTurns = caughtBy("test/kv-turns.test.ts");
 
 export const sharingMutants: readonly Mutant[] = [
+  caughtBy("test/clerks.test.ts")("calls-of-a-turn-scatter", "the calls of one turn travel in several requests", [
+    "service/lanes.ts",
+    "      else if (!lane.isBusy && !lane.isFull) return lane;\n",
+    "",
+  ]),
+  caughtBy("test/route.test.ts")(
+    "hint-of-a-stranger-ignored",
+    "a new client asks every server before the leader that they name",
+    ["service/route.ts", "this.#positionOf(hint)", "this.#serverAt.indexOf(hint)"],
+  ),
+  caughtBy("test/route.test.ts")(
+    "winner-asked-last",
+    "a client that has asked a candidate asks all others before it returns there",
+    ["service/route.ts", "this.#undecided[this.target] = this.#round;", ""],
+  ),
   ofRests("rest-has-no-timer", "a follower rests until the next heartbeat", [
     CORE,
     "state.heartbeatAt, state.wakeAt,",

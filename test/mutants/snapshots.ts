@@ -252,4 +252,16 @@ export const snapshotMutants: readonly Mutant[] = [
     scripts: ["test/service.test.ts"],
     note: "the answers of the store are made for each question",
   },
+  {
+    name: "backlog-stays-in-the-log",
+    mistake: "a server that has caught up keeps its backlog until the log grows again",
+    edits: [["service/rsm.ts", "        }\n        this.#snapshotIfCaughtUp();", "        }"]],
+    scripts: ["test/rsm-snapshots.test.ts"],
+  },
+  {
+    name: "backlog-missed-while-saving",
+    mistake: "a backlog that is applied during a snapshot stays in the log",
+    edits: [["service/rsm.ts", "this.#saving;\n    this.#snapshotIfCaughtUp();", "this.#saving;"]],
+    scripts: ["test/rsm-snapshots.test.ts"],
+  },
 ];

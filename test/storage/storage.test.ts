@@ -306,6 +306,28 @@ describe("a disk in trouble", () => {
       expect(texts(await world.reopen())).toEqual(["a", "b", "c", "d", "e", "f", "g"]);
     }));
 
+  test("full while a snapshot's old segments are removed: none is forgotten", () =>
+    inWorld(async (world) => {
+      const { machine, runtime } = world;
+      const segments = (): string[] => machine.names("/data").filter((name) => name.startsWith("wal-"));
+      const storage = await world.open({ segmentBytes: 1024, diskFullRetryMs: 1 });
+      for (let i = 1; i <= 40; i++) await save(storage, write(i, "x".repeat(1024)));
+      const before = segments();
+      await save(storage, change({ snapshot: snapshotAt(38) }));
+      while (segments().length === before.length) await runtime.clock.sleep(1);
+      machine.faults.capacityBytes = 0;
+      const waiting = save(storage, write(41, "y"));
+      while (storage.health.state !== "full") await runtime.clock.sleep(0.1);
+      machine.faults.capacityBytes = Infinity;
+      await waiting;
+      await runtime.clock.sleep(500);
+      // A forgotten segment would outlive its successor, and leave a gap.
+      await save(storage, change({ snapshot: snapshotAt(40) }));
+      await runtime.clock.sleep(500);
+      expect(segments()).toHaveLength(1);
+      expect(texts(await world.reopen())).toEqual(["y"]);
+    }));
+
   test("full for a new segment and a snapshot, and closed while it is", () =>
     inWorld(async (world) => {
       const storage = await world.open({ segmentBytes: 1024 });
