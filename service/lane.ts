@@ -61,9 +61,11 @@ export interface Waiting {
 
 /** How long one server may keep a request before another is asked; doubled while that happens. */
 const PATIENCE_MS = 1000;
-export const MAX_PATIENCE_MS = 16_000;
+const MAX_PATIENCE_MS = 16_000;
 /** A leader that had to wait for its majority took long too, and the next one may be quicker. */
 const MAX_LEARNED_MS = 3000;
+/** A healthy server may keep a waiting question for seconds. It is left sooner than this only if other lanes have left it. */
+const SILENCE_MS = 5000;
 
 /** A client that waits for ever says after so long why. */
 export const WAITING_MS = 3000;
@@ -95,7 +97,7 @@ export abstract class Lane implements Carrier {
   readonly #queue: Call[] = [];
   #queuedBytes = 0;
   #request: Request | undefined;
-  #patienceMs: number;
+  #patienceMs = PATIENCE_MS;
   #patienceTimer: TimerHandle | undefined;
   /** Since when the request has been under way; Infinity while there is none. */
   #begunAt = Infinity;
@@ -118,7 +120,6 @@ export abstract class Lane implements Carrier {
     this.options = options;
     this.isForOne = isForOne;
     this.#backoff = new Backoff(options.random, FIRST_PAUSE_MS, MAX_PAUSE_MS);
-    this.#patienceMs = isForOne ? MAX_PATIENCE_MS : PATIENCE_MS;
   }
 
   /** Makes one attempt. Returns whether the request is done with; if not, another server must be asked. */
@@ -126,6 +127,8 @@ export abstract class Lane implements Carrier {
 
   /** A call that came now would have to wait for the answer to others, which come together or in order. */
   get isBusy(): boolean {
+    // A request without calls counts too, such as the end of a session.
+    if (this.#open !== null) return true;
     const calls = this.#request?.calls ?? [];
     // One of them may have been given up.
     return calls.at(-1)?.isOver === false || calls[0]?.isOver === false;
@@ -343,17 +346,20 @@ export abstract class Lane implements Carrier {
     const { servers } = this.options;
     const moreMs = tookMs - servers.quickestMs;
     if (!this.isForOne) servers.quickestMs += moreMs < 0 ? moreMs : moreMs * FORGOTTEN_PART;
-    this.#patienceMs = Math.max(this.#patienceMs / 2, Math.min(2 * tookMs, MAX_LEARNED_MS), PATIENCE_MS);
+    const mostMs = Math.max(MAX_LEARNED_MS, this.#patienceMs);
+    this.#patienceMs = Math.max(this.#patienceMs / 2, Math.min(2 * tookMs, mostMs), PATIENCE_MS);
   }
 
   /** One timer serves all calls: when it rings for one that is long answered, it is set anew for the present one. */
   readonly #onPatience = (): void => {
     this.#patienceTimer = undefined;
     if (this.#open === null) return;
-    const { clock } = this.options;
-    const left = this.#open.askedAt + this.#patienceMs - clock.now();
+    const { clock, servers } = this.options;
+    const mayBeSilent = this.isForOne && servers.route.target === this.#open.target;
+    const patienceMs = Math.max(this.#patienceMs, mayBeSilent ? SILENCE_MS : 0);
+    const left = this.#open.askedAt + patienceMs - clock.now();
     if (left > 0) {
-      this.#patienceTimer = clock.setTimeout(this.#onPatience, left);
+      this.#patienceTimer = clock.setTimeout(this.#onPatience, mayBeSilent ? Math.min(left, PATIENCE_MS) : left);
       return;
     }
     // Not the server but the network may be this slow; then it takes more patience to ever get an answer.

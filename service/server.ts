@@ -145,7 +145,7 @@ export class ReplicatedService<C, R, Q, A> {
       [Method.register]: (args) => {
         const [token] = parseFields(args, REGISTER) as [string];
         void this.#raiseRules(`${name}.${Method.rules}`);
-        return this.#register(token);
+        return this.#elsewhere() ?? this.#register(token);
       },
       [Method.request]: (args, caller) => {
         const request = parseRequest<C>(args, isCommand);
@@ -182,6 +182,11 @@ export class ReplicatedService<C, R, Q, A> {
   /** Index of the last log entry that is in the state. */
   get lastApplied(): number {
     return this.#rsm.lastApplied;
+  }
+
+  /** Whether the state is still being read from a snapshot. */
+  get isRestoring(): boolean {
+    return this.#rsm.isRestoring;
   }
 
   /** Entries that were submitted here and are not applied yet, and their bytes. */

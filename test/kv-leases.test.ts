@@ -5,6 +5,7 @@ import { Leases } from "../kvraft/leases.js";
 import { Line, type LineStore } from "../kvraft/lock.js";
 import type { Clock } from "../runtime/index.js";
 import { simulate } from "../sim/index.js";
+import { clerkStory } from "./harness/clerk-story.js";
 
 const seed = 1;
 
@@ -76,4 +77,19 @@ test("who hears late that its turn has come asks first whether that is still so"
     const lock = await new Line(store, "locks/job/").enter("", { ttlMs }, true);
     expect(lock?.token).toBe(2);
     await lock?.release();
+  }));
+
+test("a lease gets its whole time again after all servers have restarted", () =>
+  clerkStory(3, {}, async ({ clerk, cluster, runtime: { clock } }) => {
+    await clerk.put("k", "v", { ttlMs: 10_000 });
+    await clock.sleep(9000);
+    cluster.shutdownAll();
+    await clock.sleep(60_000);
+    cluster.startAll();
+    cluster.heal();
+    await cluster.leader();
+    await clock.sleep(9000);
+    expect(await clerk.get("k")).toBe("v");
+    await clock.sleep(2000);
+    expect(await clerk.entry("k")).toBeNull();
   }));

@@ -162,6 +162,18 @@ describe("kv server: the RPCs", () => {
       expect(stuck.value).toEqual([Status.retry, leader]);
     }));
 
+  test("a leader that has stepped down refuses the copy of a registration that still waits there", () =>
+    forSeeds(3, async (runtime) => {
+      const cluster = kvCluster(runtime, 3, { config: { checkQuorum: true, preVote: true } });
+      const leader = await cluster.leader();
+      cluster.isolate(leader);
+      track(call(cluster, leader, "Register", [TOKEN]));
+      await runtime.clock.sleep(3000);
+      const copy = track(call(cluster, leader, "Register", [TOKEN]));
+      await runtime.clock.sleep(100);
+      expect(copy.value).toEqual([Status.notLeader, leader, null]);
+    }));
+
   test("a killed server tells those who wait to try again", () =>
     forSeeds(5, async (runtime) => {
       const cluster = kvCluster(runtime, 3);

@@ -189,9 +189,12 @@ class Run {
 
   async #checkLeftOver(world: World): Promise<void> {
     const { clock, cluster, plan } = world;
-    const until = clock.now() + LEFT_OVER_MS;
     const machines = plan.core.servers.map((server) => cluster.machine(server));
-    for (;;) {
+    for (let covered = -1, until = 0; ;) {
+      // Slow snapshots may follow one another, and each leaves its predecessor to be removed.
+      const before = covered;
+      covered = machines.reduce((sum, { kv }) => sum + (kv?.raft.status().lastIncludedIndex ?? 0), 0);
+      if (covered > before) until = clock.now() + LEFT_OVER_MS;
       const left = leftOver(machines, plan);
       // A late message may have added to the log again.
       if (left === null && this.#isSettled(world)) return;
@@ -222,7 +225,9 @@ class Run {
 
   /** The healed servers all run, and have applied all that any of them has committed. */
   #isSettled(world: World): boolean {
-    const statuses = this.#plan.core.servers.map((i) => world.cluster.machine(i).kv?.raft.status());
+    const servers = this.#plan.core.servers.map((i) => world.cluster.machine(i).kv);
+    if (servers.some((kv) => kv?.isRestoring)) return false;
+    const statuses = servers.map((kv) => kv?.raft.status());
     const commitIndex = statuses[0]?.commitIndex;
     return statuses.every((status) => status?.appliedIndex === commitIndex && status?.commitIndex === commitIndex);
   }

@@ -174,7 +174,7 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "patience-falls-too-low",
     mistake: "a client waits less for the next answer than the last one has taken",
-    edits: [["service/lane.ts", "Math.min(2 * tookMs, MAX_LEARNED_MS), ", ""]],
+    edits: [["service/lane.ts", "Math.min(2 * tookMs, mostMs), ", ""]],
     scripts: ["test/route.test.ts"],
     note: "costs values that are carried several times",
   },

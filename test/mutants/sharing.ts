@@ -4,12 +4,14 @@ import type { Edit, Mutant } from "./mutant.js";
 
 const CORE = "consensus/core/server-core.ts";
 const REST = "consensus/core/rest.ts";
+const LANE = "service/lane.ts";
 const BUNDLER = "service/bundler.ts";
 
 const caughtBy =
   (script: string) =>
   (name: string, mistake: string, ...edits: readonly Edit[]): Mutant => ({ name, mistake, edits, scripts: [script] });
 const ofRests = caughtBy("test/raft-core/rest.test.ts");
+const ofPatience = caughtBy("test/clerk-patience.test.ts");
 const ofTurns = caughtBy("test/kv-turns.test.ts");
 
 export const sharingMutants: readonly Mutant[] = [
@@ -27,6 +29,31 @@ export const sharingMutants: readonly Mutant[] = [
     "winner-asked-last",
     "a client that has asked a candidate asks all others before it returns there",
     ["service/route.ts", "this.#undecided[this.target] = this.#round;", ""],
+  ),
+  ofPatience("calls-gather-behind-a-farewell", "calls gather in a lane that is ending its session", [
+    LANE,
+    "    if (this.#open !== null) return true;\n",
+    "",
+  ]),
+  ofPatience("quiet-watch-leaves-the-leader", "a quiet watch turns its client away from the leader", [
+    LANE,
+    "SILENCE_MS = 5000",
+    "SILENCE_MS = 0",
+  ]),
+  ofPatience("watch-stays-with-a-frozen-leader", "a watch waits at a leader that its client has left", [
+    LANE,
+    " && servers.route.target === this.#open.target",
+    "",
+  ]),
+  ofPatience("slow-answer-lowers-patience", "copies of large answers fill a slow link", [
+    LANE,
+    "Math.max(MAX_LEARNED_MS, this.#patienceMs)",
+    "MAX_LEARNED_MS",
+  ]),
+  caughtBy("test/kv-server.test.ts")(
+    "former-leader-keeps-registrations",
+    "a former leader lets every copy of a registration wait",
+    ["service/server.ts", "this.#elsewhere() ?? this.#register(token)", "this.#register(token)"],
   ),
   ofRests("rest-has-no-timer", "a follower rests until the next heartbeat", [
     CORE,
