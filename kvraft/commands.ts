@@ -199,17 +199,17 @@ const isValue = (value: unknown): boolean => value instanceof Uint8Array || isTe
 
 export function isQuestion(question: unknown): boolean {
   if (!Array.isArray(question)) return typeof question === "string";
-  const { 0: kind, 1: key, length } = question as unknown[];
-  if (kind === QuestionKind.keepLease) return length === 2 && isCount(key);
+  const [kind, key, ...rest] = question as unknown[];
+  if (kind === QuestionKind.keepLease) return rest.length === 0 && isCount(key);
   if (typeof key !== "string") return false;
   switch (kind) {
     case QuestionKind.entry:
     case QuestionKind.changes:
-      return length === 3 && isCount(question[2]);
+      return rest.length === 1 && isCount(rest[0]);
     case QuestionKind.list: {
-      const [, , from, to, limit, keysOnly, at] = question as unknown[];
+      const [from, to, limit, keysOnly, at] = rest;
       const isSpan = typeof from === "string" && typeof to === "string";
-      return length === 7 && isSpan && isCount(limit) && typeof keysOnly === "boolean" && isCount(at);
+      return rest.length === 5 && isSpan && isCount(limit) && typeof keysOnly === "boolean" && isCount(at);
     }
     default:
       return false;

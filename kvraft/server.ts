@@ -17,7 +17,7 @@ import { oldFormat } from "./old-format.js";
 
 export const KV_SERVICE = "KVServer";
 
-/** A watch hears at least so often that nothing has happened. */
+/** An idle watch gets an answer within twice this time. That must stay below SILENCE_MS in service/lane.ts. */
 const QUIET_MS = 2000;
 
 type Settings = ServiceOptions<WriteOp, WriteResult, Question, Answer>;

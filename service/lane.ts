@@ -64,7 +64,7 @@ const PATIENCE_MS = 1000;
 const MAX_PATIENCE_MS = 16_000;
 /** A leader that had to wait for its majority took long too, and the next one may be quicker. */
 const MAX_LEARNED_MS = 3000;
-/** A healthy server may keep a waiting question for seconds. It is left sooner than this only if other lanes have left it. */
+/** A healthy server may keep a waiting question for seconds. Its lane waits this long, unless other lanes have moved on. */
 const SILENCE_MS = 5000;
 
 /** A client that waits for ever says after so long why. */

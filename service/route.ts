@@ -1,5 +1,5 @@
 /**
- * Which server a Clerk asks next. It goes round by round: each round asks every server once, and at most one of them twice. So two
+ * Chooses the server that a Clerk asks next. Each round asks every server once, and at most one of them twice. So two
  * servers whose hints name each other can neither hold the Clerk nor hide a third one.
  */
 export class Route {
