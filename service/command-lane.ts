@@ -35,6 +35,10 @@ export class CommandLane extends Lane {
     this.#runtime = runtime;
   }
 
+  override get needsSession(): boolean {
+    return this.#session === 0;
+  }
+
   protected attempt(request: Request): Promise<boolean> {
     return this.#request(request);
   }

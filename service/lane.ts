@@ -39,7 +39,7 @@ export interface LaneOptions {
   /** Bytes of one request; a single call may be larger. */
   readonly maxBytes: number;
   servers: Servers;
-  /** Told once of each request that has no answer after WAITING_MS. */
+  /** Told once of each request that has no answer after WAITING_MS, or a waiting question after SILENCE_MS. */
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
 }
 
@@ -134,6 +134,11 @@ export abstract class Lane implements Carrier {
     return calls.at(-1)?.isOver === false || calls[0]?.isOver === false;
   }
 
+  /** Its next request has to open a session first, and may have to wait for a free one. */
+  get needsSession(): boolean {
+    return false;
+  }
+
   get isIdle(): boolean {
     return this.#queue.length === 0 && !this.isBusy;
   }
@@ -215,8 +220,9 @@ export abstract class Lane implements Carrier {
     if (this.#begunAt === Infinity) return;
     const { clock, servers, onWaiting } = this.options;
     const waitedMs = clock.now() - this.#begunAt;
-    if (waitedMs < WAITING_MS) {
-      this.#waitingTimer = clock.setTimeout(this.#onWaiting, WAITING_MS - waitedMs);
+    const left = (this.isForOne ? SILENCE_MS : WAITING_MS) - waitedMs;
+    if (left > 0) {
+      this.#waitingTimer = clock.setTimeout(this.#onWaiting, left);
       return;
     }
     const heard = servers.lastWords.describe(clock.now());
@@ -346,7 +352,8 @@ export abstract class Lane implements Carrier {
     const { servers } = this.options;
     const moreMs = tookMs - servers.quickestMs;
     if (!this.isForOne) servers.quickestMs += moreMs < 0 ? moreMs : moreMs * FORGOTTEN_PART;
-    const mostMs = Math.max(MAX_LEARNED_MS, this.#patienceMs);
+    // The time for which a server keeps a waiting question says nothing about the link.
+    const mostMs = this.isForOne && tookMs < SILENCE_MS ? PATIENCE_MS : Math.max(MAX_LEARNED_MS, this.#patienceMs);
     this.#patienceMs = Math.max(this.#patienceMs / 2, Math.min(2 * tookMs, mostMs), PATIENCE_MS);
   }
 
@@ -363,7 +370,7 @@ export abstract class Lane implements Carrier {
       return;
     }
     // Not the server but the network may be this slow; then it takes more patience to ever get an answer.
-    this.#patienceMs = Math.min(this.#patienceMs * 2, MAX_PATIENCE_MS);
+    this.#patienceMs = Math.min(patienceMs * 2, MAX_PATIENCE_MS);
     this.#take(null);
   };
 }

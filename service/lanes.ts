@@ -16,8 +16,8 @@ export interface LanesOptions {
   /** The most bytes that a command or question may take. Default: what the servers accept. */
   readonly maxBytes?: number;
   /**
-   * Told of calls that have had no answer for three seconds, once for each request that carries some, and why. They are still
-   * being tried, until their own limits end them. Default: nobody is told.
+   * Told of calls that have had no answer for three seconds (watches: five), once for each request that carries some, and why.
+   * They are still being tried, until their own limits end them. Default: nobody is told.
    */
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
 }
@@ -112,8 +112,9 @@ export class Lanes {
     if (bytes >= LARGE_BYTES) return last?.isIdle === true ? last : (lanes.find(({ isIdle }) => isIdle) ?? open());
     let idle: L | undefined;
     for (const lane of lanes) {
-      if (lane.isIdle) idle ??= lane;
-      else if (!lane.isBusy && !lane.isFull) return lane;
+      if (lane.isBusy || lane.isFull) continue;
+      if (!lane.isIdle) return lane;
+      if (idle === undefined || (idle.needsSession && !lane.needsSession)) idle = lane;
     }
     if (idle !== undefined) return idle;
     const roomy = lanes.filter(({ isFull, isSlow }) => !isSlow && !isFull);

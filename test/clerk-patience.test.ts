@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { Clerks } from "../kvraft/index.js";
+import { Clerks, makeClerk } from "../kvraft/index.js";
 import { Client, NO_LIMITS, Status } from "../service/index.js";
 import { LEAVE } from "../service/messages.js";
 import { simulate } from "../sim/index.js";
@@ -22,6 +22,27 @@ test("a session that is being ended delays no other client", () =>
     await expect(clerks.make().put("k", "v", { timeoutMs: 100 })).resolves.toBeUndefined();
   }));
 
+test("a client that had to give up the only session does not wait for its own next one", () =>
+  clerkStory(1, { maxSessions: 1 }, async ({ clerk: other, runtime, tap }) => {
+    const clerk = new Clerks(tap.ends, { runtime }).make();
+    await clerk.put("k", "takes the session");
+    track(other.put("other", "asks for it").then(() => other.close()));
+    await runtime.clock.sleep(200);
+    for (let i = 0; i < 6; i++) await expect(clerk.put("k", "v", { timeoutMs: 1000 })).resolves.toBeUndefined();
+  }));
+
+test("a quiet watch warns only when the servers stop answering", () =>
+  clerkStory(1, { limits }, async ({ runtime, tap }) => {
+    let warnings = 0;
+    const clerk = makeClerk(tap.ends, { runtime, onWaiting: () => warnings++ });
+    track(clerk.watch("k")[Symbol.asyncIterator]().next());
+    await runtime.clock.sleep(60_000);
+    expect(warnings).toBe(0);
+    tap.onReply = never;
+    await runtime.clock.sleep(6000);
+    expect(warnings).toBe(1);
+  }));
+
 test("a quiet watch stays with a healthy leader", () =>
   clerkStory(1, { limits }, async ({ clerk, runtime, tap }) => {
     await clerk.put("k", "v");
@@ -33,10 +54,19 @@ test("a quiet watch stays with a healthy leader", () =>
     expect(new Set(tap.calls.map(({ end }) => end)).size).toBe(1);
   }));
 
-test("a watch leaves a frozen leader soon after its client has", () =>
+test.each([0, 2])("a watch that once lost %i answers leaves a frozen leader soon after its client has", (losses) =>
   clerkStory(3, { limits }, async ({ clerk, cluster, runtime, tap }) => {
     await clerk.put("other", "v");
     const change = track(clerk.watch("k")[Symbol.asyncIterator]().next());
+    for (let lost = 0; lost < losses; lost++) {
+      tap.onReply = () => {
+        tap.onReply = (reply) => reply;
+        return never();
+      };
+      await runtime.clock.sleep(60_000);
+    }
+    // The worst moment is just after the watch has asked.
+    for (const asked = tap.calls.length; tap.calls.length === asked;) await runtime.clock.sleep(20);
     await runtime.clock.sleep(100);
     const frozen = tap.calls.at(-1)?.end;
     tap.onReply = (reply, { end }) => (end === frozen ? never() : reply);
@@ -44,6 +74,22 @@ test("a watch leaves a frozen leader soon after its client has", () =>
     await clerk.put("k", "v");
     await runtime.clock.sleep(1100);
     expect(change.value?.value).toMatchObject({ revision: 2 });
+  }),
+);
+
+test("a watch doubles its wait for a change that fills the link for 12 seconds", () =>
+  clerkStory(1, { limits }, async ({ clerk, runtime, tap }) => {
+    await clerk.put("k", "large");
+    let link = Promise.resolve();
+    let copies = 0;
+    tap.onReply = (reply) => {
+      if (!JSON.stringify(reply).includes("large")) return reply;
+      copies++;
+      link = link.then(() => runtime.clock.sleep(12_000));
+      return link.then(() => reply);
+    };
+    await clerk.watch("k", { from: 1 })[Symbol.asyncIterator]().next();
+    expect(copies).toBe(2);
   }));
 
 test("a watch that nobody reads asks for nothing, and misses nothing", () =>

@@ -17,8 +17,28 @@ const ofTurns = caughtBy("test/kv-turns.test.ts");
 export const sharingMutants: readonly Mutant[] = [
   caughtBy("test/clerks.test.ts")("calls-of-a-turn-scatter", "the calls of one turn travel in several requests", [
     "service/lanes.ts",
-    "      else if (!lane.isBusy && !lane.isFull) return lane;\n",
-    "",
+    "if (!lane.isIdle) return lane;",
+    "if (!lane.isIdle) continue;",
+  ]),
+  ofPatience("client-waits-for-its-own-session", "a client asks for a second session while its first one is idle", [
+    "service/lanes.ts",
+    "idle.needsSession && !lane.needsSession",
+    "false",
+  ]),
+  ofPatience("quiet-watch-warns", "a watch without changes is reported as a call without an answer", [
+    LANE,
+    "this.isForOne ? SILENCE_MS : WAITING_MS",
+    "WAITING_MS",
+  ]),
+  ofPatience("quiet-watch-learns-patience", "a watch takes the silence of a healthy server for a slow link", [
+    LANE,
+    "this.isForOne && tookMs < SILENCE_MS",
+    "false",
+  ]),
+  ofPatience("watch-does-not-back-off", "a watch repeats its question every five seconds over a slow link", [
+    LANE,
+    "Math.min(patienceMs * 2,",
+    "Math.min(this.#patienceMs * 2,",
   ]),
   caughtBy("test/route.test.ts")(
     "hint-of-a-stranger-ignored",
