@@ -36,7 +36,7 @@ const sweepFlags = {
     nonEmpty,
     undefined,
     "<file>",
-    'run the seeds of this file first: a line each, "seed, ..." or "engine, seed, ..."',
+    'run the seeds of this file first: a line each, "SEED why" or "paxos SEED why"',
   ),
   workers: setting(whole(1, MAX_WORKERS), availableParallelism(), "<number>", "number of threads"),
   seconds: setting(whole(1, 1e6), undefined, "<number>", "start no more seeds after this time"),

@@ -25,6 +25,8 @@ export const WORLDS = {
   lagging: { share: 0.01, make: makeLagging },
   full: { share: 0.05, make: makeFull },
   coordinated: { share: 0.12, make: makeCoordinated },
+  silent: { share: 0.005, make: makeSilent },
+  restoring: { share: 0.005, make: makeRestoring },
 } satisfies Readonly<Record<string, WorldKind>>;
 
 export type WorldName = keyof typeof WORLDS;
@@ -169,6 +171,39 @@ function makeCoordinated(random: Random, plan: Plan): Plan {
     faults: faults.filter(({ kind }) => hasClocks || (kind !== "clockRate" && kind !== "clockJump")),
     // Both of the others may be at a server that does not answer when the first worker gets its answer.
     limits: { livenessMs: limits.livenessMs + 30_000, eventsPerSecond: limits.eventsPerSecond },
+  };
+}
+
+/** Lost messages are reported only after the run, so each sender must notice by itself. */
+function makeSilent(_: Random, plan: Plan): Plan {
+  const { chaosMs, kv, limits, network, raft } = plan;
+  // A client finds a dead server only by waiting, twice as long each time.
+  const healingMs = limits.livenessMs + 120_000;
+  const noticeMs = 2 * (chaosMs + healingMs);
+  return {
+    ...plan,
+    raft: { ...raft, lossyNetwork: true },
+    kv: { ...kv, maxSessions: 10_000 },
+    network: { ...network, noticeMs: [noticeMs, noticeMs] },
+    limits: { livenessMs: healingMs, eventsPerSecond: limits.eventsPerSecond },
+  };
+}
+
+/** All servers restart at once, and one of them leads before it has restored its snapshot. */
+function makeRestoring(random: Random, plan: Plan): Plan {
+  const calm = withoutFaults(plan);
+  const { chaosMs, core, limits } = calm;
+  const snapshotAtMs = random.int(1000, chaosMs >> 1);
+  const snapshots = core.servers.map((server): Fault => ({ kind: "snapshot", atMs: snapshotAtMs, forMs: 0, server }));
+  const loadMs = 3 * chaosMs;
+  const clients = drawClients(forkRandom(random, "load"), loadMs);
+  return {
+    ...calm,
+    chaosMs: loadMs,
+    clients,
+    kv: { ...calm.kv, snapshotPartMs: random.int(100, 400) },
+    faults: [...snapshots, { kind: "crash", atMs: 2 * chaosMs, forMs: 50, servers: core.servers, power: false }],
+    limits: { livenessMs: livenessMs(clients, calm), eventsPerSecond: limits.eventsPerSecond },
   };
 }
 

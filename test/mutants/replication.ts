@@ -341,7 +341,8 @@ export const logMutants: readonly Mutant[] = [
       ],
     ],
     scripts: replication,
-    swarm: 3000,
+    swarm: 100,
+    world: "silent",
   },
   {
     name: "resends-without-progress",

@@ -79,7 +79,8 @@ export const readMutants: readonly Mutant[] = [
       ],
     ],
     scripts: ["test/raft-driver-leadership.test.ts", ...store],
-    swarm: 3000,
+    swarm: 100,
+    world: "restoring",
   },
   {
     name: "lease-from-the-answer",
