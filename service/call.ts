@@ -11,6 +11,8 @@ export interface CallOwner {
   onOver(call: Call, error?: Error): void;
   /** Its answer may take long, or be too large to travel with others. */
   onAlone(call: Call): void;
+  /** Offers another carrier for `count` commands that were not sent yet. Returns false if their order would be in danger. */
+  moveTo(carrier: Carrier, count: number): boolean;
 }
 
 /** One command or question of a client, on its way to an answer or an error. */
@@ -34,6 +36,8 @@ export interface Call {
   isHeld: boolean;
   isOver: boolean;
 }
+
+export const bytesOf = (calls: readonly Call[]): number => calls.reduce((bytes, call) => bytes + call.bytes, 0);
 
 export function settle(call: Call, answer: unknown): void {
   const { resolve } = call;

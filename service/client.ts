@@ -213,6 +213,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       call.carrier = this.lanes.forOne();
       call.carrier.add(call);
     },
+    moveTo: (lane: CommandLane, count) => {
+      if (count < this.#commands || this.#newestInDoubt > 0) return false;
+      this.#commandLane = lane;
+      return true;
+    },
   };
 
   #onLess(): void {

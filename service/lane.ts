@@ -4,7 +4,7 @@ import { Backoff, describeHeard, TURN } from "../runtime/index.js";
 import type { Clock, Heard, Random, Runtime, TimerHandle } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/index.js";
 import { voteResult } from "../consensus/index.js";
-import { endEarly, fail, type Call, type Carrier } from "./call.js";
+import { bytesOf, endEarly, fail, type Call, type Carrier } from "./call.js";
 import { MAX_COMMANDS } from "./entries.js";
 import { StateMachineError } from "./errors.js";
 import type { LastWords } from "./heard.js";
@@ -39,6 +39,8 @@ export interface LaneOptions {
   /** Bytes of one request; a single call may be larger. */
   readonly maxBytes: number;
   servers: Servers;
+  /** Hands some commands of a crowded queue to other carriers. */
+  readonly spread: (queue: readonly Call[]) => void;
   /** Told once of each request that has no answer after WAITING_MS, or a waiting question after SILENCE_MS. */
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
 }
@@ -76,7 +78,7 @@ const FAR_MS = 25;
 /** How fast the quickest answer is forgotten. */
 const FORGOTTEN_PART = 1 / 64;
 /** Requests of several clients are no larger: servers begin one at a time, and others wait for all that is in it. */
-const SHARED_BYTES = 8 << 10;
+export const SHARED_BYTES = 8 << 10;
 
 /** The pauses after all servers were asked in vain. */
 const FIRST_PAUSE_MS = 5;
@@ -94,8 +96,10 @@ export abstract class Lane implements Carrier {
   protected readonly options: LaneOptions;
   readonly #backoff: Backoff;
   /** Calls that are in no request yet, in order. */
-  readonly #queue: Call[] = [];
+  #queue: Call[] = [];
   #queuedBytes = 0;
+  /** The queue holds commands of several clients, and more than one request can take. */
+  #isCrowded = false;
   #request: Request | undefined;
   #patienceMs = PATIENCE_MS;
   #patienceTimer: TimerHandle | undefined;
@@ -155,6 +159,7 @@ export abstract class Lane implements Carrier {
   }
 
   add(call: Call): void {
+    if (this.isFull && call.isCommand && call.owner !== this.#queue[0]?.owner) this.#isCrowded = true;
     this.#queue.push(call);
     this.#queuedBytes += call.bytes;
     if (this.#request !== undefined || this.#queue.length > 1) return;
@@ -230,6 +235,12 @@ export abstract class Lane implements Carrier {
   };
 
   #nextRequest(): Request {
+    if (this.#isCrowded) {
+      this.#isCrowded = false;
+      this.options.spread(this.#queue);
+      this.#queue = this.#queue.filter(({ carrier }) => carrier === this);
+      this.#queuedBytes = bytesOf(this.#queue);
+    }
     let bytes = 0;
     let count = 0;
     const { maxBytes } = this.options;
@@ -377,7 +388,7 @@ export abstract class Lane implements Carrier {
 
 /** Whether it takes long to send over a slow link. */
 function isLarge({ calls }: Request): boolean {
-  return calls.reduce((bytes, call) => bytes + call.bytes, 0) >= LARGE_BYTES;
+  return bytesOf(calls) >= LARGE_BYTES;
 }
 
 /** Whether nobody waits for it any more. */

@@ -1,8 +1,9 @@
-import { forkRandom, InvalidArgumentError, type Runtime } from "../runtime/index.js";
+import { forkRandom, getOrMake, InvalidArgumentError, type Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/index.js";
+import { bytesOf, type Call, type CallOwner } from "./call.js";
 import { CommandLane } from "./command-lane.js";
 import { LastWords } from "./heard.js";
-import { LARGE_BYTES, type Lane, type LaneOptions, type Servers, type Waiting } from "./lane.js";
+import { LARGE_BYTES, SHARED_BYTES, type Lane, type LaneOptions, type Servers, type Waiting } from "./lane.js";
 import { Method } from "./messages.js";
 import { QuestionLane } from "./question-lane.js";
 import { Route } from "./route.js";
@@ -53,6 +54,7 @@ export class Lanes {
       atTurnEnd: runtime.atTurnEnd,
       maxBytes: Math.min(maxBytes, MAX_REQUEST_BYTES),
       servers: serversOf(servers),
+      spread: (queue) => this.#spread(queue),
       onWaiting,
     };
   }
@@ -100,6 +102,30 @@ export class Lanes {
     }
   }
 
+  /**
+   * The commands of a client follow its first one, so backlogs of many clients can meet in one lane, which would carry only
+   * SHARED_BYTES of them in each round trip. The clients that fit into one request stay; the others move to idle lanes.
+   */
+  #spread(queue: readonly Call[]): void {
+    const byOwner = new Map<CallOwner, Call[]>();
+    for (const call of queue) if (!call.isOver) getOrMake(byOwner, call.owner, () => []).push(call);
+    let lane: CommandLane | undefined;
+    let takenBytes = 0;
+    for (const [owner, calls] of byOwner) {
+      const bytes = bytesOf(calls);
+      if (takenBytes > 0 && takenBytes + bytes > SHARED_BYTES) {
+        lane = this.forCommand(undefined, LARGE_BYTES);
+        takenBytes = 0;
+      }
+      takenBytes += bytes;
+      if (lane === undefined || !owner.moveTo(lane, calls.length)) continue;
+      for (const call of calls) {
+        call.carrier = lane;
+        lane.add(call);
+      }
+    }
+  }
+
   /** The calls of one turn gather in one lane. A call waits behind a request only if all lanes are busy. */
   #choose<L extends Lane>(lanes: L[], last: L | undefined, bytes: number, make: () => L): L {
     const most = this.#most;
@@ -111,7 +137,10 @@ export class Lanes {
     };
     if (bytes >= LARGE_BYTES) return last?.isIdle === true ? last : (lanes.find(({ isIdle }) => isIdle) ?? open());
     let idle: L | undefined;
+    let seen = 0;
     for (const lane of lanes) {
+      // A burst leaves many lanes behind, and later calls must not pay for looking at them all.
+      if (++seen > most && idle?.needsSession === false) break;
       if (lane.isBusy || lane.isFull) continue;
       if (!lane.isIdle) return lane;
       if (idle === undefined || (idle.needsSession && !lane.needsSession)) idle = lane;

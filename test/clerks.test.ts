@@ -209,3 +209,57 @@ describe("clients that share their connections, in trouble", () => {
       expect(refused).toEqual([20]);
     }));
 });
+
+describe("clients that share their connections, with a backlog", () => {
+  const VALUE = "v".repeat(256);
+  /** The clients take turns, so each has joined a lane before anybody's backlog shows. */
+  const burst = (clerks: readonly Clerk[], each: number): Promise<unknown> =>
+    Promise.all(Array.from({ length: each }, (_, n) => clerks.map((clerk, i) => clerk.put(`k${i}`, VALUE + n))).flat());
+
+  test.each([
+    [4, 10],
+    [100, 64],
+  ])("%i writes of each take one round trip, in at most %i sessions", (each, sessions) =>
+    sharedStory(1, async ({ cluster, make, runtime: { clock }, tap }) => {
+      const clerks = make(64);
+      await burst(clerks, each);
+      tap.onReply = (reply) => clock.sleep(100).then(() => reply);
+      const begun = clock.now();
+      await burst(clerks, each);
+      expect(clock.now() - begun).toBeLessThan(200);
+      expect(cluster.node(await cluster.leader()).status().sessions).toBeLessThanOrEqual(sessions);
+    }),
+  );
+
+  test("the writes of each keep their order, beside reads and through lost answers", () =>
+    sharedStory(10, async ({ make, runtime: { clock, random }, tap }) => {
+      tap.onReply = (reply) => (random.int(0, 4) === 0 ? null : clock.sleep(random.int(0, 20)).then(() => reply));
+      const clerks = make(6);
+      const calls: Promise<unknown>[] = [];
+      let wanted = "";
+      for (let n = 0; n < 40; n++) {
+        const before = wanted;
+        wanted += `${n},`;
+        for (const [i, clerk] of clerks.entries()) {
+          if (random.int(0, 9) === 0) calls.push(clerk.get(`k${i}`).then((value) => expect(value).toBe(before)));
+          calls.push(clerk.append(`k${i}`, `${n},`), clerk.put(`weight${i}`, VALUE.repeat(4)));
+        }
+        if (n % 4 === 3) await clock.sleep(random.int(1, 20));
+      }
+      await Promise.all(calls);
+      expect(await Promise.all(clerks.map((clerk, i) => clerk.get(`k${i}`)))).toEqual(clerks.map(() => wanted));
+    }));
+
+  test("a client stays in the session in which it gave up a write", () =>
+    sharedStory(1, async ({ make, runtime, tap }) => {
+      const [other, doubter] = make(2) as [Clerk, Clerk];
+      await doubter.put("k", "a");
+      tap.onCall = () => new Promise(() => {});
+      await expect(doubter.append("k", "b", { timeoutMs: 50 })).rejects.toMatchObject({ maybeApplied: true });
+      tap.onCall = () => undefined;
+      await runtime.clock.sleep(1);
+      tap.calls.length = 0;
+      await burst([other, doubter], 50);
+      expect(tap.calls.filter(({ method }) => method.endsWith("Register"))).toEqual([]);
+    }));
+});

@@ -12,10 +12,26 @@ const caughtBy =
   (name: string, mistake: string, ...edits: readonly Edit[]): Mutant => ({ name, mistake, edits, scripts: [script] });
 const ofRests = caughtBy("test/raft-core/rest.test.ts");
 const ofPatience = caughtBy("test/clerk-patience.test.ts");
+const ofClerks = caughtBy("test/clerks.test.ts");
 const ofTurns = caughtBy("test/kv-turns.test.ts");
 
 export const sharingMutants: readonly Mutant[] = [
-  caughtBy("test/clerks.test.ts")("calls-of-a-turn-scatter", "the calls of one turn travel in several requests", [
+  ofClerks("backlogs-share-one-lane", "the backlogs of many clients travel 8 KB a round trip", [
+    LANE,
+    "this.options.spread(this.#queue);",
+    "",
+  ]),
+  ofClerks("client-moves-in-part", "a client changes its session while some of its writes wait for a read", [
+    "service/client.ts",
+    "count < this.#commands || ",
+    "",
+  ]),
+  ofClerks("client-moves-in-doubt", "a backlog leaves the session in which its client gave up a write", [
+    "service/client.ts",
+    " || this.#newestInDoubt > 0",
+    "",
+  ]),
+  ofClerks("calls-of-a-turn-scatter", "the calls of one turn travel in several requests", [
     "service/lanes.ts",
     "if (!lane.isIdle) return lane;",
     "if (!lane.isIdle) continue;",
