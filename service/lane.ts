@@ -77,7 +77,7 @@ export const LARGE_BYTES = 64 << 10;
 const FAR_MS = 25;
 /** How fast the quickest answer is forgotten. */
 const FORGOTTEN_PART = 1 / 64;
-/** Requests of several clients are no larger: servers begin one at a time, and others wait for all that is in it. */
+/** A request of several clients is full at this size: servers begin one at a time, and others wait for all that is in it. */
 export const SHARED_BYTES = 8 << 10;
 
 /** The pauses after all servers were asked in vain. */
@@ -245,10 +245,12 @@ export abstract class Lane implements Carrier {
     let count = 0;
     const { maxBytes } = this.options;
     const owner = this.#queue[0]?.owner;
-    let most = maxBytes;
+    let isShared = false;
     for (const call of this.#queue) {
-      if (call.owner !== owner) most = SHARED_BYTES;
-      if (count > 0 && (count === MAX_COMMANDS || bytes + call.bytes > most)) break;
+      isShared ||= call.owner !== owner;
+      // The same bound as `isFull`: a call that found room must not wait for a second round trip.
+      if (isShared && bytes >= SHARED_BYTES) break;
+      if (count > 0 && (count === MAX_COMMANDS || bytes + call.bytes > maxBytes)) break;
       bytes += call.bytes;
       count++;
     }

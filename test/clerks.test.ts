@@ -217,6 +217,7 @@ describe("clients that share their connections, with a backlog", () => {
     Promise.all(Array.from({ length: each }, (_, n) => clerks.map((clerk, i) => clerk.put(`k${i}`, VALUE + n))).flat());
 
   test.each([
+    [1, 3],
     [4, 10],
     [100, 64],
   ])("%i writes of each take one round trip, in at most %i sessions", (each, sessions) =>

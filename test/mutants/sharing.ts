@@ -21,6 +21,11 @@ export const sharingMutants: readonly Mutant[] = [
     "this.options.spread(this.#queue);",
     "",
   ]),
+  ofClerks("last-call-left-behind", "the call that fills a lane waits for a second round trip", [
+    LANE,
+    "isShared && bytes >= SHARED_BYTES",
+    "isShared && bytes + call.bytes > SHARED_BYTES",
+  ]),
   ofClerks("client-moves-in-part", "a client changes its session while some of its writes wait for a read", [
     "service/client.ts",
     "count < this.#commands || ",
