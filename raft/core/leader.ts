@@ -14,6 +14,8 @@ import {
 } from "./messages.js";
 
 const NO_ENTRIES: readonly Entry[] = [];
+/** Up to this size a needless copy pays off: it joins appends that may overtake each other again. */
+const CHEAP_COPY_BYTES = 64 << 10;
 
 /** Appends to the leader's own log. Its disk write runs in parallel with replication (dissertation §10.2.1). */
 export function append(state: RaftState, type: EntryType, data: readonly Uint8Array[]): number {
@@ -128,6 +130,9 @@ function onMismatch(state: RaftState, progress: FollowerProgress, message: Appen
     }
     progress.becomeProbe(message.index + 1);
   }
+  // These entries were sent again since. A further copy for each late refusal would fill a slow link.
+  const isRepeated = progress.state === "replicate" && !progress.isInflight(message.seq);
+  if (isRepeated && progress.inflightBytes > CHEAP_COPY_BYTES) return;
   if (progress.state === "probe" && message.index !== progress.nextIndex - 1) return;
   const match = state.log.lastIndexWithTermAtMost(message.hintIndex, message.hintTerm);
   // Where that is in our snapshot the terms are unknown. Going below its end makes sendAppends turn to the snapshot.

@@ -345,6 +345,12 @@ export const logMutants: readonly Mutant[] = [
     world: "silent",
   },
   {
+    name: "late-refusals-cause-copies",
+    mistake: "each late refusal makes the leader send the same large entries once more",
+    edits: [[LEADER, 'progress.state === "replicate" && !progress.isInflight(message.seq)', "false"]],
+    scripts: replication,
+  },
+  {
     name: "resends-without-progress",
     mistake: "each answer is followed by another message, whether it told anything or not",
     edits: [

@@ -239,3 +239,17 @@ test("an append that overtook another one is sent again, even if its refusal arr
   cluster.deliverAll();
   expect(cluster.commitIndex(0)).toBe(last);
 });
+
+test("late refusals of large appends that were sent again already cause no further copies", () => {
+  const cluster = serving({ lossyNetwork: false }, 2);
+  for (const command of ["a", "b", "c"]) cluster.propose(0, command);
+  const last = cluster.propose(0, "d".repeat(100_000));
+  for (const packet of cluster.take({ to: 1 }).toReversed()) cluster.arrive(packet);
+  const [d, c, b, a] = cluster.take({ to: 0 });
+  for (const answer of [b, a]) cluster.arrive(answer!);
+  cluster.sent.length = 0;
+  for (const refusal of [c, d]) cluster.arrive(refusal!);
+  expect(cluster.sent).toEqual([]);
+  cluster.deliverAll();
+  expect(cluster.commitIndex(0)).toBe(last);
+});
