@@ -23,7 +23,7 @@ const watchFlags = {
 const TXN_FOOTER = `
 A line compares, or does something. Texts with spaces stand in double quotes, as in JSON.
   if      value KEY = TEXT, value KEY != TEXT, version|created|modified KEY =|!=|<|> NUMBER, exists KEY, missing KEY
-  then    put KEY TEXT, append KEY TEXT, delete KEY, delete-all PREFIX, get KEY
+  then    put KEY TEXT, append KEY TEXT, delete KEY, delete-range PREFIX, get KEY
   else    the same as "then", where one of the comparisons does not hold
 
   kvraft txn 'if value stock = 1' 'then put stock 0' 'put sold yes' 'else get stock'

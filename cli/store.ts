@@ -49,7 +49,7 @@ export function storeCommands(program: Command, outside: Outside): void {
   };
   const remove = async ({ client, limits }: Reached, [key = ""]: readonly string[], texts: Texts): Promise<Answer> => {
     if (readFlags(deleteFlags, texts).prefix) {
-      const deleted = await client.clerk.deleteAll(key, limits);
+      const deleted = await client.clerk.deleteRange(key, limits);
       const text = deleted === 0 ? `no key begins with "${key}"` : `deleted ${deleted} key${deleted === 1 ? "" : "s"}`;
       return { json: { prefix: key, deleted }, text, isNo: deleted === 0 };
     }

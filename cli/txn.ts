@@ -14,7 +14,7 @@ type Relation = (typeof RELATIONS)[number];
 const QUOTES = "a text of several words stands in double quotes";
 const SECTIONS = ["if", "then", "else"];
 const COMPARISONS = ["value", ...NUMBERS, "exists", "missing"];
-const STEPS = ["put", "append", "delete", "delete-all", "get"];
+const STEPS = ["put", "append", "delete", "delete-range", "get"];
 
 /**
  * Lines in sections that begin with "if", "then" and "else", alone on a line or before the first thing in it. What stands before
@@ -74,11 +74,11 @@ function stepOf(words: readonly string[], line: string): Step {
   if (!STEPS.includes(what)) throw unknown(what, STEPS, line);
   const takesText = what === "put" || what === "append";
   if (words.length !== (takesText ? 3 : 2)) {
-    const usage = takesText ? `${what} KEY TEXT; ${QUOTES}` : `${what} ${what === "delete-all" ? "PREFIX" : "KEY"}`;
+    const usage = takesText ? `${what} KEY TEXT; ${QUOTES}` : `${what} ${what === "delete-range" ? "PREFIX" : "KEY"}`;
     throw new InvalidArgumentError(`${line}: write ${usage}`);
   }
   if (what === "put" || what === "append") return [what, key as string, value as string];
-  return [what === "delete-all" ? "deleteAll" : (what as "delete" | "get"), key as string];
+  return [what === "delete-range" ? "deleteRange" : (what as "delete" | "get"), key as string];
 }
 
 function unknown(word: string, known: readonly string[], line: string): Error {

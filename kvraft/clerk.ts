@@ -124,10 +124,10 @@ export class KVClerk implements Clerk {
     return { entries: rows.map((row) => entryOf(row)), revision, more };
   }
 
-  async deleteAll(prefix: string, options: KvCallOptions & { from?: string; before?: string } = {}): Promise<number> {
+  async deleteRange(prefix: string, options: KvCallOptions & { from?: string; before?: string } = {}): Promise<number> {
     const { from = "", before = "", ...limits } = options;
     for (const text of [from, before]) checkKey(text);
-    const [, count] = await this.#write("deleteAll", [OpKind.deleteRange, prefix, from, before], limits);
+    const [, count] = await this.#write("deleteRange", [OpKind.deleteRange, prefix, from, before], limits);
     return count;
   }
 

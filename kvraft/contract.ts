@@ -69,8 +69,8 @@ export interface Clerk {
   entry(key: string, options?: KvCallOptions): Promise<Entry | null>;
   /** The keys that begin with `prefix`, in their order. Give the `revision` of the first page as `at` for the others. */
   list(prefix: string, options?: ListOptions): Promise<{ entries: Entry[]; revision: number; more: boolean }>;
-  /** Deletes the keys that begin with `prefix`, in one revision. Returns how many. */
-  deleteAll(prefix: string, options?: KvCallOptions & { from?: string; before?: string }): Promise<number>;
+  /** Deletes the keys that begin with `prefix` in one revision, and returns their number. `from` and `before` narrow the range. */
+  deleteRange(prefix: string, options?: KvCallOptions & { from?: string; before?: string }): Promise<number>;
   /**
    * Reads and writes several keys as one: `body` sees one revision, and its writes happen all together, if nothing that it has
    * read was changed meanwhile. Otherwise it runs again, so it should do nothing else. An error that it throws ends the transaction.

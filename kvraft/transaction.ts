@@ -175,7 +175,7 @@ export type Step =
   | readonly [what: "put", key: string, value: Value, options?: { readonly lease?: LeaseId | undefined }]
   | readonly [what: "append", key: string, text: string]
   | readonly [what: "delete", key: string]
-  | readonly [what: "deleteAll", prefix: string]
+  | readonly [what: "deleteRange", prefix: string]
   /** All of them together may read 1 MiB. */
   | readonly [what: "get", key: string];
 
@@ -200,7 +200,7 @@ export function operationOf(step: Step): TransactionOp {
       return [OpKind.append, step[1], step[2]];
     case "delete":
       return [OpKind.delete, step[1]];
-    case "deleteAll":
+    case "deleteRange":
       return [OpKind.deleteRange, step[1], "", ""];
     case "get":
       return [OpKind.get, step[1]];

@@ -15,7 +15,7 @@ export type HistoryFunction =
   // These need histories whose answers name their revisions.
   | "putfor"
   | "list"
-  | "deleteall"
+  | "deleterange"
   | "txn"
   | "others";
 
@@ -74,7 +74,7 @@ export type HistoryStep = readonly ["r" | "w", key: string, value: string | null
  * |-----------|--------|---------------------------|--------------------------------------------------------|
  * | putfor    | key    | { value, ttlMs }          | -; the key may go by itself until it is written again  |
  * | list      | prefix | { after?, before?, at? }  | { entries: [[key, value, version], ...], more }        |
- * | deleteall | prefix | { from?, before? }        | how many keys there were                               |
+ * | deleterange | prefix | { from?, before? }        | how many keys there were                               |
  * | txn       | ""     | steps, if known by then   | [["r", key, value read], ["w", key, new value], ...]   |
  * | others    | prefix | -                         | never: somebody unrecorded writes keys with the prefix |
  *
@@ -97,7 +97,7 @@ export interface HistoryEvent {
 /** A history breaks the rules of its format. Code `BAD_HISTORY`; the message names the line or event, and the field. */
 export class HistoryError extends errorOf("BAD_HISTORY") {}
 
-const FUNCTIONS = "get put append cas delete read putif putfor list deleteall txn others".split(" ");
+const FUNCTIONS = "get put append cas delete read putif putfor list deleterange txn others".split(" ");
 const TYPES = ["invoke", "ok", "fail", "info"];
 
 type Field = Record<string, unknown>;
@@ -139,7 +139,7 @@ const INVOKED: Partial<Record<HistoryFunction, Shape>> = {
     words: "{ value, ttlMs } with a text and a whole number",
   },
   list: { is: isRange, words: "{ after, before, at } with texts and a revision, or nothing" },
-  deleteall: { is: isRange, words: "{ from, before } with texts, or nothing" },
+  deleterange: { is: isRange, words: "{ from, before } with texts, or nothing" },
   txn: { is: (value) => isNothing(value) || isSteps(value), words: 'a list of ["r" or "w", key, value], or nothing' },
 };
 
@@ -164,7 +164,7 @@ const COMPLETED: Partial<Record<HistoryFunction, Shape>> = {
       isListOf(value["entries"], ([key, found, version]) => isText(key) && isTextOrNull(found) && isCount(version)),
     words: "{ entries, more } with a list of [key, value, version] and a boolean",
   },
-  deleteall: { is: isCount, words: "how many keys there were" },
+  deleterange: { is: isCount, words: "how many keys there were" },
   txn: { is: isSteps, words: 'a list of ["r" or "w", key, value]' },
 };
 

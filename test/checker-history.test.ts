@@ -26,7 +26,7 @@ describe("checker: history files", () => {
     type: [line({ type: "done" }), `line 1: type is "done", expected one of invoke, ok, fail, info`],
     f: [
       line({ f: "incr" }),
-      `line 1: f is "incr", expected one of get, put, append, cas, delete, read, putif, putfor, list, deleteall, txn, others`,
+      `line 1: f is "incr", expected one of get, put, append, cas, delete, read, putif, putfor, list, deleterange, txn, others`,
     ],
     key: [line({ key: 1 }), "line 1: key is 1, expected a text"],
     time: [line({ time: null }), "line 1: time is null, expected a number of nanoseconds"],

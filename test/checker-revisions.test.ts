@@ -171,7 +171,7 @@ const BAD: Record<string, readonly [reason: Reason, history: HistoryEvent[], wor
   "a deleted key that came back": ["wrong answer", tell([put("1", 1), remove(true, 2), get("1", 2)]), "is absent"],
   "a range that was deleted but for one": [
     "wrong answer",
-    tell([put("1", 1), put("2", 2, "y"), { f: "deleteall", key: "", out: 1, revision: 3 }]),
+    tell([put("1", 1), put("2", 2, "y"), { f: "deleterange", key: "", out: 1, revision: 3 }]),
     "the right answer is 2 keys",
   ],
   "a version that came back": [
@@ -291,7 +291,7 @@ test("the store of a cluster names the revision of every answer", () =>
           const token = history.invoke(
             process,
             f,
-            f === "txn" ? "" : f === "list" || f === "deleteall" ? "k" : key,
+            f === "txn" ? "" : f === "list" || f === "deleterange" ? "k" : key,
             input,
           );
           const answer = await act();
@@ -306,7 +306,7 @@ test("the store of a cluster names the revision of every answer", () =>
           () => run("delete", () => clerk.delete(key, options)),
           () => run("putif", () => clerk.putIf(key, value, i, options), { value, version: i }),
           () => run("putfor", () => clerk.put(key, value, { ...options, ttlMs: 50 }), { value, ttlMs: 50 }),
-          () => run("deleteall", () => clerk.deleteAll("k", options)),
+          () => run("deleterange", () => clerk.deleteRange("k", options)),
           () =>
             run("list", async () => {
               const { entries, more, revision: at } = await clerk.list("k");

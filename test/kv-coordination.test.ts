@@ -23,7 +23,7 @@ describe("list", () => {
       const second = await clerk.list("b/", { after: "b/2", at: first.revision, keysOnly: true });
       expect(second).toMatchObject({ more: false, revision: 6, entries: [{ key: "b/3", value: "" }] });
       expect((await clerk.list("b", { before: "b/1" })).entries.map(({ key }) => key)).toEqual(["b", "b/0"]);
-      expect(await clerk.deleteAll("b/")).toBe(4);
+      expect(await clerk.deleteRange("b/")).toBe(4);
       expect((await clerk.list("")).entries.map(({ key }) => key)).toEqual(["a", "b", "c"]);
     }),
   );

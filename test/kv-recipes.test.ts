@@ -89,7 +89,7 @@ describe("locks", () => {
       await runtime.clock.sleep(1000);
       expect(token).toBe(0);
       expect((await clerk.list("locks/job/", { keysOnly: true })).more).toBe(true);
-      for (let i = 0; i < 8; i++) await clerk.deleteAll(`locks/job/-${i}`);
+      for (let i = 0; i < 8; i++) await clerk.deleteRange(`locks/job/-${i}`);
       expect(await last).toBe(9);
     }, 4e6),
   );
@@ -239,7 +239,7 @@ test(
       results: [{ key: "stock", value: "0", version: 2, created: 1, modified: 2 }],
     });
     const isNew = [["new", "version", "=", 0] as const];
-    const steps = [["append", "new", "x"] as const, ["deleteAll", "st"] as const, ["delete", "none"] as const];
+    const steps = [["append", "new", "x"] as const, ["deleteRange", "st"] as const, ["delete", "none"] as const];
     expect(await clerk.compare(isNew, steps)).toEqual({ ok: true, revision: 3, results: [1, 1, 0] });
   }),
 );

@@ -75,7 +75,7 @@ export class AskedStore {
         const entries = answer[1].map(([one, value, version]) => [one, value as string, version] as const);
         return { value: { entries, more: answer[2] }, revision: answer[0] };
       }
-      case "deleteall": {
+      case "deleterange": {
         const { from = "", before = "" } = (input as HistoryRange | undefined) ?? {};
         const [after, count] = this.#write([OpKind.deleteRange, key, from, before]);
         return { value: count, revision: after };
@@ -109,7 +109,7 @@ export interface Shape {
   readonly values?: readonly string[];
 }
 
-const MENU = "get get read put append cas delete putif putfor list deleteall txn txn".split(" ") as HistoryFunction[];
+const MENU = "get get read put append cas delete putif putfor list deleterange txn txn".split(" ") as HistoryFunction[];
 
 /** What clients saw of a true store. */
 export function revisedHistory(random: Random, shape: Shape): HistoryEvent[] {
@@ -146,8 +146,8 @@ export function revisedHistory(random: Random, shape: Shape): HistoryEvent[] {
       if (left-- <= 0) continue;
       const [mine] = free.splice(client, 1) as [number];
       const f = MENU[random.int(0, MENU.length - 1)] as HistoryFunction;
-      const one = f === "list" || f === "deleteall" ? "k" : f === "txn" ? "" : key();
-      const range = f === "deleteall" ? { from: key(), before: `${key()}~` } : undefined;
+      const one = f === "list" || f === "deleterange" ? "k" : f === "txn" ? "" : key();
+      const range = f === "deleterange" ? { from: key(), before: `${key()}~` } : undefined;
       const invoke = { process: mine, type: "invoke", f, key: one, value: range ?? inputOf(f, one), time } as const;
       events.push(invoke);
       open.push({ process: mine, invoke, isLost: random.next() < shape.unknown });

@@ -24,7 +24,7 @@ for (const clerk of [node.clerk, client.clerk]) {
     assert.equal(changes[0]?.type, "put");
     break;
   }
-  assert.equal(await clerk.deleteAll("a/"), 2);
+  assert.equal(await clerk.deleteRange("a/"), 2);
   const dueMs = await new Promise((resolve) => {
     const job = clerk.every("job", 100, (run) => {
       resolve(run.dueMs);

@@ -256,7 +256,7 @@ export function roleOf(operation: Operation): "writer" | "maybe" | "reader" {
       return typeof output !== "boolean" ? "maybe" : output ? "writer" : "reader";
     case "putif":
       return (output as { ok: boolean }).ok ? "writer" : "reader";
-    case "deleteall":
+    case "deleterange":
       return output === 0 ? "reader" : "writer";
     case "txn": {
       const writes = stepsOf(operation).filter(([kind]) => kind === "w");

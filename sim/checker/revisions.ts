@@ -26,7 +26,7 @@ export interface Judgement {
 }
 
 /** Needs revisions: see the table of HistoryEvent. */
-const NEEDS_REVISIONS: readonly string[] = ["putfor", "list", "deleteall", "txn", "others"];
+const NEEDS_REVISIONS: readonly string[] = ["putfor", "list", "deleterange", "txn", "others"];
 
 const placeOf = ({ f, process, callTime }: Operation): string =>
   `the ${f} of process ${process} called at ${milliseconds(callTime)}`;
@@ -88,7 +88,7 @@ function withoutOthers(operations: readonly Operation[]): readonly Operation[] {
       const { entries, more } = output as HistoryList;
       return { ...operation, output: { entries: entries.filter(([one]) => !isTheirs(one)), more } };
     }
-    const isNear = f === "deleteall" && prefixes.some((prefix) => prefix.startsWith(key) || key.startsWith(prefix));
+    const isNear = f === "deleterange" && prefixes.some((prefix) => prefix.startsWith(key) || key.startsWith(prefix));
     if (f !== "others" && f !== "list" && (isNear || keysOf(operation).some(isTheirs))) {
       throw new HistoryError(`${placeOf(operation)} is about keys that others write, so its answer cannot be judged`);
     }

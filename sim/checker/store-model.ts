@@ -132,7 +132,7 @@ export class StoreModel {
         return write((input as { value: string }).value, true);
       case "list":
         return this.#list(by);
-      case "deleteall": {
+      case "deleterange": {
         const keys = this.#keysIn(key, input as HistoryRange | undefined);
         for (const one of keys) this.remove(one);
         return keys.length;
@@ -191,7 +191,7 @@ export function keysOf(operation: Operation): readonly string[] {
   const { f, key, output } = operation;
   if (f === "txn") return stepsOf(operation).map(([, one]) => one);
   if (f === "list") return ((output as HistoryList | undefined)?.entries ?? []).map(([one]) => one);
-  return f === "deleteall" || f === "others" ? [] : [key];
+  return f === "deleterange" || f === "others" ? [] : [key];
 }
 
 /** Compares the answer in the history with the model's; undefined where the history's is right. */
@@ -204,7 +204,7 @@ export function differenceOf(operation: Operation, answer: HistoryValue): Differ
       return (outcome === "ok") === answer ? undefined : { key };
     case "delete":
       return typeof output !== "boolean" || output === answer ? undefined : { key };
-    case "deleteall":
+    case "deleterange":
       return output === answer ? undefined : { key: undefined };
     case "read": {
       const [told, held] = [output, answer] as ({ value: string; version: number } | null)[];

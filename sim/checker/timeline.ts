@@ -11,7 +11,7 @@ const STRIDE = 3;
 function describe({ f, key, input, output, outcome }: Operation): string {
   const isKnown = outcome === "ok" || outcome === "fail";
   if (f === "txn") return `txn ${describeValue(output ?? input, LONGEST_VALUE)}`;
-  const isOfMany = f === "list" || f === "deleteall";
+  const isOfMany = f === "list" || f === "deleterange";
   const asks = f === "get" || f === "read" || f === "delete" || isOfMany;
   const range = isOfMany && (input ?? null) !== null ? ` ${describeValue(input, LONGEST_VALUE)}` : "";
   const call = isOfMany ? `${f} ${key}*${range}` : asks ? f : `${f} ${describeValue(input, LONGEST_VALUE)}`;

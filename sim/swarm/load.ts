@@ -96,7 +96,8 @@ export class Load {
 const OTHERS = ["locks/", ACCOUNTS, PASSING];
 
 /** That it may leave a value under. */
-const keysOf = ({ kind, key, to }: Operation): string[] => (kind === "list" || kind === "deleteAll" ? [] : [to ?? key]);
+const keysOf = ({ kind, key, to }: Operation): string[] =>
+  kind === "list" || kind === "deleteRange" ? [] : [to ?? key];
 
 const READ = { kind: "read", value: "", thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: true } as const;
 
@@ -260,8 +261,8 @@ class Client {
       case "putFor":
         await clerk.put(key, valueOf(operation), { ...options, ttlMs });
         return undefined;
-      case "deleteAll":
-        return clerk.deleteAll(key, { ...options, before });
+      case "deleteRange":
+        return clerk.deleteRange(key, { ...options, before });
       case "list": {
         const { entries, more, revision } = await clerk.list(key, { ...limits, before });
         onRevision(revision);

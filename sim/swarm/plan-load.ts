@@ -13,17 +13,17 @@ const MOST_BYTES = 1 << 26;
 const plainKinds = ["get", "read", "put", "append", "putIf", "delete", "renew", "close"] as const;
 
 /**
- * Only where answers name their revisions. putFor: the key goes by itself. list, deleteAll: of the keys that begin with `key`.
+ * Only where answers name their revisions. putFor: the key goes by itself. list, deleteRange: of the keys that begin with `key`.
  * transaction: writes to another key, and deletes this one if it is there.
  */
-export const REVISED_KINDS = ["putFor", "list", "deleteAll", "transaction"] as const;
+export const REVISED_KINDS = ["putFor", "list", "deleteRange", "transaction"] as const;
 const operationKind = oneOf([...plainKinds, ...REVISED_KINDS]);
 export type OperationKind = Of<typeof operationKind>;
 
 /** What a history calls them. Nobody writes down the last two. */
 export const HISTORY_NAMES: Readonly<Record<OperationKind, HistoryFunction>> = {
   ...{ get: "get", read: "read", put: "put", append: "append", putIf: "putif", delete: "delete" },
-  ...{ putFor: "putfor", list: "list", deleteAll: "deleteall", transaction: "txn" },
+  ...{ putFor: "putfor", list: "list", deleteRange: "deleterange", transaction: "txn" },
   ...{ renew: "read", close: "read" },
 };
 
@@ -49,7 +49,7 @@ const operation = allOf(
     ttlMs: whole(1, 1e6),
     /** For transaction: the key that it writes. */
     to: text,
-    /** For list and deleteAll: no keys from this one on. */
+    /** For list and deleteRange: no keys from this one on. */
     before: text,
   },
 );
@@ -181,7 +181,7 @@ export function withRevisedKinds(random: Random, clients: readonly ClientPlan[])
       case "putIf":
         if (luck < 0.15) return { ...drawn, kind: "transaction", to };
         if (luck < 0.25) return { ...drawn, kind: "putFor", ttlMs };
-        return luck < 0.28 ? { ...range, kind: "deleteAll" } : drawn;
+        return luck < 0.28 ? { ...range, kind: "deleteRange" } : drawn;
       default:
         return drawn;
     }

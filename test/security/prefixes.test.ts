@@ -43,7 +43,7 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
     for (const prefix of ["", "a", "b/"]) {
       await expect(clerk.list(prefix, { ...LIMIT, after: "a/" })).rejects.toMatchObject(DENIED);
       await expect(first(clerk.watch(prefix, { from: 1 }))).rejects.toMatchObject(DENIED);
-      await expect(clerk.deleteAll(prefix, { ...LIMIT, from: "a/", before: "a0" })).rejects.toMatchObject(DENIED);
+      await expect(clerk.deleteRange(prefix, { ...LIMIT, from: "a/", before: "a0" })).rejects.toMatchObject(DENIED);
     }
     expect((await owner.clerk.list("", LIMIT)).entries).toHaveLength(3);
   });
@@ -79,7 +79,7 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
           [],
           [
             ["put", "a/1", "x"],
-            ["deleteAll", ""],
+            ["deleteRange", ""],
           ],
           [],
           LIMIT,

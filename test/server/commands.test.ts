@@ -68,7 +68,7 @@ describe("commands against a cluster", () => {
         0,
         '{"revision":3,"entries":[{"key":"a/1","value":"y","version":2,"created":1,"modified":2}],"more":true}\n',
       ],
-      [["txn", "if missing a/1", "else delete-all a/", "--json"], 1, '{"ok":false,"revision":4,"results":[2]}\n'],
+      [["txn", "if missing a/1", "else delete-range a/", "--json"], 1, '{"ok":false,"revision":4,"results":[2]}\n'],
       [["del", "a/", "--prefix"], 1, "", 'no key begins with "a/"\n'],
       [["del", "b", "--prefix"], 0, "deleted 1 key\n"],
       [["put", "gone", "x", "--ttl", "1"], 0, "ok\n"],
