@@ -81,7 +81,13 @@ export class ServerCore<
     const { state } = this;
     const { me: id, role, term, votedFor, leader, commitIndex, durableIndex, snapshot, log } = state;
     return {
-      ...{ id, role, term, votedFor, leader, commitIndex, durableIndex },
+      id,
+      role,
+      term,
+      votedFor,
+      leader,
+      commitIndex,
+      durableIndex,
       lastIncludedIndex: state.snapshotIndex,
       lastIncludedTerm: snapshot?.term ?? 0,
       lastIndex: log.lastIndex,

@@ -1,16 +1,14 @@
-/** 32-bit FNV-1a. */
-export function hashBytes(bytes: Uint8Array, seed = 0x811c9dc5): number {
-  let hash = seed;
-  for (let i = 0; i < bytes.length; i++) hash = Math.imul(hash ^ (bytes[i] as number), 0x01000193);
-  return hash >>> 0;
+import { crc32 } from "node:zlib";
+
+// States and entries can have megabytes, and the oracles look at each several times. Native code does that faster than a loop.
+
+export function hashBytes(bytes: Uint8Array): number {
+  return crc32(bytes);
 }
 
 /** Whether two byte strings are the same. */
 export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
-  if (a === b) return true;
-  if (a.length !== b.length) return false;
-  for (let i = 0; i < a.length; i++) if (a[i] !== b[i]) return false;
-  return true;
+  return a === b || Buffer.compare(a, b) === 0;
 }
 
 /** How many bits of a mask are set. */

@@ -33,6 +33,13 @@ export class Buffer extends Uint8Array<ArrayBuffer> {
     return whole;
   }
 
+  /** Returns 0 for equal bytes, and a number below 0 if `a` sorts first. */
+  static compare(a: Uint8Array, b: Uint8Array): number {
+    const length = Math.min(a.length, b.length);
+    for (let i = 0; i < length; i++) if (a[i] !== b[i]) return (a[i] as number) - (b[i] as number);
+    return a.length - b.length;
+  }
+
   utf8Slice(start: number, end: number): string {
     return new TextDecoder("utf-8", { ignoreBOM: true }).decode(this.subarray(start, end));
   }
