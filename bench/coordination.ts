@@ -3,7 +3,6 @@
  * load. Beside etcd, where it is installed. Prints each figure beside its goal. See --help.
  */
 import { mkdirSync } from "node:fs";
-import { availableParallelism, loadavg } from "node:os";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
@@ -12,7 +11,7 @@ import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
 import { percentile } from "./figures.js";
 import { finding, findingsTable, type Finding } from "./goals.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
-import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, type Turn } from "./sides.js";
+import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost, type Turn } from "./sides.js";
 import { measureWatches } from "./watches.js";
 
 const BUILD = fileURLToPath(new URL("..", import.meta.url));
@@ -115,9 +114,9 @@ async function main(): Promise<void> {
   for (const name of options.parts.split(",")) {
     const part = PARTS[name];
     if (part === undefined) throw new Error(`there is no part "${name}"; see --help`);
+    const describeHost = watchHost();
     const findings = await part();
-    const busy = (loadavg()[0] as number).toFixed(1);
-    console.log(`${name}, ${availableParallelism()} cores with a load of ${busy}, node ${process.version}`);
+    console.log(`${name}: ${describeHost()}`);
     console.log(`${findingsTable(findings)}\n`);
   }
 }

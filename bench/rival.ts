@@ -4,14 +4,13 @@
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { mkdirSync } from "node:fs";
-import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
 import { table } from "../cli/table.js";
 import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
 import { percentile } from "./figures.js";
-import { etcdSide, kvraftSide, processorTime, ratioOf, takeTurn, warmUp } from "./sides.js";
+import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost } from "./sides.js";
 import type { Side, SideFigures, SideLoad, Turn } from "./sides.js";
 
 const BUILD = fileURLToPath(new URL("..", import.meta.url));
@@ -93,7 +92,7 @@ async function main(): Promise<void> {
     rival === "etcd" ? await etcdSide(dir) : await kvraftSide("the other version", rival, dir, delayMs);
   for (const side of [own, other]) await warmUp(side, Number(options["warm-up"]));
   const programs = startPrograms(Number(options.busy));
-  const before = processorTime();
+  const describeHost = watchHost();
   const rows = [["load", "", `ratio (spread)`, `operations a second`, "p99 in ms", "processor µs for one"]];
   for (const text of options.loads.split(",")) {
     const [clients, connections = 1] = text.split("x").map(Number) as [number, number?];
@@ -103,15 +102,11 @@ async function main(): Promise<void> {
       console.error((rows.at(-1) as string[]).join("  "));
     }
   }
-  const after = processorTime();
-  const taken = before && after ? ((after.taken - before.taken) / (after.all - before.all)) * 100 : NaN;
   console.log(`${own.name} / ${other.name}: medians of ${options.rounds} turns; three nodes and the load on loopback`);
   console.log(table(rows));
   if (programs.length > 0) console.log(`beside ${programs.length} other programs that keep a core busy each`);
   for (const program of programs) program.kill("SIGKILL");
-  console.log(
-    `${availableParallelism()} cores, of whose time the host took ${taken.toFixed(1)} %; node ${process.version}`,
-  );
+  console.log(describeHost());
 }
 
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));

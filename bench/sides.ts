@@ -1,4 +1,5 @@
 import { readFileSync } from "node:fs";
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 
@@ -141,7 +142,7 @@ export async function etcdSide(folder: string): Promise<Side> {
 }
 
 /** The time that all processors had so far, and how much of it the host gave to others; null where the system does not say. */
-export function processorTime(): { readonly all: number; readonly taken: number } | null {
+function processorTime(): { readonly all: number; readonly taken: number } | null {
   try {
     const [, ...times] = (/^cpu .*/.exec(readFileSync("/proc/stat", "utf8"))?.[0] ?? "").split(/\s+/).map(Number);
     // The eighth; those after it are parts of the first two.
@@ -149,4 +150,14 @@ export function processorTime(): { readonly all: number; readonly taken: number 
   } catch {
     return null;
   }
+}
+
+/** Begins to measure. The returned function describes the machine, and how much of its processor time the host has taken since. */
+export function watchHost(): () => string {
+  const before = processorTime();
+  return () => {
+    const after = processorTime();
+    const taken = before && after ? ((after.taken - before.taken) / (after.all - before.all)) * 100 : NaN;
+    return `${availableParallelism()} cores, of whose time the host took ${taken.toFixed(1)} %; node ${process.version}`;
+  };
 }
