@@ -18,7 +18,7 @@ export type Change =
 /** All that one revision changed, as far as it was asked for. */
 export interface Changes {
   readonly revision: number;
-  readonly changes: readonly Change[];
+  readonly changes: Change[];
 }
 
 export function entryOf(row: Row): Entry;

@@ -51,7 +51,8 @@ export class CompactedError extends KvraftError {
   constructor(call: string, wanted: number, oldest: number) {
     super(
       "COMPACTED",
-      `${call}: revision ${wanted} is forgotten, the oldest is ${oldest}; read everything again, or raise maxHistoryBytes`,
+      `${call}: revision ${wanted} is forgotten, the oldest is ${oldest}; read everything again, or raise maxHistoryBytes ` +
+        "(limits.historyBytes of startKVServer)",
     );
     this.oldest = oldest;
   }

@@ -1,4 +1,5 @@
-import { Backoff, InvalidArgumentError, isCount, KvraftError, onAbort, type Runtime } from "../runtime/index.js";
+import { Backoff, InvalidArgumentError, isCount, KvraftError, onAbort, refusal, untilLimit } from "../runtime/index.js";
+import type { CallOptions, Runtime } from "../runtime/index.js";
 import { checkTtl, LEAST_KEPT_MS } from "./lease.js";
 import type { Line, Place } from "./lock.js";
 
@@ -26,8 +27,8 @@ export interface EveryOptions {
 
 /** A job that this process takes part in. */
 export interface Repeated extends AsyncDisposable {
-  /** Waits until a run that is under way has ended, and leaves the job to the other processes. */
-  close(): Promise<void>;
+  /** Waits until a run that is under way has ended, and leaves the job to the other processes. A limit ends only the wait. */
+  close(options?: CallOptions): Promise<void>;
 }
 
 export interface EveryStore {
@@ -73,10 +74,12 @@ export class Repeater implements Repeated {
     this.#ended = this.#takePart();
   }
 
-  async close(): Promise<void> {
+  async close(options: CallOptions = {}): Promise<void> {
+    const refused = refusal("close", options);
+    if (refused) throw refused;
     this.#closing.abort();
     this.#rest.abort();
-    await this.#ended;
+    await untilLimit(this.#store.runtime.clock, "close", options, this.#ended);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -96,8 +99,9 @@ export class Repeater implements Repeated {
         } finally {
           await lock.release();
         }
-      } catch (error) {
-        if (isEnd(error, signal)) return;
+      } catch (caught) {
+        if (isEnd(caught, signal)) return;
+        const error = caught instanceof JobFailure ? caught.cause : caught;
         if (onError === undefined) throw error;
         onError(error);
         await runtime.clock.sleep(pauses.next(), signal).catch(() => {});
@@ -134,7 +138,7 @@ export class Repeater implements Repeated {
         await this.#job({ dueMs, token, signal });
       } catch (error) {
         // A job that was told to stop may throw to say so.
-        if (!signal.aborted) throw error;
+        if (!signal.aborted) throw new JobFailure("the job has failed", { cause: error });
       }
       if (signal.aborted) return;
       await this.#store.write(String(dueMs), last.version);
@@ -163,7 +167,10 @@ export class Repeater implements Repeated {
   }
 }
 
-/** The client was closed, or waiting for a turn was given up. An error of the job itself never counts as that. */
+/** Wraps an error of the job, which may look like one of this client: the job can use another client that is closed. */
+class JobFailure extends Error {}
+
+/** The client was closed, or waiting for a turn was given up. */
 function isEnd(error: unknown, closing: AbortSignal): boolean {
   if (!(error instanceof KvraftError)) return false;
   return error.code === "CLOSED" || error.code === "STOPPED" || (error.code === "ABORTED" && closing.aborted);

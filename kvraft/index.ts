@@ -33,7 +33,13 @@ export type { Lease, LeaseOptions } from "./lease.js";
 export type { Lock, LockOptions } from "./lock.js";
 export type { Holder } from "./observe.js";
 export { oldFormat } from "./old-format.js";
-export { startKVServer, type KVServer, type KVServerOptions, type KVServerStatus } from "./server.js";
+export {
+  DEFAULT_HISTORY_BYTES,
+  startKVServer,
+  type KVServer,
+  type KVServerOptions,
+  type KVServerStatus,
+} from "./server.js";
 export type { Comparison, LeaseId, Outcome, Step, Transaction } from "./transaction.js";
 export type { WatchOptions } from "./watch.js";
 export { ClosedError, SessionExpiredError, StateMachineError, StoppedError } from "../service/index.js";

@@ -1,6 +1,6 @@
 import { type Clock, type TimerHandle } from "../runtime/index.js";
 import type { Caller } from "../labrpc/index.js";
-import { ReplicatedService, type Guard, type ServiceOptions, type StateLimits } from "../service/index.js";
+import { NO_LIMITS, ReplicatedService, type Guard, type ServiceOptions, type StateLimits } from "../service/index.js";
 import {
   isQuestion,
   isWriteOp,
@@ -19,6 +19,10 @@ export const KV_SERVICE = "KVServer";
 
 /** An idle watch gets an answer within twice this time. That must stay below SILENCE_MS in service/lane.ts. */
 const QUIET_MS = 2000;
+
+export const DEFAULT_HISTORY_BYTES = 16 << 20;
+/** The history is part of each snapshot, and the labs allow one of 500 bytes beside a log of 1,000. That is some twenty changes. */
+const HISTORY_PER_LOG_BYTE = 5;
 
 type Settings = ServiceOptions<WriteOp, WriteResult, Question, Answer>;
 export type KVServerOptions = Omit<Settings, "name" | "stateMachine" | "isCommand" | "isQuestion" | "old" | "rules">;
@@ -53,7 +57,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
 
   constructor(options: KVServerOptions, store = new KvStore()) {
     const guard = options.guard && withLeases(options.guard, store);
-    const checks = { isCommand: isWriteOp, isQuestion, guard };
+    const checks = { isCommand: isWriteOp, isQuestion, guard, limits: limitsOf(options) };
     super({ ...options, ...checks, name: KV_SERVICE, stateMachine: store, old: oldFormat });
     const { clock } = options.runtime;
     this.#store = store;
@@ -94,6 +98,11 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
   }
 }
 
+function limitsOf({ limits = NO_LIMITS, maxRaftState }: KVServerOptions): StateLimits {
+  const roomBytes = maxRaftState > 0 ? Math.ceil(HISTORY_PER_LOG_BYTE * maxRaftState) : Infinity;
+  return { ...limits, historyBytes: limits.historyBytes ?? Math.min(roomBytes, DEFAULT_HISTORY_BYTES) };
+}
+
 /** Ending a lease deletes its keys, and keeping it up keeps them: both take the right to write them all. */
 function withLeases(guard: Guard<WriteOp, Question>, store: KvStore): Guard<WriteOp, Question> {
   const ofLease = (caller: Caller, lease: number): string | null => {
@@ -111,7 +120,8 @@ function withLeases(guard: Guard<WriteOp, Question>, store: KvStore): Guard<Writ
 }
 
 /**
- * Starts server `me` of a replicated key/value store from what its persister holds.
+ * Starts server `me` of a replicated key/value store from what its persister holds. It remembers its last changes for watches,
+ * transactions and lists: `limits.historyBytes` of them, by default five times `maxRaftState` and at most 16 MiB.
  * @throws InvalidArgumentError for wrong settings; StateMachineError where the stored snapshot cannot be restored.
  */
 export function startKVServer(options: KVServerOptions): KVServer {

@@ -61,11 +61,6 @@ function unlessAborted<T>(signal: AbortSignal | undefined, work: () => T | Promi
   });
 }
 
-function remembered(found: EntryResult | Compacted): EntryResult {
-  if (found.length === 1) throw new Conflict("the store has forgotten the revision of this transaction");
-  return found;
-}
-
 class Attempt implements Transaction {
   readonly #steps: Steps;
   /** At which everything is read; undefined before the first answer. */
@@ -75,6 +70,8 @@ class Attempt implements Transaction {
   /** By key: the last one counts. */
   readonly #writes = new Map<string, SimpleOp>();
   #isOver = false;
+  /** A read has thrown a Conflict. The body may catch that, and must run again all the same. */
+  #hasConflict = false;
 
   constructor(steps: Steps) {
     this.#steps = steps;
@@ -105,10 +102,10 @@ class Attempt implements Transaction {
   async entry(key: string): Promise<Entry | null> {
     this.#check(key);
     const written = this.#writes.get(key);
-    let [revision, row] = remembered(await this.#read(key));
+    let [revision, row] = this.#remembered(await this.#read(key));
     // Of several reads that began together, the first answer decides.
-    if (revision !== (this.#revision ??= revision)) [revision, row] = remembered(await this.#read(key));
-    if (revision !== this.#revision) throw new Conflict("the store was empty, which no question can ask for");
+    if (revision !== (this.#revision ??= revision)) [revision, row] = this.#remembered(await this.#read(key));
+    if (revision !== this.#revision) throw this.#conflict("the store was empty, which no question can ask for");
     this.#seen.set(key, row?.[4] ?? 0);
     if (written === undefined) return entryOf(row);
     if (written[0] !== OpKind.put) return null;
@@ -117,6 +114,16 @@ class Attempt implements Transaction {
 
   #read(key: string): Promise<EntryResult | Compacted> {
     return this.#steps.read(key, this.#revision ?? 0);
+  }
+
+  #remembered(found: EntryResult | Compacted): EntryResult {
+    if (found.length === 1) throw this.#conflict("the store has forgotten the revision of this transaction");
+    return found;
+  }
+
+  #conflict(why: string): Conflict {
+    this.#hasConflict = true;
+    return new Conflict(why);
   }
 
   put(key: string, value: Value, { lease }: { readonly lease?: LeaseId | undefined } = {}): void {
@@ -130,6 +137,7 @@ class Attempt implements Transaction {
   }
 
   async commit(): Promise<boolean> {
+    if (this.#hasConflict) return false;
     // A transaction that only reads has seen one revision already.
     if (this.#writes.size === 0) {
       this.#steps.hasRead(this.#revision ?? 0);

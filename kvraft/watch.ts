@@ -39,25 +39,30 @@ export function watch(
   };
   const forget = signal && onAbort(signal, end);
   const onBegin = (call: Call): void => void (open = call);
-  const ask = (revision: number): Promise<ChangesResult | Compacted> => {
-    if (isOver) return Promise.reject(aborted());
-    const options = { name: "watch", waits: revision > 0, onBegin };
-    return client.ask([QuestionKind.changes, prefix, revision], options) as Promise<ChangesResult | Compacted>;
+  let asked = from;
+  /** The items of the last answer, the next one last. They lie here so that a waiting watch keeps nothing of that answer. */
+  let unread: Changes[] = [];
+  const take = (answer: ChangesResult | Compacted): void => {
+    if (answer.length === 1) throw new CompactedError("watch", asked, answer[0]);
+    const [next, changes] = answer;
+    // The server has not reached the revision yet.
+    if (next < asked) return;
+    unread =
+      progress && changes.length === 0 ? [{ revision: next - 1, changes: [] }] : changes.map(changesOf).reverse();
+    asked = next;
   };
-  const first = ask(from);
+  const ask = (): Promise<void> => {
+    if (isOver) return Promise.reject(aborted());
+    const options = { name: "watch", waits: asked > 0, onBegin };
+    const answer = client.ask([QuestionKind.changes, prefix, asked], options);
+    return (answer as Promise<ChangesResult | Compacted>).then(take);
+  };
+  const first = ask();
   first.catch(() => {});
   let isLeft = false;
   const items = (async function* () {
     try {
-      for (let answer = await first, asked = from; ; answer = await ask(asked)) {
-        if (answer.length === 1) throw new CompactedError("watch", asked, answer[0]);
-        const [next, changes] = answer;
-        // The server has not reached the revision yet.
-        if (next < asked) continue;
-        for (const each of changes) yield changesOf(each);
-        if (progress && changes.length === 0) yield { revision: next - 1, changes: [] };
-        asked = next;
-      }
+      for (await first; ; await ask()) while (unread.length > 0) yield unread.pop() as Changes;
     } catch (error) {
       // Nobody wants to hear how the last question ended.
       if (!isLeft) throw error;

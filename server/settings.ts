@@ -1,4 +1,5 @@
 import { MAX_SERVER_ID } from "../consensus/index.js";
+import { DEFAULT_HISTORY_BYTES } from "../kvraft/index.js";
 import {
   allOf,
   hidden,
@@ -250,7 +251,12 @@ export const nodeSettings = {
    * How much of its last changes a group remembers, in bytes: for watches that resume, and for lists and transactions that see one
    * revision. 0: nothing.
    */
-  maxHistoryBytes: setting(whole(0), 16 * MIB, "<bytes>", "last changes to remember, for watches that resume"),
+  maxHistoryBytes: setting(
+    whole(0),
+    DEFAULT_HISTORY_BYTES,
+    "<bytes>",
+    "last changes to remember, for watches that resume",
+  ),
   /** The port of the HTTP server for health, status and metrics; 0: any free one. Default: no such server. */
   httpPort: setting(portNumber, undefined, "<port>", "HTTP server for health, status, metrics (default: none)"),
   /**

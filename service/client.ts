@@ -5,7 +5,7 @@ import type { CommandLane } from "./command-lane.js";
 import { ClosedError } from "./errors.js";
 import { KeyOrder } from "./key-order.js";
 import { Lanes, type LanesOptions } from "./lanes.js";
-import { QuestionLane } from "./question-lane.js";
+import { SoloLane, type QuestionLane } from "./question-lane.js";
 
 export interface ClientOptions extends LanesOptions {
   /**
@@ -201,7 +201,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
         else if (error === undefined && call.number > this.#newestInDoubt) this.#newestInDoubt = 0;
       }
       for (const next of this.#order.leave(call)) next.carrier.add(next);
-      if (call.carrier instanceof QuestionLane && call.carrier.isForOne) this.lanes.free(call.carrier);
+      if (call.carrier instanceof SoloLane) this.lanes.free(call.carrier);
       this.#onLess();
     },
     onAlone: (call) => {

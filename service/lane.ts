@@ -92,7 +92,7 @@ const NO_ANSWER = new Error("no server has answered yet");
  * again until a server answers.
  */
 export abstract class Lane implements Carrier {
-  readonly isForOne: boolean;
+  protected readonly isForOne: boolean;
   protected readonly options: LaneOptions;
   readonly #backoff: Backoff;
   /** Calls that are in no request yet, in order. */
@@ -189,29 +189,37 @@ export abstract class Lane implements Carrier {
     this.#patienceTimer = this.#waitingTimer = undefined;
   }
 
-  readonly #begin = (): void => void this.#run();
+  /** Sends the next request. Its steps are functions of the lane: an async loop would allocate its frame anew for most requests. */
+  readonly #begin = (): void => {
+    const request = (this.#request = this.#nextRequest());
+    this.options.servers.route.begin();
+    this.#backoff.reset();
+    this.#detours = 0;
+    if (this.options.onWaiting !== undefined) this.#watch();
+    Promise.resolve(this.#isDone(request)).then(this.#onAttempt, this.#onError);
+  };
 
-  async #run(): Promise<void> {
-    while (this.#queue.length > 0) {
-      const request = (this.#request = this.#nextRequest());
-      this.options.servers.route.begin();
-      this.#backoff.reset();
-      this.#detours = 0;
-      if (this.options.onWaiting !== undefined) this.#watch();
-      try {
-        // Most requests are answered at once, and need no machinery for retrying.
-        if (!(await this.#isDone(request))) await this.#retry(request);
-      } catch (error) {
-        for (const call of request.calls) fail(call, error as Error);
-      }
-      // Who has just had an answer may go on with another call. Without it, each would miss the other's request from now on.
-      const { atTurnEnd } = this.options;
-      if (atTurnEnd !== undefined && this.#queue.length > 0) await new Promise<void>((resolve) => atTurnEnd(resolve));
-    }
-    this.#request = undefined;
-    this.#begunAt = Infinity;
-    this.#late = null;
-  }
+  /** Most requests are answered at once, and need no machinery for retrying. */
+  readonly #onAttempt = (isDone: boolean): void => {
+    if (isDone) this.#onDone();
+    else this.#retry(this.#request as Request).then(this.#onDone, this.#onError);
+  };
+
+  readonly #onError = (error: Error): void => {
+    for (const call of (this.#request as Request).calls) fail(call, error);
+    this.#onDone();
+  };
+
+  readonly #onDone = (): void => {
+    const { atTurnEnd } = this.options;
+    if (this.#queue.length === 0) {
+      this.#request = undefined;
+      this.#begunAt = Infinity;
+      this.#late = null;
+    } else if (atTurnEnd === undefined) this.#begin();
+    // A client that has just had its answer may make another call. It joins the queue, or the two would never travel together again.
+    else atTurnEnd(this.#begin);
+  };
 
   #watch(): void {
     const { clock } = this.options;

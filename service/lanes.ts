@@ -5,7 +5,7 @@ import { CommandLane } from "./command-lane.js";
 import { LastWords } from "./heard.js";
 import { LARGE_BYTES, SHARED_BYTES, type Lane, type LaneOptions, type Servers, type Waiting } from "./lane.js";
 import { Method } from "./messages.js";
-import { QuestionLane } from "./question-lane.js";
+import { QuestionLane, SoloLane } from "./question-lane.js";
 import { Route } from "./route.js";
 
 export interface LanesOptions {
@@ -40,7 +40,7 @@ export class Lanes {
   readonly #commands: CommandLane[] = [];
   readonly #questions: QuestionLane[] = [];
   /** Those whose question was answered. The next question that needs its own lane reuses one, with its timers. */
-  readonly #free: QuestionLane[] = [];
+  readonly #free: SoloLane[] = [];
   #turn = 0;
 
   constructor({ name, servers, runtime, maxBytes = Infinity, onWaiting }: LanesOptions, most: number) {
@@ -78,12 +78,12 @@ export class Lanes {
   }
 
   /** For a question whose answer may take long. It holds up no other one there. */
-  forOne(): QuestionLane {
-    return this.#free.pop() ?? new QuestionLane(this.#options, true);
+  forOne(): SoloLane {
+    return this.#free.pop() ?? new SoloLane(this.#options);
   }
 
   /** The question of this lane has ended. */
-  free(lane: QuestionLane): void {
+  free(lane: SoloLane): void {
     if (this.#free.length < FREE_LANES) this.#free.push(lane);
     else lane.close();
   }

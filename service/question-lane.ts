@@ -2,7 +2,7 @@ import { RemoteError } from "../labrpc/index.js";
 import { decodeAnswer } from "./answers.js";
 import { fail, settle, type Call } from "./call.js";
 import { deny, isAnswerTooLarge, isOfOne } from "./command-lane.js";
-import { hasEnded, Lane, type Request } from "./lane.js";
+import { hasEnded, Lane, type LaneOptions, type Request } from "./lane.js";
 import { Status, type Reply } from "./messages.js";
 
 /** Carries questions, which change nothing and need no session. */
@@ -15,11 +15,11 @@ export class QuestionLane extends Lane {
     const questions = request.calls.map(({ what }) => what);
     let reply: Reply | null;
     try {
-      reply = await this.ask(this.options.methods.ask, [questions, this.isForOne], request.calls);
+      reply = await this.ask(this.options.methods.ask, [questions, false], request.calls);
     } catch (error) {
       const { calls } = request;
       const half = calls.length >> 1;
-      if (half === 0 && !this.isForOne && isAnswerTooLarge(error)) {
+      if (half === 0 && isAnswerTooLarge(error)) {
         (calls[0] as Call).owner.onAlone(calls[0] as Call);
         return true;
       }
@@ -54,4 +54,28 @@ export class QuestionLane extends Lane {
       return true;
     }
   }
+}
+
+/**
+ * Carries one question at a time, whose answer may take long or be large. A thousand watches are a thousand waiting questions, and
+ * every young garbage collection copies all that they hold. So a waiting question holds no async function and no closure here.
+ */
+export class SoloLane extends Lane {
+  #calls: readonly Call[] = [];
+
+  constructor(options: LaneOptions) {
+    super(options, true);
+  }
+
+  protected attempt({ calls }: Request): Promise<boolean> {
+    this.#calls = calls;
+    return this.ask(this.options.methods.ask, [[calls[0]?.what], true], calls).then(this.#onAnswer);
+  }
+
+  readonly #onAnswer = (reply: Reply | null): boolean => {
+    if (reply?.[0] === Status.ok) settle(this.#calls[0] as Call, decodeAnswer(reply[2][0]));
+    else if (reply?.[0] === Status.denied) deny(this.#calls, reply[2], false);
+    else return false;
+    return true;
+  };
 }

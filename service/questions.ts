@@ -1,4 +1,4 @@
-import type { Runtime } from "../runtime/index.js";
+import { TURN, type Runtime } from "../runtime/index.js";
 import type { Caller } from "../labrpc/index.js";
 import { copyAnswer, firstAnswers } from "./answers.js";
 import { Status, type Reply } from "./messages.js";
@@ -29,12 +29,14 @@ export class Questions<Q, A> {
   readonly #confirmed: () => Promise<Reply | null>;
   /** Timeless questions wait for the end of the turn too: the transport limits only clients whose requests stay open. */
   readonly #trusted: () => Promise<Reply | null>;
+  readonly #turnEnded: () => Promise<void>;
 
   constructor(machine: StateMachine<never, unknown, Q, A>, leader: Leader) {
     this.#machine = machine;
     this.#leader = leader;
     const { runtime } = leader;
     this.#confirmed = oncePerTurn(runtime, () => this.#confirm());
+    this.#turnEnded = oncePerTurn(runtime, () => TURN);
     this.#trusted = oncePerTurn(runtime, () =>
       leader.isReady() && runtime.clock.now() < this.#trustedUntil ? Promise.resolve(null) : this.#confirm(),
     );
@@ -60,8 +62,14 @@ export class Questions<Q, A> {
     const answer = this.#machine.query(question);
     if (!(answer instanceof Promise)) return this.#replyOne(answer);
     caller?.onRest?.();
-    return answer.then(this.#replyOne);
+    return answer.then(this.#replyAfterWriters);
   }
+
+  /** A command can wake many waiting questions. Its own answer goes first, so its client's next command does not wait for them. */
+  readonly #replyAfterWriters = (answer: A): Promise<Reply> => {
+    const reply = this.#replyOne(answer);
+    return this.#turnEnded().then(() => reply);
+  };
 
   readonly #replyOne = (answer: A): Reply => [Status.ok, this.#leader.id, [copyAnswer(answer)]];
 

@@ -16,7 +16,7 @@ export interface StateLimits {
   /** Of all keys and values together. */
   readonly stateBytes: number;
   readonly keys: number;
-  /** Of what is remembered of earlier states, beside the state. Default 0: nothing. */
+  /** Of the last changes, which a state machine may remember beside its state. Default: 0; the store has its own, see `startKVServer`. */
   readonly historyBytes?: number;
 }
 

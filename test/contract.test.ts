@@ -88,11 +88,43 @@ interface PromisedKVServer {
 }
 interface PromisedClerk {
   get(key: string, options?: CallOptions): Promise<string>;
-  put(key: string, value: string, options?: CallOptions): Promise<void>;
+  put(key: string, value: string | Uint8Array, options?: CallOptions): Promise<void>;
   append(key: string, value: string, options?: CallOptions): Promise<void>;
   read(key: string, options?: CallOptions): Promise<{ value: string; version: number } | null>;
   putIf(key: string, value: string, version: number, options?: CallOptions): Promise<{ ok: boolean; version: number }>;
   delete(key: string, options?: CallOptions): Promise<boolean>;
+  entry(key: string, options?: CallOptions): Promise<PromisedEntry | null>;
+  list(
+    prefix: string,
+    options?: CallOptions & { limit?: number; after?: string; keysOnly?: boolean; at?: number },
+  ): Promise<{ entries: PromisedEntry[]; revision: number; more: boolean }>;
+  transaction<T>(body: (tx: PromisedTransaction) => T | Promise<T>, options?: CallOptions): Promise<T>;
+  watch(
+    prefix: string,
+    options?: { from?: number; progress?: true; signal?: AbortSignal },
+  ): AsyncIterable<{ revision: number; changes: PromisedChange[] }>;
+  lock(name: string, options?: CallOptions & { ttlMs?: number }): Promise<PromisedLock>;
+  tryLock(name: string, options?: CallOptions & { ttlMs?: number }): Promise<PromisedLock | null>;
+}
+interface PromisedTransaction {
+  get(key: string): Promise<string>;
+  entry(key: string): Promise<PromisedEntry | null>;
+  put(key: string, value: string | Uint8Array): void;
+  delete(key: string): void;
+}
+interface PromisedEntry {
+  key: string;
+  value: string | Uint8Array;
+  version: number;
+  created: number;
+  modified: number;
+}
+type PromisedChange = { type: "put"; entry: PromisedEntry } | { type: "delete"; key: string };
+interface PromisedLock {
+  readonly token: number;
+  readonly signal: AbortSignal;
+  release(): Promise<void>;
+  [Symbol.asyncDispose](): Promise<void>;
 }
 interface Servers {
   servers: readonly ClientEnd[];
@@ -266,17 +298,22 @@ test("the quorum functions", () => {
   expect(jointVoteResult(new Set([1]), new Set([2]), new Map([[1, true]]))).toBe("pending");
 });
 
+/** Starts three servers with no other settings than those of the contract. */
+function startStore(runtime: Runtime, maxRaftState: number): { running: KVServer[]; clerk: Clerk } {
+  const network = new Network(runtime);
+  const running = IDS.map((me) => {
+    const servers = endsOf(network, `${me}`);
+    const kv = startKVServer({ servers, me, persister: new Persister(), maxRaftState, runtime });
+    serve(network, me, kv.raft.service, kv.service);
+    return kv;
+  });
+  return { running, clerk: makeClerk(endsOf(network, "clerk"), { runtime }) };
+}
+
 test("the store and its Clerk", () =>
   simulate({ seed: 4 }, async (runtime) => {
-    const network = new Network(runtime);
-    const running = IDS.map((me) => {
-      const servers = endsOf(network, `${me}`);
-      const kv = startKVServer({ servers, me, persister: new Persister(), maxRaftState: 1000, runtime });
-      serve(network, me, kv.raft.service, kv.service);
-      return kv;
-    });
+    const { running, clerk } = startStore(runtime, 1000);
     expect(running[0]?.service.name).toBe("KVServer");
-    const clerk = makeClerk(endsOf(network, "clerk"), { runtime });
     expect([await clerk.get("x"), await clerk.read("x")]).toEqual(["", null]);
     await clerk.put("x", "a");
     await clerk.append("x", "b");
@@ -291,6 +328,42 @@ test("the store and its Clerk", () =>
     const reason = new Error("no time");
     const ended = await clerk.get("x", { signal: AbortSignal.abort(reason) }).catch((error: unknown) => error);
     expect(ended).toMatchObject({ code: "ABORTED", maybeApplied: false, cause: reason });
+  }));
+
+test.each([-1, 1000])("lists, transactions, watches and locks, with a maxRaftState of %i", (maxRaftState) =>
+  simulate({ seed: 5 }, async (runtime) => {
+    const { clerk } = startStore(runtime, maxRaftState);
+    await clerk.put("a/1", "old");
+    await clerk.put("a/2", Uint8Array.of(7));
+    await expect(clerk.get("a/2")).rejects.toMatchObject({ code: "NOT_TEXT" });
+    const { revision, more } = await clerk.list("a/", { limit: 1 });
+    expect([revision, more]).toEqual([2, true]);
+    await clerk.transaction(async (tx) => {
+      tx.put("a/1", `${await tx.get("a/1")} and new`);
+      tx.delete("a/2");
+    });
+    const { entries } = await clerk.list("a/", { after: "a/1", at: revision });
+    expect(entries).toEqual([{ key: "a/2", value: Uint8Array.of(7), version: 1, created: 2, modified: 2 }]);
+    const seen: string[] = [];
+    for await (const item of clerk.watch("a/", { from: 1 })) {
+      if (seen.push(item.changes.map(({ type }) => type).join()) === 3) break;
+    }
+    expect(seen).toEqual(["put", "put", "put,delete"]);
+    const first = await clerk.lock("job");
+    expect(await clerk.tryLock("job")).toBeNull();
+    const next = clerk.lock("job", { ttlMs: 1000 });
+    await first.release();
+    expect((await next).token).toBeGreaterThan(first.token);
+  }),
+);
+
+test("a small maxRaftState bounds the history too", () =>
+  simulate({ seed: 6 }, async (runtime) => {
+    const { clerk } = startStore(runtime, 1000);
+    for (let i = 0; i < 100; i++) await clerk.put("k", "v");
+    const first = (from: number) => clerk.watch("", { from })[Symbol.asyncIterator]().next();
+    await expect(first(1)).rejects.toMatchObject({ code: "COMPACTED", oldest: 82 });
+    expect((await first(82)).value).toMatchObject({ revision: 82 });
   }));
 
 test("histories", () => {

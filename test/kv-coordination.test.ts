@@ -115,6 +115,22 @@ describe("transaction: the body", () => {
   );
 
   test(
+    "runs again where a read has failed, even if its body has caught the error",
+    story(async ({ clerk: make }) => {
+      const clerk = make();
+      await clerk.put("limit", "5");
+      let runs = 0;
+      await clerk.transaction(async (tx) => {
+        await tx.get("other");
+        // The store forgets the revision of the first run.
+        if (++runs === 1) for (let i = 0; i < 10; i++) await clerk.put("noise", String(i));
+        tx.put("copy", await tx.get("limit").catch(() => "unknown"));
+      });
+      expect([await clerk.get("copy"), runs]).toEqual(["5", 2]);
+    }, 1000),
+  );
+
+  test(
     "sees what it has written, and can do nothing after its end",
     story(async ({ clerk: make }) => {
       const clerk = make();

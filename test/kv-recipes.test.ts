@@ -305,6 +305,29 @@ describe("every", () => {
   );
 
   test(
+    "a job that uses a closed client has failed like any other",
+    story(async ({ runtime, clerk: make }) => {
+      const closed = make();
+      await closed.close();
+      const errors: unknown[] = [];
+      const repeated = make().every("job", 1000, () => closed.get("k"), { onError: (error) => errors.push(error) });
+      await runtime.clock.sleep(10_000);
+      expect(errors.slice(0, 2)).toMatchObject([{ code: "CLOSED" }, { code: "CLOSED" }]);
+      await repeated.close();
+    }),
+  );
+
+  test(
+    "a limit ends the wait for a run that is under way",
+    story(async ({ runtime, clerk: make }) => {
+      const repeated = make().every("job", 1000, () => runtime.clock.sleep(60_000));
+      await runtime.clock.sleep(5000);
+      await expect(repeated.close({ timeoutMs: 100 })).rejects.toMatchObject({ code: "TIMEOUT" });
+      await repeated.close();
+    }),
+  );
+
+  test(
     "the name of a job may begin like that of another one",
     story(async ({ runtime, clerk: make }) => {
       const clerk = make();

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { OpKind, startKVServer, type KVServer, type KVServerOptions } from "../kvraft/index.js";
+import { OpKind, QuestionKind, startKVServer, type KVServer, type KVServerOptions } from "../kvraft/index.js";
 import { ServiceCluster } from "../labs/service-cluster.js";
 import type { Runtime } from "../runtime/index.js";
 import { Status, type Reply } from "../service/index.js";
@@ -100,6 +100,17 @@ test("a request that is repeated in a later turn, while it still waits, takes no
     cluster.heal();
     expect(await second).toEqual(await first);
     expect(entries()).toBe(1);
+  }));
+
+test("a write is answered a turn before the watchers that it wakes", () =>
+  forSeeds(1, async (runtime) => {
+    const { call, append } = await start(runtime);
+    const watched = track(call("Ask", [[[QuestionKind.changes, "x", 1]], true]));
+    await runtime.clock.sleep(100);
+    await append(0, "a");
+    expect(watched.settled).toBe(false);
+    await runtime.clock.sleep(1);
+    expect(watched.value?.[2]).toEqual([[2, [[1, ["x", "a", 1, 1, 1]]]]]);
   }));
 
 test("timeless questions wait for the end of the turn, and cost no more answers than one reply carries", () =>

@@ -146,7 +146,7 @@ const toldMutants: readonly Mutant[] = [
   ),
   told("reads-at-two-revisions", "reads of a transaction that overlap see different revisions", COORDINATION, [
     TRANSACTION,
-    "if (revision !== (this.#revision ??= revision)) [revision, row] = remembered(await this.#read(key));\n    if (revision !== this.#revision)",
+    "if (revision !== (this.#revision ??= revision)) [revision, row] = this.#remembered(await this.#read(key));\n    if (revision !== this.#revision)",
     "this.#revision ??= revision;\n    if (this.#revision < 0)",
   ]),
   told("endless-body-has-no-limit", "a transaction whose function waits for something else never ends", COORDINATION, [
@@ -285,7 +285,25 @@ export const coordinationMutants: readonly Mutant[] = [
   {
     name: "watch-steps-back",
     mistake: "a watch continues from the revision of a server that is behind it",
-    edits: [["kvraft/watch.ts", "        if (next < asked) continue;\n", ""]],
+    edits: [["kvraft/watch.ts", "    if (next < asked) return;\n", ""]],
     scripts: ["test/watch-ahead.test.ts"],
+  },
+  {
+    name: "no-history-by-default",
+    mistake: "a server without settings remembers no change, so its watches fail",
+    edits: [[SERVER, "Math.min(roomBytes, DEFAULT_HISTORY_BYTES)", "0"]],
+    scripts: ["test/contract.test.ts"],
+  },
+  {
+    name: "caught-conflict-commits",
+    mistake: "a transaction commits after a failed read, if its body has caught the error",
+    edits: [[TRANSACTION, "    if (this.#hasConflict) return false;\n", ""]],
+    scripts: [COORDINATION],
+  },
+  {
+    name: "job-error-ends-the-job",
+    mistake: "a process leaves a job without a word when the job uses a closed client",
+    edits: [["kvraft/every.ts", 'new JobFailure("the job has failed", { cause: error })', "error"]],
+    scripts: [RECIPES],
   },
 ];

@@ -16,6 +16,11 @@ const ofClerks = caughtBy("test/clerks.test.ts");
 const ofTurns = caughtBy("test/kv-turns.test.ts");
 
 export const sharingMutants: readonly Mutant[] = [
+  ofTurns("watchers-before-the-writer", "the answer to a write waits behind those to all watchers that it wakes", [
+    "service/questions.ts",
+    "this.#turnEnded().then(() => reply)",
+    "Promise.resolve(reply)",
+  ]),
   ofClerks("backlogs-share-one-lane", "the backlogs of many clients travel 8 KB a round trip", [
     LANE,
     "this.options.spread(this.#queue);",
