@@ -49,9 +49,8 @@ export function keyCommands(program: Command, outside: Outside): void {
       const page = await client.clerk.list(prefix, {
         ...limits,
         keysOnly,
-        at: revision,
         ...(limit < Infinity && { limit: limit - entries.length }),
-        ...(entries.length > 0 && { after: (entries.at(-1) as Entry).key }),
+        ...(entries.length > 0 && { at: revision, after: (entries.at(-1) as Entry).key }),
       });
       entries.push(...page.entries);
       ({ revision, more } = page);

@@ -1,10 +1,10 @@
 import { Backoff, forkRandom, InvalidArgumentError, isCount, KvraftError, randomBytes } from "../runtime/index.js";
-import { utf8Length, within } from "../runtime/index.js";
+import { mustBe, within } from "../runtime/index.js";
 import type { CallOptions, Random, Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/index.js";
 import { Client, type ClientOptions, type Lanes, type ServiceCallOptions } from "../service/index.js";
+import { checkBytes, checkCount, checkKey, checkOptions, checkValue, sizeOf } from "./arguments.js";
 import {
-  isText,
   isWriteOp,
   OpKind,
   QuestionKind,
@@ -22,11 +22,10 @@ import { checkTtl, openLease, type KeptLease, type Lease, type LeaseOptions, typ
 import { Line, type LineStore, type Lock, type LockOptions } from "./lock.js";
 import { observe, type Holder } from "./observe.js";
 import { KV_SERVICE } from "./server.js";
-import { conditionOf, operationOf, putOf, resultOf, transact } from "./transaction.js";
+import { conditionOf, operationOf, ownOf, putOf, resultOf, transact } from "./transaction.js";
 import type { Comparison, Outcome, Step, Steps, Transaction } from "./transaction.js";
 import { watch, type WatchOptions } from "./watch.js";
 
-const LONG_TEXT = 1024;
 /** Numbers have 53 bits. */
 const LEASE_BYTES = 7;
 
@@ -64,7 +63,7 @@ export class KVClerk implements Clerk {
     if (ttlMs === undefined) return void (await this.#write("put", putOf(key, value, lease), options));
     checkTtl(ttlMs);
     if (lease !== undefined) throw new InvalidArgumentError("put takes ttlMs or a lease, which has its own, not both");
-    await this.#write("put", [OpKind.putFor, key, value, this.#newLease(), ttlMs], options);
+    await this.#write("put", [OpKind.putFor, key, ownOf(value), this.#newLease(), ttlMs], options);
   }
 
   async append(key: string, value: string, options?: KvCallOptions): Promise<void> {
@@ -86,7 +85,7 @@ export class KVClerk implements Clerk {
       const message = `the version of putIf must be a whole number, 0 for a key that is absent, not ${String(version)}`;
       throw new InvalidArgumentError(message);
     }
-    const [, result] = await this.#write("putIf", [OpKind.putIf, key, value, version], options);
+    const [, result] = await this.#write("putIf", [OpKind.putIf, key, ownOf(value), version], options);
     return { ok: result > 0, version: Math.abs(result) };
   }
 
@@ -111,6 +110,7 @@ export class KVClerk implements Clerk {
     prefix: string,
     options: ListOptions = {},
   ): Promise<{ entries: Entry[]; revision: number; more: boolean }> {
+    checkOptions("list", options);
     const { limit = 0, after, before = "", keysOnly = false, at = 0, ...limits } = options;
     for (const text of [prefix, after ?? "", before]) checkKey(text);
     for (const [name, count] of Object.entries({ limit, at })) checkCount(name, count);
@@ -121,10 +121,15 @@ export class KVClerk implements Clerk {
     const answer = (await this.#client.ask(question, callOf("list", limits))) as ListResult | Compacted;
     if (answer.length === 1) throw new CompactedError("list", at, answer[0]);
     const [revision, rows, more] = answer;
+    if (revision < at)
+      throw new InvalidArgumentError(`list cannot read at ${at}: the store is at revision ${revision}`);
+    // The question takes 0 for the newest revision.
+    if (options.at === 0) return { entries: [], revision: 0, more: false };
     return { entries: rows.map((row) => entryOf(row)), revision, more };
   }
 
   async deleteRange(prefix: string, options: KvCallOptions & { from?: string; before?: string } = {}): Promise<number> {
+    checkOptions("deleteRange", options);
     const { from = "", before = "", ...limits } = options;
     for (const text of [from, before]) checkKey(text);
     const [, count] = await this.#write("deleteRange", [OpKind.deleteRange, prefix, from, before], limits);
@@ -132,6 +137,7 @@ export class KVClerk implements Clerk {
   }
 
   transaction<T>(body: (tx: Transaction) => T | Promise<T>, options: KvCallOptions = {}): Promise<T> {
+    if (typeof body !== "function") return Promise.reject(mustBe("the body of a transaction", "a function", body));
     const { clock, random } = this.#runtime;
     const backoff = new Backoff(random, FIRST_PAUSE_MS, LONGEST_PAUSE_MS);
     const name = "transaction";
@@ -139,13 +145,12 @@ export class KVClerk implements Clerk {
       transact(body, {
         read: (key, at) =>
           this.#client.ask([QuestionKind.entry, key, at], callOf(name, limits, key, true)) as ReturnType<Steps["read"]>,
-        check: (key, value = "") => {
-          checkKey(key);
-          checkValue(value);
-        },
+        checkKey,
+        checkValue,
         textOf,
         commit: async (conditions, ops) => {
           const op: WriteOp = [OpKind.transaction, conditions, ops, []];
+          checkBytes(op);
           const result = (await this.#client.submit(op, callOf(name, limits, undefined, true))) as
             | TransactionResult
             | Refusal;
@@ -167,18 +172,17 @@ export class KVClerk implements Clerk {
     options: CallOptions = {},
   ): Promise<Outcome> {
     const name = "compare";
-    const op: WriteOp = [
-      OpKind.transaction,
-      comparisons.map(conditionOf),
-      then.map(operationOf),
-      otherwise.map(operationOf),
-    ];
-    if (!isWriteOp(op)) {
+    const areLists = [comparisons, then, otherwise].every((list) => Array.isArray(list) && list.every(Array.isArray));
+    const op: WriteOp | null = areLists
+      ? [OpKind.transaction, comparisons.map(conditionOf), then.map(operationOf), otherwise.map(operationOf)]
+      : null;
+    if (op === null || !isWriteOp(op)) {
       throw new InvalidArgumentError(
         'compare takes lists like [["key", "version", "=", 1]] and [["put", "key", "value"], ["delete", "key"]], of up to ' +
           "1024 elements",
       );
     }
+    checkBytes(op);
     const result = (await this.#client.submit(op, callOf(name, options))) as TransactionResult | Refusal;
     if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf([...then, ...otherwise]), result);
     const [ok, revision, results] = result;
@@ -342,35 +346,6 @@ function onlyKeyOf(steps: readonly (readonly [what: unknown, key: string, ...res
 function textOf(name: string, key: string, value: Value): string {
   if (typeof value === "string") return value;
   throw new NotTextError(name, key);
-}
-
-/** All texts and bytes in it. */
-function sizeOf(what: unknown): number {
-  if (typeof what === "string") return sizeOfText(what);
-  if (what instanceof Uint8Array) return what.length;
-  if (!Array.isArray(what)) return 8;
-  let bytes = 0;
-  for (const part of what as unknown[]) bytes += typeof part === "number" ? 0 : sizeOf(part);
-  return bytes;
-}
-
-/** Of short ones about: only the size of long ones decides anything. */
-function sizeOfText(text: string): number {
-  return text.length < LONG_TEXT ? text.length : utf8Length(text);
-}
-
-function checkCount(name: string, count: unknown): void {
-  if (!isCount(count)) throw new InvalidArgumentError(`${name} must be a whole number, not ${String(count)}`);
-}
-
-function checkKey(key: unknown, what = "key", wanted = "a string"): void {
-  if (isText(key)) return;
-  const found = typeof key === "string" ? "one with half a surrogate pair, which UTF-8 cannot carry" : typeof key;
-  throw new InvalidArgumentError(`a ${what} must be ${wanted}, not ${found}`);
-}
-
-function checkValue(value: unknown): void {
-  if (!(value instanceof Uint8Array)) checkKey(value, "value", "a string or a Uint8Array");
 }
 
 /** A client of the servers behind `servers`, which may stand in any order. It sends nothing before its first call. */

@@ -127,6 +127,7 @@ export type Answer = number | ReadResult | EntryResult | ListResult | ChangesRes
 // ---- checks -------------------------------------------------------------------------------------------------------------------
 
 export const MAX_TRANSACTION_OPS = 1024;
+export const MAX_TRANSACTION_BYTES = 16 << 20;
 /** What the steps of a transaction may read altogether: every server keeps the answer for a while. */
 export const MAX_READ_BYTES = 1 << 20;
 const MAX_TTL_MS = 2 ** 31 - 1;

@@ -51,8 +51,7 @@ export class CompactedError extends KvraftError {
   constructor(call: string, wanted: number, oldest: number) {
     super(
       "COMPACTED",
-      `${call}: revision ${wanted} is forgotten, the oldest is ${oldest}; read everything again, or raise maxHistoryBytes ` +
-        "(limits.historyBytes of startKVServer)",
+      `${call}: revision ${wanted} is forgotten, the oldest is ${oldest}; read everything again, or raise maxHistoryBytes`,
     );
     this.oldest = oldest;
   }

@@ -1,5 +1,5 @@
-import { Backoff, InvalidArgumentError, isCount, KvraftError, onAbort, refusal, untilLimit } from "../runtime/index.js";
-import type { CallOptions, Runtime } from "../runtime/index.js";
+import { Backoff, InvalidArgumentError, isCount, KvraftError, mustBe, onAbort } from "../runtime/index.js";
+import { refusal, untilLimit, type CallOptions, type Runtime } from "../runtime/index.js";
 import { checkTtl, LEAST_KEPT_MS } from "./lease.js";
 import type { Line, Place } from "./lock.js";
 
@@ -27,7 +27,7 @@ export interface EveryOptions {
 
 /** A job that this process takes part in. */
 export interface Repeated extends AsyncDisposable {
-  /** Waits until a run that is under way has ended, and leaves the job to the other processes. A limit ends only the wait. */
+  /** Waits until a run that is under way has ended, and leaves the job to the other processes. After a timeout or an abort the run continues. */
   close(options?: CallOptions): Promise<void>;
 }
 
@@ -66,6 +66,7 @@ export class Repeater implements Repeated {
       if (isCount(value) && value >= least) continue;
       throw new InvalidArgumentError(`${name} must be a whole number of milliseconds from ${least} on, not ${value}`);
     }
+    if (typeof job !== "function") throw mustBe("the job", "a function", job);
     if (ttlMs !== undefined) checkTtl(ttlMs, LEAST_KEPT_MS);
     this.#store = store;
     this.#periodMs = periodMs;

@@ -88,9 +88,16 @@ export class History {
     return found;
   }
 
-  /** All that is kept, oldest first; it does not change with the history. */
-  all(): readonly Past[] {
-    return this.#changes.slice(this.#changes.base + 1, this.#changes.last) as Past[];
+  /** Copies the newest changes that fit into `maxBytes`, oldest first. They are complete from revision `oldest` on. */
+  newest(maxBytes: number): { readonly oldest: number; readonly changes: readonly Past[] } {
+    const { base, last } = this.#changes;
+    let first = this.#bytes <= maxBytes ? base + 1 : last + 1;
+    for (let bytes = 0; first > base + 1; first--) {
+      bytes += (this.#changes.at(first - 1) as Past).bytes;
+      if (bytes > maxBytes) break;
+    }
+    const oldest = first === base + 1 ? this.oldest : (this.#changes.at(first - 1) as Past).revision + 1;
+    return { oldest, changes: this.#changes.slice(first, last) as Past[] };
   }
 }
 

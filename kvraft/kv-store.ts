@@ -49,6 +49,12 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   readonly #endedLeases = new Map<number, number>();
   /** Changes of the present command, for those who watch. */
   #told: Past[] | null = null;
+  readonly #savedHistoryBytes: number;
+
+  /** A snapshot keeps at most `savedHistoryBytes` of the history. No write depends on the history, so servers may differ in it. */
+  constructor(savedHistoryBytes = Infinity) {
+    this.#savedHistoryBytes = savedHistoryBytes;
+  }
 
   get revision(): number {
     return this.#revision;
@@ -367,8 +373,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
 
   /** The state at this moment. Each part is made when it is asked for, and writes may come in between. */
   snapshot(): Iterable<Uint8Array> {
-    const head = [FORMAT, this.#revision, this.#deletedVersion, this.#revision + 1 - this.#history.oldest] as const;
-    return encodeParts(head, this.#leases.rows(), this.#items.copy(this.#revision).from(), this.#history.all());
+    const { oldest, changes } = this.#history.newest(this.#savedHistoryBytes);
+    const head = [FORMAT, this.#revision, this.#deletedVersion, this.#revision + 1 - oldest] as const;
+    return encodeParts(head, this.#leases.rows(), this.#items.copy(this.#revision).from(), changes);
   }
 
   restore(parts: Iterable<Uint8Array>): void | Promise<void> {

@@ -21,8 +21,11 @@ export const KV_SERVICE = "KVServer";
 const QUIET_MS = 2000;
 
 export const DEFAULT_HISTORY_BYTES = 16 << 20;
-/** The history is part of each snapshot, and the labs allow one of 500 bytes beside a log of 1,000. That is some twenty changes. */
-const HISTORY_PER_LOG_BYTE = 5;
+/**
+ * The labs allow a snapshot of 500 bytes where `maxRaftState` is 1,000. A small change counts as 260 bytes of history and takes some
+ * 15 in a snapshot, so five times the log's size fits.
+ */
+const SAVED_PER_LOG_BYTE = 5;
 
 type Settings = ServiceOptions<WriteOp, WriteResult, Question, Answer>;
 export type KVServerOptions = Omit<Settings, "name" | "stateMachine" | "isCommand" | "isQuestion" | "old" | "rules">;
@@ -55,10 +58,12 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
   readonly #keeper: LeaseKeeper;
   #quietTimer: TimerHandle | undefined;
 
-  constructor(options: KVServerOptions, store = new KvStore()) {
+  constructor(options: KVServerOptions, store = new KvStore(savedHistoryOf(options))) {
     const guard = options.guard && withLeases(options.guard, store);
-    const checks = { isCommand: isWriteOp, isQuestion, guard, limits: limitsOf(options) };
-    super({ ...options, ...checks, name: KV_SERVICE, stateMachine: store, old: oldFormat });
+    const checks = { isCommand: isWriteOp, isQuestion, guard };
+    const { historyBytes = DEFAULT_HISTORY_BYTES, ...others } = options.limits ?? NO_LIMITS;
+    const limits = { ...others, historyBytes };
+    super({ ...options, ...checks, limits, name: KV_SERVICE, stateMachine: store, old: oldFormat });
     const { clock } = options.runtime;
     this.#store = store;
     this.#clock = clock;
@@ -98,9 +103,9 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
   }
 }
 
-function limitsOf({ limits = NO_LIMITS, maxRaftState }: KVServerOptions): StateLimits {
-  const roomBytes = maxRaftState > 0 ? Math.ceil(HISTORY_PER_LOG_BYTE * maxRaftState) : Infinity;
-  return { ...limits, historyBytes: limits.historyBytes ?? Math.min(roomBytes, DEFAULT_HISTORY_BYTES) };
+/** Returns how much of the history goes into a snapshot: all of it, unless nobody has set its size and the log must be small. */
+function savedHistoryOf({ limits, maxRaftState }: KVServerOptions): number {
+  return limits?.historyBytes === undefined && maxRaftState > 0 ? SAVED_PER_LOG_BYTE * maxRaftState : Infinity;
 }
 
 /** Ending a lease deletes its keys, and keeping it up keeps them: both take the right to write them all. */
@@ -121,7 +126,8 @@ function withLeases(guard: Guard<WriteOp, Question>, store: KvStore): Guard<Writ
 
 /**
  * Starts server `me` of a replicated key/value store from what its persister holds. It remembers its last changes for watches,
- * transactions and lists: `limits.historyBytes` of them, by default five times `maxRaftState` and at most 16 MiB.
+ * transactions and lists: `limits.historyBytes` of them. By default it remembers 16 MiB, and a snapshot keeps at most five times
+ * `maxRaftState` of that.
  * @throws InvalidArgumentError for wrong settings; StateMachineError where the stored snapshot cannot be restored.
  */
 export function startKVServer(options: KVServerOptions): KVServer {

@@ -22,7 +22,8 @@ export interface Steps {
   /** Reads at a revision; 0: the newest. */
   readonly read: (key: string, at: number) => Promise<EntryResult | Compacted>;
   readonly textOf: (name: string, key: string, value: Value) => string;
-  readonly check: (key: unknown, value?: unknown) => void;
+  readonly checkKey: (key: unknown) => void;
+  readonly checkValue: (value: unknown) => void;
   /** Whether it was carried out: nothing that it read had changed. */
   readonly commit: (conditions: readonly Condition[], ops: readonly SimpleOp[]) => Promise<boolean>;
   /** It only read, at this revision; 0: nothing at all. */
@@ -33,19 +34,19 @@ export interface Steps {
   readonly signal: AbortSignal | undefined;
 }
 
-/** Something that was read has changed, so the body must run again. */
-class Conflict extends Error {}
-
 /** Runs `body` until nothing that it has read was changed by others before its writes are there. */
 export async function transact<T>(body: (tx: Transaction) => T | Promise<T>, steps: Steps): Promise<T> {
   for (;;) {
     const attempt = new Attempt(steps);
     try {
-      // The body may wait for something else than this store, for ever.
-      const result = await unlessAborted(steps.signal, () => body(attempt));
-      if (await attempt.commit()) return result;
-    } catch (error) {
-      if (!(error instanceof Conflict)) throw error;
+      let result: T | undefined;
+      try {
+        // The body may wait for something else than this store, for ever.
+        result = await unlessAborted(steps.signal, () => body(attempt));
+      } catch (error) {
+        if (!attempt.hasConflict) throw error;
+      }
+      if (!attempt.hasConflict && (await attempt.commit())) return result as T;
     } finally {
       attempt.end();
     }
@@ -70,8 +71,8 @@ class Attempt implements Transaction {
   /** By key: the last one counts. */
   readonly #writes = new Map<string, SimpleOp>();
   #isOver = false;
-  /** A read has thrown a Conflict. The body may catch that, and must run again all the same. */
-  #hasConflict = false;
+  /** A read could not see this attempt's revision. The body may catch or wrap that error, and must run again all the same. */
+  hasConflict = false;
 
   constructor(steps: Steps) {
     this.#steps = steps;
@@ -82,8 +83,8 @@ class Attempt implements Transaction {
     this.#isOver = true;
   }
 
-  #check(key: string, value?: Value): void {
-    this.#steps.check(key, value);
+  #check(key: string): void {
+    this.#steps.checkKey(key);
     if (!this.#isOver) return;
     throw new InvalidArgumentError("this transaction has ended; its function must await all that it does with `tx`");
   }
@@ -121,14 +122,15 @@ class Attempt implements Transaction {
     return found;
   }
 
-  #conflict(why: string): Conflict {
-    this.#hasConflict = true;
-    return new Conflict(why);
+  #conflict(why: string): Error {
+    this.hasConflict = true;
+    return new Error(`${why}, so the transaction runs again`);
   }
 
   put(key: string, value: Value, { lease }: { readonly lease?: LeaseId | undefined } = {}): void {
-    this.#check(key, value);
-    this.#writes.set(key, putOf(key, ownOf(value), lease));
+    this.#check(key);
+    this.#steps.checkValue(value);
+    this.#writes.set(key, putOf(key, value, lease));
   }
 
   delete(key: string): void {
@@ -137,7 +139,6 @@ class Attempt implements Transaction {
   }
 
   async commit(): Promise<boolean> {
-    if (this.#hasConflict) return false;
     // A transaction that only reads has seen one revision already.
     if (this.#writes.size === 0) {
       this.#steps.hasRead(this.#revision ?? 0);
@@ -160,14 +161,14 @@ export type LeaseId = Pick<Lease, "id">;
 
 /** @throws InvalidArgumentError */
 export function putOf(key: string, value: Value, lease?: LeaseId): SimpleOp & { readonly 0: typeof OpKind.put } {
-  if (lease === undefined) return [OpKind.put, key, value];
+  if (lease === undefined) return [OpKind.put, key, ownOf(value)];
   const { id = 0 } = (lease as Partial<LeaseId> | null) ?? {};
-  if (isCount(id) && id > 0) return [OpKind.put, key, value, id];
+  if (isCount(id) && id > 0) return [OpKind.put, key, ownOf(value), id];
   throw new InvalidArgumentError("`lease` must be what clerk.lease() has returned");
 }
 
 /** Callers may change their bytes after the call. */
-function ownOf(value: Value): Value {
+export function ownOf<T>(value: T): T | Uint8Array {
   return value instanceof Uint8Array ? new Uint8Array(value) : value;
 }
 
@@ -197,13 +198,13 @@ export interface Outcome {
 }
 
 export function conditionOf(comparison: Comparison): Condition {
-  return [comparison[0], Field[comparison[1]], comparison[2], comparison[3]];
+  return [comparison[0], Field[comparison[1]], comparison[2], ownOf(comparison[3])];
 }
 
 export function operationOf(step: Step): TransactionOp {
   switch (step[0]) {
     case "put":
-      return putOf(step[1], ownOf(step[2]), step[3]?.lease);
+      return putOf(step[1], step[2], step[3]?.lease);
     case "append":
       return [OpKind.append, step[1], step[2]];
     case "delete":

@@ -13,7 +13,7 @@ import { changesOf, type Changes } from "./entry.js";
 import { CompactedError } from "./errors.js";
 
 export interface WatchOptions {
-  /** The first revision wanted. Default: the next one. */
+  /** The first revision wanted. Default: the next one, so the watch sees every later write of the same clerk. */
   readonly from?: number;
   /** Also hear, every few seconds, up to which revision nothing has happened: an item without changes. */
   readonly progress?: boolean;
@@ -28,32 +28,34 @@ export interface WatchOptions {
 export function watch(
   client: Client<WriteOp, WriteResult, Question, Answer>,
   prefix: string,
-  { from = 0, progress = false, signal }: WatchOptions,
+  { from, progress = false, signal }: WatchOptions,
 ): AsyncIterable<Changes> {
   let isOver = signal?.aborted === true;
   let open: Call | undefined;
+  /** The items of the last answer, in reverse. The generator would keep the whole answer in memory while it waits. */
+  let unread: Changes[] = [];
   const aborted = (): Error => new AbortError("watch was aborted", false, signal?.reason);
   const end = (): void => {
     isOver = true;
+    unread = [];
     if (open?.isOver === false) endEarly(open, aborted);
   };
   const forget = signal && onAbort(signal, end);
   const onBegin = (call: Call): void => void (open = call);
-  let asked = from;
-  /** The items of the last answer, the next one last. They lie here so that a waiting watch keeps nothing of that answer. */
-  let unread: Changes[] = [];
+  // The question for revision 0 asks where the store is. No change has that revision.
+  let asked = from === undefined ? 0 : Math.max(from, 1);
   const take = (answer: ChangesResult | Compacted): void => {
     if (answer.length === 1) throw new CompactedError("watch", asked, answer[0]);
     const [next, changes] = answer;
     // The server has not reached the revision yet.
-    if (next < asked) return;
+    if (next < asked || isOver) return;
     unread =
       progress && changes.length === 0 ? [{ revision: next - 1, changes: [] }] : changes.map(changesOf).reverse();
     asked = next;
   };
   const ask = (): Promise<void> => {
     if (isOver) return Promise.reject(aborted());
-    const options = { name: "watch", waits: asked > 0, onBegin };
+    const options = { name: "watch", waits: asked > 0, goesFirst: asked === 0, onBegin };
     const answer = client.ask([QuestionKind.changes, prefix, asked], options);
     return (answer as Promise<ChangesResult | Compacted>).then(take);
   };

@@ -32,7 +32,7 @@ export interface Call {
   release: (() => void) | undefined;
   /** A server may have it, now or later: a network can make copies, and bring one after a server has refused another. */
   wasSent: boolean;
-  /** It waits for earlier calls that name the same key. */
+  /** It waits for earlier calls that name the same key, or for a question that goes first. */
   isHeld: boolean;
   isOver: boolean;
 }

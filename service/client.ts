@@ -3,7 +3,7 @@ import { untilLimit, watchLimits, type CallOptions, type Clock, type Heard } fro
 import { endEarly, type Call, type CallOwner, type Carrier } from "./call.js";
 import type { CommandLane } from "./command-lane.js";
 import { ClosedError } from "./errors.js";
-import { KeyOrder } from "./key-order.js";
+import { Gate, KeyOrder } from "./key-order.js";
 import { Lanes, type LanesOptions } from "./lanes.js";
 import { SoloLane, type QuestionLane } from "./question-lane.js";
 
@@ -24,6 +24,8 @@ export interface ServiceCallOptions extends CallOptions {
   readonly key?: string | undefined;
   /** A question whose answer may take for ever. It travels by itself from the beginning, and ends when the client is closed. */
   readonly waits?: boolean;
+  /** A question without a key whose answer must show no later command of this client. Those wait until it has ended. */
+  readonly goesFirst?: boolean;
   /** It belongs to a `whole` that began before the client was closed, and is not refused. */
   readonly isPart?: boolean;
   /** Gets the call, for `endEarly`. Cheaper than a signal for a caller that asks again and again. */
@@ -59,6 +61,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #newest = 0;
   #newestInDoubt = 0;
   readonly #order = new KeyOrder();
+  #gate: Gate | undefined;
   /** Calls without an answer. */
   #waiting = 0;
   /** Those that `close` does not wait for. */
@@ -158,7 +161,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       options.onBegin?.(call);
       this.#waiting++;
       if (options.waits === true) this.#endless.add(call);
-      this.begin(call);
+      if (options.goesFirst === true) (this.#gate ??= new Gate()).close(call);
+      if (this.#gate?.enter(call) !== false) this.begin(call);
     });
   }
 
@@ -201,6 +205,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
         else if (error === undefined && call.number > this.#newestInDoubt) this.#newestInDoubt = 0;
       }
       for (const next of this.#order.leave(call)) next.carrier.add(next);
+      if (this.#gate !== undefined) for (const next of this.#gate.open()) this.begin(next);
       if (call.carrier instanceof SoloLane) this.lanes.free(call.carrier);
       this.#onLess();
     },

@@ -1,4 +1,4 @@
-import { getOrMake } from "../runtime/index.js";
+import { getOrMake, Queue } from "../runtime/index.js";
 import type { Call } from "./call.js";
 
 /** The calls that name one key. */
@@ -71,3 +71,35 @@ export class KeyOrder {
 }
 
 const lineFor = (key: string): Line => ({ key, hasCommands: false, underWay: 0, waiting: [] });
+
+/** Holds back a client's calls until earlier questions that must go first have ended. Those questions wait for nothing. */
+export class Gate {
+  /** In the order in which they were made. The first one is a question that has not ended. */
+  readonly #calls = new Queue<Call>();
+
+  close(question: Call): void {
+    this.#calls.push(question);
+  }
+
+  /** Returns whether the call may go now; if not, `open` will name it. */
+  enter(call: Call): boolean {
+    // A question without a key keeps no order, and the one that keeps a lease up must never wait.
+    if (this.#calls.length === 0 || !(call.isCommand || call.key !== undefined)) return true;
+    call.isHeld = true;
+    this.#calls.push(call);
+    return false;
+  }
+
+  /** Call it when a call is over. Returns those that may go now. */
+  open(): readonly Call[] {
+    if (this.#calls.length === 0) return NONE;
+    const released: Call[] = [];
+    for (let next = this.#calls.at(0); next !== undefined && (next.isOver || next.isHeld); next = this.#calls.at(0)) {
+      this.#calls.shift();
+      if (next.isOver) continue;
+      next.isHeld = false;
+      released.push(next);
+    }
+    return released;
+  }
+}

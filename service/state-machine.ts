@@ -16,7 +16,7 @@ export interface StateLimits {
   /** Of all keys and values together. */
   readonly stateBytes: number;
   readonly keys: number;
-  /** Of the last changes, which a state machine may remember beside its state. Default: 0; the store has its own, see `startKVServer`. */
+  /** A state machine may remember this many bytes of its last changes. Default: 0, and 16 MiB with `startKVServer`. */
   readonly historyBytes?: number;
 }
 

@@ -357,15 +357,6 @@ test.each([-1, 1000])("lists, transactions, watches and locks, with a maxRaftSta
   }),
 );
 
-test("a small maxRaftState bounds the history too", () =>
-  simulate({ seed: 6 }, async (runtime) => {
-    const { clerk } = startStore(runtime, 1000);
-    for (let i = 0; i < 100; i++) await clerk.put("k", "v");
-    const first = (from: number) => clerk.watch("", { from })[Symbol.asyncIterator]().next();
-    await expect(first(1)).rejects.toMatchObject({ code: "COMPACTED", oldest: 82 });
-    expect((await first(82)).value).toMatchObject({ revision: 82 });
-  }));
-
 test("histories", () => {
   const at = { process: 3, key: "x", time: 0 } as const;
   const swap: HistoryEvent[] = [

@@ -15,8 +15,7 @@ describe("list", () => {
         ["b/1", "of b/1"],
         ["b/2", "of b/2"],
       ]);
-      // A revision that is still to come is not the one that was read.
-      expect((await clerk.list("b/", { at: 100 })).revision).toBe(6);
+      await expect(clerk.list("b/", { at: 100 })).rejects.toThrow("the store is at revision 6");
       await clerk.delete("b/3");
       await clerk.put("b/0", "later");
       await clerk.put("b/4", "later");

@@ -49,7 +49,7 @@ const operation = allOf(
     ttlMs: whole(1, 1e6),
     /** For transaction: the key that it writes. */
     to: text,
-    /** For list and deleteRange: no keys from this one on. */
+    /** A list or deleteRange stops before this key. */
     before: text,
   },
 );

@@ -14,6 +14,7 @@ const WATCHERS = "kvraft/watchers.ts";
 const leases = ["test/kv-leases.test.ts"];
 const COORDINATION = "test/kv-coordination.test.ts";
 const RECIPES = "test/kv-recipes.test.ts";
+const EDGES = "test/kv-edges.test.ts";
 const RPCS = "test/kv-server.test.ts";
 const DETACH = "      this.#detach(own);\n";
 const ANSWER = "return changes.length > 0 ? pageOf(changes, next) :";
@@ -61,11 +62,7 @@ const watchMutants: readonly Mutant[] = [
     "history-not-in-the-snapshot",
     "a server that starts from a snapshot has forgotten what it says it remembers",
     400,
-    [
-      STORE,
-      "this.#items.copy(this.#revision).from(), this.#history.all())",
-      "this.#items.copy(this.#revision).from(), [])",
-    ],
+    [STORE, "this.#items.copy(this.#revision).from(), changes)", "this.#items.copy(this.#revision).from(), [])"],
   ),
   seen("half-forgotten-revision", "a store counts a revision as remembered whose first change is forgotten", 1500, [
     HISTORY,
@@ -194,8 +191,8 @@ const transactionMutants: readonly Mutant[] = [
   ]),
   seen("lost-transaction-is-done", "a transaction that met another one says that it is done", 400, [
     TRANSACTION,
-    "if (await attempt.commit()) return result;",
-    "await attempt.commit();\n      return result;",
+    "if (!attempt.hasConflict && (await attempt.commit())) return result as T;",
+    "if (!attempt.hasConflict) return (await attempt.commit(), result as T);",
   ]),
   seen("transaction-in-several-revisions", "each write of a transaction makes a revision of its own", 40, [
     STORE,
@@ -276,6 +273,31 @@ export const coordinationMutants: readonly Mutant[] = [
   ...transactionMutants,
   ...toldMutants,
   ...lockMutants,
+  told("write-overtakes-the-watch", "a watch misses the write that its client makes right after it", EDGES, [
+    "kvraft/watch.ts",
+    "goesFirst: asked === 0",
+    "goesFirst: false",
+  ]),
+  told("small-log-small-history", "a running server remembers only what its snapshots keep", EDGES, [
+    SERVER,
+    "historyBytes = DEFAULT_HISTORY_BYTES",
+    "historyBytes = Math.min(savedHistoryOf(options), DEFAULT_HISTORY_BYTES)",
+  ]),
+  told("snapshot-claims-the-whole-history", "a snapshot keeps the last changes, and claims to have all", EDGES, [
+    STORE,
+    "this.#revision + 1 - oldest]",
+    "this.#revision + 1 - this.#history.oldest]",
+  ]),
+  told("bytes-are-not-copied", "a put stores what its caller writes into the bytes later", EDGES, [
+    TRANSACTION,
+    "return [OpKind.put, key, ownOf(value)];",
+    "return [OpKind.put, key, value];",
+  ]),
+  told("wrapped-conflict-fails", "a transaction fails where its body wraps the error of a read", EDGES, [
+    TRANSACTION,
+    "if (!attempt.hasConflict) throw error;",
+    "throw error;",
+  ]),
   {
     name: "future-watcher-kept",
     mistake: "a server keeps every question of a watch from a future revision",
@@ -285,19 +307,19 @@ export const coordinationMutants: readonly Mutant[] = [
   {
     name: "watch-steps-back",
     mistake: "a watch continues from the revision of a server that is behind it",
-    edits: [["kvraft/watch.ts", "    if (next < asked) return;\n", ""]],
+    edits: [["kvraft/watch.ts", "next < asked || ", ""]],
     scripts: ["test/watch-ahead.test.ts"],
   },
   {
     name: "no-history-by-default",
     mistake: "a server without settings remembers no change, so its watches fail",
-    edits: [[SERVER, "Math.min(roomBytes, DEFAULT_HISTORY_BYTES)", "0"]],
+    edits: [[SERVER, "historyBytes = DEFAULT_HISTORY_BYTES", "historyBytes = 0"]],
     scripts: ["test/contract.test.ts"],
   },
   {
     name: "caught-conflict-commits",
     mistake: "a transaction commits after a failed read, if its body has caught the error",
-    edits: [[TRANSACTION, "    if (this.#hasConflict) return false;\n", ""]],
+    edits: [[TRANSACTION, "!attempt.hasConflict && ", ""]],
     scripts: [COORDINATION],
   },
   {
