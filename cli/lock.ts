@@ -1,10 +1,10 @@
-import { spawn } from "node:child_process";
+import { spawn, type ChildProcess } from "node:child_process";
 import { constants, hostname } from "node:os";
 import { isatty } from "node:tty";
 
 import type { Command } from "commander";
 
-import { KvraftError, nonEmpty, setting, TimeoutError, whole } from "../runtime/index.js";
+import { InvalidArgumentError, KvraftError, nonEmpty, setting, TimeoutError, whole } from "../runtime/index.js";
 import type { Holder, Lock } from "../kvraft/index.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
 import { clientFlags, withClient, type Reached } from "./options.js";
@@ -18,7 +18,7 @@ const lockFlags = {
     whole(1000, MAX_MS, "milliseconds"),
     15_000,
     "<ms>",
-    "others get the lock so long after this machine died",
+    "if this machine dies, others get the lock after this time",
   ),
   wait: setting(
     whole(0, MAX_MS, "milliseconds"),
@@ -34,7 +34,7 @@ const electFlags = {
 
 /** This part of --ttl is left when the lock counts as lost: until then nobody else has it. */
 const LAST_PART = 0.1;
-/** Who waits for longer is told so. */
+/** After this time the user hears that the command waits for the lock. */
 const SILENT_MS = 500;
 /** Shells use these too. */
 const NOT_EXECUTABLE = 126;
@@ -44,10 +44,10 @@ const BY_SIGNAL = 128;
 const footer = (name: string): string => `
   kvraft ${name} nightly -- backup.sh --full
 
-Without a command it prints who has the lock. The command finds its fencing token in KVRAFT_TOKEN: what it changes should refuse
-lower ones. If the lock is lost, the command gets a SIGTERM, and a SIGKILL when a tenth of --ttl has passed: by then it is gone,
-and only then another one begins. The programs that it has started get the same signals, except in a terminal: there, a script
-should start its last program with "exec". Its exit code is passed on; 126 and 127 mean that it could not be started.
+Without a command it prints who has the lock. The command finds its fencing token in KVRAFT_TOKEN, and whatever it changes should
+refuse lower ones: a paused kvraft cannot stop it. If the lock is lost or kvraft is killed, the command gets a SIGTERM, and a SIGKILL
+a tenth of --ttl later, before another one begins. The programs that it has started get the same signals, except in a terminal: there,
+a script should start its last program with "exec". Its exit code is passed on; 126 and 127 mean that it could not be started.
 ${EXIT_CODES_HELP}`;
 
 /** lock, elect: run a command as long as this process holds a lock. */
@@ -60,6 +60,7 @@ export function lockCommands(program: Command, outside: Outside): void {
       (texts, args) => {
         checkArguments(args);
         const [lock = "", ...command] = args;
+        if (command[0] === "") throw new InvalidArgumentError('the command is empty; name a program after "--"');
         return withClient(texts, outside, (reached) =>
           command.length === 0 ? show(reached, lock, texts, outside) : hold(reached, lock, command, texts, outside),
         );
@@ -110,7 +111,7 @@ async function hold(
     await lock?.release();
   }
   if (signals.first !== null) return BY_SIGNAL + constants.signals[signals.first];
-  say(`somebody else has the lock "${name}"`);
+  say(wait === 0 ? `somebody else has the lock "${name}"` : `did not get the lock "${name}" within ${wait} ms`);
   return Exit.no;
 }
 
@@ -127,11 +128,13 @@ function runUnder(
   signals: Signals,
   say: (text: string) => void,
 ): Promise<number> {
-  return new Promise((resolve, reject) => {
+  const watchdog = startWatchdog(graceMs);
+  return new Promise<number>((resolve, reject) => {
     // In a process group of its own, signals also reach the programs that it starts.
     const detached = !isInTerminal && process.platform !== "win32";
     const env = { ...process.env, KVRAFT_TOKEN: String(lock.token) };
     const child = spawn(file, args, { stdio: "inherit", detached, env });
+    if (child.pid !== undefined) watchdog?.stdin?.write(`${detached ? -child.pid : child.pid}\n`);
     /** False: nobody is left. */
     const kill = (signal: NodeJS.Signals | 0): boolean => {
       try {
@@ -177,7 +180,20 @@ function runUnder(
       };
       finish();
     });
-  });
+  }).finally(() => watchdog?.kill("SIGKILL"));
+}
+
+/**
+ * Starts a shell that stops the command if this process dies. It reads the id of a process or group, and then waits for our end of the
+ * pipe to close. Returns null on Windows, which ends the children of a Node process by itself.
+ */
+function startWatchdog(graceMs: number): ChildProcess | null {
+  if (process.platform === "win32") return null;
+  const script = `read id || exit; read end; kill -s TERM -- "$id" && { sleep ${graceMs / 1000}; kill -s KILL -- "$id"; }`;
+  const shell = spawn("/bin/sh", ["-c", script], { stdio: ["pipe", "ignore", "ignore"], detached: true });
+  // On a system without a shell the command runs unguarded.
+  for (const part of [shell, shell.stdin]) part?.on("error", () => {});
+  return shell;
 }
 
 /** Signals that ask this process to end: first they end the waiting, later they go to the command. */

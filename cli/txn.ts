@@ -63,6 +63,7 @@ function comparisonOf(words: readonly string[], line: string): Comparison {
     check(words.length === 4 && isSign, `value KEY = TEXT, or !=; ${QUOTES}`);
     return [key, field, sign as "=" | "!=", operand];
   }
+  if (STEPS.includes(field)) throw new InvalidArgumentError(`${line}: this is no comparison; write "then" before it`);
   const number = NUMBERS.find((each) => each === field);
   if (number === undefined) throw unknown(field, COMPARISONS, line);
   check(words.length === 4 && sign !== undefined && /^\d+$/.test(operand), `${field} KEY = NUMBER, or !=, <, >`);

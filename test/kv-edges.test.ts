@@ -108,7 +108,7 @@ const nothing = undefined as never;
 test.each<[string, (clerk: Clerk) => unknown]>([
   ["a value must be", (clerk) => clerk.transaction((tx) => tx.put("k", nothing))],
   ["the body of a transaction", (clerk) => clerk.transaction(nothing)],
-  ["may take 16 MiB", (clerk) => clerk.transaction((tx) => [..."abcdefghijklmnopq"].forEach((k) => tx.put(k, MIB)))],
+  ["may take 16 MiB", (clerk) => clerk.transaction((tx) => Array.from({ length: 17 }, (_, i) => tx.put(`${i}`, MIB)))],
   ["compare takes lists", (clerk) => clerk.compare(nothing, [])],
   ["compare takes lists", (clerk) => clerk.compare([null as never], [])],
   ["the options of deleteRange", (clerk) => clerk.deleteRange("n", "o" as never)],

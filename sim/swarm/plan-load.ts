@@ -13,8 +13,8 @@ const MOST_BYTES = 1 << 26;
 const plainKinds = ["get", "read", "put", "append", "putIf", "delete", "renew", "close"] as const;
 
 /**
- * Only where answers name their revisions. putFor: the key goes by itself. list, deleteRange: of the keys that begin with `key`.
- * transaction: writes to another key, and deletes this one if it is there.
+ * These occur only where answers name their revisions. putFor writes a key that expires. list and deleteRange cover the keys that
+ * begin with `key`. A transaction writes to another key, and deletes this one if it is there.
  */
 export const REVISED_KINDS = ["putFor", "list", "deleteRange", "transaction"] as const;
 const operationKind = oneOf([...plainKinds, ...REVISED_KINDS]);

@@ -233,6 +233,7 @@ describe("mistakes", () => {
     [["put", "k", "v", "--ttl", "0"], 2, /--ttl must be a whole number of milliseconds from 1/],
     [["txn", "if value a = 1"], 2, /there is nothing to do/],
     [["txn", "puts a b"], 2, /puts a b: there is no "puts"; did you mean put\?/],
+    [["txn", "if missing a", "put a 1"], 2, /put a 1: this is no comparison; write "then" before it/],
     [["txn", "put a b c"], 2, /put a b c: write put KEY TEXT; a text of several words stands in double quotes/],
     [["txn", "if value a < 1", "then get a"], 2, /write value KEY = TEXT/],
     [["txn", "if version a = x", "then get a"], 2, /write version KEY = NUMBER/],

@@ -45,6 +45,7 @@ test("one command at a time, with its token; the exit code is passed on", async 
   });
   const { code, err } = await kvraft(["lock", "nightly", "--", "no-such-command"], environment);
   expect([code, err]).toEqual([127, "kvraft: no-such-command cannot be started (ENOENT)\n"]);
+  expect(await kvraft(["lock", "nightly", "--", ""], environment)).toMatchObject({ code: 2 });
 });
 
 test("elect: others see who leads; who does not want to wait hears no; a signal goes to the command", async () => {
@@ -93,6 +94,15 @@ test("what the command has started ends with it", async () => {
   child.kill("SIGTERM");
   // That is when the last one has ended to which this could be written.
   expect(await ended).toEqual([143, null]);
+});
+
+test("the command ends when kvraft itself is killed", async () => {
+  // It ends by itself in the end, so that a failed test leaves nothing behind.
+  const stubborn = "trap 'echo told' TERM; sleep 1; echo in; for i in $(seq 200); do sleep 0.1; done; echo alive";
+  const { child, ended, out } = start("lock", "x", "--ttl", "10000", "--", "sh", "-c", stubborn);
+  await once(child.stdout!, "data");
+  child.kill("SIGKILL");
+  expect([await ended, await out]).toEqual([[null, "SIGKILL"], "in\ntold\n"]);
 });
 
 test("watch prints each change until it is told to stop", async () => {
