@@ -1,12 +1,15 @@
 #!/usr/bin/env node
 // The command `kvraft`. In a clone of the repository it first compiles what has changed, so that `npx kvraft` works right
 // after `npm ci`. The package has no sources, and nothing to compile.
-const { existsSync } = require("node:fs");
-const { join } = require("node:path");
+const fs = require("node:fs");
+const { dirname, join } = require("node:path");
 const { pathToFileURL } = require("node:url");
 
+/** Commands that scripts call again and again. They load nothing outside the bundle, which cached code could not do. */
+const BRIEF = ["get", "put", "set", "append", "del", "delete", "rm", "cas", "list", "txn"];
+
 const compiler = join(__dirname, "compile.mjs");
-if (existsSync(compiler)) {
+if (fs.existsSync(compiler)) {
   const { spawnSync } = require("node:child_process");
   const { status } = spawnSync(process.execPath, [compiler], { stdio: ["ignore", "ignore", "inherit"] });
   if (status !== 0) process.exit(status ?? 1);
@@ -17,4 +20,46 @@ const program = join(__dirname, "dist/cli", isForLong ? "main.js" : "kvraft.cjs"
 // The program runs only if it believes that it is the script that was started.
 process.argv[1] = program;
 if (isForLong) void import(pathToFileURL(program).href);
+else if (BRIEF.includes(process.argv[2])) runCached(program);
 else require(program);
+
+/**
+ * Runs a bundle with the bytecode that an earlier run left beside it, as Python does: compiling takes a third of a brief command's
+ * time. Where the folder is read-only, the bundle is compiled each time.
+ */
+function runCached(file) {
+  const { createRequire } = require("node:module");
+  const { Script } = require("node:vm");
+  const cacheFile = `${file}.${process.version}-${process.arch}.cache`;
+  const source = fs.readFileSync(file);
+  // V8 compares only the length of the source, so the cache begins with a copy of it.
+  const cache = attempt(() => fs.readFileSync(cacheFile));
+  const cachedData = cache?.subarray(0, source.length).equals(source) ? cache.subarray(source.length) : undefined;
+  const code = `(function (exports, require, __filename) {${source.toString().replace(/^#!.*/, "")}\n})`;
+  const script = new Script(code, { filename: file, cachedData });
+  // At the end it also holds the functions that the command has called.
+  const save = () => {
+    fs.accessSync(dirname(file), fs.constants.W_OK);
+    const partial = `${cacheFile}.${process.pid}`;
+    try {
+      // V8 trusts the bytes, so a crash must not leave half of them.
+      fs.writeFileSync(partial, Buffer.concat([source, script.createCachedData()]), { flush: true });
+      fs.renameSync(partial, cacheFile);
+    } finally {
+      fs.rmSync(partial, { force: true });
+    }
+  };
+  if (cachedData === undefined || script.cachedDataRejected)
+    process.once("exit", (status) => status === 0 && attempt(save));
+  script.runInThisContext()({}, createRequire(file), file);
+}
+
+/** Returns undefined where the file system refuses: no command may fail for its cache. */
+function attempt(work) {
+  try {
+    return work();
+  } catch (error) {
+    if (error.syscall === undefined) throw error;
+    return undefined;
+  }
+}

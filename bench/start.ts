@@ -1,16 +1,14 @@
 /** What somebody notices who runs kvraft once: how long a command takes, and the memory of a node at rest. Beside a bare Node. */
 import { spawn, spawnSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { cpSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { percentile } from "./figures.js";
 import { finding, findingsTable, MB, megabytes } from "./goals.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
 
-/** As `kvraft` chooses between them. */
-const [FOR_LONG, PROGRAM] = ["main.js", "kvraft.cjs"].map((file) =>
-  fileURLToPath(new URL(`../../dist/cli/${file}`, import.meta.url)),
-) as [string, string];
+const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const ROUNDS = 40;
 /** V8 gives memory back once it has had little to do for a while. */
 const REST_MS = 30_000;
@@ -28,14 +26,17 @@ function run(args: readonly string[]): number {
 const residentBytes = (pid: number): number =>
   Number(/VmRSS:\s+(\d+) kB/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]) * 1024;
 
-await using nodes = await Nodes.prepare(FOR_LONG, process.argv[2] ?? "build/bench", 3, serving());
+await using nodes = await Nodes.prepare(join(ROOT, "dist/cli/main.js"), process.argv[2] ?? "build/bench", 3, serving());
 await nodes.startAll();
 await using client = nodes.connect();
 await nodes.until(client, isLeader);
 await client.clerk.put("key", "value");
 
 const list = nodes.addresses.map(({ host, port }) => `${host}:${port}`).join(",");
-const get = [PROGRAM, "get", "key", "--nodes", list];
+// The command as it is installed: in a clone it first looks for sources that have changed.
+for (const file of ["package.json", "kvraft.cjs", "dist/cli/kvraft.cjs"])
+  cpSync(join(ROOT, file), join(nodes.root, file));
+const get = [join(nodes.root, "kvraft.cjs"), "get", "key", "--nodes", list];
 run(get);
 // In turns: the machine may slow down meanwhile.
 const pairs = Array.from({ length: ROUNDS }, () => [run(["-e", "0"]), run(get)] as const);
