@@ -36,11 +36,11 @@ describe("a watch", () => {
       expect(await clerk.get("k")).toBe("patient");
     }));
 
-  test("outlasts a burst and a new leader, though snapshots must be small", () =>
+  test("outlasts many changes and the crash of its leader, though snapshots must be small", () =>
     clerkStory(3, { maxRaftState: 1000 }, async ({ cluster, clerk, runtime }) => {
       const seen = firstOf(clerk.watch("a/"));
       for (let i = 0; i < 100; i++) await clerk.put("other", String(i));
-      cluster.isolate(await cluster.leader());
+      cluster.shutdown(await cluster.leader());
       await runtime.clock.sleep(10_000);
       await clerk.put("a/1", "v");
       expect(await seen).toMatchObject({ revision: 101 });

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { OpKind, QuestionKind, startKVServer, type KVServer, type KVServerOptions } from "../kvraft/index.js";
 import { ServiceCluster } from "../labs/service-cluster.js";
-import type { Runtime } from "../runtime/index.js";
+import { TURN, type Runtime } from "../runtime/index.js";
 import { Status, type Reply } from "../service/index.js";
 import { Questions } from "../service/questions.js";
 import { KvStore } from "../kvraft/kv-store.js";
@@ -108,6 +108,8 @@ test("a write is answered a turn before the watchers that it wakes", () =>
     const watched = track(call("Ask", [[[QuestionKind.changes, "x", 1]], true]));
     await runtime.clock.sleep(100);
     await append(0, "a");
+    // All promises of this turn settle, and no timer runs.
+    for (let i = 0; i < 100; i++) await TURN;
     expect(watched.settled).toBe(false);
     await runtime.clock.sleep(1);
     expect(watched.value?.[2]).toEqual([[2, [[1, ["x", "a", 1, 1, 1]]]]]);
