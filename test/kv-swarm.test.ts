@@ -4,6 +4,7 @@ import { makeClerk, startKVServer } from "../kvraft/index.js";
 import type { Clerk, KVServer } from "../kvraft/index.js";
 import { TimeoutError } from "../runtime/index.js";
 import type { Random, Runtime } from "../runtime/index.js";
+import { NO_LIMITS } from "../service/index.js";
 import { forSeeds } from "./harness/seeds.js";
 import { ServiceCluster } from "../labs/service-cluster.js";
 
@@ -20,8 +21,10 @@ function drawCluster(runtime: Runtime): { cluster: Cluster; maxRaftState: number
   const readMode = random.next() < 0.25 ? "log" : "barrier";
   // Without check-quorum a leader that is cut off goes on believing in itself.
   const config = { checkQuorum: random.next() < 0.5 };
+  // A history whose size is set goes into each snapshot as a whole, so it must be equal on all servers too.
+  const limits = { ...NO_LIMITS, historyBytes: 5000 };
   const cluster = new ServiceCluster<KVServer>(runtime, size, (context) =>
-    startKVServer({ ...context, maxRaftState, runtime, readMode, config }),
+    startKVServer({ ...context, maxRaftState, runtime, readMode, config, limits }),
   );
   cluster.network.reliable(random.next() < 0.5);
   cluster.network.longReordering(random.next() < 0.3);
