@@ -17,6 +17,7 @@ import type { ClientEnd, Service } from "../labrpc/index.js";
 import { ApplyChannel } from "./apply-channel.js";
 import {
   resolveReplicaConfig,
+  type LeaderCommit,
   type Message,
   type ReplicaCore,
   type ReplicaEffect,
@@ -26,12 +27,13 @@ import {
 } from "./core/index.js";
 import type { Engine, ReplicaOptions } from "./engine.js";
 import { KilledError, NotLeaderError, StorageFailedError } from "./errors.js";
+import { LagTracker } from "./lag.js";
 import { Messenger } from "./messenger.js";
 import { ObservedCore, type ReplicaObserver } from "./observer.js";
 import { ReadCalls } from "./read-calls.js";
 import { TransferCalls } from "./transfer-calls.js";
 import type { Storage } from "../storage/index.js";
-import type { ApplyMessages, ReplicatedLog, ReplicaStatus } from "./types.js";
+import type { ApplyMessages, Lag, ReplicatedLog, ReplicaStatus } from "./types.js";
 
 type Gated<Q extends RequestMessage, A extends Message> = Extract<ReplicaEffect<Q, A>, { after: number }>;
 
@@ -70,6 +72,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   #isKilled = false;
   #timer: TimerHandle | null = null;
   #timerAt = Infinity;
+  readonly #lag = new LagTracker();
   readonly #reads: ReadCalls;
   readonly #transfers: TransferCalls;
   readonly #forgetReporter: (() => void) | undefined;
@@ -157,6 +160,18 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
 
   status(): ReplicaStatus {
     return { ...this.#core.describe(), appliedIndex: this.#channel.appliedIndex, killed: this.#isKilled };
+  }
+
+  lag(): Lag {
+    const latest = this.#sampleLag();
+    const isCurrent = !this.#isKilled && latest !== null && this.#channel.appliedIndex >= latest.index;
+    return { ms: this.#now() - this.#lag.appliedUpTo, isCurrent };
+  }
+
+  #sampleLag(): LeaderCommit | null {
+    const latest = this.#core.state.leaderCommit?.() ?? null;
+    this.#lag.update(latest, this.#channel.appliedIndex);
+    return latest;
   }
 
   snapshot(index: number, snapshot: Uint8Array | readonly Uint8Array[]): void {
@@ -252,6 +267,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
       this.#run();
       throw error;
     }
+    if (event.type === "request" || event.type === "tick") this.#sampleLag();
     this.#run();
   }
 

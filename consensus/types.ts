@@ -21,6 +21,14 @@ export interface ReplicaStatus extends ServerStatus {
   readonly killed: boolean;
 }
 
+/** How far the applied state of a server is behind its leader. */
+export interface Lag {
+  /** Everything that the leader had committed this many milliseconds ago is applied. Infinity until that is first true. */
+  readonly ms: number;
+  /** There is a leader, and everything that it has reported as committed is applied. */
+  readonly isCurrent: boolean;
+}
+
 /** One server of a replicated log. The labs know it as a Raft server. */
 export interface ReplicatedLog {
   /** Of this server; `makeRaft` says how servers get them. */
@@ -62,6 +70,8 @@ export interface ReplicatedLog {
   /** Bytes of the persisted log and term/vote, without the snapshot. */
   stateSize(): number;
   status(): ReplicaStatus;
+  /** Needs `noopOnElection`: lag is unknown until the leader has committed an entry of its term. */
+  lag?(): Lag;
   /**
    * Dissertation §3.10: hands leadership to `target`, by default to the follower with the longest log. Resolves when this
    * server has stepped down for it.

@@ -11,6 +11,7 @@ import { IncomingSnapshot } from "./snapshots.js";
 import type {
   CoreOptions,
   Entry,
+  LeaderCommit,
   Message,
   ReplicaEffect,
   ReplicaState,
@@ -63,6 +64,8 @@ export abstract class ServerState<
   electionDeadline = 0;
   /** When a leader last spoke to this server: it protects that leader from elections for a while (§4.2.3). */
   lastLeaderContact = -Infinity;
+  /** The highest index that another server has reported as committed. This server's log may end before it. */
+  knownCommit = 0;
 
   // Volatile, on candidates.
   readonly votes = new Map<number, boolean>();
@@ -150,6 +153,15 @@ export abstract class ServerState<
       if (bytes >= 0) index--;
     }
     return index;
+  }
+
+  leaderCommit(): LeaderCommit | null {
+    const { commitIndex, log } = this;
+    if (this.leader === null) return null;
+    // A new leader's commit index may be too low until it has committed an entry of its own term.
+    const term = commitIndex > log.lastIncludedIndex ? log.entryAt(commitIndex).term : log.lastIncludedTerm;
+    if (term !== this.term) return null;
+    return { index: Math.max(commitIndex, this.knownCommit), at: this.isLeader() ? this.now : this.lastLeaderContact };
   }
 
   /** Whether the follower has answered within the last election timeout. */

@@ -170,6 +170,12 @@ export interface ServerLog extends CommittedEntries {
   sizeAt(index: number): number;
 }
 
+/** The leader had committed the log up to `index` at time `at`. */
+export interface LeaderCommit {
+  readonly index: number;
+  readonly at: number;
+}
+
 /** What the driver looks at. */
 export interface ReplicaState {
   readonly me: number;
@@ -182,6 +188,8 @@ export interface ReplicaState {
   readonly durableWrite: number;
   readonly log: CommittedEntries;
   isLeader(): boolean;
+  /** The leader's latest commit index. Null without a leader, and until an entry of its term is committed here. */
+  leaderCommit?(): LeaderCommit | null;
 }
 
 /**

@@ -20,8 +20,7 @@ export const MAX_PATIENCE = 32;
  *     votes for the own ballot (phase 2)         acks, and durableIndex for this server's own
  */
 export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, Instances> {
-  // Learners: what is known to be chosen, and who said so.
-  knownCommit = 0;
+  // Learners: the server that reported `knownCommit`.
   learnFrom: number | null = null;
   /** One for values, or several for chunks of a snapshot; and whom the last one went to. */
   readonly questions = new Window();

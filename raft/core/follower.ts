@@ -8,6 +8,7 @@ export function handleAppendEntries(state: RaftState, request: number, message: 
   const isCurrent = state.followLeader(message.term, message.leader);
   const { prevLogIndex, prevLogTerm } = message;
   if (!isCurrent) return replyMismatch(state, request, message, 0, 0);
+  state.knownCommit = Math.max(state.knownCommit, message.leaderCommit);
   if (prevLogIndex >= log.lastIncludedIndex && log.termAt(prevLogIndex) !== prevLogTerm) {
     const hintIndex = log.lastIndexWithTermAtMost(Math.min(prevLogIndex, log.lastIndex), prevLogTerm);
     return replyMismatch(state, request, message, hintIndex, log.termAt(hintIndex) as number);
@@ -85,6 +86,7 @@ function storeEntries(state: RaftState, prevLogIndex: number, entries: readonly 
 export function handleInstallSnapshot(state: RaftState, request: number, message: InstallSnapshot): void {
   const { lastIncludedIndex } = message;
   if (!state.followLeader(message.term, message.leader)) return replySnapshot(state, request, message, 0, false);
+  state.knownCommit = Math.max(state.knownCommit, lastIncludedIndex);
   if (lastIncludedIndex <= state.commitIndex) {
     state.incomingSnapshot = null;
     return replySnapshot(state, request, message, 0, true);

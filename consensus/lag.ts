@@ -1,0 +1,20 @@
+import type { LeaderCommit } from "./core/index.js";
+
+/**
+ * Measures replication lag as time. It samples the leader's commit index and waits until that index is applied, so a server that
+ * keeps up under constant load shows a small lag although it is always a few entries behind.
+ */
+export class LagTracker {
+  #pending: LeaderCommit | null = null;
+  /** Everything that the leader had committed at this time is applied. */
+  appliedUpTo = -Infinity;
+
+  update(latest: LeaderCommit | null, appliedIndex: number): void {
+    if (latest !== null && appliedIndex >= latest.index) this.#pending = latest;
+    if (this.#pending !== null && appliedIndex >= this.#pending.index) {
+      this.appliedUpTo = Math.max(this.appliedUpTo, this.#pending.at);
+      this.#pending = null;
+    }
+    this.#pending ??= latest;
+  }
+}
