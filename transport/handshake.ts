@@ -1,14 +1,18 @@
-import { encode, randomBytes, type Runtime } from "../runtime/index.js";
+import { encode, isCount, randomBytes, type Runtime } from "../runtime/index.js";
 import { PROVINGS, type Proving } from "./credentials.js";
 import { decodeSent, FrameError, RefusedError, type RefusalReason } from "./errors.js";
 import { clip, inWords } from "./text.js";
 
 /**
- * Two nodes that do not speak the same version do not talk. Raise it with every change that an older node would
- * misunderstand; only the first two fields of `hello` and of `challenge`, and `refused`, must stay as they are.
+ * Each side names the range of protocol versions that it speaks, and the connection uses the highest common one. The proofs cover
+ * the exact bytes of both messages, so an attacker cannot force an older version. Version 4 knows no ranges: it requires a 4 in
+ * the second field, where the lower bound now stands, and ignores the upper bound at the end.
  */
-export const PROTOCOL_VERSION = 4;
+export const PROTOCOL_VERSION = 5;
+export const MIN_PROTOCOL_VERSION = 4;
 const MAGIC = "kvraft";
+/** The same in every protocol version. */
+const PROOF_LABEL = "kvraft 4";
 const NONCE_BYTES = 32;
 const MAX_NAME_LENGTH = 256;
 const MAX_QUOTED_LENGTH = 60;
@@ -28,6 +32,8 @@ export interface Hello {
   readonly nonce: Uint8Array;
   /** The consensus algorithm of a peer. Those who do not say come from a time when there was one. */
   readonly engine: string;
+  /** The protocol version of the connection. Set by `decodeHello`. */
+  readonly protocol?: number;
 }
 
 export const FIRST_ENGINE = "raft";
@@ -39,6 +45,8 @@ export interface Challenge {
   /** "none" or "secret": a user's own secret is as good where one is wanted. */
   readonly proving: Proving;
   readonly nonce: Uint8Array;
+  /** The protocol version of the connection. Set by `decodeChallenge`. */
+  readonly protocol?: number;
 }
 
 /** What the called side says last. */
@@ -58,20 +66,20 @@ export function makeNonce(runtime: Runtime): Uint8Array {
 
 /** What the proofs of a handshake cover: the exact bytes of hello and challenge, and where one ends. */
 export function transcript(hello: Uint8Array, challenge: Uint8Array): Uint8Array {
-  return Buffer.concat([Buffer.from(`${MAGIC} ${PROTOCOL_VERSION} ${hello.length}\n`), hello, challenge]);
+  return Buffer.concat([Buffer.from(`${PROOF_LABEL} ${hello.length}\n`), hello, challenge]);
 }
 
 export function encodeHello(hello: Hello): Uint8Array {
   const { clusterId, role, name: own, expectNodeId, proving, maxFrameBytes, nonce, engine } = hello;
   const names = [clusterId, role, own, expectNodeId, proving];
-  return encode([MAGIC, PROTOCOL_VERSION, ...names, maxFrameBytes, nonce, engine]);
+  return encode([MAGIC, MIN_PROTOCOL_VERSION, ...names, maxFrameBytes, nonce, engine, PROTOCOL_VERSION]);
 }
 
 /** @throws FrameError for what is no hello at all; RefusedError for another version or an unknown role. */
 export function decodeHello(body: Uint8Array): Hello {
   const fields = tuple("hello", body);
   if (fields[0] !== MAGIC) throw new FrameError("the caller does not speak this protocol");
-  checkVersion(fields[1], "the caller");
+  const protocol = negotiate(fields[1], fields[10], "the caller");
   const role = fields[3];
   if (role !== "peer" && role !== "client") {
     throw new RefusedError("role", `the role must be "peer" or "client", not ${inWords(role, MAX_QUOTED_LENGTH)}`);
@@ -85,19 +93,20 @@ export function decodeHello(body: Uint8Array): Hello {
     maxFrameBytes: size(fields, 7),
     nonce: nonceAt(fields, 8),
     engine: fields.length > 9 ? name(fields, 9) : FIRST_ENGINE,
+    protocol,
   };
 }
 
 export function encodeChallenge({ clusterId, nodeId, proving, nonce }: Challenge): Uint8Array {
-  return encode([MAGIC, PROTOCOL_VERSION, clusterId, nodeId, proving, nonce]);
+  return encode([MAGIC, MIN_PROTOCOL_VERSION, clusterId, nodeId, proving, nonce, PROTOCOL_VERSION]);
 }
 
 /** @throws FrameError for what is no challenge at all; RefusedError for another version. */
 export function decodeChallenge(body: Uint8Array): Challenge {
   const fields = tuple("challenge", body);
   if (fields[0] !== MAGIC) throw new FrameError("the server does not speak this protocol");
-  checkVersion(fields[1], "the server");
   return {
+    protocol: negotiate(fields[1], fields[6], "the server"),
     clusterId: name(fields, 2),
     nodeId: name(fields, 3),
     proving: provingAt(fields, 4),
@@ -153,12 +162,15 @@ function tuple(what: string, body: Uint8Array): readonly unknown[] {
   return value;
 }
 
-function checkVersion(version: unknown, who: string): void {
-  if (version === PROTOCOL_VERSION) return;
-  const theirs = inWords(version, MAX_QUOTED_LENGTH);
+/** Returns the highest version that both sides speak. @throws RefusedError if there is none. */
+function negotiate(min: unknown, max: unknown = min, who: string): number {
+  const common = isCount(min) && isCount(max) ? Math.min(max, PROTOCOL_VERSION) : 0;
+  if (common >= MIN_PROTOCOL_VERSION && common >= (min as number)) return common;
+  const theirs = (min === max ? [min] : [min, max]).map((bound) => inWords(bound, MAX_QUOTED_LENGTH)).join(" to ");
+  const ours = `${MIN_PROTOCOL_VERSION} to ${PROTOCOL_VERSION}`;
   throw new RefusedError(
     "version",
-    `${who} speaks protocol version ${theirs}, the other side ${PROTOCOL_VERSION}; run the same release on both`,
+    `${who} speaks protocol version ${theirs}, the other side ${ours}; upgrade the side with the lower version`,
   );
 }
 

@@ -9,7 +9,7 @@ export {
 } from "./errors.js";
 export { DEFAULT_USER, type User, type Users } from "./callers.js";
 export { drawUserSecret, parseUserSecret, type Secret } from "./credentials.js";
-export { PROTOCOL_VERSION, type Role } from "./handshake.js";
+export { MIN_PROTOCOL_VERSION, PROTOCOL_VERSION, type Role } from "./handshake.js";
 export { transportLimits, resolveLimits, type TransportLimits } from "./limits.js";
 export { Lobby } from "./lobby.js";
 export { silentLogger, SparingLogger, type Logger } from "./logger.js";

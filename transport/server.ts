@@ -7,7 +7,7 @@ import type { CallOptions, Listener, Socket } from "../runtime/index.js";
 import type { Guests, Users } from "./callers.js";
 import { parseUserSecret } from "./credentials.js";
 import { DisconnectedError, FrameError, ListenError, RefusedError } from "./errors.js";
-import type { Hello, Role } from "./handshake.js";
+import { MIN_PROTOCOL_VERSION, type Hello, type Role } from "./handshake.js";
 import { addressOf, Lobby } from "./lobby.js";
 import { SparingLogger } from "./logger.js";
 import { Session, type SessionHost } from "./session.js";
@@ -39,6 +39,8 @@ export interface ConnectionInfo {
   /** The id of a node, or the name of a user; "" for a client that has none. */
   readonly name: string;
   readonly remoteAddress: string;
+  /** The protocol version that the handshake agreed on. */
+  readonly protocol: number;
   readonly ageMs: number;
   /** Requests that wait or are being worked on. */
   readonly running: number;
@@ -120,7 +122,8 @@ class TcpServer implements TransportServer, SessionHost {
       if (session.role === null) continue;
       const { role, running, heldBytes: queuedBytes, remoteAddress } = session;
       const name = session.caller?.name ?? "";
-      infos.push({ role, name, remoteAddress, ageMs: nowMs - session.sinceMs, running, queuedBytes });
+      const { protocol = MIN_PROTOCOL_VERSION } = session.hello as Hello;
+      infos.push({ role, name, remoteAddress, protocol, ageMs: nowMs - session.sinceMs, running, queuedBytes });
     }
     return infos;
   }

@@ -5,7 +5,7 @@ import { UnsafeBindError } from "../../transport/index.js";
 import type { ConnectOptions, ListenOptions } from "../../transport/index.js";
 import { FrameDecoder } from "../../transport/frames.js";
 import { sharedSecret } from "../../transport/credentials.js";
-import { PROTOCOL_VERSION, transcript } from "../../transport/handshake.js";
+import { decodeChallenge, decodeHello, PROTOCOL_VERSION, transcript } from "../../transport/handshake.js";
 import { Authority } from "./certificates.js";
 import { LogBook, say, serverOf, speak, until, World } from "./world.js";
 
@@ -70,10 +70,38 @@ describe("by hand", () => {
     const { address } = await world.listen({ logger: log });
     const [versioned] = await speak(address.port, [1, hello(99, "peer")]);
     expect(versioned?.kind).toBe(5);
-    expect(versioned?.body.toString()).toContain(`speaks protocol version 99, the other side ${PROTOCOL_VERSION}`);
+    expect(versioned?.body.toString()).toContain(`speaks protocol version 99, the other side 4 to ${PROTOCOL_VERSION}`);
     const [ruled] = await speak(address.port, [1, hello(PROTOCOL_VERSION, "king")]);
     expect(ruled?.body.toString()).toContain('must be "peer" or "client", not king');
     await until(() => log.lines.length === 2, "both are logged");
+  });
+
+  test.each([
+    [4, undefined, 4],
+    [4, 5, 5],
+    [1, 4, 4],
+    [4, 99, PROTOCOL_VERSION],
+    [1, 3, null],
+    [98, 99, null],
+    [5, 4, null],
+  ])("a side that speaks versions %s to %s gets %s", (min, max, common) => {
+    const upper = max === undefined ? [] : [max];
+    const decoders = [
+      () => decodeHello(encode(["kvraft", min, "c", "peer", "n2", "", "none", 1, nonce, "raft", ...upper])),
+      () => decodeChallenge(encode(["kvraft", min, "c", "n1", "none", nonce, ...upper])),
+    ];
+    for (const decoded of decoders) {
+      if (common === null) expect(decoded).toThrow(`speaks protocol version ${min} to ${max}, the other side 4 to`);
+      else expect(decoded().protocol).toBe(common);
+    }
+  });
+
+  test("the proof covers the range, so a connection cannot be downgraded on its way", () => {
+    const [wide, narrow] = [5, 4].map((max) =>
+      encode(["kvraft", 4, "c", "peer", "", "", "none", 1, nonce, "raft", max]),
+    );
+    expect(transcript(wide!, nonce)).not.toEqual(transcript(narrow!, nonce));
+    expect(transcript(nonce, wide!)).not.toEqual(transcript(nonce, narrow!));
   });
 
   test("a request before, or instead of, a proof closes the connection", async () => {
