@@ -1,8 +1,11 @@
 import type { Command } from "commander";
 
-import { readText, setting, whole, yesOrNo } from "../runtime/index.js";
+import { InvalidArgumentError, readText, realRuntime, setting, whole, yesOrNo } from "../runtime/index.js";
+import { CLUSTER_VERSION } from "../service/index.js";
+import { checkReadiness } from "../server/readiness.js";
+import { RELEASE, UNREPORTED_RELEASE } from "../server/release.js";
 import { USERS_GROUP } from "../server/settings.js";
-import { fullness, NEARLY_FULL, type GroupStatus, type NodeStatus } from "../server/status.js";
+import { fullness, NEARLY_FULL, notReady, type GroupStatus, type NodeStatus } from "../server/status.js";
 import type { Sample } from "../server/load.js";
 import { readFlags, type Texts } from "./command.js";
 import { addActions, type Answer, type Reached } from "./options.js";
@@ -16,6 +19,7 @@ const idOf = (text: string | undefined): number | undefined =>
 
 const statusFlags = {
   watch: setting(yesOrNo, false, "", "show it once a second, with throughput and latencies, until Ctrl-C"),
+  canStop: setting(whole(), undefined, "<id>", "say whether every group keeps a caught-up majority without this node"),
 };
 
 /** status, transfer, snapshot. */
@@ -23,10 +27,32 @@ export function operateCommands(program: Command, outside: Outside): void {
   const add = addActions(program, outside, outside.out);
   const status = async ({ client, group, limits }: Reached, _args: unknown, texts: Texts): Promise<Answer> => {
     const json = texts["json"] !== undefined;
-    const answers = readFlags(statusFlags, texts).watch
-      ? await watch({ client, group, ...limits, json, tableOf: describe }, outside)
-      : await client.status(limits);
-    return { json: answers, text: describe(answers), isNo: !answers.every(isWell) };
+    const { watch: isWatching, canStop: node } = readFlags(statusFlags, texts);
+    if (node !== undefined) {
+      if (isWatching) throw new InvalidArgumentError("--can-stop and --watch exclude each other; give one of them");
+      const { canStop, reasons } = await client.canStop(node, limits);
+      const verdict = canStop ? "can be stopped: every group keeps a caught-up majority" : "must not be stopped now:";
+      return {
+        json: { node, canStop, reasons },
+        text: [`node ${node} ${verdict}`, ...reasons].join("\n"),
+        isNo: !canStop,
+      };
+    }
+    if (isWatching) {
+      const last = await watch({ client, group, ...limits, json, tableOf: describe }, outside);
+      return {
+        json: last,
+        text: describe(last),
+        isNo: !last.every(({ status: node }) => node !== null && notReady(node).length === 0),
+      };
+    }
+    const readiness = await checkReadiness(() => client.status(limits), realRuntime().clock);
+    const { samples } = readiness;
+    const problems = samples.flatMap((sample) =>
+      readiness.problemsOf(sample).map((problem) => `node ${sample.id}: ${problem}`),
+    );
+    const lines = describe(samples).split("\n");
+    return { json: samples, text: [...new Set([...lines, ...problems])].join("\n"), isNo: problems.length > 0 };
   };
   add("status", "show the state of each node", status, statusFlags);
   add(
@@ -53,11 +79,6 @@ export function operateCommands(program: Command, outside: Outside): void {
   );
 }
 
-function isWell({ status }: Sample): boolean {
-  if (status === null) return false;
-  return Object.values(status.groups).every(({ failure, leader }) => failure === null && leader !== null);
-}
-
 /** What the table of `status` shows of each group, beside where it is. */
 const COLUMNS: readonly (readonly [heading: string, cell: (group: GroupStatus, node: NodeStatus) => string])[] = [
   ["role", ({ failure, role }) => (failure === null ? role : "failed")],
@@ -69,6 +90,8 @@ const COLUMNS: readonly (readonly [heading: string, cell: (group: GroupStatus, n
   ["snapshot", ({ snapshotIndex: to, snapshotBytes }) => (to === 0 ? "none" : `${to}, ${bytes(snapshotBytes)}`)],
   ["disk", ({ disk }) => (disk === null ? "memory" : diskText(disk))],
   ["queue", ({ disk }, { queuedBytes }) => `${bytes(queuedBytes)}, ${disk?.waitingWrites ?? 0} writes`],
+  ["release", (_, { release = UNREPORTED_RELEASE }) => release],
+  ["version", ({ clusterVersion = 1 }) => String(clusterVersion)],
 ];
 
 const rangeOf = (first: number, last: number): string => (last < first ? "empty" : `${first}-${last}`);
@@ -90,12 +113,17 @@ export function describe(answers: readonly Sample[], columns = Infinity): string
       continue;
     }
     if (!status.persistent) notes.push(`node ${id} keeps its data in memory only`);
+    const { clusterVersion = 1, maxClusterVersion = 1, release = UNREPORTED_RELEASE } = status;
+    if (maxClusterVersion < CLUSTER_VERSION && clusterVersion < CLUSTER_VERSION) {
+      const why = release === RELEASE ? "its setting maxClusterVersion" : `its release ${release}`;
+      notes.push(`node ${id} holds the cluster version at ${maxClusterVersion}, because of ${why}`);
+    }
     for (const [name, group] of Object.entries(status.groups)) {
       if (name === USERS_GROUP && group.failure === null && group.leader !== null) continue;
       rows.push([String(id), address, status.engine, name, ...COLUMNS.map(([, cell]) => cell(group, status))]);
       const full = group.store === null ? 0 : fullness(group.store);
       if (full >= NEARLY_FULL) notes.push(`node ${id}, group ${name}: the store is ${Math.floor(full * 100)} % full`);
-      if (group.failure !== null) notes.push(`node ${id}, group ${name}: ${group.failure}`);
+      if (group.failure !== null) notes.push(`node ${id}: group ${name} has stopped: ${group.failure}`);
     }
   }
   const wide = table(rows);

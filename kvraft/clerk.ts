@@ -8,6 +8,7 @@ import {
   isWriteOp,
   OpKind,
   QuestionKind,
+  VERSION_GATE,
   type Answer,
   type Compacted,
   type EntryResult,
@@ -49,7 +50,7 @@ export class KVClerk implements Clerk {
 
   /** `lanes`: shared with other clients. Default: its own. */
   constructor(options: ClientOptions, lanes?: Lanes) {
-    this.#client = new Client({ ...options, sizeOf }, lanes);
+    this.#client = new Client({ ...options, sizeOf, gate: VERSION_GATE }, lanes);
     this.#runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
   }
 

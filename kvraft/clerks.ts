@@ -2,6 +2,7 @@ import { closeWithin, refusal, untilLimit, type CallOptions } from "../runtime/i
 import type { ClientEnd } from "../labrpc/index.js";
 import { ClosedError, DISPOSE_TIMEOUT_MS, Lanes, type ClientOptions } from "../service/index.js";
 import { KVClerk, type ClerkOptions } from "./clerk.js";
+import { VERSION_GATE } from "./commands.js";
 import type { Clerk } from "./contract.js";
 import { KV_SERVICE } from "./server.js";
 
@@ -16,7 +17,7 @@ export class Clerks implements AsyncDisposable {
   #closing: Promise<void> | undefined;
 
   constructor(servers: readonly ClientEnd[], options: ClerkOptions) {
-    this.#options = { ...options, name: KV_SERVICE, servers };
+    this.#options = { ...options, name: KV_SERVICE, servers, gate: VERSION_GATE };
     this.#lanes = new Lanes(this.#options, LANES);
   }
 

@@ -130,7 +130,10 @@ export const MAX_TRANSACTION_OPS = 1024;
 export const MAX_TRANSACTION_BYTES = 16 << 20;
 /** What the steps of a transaction may read altogether: every server keeps the answer for a while. */
 export const MAX_READ_BYTES = 1 << 20;
-const MAX_TTL_MS = 2 ** 31 - 1;
+/** A hundred years. */
+export const MAX_TTL_MS = 100 * 365 * 86_400_000;
+/** The longest TTL of cluster version 1: about 24 days. */
+const MAX_V1_TTL_MS = 2 ** 31 - 1;
 const RELATIONS: readonly unknown[] = ["=", "!=", "<", ">"] satisfies Relation[];
 
 /** Whether a client may send this. The store must be able to apply, keep and write down whatever passes. */
@@ -160,6 +163,15 @@ export function isWriteOp(op: unknown): boolean {
       return isSimpleOp(op);
   }
 }
+
+/** Returns the lowest cluster version in which every node accepts this write. */
+export function minClusterVersion(op: WriteOp): number {
+  const ttlMs = op[0] === OpKind.grant ? op[2] : op[0] === OpKind.putFor ? op[4] : 0;
+  return ttlMs > MAX_V1_TTL_MS ? 2 : 1;
+}
+
+/** Lets a client hold back the writes that the cluster version does not allow yet. */
+export const VERSION_GATE = { minRules: minClusterVersion, followsClusterVersion: true } as const;
 
 function isSimpleOp(op: readonly unknown[]): boolean {
   if (!isText(op[1])) return false;

@@ -1,6 +1,6 @@
 import { Tail } from "../runtime/index.js";
 import type { ChangeRow, RevisionRow } from "./commands.js";
-import { costOf, rowOf, type Item } from "./items.js";
+import { costOf, rowOf, type Item, type UnknownRevision } from "./items.js";
 
 /** A key as it was just before a revision changed it. */
 export interface Past {
@@ -16,8 +16,11 @@ export function pastOf(revision: number, key: string, before: Item | null): Past
   return { revision, key, before, bytes: 100 + (before === null ? 2 * key.length : costOf(before)) };
 }
 
-/** Looks up what a key is now. */
-type Now = (key: string) => Item | undefined;
+/** The present state of a store. */
+export interface Now {
+  readonly get: (key: string) => Item | undefined;
+  readonly unknown: UnknownRevision;
+}
 
 /**
  * The last changes of a store, so that watches can resume, and several reads can see one revision. It keeps what
@@ -108,13 +111,13 @@ export function changesIn(backwards: Iterable<Past>, prefix: string, now: Now): 
   for (const { revision, key, before } of backwards) {
     if (!key.startsWith(prefix)) continue;
     const known = after.get(key);
-    const item = known === undefined ? (now(key) ?? null) : known;
+    const item = known === undefined ? (now.get(key) ?? null) : known;
     after.set(key, before);
     let last = found.at(-1);
     if (last?.[0] !== revision) found.push((last = [revision]));
     // Several changes of one revision to a key count as one. A key that it made and deleted again does not count.
     const place = known === undefined ? -1 : last.findIndex((row) => Array.isArray(row) && row[0] === key);
-    if (place < 0) last.push(item === null ? [key] : rowOf(item));
+    if (place < 0) last.push(item === null ? [key] : rowOf(item, now.unknown));
     else if (before === null && (last[place] as ChangeRow).length === 1) last.splice(place, 1);
   }
   const told = found.filter(({ length }) => length > 1).toReversed();

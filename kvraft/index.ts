@@ -1,7 +1,15 @@
 export { makeClerk, type ClerkOptions } from "./clerk.js";
 export { Clerks } from "./clerks.js";
 export type { Clerk, KvCallOptions, ListOptions, PutOptions } from "./contract.js";
-export { isWriteOp, OpKind, QuestionKind, Refused, touchedByQuestion, touchedByWrite } from "./commands.js";
+export {
+  isWriteOp,
+  minClusterVersion,
+  OpKind,
+  QuestionKind,
+  Refused,
+  touchedByQuestion,
+  touchedByWrite,
+} from "./commands.js";
 export type {
   Answer,
   Condition,
@@ -42,5 +50,5 @@ export {
 } from "./server.js";
 export type { Comparison, LeaseId, Outcome, Step, Transaction } from "./transaction.js";
 export type { WatchOptions } from "./watch.js";
-export { ClosedError, SessionExpiredError, StateMachineError, StoppedError } from "../service/index.js";
+export { ClosedError, SessionExpiredError, StateMachineError, StoppedError, VersionError } from "../service/index.js";
 export type { MakeLog, ReadMode, Waiting } from "../service/index.js";

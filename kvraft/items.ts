@@ -1,4 +1,4 @@
-import { utf8Length } from "../runtime/index.js";
+import { InvariantError, utf8Length } from "../runtime/index.js";
 import { Field, type Condition, type Row, type Value } from "./commands.js";
 
 /** A key with what the store knows about it. */
@@ -32,8 +32,14 @@ export function costOf({ key, bytes }: Item): number {
   return ITEM_BYTES + utf8Length(key) + bytes;
 }
 
-export function rowOf({ key, value, version, created, modified }: Item): Row {
-  return [key, value, version, created, modified];
+/**
+ * The revision that readers and comparisons see for a key from format 1, which stored none. It is 1 from cluster version 2 on.
+ * Before that it is 0, which also stands for an absent key.
+ */
+export type UnknownRevision = 0 | 1;
+
+export function rowOf({ key, value, version, created, modified }: Item, unknown: UnknownRevision): Row {
+  return [key, value, version, created || unknown, modified || unknown];
 }
 
 function isSameValue(one: Value, other: Value): boolean {
@@ -42,13 +48,17 @@ function isSameValue(one: Value, other: Value): boolean {
 }
 
 /** Whether a condition is true of its key; `item`: undefined where that is absent. */
-export function holds([, field, relation, operand]: Condition, item: Item | undefined): boolean {
+export function holds(condition: Condition, item: Item | undefined, unknown: UnknownRevision): boolean {
+  const [, field, relation, operand] = condition;
   if (field === Field.value) {
     const isSame =
       item === undefined ? operand === null : operand !== null && isSameValue(item.value, operand as Value);
     return relation === "=" ? isSame : relation === "!=" && !isSame;
   }
-  const found = [item?.version ?? 0, item?.created ?? 0, item?.modified ?? 0][field] as number;
+  const found = (item === undefined ? [0, 0, 0] : [item.version, item.created || unknown, item.modified || unknown])[
+    field
+  ];
+  if (found === undefined) throw unknownKind("comparison field", field);
   const wanted = operand as number;
   switch (relation) {
     case "=":
@@ -59,5 +69,12 @@ export function holds([, field, relation, operand]: Condition, item: Item | unde
       return found < wanted;
     case ">":
       return found > wanted;
+    default:
+      throw unknownKind("comparison", relation);
   }
+}
+
+/** Stops the server. Skipping what a newer release wrote would let this replica diverge from the others. */
+export function unknownKind(what: string, kind: unknown): InvariantError {
+  return new InvariantError(`unknown kind of ${what}: ${String(kind)}; run the release that the other nodes run`);
 }

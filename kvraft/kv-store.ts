@@ -1,6 +1,6 @@
 import { utf8Length } from "../runtime/index.js";
 import { SnapshotParts, type ApplyContext, type StateLimits, type StateMachine } from "../service/index.js";
-import { isInLine, MAX_READ_BYTES, OpKind, QuestionKind, Refused } from "./commands.js";
+import { isInLine, MAX_READ_BYTES, minClusterVersion, OpKind, QuestionKind, Refused } from "./commands.js";
 import type {
   Answer,
   Effect,
@@ -16,8 +16,18 @@ import type {
   WriteOp,
   WriteResult,
 } from "./commands.js";
-import { History, pastOf, type Past } from "./history.js";
-import { copyOf, costOf, holds, ITEM_BYTES, rowOf, sizeOf, type Item } from "./items.js";
+import { History, pastOf, type Now, type Past } from "./history.js";
+import {
+  copyOf,
+  costOf,
+  holds,
+  ITEM_BYTES,
+  rowOf,
+  sizeOf,
+  unknownKind,
+  type Item,
+  type UnknownRevision,
+} from "./items.js";
 import { Leases } from "./leases.js";
 import { OrderedMap } from "./ordered-map.js";
 import { entryAt, inSpan, list, pageOf, type Shown } from "./reads.js";
@@ -35,6 +45,7 @@ type Rules = Pick<ApplyContext, "rules" | "limits">;
  */
 export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Answer> {
   readonly hasStableSnapshots = true;
+  readonly followsClusterVersion = true;
   readonly watchers = new Watchers();
   #items = new OrderedMap<Item>();
   #leases = new Leases();
@@ -50,6 +61,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   /** Changes of the present command, for those who watch. */
   #told: Past[] | null = null;
   readonly #savedHistoryBytes: number;
+  #unknown: UnknownRevision = 0;
 
   /** A snapshot keeps at most `savedHistoryBytes` of the history. No write depends on the history, so servers may differ in it. */
   constructor(savedHistoryBytes = Infinity) {
@@ -83,6 +95,14 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     return this.#items.from();
   }
 
+  minRules(op: WriteOp): number {
+    return minClusterVersion(op);
+  }
+
+  onRules(clusterVersion: number): void {
+    this.#unknown = clusterVersion >= 2 ? 1 : 0;
+  }
+
   // ---- questions ----------------------------------------------------------------------------------------------------------
 
   query(question: string): ReadResult;
@@ -114,14 +134,18 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   }
 
   get #shown(): Shown {
-    return { items: this.#items, history: this.#history, revision: this.#revision };
+    return { items: this.#items, history: this.#history, revision: this.#revision, unknown: this.#unknown };
+  }
+
+  get #now(): Now {
+    return { get: (key) => this.#items.get(key), unknown: this.#unknown };
   }
 
   #changes(prefix: string, from: number): Answer | Promise<Answer> {
     if (from === 0) return [this.#revision + 1, []];
     if (from > this.#revision) return this.watchers.wait(prefix, from);
     if (from < this.#history.oldest) return [this.#history.oldest];
-    const changes = this.#history.changes(prefix, from, (key) => this.#items.get(key));
+    const changes = this.#history.changes(prefix, from, this.#now);
     const next = this.#revision + 1;
     return changes.length > 0 ? pageOf(changes, next) : this.watchers.wait(prefix, next);
   }
@@ -135,7 +159,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     const result = this.#apply(op, by);
     const told = this.#told.toReversed();
     this.#told = null;
-    if (told.length > 0) this.watchers.tell(told, this.#revision + 1, (key) => this.#items.get(key));
+    if (told.length > 0) this.watchers.tell(told, this.#revision + 1, this.#now);
     return result;
   }
 
@@ -197,6 +221,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
         if (item === undefined) return 0;
         this.#delete(item, this.#next(), by);
         return item.version;
+      default:
+        throw unknownKind("write", (op as readonly unknown[])[0]);
     }
   }
 
@@ -205,7 +231,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     [, conditions, then, otherwise]: WriteOp & readonly [6, ...unknown[]],
     by: Rules,
   ): TransactionResult | Refusal {
-    const isTrue = conditions.every((condition) => holds(condition, this.#items.get(condition[0])));
+    const isTrue = conditions.every((condition) => holds(condition, this.#items.get(condition[0]), this.#unknown));
     const before = { revision: this.#revision, deletedVersion: this.#deletedVersion };
     this.#undo = [];
     if (this.#endedLeases.size > 0) this.#endedLeases.clear();
@@ -230,7 +256,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   #step(op: TransactionOp, by: Rules): number | Refusal | Row | null {
     if (op[0] !== OpKind.get) return this.#write(op, by);
     const item = this.#items.get(op[1]);
-    return item === undefined ? null : rowOf(item);
+    return item === undefined ? null : rowOf(item, this.#unknown);
   }
 
   #deleteRange(span: Span, by: Rules): number {

@@ -1,7 +1,7 @@
 import { InvalidArgumentError, KvraftError, within, type CallOptions, type Clock } from "../runtime/index.js";
 import type { TimerHandle } from "../runtime/index.js";
 import { ClosedError } from "../service/index.js";
-import { isTtl } from "./commands.js";
+import { isTtl, MAX_TTL_MS } from "./commands.js";
 import { LeaseEndedError } from "./errors.js";
 
 /** Keys that are put with this lease stay while this process keeps it up, and go all together when it ends. */
@@ -50,7 +50,9 @@ export const LEAST_KEPT_MS = 100;
 /** @throws InvalidArgumentError */
 export function checkTtl(ttlMs: unknown, least = 1): void {
   if (isTtl(ttlMs) && (ttlMs as number) >= least) return;
-  throw new InvalidArgumentError(`ttlMs must be a whole number of milliseconds from ${least} on, not ${String(ttlMs)}`);
+  throw new InvalidArgumentError(
+    `ttlMs must be an integer from ${least} to ${MAX_TTL_MS} (100 years), not ${String(ttlMs)}`,
+  );
 }
 
 /** Opens a lease for any number of keys. */

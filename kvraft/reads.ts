@@ -1,6 +1,6 @@
 import type { Answer, ChangesResult, RevisionRow, Row, Span } from "./commands.js";
 import type { History } from "./history.js";
-import { costOf, ITEM_BYTES, rowOf, sizeOf, type Item } from "./items.js";
+import { costOf, ITEM_BYTES, rowOf, sizeOf, type Item, type UnknownRevision } from "./items.js";
 import type { OrderedMap } from "./ordered-map.js";
 
 /** A page of a list, or of changes, ends at about so many bytes. */
@@ -12,17 +12,18 @@ export interface Shown {
   readonly history: History;
   /** The newest one. */
   readonly revision: number;
+  readonly unknown: UnknownRevision;
 }
 
 /** Reads one key. `at`: the revision to read at; 0, or one that is still to come: the newest. The answer names it. */
-export function entryAt({ items, history, revision: newest }: Shown, key: string, at: number): Answer {
+export function entryAt({ items, history, revision: newest, unknown }: Shown, key: string, at: number): Answer {
   const revision = Math.min(at || newest, newest);
   if (revision < history.oldest - 1) return [history.oldest];
   const now = items.get(key);
   // Keys that version 0.1 wrote do not say when they changed.
   const isUnchanged = now !== undefined && now.modified > 0 && now.modified <= revision;
   const item = isUnchanged ? now : history.itemAt(key, revision, now ?? null);
-  return [revision, item ? rowOf(item) : null];
+  return [revision, item ? rowOf(item, unknown) : null];
 }
 
 /** Reads one page of the keys in a span. */
@@ -33,7 +34,7 @@ export function list(shown: Shown, span: Span, limit: number, keysOnly: boolean,
   let bytes = 0;
   for (const item of inSpan(span, (from) => itemsAt(shown, revision, from))) {
     if ((limit > 0 && rows.length === limit) || bytes >= PAGE_BYTES) return [revision, rows, true];
-    const row = rowOf(item);
+    const row = rowOf(item, shown.unknown);
     rows.push(keysOnly ? [row[0], null, row[2], row[3], row[4]] : row);
     bytes += keysOnly ? ITEM_BYTES : costOf(item);
   }

@@ -28,7 +28,10 @@ export const DEFAULT_HISTORY_BYTES = 16 << 20;
 const SAVED_PER_LOG_BYTE = 5;
 
 type Settings = ServiceOptions<WriteOp, WriteResult, Question, Answer>;
-export type KVServerOptions = Omit<Settings, "name" | "stateMachine" | "isCommand" | "isQuestion" | "old" | "rules">;
+export type KVServerOptions = Omit<
+  Settings,
+  "name" | "stateMachine" | "isCommand" | "isQuestion" | "old" | "rules" | "maxRules"
+>;
 
 /** Figures for people and tests. */
 export interface KVServerStatus {
@@ -74,7 +77,10 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
       end: (lease) => this.propose([OpKind.revoke, lease]),
     });
     store.leases.listener = this.#keeper;
-    this.raft.onStateChange(() => this.#keeper.look());
+    this.raft.onStateChange(() => {
+      this.#keeper.look();
+      if (!this.raft.getState().isLeader) this.releaseWatches();
+    });
     this.#keeper.look();
     store.watchers.onFirst = () => this.#ring();
   }
@@ -85,6 +91,11 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     const { limits, sessions, lastApplied } = this;
     const counts = { sessions, leases: leases.size, watchers: watchers.size };
     return { keys, bytes, historyBytes, limits, revision, ...counts, lastApplied, pendingEntries, pendingBytes };
+  }
+
+  /** Answers all waiting watches with "no changes", so that their clients poll again and find the current leader. */
+  releaseWatches(): void {
+    this.#store.watchers.releaseAll(this.#store.revision + 1);
   }
 
   override kill(): void {
@@ -118,6 +129,7 @@ function withLeases(guard: Guard<WriteOp, Question>, store: KvStore): Guard<Writ
     return null;
   };
   return {
+    canJudge: (caller) => guard.canJudge?.(caller) ?? true,
     command: (caller, op) => (op[0] === OpKind.revoke ? ofLease(caller, op[1]) : guard.command(caller, op)),
     question: (caller, question) =>
       question[0] === QuestionKind.keepLease ? ofLease(caller, question[1]) : guard.question(caller, question),

@@ -66,8 +66,8 @@ class Attempt implements Transaction {
   readonly #steps: Steps;
   /** At which everything is read; undefined before the first answer. */
   #revision: number | undefined;
-  /** The revision that last changed each key that was read; 0: it was absent. */
-  readonly #seen = new Map<string, number>();
+  /** For each key that was read, the condition under which it is unchanged. */
+  readonly #seen = new Map<string, Condition>();
   /** By key: the last one counts. */
   readonly #writes = new Map<string, SimpleOp>();
   #isOver = false;
@@ -107,7 +107,7 @@ class Attempt implements Transaction {
     // Of several reads that began together, the first answer decides.
     if (revision !== (this.#revision ??= revision)) [revision, row] = this.#remembered(await this.#read(key));
     if (revision !== this.#revision) throw this.#conflict("the store was empty, which no question can ask for");
-    this.#seen.set(key, row?.[4] ?? 0);
+    this.#seen.set(key, unchanged(key, row));
     if (written === undefined) return entryOf(row);
     if (written[0] !== OpKind.put) return null;
     return { key, version: 0, created: 0, modified: 0, ...entryOf(row), value: ownOf(written[2]) };
@@ -144,16 +144,19 @@ class Attempt implements Transaction {
       this.#steps.hasRead(this.#revision ?? 0);
       return true;
     }
-    const conditions: Condition[] = [];
-    for (const [key, modified] of this.#seen) conditions.push([key, Field.modified, "=", modified]);
     if (Math.max(this.#seen.size, this.#writes.size) > MAX_TRANSACTION_OPS) {
       const found = `this one reads ${this.#seen.size} and writes ${this.#writes.size}`;
       throw new InvalidArgumentError(
         `a transaction may read ${MAX_TRANSACTION_OPS} keys and write as many; ${found}, so split it`,
       );
     }
-    return this.#steps.commit(conditions, [...this.#writes.values()]);
+    return this.#steps.commit([...this.#seen.values()], [...this.#writes.values()]);
   }
+}
+
+/** In cluster version 1 a key from format 1 has `modified` 0, like an absent key. Its version still identifies it. */
+function unchanged(key: string, row: Row | null): Condition {
+  return row?.[4] === 0 ? [key, Field.version, "=", row[2]] : [key, Field.modified, "=", row?.[4] ?? 0];
 }
 
 /** The number of a lease. */

@@ -1,6 +1,5 @@
 import type { Answer, ChangesResult } from "./commands.js";
-import { changesIn, type Past } from "./history.js";
-import type { Item } from "./items.js";
+import { changesIn, type Now, type Past } from "./history.js";
 
 interface Watcher {
   readonly from: number;
@@ -36,7 +35,7 @@ export class Watchers {
   }
 
   /** One command has changed this; `backwards` has the newest first. `next` is the revision after it. */
-  tell(backwards: readonly Past[], next: number, now: (key: string) => Item | undefined): void {
+  tell(backwards: readonly Past[], next: number, now: Now): void {
     const prefixes = new Set<string>();
     for (const { key } of backwards) {
       for (const length of this.#lengths.keys()) if (length <= key.length) prefixes.add(key.slice(0, length));
@@ -54,6 +53,11 @@ export class Watchers {
       this.#answer(prefix, [next, []], ({ isOld }) => isOld);
       for (const watcher of group) watcher.isOld = true;
     }
+  }
+
+  /** Tells every watcher that nothing has changed before revision `next`, so that it polls again. */
+  releaseAll(next: number): void {
+    for (const prefix of this.#watchers.keys()) this.#answer(prefix, [next, []], () => true);
   }
 
   /** The state was replaced by a later one. */

@@ -5,7 +5,7 @@ import { NotPermittedError, type Guard } from "../service/index.js";
 import { SparingLogger, type Logger } from "../transport/index.js";
 import type { UserBook } from "./users.js";
 
-/** Too many operators' commands wait on this node. Code `BUSY`. */
+/** Too many operators' commands wait on this node, or it has not caught up with the users. Code `BUSY`. */
 export class BusyError extends errorOf("BUSY") {}
 
 /** After a command everything else gets this many times as long as it took, within these bounds. */
@@ -13,11 +13,14 @@ const REST = 9;
 const SHORTEST_REST_MS = 100;
 const LONGEST_REST_MS = 5000;
 const MAX_WAITING = 16;
+const CATCH_UP_TIMEOUT_MS = 3000;
+const CATCH_UP_POLL_MS = 20;
 
 /** Decides what callers may do on a node, and writes down what operators did and what was denied. */
 export class Access {
   /** Of the key/value groups. */
   readonly guard: Guard<WriteOp, Question> = {
+    canJudge: (caller) => !isUser(caller) || this.#users.isCurrent(),
     command: (caller, op) => this.#denial(caller, op, touchedByWrite),
     question: (caller, question) => this.#denial(caller, question, touchedByQuestion),
   };
@@ -50,7 +53,7 @@ export class Access {
    */
   async operate<T>(caller: Caller | undefined, what: string, act: () => Promise<T>): Promise<T> {
     if (caller === undefined || caller.role === "node") return act();
-    this.checkOperator(caller, what);
+    await this.checkOperator(caller, what);
     if (this.#waiting >= MAX_WAITING) throw new BusyError(`${MAX_WAITING} commands wait already; try again later`);
     const end = await this.#turn();
     const begunAt = this.#clock.now();
@@ -68,9 +71,15 @@ export class Access {
     }
   }
 
-  /** @throws NotPermittedError */
-  checkOperator(caller: Caller | undefined, what: string): void {
-    if (caller?.role !== "client") return;
+  /** Waits until this node knows the caller's current role. @throws NotPermittedError; BusyError if that takes too long. */
+  async checkOperator(caller: Caller | undefined, what: string): Promise<void> {
+    if (caller === undefined || (!isUser(caller) && caller.role !== "client")) return;
+    for (const deadline = this.#clock.now() + CATCH_UP_TIMEOUT_MS; !this.#users.isCurrent();) {
+      if (this.#clock.now() >= deadline)
+        throw new BusyError("this node has not caught up with the cluster's users; try again");
+      await this.#clock.sleep(CATCH_UP_POLL_MS);
+    }
+    if (caller.role === "operator" && this.#users.find(caller.name)?.role === "operator") return;
     this.#note("warn", caller, `denied: ${what}`);
     throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that takes an operator`);
   }
@@ -89,9 +98,8 @@ export class Access {
   }
 
   #denial<T>(caller: Caller, what: T, touchedBy: (what: T) => Touched): string | null {
-    const { role, name } = caller;
-    if (role === "node" || name === "") return null;
-    const user = this.#users.find(name);
+    if (!isUser(caller)) return null;
+    const user = this.#users.find(caller.name);
     const touched = touchedBy(what);
     for (const right of ["read", "write"] as const) {
       const key = touched[right].find((each) => !user?.[right].some((prefix) => each.startsWith(prefix)));
@@ -108,6 +116,11 @@ export class Access {
     const logger = level === "info" ? this.#logger : this.#denials;
     logger[level]({ audit: true, role, user: name, address }, text);
   }
+}
+
+/** Nodes, and operators with the nodes' secret, have all rights whatever the users are. */
+function isUser({ role, name }: Caller): boolean {
+  return role !== "node" && name !== "";
 }
 
 function nameOf({ name }: Caller): string {

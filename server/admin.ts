@@ -68,8 +68,8 @@ export function makeNodeService(node: NodeActions, access: Access): Service {
       );
     },
     Users: (_args: unknown, caller) =>
-      carryOut(null, () => {
-        access.checkOperator(caller, "list the users");
+      carryOut(null, async () => {
+        await access.checkOperator(caller, "list the users");
         return node.users();
       }),
     ChangeUsers: (args: unknown, caller) => {

@@ -1,5 +1,5 @@
 import { errorOf, KvraftError, number, realRuntime, TimeoutError, untilLimit } from "../runtime/index.js";
-import type { Runtime, Sockets } from "../runtime/index.js";
+import type { CallOptions, Runtime, Sockets } from "../runtime/index.js";
 import { Clerks, type Clerk } from "../kvraft/index.js";
 import { WAITING_MS, type Waiting } from "../service/index.js";
 import { NODE_SERVICE, type AdminReply } from "./admin.js";
@@ -8,10 +8,11 @@ import { ConfigError } from "./config-error.js";
 import { resolveCluster } from "./config.js";
 import { groupEnd } from "./group-routes.js";
 import { refusalOf, unlessHopeless, untilClosed } from "./local-end.js";
+import { checkReadiness, judgeStop, type StopVerdict } from "./readiness.js";
 import { DEFAULT_GROUP, NODE_GROUP, type ClusterConfig, type NodeAddress } from "./settings.js";
 import type { Sample } from "./load.js";
 import type { NodeStatus } from "./status.js";
-import { connectTo, silentLogger } from "../transport/index.js";
+import { connectTo, RefusedError, silentLogger } from "../transport/index.js";
 import type { Logger, TcpEnd, TransportLimits } from "../transport/index.js";
 
 export interface ClientOptions extends ClusterConfig {
@@ -119,7 +120,7 @@ export class KvClient implements AsyncDisposable {
 
   /** Why calls of the clerks are in vain: see `connectTimeoutMs`. */
   readonly #hopeless = (): Error | null => {
-    if (this.#unreachableAt !== Infinity && this.#ends.some((end) => end.state().node !== null)) {
+    if (this.#unreachableAt !== Infinity && this.#ends.some(wasReached)) {
       this.#unreachableAt = Infinity;
     }
     return refusalOf(this.#ends) ?? (this.#runtime.clock.now() >= this.#unreachableAt ? this.#unreachable() : null);
@@ -143,6 +144,16 @@ export class KvClient implements AsyncDisposable {
         }
       }),
     );
+  }
+
+  /**
+   * Says whether every group keeps a caught-up majority without this node. Ask before each step of a rolling restart.
+   * @throws ConfigError if there is no such node; AbortError
+   */
+  async canStop(node: number, { signal, timeoutMs = DEFAULT_TIMEOUT_MS }: CallOptions = {}): Promise<StopVerdict> {
+    const { clock } = this.#runtime;
+    const readiness = checkReadiness(() => this.status({ timeoutMs }), clock);
+    return judgeStop(await untilLimit(clock, "canStop", signal ? { signal } : {}, readiness), node);
   }
 
   /**
@@ -250,6 +261,12 @@ export class KvClient implements AsyncDisposable {
     if (reply === null) throw new UnavailableError(end.state().error?.message ?? "the node gave no answer");
     return reply;
   }
+}
+
+/** A node that says "try again" is there, and the client keeps waiting for it. */
+function wasReached(end: TcpEnd): boolean {
+  const { node, error } = end.state();
+  return node !== null || (error instanceof RefusedError && error.reason === "busy");
 }
 
 function accepted(reply: AdminReply): AdminReply & { ok: true } {

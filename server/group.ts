@@ -7,6 +7,7 @@ import { Persister, type Raft, type RaftConfig, type StorageWrite } from "../raf
 import { startKVServer, type KVServer, type KVServerStatus, type Question, type WriteOp } from "../kvraft/index.js";
 import { startService } from "../service/index.js";
 import type {
+  ClusterView,
   Guard,
   Replicated,
   ReplicatedService,
@@ -60,7 +61,7 @@ type AnyService = ReplicatedService<unknown, unknown, unknown, unknown>;
 type AnyOptions = ServiceOptions<any, any, any, any>;
 
 /** How a group with a state machine of the user's differs from others. */
-export interface GroupSettings extends Pick<AnyOptions, "isCommand" | "isQuestion" | "old"> {
+export interface GroupSettings extends Pick<AnyOptions, "isCommand" | "isQuestion" | "old" | "rules" | "maxRules"> {
   /** In place of the node's. */
   readonly maxRaftState?: number;
   /** Clients in other processes may call the group, through any node. Default: only the nodes may. */
@@ -86,6 +87,8 @@ export interface GroupOptions {
   readonly maxFrameBytes: number;
   readonly maxSessions: number;
   readonly limits: StateLimits;
+  readonly maxClusterVersion: number | undefined;
+  readonly clusterView: ClusterView;
   /** Null: keep everything in memory. */
   readonly dir: string | null;
   /** Remembers how far the group's log has come. */
@@ -121,6 +124,10 @@ export class Group {
   readonly kv: KVServer | null;
   /** Null in a key/value group. */
   readonly own: AnyService | null;
+  /** The user's state machine; undefined in a key/value group. */
+  readonly stateMachine: AnyStateMachine | undefined;
+  /** Whether its log was empty when the node started. */
+  readonly wasEmpty: boolean;
   /** What peers may call, and what clients may. */
   readonly servers = { peer: new Server(), client: new Server() };
   /** To this node's own part of the group. */
@@ -188,6 +195,8 @@ export class Group {
       maxPendingBytes: options.maxPendingBytes,
       maxSessions: options.maxSessions,
       limits: options.limits,
+      maxClusterVersion: options.maxClusterVersion,
+      clusterView: options.clusterView,
       runtime,
       engine: watch?.engine?.(makeLog) ?? makeLog,
       config: { ...NETWORK, maxEntryBytes: options.maxFrameBytes - MESSAGE_BYTES, ...options.config },
@@ -207,7 +216,9 @@ export class Group {
       this.servers.peer.addService(service);
       if (settings.isOpen) this.servers.client.addService(forwarding(service, ends));
     }
-    this.raft = (this.kv ?? (this.own as AnyService)).raft;
+    this.stateMachine = stateMachine;
+    this.raft = this.service.raft;
+    this.wasEmpty = this.raft.status().lastIndex === 0;
     this.servers.peer.addService(gate.service(this.raft.service));
     this.raft.onStateChange(() => this.#onStateChange());
     watch?.begun?.(this.kv);
@@ -218,6 +229,11 @@ export class Group {
         () => this.#onHang(durable),
       );
     }
+  }
+
+  /** Either `kv` or `own`. */
+  get service(): KVServer | AnyService {
+    return this.kv ?? (this.own as AnyService);
   }
 
   get isLeader(): boolean {
@@ -246,7 +262,7 @@ export class Group {
   }
 
   snapshot(): Promise<void> {
-    return (this.kv ?? (this.own as AnyService)).snapshot();
+    return this.service.snapshot();
   }
 
   /**
@@ -281,6 +297,9 @@ export class Group {
       failure: this.failure?.message ?? null,
       role: raft.role,
       isSettled: raft.isSettled,
+      isCaughtUp: this.service.isCaughtUp,
+      clusterVersion: this.service.versions.cluster,
+      rules: Math.max(this.service.versions.rules, 1),
       term: raft.term,
       leader: raft.killed ? null : raft.leader,
       votedFor: raft.votedFor,
@@ -311,7 +330,7 @@ export class Group {
   /** Takes part in nothing any more; `error` says why. */
   fail(error: Error): void {
     if (this.failure !== null) return;
-    (this.kv ?? (this.own as AnyService)).kill();
+    this.service.kill();
     this.#onFailure(error);
   }
 
@@ -342,7 +361,7 @@ export class Group {
   async close(diskTimeoutMs: number): Promise<void> {
     const { clock } = this.#options.runtime;
     this.#endWatch();
-    (this.kv ?? (this.own as AnyService)).kill();
+    this.service.kill();
     if (this.#durable === null) return;
     const late = (): Error => new CloseTimeoutError(this.#options.dir as string, diskTimeoutMs);
     await untilLimit(clock, "close", { timeoutMs: diskTimeoutMs }, this.#durable.close(), late);

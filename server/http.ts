@@ -29,7 +29,7 @@ export interface HttpServer {
  *   /          a live page of the whole cluster
  *   /cluster   what the page shows, as JSON: the status of each node
  *   /healthz   200 while every group works, 503 with the reasons after one has stopped: restart or repair the node
- *   /readyz    200 while the node can serve, 503 with the reasons where it cannot now: send clients elsewhere
+ *   /readyz    200 while the node can serve and has caught up, 503 with the reasons where it cannot now: send clients elsewhere
  *   /status    JSON
  *   /metrics   for Prometheus
  *

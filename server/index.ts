@@ -10,6 +10,7 @@ export { WrongDirectoryError } from "./identity.js";
 export { inspect } from "./inspect.js";
 export { KvNode } from "./node.js";
 export type { GroupWatcher } from "./observer.js";
+export type { StopVerdict } from "./readiness.js";
 export { startNode } from "./start.js";
 export type { CloseOptions, NodeEvents, NodeOptions } from "./node-options.js";
 export {
@@ -25,7 +26,7 @@ export type { PaxosConfig } from "./mypaxos/config.js";
 export { PaxosNode, startPaxosNode, type PaxosNodeEvents, type PaxosNodeOptions } from "./mypaxos/node.js";
 export type { Sample as NodeAnswer } from "./load.js";
 export type { GroupStatus, NodeStatus, PeerStatus } from "./status.js";
-export type { Waiting } from "../service/index.js";
+export { VersionError, type Waiting } from "../service/index.js";
 export {
   CorruptLogError,
   DiskFailedError,

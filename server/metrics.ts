@@ -1,6 +1,7 @@
 import { Counter, Gauge, Histogram, Registry, type LabelValues } from "prom-client";
 
 import type { GroupObserver } from "./observer.js";
+import { RELEASE } from "./release.js";
 import { fullness, NEARLY_FULL, type GroupStatus, type NodeStatus, type PeerStatus } from "./status.js";
 
 /** From a tenth of a millisecond, one sync of a good disk, to what only trouble takes. */
@@ -15,6 +16,14 @@ const GROUP_FIGURES: Figures<GroupStatus> = {
   kvraft_up: ["1 while the group works, 0 after it has stopped", (group) => (group.failure === null ? 1 : 0)],
   kvraft_is_leader: ["1 on the leader", (group) => (group.role === "leader" ? 1 : 0)],
   kvraft_has_leader: ["1 while the node knows a leader", (group) => (group.leader === null ? 0 : 1)],
+  kvraft_caught_up: [
+    "1 while the node has applied what the leader had committed a moment ago",
+    (group) => (group.isCaughtUp ? 1 : 0),
+  ],
+  kvraft_state_machine_version: [
+    "version of the group's state machine that is in force",
+    (group) => group.rules ?? null,
+  ],
   kvraft_term: ["term; in Paxos the ballot", (group) => group.term],
   kvraft_commit_index: ["index of the last committed entry", (group) => group.commitIndex],
   kvraft_applied_index: ["index of the last applied entry", (group) => group.appliedIndex],
@@ -47,6 +56,7 @@ const PEER_FIGURES: Figures<PeerStatus> = {
 };
 
 const NODE_FIGURES: Figures<NodeStatus> = {
+  kvraft_cluster_version: ["cluster version that is in force on the node", (node) => node.clusterVersion ?? null],
   kvraft_client_connections: ["connections of clients", (node) => node.clients],
   kvraft_queue_bytes: [
     "bytes that connections keep in memory: requests, unfinished frames, and what waits to be sent",
@@ -79,6 +89,9 @@ export class NodeMetrics {
     for (const [name, [help, figure]] of Object.entries(NODE_FIGURES)) {
       this.#gauge(name, help, [], () => [[{}, figure(status())]]);
     }
+    this.#gauge("kvraft_build_info", "always 1; the label names the release", ["release"], () => [
+      [{ release: RELEASE }, 1],
+    ]);
   }
 
   get contentType(): string {

@@ -5,10 +5,11 @@ import type { CallOptions, Disk, Runtime, Sockets } from "../runtime/index.js";
 import { Server } from "../labrpc/index.js";
 import { Members } from "../consensus/index.js";
 import type { Clerk } from "../kvraft/index.js";
-import type { StateLimits } from "../service/index.js";
+import { CLUSTER_VERSION, type StateLimits } from "../service/index.js";
 import { makeNodeService, makePeerService } from "./admin.js";
 import { Gate } from "./admission.js";
 import { Access } from "./access.js";
+import { clusterViewOf } from "./cluster-view.js";
 import type { ResolvedNode } from "./config.js";
 import { engines } from "./engines.js";
 import { CloseTimeoutError, Group, groupDirectory, type AnyStateMachine, type GroupListener } from "./group.js";
@@ -22,6 +23,7 @@ import type { CloseOptions, NodeEvents, NodeOptions } from "./node-options.js";
 import type { Sample } from "./load.js";
 import { OwnClients } from "./own-clients.js";
 import { addressText, Peers } from "./peers.js";
+import { RELEASE } from "./release.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "./settings.js";
 import type { NodeStatus } from "./status.js";
 import { UserBook, type UserCommand, type UserRecord } from "./users.js";
@@ -56,6 +58,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   readonly #disk: Disk;
   readonly #startedAt: number;
   readonly #groups = new Map<string, Group>();
+  readonly #clusterView = clusterViewOf(this.#groups, () => this.#transport?.connections() ?? []);
   #peers: Peers | undefined;
   #ownClients: OwnClients | undefined;
   readonly #metrics: NodeMetrics | undefined;
@@ -81,7 +84,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     this.#memory = new Memory(resolveLimits(options.limits).maxBufferedBytes);
     this.#disk = options.disk ?? nodeDisk;
     this.#startedAt = this.#runtime.clock.now();
-    const users = new UserBook((name) => this.#onUserChange(name));
+    const isCurrent = (): boolean => this.#groups.get(USERS_GROUP)?.service.isCurrent === true;
+    const users = new UserBook((name) => this.#onUserChange(name), isCurrent);
     this.#users = config.secret === undefined && config.tls === undefined ? null : users;
     this.#stateMachines = { ...options.stateMachines, ...(this.#users && { [USERS_GROUP]: users }) };
     this.#access = new Access(users, this.#runtime.clock, this.#logger);
@@ -138,7 +142,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   status(): NodeStatus {
-    const { clusterId, enableDataPersistence } = this.#config;
+    const { clusterId, enableDataPersistence, maxClusterVersion = CLUSTER_VERSION } = this.#config;
     const transport = this.#started();
     const peers = (this.#peers as Peers).status();
     const connections = transport.connections();
@@ -146,6 +150,9 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return {
       id: this.id,
       clusterId,
+      release: RELEASE,
+      clusterVersion: Math.min(...Array.from(this.#groups.values(), ({ service }) => service.versions.cluster)),
+      maxClusterVersion: Math.min(maxClusterVersion, CLUSTER_VERSION),
       address: addressText(transport.address),
       advertised: addressText(transport.advertised),
       http: this.#http === undefined ? null : addressText(this.#http.address),
@@ -305,6 +312,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       maxFrameBytes: resolveLimits(this.#limits).maxFrameBytes,
       maxSessions,
       limits: this.#limitsOfState,
+      maxClusterVersion: this.#config.maxClusterVersion,
+      clusterView: this.#clusterView,
       dir: enableDataPersistence ? groupDirectory(dataDir, myid, group) : null,
       witness: (this.#identity as Identity).witnessOf(group),
       disk: this.#disk,
@@ -424,7 +433,9 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   async #stop(drainMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {
     // Replies of requests that wait for other nodes still go out; then those that can have none are cut.
-    await this.#transport?.close({ timeoutMs: drainMs });
+    const drained = this.#transport?.close({ timeoutMs: drainMs });
+    for (const group of this.#groups.values()) group.kv?.releaseWatches();
+    await drained;
     await this.#http?.close();
     this.#access.close();
     const closing = [...this.#groups.values()].map((group) => group.close(diskTimeoutMs));

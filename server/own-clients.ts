@@ -41,7 +41,8 @@ export class OwnClients {
       if (group.own === null) {
         throw new InvalidArgumentError(`group "${group.name}" is a key/value group; use clerkOf("${group.name}")`);
       }
-      return new GroupClient(group, { ...this.#common(group), name: GROUP_SERVICE, servers: this.#ends(group) });
+      const own = { name: GROUP_SERVICE, servers: this.#ends(group), gate: group.stateMachine };
+      return new GroupClient(group, { ...this.#common(group), ...own });
     });
   }
 

@@ -257,6 +257,11 @@ export const nodeSettings = {
     "<bytes>",
     "last changes to remember, for watches that resume",
   ),
+  /**
+   * Holds the cluster version at this value or below, so that nodes can go back to an older release. One node with it is enough.
+   * See [upgrades](upgrades.md). Default: no hold.
+   */
+  maxClusterVersion: setting(whole(1), undefined, "<version>", "keep the cluster version from rising above this"),
   /** The port of the HTTP server for health, status and metrics; 0: any free one. Default: no such server. */
   httpPort: setting(portNumber, undefined, "<port>", "HTTP server for health, status, metrics (default: none)"),
   /**

@@ -37,6 +37,11 @@ export interface GroupStatus {
   readonly role: Role;
   /** It leads, and has committed all that earlier leaders may have. */
   readonly isSettled: boolean;
+  /** It has applied what the leader had committed a moment ago. Nodes of release 0.1.0 report neither this nor the versions. */
+  readonly isCaughtUp?: boolean;
+  /** The cluster version and the state machine version at `appliedIndex`. */
+  readonly clusterVersion?: number;
+  readonly rules?: number;
   readonly term: number;
   readonly leader: number | null;
   readonly votedFor: number | null;
@@ -78,6 +83,12 @@ export interface PeerStatus {
 export interface NodeStatus {
   readonly id: number;
   readonly clusterId: string;
+  /** The version of the package. Nodes of release 0.1.0 report neither this nor the cluster versions. */
+  readonly release?: string;
+  /** The cluster version that is in force in all groups of this node. */
+  readonly clusterVersion?: number;
+  /** The highest one that this node agrees to: the newest of its release, or the setting of that name. */
+  readonly maxClusterVersion?: number;
   /** Where it listens, and where others reach it. */
   readonly address: string;
   readonly advertised: string;
@@ -108,6 +119,7 @@ export function notReady(status: NodeStatus): string[] {
     if (group.failure !== null) reasons.push(`group ${name} has stopped: ${group.failure}`);
     else if (group.leader === null) reasons.push(`group ${name} knows no leader`);
     else if (group.disk?.health === "full") reasons.push(`group ${name}: the disk is full`);
+    else if (group.isCaughtUp === false) reasons.push(`group ${name} has not caught up with its leader`);
   }
   return reasons;
 }

@@ -1,4 +1,4 @@
-import { decode, encode } from "../runtime/index.js";
+import { decode, encode, InvariantError } from "../runtime/index.js";
 import type { StateMachine } from "../service/index.js";
 import { DEFAULT_USER, type User, type Users } from "../transport/index.js";
 
@@ -48,11 +48,14 @@ const EVERYBODY: UserRecord = { name: DEFAULT_USER, role: "client", verifier: nu
  */
 export class UserBook implements StateMachine<UserCommand, boolean, null>, Users {
   readonly #onChange: (name: string) => void;
+  /** Whether this replica has applied every change that it knows of. After a restart it has not, until the log is replayed. */
+  readonly isCurrent: () => boolean;
   #users = new Map<string, UserRecord>([[DEFAULT_USER, EVERYBODY]]);
 
   /** `onChange` hears of users that are gone, or come in by another secret or with another role from now on. */
-  constructor(onChange: (name: string) => void = () => {}) {
+  constructor(onChange: (name: string) => void = () => {}, isCurrent: () => boolean = () => true) {
     this.#onChange = onChange;
+    this.isCurrent = isCurrent;
   }
 
   find(name: string): UserRecord | undefined {
@@ -70,7 +73,7 @@ export class UserBook implements StateMachine<UserCommand, boolean, null>, Users
     if (command[0] === OpKind.remove) {
       if (before === undefined) return false;
       this.#users.delete(name);
-    } else {
+    } else if (command[0] === OpKind.set) {
       if (before === undefined && this.#users.size >= MAX_USERS) return false;
       const [, , role, read, write, verifier] = command;
       this.#users.set(name, {
@@ -80,6 +83,10 @@ export class UserBook implements StateMachine<UserCommand, boolean, null>, Users
         write,
         verifier: verifier && new Uint8Array(verifier),
       });
+    } else {
+      throw new InvariantError(
+        `unknown kind of user change: ${String(command[0])}; run the release that the other nodes run`,
+      );
     }
     this.#tell(name, before);
     return true;

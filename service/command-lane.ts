@@ -3,9 +3,10 @@ import { RemoteError } from "../labrpc/index.js";
 import { decodeAnswer, type Answer } from "./answers.js";
 import { fail, settle, type Call } from "./call.js";
 import { drawToken } from "./entries.js";
-import { LostAnswerError, NotPermittedError, SessionExpiredError } from "./errors.js";
+import { LostAnswerError, NotPermittedError, SessionExpiredError, VersionError } from "./errors.js";
 import { hasEnded, Lane, type LaneOptions, type Request } from "./lane.js";
 import { LEAVE, Status, type Denial, type Reply } from "./messages.js";
+import { FIRST_RULES, versionTooLow, type VersionReport } from "./versions.js";
 
 /**
  * A session that was idle for long may have been dropped for others, and a command in it could only end in an error. So after
@@ -46,6 +47,8 @@ export class CommandLane extends Lane {
   /** `hasMore`: the rest of the same request follows, in the same session. */
   async #request(request: Request, hasMore = false): Promise<boolean> {
     if (request.firstSeq === 0) {
+      if (request.calls.some(this.#isTooNew) && !(await this.#checkVersions(request))) return false;
+      if (hasEnded(request)) return true;
       const now = this.options.clock.now();
       if (now - this.#sessionUsedAt > this.#sessionIdleMs * IDLE_PART && !(await this.#abandon())) return false;
       this.#sessionUsedAt = now;
@@ -104,6 +107,26 @@ export class CommandLane extends Lane {
     return true;
   }
 
+  #minRules({ isOver, what }: Call): number {
+    return isOver ? 0 : (this.options.gate?.minRules?.(what as never) ?? 0);
+  }
+
+  readonly #isTooNew = (call: Call): boolean => this.#minRules(call) > this.options.servers.rules;
+
+  /** Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered. */
+  async #checkVersions({ calls }: Request): Promise<boolean> {
+    const { gate, methods, servers } = this.options;
+    const reply = await this.ask(methods.rules, [true]);
+    if (reply?.[0] !== Status.ok) return false;
+    const [, , , rules = FIRST_RULES] = reply[2] as VersionReport;
+    servers.rules = Math.max(servers.rules, rules);
+    for (const call of calls.filter(this.#isTooNew)) {
+      const why = versionTooLow(this.#minRules(call), servers.rules, gate?.followsClusterVersion === true);
+      fail(call, new VersionError(why));
+    }
+    return true;
+  }
+
   /**
    * The session may have expired by now. If its last request was given up without an answer, a copy of it could still arrive after
    * what is written next, so the session has to end first. Returns false if no server has confirmed that yet.
@@ -144,8 +167,8 @@ export class CommandLane extends Lane {
 
 /** `isCopy`: another server may have taken an earlier copy, while the caller still had the right. */
 export function deny(calls: readonly Call[], denials: readonly Denial[], isCopy: boolean): void {
-  for (const [place, why] of denials) {
-    const error = new NotPermittedError(why);
+  for (const [place, why, isVersion] of denials) {
+    const error = isVersion === true ? new VersionError(why) : new NotPermittedError(why);
     error.maybeApplied = isCopy;
     fail(calls[place] as Call, error);
   }

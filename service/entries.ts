@@ -1,6 +1,7 @@
 import { InvalidArgumentError, isCount, randomBytes, type Runtime } from "../runtime/index.js";
 
 import type { WrittenLimits } from "./state-machine.js";
+import { FIRST_CLUSTER_VERSION } from "./versions.js";
 
 /** What an entry of the log does. These numbers are part of the log's format and never change their meaning. */
 export const EntryKind = {
@@ -37,7 +38,24 @@ export type Entry<C> =
   /** From here on it is this time by the leader's clock, and the state has these limits. */
   | readonly [kind: typeof EntryKind.settings, timeMs: number, ...limits: WrittenLimits]
   /** From here on commands are applied by these rules. A name, because before the first rules an entry may be anything. */
-  | readonly [kind: typeof EntryKind.rules, rules: number];
+  | readonly [kind: typeof EntryKind.rules, rules: number]
+  /** The same, from cluster version 2 on. */
+  | readonly [kind: typeof EntryKind.rules, ...ClusterTag, rules: number];
+
+/**
+ * Precedes the state machine version in version entries and snapshots, from cluster version 2 on. A server of version 1 reads
+ * `label` as rules that it does not know, so it stops and quotes the label.
+ */
+export type ClusterTag = readonly [label: string, clusterVersion: number];
+
+export function clusterTag(version: number): ClusterTag | readonly [] {
+  return version === FIRST_CLUSTER_VERSION ? [] : [`of cluster version ${version}`, version];
+}
+
+/** Splits the fields of a version entry or a snapshot header into the cluster version and the rest. */
+export function splitClusterTag(fields: readonly unknown[]): [clusterVersion: number, rest: readonly unknown[]] {
+  return typeof fields[0] === "string" ? [fields[1] as number, fields.slice(2)] : [FIRST_CLUSTER_VERSION, fields];
+}
 
 /** Returns the requests of clients in an entry. */
 export function batchesIn<C>(entry: Entry<C>): readonly Batch<C>[] {

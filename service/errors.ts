@@ -57,6 +57,9 @@ export class StateMachineError extends KvraftError {
 /** This user may not do that, and nothing was done. Code `NOT_PERMITTED`. */
 export class NotPermittedError extends errorOf("NOT_PERMITTED") {}
 
+/** The call needs a higher cluster or state machine version than is in force. Nothing was done. Code `VERSION_TOO_LOW`. */
+export class VersionError extends errorOf("VERSION_TOO_LOW") {}
+
 /**
  * The servers have forgotten this client, and with it which of its commands were applied. Code `SESSION_EXPIRED`. Read to
  * find out what this call did; later calls work.

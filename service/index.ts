@@ -20,6 +20,7 @@ export {
   SessionExpiredError,
   StateMachineError,
   StoppedError,
+  VersionError,
 } from "./errors.js";
 export { WAITING_MS, type Waiting } from "./lane.js";
 export { Lanes } from "./lanes.js";
@@ -37,3 +38,4 @@ export {
 export { Sessions, type Answers, type OldFormat, type SessionRow } from "./sessions.js";
 export { NO_LIMITS } from "./state-machine.js";
 export type { ApplyContext, Place, Replicated, StateLimits, StateMachine } from "./state-machine.js";
+export { CLUSTER_VERSION, type ClusterView } from "./versions.js";

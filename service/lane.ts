@@ -10,6 +10,7 @@ import { StateMachineError } from "./errors.js";
 import type { LastWords } from "./heard.js";
 import { Status, type Method, type Reply } from "./messages.js";
 import type { Route } from "./route.js";
+import type { StateMachine } from "./state-machine.js";
 
 /** The calls that travel together, however often it takes. */
 export interface Request {
@@ -38,6 +39,7 @@ export interface LaneOptions {
   readonly atTurnEnd: Runtime["atTurnEnd"];
   /** Bytes of one request; a single call may be larger. */
   readonly maxBytes: number;
+  readonly gate: VersionGate | undefined;
   servers: Servers;
   /** Hands some commands of a crowded queue to other carriers. */
   readonly spread: (queue: readonly Call[]) => void;
@@ -45,12 +47,17 @@ export interface LaneOptions {
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
 }
 
+/** The part of a state machine that tells which version a command needs. */
+export type VersionGate = Pick<StateMachine<never, unknown>, "minRules" | "followsClusterVersion">;
+
 export interface Servers {
   readonly ends: readonly ClientEnd[];
   readonly route: Route;
   readonly lastWords: LastWords;
   /** About how long the quickest answers take of late. */
   quickestMs: number;
+  /** The highest state machine version that the servers have reported as in force. */
+  rules: number;
 }
 
 /** Calls that have had no answer for some time. They are still being tried. */

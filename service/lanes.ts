@@ -3,10 +3,19 @@ import type { ClientEnd } from "../labrpc/index.js";
 import { bytesOf, type Call, type CallOwner } from "./call.js";
 import { CommandLane } from "./command-lane.js";
 import { LastWords } from "./heard.js";
-import { LARGE_BYTES, SHARED_BYTES, type Lane, type LaneOptions, type Servers, type Waiting } from "./lane.js";
+import {
+  LARGE_BYTES,
+  SHARED_BYTES,
+  type Lane,
+  type LaneOptions,
+  type Servers,
+  type VersionGate,
+  type Waiting,
+} from "./lane.js";
 import { Method } from "./messages.js";
 import { QuestionLane, SoloLane } from "./question-lane.js";
 import { Route } from "./route.js";
+import { FIRST_RULES } from "./versions.js";
 
 export interface LanesOptions {
   /** Of the service, as its servers have it. */
@@ -21,6 +30,11 @@ export interface LanesOptions {
    * They are still being tried, until their own limits end them. Default: nobody is told.
    */
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
+  /**
+   * The service's state machine, or its `minRules`. A command that needs a higher version than is in force is then never sent,
+   * which matters if the leader runs older code and cannot recognize it.
+   */
+  readonly gate?: VersionGate | undefined;
 }
 
 /** Calls travel together up to so many bytes; a larger one goes alone. */
@@ -43,7 +57,7 @@ export class Lanes {
   readonly #free: SoloLane[] = [];
   #turn = 0;
 
-  constructor({ name, servers, runtime, maxBytes = Infinity, onWaiting }: LanesOptions, most: number) {
+  constructor({ name, servers, runtime, maxBytes = Infinity, onWaiting, gate }: LanesOptions, most: number) {
     if (servers.length === 0) throw new InvalidArgumentError("a client needs at least one server");
     this.#runtime = runtime;
     this.#most = most;
@@ -56,6 +70,7 @@ export class Lanes {
       servers: serversOf(servers),
       spread: (queue) => this.#spread(queue),
       onWaiting,
+      gate,
     };
   }
 
@@ -159,5 +174,5 @@ function methodsOf(service: string): LaneOptions["methods"] {
 }
 
 function serversOf(ends: readonly ClientEnd[]): Servers {
-  return { ends, route: new Route(ends.length), lastWords: new LastWords(ends), quickestMs: 0 };
+  return { ends, route: new Route(ends.length), lastWords: new LastWords(ends), quickestMs: 0, rules: FIRST_RULES };
 }

@@ -11,7 +11,9 @@ export const Method = {
   ask: "Ask",
   /** Takes `[session, token]`, answers with nothing; "expired" where there is no such session any more. */
   endSession: "EndSession",
-  /** Takes nothing, answers with the newest rules that the server knows. For other servers. */
+  /**
+   * Takes `[]` from other servers, or `[true]` from a client, which only the leader answers. Answers with a `VersionReport`.
+   */
   rules: "Rules",
 } as const;
 
@@ -31,8 +33,8 @@ export const Status = {
   denied: 6,
 } as const;
 
-/** The place of a command or question that its caller may not send, and why. */
-export type Denial = readonly [place: number, why: string];
+/** The position of a command or query that its caller may not send, and why. `isVersion`: it needs a higher version. */
+export type Denial = readonly [place: number, why: string, isVersion?: boolean];
 
 /**
  * The answer of every method. `server` is the number of the server that answers: a client's ends may stand in any order,

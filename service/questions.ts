@@ -5,13 +5,15 @@ import { Status, type Reply } from "./messages.js";
 import type { StateMachine } from "./state-machine.js";
 
 /** The server that answers. */
-export interface Leader {
+export interface Leader<Q> {
   readonly id: number;
   readonly runtime: Runtime;
   /** Whether its state machine may be called: it has not failed, and restores no snapshot. */
   isReady(): boolean;
   /** Resolves to null once the state holds every command that was answered before the call, or else to the refusal. */
   confirm(): Promise<Reply | null>;
+  /** Returns null if the caller may send these queries now, and otherwise the refusal. */
+  authorize(queries: readonly Q[], caller: Caller | undefined): Reply | null;
 }
 
 /**
@@ -23,7 +25,7 @@ const TRUSTED_MS = 100;
 /** Answers the questions of clients from the leader's state machine. */
 export class Questions<Q, A> {
   readonly #machine: StateMachine<never, unknown, Q, A>;
-  readonly #leader: Leader;
+  readonly #leader: Leader<Q>;
   #trustedUntil = -Infinity;
   /** The questions of one turn share a confirmation. None may join one that has begun: it could miss a write. */
   readonly #confirmed: () => Promise<Reply | null>;
@@ -31,7 +33,7 @@ export class Questions<Q, A> {
   readonly #trusted: () => Promise<Reply | null>;
   readonly #turnEnded: () => Promise<void>;
 
-  constructor(machine: StateMachine<never, unknown, Q, A>, leader: Leader) {
+  constructor(machine: StateMachine<never, unknown, Q, A>, leader: Leader<Q>) {
     this.#machine = machine;
     this.#leader = leader;
     const { runtime } = leader;
@@ -62,7 +64,8 @@ export class Questions<Q, A> {
     const answer = this.#machine.query(question);
     if (!(answer instanceof Promise)) return this.#replyOne(answer);
     caller?.onRest?.();
-    return answer.then(this.#replyAfterWriters);
+    // The caller may lose its permissions while a long poll waits.
+    return answer.then((late) => this.#leader.authorize([question], caller) ?? this.#replyAfterWriters(late));
   }
 
   /** A command can wake many waiting questions. Its own answer goes first, so its client's next command does not wait for them. */

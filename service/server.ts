@@ -3,24 +3,27 @@ import {
   InvalidArgumentError,
   isCount,
   Numbered,
+  whole,
   type CallOptions,
   type Clock,
 } from "../runtime/index.js";
-import { makeService, type Caller, type ClientEnd, type Service } from "../labrpc/index.js";
-import { NotLeaderError, type ReplicatedLog } from "../consensus/index.js";
+import { makeService, type Caller, type Service } from "../labrpc/index.js";
+import { NotLeaderError, resolveReplicaConfig, type ReplicatedLog } from "../consensus/index.js";
 import { firstAnswers } from "./answers.js";
 import { Bundler } from "./bundler.js";
-import { END_SESSION, EntryKind, parseFields, parseList, parseRequest, REGISTER } from "./entries.js";
+import { clusterTag, END_SESSION, EntryKind, parseFields, parseList, parseRequest, REGISTER } from "./entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "./entries.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "./errors.js";
 import { LEAVE, Method, Status, type Denial, type Reply } from "./messages.js";
 import { Questions } from "./questions.js";
 import { Rsm, type ServerOptions } from "./rsm.js";
 import { SessionQueue } from "./session-queue.js";
-import { FIRST_RULES, SESSION_IDLE_MS, Sessions } from "./sessions.js";
+import { SESSION_IDLE_MS, Sessions } from "./sessions.js";
 import type { Answers, OldFormat } from "./sessions.js";
 import { NO_LIMITS, writtenLimits } from "./state-machine.js";
 import type { Replicated, StateLimits, StateMachine } from "./state-machine.js";
+import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader, versionTooLow } from "./versions.js";
+import type { ClusterView, Versions } from "./versions.js";
 
 /**
  * How questions are made linearizable: "barrier" asks a majority whether this server still leads (dissertation §6.4), "log"
@@ -30,6 +33,8 @@ export type ReadMode = "barrier" | "log";
 
 /** Says why a caller may not send something; null: it may. The leader asks. */
 export interface Guard<C, Q> {
+  /** False while the caller's permissions may be out of date. The server then tells it to try again. Default: true. */
+  canJudge?(caller: Caller): boolean;
   command(caller: Caller, command: C): string | null;
   question(caller: Caller, question: Q): string | null;
 }
@@ -54,14 +59,27 @@ export interface ServiceOptions<C, R, Q, A> extends ServerOptions {
   readonly isQuestion?: Check;
   /** Default: whoever reaches the service may send it everything. */
   readonly guard?: Guard<C, Q> | undefined;
-  /** Raise it with every change to what `apply` does with a command that older versions know too. See `ApplyContext`. */
+  /**
+   * The newest state machine version that this server supports. Raise it with every change to what `apply` does, and let `apply`
+   * follow `context.rules`. It takes effect once all servers support it. Default 1.
+   */
   readonly rules?: number;
+  /** Holds the state machine version at this value or below, so that a server can go back to older code. */
+  readonly maxRules?: number | undefined;
+  /** Holds the cluster version at this value or below, so that a server can go back to an older release. */
+  readonly maxClusterVersion?: number | undefined;
+  /** Given by a node whose groups share one cluster version. */
+  readonly clusterView?: ClusterView;
   readonly old?: OldFormat<C>;
   /** Puts something around the replicated state that watches it: every call must go through unchanged. */
   readonly watch?: (state: Replicated<Entry<C>, Answers>) => Replicated<Entry<C>, Answers>;
 }
 
 export const DEFAULT_MAX_SESSIONS = 10_000;
+/** A healthy server answers a version poll within this time, or within an election timeout if that is longer. */
+const MIN_POLL_TIMEOUT_MS = 1000;
+/** A server has caught up if its lag is below this, or below an election timeout if that is longer. */
+const MIN_LAG_LIMIT_MS = 1000;
 const ANYTHING: Check = () => true;
 /** The time in the log is at most so much behind the leader's clock, as a part of the time after which sessions are idle. */
 const TIME_PART = 1 / 6;
@@ -82,11 +100,13 @@ export class ReplicatedService<C, R, Q, A> {
   readonly raft: ReplicatedLog;
   /** What clients and the other servers call. */
   readonly service: Service;
-  readonly #peers: readonly ClientEnd[];
+  readonly #machine: StateMachine<C, R, Q, A>;
+  readonly #guard: Guard<C, Q> | undefined;
   readonly #state: Sessions<C, R>;
   readonly #rsm: Rsm<Entry<C>, Answers>;
   readonly #newestRules: number;
-  #isRaisingRules = false;
+  readonly #upgrader: Upgrader;
+  readonly #lagLimitMs: number;
   readonly #clock: Clock;
   readonly #limits: StateLimits;
   readonly #maxSessions: number;
@@ -121,8 +141,10 @@ export class ReplicatedService<C, R, Q, A> {
     if (!(isCount(maxSessions) && maxSessions > 0)) {
       throw new InvalidArgumentError(`maxSessions must be a whole number from 1 on, not ${String(maxSessions)}`);
     }
-    this.#peers = servers.filter((_, i) => i !== me);
-    this.#newestRules = newestRules;
+    const max = maxVersionsOf(options);
+    this.#machine = stateMachine;
+    this.#guard = guard;
+    this.#newestRules = stateMachine.followsClusterVersion ? CLUSTER_VERSION : newestRules;
     this.#clock = runtime.clock;
     this.#limits = limits;
     this.#maxSessions = maxSessions;
@@ -132,6 +154,22 @@ export class ReplicatedService<C, R, Q, A> {
     const config = { ...options.config, noopOnElection: true };
     this.#rsm = new Rsm(watch?.(this.#state) ?? this.#state, { ...options, config });
     this.raft = this.#rsm.log;
+    const { electionTimeoutMaxMs } = resolveReplicaConfig(config);
+    this.#lagLimitMs = Math.max(electionTimeoutMaxMs, MIN_LAG_LIMIT_MS);
+    const wasEmpty = this.raft.status().lastIndex === 0;
+    this.#upgrader = new Upgrader({
+      clock: runtime.clock,
+      log: this.raft,
+      peers: servers.filter((_, i) => i !== me),
+      method: `${name}.${Method.rules}`,
+      pollTimeoutMs: Math.max(electionTimeoutMaxMs, MIN_POLL_TIMEOUT_MS),
+      max,
+      view: options.clusterView ?? { isNew: () => wasEmpty, reachedVersion: () => FIRST_CLUSTER_VERSION },
+      inForce: () => this.versions,
+      isEmpty: () => this.lastApplied === 0,
+      readBarrier: () => this.#rsm.read(() => null),
+      propose: ({ cluster, rules }) => this.#rsm.submit([EntryKind.rules, ...clusterTag(cluster), rules]),
+    });
     this.#queue = new SessionQueue(runtime.clock);
     this.raft.onStateChange(() => this.#queue.callAll());
     this.#bundler = new Bundler(runtime, (entry, onAnswers) => this.#propose(entry, onAnswers), this.#replyTo);
@@ -140,17 +178,20 @@ export class ReplicatedService<C, R, Q, A> {
       runtime,
       isReady: () => !this.#rsm.isRestoring && this.#rsm.failure === null,
       confirm: () => (readMode === "log" ? this.#propose([EntryKind.pass], () => null) : this.#passBarrier()),
+      authorize: (queries, caller) => this.#authorize(queries, caller, false),
     });
     this.service = makeService(name, {
       [Method.register]: (args) => {
         const [token] = parseFields(args, REGISTER) as [string];
-        void this.#raiseRules(`${name}.${Method.rules}`);
         return this.#elsewhere() ?? this.#register(token);
       },
       [Method.request]: (args, caller) => {
         const request = parseRequest<C>(args, isCommand);
-        const why = (slot: Slot<C>, by: Caller): string | null => (slot === null ? null : guard!.command(by, slot));
-        return this.#denial(guard && why, request[3], caller) ?? this.#elsewhere() ?? this.#request(request);
+        // Only the leader decides: a follower may not have applied the caller's latest permissions.
+        const refusal = this.#elsewhere() ?? this.#authorize(request[3], caller, true);
+        if (refusal !== null) return refusal;
+        if (this.#tooNew(request[3]) === null) return this.#request(request);
+        return this.#withVersions(() => this.#tooNew(request[3]) ?? this.#request(request));
       },
       [Method.endSession]: async (args) => {
         const [session, token] = parseFields(args, END_SESSION) as [number, string];
@@ -161,11 +202,13 @@ export class ReplicatedService<C, R, Q, A> {
       [Method.ask]: (args, caller) => {
         const [list, isAlone] = Array.isArray(args) ? (args as unknown[]) : [];
         const questions = parseList(list, isQuestion) as readonly Q[];
-        const why = (question: Q, by: Caller): string | null => guard!.question(by, question);
-        const refusal = this.#denial(guard && why, questions, caller) ?? this.#elsewhere();
+        const refusal = this.#elsewhere() ?? this.#authorize(questions, caller, false);
         return refusal ?? answerer.ask(questions, isAlone === true, caller);
       },
-      [Method.rules]: (): Reply => [Status.ok, this.raft.id, [newestRules]],
+      [Method.rules]: (args) => {
+        const report = (): Reply => [Status.ok, this.raft.id, this.#upgrader.report()];
+        return Array.isArray(args) && args[0] === true ? this.#withVersions(report) : report();
+      },
     });
   }
 
@@ -177,6 +220,22 @@ export class ReplicatedService<C, R, Q, A> {
   /** Those in the log, which hold for the next command. */
   get limits(): StateLimits {
     return this.#state.limits;
+  }
+
+  /** The versions in this server's state. `rules` is 0 before the log's first version entry. */
+  get versions(): Versions {
+    return { cluster: this.#state.clusterVersion, rules: this.#state.rules };
+  }
+
+  /** Whether this server has applied what the leader had committed a moment ago: within a second or an election timeout. */
+  get isCaughtUp(): boolean {
+    return !this.isRestoring && (this.raft.lag?.().ms ?? 0) <= this.#lagLimitMs;
+  }
+
+  /** Stricter than `isCaughtUp`: there is a leader, and this server has applied all that it has reported as committed. */
+  get isCurrent(): boolean {
+    const { isCurrent = true, ms = 0 } = this.raft.lag?.() ?? {};
+    return isCurrent && ms <= this.#lagLimitMs && !this.isRestoring;
   }
 
   /** Index of the last log entry that is in the state. */
@@ -214,19 +273,46 @@ export class ReplicatedService<C, R, Q, A> {
     this.#rsm.kill();
   }
 
-  /** Only the leader decides: a follower may not have heard yet of what the caller may do now. */
-  #denial<T>(
-    whyNot: ((what: T, caller: Caller) => string | null) | undefined,
-    list: readonly T[],
-    caller: Caller | undefined,
-  ): Reply | null {
-    if (whyNot === undefined || caller === undefined || !this.raft.getState().isLeader) return null;
+  /** Returns null if the caller may send all of these commands or queries, and otherwise the reply that refuses them. */
+  #authorize(list: readonly (Slot<C> | Q)[], caller: Caller | undefined, areCommands: boolean): Reply | null {
+    const guard = this.#guard;
+    if (guard === undefined || caller === undefined) return null;
+    if (guard.canJudge?.(caller) === false) return [Status.retry, this.raft.id];
     const denials: Denial[] = [];
     for (let place = 0; place < list.length; place++) {
-      const why = whyNot(list[place] as T, caller);
+      const what = list[place];
+      if (areCommands && what === null) continue;
+      const why = areCommands ? guard.command(caller, what as C) : guard.question(caller, what as Q);
       if (why !== null) denials.push([place, why]);
     }
     return denials.length === 0 ? null : [Status.denied, this.raft.id, denials];
+  }
+
+  // ---- versions -----------------------------------------------------------------------------------------------------------
+
+  /** Returns the reply that refuses the commands which need a higher version than is in force, or null if there are none. */
+  #tooNew(slots: readonly Slot<C>[]): Reply | null {
+    const machine = this.#machine;
+    const rules = Math.max(this.#state.rules, FIRST_RULES);
+    if (machine.minRules === undefined || (machine.followsClusterVersion && rules >= this.#newestRules)) return null;
+    const denials: Denial[] = [];
+    for (const [place, slot] of slots.entries()) {
+      const needed = slot === null ? 0 : machine.minRules(slot);
+      if (needed <= rules) continue;
+      denials.push([place, versionTooLow(needed, rules, machine.followsClusterVersion === true), true]);
+    }
+    return denials.length === 0 ? null : [Status.denied, this.raft.id, denials];
+  }
+
+  /** Answers once the state shows the versions that are in force. A new leader may not have applied or written them yet. */
+  async #withVersions(answer: () => Reply | Promise<Reply>): Promise<Reply> {
+    try {
+      await this.#rsm.read(() => null);
+      if (this.#state.rules < FIRST_RULES) await this.#upgrader.begin();
+    } catch (error) {
+      return this.#refuse(error);
+    }
+    return answer();
   }
 
   // ---- commands -----------------------------------------------------------------------------------------------------------
@@ -301,7 +387,7 @@ export class ReplicatedService<C, R, Q, A> {
   #submit(entry: Entry<C>, isFirst: boolean): Promise<Answers> {
     if (this.#state.rules < FIRST_RULES) {
       // Not together: with Paxos a later entry can be chosen where an earlier one is not.
-      return this.#rsm.submit([EntryKind.rules, FIRST_RULES]).then(() => this.#submit(entry, isFirst));
+      return this.#upgrader.begin().then(() => this.#submit(entry, isFirst));
     }
     const now = this.#clock.now();
     const { term } = this.raft.getState();
@@ -377,18 +463,16 @@ export class ReplicatedService<C, R, Q, A> {
     if (mayRetry.some((kind) => error instanceof kind)) return [Status.retry, this.raft.id];
     throw error;
   }
-
-  /** New rules begin once every server knows them: one that does not would have to stop. */
-  async #raiseRules(method: string): Promise<void> {
-    if (Math.max(this.#state.rules, FIRST_RULES) >= this.#newestRules || this.#isRaisingRules) return;
-    this.#isRaisingRules = true;
-    const replies = await Promise.all(this.#peers.map((peer) => peer.call<Reply>(method, []).catch(() => null)));
-    this.#isRaisingRules = false;
-    const known = replies.map((reply) => (reply?.[0] === Status.ok ? (reply[2][0] as number) : 0));
-    const rules = Math.min(this.#newestRules, ...known);
-    if (rules > this.#state.rules) this.#rsm.submit([EntryKind.rules, rules]).catch(() => {});
-  }
 }
+
+/** Returns the highest versions that a server supports and is allowed to use. @throws InvalidArgumentError */
+function maxVersionsOf(options: Pick<ServiceOptions<never, never, never, never>, VersionOption>): Versions {
+  const { rules = FIRST_RULES, maxRules = rules, maxClusterVersion = CLUSTER_VERSION } = options;
+  for (const [name, value] of Object.entries({ rules, maxRules, maxClusterVersion })) whole(1)(value, name);
+  return { cluster: Math.min(maxClusterVersion, CLUSTER_VERSION), rules: Math.min(maxRules, rules) };
+}
+
+type VersionOption = "rules" | "maxRules" | "maxClusterVersion";
 
 /**
  * Starts one server of a replicated service from what its persister holds.

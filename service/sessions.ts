@@ -1,10 +1,11 @@
 import { decode, encode, InvariantError } from "../runtime/index.js";
 import { bytesOf, keep, type Answer } from "./answers.js";
 import { ByUse, Linked } from "./by-use.js";
-import { EntryKind, type Batch, type Entry, type Proof, type Slot } from "./entries.js";
+import { clusterTag, EntryKind, splitClusterTag, type Batch, type Entry, type Proof, type Slot } from "./entries.js";
 import { limitsIn, NO_LIMITS, writtenLimits } from "./state-machine.js";
 import type { ApplyContext, Place, Replicated, StateLimits, StateMachine, WrittenLimits } from "./state-machine.js";
 import type { SnapshotParts } from "./parts.js";
+import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } from "./versions.js";
 
 /**
  * The result of an entry: answers, or the id of a new session. Null if nothing was done, because there is no such session or no
@@ -60,9 +61,6 @@ export interface SessionsOptions<C> {
   readonly idleMs?: number;
 }
 
-/** The rules by which entries are these, and commands have sessions. Before them an entry is one of version 0.1. */
-export const FIRST_RULES = 1;
-
 /** Longer than a client waits before it opens a new session instead of using its old one. */
 export const SESSION_IDLE_MS = 30_000;
 
@@ -86,12 +84,13 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
   #answerBytes = 0;
   readonly #idleMs: number;
   #rules = 0;
+  #clusterVersion = FIRST_CLUSTER_VERSION;
   #timeMs = 0;
   #limits = NO_LIMITS;
 
   constructor(machine: StateMachine<C, R>, options: SessionsOptions<C> = {}) {
     this.#machine = machine;
-    this.#newestRules = options.newestRules ?? FIRST_RULES;
+    this.#newestRules = machine.followsClusterVersion ? CLUSTER_VERSION : (options.newestRules ?? FIRST_RULES);
     this.#old = options.old ?? PLAIN;
     this.#maxAnswerBytes = options.maxAnswerBytes ?? MAX_ANSWER_BYTES;
     this.#idleMs = options.idleMs ?? SESSION_IDLE_MS;
@@ -108,6 +107,10 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
   /** Those that hold for the next entry; 0 for the ones of version 0.1. */
   get rules(): number {
     return this.#rules;
+  }
+
+  get clusterVersion(): number {
+    return this.#clusterVersion;
   }
 
   /** The time in the log: that of the leaders' clocks, one after the other, while the service runs. */
@@ -155,13 +158,15 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
         this.#limits = limitsIn(limits);
         return [];
       }
-      case EntryKind.rules:
-        this.#checkRules(entry[1], `entry ${index}`);
-        this.#rules = Math.max(this.#rules, entry[1]);
+      case EntryKind.rules: {
+        const [cluster, [rules]] = splitClusterTag(entry.slice(1)) as [number, [number]];
+        this.#checkVersions({ cluster, rules }, `entry ${index}`);
+        this.#setVersions({ cluster: Math.max(this.#clusterVersion, cluster), rules: Math.max(this.#rules, rules) });
         return [];
+      }
       default:
         // Skipping it would let this server drift away from those that understand it.
-        throw new InvariantError(`entry ${index} holds a command that this version does not know`);
+        throw new InvariantError(`entry ${index} holds a command that this version does not know; ${RUN_THE_SAME}`);
     }
   }
 
@@ -255,20 +260,20 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
       ...answers,
     ]);
     const sessionParts = Math.ceil(rows.length / SESSIONS_IN_PART);
-    const head = encode([this.#rules, sessionParts, this.#timeMs, ...writtenLimits(this.#limits)] satisfies Head);
-    return allParts(head, rows, this.#machine.snapshot());
+    const head: Head = [this.#rules, sessionParts, this.#timeMs, ...writtenLimits(this.#limits)];
+    return allParts(encode([...clusterTag(this.#clusterVersion), ...head]), rows, this.#machine.snapshot());
   }
 
   restore(parts: SnapshotParts): void | Promise<void> {
     const first = parts.take();
     const old = parts.isOld ? this.#old.snapshot(first) : undefined;
-    const head = old === undefined ? (decode(first) as Head) : OLD_HEAD;
-    const [rules, sessionParts, timeMs, ...limits] = head;
-    this.#checkRules(rules, "the snapshot");
+    const [cluster, head] = splitClusterTag(old === undefined ? (decode(first) as unknown[]) : OLD_HEAD);
+    const [rules, sessionParts, timeMs, ...limits] = head as Head;
+    this.#checkVersions({ cluster, rules }, "the snapshot");
     const rows = [...(old?.sessions ?? [])];
     for (let i = 0; i < sessionParts; i++) rows.push(...(decode(parts.take()) as SessionRow[]));
     const adopt = (): void => {
-      this.#rules = rules;
+      this.#setVersions({ cluster, rules });
       this.#timeMs = timeMs;
       this.#limits = limitsIn(limits);
       this.#sessions.clear();
@@ -285,14 +290,26 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
     adopt();
   }
 
-  #checkRules(rules: number, what: string): void {
+  #setVersions({ cluster, rules }: Versions): void {
+    this.#clusterVersion = cluster;
+    this.#rules = rules > 0 && this.#machine.followsClusterVersion ? cluster : rules;
+    this.#machine.onRules?.(this.#rules);
+  }
+
+  #checkVersions({ cluster, rules }: Versions, what: string): void {
+    if (cluster > CLUSTER_VERSION) {
+      const known = `this server supports up to ${CLUSTER_VERSION}`;
+      throw new InvariantError(`${what} needs cluster version ${cluster}, and ${known}; ${RUN_THE_SAME}`);
+    }
     if (rules <= this.#newestRules) return;
     const known = `this server knows them up to ${this.#newestRules}`;
-    throw new InvariantError(`${what} follows rules ${rules}, and ${known}; run the release that the others run`);
+    throw new InvariantError(`${what} follows rules ${rules}, and ${known}; ${RUN_THE_SAME}`);
   }
 }
 
-/** The first part of a snapshot. */
+const RUN_THE_SAME = "run the release that the others run";
+
+/** The first part of a snapshot, after its `ClusterTag`. */
 type Head = [rules: number, sessionParts: number, timeMs: number, ...limits: WrittenLimits];
 const OLD_HEAD: Head = [0, 0, 0, 0, 0, 0];
 

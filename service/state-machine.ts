@@ -62,6 +62,15 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    * leader then answers without asking a majority. Default: false.
    */
   isTimeless?(question: Q): boolean;
+  /**
+   * Returns the lowest state machine version (`rules`) that can apply a command. While a lower one is in force, the call fails
+   * with a VersionError and the command does not enter the log. Default: any version.
+   */
+  minRules?(command: C): number;
+  /** Called with the state machine version after each version entry and each restore, for queries that depend on it. */
+  onRules?(rules: number): void;
+  /** True for the state machines of kvraft itself: their version is the cluster version. */
+  readonly followsClusterVersion?: boolean;
   /** The whole state in as many parts as it likes. Each is copied before the next one is asked for. */
   snapshot(): Iterable<Uint8Array>;
   /**

@@ -77,7 +77,7 @@ describe("requests that reach the leader in one turn", () => {
     forSeeds(1, async (runtime) => {
       const barriers: ((refusal: null) => void)[] = [];
       const confirm = (): Promise<null> => new Promise((resolve) => barriers.push(resolve));
-      const leader = { id: 0, runtime: withTurns(runtime), isReady: () => true, confirm };
+      const leader = { id: 0, runtime: withTurns(runtime), isReady: () => true, confirm, authorize: () => null };
       const questions = new Questions(new KvStore(), leader);
       const ask = () => track(questions.ask(["x"], false, undefined));
       const asked = [ask(), ask()];
@@ -121,7 +121,13 @@ test("timeless questions wait for the end of the turn, and cost no more answers 
     // Each answer takes 1.5 MB as UTF-8.
     const query = (): unknown => [asked++, "語".repeat(500_000)];
     const machine = { query, isTimeless: () => true, apply() {}, snapshot: () => [], restore() {} };
-    const leader = { id: 0, runtime: withTurns(runtime), isReady: () => true, confirm: async () => null };
+    const leader = {
+      id: 0,
+      runtime: withTurns(runtime),
+      isReady: () => true,
+      confirm: async () => null,
+      authorize: () => null,
+    };
     const questions = new Questions<number, unknown>(machine, leader);
     for (const round of [0, 1]) {
       const reply = questions.ask(new Array<number>(100).fill(0), false, undefined);

@@ -15,6 +15,8 @@ export interface User {
 /** The users of a cluster, as a node knows them at this moment. */
 export interface Users {
   find(name: string): User | undefined;
+  /** False while `find` may be out of date. Users are then told to try again. Default: true. */
+  isCurrent?(): boolean;
 }
 
 /** Callers that prove to belong to the cluster, but have no name of their own, are this user. */
@@ -33,8 +35,8 @@ export interface Guests {
 /** One way in: what must be proven, and who the caller is then. */
 export interface Entrance {
   readonly credential: Credential;
-  /** Null: nobody without a name is served. */
-  readonly caller: Omit<Caller, "address"> | null;
+  /** An error if a caller with this credential is not served. */
+  readonly caller: Omit<Caller, "address"> | RefusedError;
 }
 
 /** Whoever knows the secret of the nodes, or has the certificate of one, may do everything. */
@@ -56,6 +58,7 @@ export function entrancesFor(hello: Hello, guests: Guests, certificate: X509Cert
     return [{ credential, caller: { role: "node", name } }];
   }
   if (proving === "user" && secret !== undefined) {
+    if (guests.users?.isCurrent?.() === false) throw notCurrent();
     const user = guests.users?.find(name);
     if (user?.verifier) {
       return [{ credential: credentialForUser(secret, user.verifier), caller: { role: user.role, name } }];
@@ -75,11 +78,22 @@ export function entrancesFor(hello: Hello, guests: Guests, certificate: X509Cert
 
 /** The user whom the certificate names, or else the one for everybody. */
 function nameless({ users = ANYBODY }: Guests, certificate: X509Certificate | undefined): Entrance["caller"] {
+  if (users.isCurrent?.() === false) return notCurrent();
   for (const name of [...(certificate === undefined ? [] : namesIn(certificate)), DEFAULT_USER]) {
     const user = users.find(name);
     if (user !== undefined) return { role: user.role, name };
   }
-  return null;
+  return new RefusedError(
+    "auth",
+    "this cluster serves users with a name only; ask an operator for a secret of your own",
+  );
+}
+
+function notCurrent(): RefusedError {
+  return new RefusedError(
+    "busy",
+    "this node has not caught up with the cluster's users, which takes a majority; try again",
+  );
 }
 
 const namesNode = (certificate: X509Certificate, id: string): boolean =>

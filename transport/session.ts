@@ -45,7 +45,6 @@ export class Session implements ChannelOwner {
   caller: Caller | undefined;
   /** Null until the first one comes. */
   #requests: Requests | null = null;
-  #entrances: readonly Entrance[] = [];
   /** What the proofs of this handshake cover. */
   #transcript: Uint8Array = new Uint8Array(0);
   #handshakeTimer: TimerHandle | undefined;
@@ -165,8 +164,8 @@ export class Session implements ChannelOwner {
     }
     const wantsSecret = party.secret !== undefined;
     if ((hello.proving !== "none") !== wantsSecret) throw new RefusedError("auth", secretMismatch(wantsSecret));
-    const certificate = this.#socket instanceof TLSSocket ? this.#socket.getPeerX509Certificate() : undefined;
-    this.#entrances = entrancesFor(hello, this.#host.guests, certificate);
+    // Refuses early. The proof is checked against the users of its own moment.
+    this.#entrances(hello);
     this.hello = hello;
     const challenge = encodeChallenge({
       clusterId,
@@ -178,21 +177,21 @@ export class Session implements ChannelOwner {
     this.#channel.send(FrameKind.challenge, 0, null, challenge);
   }
 
+  #entrances(hello: Hello): readonly Entrance[] {
+    const certificate = this.#socket instanceof TLSSocket ? this.#socket.getPeerX509Certificate() : undefined;
+    return entrancesFor(hello, this.#host.guests, certificate);
+  }
+
   #onProof(hello: Hello, body: Buffer): void {
     const { party, advertised } = this.#host;
     const { limits } = party;
     const text = this.#transcript;
-    const entrance = this.#entrances.find(({ credential }) => credential.check("caller", text, body));
+    const entrance = this.#entrances(hello).find(({ credential }) => credential.check("caller", text, body));
     if (entrance === undefined) {
       const whose = hello.proving === "user" ? `user "${hello.name}"` : `a ${hello.role}`;
       throw new RefusedError("auth", `the caller does not know the secret of ${whose}; give both sides the same`);
     }
-    if (entrance.caller === null) {
-      throw new RefusedError(
-        "auth",
-        "this cluster serves users with a name only; ask an operator for a secret of your own",
-      );
-    }
+    if (entrance.caller instanceof RefusedError) throw entrance.caller;
     this.caller = { ...entrance.caller, address: this.remoteAddress };
     const refusal = this.#host.admit(this);
     if (refusal !== null) throw refusal;

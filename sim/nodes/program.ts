@@ -18,7 +18,7 @@ export function nodeProgram({ servers, kv, raft, engine = "raft" }: Plan): Progr
   const settings = { nodes, secret: SECRET, dataDir: DATA_DIR, groups: [GROUP], engine, timeout, learningInterval };
   const running = new Map<number, KvNode>();
   return {
-    start: async (process, watch, replaceLostData) => {
+    start: async (process, watch, replaceLostData, maxClusterVersion) => {
       const { me: myid, disk, sockets } = process;
       running.delete(myid);
       const world = {
@@ -27,7 +27,7 @@ export function nodeProgram({ servers, kv, raft, engine = "raft" }: Plan): Progr
         sockets,
         watch: (group: string) => (group === GROUP ? watch : undefined),
       };
-      const limits = { ...limitsOf(kv.limits?.[myid]), maxHistoryBytes: kv.historyBytes ?? 0 };
+      const limits = { ...limitsOf(kv.limits?.[myid]), maxHistoryBytes: kv.historyBytes ?? 0, maxClusterVersion };
       const node = await startNode({ ...settings, ...limits, maxRaftState, myid, replaceLostData, ...world });
       node.on("error", (error) => watch.failed(error));
       running.set(myid, node);

@@ -25,7 +25,7 @@ export function describeEntry(entry: KvEntry): string {
     case EntryKind.pass:
       return "reads wait for this";
     case EntryKind.rules:
-      return `rules ${entry[1]} begin`;
+      return entry.length === 2 ? `rules ${entry[1]} begin` : `cluster version ${entry[2]} begins`;
     case EntryKind.settings:
       return `time ${entry[1]} ms, limits ${entry.slice(2).join("/")}`;
     default:

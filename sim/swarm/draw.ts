@@ -4,6 +4,7 @@ import { drawFaults } from "./faults.js";
 import { drawClients, MOST_CLIENTS, withRevisedKinds } from "./plan-load.js";
 import type { CorePlan, DiskPlan, EngineName, Fate, Plan } from "./plan.js";
 import type { Range } from "./shape.js";
+import { withUpgrades } from "./upgrades.js";
 import { drawWorld, livenessMs, roomOf, type WorldName } from "./worlds.js";
 
 /** The shipped code takes half of it. */
@@ -18,10 +19,11 @@ const CLOSE_MS = 100;
 /** Everything that `seed` decides, the same for each engine, but for a limit. `world`: of this kind, whichever the seed would draw. */
 export function drawPlan(seed: number, name: EngineName = "raft", world?: WorldName): Plan {
   const root = new SeededRandom(seed);
-  const plan = drawRevisions(
+  const revised = drawRevisions(
     forkRandom(root, "revisions"),
     drawWorld(forkRandom(root, "world"), drawOrdinary(root, seed), world),
   );
+  const plan = withUpgrades(root, revised);
   if (name === "raft") return plan;
   const { limits, raft } = plan;
   if (limits.firstAnswerMs === undefined || raft.preVote === true) return { ...plan, engine: name };

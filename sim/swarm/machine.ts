@@ -12,6 +12,7 @@ import type { LostPart } from "./faults.js";
 import type { Plan } from "./plan.js";
 import type { Program, ProgramWatch } from "./program.js";
 import { slowly, SlowParts, Taking } from "./slow-parts.js";
+import { maxClusterVersionAt } from "./upgrades.js";
 
 /** A whole-state hash is taken at every so many entries: often enough to compare servers, seldom enough to be cheap. */
 const HASH_EVERY = 32;
@@ -52,6 +53,8 @@ export class KvMachine extends Machine {
   #isStruck = false;
   /** The next start puts a copy in place of what was lost. */
   #replacesLost = false;
+  /** The highest cluster version that the running server supports. */
+  maxClusterVersion = 1;
   kv: KVServer | null = null;
   storage: DurableStorage | null = null;
   #service: Replicated<KvEntry, Answers> | null = null;
@@ -78,8 +81,9 @@ export class KvMachine extends Machine {
   }
 
   protected override run(process: Process): void {
-    const { program } = this.#context;
+    const { plan, program, runtime } = this.#context;
     this.#isStruck = false;
+    this.maxClusterVersion = maxClusterVersionAt(plan, this.number, runtime.clock.now());
     void (program === null ? this.#recover(process) : this.#runProgram(process, program));
   }
 
@@ -109,7 +113,7 @@ export class KvMachine extends Machine {
       };
       const replacesLost = this.#replacesLost;
       this.#replacesLost = false;
-      await program.start(process, watch, replacesLost);
+      await program.start(process, watch, replacesLost, this.maxClusterVersion);
     } catch (error) {
       failed(error as Error);
     }
@@ -151,6 +155,7 @@ export class KvMachine extends Machine {
       persister: this.#watchStorage(process, storage),
       runtime: process,
       config: plan.raft,
+      maxClusterVersion: this.maxClusterVersion,
       engine: (options) => engineOf(plan).makeLog(options, this.#watchLog(life)),
       watch: (state) => this.#watchService(process, state),
       onFailure: (error) => this.#onFailure(life, error),

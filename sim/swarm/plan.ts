@@ -81,6 +81,9 @@ const farServer = allOf({ server, delayMs: ms }, { bytesPerMs });
 /** The server stands for election at this time, whatever timeout it has drawn; a leader does not. */
 const electionTimeout = allOf({ server, atMs: ms });
 
+/** The server is pinned to cluster version 1 until this time. Then it restarts and supports the newest version. */
+const upgrade = allOf({ server, atMs: ms });
+
 const processor = allOf({
   /** Bytes that a server encodes, decodes or copies in a millisecond. */
   bytesPerMs,
@@ -156,6 +159,8 @@ const plan = allOf(
     far: listOf(farServer, "servers"),
     /** So that a plan written by hand can say who stands for election, and need not look for a seed. */
     electionTimeouts: listOf(electionTimeout, "election timeouts"),
+    /** Servers that are not listed support the newest cluster version from the start. Default: all stay at version 1. */
+    upgrades: listOf(upgrade, "upgrades"),
     /** Default: what servers do takes no time. */
     processor,
   },
@@ -173,8 +178,8 @@ export type Plan = Of<typeof plan>;
 export function checkPlan(value: unknown): Plan {
   if (typeof value !== "object" || value === null) throw new InvalidArgumentError("it is not an object");
   const checked = plan(value, "");
-  const { core: healed, electionTimeouts, far, faults, interventions, servers } = checked;
-  checkServers({ core: healed, electionTimeouts, far, faults, interventions }, "", whole(0, servers - 1));
+  const { core: healed, electionTimeouts, far, faults, interventions, servers, upgrades } = checked;
+  checkServers({ core: healed, electionTimeouts, far, faults, interventions, upgrades }, "", whole(0, servers - 1));
   for (const [i, { action }] of interventions.entries()) {
     if (action.type === "operation") checkOperation(action, `interventions[${i}].action`, checked.clients.length);
   }

@@ -8,7 +8,7 @@ import type { Plan } from "./plan.js";
 /** What the machines of a run do, where they do more than run the store's server. It comes from outside: see sim/nodes. */
 export interface Program {
   /** Begins a life on a machine. What it throws counts as `failed`. `replacesLost`: with a copy in place of lost files. */
-  start(process: Process, watch: ProgramWatch, replacesLost: boolean): Promise<void>;
+  start(process: Process, watch: ProgramWatch, replacesLost: boolean, maxClusterVersion: number): Promise<void>;
   /** Where a server keeps its log, who it is, and everything. */
   pathsOf(server: number): Readonly<Record<"directory" | "identity" | "everything", string>>;
   /** Whether a server may take part. One that was never let in needs all others for that, and never again. */

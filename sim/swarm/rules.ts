@@ -64,6 +64,7 @@ export const RULES = {
   stateEqual: "equal index, equal state",
   snapshotWhole: "snapshots arrive whole",
   recovery: "what was durable comes back",
+  clusterVersion: "no entry is newer than a server supports",
   falseAlarm: "no server is accused of having lost data",
   diskOrder: "writes become durable in order",
 } as const;

@@ -23,6 +23,7 @@ import type { HistoryEvent } from "../index.js";
 import type { Outcome, Violation } from "./outcome.js";
 import type { MakeProgram, Program } from "./program.js";
 import { RULES } from "./rules.js";
+import { Upgrades } from "./upgrades.js";
 import { World } from "./world.js";
 
 export interface RunOptions {
@@ -105,6 +106,7 @@ class Run {
   #world: World | null = null;
   #load: Load | null = null;
   #coordination: Coordination | null = null;
+  #upgrades: Upgrades | null = null;
   #violation: Violation | null = null;
 
   constructor(plan: Plan, options: RunOptions) {
@@ -129,6 +131,7 @@ class Run {
     const watching = [...(oracles ? [oracle] : []), ...[...this.#budget.observers, this.#coverage, ...observers]];
     const world = new World(this.#plan, runtime, watching, this.#program());
     this.#world = world;
+    this.#upgrades = new Upgrades(world);
     const load = new Load(world);
     this.#load = load;
     const { watchers, workers } = this.#plan;
@@ -210,6 +213,12 @@ class Run {
     if (waiting === undefined && missing !== null) {
       return world.fail("liveness", `${livenessMs} ms after healing, ${missing}`);
     }
+    if (waiting === undefined && this.#upgrades?.isDone === false) {
+      return world.fail(
+        "convergence",
+        `${livenessMs} ms after healing, not all servers are at the newest cluster version`,
+      );
+    }
     if (waiting === undefined) {
       const core = this.#plan.core.servers.map((i) => world.cluster.machine(i).kv?.raft.status());
       const figures = core.map((status) => `${status?.id}: ${status?.appliedIndex} of ${status?.commitIndex}`);
@@ -226,7 +235,7 @@ class Run {
   /** The healed servers all run, and have applied all that any of them has committed. */
   #isSettled(world: World): boolean {
     const servers = this.#plan.core.servers.map((i) => world.cluster.machine(i).kv);
-    if (servers.some((kv) => kv?.isRestoring)) return false;
+    if (servers.some((kv) => kv?.isRestoring) || this.#upgrades?.isDone === false) return false;
     const statuses = servers.map((kv) => kv?.raft.status());
     const commitIndex = statuses[0]?.commitIndex;
     return statuses.every((status) => status?.appliedIndex === commitIndex && status?.commitIndex === commitIndex);

@@ -34,6 +34,7 @@ type Draft = { before: Map<string, Known | null>; after: Map<string, Known | nul
  * every revision, knows no limits of sizes, and shares no code with the store that ships.
  */
 export class TrueStore implements StateMachine<WriteOp, WriteResult> {
+  readonly followsClusterVersion = true;
   readonly items = new Map<string, Known>();
   readonly leases = new Map<number, Lease>();
   /** revisions[i] is revision i + 1. */

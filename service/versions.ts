@@ -1,0 +1,148 @@
+// Versions of a replicated state, and how they rise.
+//
+// Replicas of different releases apply the same log during a rolling upgrade. So a change to entries, snapshots or `apply` never
+// takes effect with a release, but with a version entry in the log. The leader polls all servers, and proposes that entry once
+// each of them supports the version. A new cluster has nothing to stay compatible with, and does not wait for absent servers.
+
+import { isCount, KvraftError, untilLimit, type Clock, type TimerHandle } from "../runtime/index.js";
+import type { ClientEnd } from "../labrpc/index.js";
+import type { ReplicatedLog } from "../consensus/index.js";
+import { Status, type Reply } from "./messages.js";
+
+/** The cluster version of a log that has no version entry. */
+export const FIRST_CLUSTER_VERSION = 1;
+/** The newest cluster version that this release supports. docs/upgrades.md lists what each one adds. */
+export const CLUSTER_VERSION = 2;
+/** The first state machine version with sessions. Version 0 is that of logs in format 1. */
+export const FIRST_RULES = 1;
+
+export interface Versions {
+  /** Gates the entries and snapshot fields of kvraft itself. */
+  readonly cluster: number;
+  /** The state machine version. */
+  readonly rules: number;
+}
+
+/** What the other groups of a node know about its cluster. */
+export interface ClusterView {
+  /** Whether this node started without data, and has seen no sign of an older release or version since. */
+  isNew(): boolean;
+  /** The highest cluster version in any group's log. The other groups follow it without a poll. */
+  reachedVersion(): number;
+}
+
+/** The answer to a poll. Servers of cluster version 1 send only the first field. */
+export type VersionReport = readonly [maxRules: number, maxCluster?: number, isNew?: boolean, rulesInForce?: number];
+
+export interface UpgraderOptions {
+  readonly clock: Clock;
+  readonly log: ReplicatedLog;
+  readonly peers: readonly ClientEnd[];
+  /** The RPC method that answers with a `VersionReport`. */
+  readonly method: string;
+  readonly pollTimeoutMs: number;
+  /** The highest versions that this server supports and is allowed to use. */
+  readonly max: Versions;
+  readonly view: ClusterView;
+  /** The versions in this server's state. `rules` is 0 before the first version entry. */
+  readonly inForce: () => Versions;
+  /** Whether no entry has been applied yet. */
+  readonly isEmpty: () => boolean;
+  /** Resolves once this server has applied everything that is committed. Rejects unless it leads. */
+  readonly readBarrier: () => Promise<unknown>;
+  /** Resolves once a version entry is applied. */
+  readonly propose: (versions: Versions) => Promise<unknown>;
+}
+
+const POLL_INTERVAL_MS = 500;
+
+/** Raises the versions of one log while this server leads. */
+export class Upgrader {
+  readonly #options: UpgraderOptions;
+  #round: Promise<void> | undefined;
+  #timer: TimerHandle | undefined;
+
+  constructor(options: UpgraderOptions) {
+    this.#options = options;
+    options.log.onStateChange(() => this.#poll());
+  }
+
+  report(): VersionReport {
+    const { max, view, inForce } = this.#options;
+    return [max.rules, max.cluster, view.isNew(), inForce().rules];
+  }
+
+  /** Resolves once the log has a version entry, which must precede every other entry. Rejects as `Rsm.submit` does. */
+  async begin(): Promise<void> {
+    const { inForce, propose, readBarrier } = this.#options;
+    if (!this.#canRise()) return void (await propose({ cluster: FIRST_CLUSTER_VERSION, rules: FIRST_RULES }));
+    await readBarrier();
+    if (inForce().rules < FIRST_RULES) await this.#raise();
+  }
+
+  #canRise(): boolean {
+    const { max, view, inForce } = this.#options;
+    const { cluster, rules } = inForce();
+    return cluster < Math.max(max.cluster, view.reachedVersion()) || Math.max(rules, FIRST_RULES) < max.rules;
+  }
+
+  /** Polls until the versions cannot rise any further, or this server stops leading. */
+  #poll(): void {
+    const { clock, log } = this.#options;
+    if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
+    this.#timer = undefined;
+    if (!log.getState().isLeader) return;
+    // A held leader must keep its timer too: another group may decide on a higher version.
+    if (this.#options.inForce().cluster >= CLUSTER_VERSION && !this.#canRise()) return;
+    this.#timer = clock.setTimeout(() => this.#poll(), POLL_INTERVAL_MS);
+    if (!this.#canRise()) return;
+    this.#raise().catch((error: unknown) => {
+      // Lost leadership or overload: the next poll, or the next leader, tries again.
+      if (!(error instanceof KvraftError)) throw error;
+    });
+  }
+
+  /** Concurrent callers share one round. */
+  #raise(): Promise<void> {
+    return (this.#round ??= this.#runRound().finally(() => (this.#round = undefined)));
+  }
+
+  async #runRound(): Promise<void> {
+    const { inForce, peers, propose, readBarrier } = this.#options;
+    // After a restart the state may lack a version entry that is in the log. Later rounds need no barrier for that.
+    if (this.#options.log.lag?.().isCurrent !== true) await readBarrier();
+    const reports = this.#canRise() ? await Promise.all(peers.map((peer) => this.#ask(peer))) : [];
+    const [now, next] = [inForce(), this.#agreed(reports.filter((report) => report !== null))];
+    if (next.cluster > now.cluster || next.rules > now.rules) await propose(next);
+  }
+
+  async #ask(peer: ClientEnd): Promise<VersionReport | null> {
+    const { clock, method, pollTimeoutMs: timeoutMs } = this.#options;
+    const reply = await untilLimit(clock, method, { timeoutMs }, peer.call<Reply>(method, [])).catch(() => null);
+    return reply?.[0] === Status.ok && isCount(reply[2][0]) ? (reply[2] as VersionReport) : null;
+  }
+
+  /** Returns the versions that may be in force, given the reports of the other servers that answered. */
+  #agreed(others: readonly VersionReport[]): Versions {
+    const { inForce, isEmpty, peers, view } = this.#options;
+    const reports = [this.report(), ...others];
+    const isNewCluster = isEmpty() && 2 * reports.length > peers.length + 1 && reports.every(([, , isNew]) => isNew);
+    const mayRise = others.length === peers.length || isNewCluster;
+    const cluster = mayRise ? Math.min(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max)) : 0;
+    const rules = mayRise ? Math.min(...reports.map(([max]) => max)) : 0;
+    const now = inForce();
+    return {
+      cluster: Math.max(cluster, now.cluster, view.reachedVersion()),
+      rules: Math.max(rules, now.rules, FIRST_RULES),
+    };
+  }
+}
+
+/** The message of a VersionError. `isCluster`: the state machine follows the cluster version. */
+export function versionTooLow(needed: number, inForce: number, isCluster: boolean): string {
+  const [what, setting] = isCluster ? ["cluster version", "maxClusterVersion"] : ["state machine version", "maxRules"];
+  return (
+    `this call needs ${what} ${needed}, but version ${inForce} is in force; upgrade and start all nodes, and remove ` +
+    `${setting} if it is set. "kvraft status" shows the versions`
+  );
+}

@@ -1,0 +1,123 @@
+import { describe, expect, test } from "vitest";
+
+import type { GroupWatcher } from "../../server/index.js";
+import { ENGINE_NAMES } from "../../server/settings.js";
+import type { NodeCluster } from "../../sim/nodes/index.js";
+import { withNodes } from "../harness/node-story.js";
+
+const DENIED = { code: "NOT_PERMITTED" };
+const RESTARTS = 6;
+
+async function restartAll(cluster: NodeCluster): Promise<void> {
+  for (const id of cluster.ids) cluster.crash(id);
+  await cluster.startAll();
+}
+
+/** Starts a cluster in which the user "web" may read and write below "app/". */
+async function withUser(cluster: NodeCluster) {
+  await cluster.startAll();
+  const owner = cluster.connect();
+  await owner.clerk.put("payroll/boss", "secret");
+  const secret = (await owner.users.set("web", { read: ["app/", "payroll/"], write: ["app/", "payroll/"] }))!;
+  return { owner, secret };
+}
+
+describe("a node judges no caller by users that it has not caught up with", () => {
+  test.each(ENGINE_NAMES)("after a restart from a snapshot with wider permissions, %s", (engine) =>
+    withNodes(
+      async (cluster) => {
+        const { owner, secret } = await withUser(cluster);
+        for (const node of cluster.running) await node.snapshot("users");
+        await owner.users.set("web", { read: ["app/"], write: ["app/"] });
+        const { clerk } = cluster.connect({ secret, limits: { backoffMinMs: 10, backoffMaxMs: 20 } });
+        for (let restart = 0; restart < RESTARTS; restart++) {
+          await restartAll(cluster);
+          const calls = await Promise.allSettled([clerk.get("payroll/boss"), clerk.put("payroll/web", "1")]);
+          expect(calls).toMatchObject([{ reason: DENIED }, { reason: DENIED }]);
+        }
+      },
+      { settings: { engine } },
+    ),
+  );
+
+  test("on a connection that is open already, when the group of users has stopped on the leader of the store", () =>
+    withNodes(async (cluster) => {
+      const stoppers = new Map<number, () => void>();
+      const watchOn = (id: number) => (group: string) =>
+        group !== "users"
+          ? undefined
+          : {
+              storage: <S>(inner: S) => inner,
+              state: <S>(inner: S) => inner,
+              engine: ((make) => (options) => {
+                const log = make(options);
+                stoppers.set(id, () => log.kill());
+                return log;
+              }) satisfies GroupWatcher["engine"],
+            };
+      await Promise.all(cluster.ids.map((id) => cluster.start(id, { watch: watchOn(id) })));
+      const owner = cluster.connect();
+      const { clerk } = cluster.connect({ secret: (await owner.users.set("web", { read: [""] }))! });
+      expect(await clerk.get("k")).toBe("");
+      const stale = (await cluster.leader()).id;
+      stoppers.get(stale)!();
+      const other = cluster.running.find(({ id }) => id !== stale)!;
+      await other.changeUsers([1, "web", "client", [], [], (await other.users())[1]!.verifier]);
+      await expect(clerk.get("k", { timeoutMs: 3000 })).rejects.toMatchObject({ code: "TIMEOUT" });
+      await cluster.node(stale).transferLeadership("kv", other.id);
+      await expect(clerk.get("k")).rejects.toMatchObject(DENIED);
+    }));
+
+  test("an operator who has lost that role cannot use it after a restart", () =>
+    withNodes(async (cluster) => {
+      const { owner } = await withUser(cluster);
+      const secret = (await owner.users.set("alice", { role: "operator" }))!;
+      for (const node of cluster.running) await node.snapshot("users");
+      await owner.users.set("alice", { role: "client" });
+      await restartAll(cluster);
+      const alice = cluster.connect({ secret });
+      await alice.ready();
+      for (const id of cluster.ids) await expect(alice.snapshot(id)).rejects.toThrow(/takes an operator|not caught up/);
+    }));
+});
+
+describe("a user waits while the nodes catch up, and is not refused", () => {
+  test.each(ENGINE_NAMES)("%s", (engine) =>
+    withNodes(
+      async (cluster) => {
+        const { secret } = await withUser(cluster);
+        const { clerk } = cluster.connect({ secret });
+        for (let restart = 1; restart <= RESTARTS; restart++) {
+          await restartAll(cluster);
+          await clerk.append("app/log", "x");
+          expect(await clerk.get("app/log")).toHaveLength(restart);
+        }
+        // A client that starts while there is no majority waits too, past its connectTimeoutMs.
+        for (const id of cluster.ids) cluster.crash(id);
+        await cluster.start(1);
+        const read = cluster.connect({ secret }).clerk.get("app/log");
+        await cluster.runtime.clock.sleep(20_000);
+        await cluster.start(2);
+        expect(await read).toHaveLength(RESTARTS);
+      },
+      { settings: { engine } },
+    ),
+  );
+});
+
+describe("a waiting watch delivers nothing after its permission has ended", () => {
+  test.each(ENGINE_NAMES)("%s", (engine) =>
+    withNodes(
+      async (cluster) => {
+        const { owner, secret } = await withUser(cluster);
+        const watch = cluster.connect({ secret }).clerk.watch("payroll/")[Symbol.asyncIterator]();
+        const next = watch.next().catch((error: unknown) => error);
+        await cluster.runtime.clock.sleep(500);
+        await owner.users.set("web", { read: ["app/"] });
+        await owner.clerk.put("payroll/boss", "newer secret");
+        expect(await next).toMatchObject(DENIED);
+      },
+      { settings: { engine } },
+    ),
+  );
+});
