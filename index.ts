@@ -22,6 +22,7 @@ export type { PaxosKV } from "./paxos/index.js";
 export { makeClerk, startKVServer } from "./kvraft/index.js";
 export type { Change, Changes, Clerk, Entry, Holder, KVServer, Lease, Lock, Repeated, Run } from "./kvraft/index.js";
 export type { Transaction } from "./kvraft/index.js";
+export { startRsm, type Rsm } from "./kvraft/index.js";
 export { Client, startService } from "./service/index.js";
 export type { StateMachine } from "./service/index.js";
 export { checkLinearizable, HistoryRecorder, simulate, SimulationDeadlock } from "./sim/index.js";

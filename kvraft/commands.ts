@@ -3,8 +3,10 @@ import { isCount, isWellFormed } from "../runtime/index.js";
 // Commands, questions and their answers travel and rest as positional tuples of numbers and strings: the log limits of a small
 // cluster are a few thousand bytes. Numbers below are part of the log's format and never change their meaning.
 
-/** The kinds of writes; the first element of their tuples. 0 was a read, in logs of version 0.1. */
+/** The kinds of writes; the first element of their tuples. */
 export const OpKind = {
+  /** @deprecated Use `QuestionKind`. Only logs of 0.1.0 (39510c9) hold this kind, and it is not a write. */
+  read: 0,
   put: 1,
   append: 2,
   delete: 3,

@@ -24,6 +24,7 @@ export type {
   WriteOp,
   WriteResult,
 } from "./commands.js";
+export * from "./deprecated.js";
 export {
   CompactedError,
   LeaseEndedError,

@@ -1,4 +1,5 @@
 export { makeRaft, type RaftInput, type RaftObserver, type RaftOptions } from "./raft.js";
+export type { HardState } from "./deprecated.js";
 export type { Effect as RaftEffect, RaftState, Reply as RaftReply, Request as RaftRequest } from "./core/index.js";
 export {
   BadMessageError,

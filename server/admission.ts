@@ -13,7 +13,7 @@ import type { Logger } from "../transport/index.js";
  */
 export class DataLostError extends KvraftError {
   /** `hasServed`: the node was admitted with the data that it has now, and they are in the way of a copy. */
-  constructor(directory: string, witness: number, hasServed: boolean) {
+  constructor(directory: string, witness: number, hasServed = false) {
     const remove = hasServed ? `keep a copy of ${directory}, remove ${directory} and ` : "";
     super(
       "DATA_LOST",

@@ -1,6 +1,6 @@
 import { refusal, untilLimit, type CallOptions, type Clock } from "../runtime/index.js";
 import { NotLeaderError } from "../raft/index.js";
-import { Client, type ClientOptions, type ReplicatedService } from "../service/index.js";
+import { Client, StoppedError, type ClientOptions, type ReplicatedService } from "../service/index.js";
 import type { Group } from "./group.js";
 
 /** A client of a group with a state machine of the user's, on a node that is a member of it. */
@@ -9,7 +9,7 @@ export class GroupClient<C, R, Q = never, A = unknown> extends Client<C, R, Q, A
   readonly #clock: Clock;
 
   constructor(group: Group, options: ClientOptions) {
-    super(options);
+    super({ ...options, isBatching: group.own?.isBatching ?? true });
     this.#group = group;
     this.#clock = options.runtime.clock;
   }
@@ -38,6 +38,21 @@ export class GroupClient<C, R, Q = never, A = unknown> extends Client<C, R, Q, A
         { server: "this node", said: this.#group.leader === null ? "knows no leader" : "no answer" },
       ]);
     });
+  }
+
+  /** @deprecated Use `node.snapshot(group)`. */
+  snapshot(): Promise<void> {
+    return this.#group.snapshot();
+  }
+
+  /**
+   * Stops this node's replica of the group and closes this client. Pending commands fail with a StoppedError.
+   * @deprecated Use `node.close()`.
+   */
+  kill(): void {
+    this.#service.kill();
+    this.lanes.abort(() => new StoppedError("this node's replica of the group was stopped"));
+    this.close().catch(() => {});
   }
 
   async #readOnceLed<T>(query: () => T, signal: AbortSignal): Promise<T> {

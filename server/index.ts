@@ -4,6 +4,9 @@ export type { UserRecord } from "./users.js";
 export { ConfigError } from "./config-error.js";
 export type { ClusterConfig, LogLevel, NodeAddress, NodeConfig, TlsConfig } from "./settings.js";
 export { connect, KvClient, RequestRefusedError, UnavailableError, type ClientOptions } from "./connect.js";
+export { ForwardedError } from "./deprecated.js";
+export { connectTo, listen } from "./deprecated-transport.js";
+export type { ConnectOptions, ListenOptions, TcpEnd, TransportServer } from "./deprecated-transport.js";
 export type { GroupClient } from "./group-client.js";
 export { CloseTimeoutError } from "./group.js";
 export { WrongDirectoryError } from "./identity.js";
@@ -38,16 +41,4 @@ export {
   type Inspection,
   type StorageOptions,
 } from "../storage/index.js";
-export {
-  connectTo,
-  listen,
-  ListenError,
-  RefusedError,
-  UnsafeBindError,
-  type ConnectOptions,
-  type ListenOptions,
-  type Logger,
-  type TcpEnd,
-  type TransportLimits,
-  type TransportServer,
-} from "../transport/index.js";
+export { ListenError, RefusedError, UnsafeBindError, type Logger, type TransportLimits } from "../transport/index.js";

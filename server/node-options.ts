@@ -1,14 +1,15 @@
 import type { Disk, Runtime, Sockets } from "../runtime/index.js";
 import type { Waiting } from "../service/index.js";
+import type { DeprecatedNodeOptions, OpaqueOnePieceMachine } from "./deprecated.js";
 import type { NodeConfig } from "./settings.js";
 import type { AnyStateMachine, GroupSettings } from "./group.js";
 import type { GroupWatcher } from "./observer.js";
 import type { Logger, TransportLimits } from "../transport/index.js";
 
 /** The settings of a configuration file, and what only a program can give. */
-export interface NodeOptions extends NodeConfig {
+export interface NodeOptions extends NodeConfig, DeprecatedNodeOptions {
   /** Groups with a state machine of the user's, by name: the same names on every node. */
-  readonly stateMachines?: Readonly<Record<string, AnyStateMachine>>;
+  readonly stateMachines?: Readonly<Record<string, AnyStateMachine | OpaqueOnePieceMachine>>;
   /** Settings of such groups, by name. */
   readonly groupSettings?: Readonly<Record<string, GroupSettings>>;
   /** Measure latencies, for `metrics()`. Default: true where there is an `httpPort`. */

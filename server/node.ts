@@ -11,6 +11,7 @@ import { Gate } from "./admission.js";
 import { Access } from "./access.js";
 import { clusterViewOf } from "./cluster-view.js";
 import type { ResolvedNode } from "./config.js";
+import { addServices } from "./deprecated.js";
 import { engines } from "./engines.js";
 import { CloseTimeoutError, Group, groupDirectory, type AnyStateMachine, type GroupListener } from "./group.js";
 import type { GroupClient } from "./group-client.js";
@@ -43,7 +44,7 @@ const STATE_PART = 1 / 3;
 export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable {
   readonly id: number;
   readonly #config: ResolvedNode;
-  readonly #options: Pick<NodeOptions, "groupSettings" | "watch">;
+  readonly #options: Pick<NodeOptions, "groupSettings" | "watch" | "services" | "maxRaftStates">;
   /** Of the groups that are no key/value stores. */
   readonly #stateMachines: Readonly<Record<string, AnyStateMachine>>;
   /** Null where nobody proves who it is. */
@@ -87,7 +88,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     const isCurrent = (): boolean => this.#groups.get(USERS_GROUP)?.service.isCurrent === true;
     const users = new UserBook((name) => this.#onUserChange(name), isCurrent);
     this.#users = config.secret === undefined && config.tls === undefined ? null : users;
-    this.#stateMachines = { ...options.stateMachines, ...(this.#users && { [USERS_GROUP]: users }) };
+    this.#stateMachines = { ...(options.stateMachines as object), ...(this.#users && { [USERS_GROUP]: users }) };
     this.#access = new Access(users, this.#runtime.clock, this.#logger);
     if (options.measure ?? config.http !== undefined) this.#metrics = new NodeMetrics(() => this.status());
   }
@@ -247,6 +248,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       for (const each of opened) if (each.status === "fulfilled") this.#groups.set(each.value.name, each.value);
       throwFirst(opened);
       if (vain !== null) throw vain;
+      addServices(this.#options, this.#groups, (group) => this.rsm(group));
       const { clock } = this.#runtime;
       const joining = new Joining({ identity, myid: this.id, peers: this.#peers, clock, logger: this.#logger });
       this.#transport = await this.#listen(joining);
@@ -307,7 +309,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
         electionTimeoutMinMs: timeout,
         electionTimeoutMaxMs: 2 * timeout,
       },
-      maxRaftState,
+      maxRaftState: this.#options.maxRaftStates?.[group] ?? maxRaftState,
       maxPendingBytes,
       maxFrameBytes: resolveLimits(this.#limits).maxFrameBytes,
       maxSessions,

@@ -1,10 +1,18 @@
 import { mustBe } from "../runtime/index.js";
 import { ConfigError, configured } from "./config-error.js";
 import { resolveNode } from "./config.js";
+import type { AnyOnePieceMachine } from "./deprecated.js";
 import { KvNode } from "./node.js";
 import type { NodeOptions } from "./node-options.js";
 import { checkGroupName, nameCheck } from "./settings.js";
 
+/** The options of the overload that gives parameter types to inline state machines of the old shape. */
+interface OnePieceNodeOptions extends Omit<NodeOptions, "stateMachines"> {
+  readonly stateMachines: Readonly<Record<string, AnyOnePieceMachine & { readonly query?: never }>>;
+}
+
+/** @deprecated Give each state machine the shape of `StateMachine` in "kvraft/service": `query`, and snapshots in parts. */
+export function startNode(options: OnePieceNodeOptions): Promise<KvNode>;
 /**
  * Starts one node of a cluster in this process: opens its data, connects to the other nodes, listens. It does not wait
  * for the others: calls do.
@@ -12,13 +20,14 @@ import { checkGroupName, nameCheck } from "./settings.js";
  * DirectoryLockedError (DIRECTORY_LOCKED); WrongDirectoryError (WRONG_DIRECTORY); CorruptLogError (CORRUPT_LOG),
  * FormatTooNewError (FORMAT_TOO_NEW), DiskFullError (DISK_FULL), DiskFailedError (DISK_FAILED).
  */
+export function startNode(options: NodeOptions): Promise<KvNode>;
 export async function startNode(options: NodeOptions): Promise<KvNode> {
   return makeNode(options).start();
 }
 
 /** A node that has not started yet: who listens to it from here on misses nothing. @throws ConfigError */
 export function makeNode(options: NodeOptions): KvNode {
-  const { stateMachines = {}, groupSettings: _g, ...others } = options;
+  const { stateMachines = {}, groupSettings: _g, services: _v, maxRaftStates: _x, ...others } = options;
   const { measure: _m, logger: _l, runtime: _r, disk: _d, sockets: _s, limits: _t, watch: _w, ...settings } = others;
   const config = resolveNode(settings);
   for (const [group, machine] of Object.entries(stateMachines)) {

@@ -27,7 +27,7 @@ export class Bundler<C> {
   #waiters: Waiter<C>[] = [];
   #bytes = 0;
 
-  constructor({ atTurnEnd }: Runtime, propose: Propose<C>, replyTo: (answers: Answers) => Reply) {
+  constructor({ atTurnEnd }: Pick<Runtime, "atTurnEnd">, propose: Propose<C>, replyTo: (answers: Answers) => Reply) {
     this.#atTurnEnd = atTurnEnd;
     this.#propose = propose;
     this.#replyTo = replyTo;

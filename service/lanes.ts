@@ -25,6 +25,8 @@ export interface LanesOptions {
   readonly runtime: Runtime;
   /** The most bytes that a command or question may take. Default: what the servers accept. */
   readonly maxBytes?: number;
+  /** @internal False sends each call in its own request. Default: true. */
+  readonly isBatching?: boolean;
   /**
    * Told of calls that have had no answer for three seconds (watches: five), once for each request that carries some, and why.
    * They are still being tried, until their own limits end them. Default: nobody is told.
@@ -57,7 +59,8 @@ export class Lanes {
   readonly #free: SoloLane[] = [];
   #turn = 0;
 
-  constructor({ name, servers, runtime, maxBytes = Infinity, onWaiting, gate }: LanesOptions, most: number) {
+  constructor(options: LanesOptions, most: number) {
+    const { name, servers, runtime, maxBytes = Infinity, isBatching = true, onWaiting, gate } = options;
     if (servers.length === 0) throw new InvalidArgumentError("a client needs at least one server");
     this.#runtime = runtime;
     this.#most = most;
@@ -66,7 +69,7 @@ export class Lanes {
       clock: runtime.clock,
       random: forkRandom(runtime.random, `client of ${name}`),
       atTurnEnd: runtime.atTurnEnd,
-      maxBytes: Math.min(maxBytes, MAX_REQUEST_BYTES),
+      maxBytes: isBatching ? Math.min(maxBytes, MAX_REQUEST_BYTES) : 1,
       servers: serversOf(servers),
       spread: (queue) => this.#spread(queue),
       onWaiting,

@@ -11,6 +11,7 @@ import { makeService, type Caller, type Service } from "../labrpc/index.js";
 import { NotLeaderError, resolveReplicaConfig, type ReplicatedLog } from "../consensus/index.js";
 import { firstAnswers } from "./answers.js";
 import { Bundler } from "./bundler.js";
+import { needsUniqueIndexes } from "./deprecated.js";
 import { clusterTag, END_SESSION, EntryKind, parseFields, parseList, parseRequest, REGISTER } from "./entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "./entries.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "./errors.js";
@@ -123,6 +124,8 @@ export class ReplicatedService<C, R, Q, A> {
   readonly #entering = new Map<string, Promise<Reply>>();
   readonly #queue: SessionQueue;
   readonly #bundler: Bundler<C>;
+  /** @internal Whether commands may share a log entry. */
+  readonly isBatching: boolean;
 
   constructor(options: ServiceOptions<C, R, Q, A>) {
     const { name, servers, me, stateMachine, readMode = "barrier", maxSessions = DEFAULT_MAX_SESSIONS } = options;
@@ -172,7 +175,9 @@ export class ReplicatedService<C, R, Q, A> {
     });
     this.#queue = new SessionQueue(runtime.clock);
     this.raft.onStateChange(() => this.#queue.callAll());
-    this.#bundler = new Bundler(runtime, (entry, onAnswers) => this.#propose(entry, onAnswers), this.#replyTo);
+    this.isBatching = !needsUniqueIndexes(stateMachine);
+    const ticks = this.isBatching ? runtime : {};
+    this.#bundler = new Bundler(ticks, (entry, onAnswers) => this.#propose(entry, onAnswers), this.#replyTo);
     const answerer = new Questions(stateMachine, {
       id: this.raft.id,
       runtime,

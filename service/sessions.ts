@@ -1,6 +1,7 @@
 import { decode, encode, InvariantError } from "../runtime/index.js";
 import { bytesOf, keep, type Answer } from "./answers.js";
 import { ByUse, Linked } from "./by-use.js";
+import { restoreInto, snapshotOf } from "./deprecated.js";
 import { clusterTag, EntryKind, splitClusterTag, type Batch, type Entry, type Proof, type Slot } from "./entries.js";
 import { limitsIn, NO_LIMITS, writtenLimits } from "./state-machine.js";
 import type { ApplyContext, Place, Replicated, StateLimits, StateMachine, WrittenLimits } from "./state-machine.js";
@@ -261,7 +262,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
     ]);
     const sessionParts = Math.ceil(rows.length / SESSIONS_IN_PART);
     const head: Head = [this.#rules, sessionParts, this.#timeMs, ...writtenLimits(this.#limits)];
-    return allParts(encode([...clusterTag(this.#clusterVersion), ...head]), rows, this.#machine.snapshot());
+    return allParts(encode([...clusterTag(this.#clusterVersion), ...head]), rows, snapshotOf(this.#machine));
   }
 
   restore(parts: SnapshotParts): void | Promise<void> {
@@ -285,7 +286,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
         this.#answerBytes += bytesOf(answers);
       }
     };
-    const restoring = this.#machine.restore(old?.parts ?? parts);
+    const restoring = restoreInto(this.#machine, old?.parts ?? parts);
     if (restoring instanceof Promise) return restoring.then(adopt);
     adopt();
   }

@@ -1,4 +1,5 @@
 import { InvalidArgumentError, type Disk, type KvraftError } from "../runtime/index.js";
+import { withDeprecatedFields, type DeprecatedInspection } from "./deprecated.js";
 import { Directory } from "./files.js";
 import { checksum } from "./format.js";
 import { nodeDisk } from "./node-disk.js";
@@ -40,7 +41,9 @@ export interface InspectedSnapshot {
   readonly problem: KvraftError | null;
 }
 
-export interface Inspection {
+export type Inspection = Findings & DeprecatedInspection;
+
+interface Findings {
   readonly dir: string;
   /** Which has written it; null: unknown. */
   readonly engine: string | null;
@@ -72,7 +75,7 @@ export async function inspect(dir: string, disk: Disk = nodeDisk, describer?: De
   const found = await survey(new Directory(dir, disk), checksum);
   await found.close();
   const { names, snapshots, oldSegments, segments, log, problem } = found;
-  return {
+  const findings: Findings = {
     dir,
     engine: describer?.engine ?? null,
     term: describer?.term ?? "term",
@@ -87,6 +90,7 @@ export async function inspect(dir: string, disk: Disk = nodeDisk, describer?: De
     isOld: log === null && oldSegments.length > 0,
     problem,
   };
+  return withDeprecatedFields(findings, log?.state);
 }
 
 function inspectSnapshot({ name, number, content, problem }: Omit<Found<StoredSnapshot>, "bytes">): InspectedSnapshot {
@@ -129,7 +133,7 @@ function rangeOf(numbers: readonly number[]): Range | null {
 const words = ([first, last]: Range): string => (first === last ? `${first}` : `${first}-${last}`);
 
 /** An inspection in lines for people. */
-export function formatInspection(inspection: Inspection): string {
+export function formatInspection(inspection: Findings): string {
   const { dir, engine, term: of, segments, snapshots, temporary, state, isOld: wasOld, problem } = inspection;
   const lines = [`data directory ${dir}${engine === null ? "" : `, engine ${engine}`}`];
   for (const { file, index, term, bytes, problem: bad } of snapshots) {

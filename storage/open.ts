@@ -128,7 +128,7 @@ async function recover(
     wal,
     snapshots: new Snapshots(directory, newest),
     state: log.state,
-    recovery: { cut, removed, lostSnapshot: log.awaited === "never came" },
+    recovery: { cut, removed, lostSnapshot: log.awaited === "never came", finishedSnapshot: false },
   };
 }
 

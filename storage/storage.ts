@@ -52,6 +52,8 @@ export interface RecoveryReport {
   readonly removed: readonly string[];
   /** The crash came before a snapshot from elsewhere had arrived: all is as it was before it. */
   readonly lostSnapshot: boolean;
+  /** @deprecated Use `lostSnapshot`. This is always false, because a snapshot is installed atomically. */
+  readonly finishedSnapshot: boolean;
 }
 
 /**

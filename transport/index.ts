@@ -15,4 +15,4 @@ export { Lobby } from "./lobby.js";
 export { silentLogger, SparingLogger, type Logger } from "./logger.js";
 export { Memory } from "./memory.js";
 export { listen, type ConnectionInfo, type ListenOptions, type TransportServer } from "./server.js";
-export type { TransportTls } from "./settings.js";
+export { checkName, type TransportTls } from "./settings.js";

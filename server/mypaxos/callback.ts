@@ -46,6 +46,8 @@ export function isCommand(value: unknown): boolean {
 
 /** Drives the callback of one group of one node. */
 export class CallbackMachine implements StateMachine<Command, unknown> {
+  /** Declaring this spares the user's `snapshot` the call that detects the shape of a state machine. */
+  readonly hasStableSnapshots = false;
   readonly #group: number;
   readonly #apply: PaxosCallback;
   readonly #user: PaxosStateMachine | null;

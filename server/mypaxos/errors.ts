@@ -18,10 +18,9 @@ export class GroupStoppedError extends KvraftError {
   /** The batch may be the very one at which they stopped. */
   override maybeApplied = true;
 
-  constructor(group: number, cause: Error) {
-    super("GROUP_STOPPED", `correct the callback of group ${group} and start the nodes again: ${cause.message}`, {
-      cause,
-    });
+  constructor(group: number, cause: Error | string) {
+    const why = typeof cause === "string" ? cause : cause.message;
+    super("GROUP_STOPPED", `correct the callback of group ${group} and start the nodes again: ${why}`, { cause });
     this.group = group;
   }
 }

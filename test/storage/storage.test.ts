@@ -63,7 +63,7 @@ describe("durable storage", () => {
       expect(again.load().head).toEqual([1, 2]);
       expect(texts(again)).toEqual(["c", "D", "-", "-", "G"]);
       expect(again.load().snapshot).toEqual(snapshotAt(2));
-      expect(again.recovery).toEqual({ cut: null, removed: [], lostSnapshot: false });
+      expect(again.recovery).toEqual({ cut: null, removed: [], lostSnapshot: false, finishedSnapshot: false });
     }));
 
   test("a foreign snapshot takes the place of rows up to its index, and of those that are cut off", () =>

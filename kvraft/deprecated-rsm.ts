@@ -1,0 +1,160 @@
+// `startRsm` and `makeRsm` of 0.1.0 (39510c9), on top of the `Rsm` class. They keep that release's stored format: each entry is
+// one bare command, and a snapshot is exactly the bytes that the state machine returned.
+
+import { Bulk, InvalidArgumentError, refusal, untilLimit, type CallOptions, type Runtime } from "../runtime/index.js";
+import type { ReplicatedLog as FullLog, Storage } from "../consensus/index.js";
+import { Rsm as RsmCore } from "../service/index.js";
+import type { OnePieceStateMachine, Place, Replicated, ServerOptions } from "../service/index.js";
+
+/** @deprecated Use `startService` and `Client` of "kvraft/service", or `GroupClient` on a node. */
+export interface Rsm<C, R> {
+  /**
+   * Proposes a command and resolves to its result once it is applied on this server. It is never retried.
+   * @throws NotLeaderError, OverloadedError, LeadershipLostError, StoppedError, StateMachineError, TimeoutError, AbortError
+   */
+  submit(command: C, options?: CallOptions): Promise<R>;
+  /** Waits for the read barrier, then returns the result of `query`. */
+  read<T>(query: () => T, options?: CallOptions): Promise<T>;
+  /** The index of the last applied entry. */
+  readonly lastApplied: number;
+  /** Takes a snapshot now and compacts the log. */
+  snapshot(): void;
+  /** Stops this server and rejects all pending calls. */
+  kill(): void;
+}
+
+/** @deprecated Use `Raft` of "kvraft/raft". */
+export interface ReplicatedLog extends Pick<
+  FullLog,
+  "start" | "getState" | "applyCh" | "readBarrier" | "leaderHint" | "onStateChange" | "stateSize" | "kill"
+> {
+  snapshot(index: number, snapshot: Uint8Array): void;
+}
+
+/** @deprecated Use `Storage` of "kvraft/raft". */
+export interface SnapshotStorage extends Storage {
+  readSnapshot(): Uint8Array | null;
+}
+
+/** @deprecated Use `ServiceOptions` of "kvraft/service". */
+export interface StartRsmOptions<C, R> extends Writable<Omit<ServerOptions, "growsWithState">> {
+  stateMachine: OnePieceStateMachine<C, R>;
+}
+
+/** @deprecated Use `ServiceOptions` of "kvraft/service". */
+export interface RsmOptions<C, R> extends Pick<
+  StartRsmOptions<C, R>,
+  "stateMachine" | "maxRaftState" | "runtime" | "maxPendingBytes" | "onFailure"
+> {
+  log: ReplicatedLog;
+  /** The stored snapshot, which the log does not deliver again; null at the first start. */
+  snapshot: Uint8Array | null;
+}
+
+type Writable<T> = { -readonly [K in keyof T]: T[K] };
+
+/** A snapshot is due when the log reaches this fraction of `maxRaftState`, and has grown by half of that since the last one. */
+const SNAPSHOT_FRACTION = 0.75;
+
+class OnePieceRsm<C, R> implements Rsm<C, R> {
+  readonly #core: RsmCore<C, R>;
+  readonly #machine: OnePieceStateMachine<C, R>;
+  readonly #runtime: Runtime;
+  readonly #dueBytes: number;
+  /** The smallest size of the log since the last snapshot. */
+  #baseBytes = 0;
+
+  constructor(options: StartRsmOptions<C, R>) {
+    const { stateMachine, maxRaftState, runtime } = options;
+    if (maxRaftState !== -1 && !(maxRaftState > 0)) {
+      throw new InvalidArgumentError(
+        `maxRaftState must be a number of bytes, or -1 for no snapshots, not ${maxRaftState}`,
+      );
+    }
+    this.#machine = stateMachine;
+    this.#runtime = runtime;
+    this.#dueBytes = maxRaftState === -1 ? Infinity : maxRaftState * SNAPSHOT_FRACTION;
+    const replicated: Replicated<C, R> = {
+      apply: (command, position) => this.#apply(command, position),
+      snapshot: () => [stateMachine.snapshot()],
+      restore: (parts) => stateMachine.restore(parts.take()),
+    };
+    // The core's own snapshots are turned off, because they are asynchronous and framed.
+    this.#core = new RsmCore(replicated, { ...options, maxRaftState: -1 });
+  }
+
+  get log(): FullLog {
+    return this.#core.log;
+  }
+
+  get lastApplied(): number {
+    return this.#core.lastApplied;
+  }
+
+  submit(command: C, options?: CallOptions): Promise<R> {
+    if (options === undefined) return this.#core.submit(command);
+    const refused = this.#core.failure ?? refusal("submit", options);
+    if (refused !== undefined) return Promise.reject(refused);
+    return untilLimit(this.#runtime.clock, "submit", options, this.#core.submit(command));
+  }
+
+  read<T>(query: () => T, options?: CallOptions): Promise<T> {
+    return this.#core.read(query, options);
+  }
+
+  snapshot(): void {
+    if (this.#core.failure !== null) throw this.#core.failure;
+    this.#compact(this.lastApplied);
+  }
+
+  kill(): void {
+    this.#core.kill();
+  }
+
+  #apply(command: C, position: Place): R {
+    const result = this.#machine.apply(command, position);
+    const bytes = this.log.stateSize();
+    this.#baseBytes = Math.min(this.#baseBytes, bytes);
+    if (bytes >= Math.max(this.#dueBytes, this.#baseBytes + this.#dueBytes / 2)) this.#compact(position.index);
+    return result;
+  }
+
+  #compact(index: number): void {
+    const state: unknown = this.#machine.snapshot();
+    if (!(state instanceof Uint8Array)) {
+      // The error below reports the mistake; a rejection of this promise must not end the process as well.
+      if (state instanceof Promise) state.catch(() => {});
+      const found = Object.prototype.toString.call(state);
+      throw new InvalidArgumentError(`snapshot() must return a Uint8Array, not ${found}; for parts, use startService`);
+    }
+    this.log.snapshot(index, state);
+    this.#baseBytes = this.log.stateSize();
+  }
+}
+
+/**
+ * Starts one server of a replicated log with `stateMachine` on it. Register `raft.service` with the server's RPC layer.
+ * @deprecated Use `startService` of "kvraft/service", which adds sessions and retries, and reads the same stored data.
+ */
+export function startRsm<C, R>(options: StartRsmOptions<C, R>): { rsm: Rsm<C, R>; raft: FullLog } {
+  const rsm = new OnePieceRsm(options);
+  return { rsm, raft: rsm.log };
+}
+
+/**
+ * Puts `stateMachine` on a running log and consumes its `applyCh`.
+ * @throws StateMachineError if `snapshot` cannot be restored. The log is stopped then.
+ * @deprecated Use `startService` of "kvraft/service" with the option `engine`.
+ */
+export function makeRsm<C, R>({ log, snapshot, ...options }: RsmOptions<C, R>): Rsm<C, R> {
+  // The log exists already, so the core needs no peers, and only the snapshot from its storage.
+  const stored = snapshot && { index: 0, about: [], data: new Bulk([snapshot]) };
+  const persister: Pick<Storage, "load"> = { load: () => ({ head: null, rows: [], snapshot: stored }) };
+  const running = { servers: [], me: 0, persister: persister as Storage, engine: () => log as FullLog };
+  try {
+    return new OnePieceRsm({ ...options, ...running });
+  } catch (error) {
+    log.kill();
+    throw error;
+  }
+}

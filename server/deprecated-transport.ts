@@ -1,0 +1,122 @@
+// `listen` and `connectTo` as "kvraft/server" exports them: those of transport/, plus the group options of 0.1.0 (39510c9).
+// A group is a prefix of the method name, as on a node (see group-routes.ts).
+
+import { InvalidArgumentError, type CallOptions } from "../runtime/index.js";
+import type { Server } from "../labrpc/index.js";
+import * as transport from "../transport/index.js";
+import { groupServices, type Offering } from "./group-routes.js";
+
+export interface ListenOptions extends Omit<transport.ListenOptions, "server"> {
+  /** The services that callers reach by "Service.Method": one server for all, or one for each role. Required without `groups`. */
+  server?: transport.ListenOptions["server"];
+  /** @deprecated Use `server`, with a distinct name for each service. */
+  groups?: Readonly<Record<string, Server | { readonly peer: Server; readonly client: Server }>>;
+}
+
+export interface ConnectOptions extends transport.ConnectOptions {
+  /** @deprecated Leave it out and call "group/Service.Method", or "Service.Method" if the other side listens with `server`. */
+  group?: string;
+}
+
+export interface TcpEnd extends transport.TcpEnd {
+  /**
+   * Returns an end to another group over the same connections, which stay open until all their ends are closed.
+   * @deprecated Call "group/Service.Method" on an end without a group.
+   */
+  forGroup(group: string): TcpEnd;
+}
+
+interface ConnectionInfo extends transport.ConnectionInfo {
+  /** @deprecated Use `name`. This is "" for a client. */
+  readonly nodeId: string;
+}
+
+export interface TransportServer extends transport.TransportServer {
+  /** Returns the connections that have finished their handshake. A peer that sends bulk data has two. */
+  connections(): ConnectionInfo[];
+}
+
+/**
+ * Listens, and serves labrpc services to callers that prove to belong to the cluster.
+ * @throws InvalidArgumentError for wrong options; UnsafeBindError (UNSAFE_BIND) for an address that other machines can reach
+ * without tls, secret or `allowUnauthenticated`; ListenError (LISTEN_FAILED) if the address cannot be bound.
+ */
+export async function listen({ groups, server, ...options }: ListenOptions): Promise<TransportServer> {
+  if (groups !== undefined && server !== undefined) {
+    throw new InvalidArgumentError("both server and groups are given; leave groups out");
+  }
+  const services = groups === undefined ? (server as transport.ListenOptions["server"]) : routerOf(groups);
+  const listening = await transport.listen({ ...options, server: services });
+  const current = listening.connections.bind(listening);
+  const connections = (): ConnectionInfo[] =>
+    current().map((info) => ({ ...info, nodeId: info.role === "peer" ? info.name : "" }));
+  return Object.assign(listening, { connections }) as TransportServer;
+}
+
+function routerOf(groups: NonNullable<ListenOptions["groups"]>): transport.ListenOptions["server"] {
+  const offerings = new Map<string, Offering>();
+  for (const [name, group] of Object.entries(groups)) {
+    transport.checkName("a group's name", name);
+    offerings.set(name, { servers: "accept" in group ? { peer: group, client: group } : group });
+  }
+  if (offerings.size === 0) throw new InvalidArgumentError("groups must name at least one labrpc Server");
+  return { peer: groupServices(offerings, "peer"), client: groupServices(offerings, "client") };
+}
+
+/** A reference-counted view of one transport end, whose calls go to one group or to none. */
+class SharedEnd implements TcpEnd {
+  readonly #inner: transport.TcpEnd;
+  /** The open ends that share `#inner`. */
+  readonly #open: Set<SharedEnd>;
+  readonly #group: string | undefined;
+
+  constructor(inner: transport.TcpEnd, open: Set<SharedEnd>, group: string | undefined) {
+    this.#inner = inner;
+    this.#open = open.add(this);
+    this.#group = group;
+  }
+
+  call<Reply = unknown>(method: string, args: unknown): Promise<Reply | null> {
+    if (!this.#open.has(this)) return Promise.resolve(null);
+    return this.#inner.call(this.#group === undefined ? method : `${this.#group}/${method}`, args);
+  }
+
+  forGroup(group: string): TcpEnd {
+    transport.checkName("group", group);
+    if (this.#open.has(this)) return new SharedEnd(this.#inner, this.#open, group);
+    throw new transport.DisconnectedError("this end was closed; take the group from one that is open");
+  }
+
+  ready(options?: CallOptions): Promise<void> {
+    if (this.#open.has(this)) return this.#inner.ready(options);
+    return Promise.reject(new transport.DisconnectedError("this end was closed"));
+  }
+
+  state(): transport.EndState {
+    const state = this.#inner.state();
+    return this.#open.has(this) ? state : { ...state, status: "closed" };
+  }
+
+  about(): ReturnType<transport.TcpEnd["about"]> {
+    return this.#inner.about();
+  }
+
+  close(): Promise<void> {
+    this.#open.delete(this);
+    return this.#open.size === 0 ? this.#inner.close() : Promise.resolve();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+/**
+ * Returns a ClientEnd to one server. It connects at once, and reconnects with backoff whenever the connection is lost; `state()`,
+ * `ready()` and the logger report on that.
+ * @throws InvalidArgumentError for wrong options.
+ */
+export function connectTo({ group, ...options }: ConnectOptions): TcpEnd {
+  if (group !== undefined) transport.checkName("group", group);
+  return new SharedEnd(transport.connectTo(options), new Set(), group);
+}

@@ -1,0 +1,97 @@
+// Support for state machines in the shape of 0.1.0 (39510c9), whose snapshot is one Uint8Array instead of a list of parts.
+// Both shapes have the same method names, and `query` tells nothing: JavaScript allows it to be missing from a current machine,
+// and an old one may have a method of that name. So the shape is taken from what `snapshot()` returns. If a restore comes before
+// the first snapshot, `snapshot()` is called once to find out. One-piece snapshots are stored as a single part, so a machine can
+// move to the current shape and keep its data.
+
+import { InvalidArgumentError } from "../runtime/index.js";
+import type { Place, StateMachine } from "./state-machine.js";
+
+/**
+ * A state machine whose snapshot is a single byte string.
+ * @deprecated Use `StateMachine` of "kvraft/service": return `[bytes]` from `snapshot`, take `[bytes]` in `restore`, and add `query`.
+ */
+export interface OnePieceStateMachine<C, R> {
+  apply(command: C, context: Place): R;
+  /** Returns the whole state, synchronously. */
+  snapshot(): Uint8Array;
+  /** Replaces the whole state. */
+  restore(snapshot: Uint8Array): void;
+}
+
+type Machine = Pick<StateMachine<never, unknown>, "apply" | "snapshot" | "restore" | "hasStableSnapshots">;
+
+/** "unknown" means that `snapshot()` threw, as it may while the state is still empty. */
+type Shape = "one piece" | "parts" | "unknown";
+
+const shapes = new WeakMap<Machine, Shape>();
+
+/** Takes a snapshot of a machine of either shape. */
+export function snapshotOf(machine: Machine): Iterable<Uint8Array> {
+  const snapshot = machine.snapshot();
+  const isOnePiece = snapshot instanceof Uint8Array;
+  shapes.set(machine, isOnePiece ? "one piece" : "parts");
+  return isOnePiece ? [snapshot] : snapshot;
+}
+
+/**
+ * Restores a machine of either shape.
+ * @throws InvalidArgumentError if the snapshot does not fit the shape, or if the shape cannot be determined.
+ */
+export function restoreInto(machine: Machine, parts: Iterable<Uint8Array>): void | Promise<void> {
+  const shape = shapeOf(machine);
+  const assumed = assumedShapeOf(machine);
+  const restoring = machine.restore(assumed === "parts" ? parts : (onlyPart(parts) as never));
+  if (shape !== "unknown") return restoring;
+  if (restoring instanceof Promise) return restoring.then(() => confirmShape(machine, assumed));
+  confirmShape(machine, assumed);
+}
+
+/**
+ * Returns whether each command must get its own log entry. 0.1.0 (39510c9) did not batch commands, so an old machine that takes
+ * the context of `apply` may use `index` as the id of a command.
+ */
+export function needsUniqueIndexes(machine: Machine): boolean {
+  // The length is 0 for `apply(...args)`, which may read the context too.
+  return machine.apply.length !== 1 && assumedShapeOf(machine) === "one piece";
+}
+
+function assumedShapeOf(machine: Machine): Shape {
+  const shape = shapeOf(machine);
+  if (shape !== "unknown") return shape;
+  return "query" in machine ? "parts" : "one piece";
+}
+
+function shapeOf(machine: Machine): Shape {
+  // Only the current shape has this property. A stable snapshot may hold resources until it is read, so it is never probed.
+  if (machine.hasStableSnapshots !== undefined && !shapes.has(machine)) return "parts";
+  return shapes.get(machine) ?? probe(machine);
+}
+
+function probe(machine: Machine): Shape {
+  try {
+    const snapshot = snapshotOf(machine);
+    // An asynchronous snapshot() is an error in both shapes, which the first real snapshot reports.
+    if (snapshot instanceof Promise) snapshot.catch(() => {});
+  } catch {
+    shapes.set(machine, "unknown");
+  }
+  return shapes.get(machine) as Shape;
+}
+
+function confirmShape(machine: Machine, assumed: Shape): void {
+  if (probe(machine) === assumed) return;
+  const given = assumed === "parts" ? "a list of parts" : "one Uint8Array";
+  throw new InvalidArgumentError(
+    `restore() was given ${given}, but snapshot() does not return that; let snapshot() work on an empty state, ` +
+      `or set hasStableSnapshots to false if restore() takes a list of parts`,
+  );
+}
+
+function onlyPart(parts: Iterable<Uint8Array>): Uint8Array {
+  const all = [...parts];
+  if (all.length <= 1) return all[0] ?? new Uint8Array(0);
+  throw new InvalidArgumentError(
+    `the snapshot has ${all.length} parts, but this state machine takes one Uint8Array; run the state machine that wrote it`,
+  );
+}
