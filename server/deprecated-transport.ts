@@ -50,7 +50,9 @@ export async function listen({ groups, server, ...options }: ListenOptions): Pro
   const current = listening.connections.bind(listening);
   const connections = (): ConnectionInfo[] =>
     current().map((info) => ({ ...info, nodeId: info.role === "peer" ? info.name : "" }));
-  return Object.assign(listening, { connections }) as TransportServer;
+  return Object.assign<Omit<TransportServer, "connections">, Pick<TransportServer, "connections">>(listening, {
+    connections,
+  });
 }
 
 function routerOf(groups: NonNullable<ListenOptions["groups"]>): transport.ListenOptions["server"] {

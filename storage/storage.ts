@@ -1,4 +1,4 @@
-import { assert, type Bulk, type DiskLock, type Runtime } from "../runtime/index.js";
+import { assert, concatBytes, type Bulk, type DiskLock, type Runtime } from "../runtime/index.js";
 import { Contents, sizeOfRow } from "./contents.js";
 import { DiskFailedError, DiskFullError, StorageClosedError } from "./errors.js";
 import type { Directory } from "./files.js";
@@ -67,6 +67,11 @@ export interface DurableStorage extends Storage, AsyncDisposable {
   readonly recovery: RecoveryReport;
   readonly health: StorageHealth;
   stats(): StorageStats;
+  /**
+   * Returns a copy of the snapshot that was found at opening, or null. Call it before the first write.
+   * @deprecated Use `load().snapshot`.
+   */
+  readSnapshot(): Uint8Array | null;
   /** Ends when all that waits is durable, or has failed; the directory is free then. Later writes fail. */
   close(): Promise<void>;
 }
@@ -150,6 +155,11 @@ export class WalStorage implements DurableStorage {
   load(): StoredState {
     assert(this.#loaded !== null, "storage is loaded once, before the first write");
     return this.#loaded;
+  }
+
+  readSnapshot(): Uint8Array | null {
+    const { snapshot } = this.load();
+    return snapshot && concatBytes(snapshot.data.parts);
   }
 
   stateSize(): number {
