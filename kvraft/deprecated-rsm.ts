@@ -38,6 +38,7 @@ export interface SnapshotStorage extends Storage {
 
 /** @deprecated Use `ServiceOptions` of "kvraft/service". */
 export interface StartRsmOptions<C, R> extends Writable<Omit<ServerOptions, "growsWithState">> {
+  persister: SnapshotStorage;
   stateMachine: OnePieceStateMachine<C, R>;
 }
 
@@ -150,7 +151,7 @@ export function makeRsm<C, R>({ log, snapshot, ...options }: RsmOptions<C, R>): 
   // The log exists already, so the core needs no peers, and only the snapshot from its storage.
   const stored = snapshot && { index: 0, about: [], data: new Bulk([snapshot]) };
   const persister: Pick<Storage, "load"> = { load: () => ({ head: null, rows: [], snapshot: stored }) };
-  const running = { servers: [], me: 0, persister: persister as Storage, engine: () => log as FullLog };
+  const running = { servers: [], me: 0, persister: persister as SnapshotStorage, engine: () => log as FullLog };
   try {
     return new OnePieceRsm({ ...options, ...running });
   } catch (error) {
