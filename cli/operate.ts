@@ -1,9 +1,8 @@
 import type { Command } from "commander";
 
 import { InvalidArgumentError, readText, realRuntime, setting, whole, yesOrNo } from "../runtime/index.js";
-import { CLUSTER_VERSION } from "../service/index.js";
 import { checkReadiness } from "../server/readiness.js";
-import { RELEASE, UNREPORTED_RELEASE } from "../server/release.js";
+import { CLUSTER_VERSION, RELEASE, UNREPORTED_RELEASE } from "../server/release.js";
 import { USERS_GROUP } from "../server/settings.js";
 import { fullness, NEARLY_FULL, notReady, type GroupStatus, type NodeStatus } from "../server/status.js";
 import type { Sample } from "../server/load.js";
@@ -43,7 +42,7 @@ export function operateCommands(program: Command, outside: Outside): void {
       return {
         json: last,
         text: describe(last),
-        isNo: !last.every(({ status: node }) => node !== null && notReady(node).length === 0),
+        isNo: !last.every(({ status: each }) => each !== null && notReady(each).length === 0),
       };
     }
     const readiness = await checkReadiness(() => client.status(limits), realRuntime().clock);

@@ -169,7 +169,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   #sampleLag(): LeaderCommit | null {
-    const latest = this.#core.state.leaderCommit?.() ?? null;
+    const latest = this.#core.leaderCommit?.() ?? null;
     this.#lag.update(latest, this.#channel.appliedIndex);
     return latest;
   }

@@ -1,5 +1,6 @@
 import type { Bulk } from "../runtime/index.js";
 import type {
+  LeaderCommit,
   Message,
   ReplicaCore,
   ReplicaEffect,
@@ -72,6 +73,10 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
 
   describe(): ServerStatus {
     return this.#core.describe();
+  }
+
+  leaderCommit(): LeaderCommit | null {
+    return this.#core.leaderCommit?.() ?? null;
   }
 
   deadline(): number {

@@ -4,7 +4,7 @@ import { KvraftError, untilLimit, type Disk, type Runtime, type TimerHandle } fr
 import { makeService, Server, type ClientEnd, type Handler, type Service } from "../labrpc/index.js";
 import { Members } from "../consensus/index.js";
 import { Persister, type Raft, type RaftConfig, type StorageWrite } from "../raft/index.js";
-import { startKVServer, type KVServer, type KVServerStatus, type Question, type WriteOp } from "../kvraft/index.js";
+import { startKVServer, type KVServer, type Question, type WriteOp } from "../kvraft/index.js";
 import { startService } from "../service/index.js";
 import type {
   ClusterView,
@@ -20,11 +20,12 @@ import type { Gate } from "./admission.js";
 import { watchDisk } from "./disk-watch.js";
 import type { Engine } from "./engines.js";
 import { forwarding } from "./forward.js";
+import { describeRecovery, diskStatus, replicaStatus, storeStatus } from "./group-status.js";
 import { localEnd } from "./local-end.js";
 import { GroupWatch, timedDisk, type GroupObserver, type GroupWatcher } from "./observer.js";
 import type { GroupStatus } from "./status.js";
 import { openStorage, sizeOfRow, withWrite } from "../storage/index.js";
-import type { DurableStorage, LogWitness, RecoveryReport, Storage } from "../storage/index.js";
+import type { DurableStorage, LogWitness, Storage } from "../storage/index.js";
 import type { Logger } from "../transport/index.js";
 
 /**
@@ -290,41 +291,18 @@ export class Group {
   }
 
   status(): GroupStatus {
-    const raft = this.raft.status();
-    const store = this.kv?.status();
+    const { failure, kv, service } = this;
+    const { reads, writes } = this.#answered;
+    const isMeasured = kv !== null && this.#options.observer !== undefined;
     return {
-      kind: this.kv === null ? "custom" : "kv",
-      failure: this.failure?.message ?? null,
-      role: raft.role,
-      isSettled: raft.isSettled,
-      isCaughtUp: this.service.isCaughtUp,
-      clusterVersion: this.service.versions.cluster,
-      rules: Math.max(this.service.versions.rules, 1),
-      term: raft.term,
-      leader: raft.killed ? null : raft.leader,
-      votedFor: raft.votedFor,
-      commitIndex: raft.commitIndex,
-      appliedIndex: raft.appliedIndex,
-      durableIndex: raft.durableIndex,
-      firstIndex: raft.lastIncludedIndex + 1,
-      lastIndex: raft.lastIndex,
-      lastTerm: raft.lastTerm,
-      logBytes: this.raft.stateSize(),
-      snapshotIndex: raft.lastIncludedIndex,
+      kind: kv === null ? "custom" : "kv",
+      failure: failure?.message ?? null,
+      ...replicaStatus(service),
       snapshotBytes: this.#durable?.stats().snapshotBytes ?? this.#memory?.snapshotSize() ?? 0,
-      followers: raft.followers,
-      disk: this.#durable && this.#diskStatus(this.#durable),
-      store: store === undefined ? null : storeStatus(store),
-      answered: this.kv === null || this.#options.observer === undefined ? null : this.#answeredFigures(),
+      disk: this.#durable && diskStatus(this.#durable, this.#options.dir as string),
+      store: kv && storeStatus(kv.status()),
+      answered: isMeasured ? { reads: reads.figures(), writes: writes.figures() } : null,
     };
-  }
-
-  #answeredFigures(): GroupStatus["answered"] {
-    return { reads: this.#answered.reads.figures(), writes: this.#answered.writes.figures() };
-  }
-
-  #diskStatus(durable: DurableStorage): GroupStatus["disk"] {
-    return { ...durable.stats(), dir: this.#options.dir as string, recovered: describeRecovery(durable.recovery) };
   }
 
   /** Takes part in nothing any more; `error` says why. */
@@ -448,19 +426,6 @@ function bytesOf({ rows }: StorageWrite): number {
   let bytes = 0;
   for (const row of rows) if (row !== undefined) bytes += sizeOfRow(row);
   return bytes;
-}
-
-function storeStatus({ keys, bytes, historyBytes, limits, revision, sessions }: KVServerStatus): GroupStatus["store"] {
-  const maxBytes = limits.stateBytes === Infinity ? null : limits.stateBytes;
-  const maxKeys = limits.keys === Infinity ? null : limits.keys;
-  return { keys, maxKeys, bytes, maxBytes, historyBytes, revision, sessions };
-}
-
-function describeRecovery({ cut, lostSnapshot }: RecoveryReport): string | null {
-  const parts: string[] = [];
-  if (cut !== null) parts.push(`cut ${cut.bytes} bytes of an interrupted write off ${cut.file} (${cut.reason})`);
-  if (lostSnapshot) parts.push("a snapshot was on its way from another server, which will send it again");
-  return parts.length === 0 ? null : parts.join("; ");
 }
 
 export function groupDirectory(dataDir: string, id: number, group: string): string {

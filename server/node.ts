@@ -5,7 +5,7 @@ import type { CallOptions, Disk, Runtime, Sockets } from "../runtime/index.js";
 import { Server } from "../labrpc/index.js";
 import { Members } from "../consensus/index.js";
 import type { Clerk } from "../kvraft/index.js";
-import { CLUSTER_VERSION, type StateLimits } from "../service/index.js";
+import { CLUSTER_VERSION } from "../service/index.js";
 import { makeNodeService, makePeerService } from "./admin.js";
 import { Gate } from "./admission.js";
 import { Access } from "./access.js";
@@ -26,6 +26,7 @@ import { OwnClients } from "./own-clients.js";
 import { addressText, Peers } from "./peers.js";
 import { RELEASE } from "./release.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "./settings.js";
+import { stateLimitsOf } from "./state-limits.js";
 import type { NodeStatus } from "./status.js";
 import { UserBook, type UserCommand, type UserRecord } from "./users.js";
 import { nodeDisk } from "../storage/index.js";
@@ -37,8 +38,6 @@ const CLERK_CLOSE_MS = 500;
 const DISK_CLOSE_MS = 5000;
 /** Of an operator's question that needs a leader. */
 const LIMIT = { timeoutMs: 5000 };
-/** The state may take this part of the heap. The rest is for the log, for messages, and for what waits to be collected. */
-const STATE_PART = 1 / 3;
 
 /** One node of a cluster, in this process. Close it, or the process does not end. */
 export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable {
@@ -313,7 +312,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       maxPendingBytes,
       maxFrameBytes: resolveLimits(this.#limits).maxFrameBytes,
       maxSessions,
-      limits: this.#limitsOfState,
+      limits: stateLimitsOf(this.#config, this.#runtime),
       maxClusterVersion: this.#config.maxClusterVersion,
       clusterView: this.#clusterView,
       dir: enableDataPersistence ? groupDirectory(dataDir, myid, group) : null,
@@ -328,17 +327,6 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       logger: this.#logger,
       listener: this.#listener,
     });
-  }
-
-  get #limitsOfState(): StateLimits {
-    const { maxValueBytes: valueBytes, maxStateBytes, maxKeys: keys = Infinity, maxHistoryBytes } = this.#config;
-    const { heapBytes = Infinity } = this.#runtime;
-    return {
-      valueBytes,
-      stateBytes: maxStateBytes ?? Math.floor(heapBytes * STATE_PART),
-      keys,
-      historyBytes: maxHistoryBytes,
-    };
   }
 
   #listen(joining: Joining): Promise<TransportServer> {

@@ -1,3 +1,5 @@
+export { CLUSTER_VERSION } from "../service/index.js";
+
 /** The version of this package. A test compares it with package.json. */
 export const RELEASE = "0.2.0";
 

@@ -28,14 +28,8 @@ export { Lanes } from "./lanes.js";
 export { Status, type Reply } from "./messages.js";
 export { joinParts, SnapshotParts, splitParts } from "./parts.js";
 export { DEFAULT_MAX_PENDING_BYTES, Rsm, type MakeLog, type ServerOptions } from "./rsm.js";
-export {
-  DEFAULT_MAX_SESSIONS,
-  ReplicatedService,
-  startService,
-  type Guard,
-  type ReadMode,
-  type ServiceOptions,
-} from "./server.js";
+export { DEFAULT_MAX_SESSIONS, ReplicatedService, startService } from "./server.js";
+export type { Guard, ReadMode, ServiceOptions } from "./options.js";
 export { Sessions, type Answers, type OldFormat, type SessionRow } from "./sessions.js";
 export { NO_LIMITS } from "./state-machine.js";
 export type { ApplyContext, Place, Replicated, StateLimits, StateMachine } from "./state-machine.js";

@@ -3,7 +3,6 @@ import {
   InvalidArgumentError,
   isCount,
   Numbered,
-  whole,
   type CallOptions,
   type Clock,
 } from "../runtime/index.js";
@@ -16,65 +15,16 @@ import { clusterTag, END_SESSION, EntryKind, parseFields, parseList, parseReques
 import type { Check, Entry, Proof, RequestArgs, Slot } from "./entries.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "./errors.js";
 import { LEAVE, Method, Status, type Denial, type Reply } from "./messages.js";
+import { maxVersionsOf, type Guard, type ServiceOptions } from "./options.js";
 import { Questions } from "./questions.js";
-import { Rsm, type ServerOptions } from "./rsm.js";
+import { Rsm } from "./rsm.js";
 import { SessionQueue } from "./session-queue.js";
 import { SESSION_IDLE_MS, Sessions } from "./sessions.js";
-import type { Answers, OldFormat } from "./sessions.js";
+import type { Answers } from "./sessions.js";
 import { NO_LIMITS, writtenLimits } from "./state-machine.js";
-import type { Replicated, StateLimits, StateMachine } from "./state-machine.js";
+import type { StateLimits, StateMachine } from "./state-machine.js";
 import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader, versionTooLow } from "./versions.js";
-import type { ClusterView, Versions } from "./versions.js";
-
-/**
- * How questions are made linearizable: "barrier" asks a majority whether this server still leads (dissertation §6.4), "log"
- * gives them an entry in the log, which costs a disk write everywhere.
- */
-export type ReadMode = "barrier" | "log";
-
-/** Says why a caller may not send something; null: it may. The leader asks. */
-export interface Guard<C, Q> {
-  /** False while the caller's permissions may be out of date. The server then tells it to try again. Default: true. */
-  canJudge?(caller: Caller): boolean;
-  command(caller: Caller, command: C): string | null;
-  question(caller: Caller, question: Q): string | null;
-}
-
-export interface ServiceOptions<C, R, Q, A> extends ServerOptions {
-  /** Of the RPC service: its clients must give the same. */
-  readonly name: string;
-  readonly stateMachine: StateMachine<C, R, Q, A>;
-  /** Default "barrier". */
-  readonly readMode?: ReadMode;
-  /** How many clients can write at a time; others take turns with them. Default 10,000. */
-  readonly maxSessions?: number;
-  /** A client that has written nothing for so long gives way to another. The same on all servers. Default 30 s. */
-  readonly sessionIdleMs?: number;
-  /** How large the state may get. Default: no limits, but for those of the machine. */
-  readonly limits?: StateLimits;
-  /**
-   * Whether the state machine can take what a client sends. A command at which `apply` throws stops all servers, so check
-   * here what strangers can send. Default: everything.
-   */
-  readonly isCommand?: Check;
-  readonly isQuestion?: Check;
-  /** Default: whoever reaches the service may send it everything. */
-  readonly guard?: Guard<C, Q> | undefined;
-  /**
-   * The newest state machine version that this server supports. Raise it with every change to what `apply` does, and let `apply`
-   * follow `context.rules`. It takes effect once all servers support it. Default 1.
-   */
-  readonly rules?: number;
-  /** Holds the state machine version at this value or below, so that a server can go back to older code. */
-  readonly maxRules?: number | undefined;
-  /** Holds the cluster version at this value or below, so that a server can go back to an older release. */
-  readonly maxClusterVersion?: number | undefined;
-  /** Given by a node whose groups share one cluster version. */
-  readonly clusterView?: ClusterView;
-  readonly old?: OldFormat<C>;
-  /** Puts something around the replicated state that watches it: every call must go through unchanged. */
-  readonly watch?: (state: Replicated<Entry<C>, Answers>) => Replicated<Entry<C>, Answers>;
-}
+import type { Versions } from "./versions.js";
 
 export const DEFAULT_MAX_SESSIONS = 10_000;
 /** A healthy server answers a version poll within this time, or within an election timeout if that is longer. */
@@ -469,15 +419,6 @@ export class ReplicatedService<C, R, Q, A> {
     throw error;
   }
 }
-
-/** Returns the highest versions that a server supports and is allowed to use. @throws InvalidArgumentError */
-function maxVersionsOf(options: Pick<ServiceOptions<never, never, never, never>, VersionOption>): Versions {
-  const { rules = FIRST_RULES, maxRules = rules, maxClusterVersion = CLUSTER_VERSION } = options;
-  for (const [name, value] of Object.entries({ rules, maxRules, maxClusterVersion })) whole(1)(value, name);
-  return { cluster: Math.min(maxClusterVersion, CLUSTER_VERSION), rules: Math.min(maxRules, rules) };
-}
-
-type VersionOption = "rules" | "maxRules" | "maxClusterVersion";
 
 /**
  * Starts one server of a replicated service from what its persister holds.

@@ -192,10 +192,10 @@ describe("kv server: the RPCs", () => {
       for (const readMode of ["barrier", "log"] as const) {
         const cluster = kvCluster(runtime, 1, { readMode });
         await cluster.leader();
-        await eventually(runtime, () => cluster.node(0).raft.status().commitIndex === 1);
+        await eventually(runtime, () => cluster.node(0).raft.status().commitIndex === 2);
         const { lastIndex } = cluster.node(0).raft.status();
         expect(await call(cluster, 0, "Ask", [["x"]])).toEqual([Status.ok, 0, [null]]);
-        expect(cluster.node(0).raft.status().lastIndex - lastIndex).toBe(readMode === "log" ? 3 : 0);
+        expect(cluster.node(0).raft.status().lastIndex - lastIndex).toBe(readMode === "log" ? 2 : 0);
         cluster.shutdownAll();
       }
     }));

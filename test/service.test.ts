@@ -101,6 +101,7 @@ class Sum implements StateMachine<number, number, number | "fail", number> {
 
 interface SumNode extends Pick<ReplicatedService<number, number, number, number>, "raft" | "service" | "kill"> {
   readonly sum: Sum;
+  rules(): number;
 }
 
 function sumNode(
@@ -119,7 +120,7 @@ function sumNode(
     rules,
     onFailure,
   });
-  return { raft: node.raft, service: node.service, sum, kill: () => node.kill() };
+  return { raft: node.raft, service: node.service, sum, rules: () => node.versions.rules, kill: () => node.kill() };
 }
 
 const clientOf = (cluster: ServiceCluster<SumNode>): Client<number, number, number | "fail", number> =>
@@ -228,12 +229,8 @@ describe("rules", () => {
       versions[2] = 2;
       cluster.shutdown(2);
       cluster.start(2);
-      // The next client that comes finds out that all know the new rules.
       const client = clientOf(cluster);
-      await eventually(runtime, () => {
-        void clientOf(cluster).submit(0);
-        return cluster.nodes.every((node) => node!.raft.status().commitIndex > 6);
-      });
+      await eventually(runtime, () => cluster.nodes.every((node) => node!.rules() === 2));
       const before = await client.ask(0);
       expect(await client.submit(1)).toBe(before + 2);
       cluster.shutdownAll();

@@ -4,6 +4,7 @@ import { isSpare, rest } from "./rest.js";
 import type { ServerState } from "./server-state.js";
 import {
   EntryType,
+  type LeaderCommit,
   type Message,
   type ReplicaCore,
   type ReplicaEffect,
@@ -104,6 +105,19 @@ export class ServerCore<
         inflightBytes: progress.inflightBytes,
         active: state.isActive(progress),
       })),
+    };
+  }
+
+  leaderCommit(): LeaderCommit | null {
+    const { state } = this;
+    const { commitIndex, log } = state;
+    if (state.leader === null) return null;
+    // A new leader's commit index may be too low until it has committed an entry of its own term.
+    const term = commitIndex > log.lastIncludedIndex ? log.entryAt(commitIndex).term : log.lastIncludedTerm;
+    if (term !== state.term) return null;
+    return {
+      index: Math.max(commitIndex, state.knownCommit),
+      at: state.isLeader() ? state.now : state.lastLeaderContact,
     };
   }
 

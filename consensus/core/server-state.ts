@@ -11,7 +11,6 @@ import { IncomingSnapshot } from "./snapshots.js";
 import type {
   CoreOptions,
   Entry,
-  LeaderCommit,
   Message,
   ReplicaEffect,
   ReplicaState,
@@ -153,15 +152,6 @@ export abstract class ServerState<
       if (bytes >= 0) index--;
     }
     return index;
-  }
-
-  leaderCommit(): LeaderCommit | null {
-    const { commitIndex, log } = this;
-    if (this.leader === null) return null;
-    // A new leader's commit index may be too low until it has committed an entry of its own term.
-    const term = commitIndex > log.lastIncludedIndex ? log.entryAt(commitIndex).term : log.lastIncludedTerm;
-    if (term !== this.term) return null;
-    return { index: Math.max(commitIndex, this.knownCommit), at: this.isLeader() ? this.now : this.lastLeaderContact };
   }
 
   /** Whether the follower has answered within the last election timeout. */

@@ -188,8 +188,6 @@ export interface ReplicaState {
   readonly durableWrite: number;
   readonly log: CommittedEntries;
   isLeader(): boolean;
-  /** The leader's latest commit index. Null without a leader, and until an entry of its term is committed here. */
-  leaderCommit?(): LeaderCommit | null;
 }
 
 /**
@@ -205,6 +203,8 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
   takeEffects(): readonly ReplicaEffect<Q, A>[];
   /** Plain data, which later changes do not touch. */
   describe(): ServerStatus;
+  /** The leader's latest commit index. Null without a leader, and until an entry of its term is committed here. */
+  leaderCommit?(): LeaderCommit | null;
   /** When the next `tick` is due. It may move later without notice, sooner only within a call. */
   deadline(): number;
   step(now: number, event: ReplicaEvent<Q, A>): void;

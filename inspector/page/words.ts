@@ -138,6 +138,7 @@ export function messageGist(run: Run, message: Message): string {
     case "Ask reply":
     case "Register reply":
     case "EndSession reply":
+    case "Rules reply":
       return replyGist(name, Number(field("status")), text("results"));
     case "other":
     case "other reply":

@@ -77,6 +77,8 @@ export const MESSAGE_FIELDS = {
   "TakeOver reply": ["ballot"],
   Ask: ["operations"],
   "Ask reply": ["status", "server", "results"],
+  Rules: ["fromClient"],
+  "Rules reply": ["status", "server", "results"],
 } as const satisfies Readonly<Record<string, readonly string[]>>;
 export type MessageKind = keyof typeof MESSAGE_FIELDS;
 export const MESSAGE_KINDS = Object.keys(MESSAGE_FIELDS) as MessageKind[];

@@ -47,6 +47,8 @@ export function messageContent(kind: number, method: string, payload: unknown, i
         return interner.text(describeRequest(payload[0] as number, payload[2] as number, part as Slot<WriteOp>[]));
       case "results":
         // The only result of a new session is its number.
+        if (name === "Rules reply" && Array.isArray(part))
+          return interner.text(`up to cluster version ${String(part[1])}`);
         if (name === "Register reply" && Array.isArray(part)) return interner.text(`session ${String(part[0])}`);
         return interner.text(describeBody(part));
       default:

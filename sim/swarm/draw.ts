@@ -4,7 +4,7 @@ import { drawFaults } from "./faults.js";
 import { drawClients, MOST_CLIENTS, withRevisedKinds } from "./plan-load.js";
 import type { CorePlan, DiskPlan, EngineName, Fate, Plan } from "./plan.js";
 import type { Range } from "./shape.js";
-import { withUpgrades } from "./upgrades.js";
+import { withUpgrades } from "./plan-upgrades.js";
 import { drawWorld, livenessMs, roomOf, type WorldName } from "./worlds.js";
 
 /** The shipped code takes half of it. */

@@ -12,7 +12,7 @@ import type { LostPart } from "./faults.js";
 import type { Plan } from "./plan.js";
 import type { Program, ProgramWatch } from "./program.js";
 import { slowly, SlowParts, Taking } from "./slow-parts.js";
-import { maxClusterVersionAt } from "./upgrades.js";
+import { maxClusterVersionAt } from "./plan-upgrades.js";
 
 /** A whole-state hash is taken at every so many entries: often enough to compare servers, seldom enough to be cheap. */
 const HASH_EVERY = 32;

@@ -1,5 +1,6 @@
 import type { Clerk } from "../../kvraft/index.js";
 import type { GroupStatus, Logger } from "../../server/index.js";
+import { CLUSTER_VERSION } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { NodeCluster, type NodeClusterOptions } from "../../sim/nodes/index.js";
 
@@ -20,6 +21,7 @@ export function nodeStory(
       await cluster.startAll();
       const { clerk } = cluster.connect();
       await clerk.put("k", "a");
+      await cluster.until(() => cluster.running.every((node) => node.status().clusterVersion === CLUSTER_VERSION));
       await tell(cluster, (await cluster.leader()).id, clerk);
     });
 }

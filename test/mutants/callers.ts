@@ -73,7 +73,7 @@ export const callerMutants: readonly Mutant[] = [
     "clients-operate",
     "a client may hand over leadership, take snapshots and change users",
     ACCESS,
-    'if (caller?.role !== "client") return;',
+    'if (caller === undefined || (!isUser(caller) && caller.role !== "client")) return;',
     "return;",
   ),
   mutant(

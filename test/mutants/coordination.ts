@@ -181,8 +181,8 @@ const transactionMutants: readonly Mutant[] = [
   ]),
   seen("transaction-ignores-absent-keys", "a transaction does not check that a key is still absent", 400, [
     TRANSACTION,
-    "of this.#seen) conditions",
-    "of this.#seen) if (modified > 0) conditions",
+    "this.#seen.set(key, unchanged(key, row));",
+    "if (row !== null) this.#seen.set(key, unchanged(key, row));",
   ]),
   seen("transaction-checks-nothing", "a transaction writes although others have changed what it read", 400, [
     CLERK,

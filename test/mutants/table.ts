@@ -13,6 +13,7 @@ import { revisionMutants } from "./revisions.js";
 import { sharingMutants } from "./sharing.js";
 import { snapshotMutants } from "./snapshots.js";
 import { strangerMutants } from "./strangers.js";
+import { upgradeMutants } from "./upgrades.js";
 import { weightMutants } from "./weight.js";
 
 export const mutants: readonly Mutant[] = [
@@ -29,6 +30,7 @@ export const mutants: readonly Mutant[] = [
   ...callerMutants,
   ...diskMutants,
   ...nodeMutants,
+  ...upgradeMutants,
   ...weightMutants,
   ...registerMutants,
   ...paxosMutants,

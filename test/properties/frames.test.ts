@@ -160,8 +160,8 @@ const refusal = fc.record({ reason: fc.constantFrom("version" as const, "auth" a
 test("a handshake's messages come out as they went in", () => {
   holds(
     fc.property(hello, challenge, welcome, refusal, (a, b, c, { reason, message }) => {
-      expect(decodeHello(encodeHello(a))).toEqual(a);
-      expect(decodeChallenge(encodeChallenge(b))).toEqual(b);
+      expect(decodeHello(encodeHello(a))).toEqual({ ...a, protocol: PROTOCOL_VERSION });
+      expect(decodeChallenge(encodeChallenge(b))).toEqual({ ...b, protocol: PROTOCOL_VERSION });
       expect(decodeWelcome(encodeWelcome(c))).toEqual(c);
       expect(decodeRefusal(encodeRefusal(new RefusedError(reason, message)), "it")).toMatchObject({
         reason,

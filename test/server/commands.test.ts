@@ -6,6 +6,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { startNode } from "../../server/index.js";
 import type { NodeAnswer } from "../../server/index.js";
 import type { LoadFigures } from "../../cli/load.js";
+import { CLUSTER_VERSION, RELEASE } from "../../server/release.js";
 import { kvraft } from "../harness/command-line.js";
 import { addresses, freePorts, scratch, TestNodes } from "../harness/nodes.js";
 import { Authority } from "../transport/certificates.js";
@@ -119,12 +120,19 @@ describe("commands against a cluster", () => {
     const status = await kvraft(["status"], environment);
     expect(status).toMatchObject({ code: 0, err: "" });
     expect(status.out.split("\n")[0]).toMatch(
-      /^node +address +engine +group +role +term +leader +commit +applied +log +snapshot +disk +queue$/,
+      /^node +address +engine +group +role +term +leader +commit +applied +log +snapshot +disk +queue +release +version$/,
     );
     expect(status.out.match(/^\d/gm)).toHaveLength(6);
     expect(status.out).toMatch(/ kv +leader /);
+    expect(status.out).toMatch(new RegExp(` ${RELEASE} +${CLUSTER_VERSION}$`, "m"));
+    const canStop = (id: number, ...flags: string[]) =>
+      kvraft(["status", "--can-stop", String(id), ...flags], environment);
+    expect(await canStop(target)).toMatchObject({ code: 0, out: expect.stringContaining("can be stopped") });
+    expect(await canStop(9)).toMatchObject({ code: 2, err: expect.stringContaining("there is no node 9") });
     await nodes.stop(target);
     await nodes.leader();
+    const refused = await canStop(leader.id, "--json", "--timeout", "300");
+    expect([refused.code, JSON.parse(refused.out)]).toMatchObject([1, { node: leader.id, canStop: false }]);
     const without = await kvraft(["status", "--json", "--timeout", "300"], environment);
     expect(without.code).toBe(1);
     const answers = JSON.parse(without.out) as NodeAnswer[];
