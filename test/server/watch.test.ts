@@ -57,7 +57,7 @@ test("the plots fit into the terminal, the newest value at the right", () => {
 test("the table leaves columns out where a terminal is too narrow", () => {
   const group = { leader: 1, firstIndex: 1, lastIndex: 9, logBytes: 8, snapshotIndex: 0, disk: null, store: null };
   const samples = [sample(1, group), sample(2, group)];
-  expect(tableOf(samples)).toMatch(/^node +address .* snapshot +disk +queue$/m);
+  expect(tableOf(samples)).toMatch(/^node +address .* snapshot +disk +queue +release +version$/m);
   const narrow = tableOf(samples, 80).split("\n");
   expect(narrow[0]).toMatch(/^node +group +role +term +commit +applied +log$/);
   expect(Math.max(...narrow.map(({ length }) => length))).toBeLessThanOrEqual(80);
