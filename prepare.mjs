@@ -1,0 +1,11 @@
+// npm's `prepare` script. To install a package from a git URL, npm clones it, runs `npm install` in the clone and packs the
+// result without running `prepack`, so that `npm install` must build the package.
+//
+// npm also runs `prepare` for `npm ci`, `npm pack` and every `npx kvraft` in a clone. Those need no build here: `prepack`
+// builds, and the other scripts and the `kvraft` command compile what they need.
+import { execSync } from "node:child_process";
+import { existsSync } from "node:fs";
+
+// `npm install --omit=dev` leaves the compiler out.
+const hasCompiler = existsSync("node_modules/typescript");
+if (process.env.npm_command === "install" && hasCompiler) execSync("npm run --silent build", { stdio: "inherit" });
