@@ -1,6 +1,6 @@
 import { fileURLToPath } from "node:url";
 
-import { defineConfig } from "vitest/config";
+import { configDefaults, defineConfig } from "vitest/config";
 
 import { filesOfLabel } from "./test/labels.js";
 
@@ -8,6 +8,8 @@ export default defineConfig({
   test: {
     globalSetup: fileURLToPath(new URL("./test/harness/compiled.ts", import.meta.url)),
     include: [...(filesOfLabel(process.argv.slice(2)) ?? ["test/**/*.test.ts"])],
+    // These need the git history and the npm registry: `npm run test:releases`.
+    exclude: [...configDefaults.exclude, "test/releases/**"],
     // Processes: a simulation forbids the clock and the dice of the process that it runs in, and a run that is stuck can be
     // ended from outside. Each process runs many files, so V8 compiles the simulator once for all of them.
     pool: "forks",

@@ -11,7 +11,7 @@ import { parseNames } from "../../storage/format.js";
 import { Directory } from "../../storage/files.js";
 import { nodeDisk } from "../../storage/index.js";
 import { openSnapshot } from "../../storage/snapshots.js";
-import { Program, type Json, type ProgramOptions } from "./processes.js";
+import { Program, PROGRAM, type Json, type ProgramOptions } from "./processes.js";
 import { until, within } from "./waiting.js";
 
 /** Long: on a busy machine a process takes its time to start. */
@@ -28,7 +28,7 @@ const LAST_LINES = 8;
 export interface ProcessClusterOptions {
   readonly settings?: Partial<NodeConfig>;
   /** What lies between the nodes. */
-  readonly links: Links;
+  readonly links: Pick<Links, "nodes" | "addressesFor">;
   /** Comes before a node's command: it puts the node's data directory into a file system that others see under /proc. */
   readonly starterFor?: ((directory: string) => readonly string[]) | undefined;
   /** Not by `startAll`. */
@@ -49,6 +49,8 @@ export class ProcessCluster {
   readonly nodes: readonly NodeAddress[];
   /** Rejects when something happens that must not: a node ends by itself, two lead the same term. */
   readonly broken: Promise<never>;
+  /** By node id, the script of another build that the node runs from its next start on. */
+  readonly scripts = new Map<number, string>();
   readonly #options: ProcessClusterOptions;
   readonly #running = new Map<number, Program>();
   readonly #claims = new Map<number, number>();
@@ -122,7 +124,8 @@ export class ProcessCluster {
 
   /** A client of all nodes, or of some. Its user closes it. */
   connect(ids: readonly number[] = this.ids): KvClient {
-    return connect({ nodes: this.nodes.filter(({ id }) => ids.includes(id)) });
+    const secret = this.#options.settings?.secret;
+    return connect({ nodes: this.nodes.filter(({ id }) => ids.includes(id)), ...(secret !== undefined && { secret }) });
   }
 
   // ---- processes ----------------------------------------------------------------------------------------------------------
@@ -146,6 +149,7 @@ export class ProcessCluster {
   launch(id: number, flags: readonly string[] = []): Program {
     const starter = this.#options.starterFor?.(this.dataOf(id));
     const options: ProgramOptions = {
+      script: this.scripts.get(id) ?? PROGRAM,
       logFile: this.logOf(id),
       onErrorLine: (line) => this.#heard(id, line),
       ...(starter !== undefined && { starter }),
@@ -169,6 +173,16 @@ export class ProcessCluster {
     for (const program of programs) program.signal("SIGKILL");
     const ends = await within(END_MS, `nodes ${ids.join(", ")} end`, Promise.all(programs.map(({ ended }) => ended)));
     if (ends.some((how) => how !== "SIGKILL")) throw new Error(`killed, they ended with ${ends.join(", ")}`);
+  }
+
+  /** Sends SIGTERM to one node, which must exit with code 0. */
+  async terminate(id: number): Promise<void> {
+    const program = this.running(id);
+    this.#running.delete(id);
+    this.leaderTaken(id);
+    program.signal("SIGTERM");
+    const how = await within(END_MS, `node ${id} ends after SIGTERM`, program.ended);
+    if (how !== 0) throw new Error(`after SIGTERM node ${id} ended with ${how}`);
   }
 
   /** SIGTERM for all that run: they must end well. */

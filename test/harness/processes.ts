@@ -14,6 +14,8 @@ export const PROGRAM = join(root, "dist/cli/main.js");
 export type Json = Readonly<Record<string, unknown>>;
 
 export interface ProgramOptions {
+  /** The script of the `kvraft` command. Default: `PROGRAM`. */
+  readonly script?: string;
   /** What starts the program: it gets the program's command as further arguments, and must become it (exec). */
   readonly starter?: readonly string[];
   /** What it writes to its standard error also goes to the end of this file. */
@@ -36,8 +38,8 @@ export class Program {
   #isOver = false;
 
   constructor(args: readonly string[], options: ProgramOptions = {}) {
-    const { starter = [], logFile, onErrorLine } = options;
-    const [file, ...rest] = [...starter, process.execPath, PROGRAM, ...args, "--json"];
+    const { script = PROGRAM, starter = [], logFile, onErrorLine } = options;
+    const [file, ...rest] = [...starter, process.execPath, script, ...args, "--json"];
     this.process = spawn(file, rest, { stdio: ["ignore", "pipe", "pipe", "ipc"] });
     // The channel is there to break: nothing that comes through it is of interest, nor does it keep the test running.
     this.process.channel?.unref();

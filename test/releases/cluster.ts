@@ -1,0 +1,139 @@
+import { onTestFinished } from "vitest";
+
+import type { ClientOptions, KvClient, NodeConfig, NodeStatus } from "../../server/index.js";
+import { addresses, freePorts } from "../harness/nodes.js";
+import { ProcessCluster } from "../harness/process-cluster.js";
+import type { Program } from "../harness/processes.js";
+import { until } from "../harness/waiting.js";
+import type { Build } from "./build.js";
+
+/** Only a failing test waits this long. */
+export const WAIT_MS = 40_000;
+export const LIMIT = { timeoutMs: WAIT_MS };
+export const SECRET = "the secret of the release tests";
+
+/** Three processes, each of which may run another build. */
+export class MixedCluster extends ProcessCluster {
+  #secret: NodeConfig["secret"];
+  #httpPorts: readonly number[] = [];
+  readonly #launched: Program[] = [];
+  readonly #clients: KvClient[] = [];
+
+  /** Starts no node yet. */
+  static async create(settings: Partial<NodeConfig>): Promise<MixedCluster> {
+    const nodes = await addresses(3);
+    const links = { nodes, addressesFor: () => nodes };
+    const cluster = new MixedCluster({ links, settings: { timeout: 500, ...settings } });
+    cluster.#secret = settings.secret;
+    cluster.#httpPorts = await freePorts(nodes.length);
+    onTestFinished(async ({ task }) => {
+      if (task.result?.state === "fail") console.log(cluster.keep());
+      // The processes have been killed by now, but their last log lines must arrive before the directory is removed.
+      await Promise.all([cluster.closeClients(), ...cluster.#launched.map(({ ended }) => ended)]);
+    });
+    return cluster;
+  }
+
+  override launch(id: number, flags: readonly string[] = []): Program {
+    const program = super.launch(id, ["--http-port", String(this.#httpPorts[id - 1]), ...flags]);
+    this.#launched.push(program);
+    return program;
+  }
+
+  /** Sends a GET request to the node's HTTP server. */
+  async get(id: number, route: string) {
+    const url = `http://127.0.0.1:${this.#httpPorts[id - 1]}${route}`;
+    const response = await fetch(url, { signal: AbortSignal.timeout(WAIT_MS) });
+    const type = response.headers.get("content-type")?.split(";")[0];
+    return { status: response.status, type, body: await response.text() };
+  }
+
+  /** Starts all nodes from one build, and resolves once a leader is elected. */
+  async startWith(build: Build): Promise<void> {
+    for (const id of this.ids) this.scripts.set(id, build.script);
+    await this.startAll();
+  }
+
+  /** Returns a client of that build, which is closed after the test. */
+  clientOf(build: Build, options: Partial<ClientOptions> = {}): KvClient {
+    const secret = this.#secret === undefined ? {} : { secret: this.#secret };
+    const client = build.connect({ nodes: this.nodes, ...secret, ...options });
+    this.#clients.push(client);
+    return client;
+  }
+
+  async closeClients(): Promise<void> {
+    await Promise.all(this.#clients.splice(0).map((client) => client.close()));
+  }
+
+  /** Kills the nodes before it closes the clients, so that no client can release its leases and locks. */
+  async crash(): Promise<void> {
+    await this.kill(...this.ids);
+    await this.closeClients();
+  }
+
+  /** Polls that build's `kvraft status` with these flags until it exits with 0. */
+  async awaitStatus(build: Build, ...flags: readonly string[]): Promise<void> {
+    await retry(`kvraft status ${flags.join(" ")} exits with 0`, async () => {
+      const { exit, stdout, stderr } = await build.run("status", ...flags, "--config", this.configOf(this.ids[0]!));
+      if (exit !== 0) throw new Error(`exit code ${exit}\n${stdout}${stderr}`);
+    });
+  }
+}
+
+/** Calls `attempt` until it resolves. After `WAIT_MS` it throws, with the last failure as the cause. */
+export async function retry(what: string, attempt: () => Promise<unknown>): Promise<void> {
+  let cause: unknown;
+  const succeeds = () =>
+    attempt().then(
+      () => true,
+      (error: unknown) => void (cause = error),
+    );
+  await until(WAIT_MS, what, succeeds).catch((error: Error) => {
+    throw new Error(error.message, { cause });
+  });
+}
+
+/** A transfer can fail while the target catches up, so this retries. */
+export function makeLeader(client: KvClient, id: number): Promise<void> {
+  return retry(`node ${id} leads`, async () => {
+    const leader = await client.transferLeadership(id, { timeoutMs: 5000 });
+    if (leader !== id) throw new Error(`node ${leader} leads`);
+  });
+}
+
+/** Resolves to the status of every node, once all of them answer. */
+export function statuses(client: KvClient): Promise<NodeStatus[]> {
+  return until(WAIT_MS, "all nodes report their status", async () => {
+    const all = (await client.status()).map(({ status }) => status);
+    return all.every((status) => status !== null) && all;
+  });
+}
+
+/** Has these nodes take a snapshot of the client's group, and resolves once the snapshots are on disk. */
+export async function takeSnapshots(client: KvClient, ids: readonly number[]): Promise<void> {
+  for (const id of ids) await client.snapshot(id, LIMIT);
+  await until(WAIT_MS, "the snapshots are saved", async () => {
+    const nodes = (await client.status()).filter(({ id }) => ids.includes(id));
+    return nodes.every(
+      ({ status }) => status && Object.values(status.groups).every(({ disk }) => !disk?.isSavingSnapshot),
+    );
+  });
+}
+
+export async function awaitNewestClusterVersion(client: KvClient): Promise<void> {
+  await until(WAIT_MS, `all nodes are at cluster version ${CLUSTER_VERSION}`, async () =>
+    (await statuses(client)).every(
+      (status) => (status as { clusterVersion?: number }).clusterVersion === CLUSTER_VERSION,
+    ),
+  );
+}
+const CLUSTER_VERSION = process.env["PRE"] ? undefined : 2;
+
+/** Resolves to the code of the error, or to "ok". */
+export function codeOf(call: Promise<unknown>): Promise<string> {
+  return call.then(
+    () => "ok",
+    (error: Error & { code?: string }) => error.code ?? error.message,
+  );
+}

@@ -1,0 +1,101 @@
+import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { basename, join } from "node:path";
+
+import { describe, expect, test } from "vitest";
+
+import { ENGINE_NAMES } from "../../server/settings.js";
+import { readText } from "../harness/documents.js";
+import { addresses, freePorts, scratch } from "../harness/nodes.js";
+import { Build, current, runNode } from "./build.js";
+import { FIRST, RELEASES } from "./releases.js";
+
+const first = Build.of(FIRST);
+
+/** A user's project with one program. Its folder, and thus its data, stays while the installed build changes. */
+class Project {
+  readonly directory = scratch();
+  readonly #args: readonly string[];
+
+  constructor(program: string, ...args: readonly string[]) {
+    this.#args = args;
+    mkdirSync(join(this.directory, "node_modules"));
+    writeFileSync(join(this.directory, "program.mjs"), program);
+  }
+
+  /** Returns what the program prints. Throws if it ends in another way than `expectedExit`. */
+  async run(build: Build, expectedExit: number | string = 0): Promise<string> {
+    const link = join(this.directory, "node_modules/kvraft");
+    rmSync(link, { force: true });
+    symlinkSync(build.directory, link);
+    const { exit, stdout, stderr } = await runNode(["program.mjs", ...this.#args], this.directory);
+    if (exit !== expectedExit) throw new Error(`on ${build.directory} the program ended with ${exit}:\n${stderr}`);
+    return stdout.trim();
+  }
+}
+
+const fixture = (name: string, ...args: readonly string[]) =>
+  new Project(readText(`test/releases/programs/${name}.mjs`), ...args);
+const nodesJson = async (count: number) => JSON.stringify(await addresses(count));
+
+/** Returns a complete program of the first release's manual as printed, but on free ports. */
+async function fromManual(page: string, number: number): Promise<Project> {
+  const blocks = readFileSync(join(first.directory, page), "utf8").matchAll(/```js\n(import .*?)```/gs);
+  const ports = await freePorts(3);
+  const onFreePorts = (text: string): string =>
+    text
+      .replace("7100 + id", `${JSON.stringify(ports)}[id - 1]`)
+      .replaceAll(/\b3333[345]\b/g, (port) => String(ports[Number(port) - 33333]));
+  const project = new Project(onFreePorts([...blocks][number - 1]![1]!));
+  for (const file of first.files("docs/paxos-groups", /\.json$/))
+    writeFileSync(join(project.directory, basename(file)), onFreePorts(readFileSync(file, "utf8")));
+  return project;
+}
+
+describe("programs of the first release", () => {
+  // A program that stores data first runs on the release, and must then find that data.
+  test.each([
+    { page: "README.md", number: 1, stores: true, prints: /^visits: II \(version 2\)/m },
+    { page: "README.md", number: 2, stores: false, prints: /^hello, world/ },
+    { page: "docs/paxos.md", number: 1, stores: false, prints: /^\{ value: 5, ours: true \}.*\nnull\n\[ 1 \]$/s },
+    { page: "docs/paxos.md", number: 2, stores: true, prints: /^\{ value: 5, ours: false \}$/ },
+    { page: "docs/paxos-groups.md", number: 1, stores: false, prints: /^ok\nok\nMike$/ },
+    { page: "docs/testing.md", number: 1, stores: false, prints: /^no mistake: seed 300 is linearizable/ },
+  ])("program $number of $page", async ({ page, number, stores, prints }) => {
+    const project = await fromManual(page, number);
+    if (stores) await project.run(first);
+    expect(await project.run(current)).toMatch(prints);
+  });
+
+  test("startRsm", async () => {
+    const project = fixture("start-rsm");
+    expect([await project.run(first), await project.run(current)]).toEqual(["200", "200"]);
+  });
+
+  test("maxRaftStates", async () => {
+    const project = fixture("max-raft-states", await nodesJson(1));
+    expect([await project.run(first), await project.run(current)]).toEqual(["200 true", "400 true"]);
+  });
+
+  test.each(ENGINE_NAMES)("groups with callbacks (%s)", async (engine) => {
+    const project = fixture("callback-groups", engine, await nodesJson(3));
+    expect([await project.run(first), await project.run(current)]).toEqual(["120,120", "240,240"]);
+  });
+});
+
+for (const release of RELEASES) {
+  test.each(ENGINE_NAMES)(
+    `a user's state machine keeps the data of ${release.commit.slice(0, 7)} (%s)`,
+    async (engine) => {
+      const project = fixture("state-machine", engine, release === FIRST ? "bytes" : "chunks", await nodesJson(3));
+      expect(await project.run(Build.of(release), "SIGKILL")).toBe("405");
+      expect(await project.run(current, "SIGKILL")).toBe("810");
+      expect(await project.run(current, "SIGKILL")).toBe("1215");
+    },
+  );
+}
+
+test("the check fails if an export that a program uses is gone", async () => {
+  const project = await fromManual("README.md", 2);
+  const damaged = current.damaged({ files: /^index\.js$/, from: /\bmakeClerk\b/g, to: "makeClerk as newClerk" });
+  await expect(project.run(damaged)).rejects.toThrow("does not provide an export named 'makeClerk'");
+});

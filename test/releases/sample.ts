@@ -1,0 +1,182 @@
+// A sample of everything that a store can hold. One build writes it, and another build must read the same and be able to
+// use every feature on it.
+import { expect } from "vitest";
+
+import type { Changes, Clerk } from "../../kvraft/index.js";
+import { until } from "../harness/waiting.js";
+import { codeOf, LIMIT, WAIT_MS } from "./cluster.js";
+
+export const HOUR = { ...LIMIT, ttlMs: 3_600_000 };
+
+export interface Sample {
+  /** Every key of the sample begins with this. */
+  readonly prefix: string;
+  /** All keys that were written by name, including the deleted ones. */
+  readonly keys: readonly string[];
+  /** Undefined if the release has no revisions, and thus no leases, locks or transactions. */
+  readonly coordination?: {
+    readonly firstRevision: number;
+    readonly lastRevision: number;
+    readonly liveLease: number;
+    readonly releasedLease: number;
+    readonly releasedToken: number;
+  };
+}
+
+export async function writeSample(clerk: Clerk, prefix: string): Promise<Sample> {
+  const keys = new Set<string>();
+  const key = (name: string): string => {
+    keys.add(prefix + name);
+    return prefix + name;
+  };
+  await Promise.all([
+    ...["voucher", "compared", "swapped", "doomed"].map((name) => clerk.put(key(name), "old", LIMIT)),
+    clerk.put(key("empty"), "", LIMIT),
+    clerk.put(key("ключ 鍵 🔑"), "a\0b\r\n\u2028 é 😀", LIMIT),
+    clerk.put(key("large"), "0123456789".repeat(12_000), LIMIT),
+    ...Array.from({ length: 30 }, (_, i) => clerk.put(key(`many/${i % 10}`), `value ${i}`, LIMIT)),
+    ...Array.from({ length: 5 }, (_, i) => clerk.append(key("appended"), `${i},`, LIMIT)),
+  ]);
+  await clerk.putIf(key("guarded"), "won", 0, LIMIT);
+  await clerk.putIf(key("guarded"), "lost", 0, LIMIT);
+  for (const name of ["deleted", "recreated"]) {
+    await clerk.put(key(name), "first", LIMIT);
+    await clerk.delete(key(name), LIMIT);
+  }
+  await clerk.put(key("recreated"), "second", LIMIT);
+  if (clerk.entry === undefined) return { prefix, keys: [...keys] };
+
+  const firstRevision = (await clerk.entry(key("voucher"), LIMIT))!.created;
+  await clerk.put(
+    key("bytes"),
+    Uint8Array.from({ length: 256 }, (_, i) => i),
+    LIMIT,
+  );
+  await clerk.deleteRange(`${prefix}many/9`, LIMIT);
+  await clerk.transaction(async (tx) => tx.put(key("copy"), await tx.get(key("guarded"))), LIMIT);
+  await clerk.compare(
+    [[key("copy"), "value", "=", "lost"]],
+    [["put", key("then"), "1"]],
+    [["append", key("else"), "1"]],
+    LIMIT,
+  );
+  await clerk.put(key("ttl"), "stays", HOUR);
+  const [live, released] = [await clerk.lease(HOUR), await clerk.lease(HOUR)];
+  await clerk.put(key("leased"), "stays", { ...LIMIT, lease: live });
+  await clerk.put(key("released"), "goes", { ...LIMIT, lease: released });
+  await released.release();
+  await clerk.lock(`${prefix}held`, HOUR);
+  const lock = await clerk.lock(`${prefix}free`, HOUR);
+  await lock.release();
+  await clerk.put(key("last"), "", LIMIT);
+  const lastRevision = (await clerk.entry(key("last"), LIMIT))!.modified;
+  const ids = { liveLease: live.id, releasedLease: released.id, releasedToken: lock.token };
+  return { prefix, keys: [...keys], coordination: { firstRevision, lastRevision, ...ids } };
+}
+
+/** Reads the sample in every way that its release could. The result is plain data, which can be compared across builds. */
+export async function readSample(
+  clerk: Clerk,
+  { prefix, keys, coordination }: Sample,
+): Promise<Record<string, unknown>> {
+  const read = (key: string) => (coordination === undefined ? clerk.read(key, LIMIT) : clerk.entry(key, LIMIT));
+  const view: Record<string, unknown> = {};
+  await Promise.all(keys.map(async (key) => (view[key] = await read(key))));
+  if (coordination === undefined) return view;
+  const { firstRevision, lastRevision } = coordination;
+  view["list"] = (await clerk.list(prefix, LIMIT)).entries;
+  view["list at an earlier revision"] = (await clerk.list(prefix, { ...LIMIT, at: firstRevision + 1 })).entries;
+  view["history"] = await history(clerk, prefix, firstRevision, lastRevision);
+  return view;
+}
+
+/** A later build may report more fields than the release did, but no different ones. */
+export async function expectSample(clerk: Clerk, sample: Sample, expected: Record<string, unknown>): Promise<void> {
+  const view = await readSample(clerk, sample);
+  for (const [name, value] of Object.entries(expected))
+    expect({ value: view[name] }, `${name} has changed`).toMatchObject({ value });
+}
+
+async function history(clerk: Clerk, prefix: string, from: number, to: number): Promise<Changes[]> {
+  const events: Changes[] = [];
+  for await (const event of clerk.watch(prefix, { from, signal: AbortSignal.timeout(WAIT_MS) })) {
+    events.push(event);
+    if (event.revision >= to) break;
+  }
+  return events;
+}
+
+/** Uses every feature on the keys of the sample, which changes them. */
+export async function useSample(clerk: Clerk, sample: Sample): Promise<void> {
+  const { prefix } = sample;
+  const { entries, revision } = await clerk.list(prefix, LIMIT);
+  expect(entries.filter(({ created, modified }) => created < 1 || modified < created)).toEqual([]);
+  const entryOf = (name: string) => entries.find(({ key }) => key === prefix + name)!;
+
+  const swapped = entryOf("swapped");
+  expect(await clerk.putIf(swapped.key, "wrong", 0, LIMIT)).toMatchObject({ ok: false });
+  expect(await clerk.putIf(swapped.key, "new", swapped.version, LIMIT)).toMatchObject({ ok: true });
+  await clerk.append(`${prefix}appended`, "new", LIMIT);
+  expect(await clerk.get(`${prefix}appended`, LIMIT)).toBe("0,1,2,3,4,new");
+  expect(await clerk.delete(`${prefix}doomed`, LIMIT)).toBe(true);
+
+  const { key, version, created, modified } = entryOf("compared");
+  for (const field of ["version", "created", "modified"] as const) {
+    const { ok } = await clerk.compare([[key, field, "=", 0]], [], [], LIMIT);
+    expect(ok, `${key} compares as absent by ${field}`).toBe(false);
+  }
+  const unchanged = [
+    [key, "value", "=", "old"],
+    [key, "version", "=", version],
+    [key, "created", "=", created],
+    [key, "modified", "=", modified],
+  ] as const;
+  const outcome = await clerk.compare(unchanged, [["put", key, "new"]], [], LIMIT);
+  expect(outcome.ok).toBe(true);
+
+  expect(await history(clerk, prefix, revision + 1, outcome.revision)).toMatchObject([
+    { changes: [{ type: "put", entry: { key: swapped.key, value: "new", created: swapped.created } }] },
+    { changes: [{ type: "put", entry: { key: `${prefix}appended` } }] },
+    { changes: [{ type: "delete", key: `${prefix}doomed` }] },
+    { changes: [{ type: "put", entry: { key, value: "new" } }] },
+  ]);
+  expect((await clerk.list(prefix, { ...LIMIT, at: revision })).entries).toEqual(entries);
+
+  await spendVoucherOnce(clerk, `${prefix}voucher`);
+  const many = entries.filter((entry) => entry.key.startsWith(`${prefix}many/`));
+  expect(await clerk.deleteRange(`${prefix}many/`, LIMIT)).toBe(many.length);
+  await useLeasesAndLocks(clerk, sample);
+}
+
+/** A second transaction deletes the key between the read and the commit of the first one, which must then run again. */
+async function spendVoucherOnce(clerk: Clerk, key: string): Promise<void> {
+  const spend = (meanwhile?: () => Promise<unknown>): Promise<boolean> =>
+    clerk.transaction(async (tx) => {
+      if ((await tx.get(key)) === "") return false;
+      await meanwhile?.();
+      tx.delete(key);
+      return true;
+    }, LIMIT);
+  let second: Promise<boolean> | undefined;
+  const first = await spend(() => (second ??= spend()));
+  expect([first, await second], `exactly one transaction spends ${key}`).toEqual([false, true]);
+}
+
+async function useLeasesAndLocks(clerk: Clerk, { prefix, coordination }: Sample): Promise<void> {
+  const lease = await clerk.lease(HOUR);
+  await clerk.put(`${prefix}guarded`, "leased", { ...LIMIT, lease });
+  await lease.release();
+  expect(await clerk.entry(`${prefix}guarded`, LIMIT)).toBeNull();
+  await clerk.put(`${prefix}empty`, "expires", { ...LIMIT, ttlMs: 100 });
+  await until(WAIT_MS, "a key expires", async () => (await clerk.entry(`${prefix}empty`, LIMIT)) === null);
+
+  const lock = await clerk.lock(`${prefix}free`, HOUR);
+  expect(lock.token).toBeGreaterThan(coordination?.releasedToken ?? 0);
+  expect(await clerk.tryLock(`${prefix}free`, LIMIT)).toBeNull();
+  await lock.release();
+  if (coordination === undefined) return;
+  expect(await clerk.tryLock(`${prefix}held`, LIMIT), "the old lock is still held").toBeNull();
+  const putWith = (id: number) => codeOf(clerk.put(`${prefix}leased`, "new", { ...LIMIT, lease: { id } }));
+  expect(await putWith(coordination.liveLease), "the old lease is still live").toBe("ok");
+  expect(await putWith(coordination.releasedLease)).toBe("LEASE_ENDED");
+}

@@ -1,0 +1,106 @@
+// The public surface of a build, apart from its types, as a set of lines such as "flag: kvraft put --ttl <value>". A later
+// build is compatible if it has every line of the release.
+import { readFileSync } from "node:fs";
+
+import { until } from "../harness/waiting.js";
+import type { Build } from "./build.js";
+import { LIMIT, makeLeader, MixedCluster, takeSnapshots, WAIT_MS } from "./cluster.js";
+
+export async function surfaceOf(build: Build): Promise<Set<string>> {
+  const manual = textOf(build.files("docs", /\.md$/));
+  const [commands, node] = await Promise.all([commandsOf(build, []), nodeSurfaceOf(build, manual)]);
+  return new Set([...exportsOf(build), ...documentedNamesOf(build, manual), ...commands, ...node]);
+}
+
+const textOf = (files: readonly string[]): string => files.map((file) => readFileSync(file, "utf8")).join("\n");
+
+/** Returns the first group of each match. */
+const captures = (text: string, pattern: RegExp): string[] => [...text.matchAll(pattern)].map((match) => match[1]!);
+
+/** Lists the exports at run time with their members and base classes, because callers test errors with `instanceof`. */
+function* exportsOf(build: Build): Iterable<string> {
+  for (const specifier of build.declarations.keys()) {
+    const exported = Object.entries(build.load(specifier));
+    for (const [name, value] of exported) {
+      yield `export: ${typeof value} ${name} of ${specifier}`;
+      if (typeof value === "object" && value !== null && !Array.isArray(value))
+        yield* Object.keys(value).map((key) => `member: ${name}.${key}`);
+      if (typeof value !== "function") continue;
+      for (const [baseName, base] of exported) {
+        if (typeof base === "function" && base.prototype !== undefined && value.prototype instanceof base)
+          yield `base class: ${name} extends ${baseName}`;
+      }
+    }
+  }
+}
+
+/** An error code counts if the manual has it in a table and the code has it as a string. */
+function* documentedNamesOf(build: Build, manual: string): Iterable<string> {
+  const code = textOf(build.files("dist", /\.js$/));
+  for (const name of captures(manual, /^\| `([A-Z][A-Z_]+)` /gm))
+    if (code.includes(`"${name}"`)) yield `error code: ${name}`;
+  for (const name of captures(manual, /\b(KVRAFT_[A-Z_]*[A-Z])\b/g)) yield `variable: ${name}`;
+}
+
+/** Reads commands, aliases and flags from `--help`. A flag that the help omits counts as gone. */
+async function commandsOf(build: Build, words: readonly string[]): Promise<string[]> {
+  const { stdout: help } = await build.run(...words, "--help");
+  const command = ["kvraft", ...words].join(" ");
+  const aliases = /^Usage: \S+ ([\w|-]+)/m.exec(help)?.[1]?.split("|") ?? [];
+  const lines = aliases.map((alias) => `command: kvraft ${alias}`);
+  for (const [, names, value] of help.matchAll(/^ {2}((?:-\w, )?--[\w-]+)( [<[])?/gm))
+    lines.push(...names!.split(", ").map((flag) => `flag: ${command} ${flag}${value === undefined ? "" : " <value>"}`));
+  const listed = help.split(/^Commands:$/m)[1]?.split("\n\n")[0] ?? "";
+  for (const name of captures(listed, /^ {2}([a-z][\w-]*)/gm))
+    if (name !== "help") lines.push(...(await commandsOf(build, [...words, name])));
+  return lines;
+}
+
+/** Lists the routes, JSON fields and metrics of a leader that has written, read and taken a snapshot. */
+async function nodeSurfaceOf(build: Build, manual: string): Promise<string[]> {
+  const cluster = await MixedCluster.create({});
+  await cluster.startWith(build);
+  const client = cluster.clientOf(build);
+  await makeLeader(client, 1);
+  await client.clerk.put("key", "value", LIMIT);
+  await takeSnapshots(client, [1]);
+  await client.clerk.append("key", "more", LIMIT);
+  await client.clerk.get("key", LIMIT);
+  await cluster.allTheSame();
+  await until(WAIT_MS, "node 1 is ready", async () => (await cluster.get(1, "/readyz")).status !== 503);
+
+  const lines: string[] = [];
+  for (const route of new Set(captures(manual, /^\| `(\/[\w/]*)` /gm))) {
+    const { status, type, body } = await cluster.get(1, route);
+    if (status !== 200) continue;
+    lines.push(`route: ${route} (${type})`);
+    if (type === "application/json") lines.push(...fieldsOf(JSON.parse(body), route));
+    if (route === "/metrics") lines.push(...metricsOf(body));
+  }
+  for (const args of [
+    ["status", "--config", cluster.configOf(1)],
+    ["inspect", cluster.dataOf(1)],
+  ]) {
+    const { stdout } = await build.run(...args, "--json");
+    lines.push(...fieldsOf(JSON.parse(stdout), `kvraft ${args[0]} --json `));
+  }
+  await cluster.crash();
+  return lines;
+}
+
+function* fieldsOf(value: unknown, path: string): Iterable<string> {
+  if (Array.isArray(value)) {
+    for (const item of value) yield* fieldsOf(item, `${path}[]`);
+  } else if (typeof value === "object" && value !== null) {
+    for (const [key, inner] of Object.entries(value)) {
+      yield `field: ${path}.${key}`;
+      yield* fieldsOf(inner, `${path}.${key}`);
+    }
+  }
+}
+
+function* metricsOf(text: string): Iterable<string> {
+  for (const [, name, kind] of text.matchAll(/^# TYPE (\S+) (\S+)/gm)) yield `metric: ${name} (${kind})`;
+  for (const [, name, labels] of text.matchAll(/^(\w+)\{(.*)\}/gm))
+    for (const label of captures(labels!, /(\w+)="/g)) yield `metric label: ${name}{${label}}`;
+}

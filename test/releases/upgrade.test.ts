@@ -1,0 +1,155 @@
+import { describe, expect, test } from "vitest";
+
+import { Exit } from "../../cli/outside.js";
+import type { EngineName } from "../../server/settings.js";
+import { until, within } from "../harness/waiting.js";
+import { current, latest, OTHER_PROTOCOL, type Build } from "./build.js";
+import {
+  awaitNewestClusterVersion,
+  codeOf,
+  LIMIT,
+  makeLeader,
+  MixedCluster,
+  SECRET,
+  statuses,
+  takeSnapshots,
+  WAIT_MS,
+} from "./cluster.js";
+import { readManifest } from "./directories.js";
+import { LATEST } from "./releases.js";
+import { expectSample, readSample, useSample, writeSample } from "./sample.js";
+import { Workload, WORKLOAD_PREFIXES } from "./workload.js";
+
+/** Starts a cluster of the latest release, and a workload on that release's client. */
+async function startUnderLoad(engine: EngineName, hasSecret: boolean) {
+  const cluster = await MixedCluster.create({ engine, ...(hasSecret && { secret: SECRET }) });
+  await cluster.startWith(latest);
+  const admin = cluster.clientOf(latest);
+  const rights = { read: WORKLOAD_PREFIXES, write: WORKLOAD_PREFIXES };
+  const user = cluster.clientOf(latest, hasSecret ? { secret: (await admin.users.set("app", rights, LIMIT))! } : {});
+  const workload = await Workload.start(user);
+  await workload.progress();
+
+  /** Restarts one node from another build as an operator would, then lets it lead and follow. */
+  async function replaceNode(id: number, build: Build, ...flags: readonly string[]): Promise<void> {
+    await cluster.awaitStatus(current, "--can-stop", String(id));
+    await cluster.terminate(id);
+    await workload.progress();
+    // The others compact their logs, so the node has to install a snapshot that another build may have taken.
+    await takeSnapshots(admin, cluster.others(id));
+    cluster.scripts.set(id, build.script);
+    const node = await cluster.start(id, ...flags);
+    await until(WAIT_MS, `node ${id} is ready`, async () => {
+      const refusal = /^.*protocol version.*$/m.exec(node.errors);
+      if (refusal !== null) throw new Error(`node ${id} cannot join: ${refusal[0]}`);
+      return (await cluster.get(id, "/readyz")).status === 200;
+    });
+    for (const leader of [id, cluster.others(id).at(-1)!]) {
+      await makeLeader(admin, leader);
+      await workload.progress();
+      if (hasSecret) expect(await codeOf(user.clerk.get("forbidden", LIMIT))).toBe("NOT_PERMITTED");
+    }
+  }
+  return { cluster, admin, workload, replaceNode };
+}
+
+const { version } = readManifest(current.directory);
+
+test.each([
+  ["raft", "with a restricted user", true],
+  ["paxos", "without a secret", false],
+] as const)("a rolling upgrade goes unnoticed by old clients (%s, %s)", async (engine, _, hasSecret) => {
+  const { cluster, admin, workload, replaceNode } = await startUnderLoad(engine, hasSecret);
+  const sample = await writeSample(admin.clerk, "sample/");
+  const view = await readSample(admin.clerk, sample);
+  for (const id of cluster.ids) {
+    await replaceNode(id, current);
+    await expectSample(admin.clerk, sample, view);
+  }
+  await awaitNewestClusterVersion(admin);
+  expect(await statuses(admin)).toMatchObject(cluster.ids.map(() => ({ release: version })));
+  await workload.progress();
+  await useSample(admin.clerk, sample);
+  await workload.finish();
+});
+
+test.each([
+  ["raft", "without a secret", false],
+  ["paxos", "with a restricted user", true],
+] as const)(
+  "while the cluster version is held back, a rollback is a restart (%s, %s)",
+  async (engine, _, hasSecret) => {
+    const { cluster, admin, workload, replaceNode } = await startUnderLoad(engine, hasSecret);
+    const { clusterVersion } = LATEST;
+    for (const id of cluster.ids) await replaceNode(id, current, "--max-cluster-version", String(clusterVersion));
+
+    // The release must read both the snapshots and the log entries that the current build and its client write.
+    const { clerk } = cluster.clientOf(current);
+    const inSnapshot = await writeSample(clerk, "snapshot/");
+    await takeSnapshots(admin, cluster.ids);
+    const samples = [inSnapshot, await writeSample(clerk, "log/")];
+    const views = await Promise.all(samples.map((sample) => readSample(admin.clerk, sample)));
+    expect(await statuses(admin)).toMatchObject(cluster.ids.map(() => ({ clusterVersion })));
+
+    for (const id of cluster.ids) await replaceNode(id, latest);
+    for (const [i, sample] of samples.entries()) {
+      await expectSample(admin.clerk, sample, views[i]!);
+      await useSample(admin.clerk, sample);
+    }
+    await workload.finish();
+  },
+);
+
+test.each([
+  ["raft", "log"],
+  ["raft", "snapshot"],
+  ["paxos", "log"],
+  ["paxos", "snapshot"],
+] as const)("after the cluster version has risen, an old node stops and says why (%s, %s)", async (engine, source) => {
+  const cluster = await MixedCluster.create({ engine });
+  await cluster.startWith(latest);
+  await cluster.clientOf(latest).clerk.put("key", "old", LIMIT);
+  await cluster.crash();
+  await cluster.startWith(current);
+  const client = cluster.clientOf(current);
+  await awaitNewestClusterVersion(client);
+  await client.clerk.append("key", ", new", LIMIT);
+  if (source === "snapshot") await takeSnapshots(client, cluster.ids);
+
+  await cluster.terminate(1);
+  cluster.scripts.set(1, latest.script);
+  const old = cluster.launch(1);
+  expect(await within(WAIT_MS, "the old node stops", old.ended)).toBe(Exit.node);
+  expect(old.errors).toMatch(/later|newer|version|format/i);
+
+  // The attempt has done no harm to the node's data.
+  cluster.scripts.set(1, current.script);
+  await cluster.start(1);
+  await makeLeader(client, 1);
+  expect(await client.clerk.get("key", LIMIT)).toBe("old, new");
+});
+
+describe("the check fails", () => {
+  test("if the upgraded node refuses the release's protocol", async () => {
+    const { replaceNode } = await startUnderLoad("raft", false);
+    await expect(replaceNode(1, current.damaged(OTHER_PROTOCOL))).rejects.toThrow("node 1 cannot join");
+  });
+
+  test("if a write is lost", async () => {
+    const { admin, workload } = await startUnderLoad("raft", false);
+    await admin.clerk.delete("load/000000", LIMIT);
+    await expect(workload.finish()).rejects.toThrow("the store holds every acknowledged write");
+  });
+
+  test("if the watcher sees a write twice", async () => {
+    const { admin, workload } = await startUnderLoad("raft", false);
+    await admin.clerk.put("load/000000", "value", LIMIT);
+    await expect(workload.progress()).rejects.toThrow("the watcher sees each write once");
+  });
+
+  test("if the lock is lost", async () => {
+    const { admin, workload } = await startUnderLoad("raft", false);
+    await admin.clerk.deleteRange("locks/", LIMIT);
+    await expect(workload.progress()).rejects.toThrow("the lock was lost");
+  });
+});
