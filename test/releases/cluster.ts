@@ -7,6 +7,7 @@ import type { Program } from "../harness/processes.js";
 import { until } from "../harness/waiting.js";
 import type { Build } from "./build.js";
 
+const CLUSTER_VERSION = 2;
 /** Only a failing test waits this long. */
 export const WAIT_MS = 40_000;
 export const LIMIT = { timeoutMs: WAIT_MS };
@@ -128,7 +129,6 @@ export async function awaitNewestClusterVersion(client: KvClient): Promise<void>
     ),
   );
 }
-const CLUSTER_VERSION = process.env["PRE"] ? undefined : 2;
 
 /** Resolves to the code of the error, or to "ok". */
 export function codeOf(call: Promise<unknown>): Promise<string> {

@@ -120,7 +120,9 @@ test.each([
   cluster.scripts.set(1, latest.script);
   const old = cluster.launch(1);
   expect(await within(WAIT_MS, "the old node stops", old.ended)).toBe(Exit.node);
-  expect(old.errors).toMatch(/later|newer|version|format/i);
+  // An error during the start goes to standard output, and a later one to the log.
+  const startError = await old.event((event) => "error" in event).catch(() => ({}));
+  expect(JSON.stringify(startError) + old.errors).toContain("run the release that the others run");
 
   // The attempt has done no harm to the node's data.
   cluster.scripts.set(1, current.script);
