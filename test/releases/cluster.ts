@@ -1,13 +1,13 @@
 import { onTestFinished } from "vitest";
 
 import type { ClientOptions, KvClient, NodeConfig, NodeStatus } from "../../server/index.js";
+import { CLUSTER_VERSION } from "../../service/versions.js";
 import { addresses, freePorts } from "../harness/nodes.js";
 import { ProcessCluster } from "../harness/process-cluster.js";
 import type { Program } from "../harness/processes.js";
 import { until } from "../harness/waiting.js";
 import type { Build } from "./build.js";
 
-const CLUSTER_VERSION = 2;
 /** Only a failing test waits this long. */
 export const WAIT_MS = 40_000;
 export const LIMIT = { timeoutMs: WAIT_MS };
@@ -124,9 +124,7 @@ export async function takeSnapshots(client: KvClient, ids: readonly number[]): P
 
 export async function awaitNewestClusterVersion(client: KvClient): Promise<void> {
   await until(WAIT_MS, `all nodes are at cluster version ${CLUSTER_VERSION}`, async () =>
-    (await statuses(client)).every(
-      (status) => (status as { clusterVersion?: number }).clusterVersion === CLUSTER_VERSION,
-    ),
+    (await statuses(client)).every(({ clusterVersion }) => clusterVersion === CLUSTER_VERSION),
   );
 }
 
