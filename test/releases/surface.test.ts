@@ -4,13 +4,23 @@ import { current, latest, type Build, type Damage } from "./build.js";
 import { incompatibleDeclarations } from "./declarations.js";
 import { surfaceOf } from "./surface.js";
 
+/**
+ * Members that the latest release declares but never offered, such as a class's inner state, as "Class.member". They may
+ * change. Mark each one `@internal` in the source too, so that the next release needs no entry here.
+ */
+const INTERNAL_MEMBERS: readonly string[] = [];
+
+const isInternal = (line: string): boolean =>
+  INTERNAL_MEMBERS.some((member) => [".", "(", " "].some((next) => line.startsWith(`type: ${member}${next}`)));
+
 let released: Set<string> | undefined;
 
 /** Returns one line for each part of the latest release's surface that the build has lost or changed. */
 async function losses(build: Build): Promise<string[]> {
   released ??= await surfaceOf(latest);
   const surface = await surfaceOf(build);
-  return [...[...released].filter((line) => !surface.has(line)), ...incompatibleDeclarations(latest, build)];
+  const missing = [...released].filter((line) => !surface.has(line));
+  return [...missing, ...incompatibleDeclarations(latest, build).filter((line) => !isInternal(line))];
 }
 
 test("the current build has the whole public surface of the latest release", async () => {
