@@ -16,11 +16,8 @@ export function pastOf(revision: number, key: string, before: Item | null): Past
   return { revision, key, before, bytes: 100 + (before === null ? 2 * key.length : costOf(before)) };
 }
 
-/** The present state of a store. */
-export interface Now {
-  readonly get: (key: string) => Item | undefined;
-  readonly unknown: UnknownRevision;
-}
+/** Looks up what a key is now. */
+export type Now = (key: string) => Item | undefined;
 
 /**
  * The last changes of a store, so that watches can resume, and several reads can see one revision. It keeps what
@@ -75,9 +72,9 @@ export class History {
   }
 
   /** The changes from `revision` on to keys with this prefix. */
-  changes(prefix: string, revision: number, now: Now): RevisionRow[] {
+  changes(prefix: string, revision: number, now: Now, unknown: UnknownRevision): RevisionRow[] {
     const backwards = this.#backwards(revision - 1, prefix);
-    return backwards.length === 0 ? [] : changesIn(backwards, prefix, now);
+    return backwards.length === 0 ? [] : changesIn(backwards, prefix, now, unknown);
   }
 
   /** Returns the changes to keys with this prefix: newest first, down to the one after `revision`. */
@@ -105,19 +102,24 @@ export class History {
 }
 
 /** Returns the changes to keys with this prefix: each revision once, oldest first. `backwards`: the newest first, up to now. */
-export function changesIn(backwards: Iterable<Past>, prefix: string, now: Now): RevisionRow[] {
+export function changesIn(
+  backwards: Iterable<Past>,
+  prefix: string,
+  now: Now,
+  unknown: UnknownRevision,
+): RevisionRow[] {
   const after = new Map<string, Item | null>();
   const found: [revision: number, ...ChangeRow[]][] = [];
   for (const { revision, key, before } of backwards) {
     if (!key.startsWith(prefix)) continue;
     const known = after.get(key);
-    const item = known === undefined ? (now.get(key) ?? null) : known;
+    const item = known === undefined ? (now(key) ?? null) : known;
     after.set(key, before);
     let last = found.at(-1);
     if (last?.[0] !== revision) found.push((last = [revision]));
     // Several changes of one revision to a key count as one. A key that it made and deleted again does not count.
     const place = known === undefined ? -1 : last.findIndex((row) => Array.isArray(row) && row[0] === key);
-    if (place < 0) last.push(item === null ? [key] : rowOf(item, now.unknown));
+    if (place < 0) last.push(item === null ? [key] : rowOf(item, unknown));
     else if (before === null && (last[place] as ChangeRow).length === 1) last.splice(place, 1);
   }
   const told = found.filter(({ length }) => length > 1).toReversed();

@@ -137,15 +137,13 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     return { items: this.#items, history: this.#history, revision: this.#revision, unknown: this.#unknown };
   }
 
-  get #now(): Now {
-    return { get: (key) => this.#items.get(key), unknown: this.#unknown };
-  }
+  readonly #now: Now = (key) => this.#items.get(key);
 
   #changes(prefix: string, from: number): Answer | Promise<Answer> {
     if (from === 0) return [this.#revision + 1, []];
     if (from > this.#revision) return this.watchers.wait(prefix, from);
     if (from < this.#history.oldest) return [this.#history.oldest];
-    const changes = this.#history.changes(prefix, from, this.#now);
+    const changes = this.#history.changes(prefix, from, this.#now, this.#unknown);
     const next = this.#revision + 1;
     return changes.length > 0 ? pageOf(changes, next) : this.watchers.wait(prefix, next);
   }
@@ -159,7 +157,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     const result = this.#apply(op, by);
     const told = this.#told.toReversed();
     this.#told = null;
-    if (told.length > 0) this.watchers.tell(told, this.#revision + 1, this.#now);
+    if (told.length > 0) this.watchers.tell(told, this.#revision + 1, this.#now, this.#unknown);
     return result;
   }
 

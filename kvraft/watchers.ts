@@ -1,5 +1,6 @@
 import type { Answer, ChangesResult } from "./commands.js";
 import { changesIn, type Now, type Past } from "./history.js";
+import type { UnknownRevision } from "./items.js";
 
 interface Watcher {
   readonly from: number;
@@ -35,14 +36,14 @@ export class Watchers {
   }
 
   /** One command has changed this; `backwards` has the newest first. `next` is the revision after it. */
-  tell(backwards: readonly Past[], next: number, now: Now): void {
+  tell(backwards: readonly Past[], next: number, now: Now, unknown: UnknownRevision = 0): void {
     const prefixes = new Set<string>();
     for (const { key } of backwards) {
       for (const length of this.#lengths.keys()) if (length <= key.length) prefixes.add(key.slice(0, length));
     }
     for (const prefix of prefixes) {
       if (!this.#watchers.has(prefix)) continue;
-      const changes = changesIn(backwards, prefix, now);
+      const changes = changesIn(backwards, prefix, now, unknown);
       if (changes.length > 0) this.#answer(prefix, [next, changes], ({ from }) => from < next);
     }
   }

@@ -39,8 +39,8 @@ const watchMutants: readonly Mutant[] = [
   ]),
   seen("watch-splits-a-revision", "a watch hears of one key for each revision, though several have changed", 400, [
     WATCHERS,
-    "const changes = changesIn(backwards, prefix, now);",
-    "const changes = changesIn(backwards, prefix, now).map((one) => one.slice(0, 2) as never);",
+    "const changes = changesIn(backwards, prefix, now, unknown);",
+    "const changes = changesIn(backwards, prefix, now, unknown).map((one) => one.slice(0, 2) as never);",
   ]),
   seen("watch-misses-the-whole-key", "who watches a key by its whole name hears nothing", 400, [
     WATCHERS,
