@@ -117,6 +117,11 @@ export function describe(answers: readonly Sample[], columns = Infinity): string
       const why = release === RELEASE ? "its setting maxClusterVersion" : `its release ${release}`;
       notes.push(`node ${id} holds the cluster version at ${maxClusterVersion}, because of ${why}`);
     }
+    if (maxClusterVersion < clusterVersion) {
+      notes.push(
+        `node ${id}: maxClusterVersion ${maxClusterVersion} has no effect, the cluster version is already ${clusterVersion}`,
+      );
+    }
     for (const [name, group] of Object.entries(status.groups)) {
       if (name === USERS_GROUP && group.failure === null && group.leader !== null) continue;
       rows.push([String(id), address, status.engine, name, ...COLUMNS.map(([, cell]) => cell(group, status))]);

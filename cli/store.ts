@@ -1,6 +1,7 @@
 import type { Command } from "commander";
 
 import { readText, setting, whole, yesOrNo } from "../runtime/index.js";
+import { MAX_TTL_MS } from "../kvraft/commands.js";
 import { readFlags, type Texts } from "./command.js";
 import { addActions, type Answer, type Reached } from "./options.js";
 import type { Outside } from "./outside.js";
@@ -11,7 +12,7 @@ const casFlags = {
 };
 
 const putFlags = {
-  ttl: setting(whole(1, 2 ** 31 - 1, "milliseconds"), undefined, "<ms>", "delete the key after this time"),
+  ttl: setting(whole(1, MAX_TTL_MS, "milliseconds"), undefined, "<ms>", "delete the key after this time"),
   ...valueFlags,
 };
 

@@ -41,7 +41,11 @@ export class OwnClients {
       if (group.own === null) {
         throw new InvalidArgumentError(`group "${group.name}" is a key/value group; use clerkOf("${group.name}")`);
       }
-      const own = { name: GROUP_SERVICE, servers: this.#ends(group), gate: group.stateMachine };
+      const gate = {
+        minRules: (command: unknown) => group.stateMachine?.minRules?.(command),
+        localRules: () => group.service.versions.rules,
+      };
+      const own = { name: GROUP_SERVICE, servers: this.#ends(group), gate };
       return new GroupClient(group, { ...this.#common(group), ...own });
     });
   }

@@ -27,7 +27,7 @@ export async function startNode(options: NodeOptions): Promise<KvNode> {
 
 /** A node that has not started yet: who listens to it from here on misses nothing. @throws ConfigError */
 export function makeNode(options: NodeOptions): KvNode {
-  const { stateMachines = {}, groupSettings: _g, services: _v, maxRaftStates: _x, ...others } = options;
+  const { stateMachines = {}, groupSettings = {}, services: _v, maxRaftStates: _x, ...others } = options;
   const { measure: _m, logger: _l, runtime: _r, disk: _d, sockets: _s, limits: _t, watch: _w, ...settings } = others;
   const config = resolveNode(settings);
   for (const [group, machine] of Object.entries(stateMachines)) {
@@ -37,6 +37,7 @@ export function makeNode(options: NodeOptions): KvNode {
   if (config.groups.length === 0 && Object.keys(stateMachines).length === 0) {
     throw new ConfigError("groups", "groups must name at least one group, or stateMachines give one");
   }
+  checkVersionSettings(groupSettings, Object.keys(stateMachines));
   for (const field of config.exposed) {
     options.logger?.warn(
       { field },
@@ -44,4 +45,33 @@ export function makeNode(options: NodeOptions): KvNode {
     );
   }
   return new KvNode(config, options);
+}
+
+const NEAR_MAX_RULES = /^max[-_]?(rules?|(machine)?version)$/i;
+
+/**
+ * A version never goes down, so a hold that is silently ignored cannot be made up for. Other unknown names stay accepted, because
+ * released programs may pass them. @throws ConfigError
+ */
+function checkVersionSettings(
+  groupSettings: NonNullable<NodeOptions["groupSettings"]>,
+  groups: readonly string[],
+): void {
+  for (const [group, settings] of Object.entries(groupSettings)) {
+    for (const name of Object.keys(settings ?? {})) {
+      const field = `groupSettings.${group}.${name}`;
+      if (name !== "maxRules" && NEAR_MAX_RULES.test(name))
+        throw new ConfigError(field, `${field} is unknown; write maxRules`);
+      if (name === "maxRules" && !groups.includes(group)) {
+        throw new ConfigError(
+          field,
+          `${field}: stateMachines has no group "${group}"; key/value groups follow maxClusterVersion`,
+        );
+      }
+      if (name !== "rules" && /^rules?$/i.test(name))
+        process.emitWarning(`${field} is unknown and ignored; write rules`);
+      if (name === "rules" && !groups.includes(group))
+        process.emitWarning(`${field} is ignored: stateMachines has no group "${group}"`);
+    }
+  }
 }

@@ -1,4 +1,4 @@
-import { EncodeError, KvraftError, type Runtime } from "../runtime/index.js";
+import { EncodeError, InvalidArgumentError, KvraftError, type Runtime } from "../runtime/index.js";
 import { RemoteError } from "../labrpc/index.js";
 import { decodeAnswer, type Answer } from "./answers.js";
 import { fail, settle, type Call } from "./call.js";
@@ -107,8 +107,14 @@ export class CommandLane extends Lane {
     return true;
   }
 
-  #minRules({ isOver, what }: Call): number {
-    return isOver ? 0 : (this.options.gate?.minRules?.(what as never) ?? 0);
+  /** A command at which `minRules` throws fails by itself, and not with the others of its request. */
+  #minRules(call: Call): number {
+    try {
+      return call.isOver ? 0 : (this.options.gate?.minRules?.(call.what as never) ?? 0);
+    } catch (cause) {
+      fail(call, new InvalidArgumentError(`minRules threw at this command, so it was not sent: ${String(cause)}`));
+      return 0;
+    }
   }
 
   readonly #isTooNew = (call: Call): boolean => this.#minRules(call) > this.options.servers.rules;
@@ -119,7 +125,7 @@ export class CommandLane extends Lane {
     const reply = await this.ask(methods.rules, [true]);
     if (reply?.[0] !== Status.ok) return false;
     const [, , , rules = FIRST_RULES] = reply[2] as VersionReport;
-    servers.rules = Math.max(servers.rules, rules);
+    servers.rules = Math.max(servers.rules, rules, gate?.localRules?.() ?? 0);
     for (const call of calls.filter(this.#isTooNew)) {
       const why = versionTooLow(this.#minRules(call), servers.rules, gate?.followsClusterVersion === true);
       fail(call, new VersionError(why));

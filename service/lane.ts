@@ -48,7 +48,10 @@ export interface LaneOptions {
 }
 
 /** The part of a state machine that tells which version a command needs. */
-export type VersionGate = Pick<StateMachine<never, unknown>, "minRules" | "followsClusterVersion">;
+export interface VersionGate extends Pick<StateMachine<never, unknown>, "minRules" | "followsClusterVersion"> {
+  /** The version that a replica in the client's process has reached. A leader of release 0.1.0 does not report its own. */
+  localRules?(): number;
+}
 
 export interface Servers {
   readonly ends: readonly ClientEnd[];

@@ -252,7 +252,7 @@ export class ReplicatedService<C, R, Q, A> {
     if (machine.minRules === undefined || (machine.followsClusterVersion && rules >= this.#newestRules)) return null;
     const denials: Denial[] = [];
     for (const [place, slot] of slots.entries()) {
-      const needed = slot === null ? 0 : machine.minRules(slot);
+      const needed = slot === null ? 0 : (machine.minRules(slot) ?? 0);
       if (needed <= rules) continue;
       denials.push([place, versionTooLow(needed, rules, machine.followsClusterVersion === true), true]);
     }

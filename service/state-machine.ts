@@ -64,9 +64,9 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
   isTimeless?(question: Q): boolean;
   /**
    * Returns the lowest state machine version (`rules`) that can apply a command. While a lower one is in force, the call fails
-   * with a VersionError and the command does not enter the log. Default: any version.
+   * with a VersionError and the command does not enter the log. Undefined, the default, stands for any version.
    */
-  minRules?(command: C): number;
+  minRules?(command: C): number | undefined;
   /** Called with the state machine version after each version entry and each restore, for queries that depend on it. */
   onRules?(rules: number): void;
   /** True for the state machines of kvraft itself: their version is the cluster version. */

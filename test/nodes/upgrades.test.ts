@@ -1,11 +1,12 @@
 import { describe, expect, test } from "vitest";
 
 import { decode, encode } from "../../runtime/index.js";
+import { describe as tableOf } from "../../cli/operate.js";
 import { KvStore } from "../../kvraft/index.js";
 import { RELEASE } from "../../server/release.js";
 import { ENGINE_NAMES } from "../../server/settings.js";
 import { UserBook } from "../../server/users.js";
-import { CLUSTER_VERSION, EntryKind, NO_LIMITS, Sessions, type StateMachine } from "../../service/index.js";
+import { Client, CLUSTER_VERSION, EntryKind, NO_LIMITS, Sessions, type StateMachine } from "../../service/index.js";
 import type { NodeCluster } from "../../sim/nodes/index.js";
 import { readText } from "../harness/documents.js";
 import { withNodes } from "../harness/node-story.js";
@@ -62,6 +63,8 @@ describe.each(ENGINE_NAMES)("the cluster version, %s", (engine) => {
       for (const node of cluster.running) await node.snapshot("kv");
       for (const id of cluster.ids) await restart(cluster, id, HELD);
       await clerk.put("k", "v", A_YEAR);
+      await untilNewest(cluster);
+      expect(tableOf(await cluster.connect().status())).toContain("node 3: maxClusterVersion 1 has no effect");
       expect(cluster.failures).toEqual([]);
     }),
   );
@@ -108,7 +111,7 @@ function calculator(rules: number): StateMachine<number | "double", number> {
     query: () => sum,
     snapshot: () => [encode(sum)],
     restore: ([bytes]) => void (sum = decode(bytes!) as number),
-    ...(rules > 1 && { minRules: (command) => (command === "double" ? 2 : 1) }),
+    ...(rules > 1 && { minRules: (command) => (command === "double" ? 2 : undefined) }),
   };
 }
 
@@ -136,8 +139,52 @@ test("a state machine of the user's is upgraded node by node, and never gets a c
     await restart(cluster, 3, app(2));
     await cluster.until(() => cluster.running.every((node) => node.status().groups["sum"]!.rules === 2));
     expect(await sumOn(1).submit("double")).toBe(10);
+    expect(await sumOn(1).submit(1)).toBe(11);
     expect(cluster.failures).toEqual([]);
   }));
+
+test("a command at which minRules throws fails alone", () =>
+  withNodes(
+    async (cluster) => {
+      const minRules = (command: number): number => (command < 0 ? (JSON.parse("{") as number) : 1);
+      const node = await cluster.start(1, { stateMachines: { sum: { ...calculator(1), minRules } } });
+      const calls = [1, -1, 2].map((command) => node.rsm("sum").submit(command));
+      expect(await Promise.allSettled(calls)).toMatchObject([
+        { value: 1 },
+        { reason: { code: "INVALID_ARGUMENT", maybeApplied: false } },
+        { value: 3 },
+      ]);
+    },
+    { nodes: 1 },
+  ));
+
+test("a client trusts the version of its own replica if the leader reports none", () =>
+  withNodes(
+    async ({ runtime }) => {
+      const answers = { Rules: [2], Register: [1, 30_000], Request: [42] };
+      const oldLeader = {
+        call: async (method: string) => [0, 0, answers[method.split(".")[1] as keyof typeof answers]],
+      };
+      const submit = (localRules: number) => {
+        const gate = { minRules: () => 2, localRules: () => localRules };
+        return new Client({ name: "Sum", servers: [oldLeader as never], runtime, gate }).submit("double");
+      };
+      await expect(submit(1)).rejects.toMatchObject(TOO_LOW);
+      expect(await submit(2)).toBe(42);
+    },
+    { nodes: 1 },
+  ));
+
+test.each([
+  [{ sum: { rules: 2, maxrules: 1 } }, /sum.maxrules is unknown; write maxRules/],
+  [{ summ: { maxRules: 1 } }, /stateMachines has no group "summ"/],
+  [{ kv: { maxRules: 1 } }, /key\/value groups follow maxClusterVersion/],
+])("a hold that would be ignored is refused: %j", (groupSettings, message) =>
+  withNodes(async (cluster) => {
+    const starting = cluster.start(1, { stateMachines: { sum: calculator(2) }, groupSettings });
+    await expect(starting).rejects.toMatchObject({ code: "CONFIG", message: expect.stringMatching(message) });
+  }),
+);
 
 describe("a server stops at what a newer release wrote", () => {
   const by = { rules: 1, limits: NO_LIMITS };

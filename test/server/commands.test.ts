@@ -104,7 +104,7 @@ describe("commands against a cluster", () => {
   });
 
   test("status, transfer, snapshot, inspect", async () => {
-    await kvraft(["put", "k", "v"], environment);
+    expect(await kvraft(["put", "k", "v", "--ttl", String(365 * 86_400_000)], environment)).toMatchObject({ code: 0 });
     const leader = await nodes.leader();
     const target = 1 + (leader.id % 3);
     expect(await kvraft(["transfer", String(target)], environment)).toEqual({
