@@ -80,7 +80,7 @@ test("maxRaftStates applies to the named groups of both kinds", () =>
     { nodes: 1, settings: { maxRaftStates: { kv: 1000, sum: 1000 } } },
   ));
 
-test("node.rsm() takes a snapshot, and kill stops one replica of one group", () =>
+test("the client of a group takes a snapshot, and kill stops one replica of one group", () =>
   withNodes(async (cluster) => {
     const counters = cluster.ids.map(() => new Counter());
     await Promise.all(cluster.ids.map((id, i) => cluster.start(id, { stateMachines: { sum: counters[i]! } })));
