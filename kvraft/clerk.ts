@@ -6,6 +6,8 @@ import { Client, type ClientOptions, type Lanes, type ServiceCallOptions } from 
 import { checkBytes, checkCount, checkKey, checkOptions, checkValue, sizeOf } from "./arguments.js";
 import {
   isWriteOp,
+  JOBS,
+  LOCKS,
   OpKind,
   QuestionKind,
   VERSION_GATE,
@@ -35,10 +37,6 @@ export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiti
 /** A transaction that has met another one waits so long at first, and then twice as long each time. */
 const FIRST_PAUSE_MS = 1;
 const LONGEST_PAUSE_MS = 250;
-/** Locks are keys too: below this one, so that permissions by prefix count for them. */
-const LOCKS = "locks/";
-/** Below this are the jobs of `every`: who stands in line for the next period, and the last one that is done. */
-const JOBS = "every/";
 const LAST = ".last";
 
 export class KVClerk implements Clerk {

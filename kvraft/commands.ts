@@ -21,6 +21,10 @@ export const OpKind = {
   putFor: 9,
   /** Reads, within a transaction. */
   get: 10,
+  /** Ends leases whose time is over. Only leaders write it, from cluster version 2 on. */
+  expire: 11,
+  /** Advances the lease clock; see leases.ts. Only leaders write it, from cluster version 2 on. */
+  checkpoint: 12,
 } as const;
 
 /** Text or bytes. Neither ever turns into the other. */
@@ -57,6 +61,11 @@ export type WriteOp =
   | readonly [kind: typeof OpKind.revoke, lease: number]
   /** `line`: the answer also says how many other keys stand in the line that begins like this. */
   | readonly [kind: typeof OpKind.putFor, key: string, value: Value, lease: number, ttlMs: number, line?: string];
+
+/** Writes that a leader proposes by itself. `term` is that leader's. */
+export type LeaderOp =
+  | readonly [kind: typeof OpKind.expire, term: number, leases: readonly number[]]
+  | readonly [kind: typeof OpKind.checkpoint, term: number, clockMs: number, renewed: readonly number[]];
 
 /** Why a write changed nothing. */
 export const Refused = {
@@ -167,7 +176,8 @@ export function isWriteOp(op: unknown): boolean {
 }
 
 /** Returns the lowest cluster version in which every node accepts this write. */
-export function minClusterVersion(op: WriteOp): number {
+export function minClusterVersion(op: WriteOp | LeaderOp): number {
+  if (op[0] === OpKind.expire || op[0] === OpKind.checkpoint) return 2;
   const ttlMs = op[0] === OpKind.grant ? op[2] : op[0] === OpKind.putFor ? op[4] : 0;
   return ttlMs > MAX_V1_TTL_MS ? 2 : 1;
 }
@@ -265,6 +275,11 @@ export function touchedByWrite(op: WriteOp): Touched {
       return { read: [], write: [op[1]] };
   }
 }
+
+/** Locks are keys too: below this prefix, so that permissions by prefix count for them. */
+export const LOCKS = "locks/";
+/** Below this prefix are the jobs of `every`: the wait queue for the next period, and the last period that is done. */
+export const JOBS = "every/";
 
 /**
  * Whether a key stands in this line: the line of "jobs/" knows nothing of those in the line of "jobs/nightly/", nor of keys like

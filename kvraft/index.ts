@@ -13,6 +13,7 @@ export {
 export type {
   Answer,
   Condition,
+  LeaderOp,
   Question,
   ReadResult,
   Refusal,

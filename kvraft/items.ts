@@ -19,6 +19,16 @@ export interface Item {
 /** The memory that a key takes beside its own bytes and those of its value, about. Part of every server's count: never change it. */
 export const ITEM_BYTES = 160;
 
+/** From cluster version 2 on, the count adds these estimates. They are part of the format too. */
+export const Surcharge = {
+  /** For the two objects around a byte value. */
+  bytesValue: 200,
+  /** For a key with a lease: the lease itself, or the key's entry in a shared one. */
+  leasedKey: 200,
+  /** For a lease that is not tied to one key. */
+  lease: 400,
+} as const;
+
 /** Copies an item field by field, which V8 does faster than a spread. */
 export function copyOf({ key, value, bytes, version, created, modified, lease }: Item): Item {
   return { key, value, bytes, version, created, modified, lease };
@@ -30,6 +40,12 @@ export function sizeOf(value: Value): number {
 
 export function costOf({ key, bytes }: Item): number {
   return ITEM_BYTES + utf8Length(key) + bytes;
+}
+
+/** Returns the memory that a key or value takes beyond `bytes`. V8 needs two bytes for every character if one is not Latin-1. */
+export function surchargeOf(value: Value, bytes: number): number {
+  if (typeof value !== "string") return Surcharge.bytesValue;
+  return bytes === value.length ? 0 : Math.max(0, 2 * value.length - bytes);
 }
 
 /**

@@ -1,9 +1,10 @@
 import { utf8Length } from "../runtime/index.js";
-import { SnapshotParts, type ApplyContext, type StateLimits, type StateMachine } from "../service/index.js";
-import { isInLine, MAX_READ_BYTES, minClusterVersion, OpKind, QuestionKind, Refused } from "./commands.js";
+import { SnapshotParts, type ApplyContext, type StateMachine } from "../service/index.js";
+import { MAX_READ_BYTES, minClusterVersion, OpKind, QuestionKind, Refused } from "./commands.js";
 import type {
   Answer,
   Effect,
+  LeaderOp,
   Question,
   ReadResult,
   Refusal,
@@ -16,26 +17,25 @@ import type {
   WriteOp,
   WriteResult,
 } from "./commands.js";
-import { History, pastOf, type Now, type Past } from "./history.js";
-import {
-  copyOf,
-  costOf,
-  holds,
-  ITEM_BYTES,
-  rowOf,
-  sizeOf,
-  unknownKind,
-  type Item,
-  type UnknownRevision,
-} from "./items.js";
-import { Leases } from "./leases.js";
-import { OrderedMap } from "./ordered-map.js";
-import { entryAt, inSpan, list, pageOf, type Shown } from "./reads.js";
-import { encodeParts, FORMAT, readPart } from "./store-snapshot.js";
+import { Changeset, isRemoval, type Step } from "./changeset.js";
+import { Fanout } from "./fanout.js";
+import { History, pastOf } from "./history.js";
+import { copyOf, holds, ITEM_BYTES, rowOf, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";
+import { growthOf, Keyspace } from "./keyspace.js";
+import type { Leases } from "./leases.js";
+import { boundsOf, changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, list, type Shown } from "./reads.js";
+import { publish, record } from "./revisions.js";
+import { encodeParts, FORMAT, RestoredState, type Head } from "./store-snapshot.js";
 import { Watchers } from "./watchers.js";
 
 /** No limit allows more for a value: V8 cannot make a text of more than 512 MiB, nor read one of so many bytes. */
 const MAX_VALUE_BYTES = 256 << 20;
+/** Larger ranges are deleted lazily; see keyspace.ts. */
+const MAX_EAGER_DELETES = 512;
+/** One slice of deferred work handles this many keys: a few milliseconds. */
+const SLICE_KEYS = 2048;
+/** V8 needs some 60 bytes for each joint of a concatenated string, so shorter ones are flattened after every append. */
+const MIN_ROPE_LENGTH = 4096;
 /** Rules and limits: a write has the same result wherever these are the same. */
 type Rules = Pick<ApplyContext, "rules" | "limits">;
 
@@ -46,26 +46,27 @@ type Rules = Pick<ApplyContext, "rules" | "limits">;
 export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Answer> {
   readonly hasStableSnapshots = true;
   readonly followsClusterVersion = true;
-  readonly watchers = new Watchers();
-  #items = new OrderedMap<Item>();
-  #leases = new Leases();
+  /** @internal */
+  readonly fanout: Fanout;
+  /** @internal */
+  readonly watchers: Watchers;
+  /** @internal Called when there is deferred work for `work`. */
+  onWork: (() => void) | undefined;
+  #keys = new Keyspace();
   #history = new History();
   #revision = 0;
-  #bytes = 0;
-  /** The highest version that a deleted key had. New keys start above it: a version that somebody remembers never comes back. */
-  #deletedVersion = 0;
-  /** Changes of the transaction that is under way, to take them back. */
-  #undo: Past[] | null = null;
-  /** Leases that the transaction has ended, and their times. */
-  readonly #endedLeases = new Map<number, number>();
-  /** Changes of the present command, for those who watch. */
-  #told: Past[] | null = null;
+  /** What the present revision has changed so far. */
+  readonly #steps: Step[] = [];
   readonly #savedHistoryBytes: number;
-  #unknown: UnknownRevision = 0;
+  readonly #maxReplyBytes: number;
+  #clusterVersion = 0;
 
   /** A snapshot keeps at most `savedHistoryBytes` of the history. No write depends on the history, so servers may differ in it. */
-  constructor(savedHistoryBytes = Infinity) {
+  constructor(savedHistoryBytes = Infinity, maxReplyBytes = DEFAULT_MAX_REPLY_BYTES) {
     this.#savedHistoryBytes = savedHistoryBytes;
+    this.#maxReplyBytes = maxReplyBytes;
+    this.fanout = new Fanout(maxReplyBytes);
+    this.watchers = new Watchers(this.fanout);
   }
 
   get revision(): number {
@@ -74,25 +75,35 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
 
   /** How many keys there are. */
   get size(): number {
-    return this.#items.size;
+    return this.#keys.items.size;
   }
 
-  /** Keys and values as UTF-8, and `ITEM_BYTES` for each key: what `limits.stateBytes` bounds. */
+  /** What `limits.stateBytes` bounds: an estimate of the memory of keys, values and leases. */
   get bytes(): number {
-    return this.#bytes;
+    return this.#keys.bytesIn(this.#clusterVersion);
   }
 
   get historyBytes(): number {
     return this.#history.bytes;
   }
 
+  /** @internal */
+  get history(): History {
+    return this.#history;
+  }
+
   get leases(): Leases {
-    return this.#leases;
+    return this.#keys.leases;
   }
 
   /** All keys with what is known about them, in the order of keys. Nothing may be written before the last one was taken. */
   entries(): Iterable<Readonly<Item>> {
-    return this.#items.from();
+    return this.#keys.items.from();
+  }
+
+  /** @internal Does one slice of deferred work, which changes no result. Returns whether more is left. */
+  work(): boolean {
+    return [this.fanout.work(), this.#keys.collect(SLICE_KEYS)].includes(true);
   }
 
   minRules(op: WriteOp): number {
@@ -100,7 +111,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   }
 
   onRules(clusterVersion: number): void {
-    this.#unknown = clusterVersion >= 2 ? 1 : 0;
+    this.#clusterVersion = clusterVersion;
+  }
+
+  get #unknown(): 0 | 1 {
+    return this.#clusterVersion >= 2 ? 1 : 0;
   }
 
   // ---- questions ----------------------------------------------------------------------------------------------------------
@@ -109,7 +124,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   query(question: Question): Answer | Promise<Answer>;
   query(question: Question): Answer | Promise<Answer> {
     if (typeof question === "string") {
-      const item = this.#items.get(question);
+      const item = this.#keys.items.get(question);
       return item === undefined ? null : [item.value, item.version];
     }
     switch (question[0]) {
@@ -122,7 +137,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
       case QuestionKind.changes:
         return this.#changes(question[1], question[2]);
       case QuestionKind.keepLease:
-        return this.#leases.keep(question[1]);
+        return this.#keys.leaseOf(question[1]) === undefined ? 0 : this.leases.keep(question[1]);
     }
   }
 
@@ -134,67 +149,73 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   }
 
   get #shown(): Shown {
-    return { items: this.#items, history: this.#history, revision: this.#revision, unknown: this.#unknown };
+    const { items } = this.#keys;
+    return {
+      items,
+      history: this.#history,
+      revision: this.#revision,
+      unknown: this.#unknown,
+      maxReplyBytes: this.#maxReplyBytes,
+    };
   }
-
-  readonly #now: Now = (key) => this.#items.get(key);
 
   #changes(prefix: string, from: number): Answer | Promise<Answer> {
     if (from === 0) return [this.#revision + 1, []];
     if (from > this.#revision) return this.watchers.wait(prefix, from);
-    if (from < this.#history.oldest) return [this.#history.oldest];
-    const changes = this.#history.changes(prefix, from, this.#now, this.#unknown);
-    const next = this.#revision + 1;
-    return changes.length > 0 ? pageOf(changes, next) : this.watchers.wait(prefix, next);
+    const page = changesFrom(this.#shown, prefix, from);
+    return page[1]?.length === 0 ? this.watchers.wait(prefix, page[0]) : page;
   }
 
   // ---- commands -----------------------------------------------------------------------------------------------------------
 
-  /** Carries out one write. `WriteResult` says what its result means. */
+  /** Carries out one write, or a `LeaderOp`. `WriteResult` says what its result means. */
   apply(op: WriteOp, by: Rules): WriteResult {
-    if (this.watchers.size === 0) return this.#apply(op, by);
-    this.#told = [];
+    this.#clusterVersion = by.rules;
     const result = this.#apply(op, by);
-    const told = this.#told.toReversed();
-    this.#told = null;
-    if (told.length > 0) this.watchers.tell(told, this.#revision + 1, this.#now, this.#unknown);
+    this.#commit(by);
     return result;
   }
 
-  #apply(op: WriteOp, by: Rules): WriteResult {
+  #apply(op: WriteOp | LeaderOp, by: Rules): WriteResult {
+    const keys = this.#keys;
+    const { leases } = keys;
     switch (op[0]) {
       case OpKind.transaction:
         return this.#transact(op, by);
       case OpKind.grant: {
         // Those without keys take room too, and anybody may ask for them.
-        const [wanted, limit] = [this.#bytes + (this.#leases.size + 1) * ITEM_BYTES, by.limits.stateBytes];
-        if (wanted > limit) return [Refused.stateBytes, wanted, limit];
-        return this.#leases.grant(op[1], op[2]) ? 1 : 0;
+        const wanted = (): number => this.bytes + (by.rules < 2 ? (leases.size + 1) * ITEM_BYTES : Surcharge.lease);
+        if (!keys.hasRoom(wanted, by.limits.stateBytes)) return [Refused.stateBytes, wanted(), by.limits.stateBytes];
+        return keys.leaseOf(op[1]) === undefined && leases.grant(op[1], op[2]) ? 1 : 0;
       }
       case OpKind.revoke:
         return this.#revoke(op[1], by);
+      case OpKind.expire:
+        // Paxos can choose an earlier leader's entry after a later leader has renewed these leases.
+        for (const lease of op[1] < leases.term ? [] : op[2]) {
+          this.#revoke(lease, by);
+          this.#commit(by);
+        }
+        return this.#revision;
+      case OpKind.checkpoint:
+        leases.checkpoint(op[1], op[2], op[3]);
+        return this.#revision;
       case OpKind.putFor: {
         const [, key, value, lease, ttlMs, line] = op;
-        if (!this.#leases.grant(lease, ttlMs, true)) return [Refused.lease, 0, 0];
-        const result = this.#put(key, this.#items.get(key), value, by, lease);
-        if (typeof result !== "number") this.#leases.end(lease);
+        // Only keys in a wait queue get keep-alives. Snapshots of cluster version 1 cannot tell them apart.
+        const isRenewed = line !== undefined || by.rules < 2;
+        if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
+        leases.grant(lease, ttlMs, true, isRenewed);
+        const result = this.#put(key, keys.items.get(key), value, by, lease);
+        if (typeof result !== "number") leases.take(lease);
         if (typeof result !== "number") return result;
-        return line === undefined ? this.#revision : [this.#revision, this.#othersIn(line, key)];
+        return line === undefined ? this.#revision : [this.#revision, keys.othersIn(line, key)];
       }
       default: {
         const result = this.#write(op, by);
         return typeof result === "number" ? this.#resultOf(op[0], result) : result;
       }
     }
-  }
-
-  #othersIn(line: string, key: string): number {
-    let others = 0;
-    for (const item of this.#items.from(line)) {
-      if (!item.key.startsWith(line)) break;
-      if (item.key !== key && isInLine(line, item.key)) others++;
-    }
-    return others;
   }
 
   #resultOf(kind: SimpleOp[0], effect: Effect): WriteResult {
@@ -204,10 +225,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
 
   #write(op: SimpleOp, by: Rules): number | Refusal {
     if (op[0] === OpKind.deleteRange) return this.#deleteRange([op[1], op[2], op[3]], by);
-    const item = this.#items.get(op[1]);
+    const item = this.#keys.items.get(op[1]);
     switch (op[0]) {
       case OpKind.put:
-        if (op[3] !== undefined && this.#leases.get(op[3]) === undefined) return [Refused.lease, 0, 0];
+        if (op[3] !== undefined && this.#keys.leaseOf(op[3]) === undefined) return [Refused.lease, 0, 0];
         return this.#put(op[1], item, op[2], by, op[3]);
       case OpKind.append:
         return item === undefined ? this.#put(op[1], item, op[2], by) : this.#append(item, op[2], by);
@@ -229,44 +250,58 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     [, conditions, then, otherwise]: WriteOp & readonly [6, ...unknown[]],
     by: Rules,
   ): TransactionResult | Refusal {
-    const isTrue = conditions.every((condition) => holds(condition, this.#items.get(condition[0]), this.#unknown));
-    const before = { revision: this.#revision, deletedVersion: this.#deletedVersion };
-    this.#undo = [];
-    if (this.#endedLeases.size > 0) this.#endedLeases.clear();
+    const { items, leases, deletedVersion } = this.#keys;
+    const isTrue = conditions.every((condition) => holds(condition, items.get(condition[0]), this.#unknown));
+    const revision = this.#revision;
+    leases.beginTransaction();
     const results: (number | Row | null)[] = [];
     let readBytes = 0;
     for (const op of isTrue ? then : otherwise) {
-      if (op[0] === OpKind.get) readBytes += this.#items.get(op[1])?.bytes ?? 0;
+      if (op[0] === OpKind.get) readBytes += items.get(op[1])?.bytes ?? 0;
       const isTooMuch = readBytes > MAX_READ_BYTES;
       const result = isTooMuch ? ([Refused.readBytes, readBytes, MAX_READ_BYTES] as const) : this.#step(op, by);
       if (typeof result === "object" && result !== null && result.length === 3) {
-        this.#takeBack(this.#undo, before);
+        this.#keys.rollBack(this.#steps.splice(0), by.rules);
+        this.#keys.deletedVersion = deletedVersion;
+        this.#revision = revision;
+        leases.endTransaction();
         return result;
       }
       results.push(result);
     }
-    const { historyBytes = 0 } = by.limits;
-    if (historyBytes > 0) for (const past of this.#undo) this.#history.add(past, historyBytes);
-    this.#undo = null;
+    leases.endTransaction();
     return [isTrue, this.#revision, results];
   }
 
   #step(op: TransactionOp, by: Rules): number | Refusal | Row | null {
     if (op[0] !== OpKind.get) return this.#write(op, by);
-    const item = this.#items.get(op[1]);
+    const item = this.#keys.items.get(op[1]);
     return item === undefined ? null : rowOf(item, this.#unknown);
   }
 
   #deleteRange(span: Span, by: Rules): number {
-    const items = [...inSpan(span, (from) => this.#items.from(from))];
-    if (items.length > 0) this.#deleteAll(items, by);
-    return items.length;
+    const [from, to] = boundsOf(span);
+    const size = this.#keys.items.countIn(from, to);
+    if (size > MAX_EAGER_DELETES) {
+      this.#next();
+      const removed = this.#keys.cut(from, to);
+      this.#steps.push({ size, prefix: span[0], from: (key) => removed.from(key) });
+      this.onWork?.();
+    } else if (size > 0) {
+      const items = this.#keys.items.from(from);
+      this.#deleteAll(
+        Array.from({ length: size }, () => items.next().value as Item),
+        by,
+      );
+    }
+    return size;
   }
 
   #revoke(lease: number, by: Rules): number {
-    const keys = this.#leases.end(lease);
-    if (keys === undefined) return 0;
-    const items = keys.map((key) => this.#items.get(key) as Item);
+    if (this.#keys.leaseOf(lease) === undefined) return 0;
+    // Some of its keys may be garbage already.
+    const found = (this.leases.end(lease) as string[]).map((key) => this.#keys.items.get(key));
+    const items = found.filter((item): item is Item => item?.lease === lease);
     if (items.length > 0) this.#deleteAll(items, by);
     return 1;
   }
@@ -277,167 +312,132 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   }
 
   #delete(item: Item, revision: number, by: Rules): void {
-    this.#note(revision, item.key, item, by);
+    const keys = this.#keys;
+    this.#steps.push(pastOf(revision, item.key, item));
     // Version 0.1 began again at 1.
-    if (by.rules > 0) this.#deletedVersion = Math.max(this.#deletedVersion, item.version);
-    this.#detach(item);
-    this.#bytes -= costOf(item);
-    this.#items.delete(item);
-  }
-
-  /** A lease that ends with this may have to come back. */
-  #detach({ key, lease }: Item): void {
-    const ended = lease === 0 ? undefined : this.#leases.detach(lease, key);
-    if (ended !== undefined && this.#undo !== null) this.#endedLeases.set(lease, ended.ttlMs);
+    if (by.rules > 0) keys.deletedVersion = Math.max(keys.deletedVersion, item.version);
+    keys.delete(item);
   }
 
   #put(key: string, item: Item | undefined, value: Value, by: Rules, lease = 0): number | Refusal {
     const bytes = sizeOf(value);
-    const refusal = this.#refusal(key, item, bytes, by.limits);
+    const refusal = this.#refusal(key, item, { value, bytes, lease }, by);
     if (refusal !== null) return refusal;
     // The bytes came as a part of something larger, which they would keep in memory.
     const own = typeof value === "string" ? value : new Uint8Array(value);
-    if (item !== undefined) return this.#change(item, own, bytes, by, lease);
     const revision = this.#next();
-    this.#note(revision, key, null, by);
-    const version = this.#deletedVersion + 1;
+    this.#steps.push(pastOf(revision, key, item === undefined ? null : copyOf(item)));
+    if (item !== undefined) return this.#change(item, own, bytes, by, lease);
+    const version = this.#keys.deletedVersion + 1;
     const modified = by.rules === 0 ? 0 : revision;
-    this.#add({ key, value: own, bytes, version, created: modified, modified, lease });
+    this.#keys.add({ key, value: own, bytes, version, created: modified, modified, lease });
     return version;
   }
 
   #append(item: Item, text: string, by: Rules): number | Refusal {
-    const { key, value } = item;
+    const { key, lease, value } = item;
     if (typeof value !== "string") return [Refused.notText, 0, 0];
     const bytes = item.bytes + utf8Length(text);
-    const refusal = this.#refusal(key, item, bytes, by.limits);
-    if (refusal !== null) return refusal;
+    // The size comes first: V8 throws if the joined text is too long.
+    if (bytes > MAX_VALUE_BYTES) return [Refused.valueBytes, bytes, Math.min(by.limits.valueBytes, MAX_VALUE_BYTES)];
     const joined = value + text;
-    const version = this.#change(item, joined, bytes, by, item.lease);
-    // V8 joins texts without copying them, and needs some 60 bytes for each joint until the whole text is read. So read it
-    // now and then: the longer it is, the less often.
-    const every = 2 ** Math.floor(Math.log2(Math.max(64, joined.length / 64)));
+    const refusal = this.#refusal(key, item, { value: joined, bytes, lease }, by);
+    if (refusal !== null) return refusal;
+    // The history keeps only the old length. A transaction needs the old text for a rollback, and so do snapshots of version 1.
+    const isBrief = by.rules >= 2 && !this.leases.isInTransaction;
+    const revision = this.#next();
+    this.#steps.push(
+      isBrief ? pastOf(revision, key, { ...item, value: "" }, value.length) : pastOf(revision, key, copyOf(item)),
+    );
+    const version = this.#change(item, joined, bytes, by, lease);
+    // Reading a text flattens it. The longer it is, the less often that is worth the copy.
+    const every = joined.length < MIN_ROPE_LENGTH ? 1 : 2 ** Math.floor(Math.log2(joined.length / 64));
     if (version % every === 0) utf8Length(joined);
     return version;
   }
 
-  /** null: the value may take so many bytes. Writes that make nothing larger are allowed even above the limits. */
-  #refusal(key: string, item: Item | undefined, bytes: number, limits: StateLimits): Refusal | null {
-    const growth = item === undefined ? bytes + utf8Length(key) + ITEM_BYTES : bytes - item.bytes;
-    if (growth <= 0) return null;
+  /** null: the write may happen. Writes that make nothing larger are allowed even above the limits. */
+  #refusal(
+    key: string,
+    item: Item | undefined,
+    next: Pick<Item, "value" | "bytes" | "lease">,
+    by: Rules,
+  ): Refusal | null {
+    const { limits } = by;
     const maxBytes = Math.min(limits.valueBytes, MAX_VALUE_BYTES);
-    if (bytes > maxBytes) return [Refused.valueBytes, bytes, maxBytes];
+    if (next.bytes > maxBytes && next.bytes > (item?.bytes ?? 0)) return [Refused.valueBytes, next.bytes, maxBytes];
     if (item === undefined && this.size >= limits.keys) return [Refused.keys, this.size + 1, limits.keys];
-    if (this.#bytes + growth > limits.stateBytes) return [Refused.stateBytes, this.#bytes + growth, limits.stateBytes];
-    return null;
+    const growth = growthOf(key, item, next, by.rules);
+    if (growth <= 0 || this.bytes + growth <= limits.stateBytes) return null;
+    const wanted = (): number => this.bytes + growth;
+    return this.#keys.hasRoom(wanted, limits.stateBytes) ? null : [Refused.stateBytes, wanted(), limits.stateBytes];
   }
 
   #change(item: Item, value: Value, bytes: number, by: Rules, lease: number): number {
-    const revision = this.#next();
-    this.#note(revision, item.key, item, by);
-    const own = this.#items.own(item);
+    const own = this.#keys.change(item, value, bytes, lease);
     // A server that got these writes in a snapshot of version 0.1 knows no revisions for them.
-    own.modified = by.rules === 0 ? 0 : revision;
-    own.value = value;
-    this.#bytes += bytes - own.bytes;
-    own.bytes = bytes;
-    if (own.lease !== lease) {
-      this.#detach(own);
-      this.#leases.attach(lease, own.key);
-      own.lease = lease;
-    }
+    own.modified = by.rules === 0 ? 0 : this.#revision;
     return ++own.version;
   }
 
-  #add(item: Item): void {
-    this.#items.add(item);
-    this.#leases.attach(item.lease, item.key);
-    this.#bytes += costOf(item);
-  }
-
-  /** The revision of the next change: one for all that a transaction changes. */
+  /** The revision of the next change: one for all that a command changes. */
   #next(): number {
-    if (this.#undo === null || this.#undo.length === 0) this.#revision++;
+    if (this.#steps.length === 0) this.#revision++;
     return this.#revision;
   }
 
-  // ---- what was before ----------------------------------------------------------------------------------------------------
-
-  /** Called before each change. `before` will change: what is kept is a copy. */
-  #note(revision: number, key: string, before: Item | null, { limits: { historyBytes = 0 } }: Rules): void {
-    if (historyBytes === 0) this.#history.forgetUpTo(revision);
-    if (this.#undo === null && this.#told === null && historyBytes === 0) return;
-    const past = pastOf(revision, key, before && copyOf(before));
-    this.#told?.push(past);
-    if (this.#undo !== null) this.#undo.push(past);
-    else if (historyBytes > 0) this.#history.add(past, historyBytes);
-  }
-
-  /** A transaction that cannot be carried out as a whole changes nothing. */
-  #takeBack(undo: readonly Past[], { revision, deletedVersion }: { revision: number; deletedVersion: number }): void {
-    for (const { key, before } of undo.toReversed()) {
-      const item = this.#items.get(key);
-      if (item !== undefined) {
-        this.#leases.detach(item.lease, key);
-        this.#bytes -= costOf(item);
-        this.#items.delete(item);
-      }
-      if (before === null) continue;
-      const ttlMs = this.#endedLeases.get(before.lease);
-      if (ttlMs !== undefined) this.#leases.grant(before.lease, ttlMs, true);
-      this.#add(before);
+  /** Ends the present revision, if anything has changed, and hands it to the history and the watches. */
+  #commit({ limits: { historyBytes = 0 } }: Rules): void {
+    const steps = this.#steps;
+    const [first] = steps;
+    if (first === undefined) return;
+    if (steps.length === 1 && !isRemoval(first) && this.fanout.size === 0) {
+      // Most writes change one key that is not watched.
+      this.#history.add(first, historyBytes);
+      steps.pop();
+    } else {
+      const changes = new Changeset(this.#revision, steps.splice(0));
+      record(changes, this.#history, historyBytes);
+      publish(changes, this.fanout, this.#shown);
     }
-    this.#undo = null;
-    this.#told?.splice(0);
-    this.#revision = revision;
-    this.#deletedVersion = deletedVersion;
+    // Without a server that calls `work`, the writes themselves collect the garbage.
+    if (this.onWork === undefined) this.#keys.collect(1);
   }
 
   // ---- snapshots ----------------------------------------------------------------------------------------------------------
 
   /** The state at this moment. Each part is made when it is asked for, and writes may come in between. */
   snapshot(): Iterable<Uint8Array> {
+    const { deletedVersion, items, leases } = this.#keys;
+    // Servers of release 0.1.0 would restore the leases of garbage, and count them.
+    if (this.#clusterVersion < 2) this.#keys.collect(Infinity);
     const { oldest, changes } = this.#history.newest(this.#savedHistoryBytes);
-    const head = [FORMAT, this.#revision, this.#deletedVersion, this.#revision + 1 - oldest] as const;
-    return encodeParts(head, this.#leases.rows(), this.#items.copy(this.#revision).from(), changes);
+    const common = [FORMAT, this.#revision, deletedVersion, this.#revision + 1 - oldest] as const;
+    const head: Head = this.#clusterVersion < 2 ? common : [...common, leases.clockMs, leases.term];
+    return encodeParts(head, leases.snapshot(), items.copy(this.#revision).from(), changes);
   }
 
   restore(parts: Iterable<Uint8Array>): void | Promise<void> {
-    const restored = new KvStore();
+    const restored = new RestoredState();
     if (parts instanceof SnapshotParts && parts.areMany) return this.#restoreSlowly(parts, restored);
-    for (const part of parts) restored.#restorePart(part);
+    for (const part of parts) restored.add(part);
     this.#become(restored);
   }
 
-  async #restoreSlowly(parts: SnapshotParts, restored: KvStore): Promise<void> {
-    for await (const part of parts) restored.#restorePart(part);
+  async #restoreSlowly(parts: SnapshotParts, restored: RestoredState): Promise<void> {
+    for await (const part of parts) restored.add(part);
     this.#become(restored);
   }
 
-  #become(restored: KvStore): void {
-    this.#items = restored.#items;
-    const { listener } = this.#leases;
-    this.#leases = restored.#leases;
-    this.#leases.listener = listener;
+  #become(restored: RestoredState): void {
+    restored.finish();
+    const { listener } = this.leases;
+    this.#keys = restored.keyspace;
+    this.#history = restored.history;
+    this.#revision = restored.revision;
+    this.#clusterVersion = restored.clusterVersion;
+    this.leases.listener = listener;
     listener?.onReplaced();
-    this.#history = restored.#history;
-    this.#revision = restored.#revision;
-    this.#deletedVersion = restored.#deletedVersion;
-    this.#bytes = restored.#bytes;
     this.watchers.askAgain((prefix, from) => this.#changes(prefix, from));
-  }
-
-  /** Adds what is in the next part of a snapshot. */
-  #restorePart(part: Uint8Array): void {
-    readPart(part, {
-      head: ([, revision, deletedVersion, remembered]) => {
-        this.#revision = revision;
-        this.#deletedVersion = deletedVersion;
-        this.#history.oldest = revision + 1 - remembered;
-      },
-      lease: ([id, ttlMs, isOwn]) => void this.#leases.grant(id, ttlMs, isOwn),
-      item: (item) => this.#add(item),
-      past: (past) => this.#history.add(past, Infinity),
-    });
   }
 }

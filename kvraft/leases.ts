@@ -1,81 +1,278 @@
-/** A promise that keys stay while somebody keeps it up. */
-export interface Granted {
+// The replicated table of leases, and the clock that lets their TTLs survive a change of leader.
+//
+// The lease clock is the time for which the cluster has had a leader. Leaders advance it with checkpoint entries, and a new leader
+// gives each lease what remains of its TTL by that clock. Leases share their start time through an epoch, so a checkpoint costs the
+// same for any number of them. An epoch starts at the second checkpoint after it was opened: that one was proposed after all of its
+// leases were applied, so no lease is ever credited with time before its grant.
+//
+// Keep-alives are not logged. A lease that its owner renews is therefore in an epoch that stays open until the next leader's first
+// checkpoint. Only the first keep-alive under each leader goes through the log, to move the lease into that leader's open epoch.
+
+import { SHARDS } from "./ordered-map.js";
+
+/** The `startMs` of epochs that have not started. Part of the snapshot format. */
+export const Pending = { fresh: -1, closing: -2, renewing: -3 } as const;
+
+interface Epoch {
+  /** By the lease clock, or one of `Pending`. */
+  startMs: number;
+}
+
+/** A lease. Snapshots read it later, so only its keys and positions may change. */
+export class Granted {
+  readonly id: number;
   readonly ttlMs: number;
   /** Made for one key alone: it ends when that key lets go of it. */
   readonly isOwn: boolean;
-  readonly keys: Set<string>;
+  readonly epoch: Epoch;
+  /** Positions in the table, and in the leader's heap of deadlines. */
+  slot = -1;
+  heapIndex = -1;
+  /** Most leases have one key, and a Set would double their memory. */
+  #keys: string | Set<string> | undefined;
+
+  constructor(terms: Pick<Granted, "id" | "ttlMs" | "isOwn">, epoch: Epoch) {
+    this.id = terms.id;
+    this.ttlMs = terms.ttlMs;
+    this.isOwn = terms.isOwn;
+    this.epoch = epoch;
+  }
+
+  /** Do not change the result. */
+  get keys(): Set<string> {
+    const keys = this.#keys;
+    return typeof keys === "object" ? keys : new Set(keys === undefined ? [] : [keys]);
+  }
+
+  get keyCount(): number {
+    const keys = this.#keys;
+    return typeof keys === "object" ? keys.size : Number(keys !== undefined);
+  }
+
+  attach(key: string): void {
+    if (this.#keys === undefined) this.#keys = key;
+    else if (this.#keys !== key) this.#keys = this.keys.add(key);
+  }
+
+  detach(key: string): void {
+    if (this.#keys === key) this.#keys = undefined;
+    else if (typeof this.#keys === "object") this.#keys.delete(key);
+  }
+
+  /** Returns the same lease in another epoch. */
+  movedTo(epoch: Epoch): Granted {
+    const moved = new Granted(this, epoch);
+    moved.#keys = this.#keys;
+    return moved;
+  }
 }
 
-/** Hears of leases that are new or were kept up, and of those that have ended. */
+/** Is notified of leases that are new or were renewed, and of those that have ended. */
 export interface LeaseListener {
-  onKept(lease: number, ttlMs: number): void;
-  onEnded(lease: number): void;
-  /** Its end stands in the log already, and may be committed any time: nobody may count on the lease any more. */
-  isEnding(lease: number): boolean;
-  /** Others have taken the place of all. */
+  onKept(id: number, ttlMs: number, lease?: Granted): void;
+  onEnded(id: number, lease?: Granted): void;
+  /** Its end is in the log already, and may be committed at any time. It must not be renewed. */
+  isEnding(id: number): boolean;
+  /** A snapshot has replaced all leases. */
   onReplaced(): void;
 }
 
 export type LeaseRow = readonly [id: number, ttlMs: number, isOwn: boolean];
+/** A lease in a snapshot of cluster version 2. */
+export type TimedLeaseRow = readonly [...LeaseRow, startMs: number];
 
-/**
- * The leases of a store. When one ends is decided by the leader's clock, and written into the log like any other change: see
- * lease-keeper.ts.
- */
 export class Leases {
   listener: LeaseListener | undefined;
-  readonly #leases = new Map<number, Granted>();
+  /** The lease clock, and the term of the leader that advanced it last. */
+  clockMs = 0;
+  term = 0;
+  /** Sharded for the same reason as the keys: see ordered-map.ts. */
+  readonly #shards: (Map<number, Granted> | undefined)[] = new Array(SHARDS).fill(undefined);
+  /** A dense list, which a snapshot can copy at once. */
+  readonly #table: Granted[] = [];
+  #shared = 0;
+  #fresh: Epoch = { startMs: Pending.fresh };
+  #closing: Epoch[] = [{ startMs: Pending.closing }];
+  #renewing: Epoch = { startMs: Pending.renewing };
+  #renewingCount = 0;
+  /** The epoch of the last restored lease. Neighbours in the table mostly share one. */
+  #restored: Epoch = this.#fresh;
+  /** Leases that have ended within the open transaction. Null outside of one. */
+  #held: Map<number, Granted> | null = null;
 
   get size(): number {
-    return this.#leases.size;
+    return this.#table.length;
+  }
+
+  /** The number of leases that are not tied to one key. */
+  get sharedCount(): number {
+    return this.#shared;
+  }
+
+  /** Whether the remaining time of any lease depends on the lease clock. */
+  get needsClock(): boolean {
+    return this.#table.length > this.#renewingCount;
   }
 
   get(id: number): Granted | undefined {
-    return this.#leases.get(id);
+    return this.#shards[id % SHARDS]?.get(id);
   }
 
-  /** False where there is one with this number. */
-  grant(id: number, ttlMs: number, isOwn = false): boolean {
-    if (this.#leases.has(id)) return false;
-    this.#leases.set(id, { ttlMs, isOwn, keys: new Set() });
-    this.listener?.onKept(id, ttlMs);
+  /** Returns false if there is one with this id. `isRenewed`: its owner sends keep-alives. */
+  grant(id: number, ttlMs: number, isOwn = false, isRenewed = true): boolean {
+    if (this.get(id) !== undefined) return false;
+    const lease = new Granted({ id, ttlMs, isOwn }, isRenewed ? this.#renewing : this.#fresh);
+    this.#insert(lease);
+    this.listener?.onKept(id, ttlMs, lease);
     return true;
   }
 
-  /** Somebody keeps it up: it has its whole time again. Returns that time; 0: it has ended. */
+  /** A keep-alive: the lease has its whole TTL again. Returns that TTL, or 0 if the lease has ended. */
   keep(id: number): number {
-    const { ttlMs = 0 } = this.#leases.get(id) ?? {};
-    if (ttlMs === 0 || this.listener?.isEnding(id) === true) return 0;
-    this.listener?.onKept(id, ttlMs);
-    return ttlMs;
+    const lease = this.get(id);
+    if (lease === undefined || this.listener?.isEnding(id) === true) return 0;
+    this.listener?.onKept(id, lease.ttlMs, lease);
+    return lease.ttlMs;
   }
 
-  /** Returns the keys that go with it; undefined: there is no such lease. */
+  /** Ends a lease and returns its keys in order, or undefined if there is no such lease. */
   end(id: number): readonly string[] | undefined {
-    const lease = this.#leases.get(id);
-    this.#leases.delete(id);
-    this.listener?.onEnded(id);
+    const lease = this.take(id);
     return lease && [...lease.keys].toSorted();
   }
 
-  attach(id: number, key: string): void {
-    if (id !== 0) this.#leases.get(id)?.keys.add(key);
-  }
-
-  /** Returns the lease where this has ended it. */
-  detach(id: number, key: string): Granted | undefined {
-    const lease = this.#leases.get(id);
-    lease?.keys.delete(key);
-    if (lease?.isOwn !== true || lease.keys.size > 0) return undefined;
-    this.end(id);
+  /** Ends a lease and returns it. */
+  take(id: number): Granted | undefined {
+    const lease = this.get(id);
+    if (lease === undefined) return undefined;
+    this.#remove(lease);
+    if (this.#held === null) this.listener?.onEnded(id, lease);
+    else this.#held.set(id, lease);
     return lease;
   }
 
-  all(): Iterable<readonly [id: number, lease: Granted]> {
-    return this.#leases;
+  attach(id: number, key: string): void {
+    if (id !== 0) this.get(id)?.attach(key);
   }
 
+  /** Returns the lease if this has ended it. */
+  detach(id: number, key: string): Granted | undefined {
+    const lease = id === 0 ? undefined : this.get(id);
+    lease?.detach(key);
+    return lease?.isOwn === true && lease.keyCount === 0 ? this.take(id) : undefined;
+  }
+
+  all(): Iterable<readonly [id: number, lease: Granted]> {
+    return this.#table.map((lease) => [lease.id, lease]);
+  }
+
+  /** In the order of their ids. */
   rows(): LeaseRow[] {
-    return Array.from(this.#leases, ([id, { ttlMs, isOwn }]) => [id, ttlMs, isOwn]);
+    return this.#table.map(({ id, ttlMs, isOwn }): LeaseRow => [id, ttlMs, isOwn]).sort(([a], [b]) => a - b);
+  }
+
+  /** Returns a copy of the list of all leases. */
+  list(): readonly Granted[] {
+    return this.#table.slice();
+  }
+
+  #insert(lease: Granted): void {
+    (this.#shards[lease.id % SHARDS] ??= new Map()).set(lease.id, lease);
+    lease.slot = this.#table.push(lease) - 1;
+    this.#count(lease, 1);
+  }
+
+  #remove(lease: Granted): void {
+    this.#shards[lease.id % SHARDS]?.delete(lease.id);
+    const last = this.#table.pop() as Granted;
+    if (last !== lease) (this.#table[lease.slot] = last).slot = lease.slot;
+    lease.slot = -1;
+    this.#count(lease, -1);
+  }
+
+  #count({ epoch, isOwn }: Granted, change: number): void {
+    if (!isOwn) this.#shared += change;
+    if (epoch === this.#renewing) this.#renewingCount += change;
+  }
+
+  // ---- transactions -------------------------------------------------------------------------------------------------------
+
+  /** Until `endTransaction`, a lease that ends can be revived with its deadline. */
+  beginTransaction(): void {
+    this.#held = new Map();
+  }
+
+  get isInTransaction(): boolean {
+    return this.#held !== null;
+  }
+
+  /** Returns the ids of the leases that have ended within the transaction so far. */
+  ended(): Set<number> {
+    return new Set(this.#held?.keys());
+  }
+
+  revive(id: number): void {
+    const lease = this.#held?.get(id);
+    if (lease === undefined) return;
+    this.#held?.delete(id);
+    this.#insert(lease);
+  }
+
+  endTransaction(): void {
+    for (const [id, lease] of this.#held ?? []) this.listener?.onEnded(id, lease);
+    this.#held = null;
+  }
+
+  // ---- the lease clock ----------------------------------------------------------------------------------------------------
+
+  /** Returns how much of its TTL a lease had left when the lease clock showed `clockMs`. */
+  remainingMs({ epoch: { startMs }, ttlMs }: Granted, clockMs: number): number {
+    return startMs < 0 ? ttlMs : ttlMs - Math.max(0, clockMs - startMs);
+  }
+
+  /** Whether a leader of this term may answer a keep-alive without an entry in the log. */
+  isRenewing(lease: Granted, term: number): boolean {
+    return lease.epoch === this.#renewing && this.term === term;
+  }
+
+  checkpoint(term: number, clockMs: number, renewed: readonly number[]): void {
+    // Paxos can choose an entry of an earlier leader after those of a later one.
+    if (term < this.term) return;
+    this.clockMs = Math.max(this.clockMs, clockMs);
+    for (const epoch of this.#closing) epoch.startMs = this.clockMs;
+    this.#closing = [this.#fresh];
+    this.#fresh = { startMs: Pending.fresh };
+    if (term > this.term) {
+      this.term = term;
+      this.#closing.push(this.#renewing);
+      this.#renewing = { startMs: Pending.renewing };
+      this.#renewingCount = 0;
+    }
+    for (const epoch of this.#closing) epoch.startMs = Pending.closing;
+    for (const id of renewed) {
+      const moved = this.take(id)?.movedTo(this.#renewing);
+      if (moved === undefined) continue;
+      this.#insert(moved);
+      this.listener?.onKept(id, moved.ttlMs, moved);
+    }
+  }
+
+  // ---- snapshots ----------------------------------------------------------------------------------------------------------
+
+  /** Returns the leases of this moment. Each row is made when it is asked for. */
+  snapshot(): Iterable<TimedLeaseRow> {
+    const table = this.list();
+    const pending = new Map([this.#fresh, this.#renewing, ...this.#closing].map((epoch) => [epoch, epoch.startMs]));
+    return (function* () {
+      for (const { id, ttlMs, isOwn, epoch } of table) {
+        yield [id, ttlMs, isOwn, pending.get(epoch) ?? epoch.startMs] as const;
+      }
+    })();
+  }
+
+  restore([id, ttlMs, isOwn, startMs = Pending.renewing]: LeaseRow | TimedLeaseRow): void {
+    const known = [this.#restored, this.#fresh, this.#renewing, ...this.#closing];
+    this.#restored = known.find((epoch) => epoch.startMs === startMs) ?? { startMs };
+    this.#insert(new Granted({ id, ttlMs, isOwn }, this.#restored));
   }
 }

@@ -23,7 +23,7 @@ const MAX_BLOCK = 128;
  * A Map of V8 holds no more than 2^24 keys, and stands still to double its size: for a second at some million keys. So keys are spread
  * over many small ones.
  */
-const SHARDS = 256;
+export const SHARDS = 256;
 
 /** Items in the order of their keys, compared as JavaScript compares strings. */
 export class SortedItems<T extends MapItem> {
@@ -48,6 +48,32 @@ export class SortedItems<T extends MapItem> {
       const items = sorted(blocks[at] as Block<T>);
       for (; i < items.length; i++) yield items[i] as T;
     }
+  }
+
+  /** Returns the number of keys from `from` on and before `to`, in a step per block. An empty `to` has no end. */
+  countIn(from: string, to: string): number {
+    if (to !== "" && to <= from) return 0;
+    const [first, start] = this.locate(from);
+    const [last, end] = to === "" ? this.locateEnd() : this.locate(to);
+    let count = end - start;
+    for (let at = first; at < last; at++) count += (this.blocks[at] as Block<T>).items.length;
+    return count;
+  }
+
+  /** Returns the items block by block. Those of one block are in any order. */
+  chunks(): (readonly T[])[] {
+    return this.blocks.map(({ items }) => items);
+  }
+
+  /** Returns the block and the position in it of the first key that is not smaller. */
+  protected locate(key: string): [block: number, position: number] {
+    const at = this.blockOf(key);
+    return [at, placeOf(key, sorted(this.blocks[at] as Block<T>))];
+  }
+
+  protected locateEnd(): [block: number, position: number] {
+    const at = this.blocks.length - 1;
+    return [at, sorted(this.blocks[at] as Block<T>).length];
   }
 
   /** Where the block is that holds the key, or would hold it. */
@@ -99,13 +125,17 @@ export class OrderedMap<T extends MapItem> extends SortedItems<T> {
   #ownerOfList: object | null = null;
   /** Items that changed at this time or before may be shown by a copy. */
   #copiedAt = -1;
+  /** The number of items that `cut` has removed and that the hash index may still hold. */
+  #stale = 0;
 
   constructor() {
     super([{ owner: null, first: "", items: [], inOrder: 0 }], 0);
   }
 
   get(key: string): T | undefined {
-    return this.#shards[hashString(key) % SHARDS]?.get(key);
+    const item = this.#shards[hashString(key) % SHARDS]?.get(key);
+    if (this.#stale === 0 || item === undefined) return item;
+    return (this.blocks[this.blockOf(key)] as Block<T>).items.includes(item) ? item : undefined;
   }
 
   /** Its key must be new. */
@@ -143,6 +173,40 @@ export class OrderedMap<T extends MapItem> extends SortedItems<T> {
     if (place < block.inOrder) block.inOrder--;
     items.splice(place, 1);
     if (items.length === 0 && this.blocks.length > 1) this.#ownList().splice(at, 1);
+  }
+
+  /**
+   * Removes the keys from `from` on and before `to`, in a step per block, and returns them. The range must not be empty. Pass each
+   * of its items to `purge` later: until then they keep their memory, and lookups are slower.
+   */
+  cut(from: string, to: string): SortedItems<T> {
+    const count = this.countIn(from, to);
+    const [first, start] = this.locate(from);
+    const [last, end] = to === "" ? this.locateEnd() : this.locate(to);
+    const [head, tail] = [this.blocks[first], this.blocks[last]] as [Block<T>, Block<T>];
+    const block = (bound: string, items: T[]): Block<T> => ({
+      owner: this.#owner,
+      first: bound,
+      items,
+      inOrder: items.length,
+    });
+    const removed = this.blocks.slice(first, last + 1);
+    removed[last - first] = block(tail.first, tail.items.slice(0, end));
+    removed[0] = block("", (removed[0] as Block<T>).items.slice(start));
+    const kept = [block(head.first, head.items.slice(0, start)), block(to, tail.items.slice(end))];
+    const list = this.#ownList();
+    list.splice(first, removed.length, ...kept.filter(({ items }) => items.length > 0));
+    if (list.length === 0) list.push(block("", []));
+    this.count -= count;
+    this.#stale += count;
+    return new SortedItems(removed, count);
+  }
+
+  /** Takes an item that `cut` has returned out of the hash index. */
+  purge(item: T): void {
+    const shard = this.#shards[hashString(item.key) % SHARDS];
+    if (shard?.get(item.key) === item) shard.delete(item.key);
+    this.#stale--;
   }
 
   /** What the map holds now, for good. `now`: no item has changed later than that, and all that follows is later. */
@@ -183,4 +247,11 @@ export class OrderedMap<T extends MapItem> extends SortedItems<T> {
       { owner: this.#owner, first: second, items: halves[1], inOrder: halves[1].length },
     );
   }
+}
+
+/** Returns the first string after all that begin with `prefix`, or "" if there is none. */
+export function prefixEnd(prefix: string): string {
+  let end = prefix.length;
+  while (end > 0 && prefix.charCodeAt(end - 1) === 0xffff) end--;
+  return end === 0 ? "" : prefix.slice(0, end - 1) + String.fromCharCode(prefix.charCodeAt(end - 1) + 1);
 }

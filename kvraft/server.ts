@@ -14,11 +14,15 @@ import {
 import { KvStore } from "./kv-store.js";
 import { LeaseKeeper } from "./lease-keeper.js";
 import { oldFormat } from "./old-format.js";
+import { DEFAULT_MAX_REPLY_BYTES } from "./reads.js";
 
 export const KV_SERVICE = "KVServer";
 
 /** An idle watch gets an answer within twice this time. That must stay below SILENCE_MS in service/lane.ts. */
 const QUIET_MS = 2000;
+
+/** Indexing this many changes of the history takes a few milliseconds. */
+const MAX_INDEXED_AT_ONCE = 4096;
 
 export const DEFAULT_HISTORY_BYTES = 16 << 20;
 /**
@@ -60,8 +64,10 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
   readonly #clock: Clock;
   readonly #keeper: LeaseKeeper;
   #quietTimer: TimerHandle | undefined;
+  #workTimer: TimerHandle | undefined;
+  #indexing: Promise<void> | undefined;
 
-  constructor(options: KVServerOptions, store = new KvStore(savedHistoryOf(options))) {
+  constructor(options: KVServerOptions, store = new KvStore(savedHistoryOf(options), maxReplyBytesOf(options))) {
     const guard = options.guard && withLeases(options.guard, store);
     const checks = { isCommand: isWriteOp, isQuestion, guard };
     const { historyBytes = DEFAULT_HISTORY_BYTES, ...others } = options.limits ?? NO_LIMITS;
@@ -73,8 +79,10 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     this.#keeper = new LeaseKeeper({
       clock,
       leases: () => store.leases,
-      isLeader: () => this.raft.getState().isLeader,
-      end: (lease) => this.propose([OpKind.revoke, lease]),
+      leadingTerm: () => (this.raft.getState().isLeader ? this.raft.getState().term : 0),
+      clusterVersion: () => this.versions.cluster,
+      readBarrier: () => this.read(() => null),
+      propose: (op) => this.commit(op as WriteOp),
     });
     store.leases.listener = this.#keeper;
     this.raft.onStateChange(() => {
@@ -83,6 +91,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     });
     this.#keeper.look();
     store.watchers.onFirst = () => this.#ring();
+    store.onWork = store.fanout.onBacklog = () => this.#work();
   }
 
   status(): KVServerStatus {
@@ -101,7 +110,35 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
   override kill(): void {
     super.kill();
     this.#keeper.close();
-    if (this.#quietTimer !== undefined) this.#clock.clearTimeout(this.#quietTimer);
+    for (const timer of [this.#quietTimer, this.#workTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
+  }
+
+  /** Keep-alives may need an entry in the log first, and reads of the past an index. */
+  protected override prepare(queries: readonly Question[]): Promise<unknown> | null {
+    let oldest = Infinity;
+    const leases: number[] = [];
+    for (const query of queries) {
+      if (typeof query === "string") continue;
+      if (query[0] === QuestionKind.keepLease) leases.push(query[1]);
+      else oldest = Math.min(oldest, (query[0] === QuestionKind.list ? query[6] : query[2]) || Infinity);
+    }
+    const renewing = leases.length === 0 ? null : this.#keeper.logRenewals(leases);
+    const isIndexed = oldest === Infinity || this.#store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;
+    return renewing ?? (isIndexed ? null : (this.#indexing ??= this.#indexHistory()));
+  }
+
+  async #indexHistory(): Promise<void> {
+    do await this.#clock.sleep(0);
+    while (this.#store.history.index(MAX_INDEXED_AT_ONCE));
+    this.#indexing = undefined;
+  }
+
+  /** Does the store's deferred work in slices, between which the node serves. */
+  #work(): void {
+    this.#workTimer ??= this.#clock.setTimeout(() => {
+      this.#workTimer = undefined;
+      if (this.#store.work()) this.#work();
+    }, 0);
   }
 
   /** Runs as long as somebody watches. A watcher that has gone without a word is forgotten in the second round. */
@@ -117,6 +154,11 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
 /** Returns how much of the history goes into a snapshot: all of it, unless nobody has set its size and the log must be small. */
 function savedHistoryOf({ limits, maxRaftState }: KVServerOptions): number {
   return limits?.historyBytes === undefined && maxRaftState > 0 ? SAVED_PER_LOG_BYTE * maxRaftState : Infinity;
+}
+
+/** A reply must fit into a frame, as an entry of the log must. */
+function maxReplyBytesOf({ config }: KVServerOptions): number {
+  return Math.min(config?.maxEntryBytes ?? Infinity, DEFAULT_MAX_REPLY_BYTES);
 }
 
 /** Ending a lease deletes its keys, and keeping it up keeps them: both take the right to write them all. */

@@ -1,87 +1,82 @@
-import type { Answer, ChangesResult } from "./commands.js";
-import { changesIn, type Now, type Past } from "./history.js";
-import type { UnknownRevision } from "./items.js";
+import type { Answer, RevisionRow } from "./commands.js";
+import type { Fanout, Subscriber } from "./fanout.js";
 
-interface Watcher {
-  readonly from: number;
+/** One long poll. It is a class without closures, because there may be thousands. */
+class LongPoll implements Subscriber {
+  readonly prefix: string;
+  readonly next: number;
   readonly resolve: (answer: Answer | Promise<Answer>) => void;
+  readonly #watchers: Watchers;
   /** It has waited since before the last round. */
-  isOld: boolean;
-}
+  isOld = false;
 
-/** Questions that wait for changes to keys with a prefix. No part of the replicated state: each server has its own. */
-export class Watchers {
-  /** By prefix. */
-  readonly #watchers = new Map<string, Set<Watcher>>();
-  /** How many prefixes have this length: a change looks for its watchers by the beginnings of its key. */
-  readonly #lengths = new Map<number, number>();
-  #size = 0;
-  /** Told when somebody waits, and nobody did before. */
-  onFirst: () => void = () => {};
-
-  get size(): number {
-    return this.#size;
+  constructor(watchers: Watchers, prefix: string, next: number, resolve: LongPoll["resolve"]) {
+    this.#watchers = watchers;
+    this.prefix = prefix;
+    this.next = next;
+    this.resolve = resolve;
   }
 
+  onChanges(changes: RevisionRow): void {
+    this.#watchers.answer(this, [changes[0] + 1, [changes]]);
+  }
+
+  onTooLarge(revision: number): void {
+    this.#watchers.answer(this, [revision + 1]);
+  }
+}
+
+/** The long polls of watches that wait for a change. They are no part of the replicated state: each server has its own. */
+export class Watchers {
+  readonly #fanout: Fanout;
+  readonly #polls = new Set<LongPoll>();
+  /** Called when the first poll begins to wait. */
+  onFirst: () => void = () => {};
+
+  constructor(fanout: Fanout) {
+    this.#fanout = fanout;
+  }
+
+  get size(): number {
+    return this.#polls.size;
+  }
+
+  /** `from` must be above the store's revision. */
   wait(prefix: string, from: number): Promise<Answer> {
     return new Promise((resolve) => {
-      let group = this.#watchers.get(prefix);
-      if (group === undefined) {
-        this.#watchers.set(prefix, (group = new Set()));
-        this.#lengths.set(prefix.length, (this.#lengths.get(prefix.length) ?? 0) + 1);
-      }
-      group.add({ from, resolve, isOld: false });
-      if (++this.#size === 1) this.onFirst();
+      const poll = new LongPoll(this, prefix, from, resolve);
+      this.#polls.add(poll);
+      this.#fanout.add(poll);
+      if (this.size === 1) this.onFirst();
     });
   }
 
-  /** One command has changed this; `backwards` has the newest first. `next` is the revision after it. */
-  tell(backwards: readonly Past[], next: number, now: Now, unknown: UnknownRevision = 0): void {
-    const prefixes = new Set<string>();
-    for (const { key } of backwards) {
-      for (const length of this.#lengths.keys()) if (length <= key.length) prefixes.add(key.slice(0, length));
-    }
-    for (const prefix of prefixes) {
-      if (!this.#watchers.has(prefix)) continue;
-      const changes = changesIn(backwards, prefix, now, unknown);
-      if (changes.length > 0) this.#answer(prefix, [next, changes], ({ from }) => from < next);
-    }
-  }
-
-  /** Call it now and then: a watcher that has waited since before the last time hears that nothing has happened. */
+  /** Call it at intervals: a poll that has waited since before the last call learns that nothing has changed before `next`. */
   turn(next: number): void {
-    for (const [prefix, group] of this.#watchers) {
-      this.#answer(prefix, [next, []], ({ isOld }) => isOld);
-      for (const watcher of group) watcher.isOld = true;
+    for (const poll of this.#polls) {
+      if (poll.isOld) this.#release(poll, next);
+      poll.isOld = true;
     }
   }
 
-  /** Tells every watcher that nothing has changed before revision `next`, so that it polls again. */
+  /** Tells every poll that nothing has changed before revision `next`, so that its client polls again. */
   releaseAll(next: number): void {
-    for (const prefix of this.#watchers.keys()) this.#answer(prefix, [next, []], () => true);
+    for (const poll of this.#polls) this.#release(poll, next);
   }
 
   /** The state was replaced by a later one. */
   askAgain(ask: (prefix: string, from: number) => Answer | Promise<Answer>): void {
-    const all = [...this.#watchers];
-    this.#watchers.clear();
-    this.#lengths.clear();
-    this.#size = 0;
-    for (const [prefix, group] of all) for (const { from, resolve } of group) resolve(ask(prefix, from));
+    for (const poll of Array.from(this.#polls)) this.answer(poll, ask(poll.prefix, poll.next));
   }
 
-  #answer(prefix: string, answer: ChangesResult, isMeant: (watcher: Watcher) => boolean): void {
-    const group = this.#watchers.get(prefix) as Set<Watcher>;
-    for (const watcher of group) {
-      if (!isMeant(watcher)) continue;
-      group.delete(watcher);
-      this.#size--;
-      watcher.resolve(answer);
-    }
-    if (group.size > 0) return;
-    this.#watchers.delete(prefix);
-    const count = (this.#lengths.get(prefix.length) as number) - 1;
-    if (count > 0) this.#lengths.set(prefix.length, count);
-    else this.#lengths.delete(prefix.length);
+  #release(poll: LongPoll, next: number): void {
+    this.answer(poll, [this.#fanout.firstPending ?? next, []]);
+  }
+
+  /** @internal */
+  answer(poll: LongPoll, answer: Answer | Promise<Answer>): void {
+    this.#polls.delete(poll);
+    this.#fanout.delete(poll);
+    poll.resolve(answer);
   }
 }

@@ -241,10 +241,15 @@ export const nodeSettings = {
    */
   maxValueBytes: setting(whole(1, 15 * MIB, "bytes"), 8 * MIB, "<bytes>", "largest value"),
   /**
-   * The most that a group may hold: keys, values, and 160 bytes more for each key. All of it is kept in memory. Default: a third
-   * of what Node.js may use, see `--max-old-space-size` there.
+   * The most that a group may hold, by [its count](#limits) of memory. Default: an equal share of a third of the heap, see
+   * `--max-old-space-size` of Node.js.
    */
-  maxStateBytes: setting(stateBytes, undefined, "<bytes>", "most that a group may hold (default: a third of the heap)"),
+  maxStateBytes: setting(
+    stateBytes,
+    undefined,
+    "<bytes>",
+    "most that a group may hold (default: its share of a third of the heap)",
+  ),
   /** The most keys that a group may have. Default: as many as `maxStateBytes` allows. */
   maxKeys: setting(whole(1), undefined, "<count>", "most keys of a group"),
   /**

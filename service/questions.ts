@@ -12,6 +12,8 @@ export interface Leader<Q> {
   isReady(): boolean;
   /** Resolves to null once the state holds every command that was answered before the call, or else to the refusal. */
   confirm(): Promise<Reply | null>;
+  /** Returns null if the state machine can answer these queries now. Otherwise they start over once the promise resolves. */
+  prepare?(queries: readonly Q[]): Promise<unknown> | null;
   /** Returns null if the caller may send these queries now, and otherwise the refusal. */
   authorize(queries: readonly Q[], caller: Caller | undefined): Reply | null;
 }
@@ -47,9 +49,13 @@ export class Questions<Q, A> {
   /** `isAlone`: there is one question, and its answer may take long. */
   ask(questions: readonly Q[], isAlone: boolean, caller: Caller | undefined): Promise<Reply> {
     const isTimeless = this.#leader.isReady() && questions.every(this.#isTimeless);
-    return (isTimeless ? this.#trusted() : this.#confirmed()).then(
-      (refusal) => refusal ?? (isAlone ? this.#answerOne(questions[0] as Q, caller) : this.#answerAll(questions)),
-    );
+    return (isTimeless ? this.#trusted() : this.#confirmed()).then((refusal) => {
+      if (refusal !== null) return refusal;
+      const prepared = this.#leader
+        .prepare?.(questions)
+        ?.then(() => this.#leader.authorize(questions, caller) ?? this.ask(questions, isAlone, caller));
+      return prepared ?? (isAlone ? this.#answerOne(questions[0] as Q, caller) : this.#answerAll(questions));
+    });
   }
 
   async #confirm(): Promise<Reply | null> {

@@ -133,6 +133,7 @@ export class ReplicatedService<C, R, Q, A> {
       runtime,
       isReady: () => !this.#rsm.isRestoring && this.#rsm.failure === null,
       confirm: () => (readMode === "log" ? this.#propose([EntryKind.pass], () => null) : this.#passBarrier()),
+      prepare: (queries) => this.prepare?.(queries) ?? null,
       authorize: (queries, caller) => this.#authorize(queries, caller, false),
     });
     this.service = makeService(name, {
@@ -222,6 +223,14 @@ export class ReplicatedService<C, R, Q, A> {
   protected propose(command: C): void {
     this.#rsm.submit([EntryKind.plain, command]).catch(() => {});
   }
+
+  /** @internal The same, but resolves once the command is applied. Rejects as `Rsm.submit` does. */
+  protected commit(command: C): Promise<unknown> {
+    return this.#rsm.submit([EntryKind.plain, command]);
+  }
+
+  /** @internal Called on the leader right before it answers queries. They start over when a returned promise resolves. */
+  protected prepare?(queries: readonly Q[]): Promise<unknown> | null;
 
   /** Stops this server at once; its persister holds what it promised. */
   kill(): void {

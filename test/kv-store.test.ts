@@ -332,5 +332,5 @@ test("a watch that comes back gets a mebibyte at a time, and no revision in two"
     from = next;
   }
   expect(seen).toEqual([1, 2, 3, 4, 5, 6, 7, 8]);
-  expect(counts).toEqual([4, 4]);
+  expect(counts).toEqual([3, 3, 2]);
 });

@@ -1,5 +1,13 @@
 import { Bulk } from "../../runtime/index.js";
-import { KvStore, OpKind, touchedByWrite, type ReadResult, type SimpleOp, type WriteOp } from "../../kvraft/index.js";
+import {
+  KvStore,
+  OpKind,
+  touchedByWrite,
+  type LeaderOp,
+  type ReadResult,
+  type SimpleOp,
+  type WriteOp,
+} from "../../kvraft/index.js";
 import { batchesIn, EntryKind, Sessions, SnapshotParts } from "../../service/index.js";
 import type { StoreChange } from "./format.js";
 import type { Interner } from "./interner.js";
@@ -56,10 +64,15 @@ export class StoreReplica {
   }
 
   /** Of a span or a lease those that are there now: others the entry itself would have to write first. */
-  *#keysOf(op: WriteOp): Iterable<string> {
+  *#keysOf(op: WriteOp | LeaderOp): Iterable<string> {
     switch (op[0]) {
       case OpKind.revoke:
         yield* this.#store.leases.get(op[1])?.keys ?? [];
+        return;
+      case OpKind.expire:
+        for (const lease of op[2]) yield* this.#keysOf([OpKind.revoke, lease]);
+        return;
+      case OpKind.checkpoint:
         return;
       case OpKind.deleteRange:
         yield* this.#keysIn(op);

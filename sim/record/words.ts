@@ -1,5 +1,13 @@
 import { decode } from "../../runtime/index.js";
-import { OpKind, QuestionKind, touchedByWrite, type Question, type Value, type WriteOp } from "../../kvraft/index.js";
+import {
+  OpKind,
+  QuestionKind,
+  touchedByWrite,
+  type Question,
+  type Value,
+  type LeaderOp,
+  type WriteOp,
+} from "../../kvraft/index.js";
 import { EntryKind, type Answer, type Entry, type Slot } from "../../service/index.js";
 import { quote } from "../describe.js";
 
@@ -37,7 +45,7 @@ export function describeRequest(session: number, firstSeq: number, slots: readon
   return `${slots.map(describeSlot).join("; ")} · session ${session} no. ${firstSeq}`;
 }
 
-function describeSlot(slot: Slot<WriteOp>): string {
+function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
   if (slot === null) return "given up";
   switch (slot[0]) {
     case OpKind.put:
@@ -58,6 +66,10 @@ function describeSlot(slot: Slot<WriteOp>): string {
       return `lease ${slot[1]} for ${slot[2]} ms`;
     case OpKind.revoke:
       return `end lease ${slot[1]}`;
+    case OpKind.expire:
+      return `expire ${slot[2].map((lease) => `lease ${lease}`).join(", ")}`;
+    case OpKind.checkpoint:
+      return `lease clock ${slot[2]} ms${slot[3].map((lease) => `, renew lease ${lease}`).join("")}`;
   }
 }
 

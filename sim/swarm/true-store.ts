@@ -1,7 +1,7 @@
 import type { ApplyContext, StateMachine } from "../../service/index.js";
 import { OpKind, Refused } from "../../kvraft/index.js";
 import type { Condition, Entry, Refusal, Row, SimpleOp, TransactionOp } from "../../kvraft/index.js";
-import type { Value, WriteOp, WriteResult } from "../../kvraft/index.js";
+import type { LeaderOp, Value, WriteOp, WriteResult } from "../../kvraft/index.js";
 
 /** A key at one revision. Nobody changes one. */
 interface Known extends Entry {
@@ -42,6 +42,7 @@ export class TrueStore implements StateMachine<WriteOp, WriteResult> {
   /** The store need not remember what was before this revision: nobody had told it to. */
   rememberedFrom = 1;
   #deletedVersion = 0;
+  #leaseTerm = 0;
   #draft: Draft = { before: new Map(), after: new Map() };
 
   get revision(): number {
@@ -67,7 +68,16 @@ export class TrueStore implements StateMachine<WriteOp, WriteResult> {
     return found.toSorted((a, b) => (a.key < b.key ? -1 : 1));
   }
 
-  apply(op: WriteOp, { limits }: Pick<ApplyContext, "limits">): WriteResult {
+  apply(written: WriteOp, { limits }: Pick<ApplyContext, "limits">): WriteResult {
+    const op = written as WriteOp | LeaderOp;
+    if (op[0] === OpKind.checkpoint) {
+      this.#leaseTerm = Math.max(this.#leaseTerm, op[1]);
+      return this.revision;
+    }
+    if (op[0] === OpKind.expire) {
+      if (op[1] >= this.#leaseTerm) for (const lease of op[2]) this.apply([OpKind.revoke, lease], { limits });
+      return this.revision;
+    }
     this.#draft = { before: new Map(), after: new Map() };
     const result = this.#apply(op);
     if (this.#draft.before.size > 0) this.revisions.push({ revision: this.revision + 1, ...this.#draft });
@@ -169,7 +179,7 @@ export class TrueStore implements StateMachine<WriteOp, WriteResult> {
     return version;
   }
 
-  /** Every change goes through here. A lease that was made for one key ends with it. */
+  /** Every change goes through here. A lease that was made for one key ends with its last key. */
   #set(key: string, item: Known | null): void {
     const old = this.items.get(key);
     if (!this.#draft.before.has(key)) this.#draft.before.set(key, old ?? null);
@@ -179,7 +189,7 @@ export class TrueStore implements StateMachine<WriteOp, WriteResult> {
       this.#deletedVersion = Math.max(this.#deletedVersion, old?.version ?? 0);
     } else this.items.set(key, item);
     if (old !== undefined && old.lease !== item?.lease && this.leases.get(old.lease)?.isOwn === true) {
-      this.leases.delete(old.lease);
+      if (![...this.items.values()].some(({ lease }) => lease === old.lease)) this.leases.delete(old.lease);
     }
   }
 

@@ -1,5 +1,5 @@
 import { EntryKind, Sessions, type Answer, type Answers } from "../../service/index.js";
-import { OpKind, type WriteOp, type WriteResult } from "../../kvraft/index.js";
+import { OpKind, type LeaderOp, type WriteOp, type WriteResult } from "../../kvraft/index.js";
 import { equalBytes } from "./hash.js";
 import type { WorldEventOf, WorldObserver } from "./observer.js";
 import type { Plan } from "./plan.js";
@@ -46,8 +46,9 @@ export class Truth implements WorldObserver {
   applied({ index, term, entry, answers, atMs, server }: WorldEventOf<"applied">): void {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
-    const ended = entry[0] === EntryKind.plain && entry[1][0] === OpKind.revoke ? entry[1][1] : 0;
-    const isEnd = this.store.leases.has(ended);
+    const op = entry[0] === EntryKind.plain ? (entry[1] as WriteOp | LeaderOp) : undefined;
+    const due = op?.[0] === OpKind.expire ? op[2] : op?.[0] === OpKind.revoke ? [op[1]] : [];
+    const ending = due.filter((lease) => this.store.leases.has(lease));
     const own = this.#sessions.apply(entry, { index, term });
     if (!isSame(own, answers)) {
       this.#fail("storeTruth", `server ${server} answers entry ${index} with ${show(answers)}, and not ${show(own)}`);
@@ -55,14 +56,16 @@ export class Truth implements WorldObserver {
     for (const [lease, { ttlMs }] of this.store.leases) {
       if (!this.#grants.has(lease)) this.#grants.set(lease, { atMs, ttlMs });
     }
-    if (isEnd) this.#checkEnd(ended, term, atMs);
+    // From cluster version 2 on, a new leader continues each TTL instead of restarting it.
+    const ledSince = op?.[0] === OpKind.expire ? 0 : (this.#terms.get(term) ?? 0);
+    for (const lease of ending) if (!this.store.leases.has(lease)) this.#checkEnd(lease, ledSince, atMs);
   }
 
-  /** The leader has ended a lease. Who was elected since gives it its whole time again. */
-  #checkEnd(lease: number, term: number, atMs: number): void {
+  /** The leader has ended a lease, whose TTL counts from its grant or from `ledSince`, whichever is later. */
+  #checkEnd(lease: number, ledSince: number, atMs: number): void {
     const grant = this.#grants.get(lease);
     if (grant === undefined) return;
-    const since = Math.max(grant.atMs, this.#terms.get(term) ?? 0);
+    const since = Math.max(grant.atMs, ledSince);
     if (atMs - since >= grant.ttlMs * (1 - SPEEDS) || this.wasFastSince(since)) return;
     const keys = [...(this.store.revisions.at(-1)?.after.keys() ?? [])].join(", ");
     this.#fail("leaseTime", `${keys} had ${grant.ttlMs} ms to live, and went after ${Math.floor(atMs - since)} ms`);

@@ -16,8 +16,9 @@ const COORDINATION = "test/kv-coordination.test.ts";
 const RECIPES = "test/kv-recipes.test.ts";
 const EDGES = "test/kv-edges.test.ts";
 const RPCS = "test/kv-server.test.ts";
-const DETACH = "      this.#detach(own);\n";
-const ANSWER = "return changes.length > 0 ? pageOf(changes, next) :";
+const KEYSPACE = "kvraft/keyspace.ts";
+const SCALE = "test/kv-scale.test.ts";
+const ANSWER = "return [shown.revision + 1, page];";
 
 /** One that the clients who coordinate must notice within so many seeds. */
 const seen = (name: string, mistake: string, swarm: number, ...edits: readonly Edit[]): Mutant => ({
@@ -28,24 +29,24 @@ const seen = (name: string, mistake: string, swarm: number, ...edits: readonly E
 
 const watchMutants: readonly Mutant[] = [
   seen("watch-skips-the-last-revision", "a watch that comes back misses the last of several revisions", 400, [
-    STORE,
+    READS,
     ANSWER,
-    "return changes.length > 0 ? pageOf(changes.slice(0, Math.max(1, changes.length - 1)), next) :",
+    "return [shown.revision + 1, page.slice(0, Math.max(1, page.length - 1))];",
   ]),
   seen("watch-repeats-the-last-revision", "a watch that comes back hears the last revision twice", 400, [
-    STORE,
+    READS,
     ANSWER,
-    "return changes.length > 0 ? pageOf(changes, next - 1) :",
+    "return [shown.revision + (page.length > 0 ? 0 : 1), page];",
   ]),
   seen("watch-splits-a-revision", "a watch hears of one key for each revision, though several have changed", 400, [
     WATCHERS,
-    "const changes = changesIn(backwards, prefix, now, unknown);",
-    "const changes = changesIn(backwards, prefix, now, unknown).map((one) => one.slice(0, 2) as never);",
+    "[changes[0] + 1, [changes]]",
+    "[changes[0] + 1, [changes.slice(0, 2) as never]]",
   ]),
   seen("watch-misses-the-whole-key", "who watches a key by its whole name hears nothing", 400, [
-    WATCHERS,
-    "if (length <= key.length)",
-    "if (length < key.length)",
+    "kvraft/prefix-tree.ts",
+    "if (node.value !== undefined) visit(",
+    "if (node.value !== undefined && node.prefix !== key) visit(",
   ]),
   seen(
     "progress-runs-ahead",
@@ -62,12 +63,12 @@ const watchMutants: readonly Mutant[] = [
     "history-not-in-the-snapshot",
     "a server that starts from a snapshot has forgotten what it says it remembers",
     400,
-    [STORE, "this.#items.copy(this.#revision).from(), changes)", "this.#items.copy(this.#revision).from(), [])"],
+    [STORE, "items.copy(this.#revision).from(), changes)", "items.copy(this.#revision).from(), [])"],
   ),
   seen("half-forgotten-revision", "a store counts a revision as remembered whose first change is forgotten", 1500, [
     HISTORY,
-    "this.oldest = past.revision + 1;",
-    "this.oldest = past.revision;",
+    "this.oldest = revision + 1;\n    this.#changes.drop(",
+    "this.oldest = revision;\n    this.#changes.drop(",
   ]),
 ];
 
@@ -84,26 +85,26 @@ const leaseMutants: readonly Mutant[] = [
   },
   seen("lease-ends-by-its-grant", "a lease ends when its time since the grant is over, though it was kept up", 400, [
     LEASES,
-    "    this.listener?.onKept(id, ttlMs);\n    return ttlMs;",
-    "    return ttlMs;",
+    "    this.listener?.onKept(id, lease.ttlMs, lease);\n",
+    "",
   ]),
   seen("expiry-not-in-the-log", "the leader lets keys go without an entry in the log", 40, [
     SERVER,
-    "end: (lease) => this.propose([OpKind.revoke, lease]),",
-    "end: (lease) => void store.apply([OpKind.revoke, lease], { rules: 1, limits: this.limits }),",
+    "this.commit(op as WriteOp)",
+    "Promise.resolve(store.apply(op as WriteOp, { rules: this.versions.rules, limits: this.limits }))",
   ]),
   seen("lease-ends-with-its-leader", "a new leader ends all leases at once", 400, [
     KEEPER,
-    "this.#options.leases().all()) this.onKept(id, ttlMs);",
-    "this.#options.leases().all()) this.onKept(id, ttlMs * 0);",
+    "start.atMs + leases.remainingMs(lease, start.clockMs)",
+    "start.atMs",
   ]),
   seen("lease-outlives-its-key", "a key that is written again goes when its first lease ends", 400, [
-    STORE,
-    DETACH,
+    KEYSPACE,
+    "      this.leases.detach(own.lease, own.key);\n",
     "",
   ]),
   seen("put-keeps-the-lease", "a key with a time to live goes although it was written again without one", 400, [
-    STORE,
+    KEYSPACE,
     "if (own.lease !== lease) {",
     "if (lease !== 0 && own.lease !== lease) {",
   ]),
@@ -139,7 +140,7 @@ const toldMutants: readonly Mutant[] = [
     "watch-gets-all-at-once",
     "a watch that comes back asks for more than an answer carries",
     "test/kv-store.test.ts",
-    [READS, "if (bytes >= PAGE_BYTES) return [revision, changes.slice(0, place)];", ""],
+    [READS, "page.length > 1 && bytes + count * ITEM_BYTES > pageBytes", "false"],
   ),
   told("reads-at-two-revisions", "reads of a transaction that overlap see different revisions", COORDINATION, [
     TRANSACTION,
@@ -171,12 +172,12 @@ const toldMutants: readonly Mutant[] = [
 const transactionMutants: readonly Mutant[] = [
   seen("versions-come-back", "a key that was deleted begins again at version 1", 40, [
     STORE,
-    "const version = this.#deletedVersion + 1;",
+    "const version = this.#keys.deletedVersion + 1;",
     "const version = 1;",
   ]),
   seen("versions-come-back-after-a-restart", "a snapshot does not say which versions were deleted", 400, [
     STORE,
-    "[FORMAT, this.#revision, this.#deletedVersion,",
+    "[FORMAT, this.#revision, deletedVersion,",
     "[FORMAT, this.#revision, 0,",
   ]),
   seen("transaction-ignores-absent-keys", "a transaction does not check that a key is still absent", 400, [
@@ -196,7 +197,7 @@ const transactionMutants: readonly Mutant[] = [
   ]),
   seen("transaction-in-several-revisions", "each write of a transaction makes a revision of its own", 40, [
     STORE,
-    "if (this.#undo === null || this.#undo.length === 0) this.#revision++;",
+    "if (this.#steps.length === 0) this.#revision++;",
     "this.#revision++;",
   ]),
   seen("pages-of-several-revisions", "each page of a list shows the newest revision", 1500, [
@@ -206,13 +207,13 @@ const transactionMutants: readonly Mutant[] = [
   ]),
   seen("past-without-what-is-gone", "a list of an earlier revision lacks keys that were deleted since", 1500, [
     READS,
-    "  yield* gone.slice(next);\n",
-    "",
+    "if (then !== null) yield then;",
+    "if (then !== null && now !== undefined) yield then;",
   ]),
   seen("past-of-the-last-change", "a list of an earlier revision shows what keys were before their last change", 1500, [
     HISTORY,
-    "then.set(key, before);",
-    "if (!then.has(key)) then.set(key, before);",
+    "let at = position; at <= this.#changes.last; at++, this.steps++",
+    "let at = this.#changes.last; at >= position; at--",
   ]),
 ];
 
@@ -260,10 +261,59 @@ const lockMutants: readonly Mutant[] = [
   {
     name: "kept-after-its-end",
     mistake: "a leader says that a lease is kept whose end stands in the log",
-    edits: [[KEEPER, "        this.#ending.add(lease);\n", ""]],
+    edits: [[KEEPER, "      this.ending.add(lease.id);\n", ""]],
     scripts: leases,
     note: "needs a leader that still has a majority, whose disks take longer than a lease, and a holder that asks right then",
   },
+];
+
+/** Costs and limits at scale, and TTLs across leaders. */
+const scaleMutants: readonly Mutant[] = [
+  told("ttl-restarts-with-each-leader", "a new leader gives every key its whole TTL again", leases[0]!, [
+    LEASES,
+    "startMs < 0 ? ttlMs : ttlMs - Math.max(0, clockMs - startMs)",
+    "ttlMs",
+  ]),
+  told("renewal-not-logged", "a lease that its owner renews loses its grace at a failover", leases[0]!, [
+    KEEPER,
+    "unlogged.length === 0 ? null",
+    "unlogged.length >= 0 ? null",
+  ]),
+  told("expiry-all-at-once", "a leader proposes all due leases in one entry", leases[0]!, [
+    KEEPER,
+    "const BATCH_KEYS = 1000;",
+    "const BATCH_KEYS = Infinity;",
+  ]),
+  told("rollback-ends-the-ttl", "a refused transaction makes a key with a TTL permanent", leases[0]!, [
+    KEYSPACE,
+    "clusterVersion < 2 ? this.leases.ended() : null",
+    "this.leases.ended()",
+  ]),
+  told("garbage-fills-the-store", "a write is refused for the room of keys that are deleted already", SCALE, [
+    KEYSPACE,
+    "if (!this.collect(1)) return bytes() <= limit;",
+    "return false;",
+  ]),
+  told("garbage-is-read", "a key of a large deleted range is found until it is collected", SCALE, [
+    "kvraft/ordered-map.ts",
+    "this.#stale === 0 || item === undefined",
+    "true",
+  ]),
+  told("history-is-scanned", "a watch that catches up reads the changes of all keys", SCALE, [
+    HISTORY,
+    "const SCAN_PER_KEY = 8;",
+    "const SCAN_PER_KEY = Infinity;",
+  ]),
+  told("revision-beyond-a-frame", "a watch is sent a revision that fits into no reply", SCALE, [
+    "kvraft/fanout.ts",
+    "return bytes > this.#maxReplyBytes || ",
+    "return ",
+  ]),
+  told("append-keeps-the-old-text", "each append puts the whole old value into the history", SCALE, [
+    STORE,
+    "by.rules >= 2 && !this.leases.isInTransaction",
+    "false",
+  ]),
 ];
 
 /** Watches, leases, transactions and locks. */
@@ -273,6 +323,7 @@ export const coordinationMutants: readonly Mutant[] = [
   ...transactionMutants,
   ...toldMutants,
   ...lockMutants,
+  ...scaleMutants,
   told("write-overtakes-the-watch", "a watch misses the write that its client makes right after it", EDGES, [
     "kvraft/watch.ts",
     "goesFirst: asked === 0",
@@ -301,7 +352,7 @@ export const coordinationMutants: readonly Mutant[] = [
   {
     name: "future-watcher-kept",
     mistake: "a server keeps every question of a watch from a future revision",
-    edits: [["kvraft/watchers.ts", "({ isOld }) => isOld", "({ isOld, from }) => isOld && from <= next"]],
+    edits: [["kvraft/watchers.ts", "if (poll.isOld) this", "if (poll.isOld && poll.next <= next) this"]],
     scripts: ["test/watch-ahead.test.ts"],
   },
   {

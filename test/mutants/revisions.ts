@@ -50,8 +50,8 @@ export const revisionMutants: readonly Mutant[] = [
   ]),
   told("range-with-its-end", "a range that is deleted takes the key with it before which it ends", 1500, [
     "kvraft/reads.ts",
-    '(to !== "" && item.key >= to)) return;',
-    '(to !== "" && item.key > to)) return;',
+    "? to : end];",
+    "? `${to}\\0` : end];",
   ]),
   told("refused-write-makes-a-revision", "a conditional put that is refused makes a revision all the same", 40, [
     STORE,

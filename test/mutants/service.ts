@@ -144,27 +144,27 @@ const limitMutants: readonly Mutant[] = [
   {
     name: "append-without-a-limit",
     mistake: "a value may grow by appends beyond every limit, until V8 cannot hold it",
-    edits: [
-      [
-        STORE,
-        "const bytes = item.bytes + utf8Length(text);\n    const refusal = this.#refusal(key, item, bytes, by.limits);",
-        "const bytes = item.bytes + utf8Length(text);\n    const refusal = this.#refusal(key, item, item.bytes, by.limits);",
-      ],
-    ],
+    edits: [[STORE, "{ value: joined, bytes, lease }", "{ value, bytes: item.bytes, lease }"]],
     scripts: limits,
     note: NO_LIMITS,
   },
   {
     name: "deleted-keys-take-room",
     mistake: "the store counts what was deleted, and is full though it is empty",
-    edits: [[STORE, "        this.#bytes -= costOf(item);\n", ""]],
+    edits: [
+      [
+        "kvraft/keyspace.ts",
+        "    this.#count(item, -1);\n    this.items.delete(item);",
+        "    this.items.delete(item);",
+      ],
+    ],
     scripts: limits,
     note: NO_LIMITS,
   },
   {
     name: "full-store-is-stuck",
     mistake: "above a limit that was lowered, no value can be made shorter",
-    edits: [[STORE, "    if (growth <= 0) return null;\n", ""]],
+    edits: [[STORE, "growth <= 0 || ", ""]],
     scripts: limits,
     note: NO_LIMITS,
   },

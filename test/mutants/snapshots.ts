@@ -149,14 +149,20 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "restore-merges",
     mistake: "restoring a snapshot leaves keys that are not in it",
-    edits: [[STORE, "const restored = new KvStore();", "const restored: KvStore = this;"]],
+    edits: [
+      [
+        STORE,
+        "    restored.finish();\n",
+        "    for (const item of this.entries()) if (!restored.keyspace.items.get(item.key)) restored.keyspace.add(item);\n",
+      ],
+    ],
     scripts: store,
     swarm: 3000,
   },
   {
     name: "snapshot-of-a-later-moment",
     mistake: "a snapshot holds what the store has when its parts are read, not when it was taken",
-    edits: [[STORE, "this.#items.copy(this.#revision).from()", "this.#items.from()"]],
+    edits: [[STORE, "items.copy(this.#revision).from()", "items.from()"]],
     scripts: storeProperties,
     note: AT_ONCE,
   },

@@ -8,7 +8,7 @@ import { surfaceOf } from "./surface.js";
  * Members that the latest release declares but never offered, such as a class's inner state, as "Class.member". They may
  * change. Mark each one `@internal` in the source too, so that the next release needs no entry here.
  */
-const INTERNAL_MEMBERS: readonly string[] = [];
+const INTERNAL_MEMBERS: readonly string[] = ["KvStore.watchers"];
 
 const isInternal = (line: string): boolean =>
   INTERNAL_MEMBERS.some((member) => [".", "(", " "].some((next) => line.startsWith(`type: ${member}${next}`)));

@@ -161,6 +161,6 @@ test("leases without keys count towards the size of the store", async () => {
     Array.from({ length: 200 }, (_, i) => client.submit([OpKind.grant, i + 1, 60_000], LIMIT)),
   );
   const granted = grants.filter((result) => result === 1).length;
-  expect(granted).toBeGreaterThan(50);
-  expect(granted).toBeLessThan(150);
+  // Each counts as 400 bytes.
+  expect(granted).toBe(50);
 });

@@ -1,0 +1,174 @@
+// The keys of a store, with everything that must change together with them: leases, the lengths of wait queues, and the count of bytes.
+//
+// A large range is deleted lazily. Its blocks leave the ordered map at once, and its items become garbage that `collect` cleans up
+// in slices. Garbage still counts as bytes and still holds its leases, but no result may depend on how much has been collected,
+// because replicas collect at different times. So `hasRoom` and `leaseOf` first collect what would change their answer.
+
+import { utf8Length } from "../runtime/index.js";
+import { isRemoval, type Step } from "./changeset.js";
+import { isInLine, type Value } from "./commands.js";
+import { ITEM_BYTES, Surcharge, surchargeOf, type Item } from "./items.js";
+import { Leases, type Granted } from "./leases.js";
+import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
+import { OrderedMap, type SortedItems } from "./ordered-map.js";
+
+export class Keyspace {
+  readonly items = new OrderedMap<Item>();
+  readonly leases = new Leases();
+  readonly queues = new LockQueues();
+  /** The highest version that a deleted key had. New keys start above it, so a version that a client remembers never comes back. */
+  deletedVersion = 0;
+  /** Keys and values as UTF-8, and `ITEM_BYTES` for each key. */
+  #bytes = 0;
+  /** What cluster version 2 counts on top. */
+  #surcharge = 0;
+  /** Blocks of deleted items. */
+  #garbage: (readonly Item[])[] = [];
+
+  /** Returns the count that `limits.stateBytes` bounds, garbage included. */
+  bytesIn(clusterVersion: number): number {
+    if (clusterVersion < 2) return this.#bytes;
+    return this.#bytes + this.#surcharge + this.leases.sharedCount * Surcharge.lease;
+  }
+
+  /** Whether `bytes` stays within `limit` once all garbage is gone. Collects no more than it takes to find out. */
+  hasRoom(bytes: () => number, limit: number): boolean {
+    while (bytes() > limit) if (!this.collect(1)) return bytes() <= limit;
+    return true;
+  }
+
+  /** Returns a lease, unless it has ended with its last key. */
+  leaseOf(id: number): Granted | undefined {
+    const lease = this.leases.get(id);
+    if (lease?.isOwn !== true || !this.hasGarbage) return lease;
+    for (const key of lease.keys) {
+      if (this.items.get(key)?.lease === id) return lease;
+      this.leases.detach(id, key);
+    }
+    return undefined;
+  }
+
+  add(item: Item): void {
+    this.items.add(item);
+    this.leases.attach(item.lease, item.key);
+    this.queues.count(item.key, 1);
+    this.#count(item, 1);
+  }
+
+  /** Returns the item to read from now on: a snapshot may keep the old one. The caller sets its revision and version. */
+  change(item: Item, value: Value, bytes: number, lease: number): Item {
+    const own = this.items.own(item);
+    this.#bytes += bytes - own.bytes;
+    this.#surcharge += valueSurcharge(value, bytes, lease) - valueSurcharge(own.value, own.bytes, own.lease);
+    own.value = value;
+    own.bytes = bytes;
+    if (own.lease !== lease) {
+      this.leases.detach(own.lease, own.key);
+      this.leases.attach(lease, own.key);
+      own.lease = lease;
+    }
+    return own;
+  }
+
+  delete(item: Item): void {
+    this.leases.detach(item.lease, item.key);
+    this.queues.count(item.key, -1);
+    this.#count(item, -1);
+    this.items.delete(item);
+  }
+
+  /** Deletes a range that is not empty, and returns its items. Reads each item's version, and leaves the rest to `collect`. */
+  cut(from: string, to: string): SortedItems<Item> {
+    const removed = this.items.cut(from, to);
+    const chunks = removed.chunks();
+    let highest = this.deletedVersion;
+    for (const chunk of chunks) for (const { version } of chunk) if (version > highest) highest = version;
+    this.deletedVersion = highest;
+    for (const root of QUEUE_ROOTS) {
+      for (const item of removed.from(root)) {
+        if (!item.key.startsWith(root)) break;
+        this.queues.count(item.key, -1);
+      }
+    }
+    this.#garbage = this.#garbage.concat(chunks);
+    return removed;
+  }
+
+  /** Undoes the steps of a refused transaction, and brings back the leases that ended with them. */
+  rollBack(steps: readonly Step[], clusterVersion: number): void {
+    if (steps.some(isRemoval)) this.collect(Infinity);
+    // Cluster version 1 loses a key's own lease if the rollback itself detaches the key. Its replicas must all do the same.
+    const revivable = clusterVersion < 2 ? this.leases.ended() : null;
+    const restore = (item: Item): void => {
+      if (revivable?.has(item.lease) !== false) this.leases.revive(item.lease);
+      this.add(item);
+    };
+    for (const step of steps.toReversed()) {
+      if (isRemoval(step)) {
+        for (const item of step.from()) restore(item);
+        continue;
+      }
+      const item = this.items.get(step.key);
+      if (item !== undefined) this.delete(item);
+      if (step.before !== null) restore(step.before);
+    }
+  }
+
+  /** Returns how many keys other than `key`, which exists, are in a wait queue. */
+  othersIn(queue: string, key: string): number {
+    let length = this.queues.lengthOf(queue);
+    if (length === undefined) {
+      length = 0;
+      for (const item of this.items.from(queue)) {
+        if (!item.key.startsWith(queue)) break;
+        if (isInLine(queue, item.key)) length++;
+      }
+    }
+    return length - Number(isInLine(queue, key));
+  }
+
+  get hasGarbage(): boolean {
+    return this.#garbage.length > 0;
+  }
+
+  /** Cleans up whole blocks until about `count` items are done. Returns whether garbage is left. */
+  collect(count: number): boolean {
+    for (let left = count; left > 0 && this.hasGarbage;) {
+      const chunk = this.#garbage.pop() as readonly Item[];
+      left -= chunk.length;
+      for (const item of chunk) {
+        // The key may have been put again with the same lease.
+        if (item.lease !== 0 && this.items.get(item.key)?.lease !== item.lease)
+          this.leases.detach(item.lease, item.key);
+        this.items.purge(item);
+        this.#count(item, -1);
+      }
+    }
+    return this.hasGarbage;
+  }
+
+  #count({ key, value, bytes, lease }: Item, sign: number): void {
+    const keyBytes = utf8Length(key);
+    this.#bytes += sign * (ITEM_BYTES + keyBytes + bytes);
+    this.#surcharge += sign * (surchargeOf(key, keyBytes) + valueSurcharge(value, bytes, lease));
+  }
+}
+
+/** Returns by how much a write changes the count of bytes. `item`: undefined if the key is new. */
+export function growthOf(
+  key: string,
+  item: Item | undefined,
+  next: Pick<Item, "value" | "bytes" | "lease">,
+  clusterVersion: number,
+): number {
+  const { value, bytes, lease } = next;
+  const keyBytes = item === undefined ? utf8Length(key) : 0;
+  const growth = item === undefined ? ITEM_BYTES + keyBytes + bytes : bytes - item.bytes;
+  if (clusterVersion < 2) return growth;
+  const other = item === undefined ? surchargeOf(key, keyBytes) : -valueSurcharge(item.value, item.bytes, item.lease);
+  return growth + valueSurcharge(value, bytes, lease) + other;
+}
+
+function valueSurcharge(value: Value, bytes: number, lease: number): number {
+  return surchargeOf(value, bytes) + (lease === 0 ? 0 : Surcharge.leasedKey);
+}
