@@ -1,0 +1,44 @@
+// In a mixed cluster both releases apply the same log. This feeds random commands to both stores and compares every result.
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+
+import { expect, test } from "vitest";
+
+import { KvStore } from "../../kvraft/index.js";
+import { SeededRandom } from "../../runtime/index.js";
+import { randomQuery, randomWrites } from "../harness/random-writes.js";
+import { latest } from "./build.js";
+
+const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
+
+test.each([2, 3, 4, 6])(
+  "the latest release's store and the current one stay equal in cluster version 1 (seed %i)",
+  async (seed) => {
+    const released = (await import(pathToFileURL(join(latest.directory, "dist/kvraft/index.js")).href)) as {
+      KvStore: typeof KvStore;
+    };
+    const random = new SeededRandom(seed);
+    const stores = [new released.KvStore(), new KvStore()] as const;
+    stores[1].onWork = () => {};
+    const limits = {
+      valueBytes: 200,
+      stateBytes: seed % 2 === 0 ? 200_000 : Infinity,
+      keys: Infinity,
+      historyBytes: 1e9,
+    };
+    for (let round = 0; round < 1500; round++) {
+      for (const op of randomWrites(random)) {
+        const [was, is] = stores.map((store) => store.apply(op, { rules: 1, limits }));
+        expect(is, JSON.stringify(op)).toEqual(was);
+      }
+      const query = randomQuery(random, stores[0].revision, false);
+      expect(stores[1].query(query), JSON.stringify(query)).toEqual(stores[0].query(query));
+      if (random.next() < 0.05) stores[1].work();
+      if (round % 500 !== 499) continue;
+      // Each restores the other's snapshot.
+      const snapshots = stores.map(copyOf).reverse();
+      for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);
+      expect([stores[1].bytes, stores[1].leases.size]).toEqual([stores[0].bytes, stores[0].leases.size]);
+    }
+  },
+);
