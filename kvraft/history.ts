@@ -39,6 +39,12 @@ interface KeyChanges {
   first: number;
 }
 
+/** The text at the end of a run of appends, and the position of the change that ends the run. */
+interface WholeText {
+  readonly position: number;
+  readonly value: Item["value"];
+}
+
 /** This many changes are scanned faster than they are indexed. */
 const MAX_SCAN = 128;
 /** The log is scanned if it has at most this many changes for each key that the index would have to visit. */
@@ -151,15 +157,19 @@ export class History {
   }
 
   /** Returns the key as it was before the change at `position`. */
-  #itemBefore(key: string, position: number, now: Lookup): Item | null {
+  #itemBefore(key: string, position: number, now: Lookup, texts?: Map<string, WholeText>): Item | null {
     let next = this.#nextChange(key, position);
     if (next === 0) return now(key) ?? null;
     const { before, appendedAt } = this.#at(next);
     if (before === null || appendedAt < 0) return before;
     // The text is a prefix of the next one that is stored whole.
-    while (next !== 0 && this.#at(next).appendedAt >= 0) next = this.#nextChange(key, next + 1);
-    const { value } = (next === 0 ? now(key) : this.#at(next).before) as Item;
-    return { ...before, value: value.slice(0, appendedAt) };
+    let text = texts?.get(key);
+    if (text === undefined || text.position < next) {
+      while (next !== 0 && this.#at(next).appendedAt >= 0) next = this.#nextChange(key, next + 1);
+      text = { position: next || Infinity, value: ((next === 0 ? now(key) : this.#at(next).before) as Item).value };
+      texts?.set(key, text);
+    }
+    return { ...before, value: text.value.slice(0, appendedAt) };
   }
 
   // ---- reads: no revision may be compacted --------------------------------------------------------------------------------
@@ -186,10 +196,13 @@ export class History {
 
   /** Yields the changes from `revision` on to keys with this prefix, oldest first, each with the key's state after it. */
   *changesFrom(revision: number, prefix: string, now: Lookup): Generator<readonly [Past, after: Item | null]> {
+    // Each run of appends is walked once, and not once for each of its changes.
+    const texts = new Map<string, WholeText>();
     for (const position of this.#positionsUnder(prefix, this.#positionOf(revision))) {
       const past = this.#at(position);
       const current = now(past.key);
-      const after = current?.modified === past.revision ? current : this.#itemBefore(past.key, position + 1, now);
+      const after =
+        current?.modified === past.revision ? current : this.#itemBefore(past.key, position + 1, now, texts);
       // A key that one revision created and deleted again has not changed.
       if (past.before !== null || after !== null) yield [past, after];
     }

@@ -40,7 +40,7 @@ export class Keyspace {
   /** Returns a lease, unless it has ended with its last key. */
   leaseOf(id: number): Granted | undefined {
     const lease = this.leases.get(id);
-    if (lease?.isOwn !== true || !this.hasGarbage) return lease;
+    if (lease?.isOwn !== true || !this.hasGarbage || lease.keyCount === 0) return lease;
     for (const key of lease.keys) {
       if (this.items.get(key)?.lease === id) return lease;
       this.leases.detach(id, key);
@@ -78,11 +78,17 @@ export class Keyspace {
   }
 
   /** Deletes a range that is not empty, and returns its items. Reads each item's version, and leaves the rest to `collect`. */
-  cut(from: string, to: string): SortedItems<Item> {
+  cut(from: string, to: string, clusterVersion: number): SortedItems<Item> {
     const removed = this.items.cut(from, to);
     const chunks = removed.chunks();
     let highest = this.deletedVersion;
-    for (const chunk of chunks) for (const { version } of chunk) if (version > highest) highest = version;
+    let hasLeases = false;
+    for (const chunk of chunks) {
+      for (const { lease, version } of chunk) {
+        if (version > highest) highest = version;
+        if (lease !== 0) hasLeases = true;
+      }
+    }
     this.deletedVersion = highest;
     for (const root of QUEUE_ROOTS) {
       for (const item of removed.from(root)) {
@@ -91,6 +97,8 @@ export class Keyspace {
       }
     }
     this.#garbage = this.#garbage.concat(chunks);
+    // In cluster version 1, rollbacks and snapshots depend on which keys a lease still holds.
+    if (hasLeases && clusterVersion < 2) this.collect(Infinity);
     return removed;
   }
 
@@ -137,9 +145,9 @@ export class Keyspace {
       const chunk = this.#garbage.pop() as readonly Item[];
       left -= chunk.length;
       for (const item of chunk) {
-        // The key may have been put again with the same lease.
-        if (item.lease !== 0 && this.items.get(item.key)?.lease !== item.lease)
-          this.leases.detach(item.lease, item.key);
+        // The key may have been put again with the same lease, and a new lease without keys may have the same id.
+        const isHeld = item.lease !== 0 && this.leases.get(item.lease)?.keyCount !== 0;
+        if (isHeld && this.items.get(item.key)?.lease !== item.lease) this.leases.detach(item.lease, item.key);
         this.items.purge(item);
         this.#count(item, -1);
       }

@@ -209,6 +209,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
         const result = this.#put(key, keys.items.get(key), value, by, lease);
         if (typeof result !== "number") leases.take(lease);
         if (typeof result !== "number") return result;
+        // The key may have carried this id already, from a lease that cluster version 1 lost.
+        if (by.rules >= 2) leases.attach(lease, key);
         return line === undefined ? this.#revision : [this.#revision, keys.othersIn(line, key)];
       }
       default: {
@@ -284,7 +286,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     const size = this.#keys.items.countIn(from, to);
     if (size > MAX_EAGER_DELETES) {
       this.#next();
-      const removed = this.#keys.cut(from, to);
+      const removed = this.#keys.cut(from, to, by.rules);
       this.#steps.push({ size, prefix: span[0], from: (key) => removed.from(key) });
       this.onWork?.();
     } else if (size > 0) {
@@ -397,7 +399,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
       steps.pop();
     } else {
       const changes = new Changeset(this.#revision, steps.splice(0));
-      record(changes, this.#history, historyBytes);
+      record(changes, this.#shown, historyBytes);
       publish(changes, this.fanout, this.#shown);
     }
     // Without a server that calls `work`, the writes themselves collect the garbage.
@@ -409,8 +411,6 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   /** The state at this moment. Each part is made when it is asked for, and writes may come in between. */
   snapshot(): Iterable<Uint8Array> {
     const { deletedVersion, items, leases } = this.#keys;
-    // Servers of release 0.1.0 would restore the leases of garbage, and count them.
-    if (this.#clusterVersion < 2) this.#keys.collect(Infinity);
     const { oldest, changes } = this.#history.newest(this.#savedHistoryBytes);
     const common = [FORMAT, this.#revision, deletedVersion, this.#revision + 1 - oldest] as const;
     const head: Head = this.#clusterVersion < 2 ? common : [...common, leases.clockMs, leases.term];

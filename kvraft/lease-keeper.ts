@@ -12,6 +12,8 @@ import type { Granted, Leases, LeaseListener } from "./leases.js";
 export interface LeaseKeeperOptions {
   readonly clock: Clock;
   readonly leases: () => Leases;
+  /** The largest entry of the log. Default: no limit. */
+  readonly maxEntryBytes?: number;
   /** The term that this server leads; 0 if it does not. */
   readonly leadingTerm: () => number;
   readonly clusterVersion: () => number;
@@ -26,6 +28,8 @@ const BATCH_KEYS = 1000;
 const V1_BATCH_KEYS = 100;
 const BATCH_PAUSE_MS = 5;
 const MAX_BATCHES_IN_FLIGHT = 4;
+/** An id takes nine bytes, and an entry has a few other fields. */
+const BYTES_PER_ID = 12;
 const RETRY_MS = 100;
 /** A new leader puts this many leases into its heap at a time. */
 const SLICE_LEASES = 16_384;
@@ -155,6 +159,10 @@ class Expiry {
     for (const resolve of this.#renewalWaiters.splice(0)) resolve();
   }
 
+  get #maxIds(): number {
+    return Math.max(1, Math.floor((this.#options.maxEntryBytes ?? Infinity) / BYTES_PER_ID));
+  }
+
   get #batchAt(): number {
     return this.#batches < MAX_BATCHES_IN_FLIGHT ? Math.max(this.deadlines.next, this.#nextBatchAt) : Infinity;
   }
@@ -199,7 +207,10 @@ class Expiry {
     const { clock, clusterVersion, leases, propose } = this.#options;
     const isBatched = clusterVersion() >= 2;
     const ids: number[] = [];
-    for (let room = isBatched ? BATCH_KEYS : V1_BATCH_KEYS; room > 0 && this.deadlines.next <= nowMs;) {
+    for (
+      let room = Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds);
+      room > 0 && this.deadlines.next <= nowMs;
+    ) {
       const lease = this.deadlines.first as Granted;
       this.deadlines.delete(lease);
       this.ending.add(lease.id);
@@ -225,7 +236,7 @@ class Expiry {
     const { clock, clusterVersion, propose } = this.#options;
     this.#checkpointedAt = nowMs;
     if (this.#start === null || clusterVersion() < 2) return;
-    const renewed = [...this.#renewals].slice(0, MAX_RENEWALS);
+    const renewed = [...this.#renewals].slice(0, Math.min(MAX_RENEWALS, this.#maxIds));
     for (const id of renewed) this.#renewals.delete(id);
     const waiters = this.#renewalWaiters;
     this.#renewalWaiters = [];

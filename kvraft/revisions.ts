@@ -3,7 +3,7 @@
 import type { Changeset } from "./changeset.js";
 import type { ChangeRow } from "./commands.js";
 import type { Fanout } from "./fanout.js";
-import { pastOf, type History } from "./history.js";
+import { pastOf } from "./history.js";
 import { rowOf } from "./items.js";
 import { MAX_REVISION_CHANGES, type Shown } from "./reads.js";
 
@@ -11,11 +11,12 @@ import { MAX_REVISION_CHANGES, type Shown } from "./reads.js";
 const MIN_CHANGE_BYTES = 100;
 
 /** Adds a revision to the history. One that cannot fit, or that no watch could receive, compacts the history in one step. */
-export function record(changes: Changeset, history: History, maxBytes: number): void {
+export function record(changes: Changeset, { history, items }: Shown, maxBytes: number): void {
   const { pasts, revision, size } = changes;
   if (size > MAX_REVISION_CHANGES || size * MIN_CHANGE_BYTES > maxBytes) return history.clear(revision);
   for (const item of changes.removed()) history.add(pastOf(revision, item.key, item), maxBytes);
-  for (const past of pasts.values()) history.add(past, maxBytes);
+  // A key that was created and deleted again has not changed.
+  for (const past of pasts.values()) if (past.before !== null || items.get(past.key)) history.add(past, maxBytes);
 }
 
 /** Hands a revision to the watches of its keys. */

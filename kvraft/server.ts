@@ -79,6 +79,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     this.#keeper = new LeaseKeeper({
       clock,
       leases: () => store.leases,
+      maxEntryBytes: maxReplyBytesOf(options),
       leadingTerm: () => (this.raft.getState().isLeader ? this.raft.getState().term : 0),
       clusterVersion: () => this.versions.cluster,
       readBarrier: () => this.read(() => null),

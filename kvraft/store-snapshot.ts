@@ -123,6 +123,7 @@ export class RestoredState {
   /** Drops the leases whose only keys were garbage when the snapshot was taken. */
   finish(): void {
     const { leases } = this.keyspace;
+    if (this.clusterVersion < 2) return;
     for (const lease of leases.list()) if (lease.isOwn && lease.keyCount === 0) leases.take(lease.id);
   }
 }

@@ -216,3 +216,18 @@ test("entries of an earlier leader that Paxos chooses late neither expire a leas
   apply(OpKind.expire, 5, [7]);
   expect(store.size).toBe(0);
 });
+
+test("a batch of expiries fits into the largest entry", () =>
+  simulate({ seed }, async (runtime) => {
+    const config = { maxEntryBytes: 2000 };
+    const cluster = new ServiceCluster(runtime, 1, (context) =>
+      startKVServer({ ...context, maxRaftState: -1, runtime, config }),
+    );
+    const clerk = makeClerk(cluster.clientEnds(), { runtime });
+    for (let i = 0; i < 500; i++) await clerk.put(`k${i}`, "", { ttlMs: 60_000 });
+    cluster.shutdownAll();
+    cluster.startAll();
+    cluster.heal();
+    await runtime.clock.sleep(65_000);
+    expect((await clerk.list("")).entries).toEqual([]);
+  }));

@@ -132,3 +132,63 @@ test.each<[string, WriteOp, number]>([
   });
   expect(now! - old!).toBe(more);
 });
+
+test.each([1, 2])("a rollback does not depend on whether garbage was collected (cluster version %i)", (rules) => {
+  const by = { rules, limits: { ...NO_LIMITS, valueBytes: 10 } };
+  const [lazy, eager] = [false, true].map((isCollected) => {
+    const store = storeWith(1000);
+    store.onWork = () => {};
+    store.apply([OpKind.putFor, "k/shared", "", 7, 1000], by);
+    store.apply([OpKind.put, "live", "", 7], by);
+    store.apply([OpKind.deleteRange, "k/", "", ""], by);
+    if (isCollected) while (store.work());
+    store.apply(
+      [
+        OpKind.transaction,
+        [],
+        [
+          [OpKind.append, "live", "x"],
+          [OpKind.put, "big", "x".repeat(11)],
+        ],
+        [],
+      ],
+      by,
+    );
+    return store.apply([OpKind.revoke, 7], by);
+  });
+  expect(lazy).toBe(eager);
+});
+
+test("a watch that catches up walks a run of appends once", () => {
+  const store = new KvStore();
+  for (let i = 0; i < 8000; i++) store.apply([OpKind.append, "journal", "x"], BY);
+  const page = sorted(watch(store, "journal", 1));
+  expect(page.at(-1)).toEqual([page.length, ["journal", "x".repeat(page.length), page.length, 1, page.length]]);
+  expect(store.history.steps).toBeLessThan(2 * 8000);
+});
+
+test("garbage does not end a new lease that has the id of its own", () => {
+  const store = storeWith(1000);
+  store.onWork = () => {};
+  store.apply([OpKind.putFor, "k/zz", "", 7, 1000], BY);
+  store.apply([OpKind.deleteRange, "k/", "", ""], BY);
+  store.apply([OpKind.putFor, "new", "", 7, 1000], { ...BY, limits: { ...BY.limits, stateBytes: store.bytes } });
+  expect([store.apply([OpKind.revoke, 7], BY), store.size]).toEqual([1, 0]);
+});
+
+test("a key that one transaction creates and deletes leaves nothing in the history", () => {
+  const store = new KvStore();
+  store.apply(
+    [
+      OpKind.transaction,
+      [],
+      [
+        [OpKind.put, "t", ""],
+        [OpKind.delete, "t"],
+      ],
+      [],
+    ],
+    BY,
+  );
+  expect([store.revision, store.historyBytes]).toEqual([1, 0]);
+});
