@@ -21,8 +21,9 @@ class Crowd implements Disposable {
   readonly #sockets = new Set<Socket>();
   #isOver = false;
 
-  constructor(port: number, count: number) {
+  constructor(port: number, count: number, redials = true) {
     this.#port = port;
+    this.#isOver = !redials;
     for (let i = 0; i < count; i++) this.#dial();
   }
 
@@ -130,8 +131,9 @@ test("a node that runs out of open files waits and loses nothing", async () => {
   await program.said("the node has started");
   await using client = connectNodes({ nodes: [at] });
   await client.clerk.put("k0", "v", { timeoutMs: 20_000 });
-  const crowd = new Crowd(at.port, 300);
-  await until(() => crowd.closed > 50, "the crowd has taken all files");
+  // libuv frees a spare descriptor for a moment to refuse a connection, and the snapshot could take it. So none may arrive later.
+  const crowd = new Crowd(at.port, 300, false);
+  await until(() => crowd.closed > 300 - 140, "the crowd has taken all files");
   // The log is too long now, and the snapshot that is to replace it needs a new file.
   for (let i = 0; i < 20; i++) await client.clerk.put(`k${i}`, "v".repeat(500), { timeoutMs: 10_000 });
   expect(program.errors).not.toContain("took a snapshot");
