@@ -22,14 +22,14 @@ export const upgradeMutants: readonly Mutant[] = [
     name: "version-of-the-newest-server",
     mistake: "the cluster version rises as soon as one server supports it",
     edits: [[VERSIONS, "Math.min(...reports.map(([, max =", "Math.max(...reports.map(([, max ="]],
-    swarm: 40,
-    quick: true,
+    swarm: 400,
   },
   {
     name: "version-not-in-the-snapshot",
     mistake: "a snapshot does not record the cluster version",
     edits: [["service/sessions.ts", "...clusterTag(this.#clusterVersion), ...head", "...head"]],
-    swarm: 400,
+    swarm: 40,
+    quick: true,
   },
   tested("empty-group-is-a-new-cluster", "an unused group of an old cluster starts at the newest version", UPGRADES, [
     VERSIONS,
