@@ -98,11 +98,13 @@ const leaseMutants: readonly Mutant[] = [
     "start.atMs + leases.remainingMs(lease, start.clockMs)",
     "start.atMs",
   ]),
-  seen("lease-outlives-its-key", "a key that is written again goes when its first lease ends", 400, [
-    KEYSPACE,
-    "      this.leases.detach(own.lease, own.key);\n",
-    "",
-  ]),
+  seen(
+    "lease-outlives-its-key",
+    "a key that is written again goes when its first lease ends",
+    400,
+    [KEYSPACE, "      this.leases.detach(own.lease, own.key);\n", ""],
+    [STORE, "item?.lease === lease", "item !== undefined"],
+  ),
   seen("put-keeps-the-lease", "a key with a time to live goes although it was written again without one", 400, [
     KEYSPACE,
     "if (own.lease !== lease) {",
