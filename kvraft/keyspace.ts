@@ -20,7 +20,7 @@ export class Keyspace {
   deletedVersion = 0;
   /** Keys and values as UTF-8, and `ITEM_BYTES` for each key. */
   #bytes = 0;
-  /** What cluster version 2 counts on top. */
+  /** The extra bytes that cluster version 2 counts. */
   #surcharge = 0;
   /** Blocks of deleted items. */
   #garbage: (readonly Item[])[] = [];

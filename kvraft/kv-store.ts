@@ -55,7 +55,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   #keys = new Keyspace();
   #history = new History();
   #revision = 0;
-  /** What the present revision has changed so far. */
+  /** The changes of the current revision so far. */
   readonly #steps: Step[] = [];
   readonly #savedHistoryBytes: number;
   readonly #maxReplyBytes: number;
@@ -78,7 +78,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     return this.#keys.items.size;
   }
 
-  /** What `limits.stateBytes` bounds: an estimate of the memory of keys, values and leases. */
+  /** The estimated memory of keys, values and leases, which `limits.stateBytes` bounds. */
   get bytes(): number {
     return this.#keys.bytesIn(this.#clusterVersion);
   }

@@ -1,4 +1,4 @@
-// What happens to a revision once its command has succeeded.
+// Records a committed revision in the history, and publishes it to the watches.
 
 import type { Changeset } from "./changeset.js";
 import type { ChangeRow } from "./commands.js";

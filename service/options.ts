@@ -21,14 +21,14 @@ export interface Guard<C, Q> {
 }
 
 export interface ServiceOptions<C, R, Q, A> extends ServerOptions {
-  /** Of the RPC service: its clients must give the same. */
+  /** The name of the RPC service. Its clients must give the same one. */
   readonly name: string;
   readonly stateMachine: StateMachine<C, R, Q, A>;
   /** Default "barrier". */
   readonly readMode?: ReadMode;
   /** How many clients can write at a time; others take turns with them. Default 10,000. */
   readonly maxSessions?: number;
-  /** A client that has written nothing for so long gives way to another. The same on all servers. Default 30 s. */
+  /** A session that is idle for this long can be evicted. Must be equal on all servers. Default 30 s. */
   readonly sessionIdleMs?: number;
   /** How large the state may get. Default: no limits, but for those of the machine. */
   readonly limits?: StateLimits;
