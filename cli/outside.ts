@@ -67,6 +67,7 @@ export const EXIT_OF: Readonly<Record<string, number>> = {
   NOT_TEXT: Exit.no,
   READ_TOO_LARGE: Exit.refused,
   STORE_FULL: Exit.refused,
+  TOO_MANY_WATCHES: Exit.refused,
   VALUE_TOO_LARGE: Exit.refused,
   DISCONNECTED: Exit.unavailable,
   REFUSED: Exit.refused,

@@ -4,6 +4,7 @@ import type { CallOptions, Random, Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/index.js";
 import { Client, type ClientOptions, type Lanes, type ServiceCallOptions } from "../service/index.js";
 import { checkBytes, checkCount, checkKey, checkOptions, checkValue, sizeOf } from "./arguments.js";
+import { ClientStream } from "./client-stream.js";
 import {
   isWriteOp,
   JOBS,
@@ -27,7 +28,7 @@ import { observe, type Holder } from "./observe.js";
 import { KV_SERVICE } from "./server.js";
 import { conditionOf, operationOf, ownOf, putOf, resultOf, transact } from "./transaction.js";
 import type { Comparison, Outcome, Step, Steps, Transaction } from "./transaction.js";
-import { watch, type WatchOptions } from "./watch.js";
+import { Watches, type WatchOptions } from "./watch.js";
 
 /** Numbers have 53 bits. */
 const LEASE_BYTES = 7;
@@ -44,12 +45,14 @@ export class KVClerk implements Clerk {
   readonly #runtime: Runtime;
   /** Leases that this client keeps up. Each of its places in the line of a lock has one. */
   readonly #leases = new Set<KeptLease>();
+  readonly #watches: Watches;
   #madeStore: (LineStore & LeaseStore) | undefined;
 
-  /** `lanes`: shared with other clients. Default: its own. */
-  constructor(options: ClientOptions, lanes?: Lanes) {
+  /** `lanes` and `stream`: shared with other clients. Default: its own. */
+  constructor(options: ClientOptions, lanes?: Lanes, stream?: ClientStream) {
     this.#client = new Client({ ...options, sizeOf, gate: VERSION_GATE }, lanes);
     this.#runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
+    this.#watches = new Watches(this.#client, stream ?? new ClientStream(this.#client as never, this.#runtime));
   }
 
   async get(key: string, options?: KvCallOptions): Promise<string> {
@@ -252,6 +255,8 @@ export class KVClerk implements Clerk {
       delete: (key, limits) => this.delete(key, limits),
       entries: (prefix, limits) => this.#all(prefix, limits),
       watch: (watched, given) => this.watch(watched, given),
+      awaitTurn: (...args) => this.#watches.awaitTurn(...args),
+      list: (prefix, given) => this.list(prefix, given),
       unique: () => drawName(this.#runtime.random),
     });
   }
@@ -285,7 +290,7 @@ export class KVClerk implements Clerk {
   watch(prefix: string, options: WatchOptions = {}): AsyncIterable<Changes> {
     checkKey(prefix);
     checkCount("from", options.from ?? 0);
-    return watch(this.#client, prefix, options);
+    return this.#watches.watch(prefix, options);
   }
 
   close(options?: CallOptions): Promise<void> {
@@ -300,6 +305,7 @@ export class KVClerk implements Clerk {
 
   #leave(): void {
     for (const lease of this.#leases) lease.close();
+    this.#watches.close();
   }
 
   #read(name: string, key: string, options?: KvCallOptions): Promise<ReadResult> {

@@ -107,6 +107,7 @@ export type Row = readonly [key: string, value: Value | null, version: number, c
 
 // ---- questions --------------------------------------------------------------------------------------------------------------
 
+/** The numbers from 5 to 8 belong to watch streams; see stream-protocol.ts. */
 export const QuestionKind = { entry: 1, list: 2, changes: 3, keepLease: 4 } as const;
 
 /**

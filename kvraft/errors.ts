@@ -57,6 +57,14 @@ export class CompactedError extends KvraftError {
   }
 }
 
+/** The leader has `maxWatches` watches and lock waiters already. Code `TOO_MANY_WATCHES`. Those that are open continue. */
+export class TooManyWatchesError extends KvraftError {
+  constructor(call: string, limit: number) {
+    const found = `the leader has reached its limit of ${limit} watches and lock waiters`;
+    super("TOO_MANY_WATCHES", `${call}: ${found}; end some, watch a common prefix instead, or raise maxWatches`);
+  }
+}
+
 /**
  * The lease has ended or is about to, or never was. A call that fails with this has written nothing; it is also the reason of a
  * lease's `signal`. Code `LEASE_ENDED`.

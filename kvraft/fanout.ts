@@ -13,8 +13,8 @@ export interface Subscriber {
   readonly prefix: string;
   /** The first revision that it wants. */
   readonly next: number;
-  /** Other subscribers get the same array. */
-  onChanges(changes: RevisionRow): void;
+  /** Other subscribers get the same array. `bytes`: its size in a reply. */
+  onChanges(changes: RevisionRow, bytes: number): void;
   /** The changes of this revision are too large for one reply. */
   onTooLarge(revision: number): void;
 }
@@ -122,13 +122,13 @@ export class Fanout {
       if (this.#isSliceOver()) yield;
     }
     for (const group of touched) {
-      const { changes, subscribers } = group;
+      const { bytes, changes, subscribers } = group;
       const isTooLarge = this.#isTooLarge(group);
       group.changes = null;
       group.bytes = 0;
       for (const subscriber of subscribers) {
         if (subscriber.next <= revision && isTooLarge) subscriber.onTooLarge(revision);
-        else if (subscriber.next <= revision) subscriber.onChanges(changes as RevisionRow);
+        else if (subscriber.next <= revision) subscriber.onChanges(changes as RevisionRow, bytes);
         if (this.#isSliceOver()) yield;
       }
     }

@@ -33,6 +33,7 @@ export {
   NotTextError,
   ReadTooLargeError,
   StoreFullError,
+  TooManyWatchesError,
   ValueTooLargeError,
 } from "./errors.js";
 export type { Change, Changes, Entry } from "./entry.js";

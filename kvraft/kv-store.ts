@@ -52,6 +52,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   readonly watchers: Watchers;
   /** @internal Called when there is deferred work for `work`. */
   onWork: (() => void) | undefined;
+  /** @internal Called after a snapshot has replaced the state. */
+  onRestore: (() => void) | undefined;
   #keys = new Keyspace();
   #history = new History();
   #revision = 0;
@@ -129,10 +131,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     }
     switch (question[0]) {
       case QuestionKind.entry:
-        return entryAt(this.#shown, question[1], question[2]);
+        return entryAt(this.shown, question[1], question[2]);
       case QuestionKind.list: {
         const [, prefix, from, to, limit, keysOnly, at] = question;
-        return list(this.#shown, [prefix, from, to], limit, keysOnly, at);
+        return list(this.shown, [prefix, from, to], limit, keysOnly, at);
       }
       case QuestionKind.changes:
         return this.#changes(question[1], question[2]);
@@ -148,7 +150,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     return revision > 0 && (revision <= this.#revision || question[0] === QuestionKind.changes);
   }
 
-  get #shown(): Shown {
+  /** @internal */
+  get shown(): Shown {
     const { items } = this.#keys;
     return {
       items,
@@ -162,7 +165,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   #changes(prefix: string, from: number): Answer | Promise<Answer> {
     if (from === 0) return [this.#revision + 1, []];
     if (from > this.#revision) return this.watchers.wait(prefix, from);
-    const page = changesFrom(this.#shown, prefix, from);
+    const page = changesFrom(this.shown, prefix, from);
     return page[1]?.length === 0 ? this.watchers.wait(prefix, page[0]) : page;
   }
 
@@ -399,8 +402,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
       steps.pop();
     } else {
       const changes = new Changeset(this.#revision, steps.splice(0));
-      record(changes, this.#shown, historyBytes);
-      publish(changes, this.fanout, this.#shown);
+      record(changes, this.shown, historyBytes);
+      publish(changes, this.fanout, this.shown);
     }
     // Without a server that calls `work`, the writes themselves collect the garbage.
     if (this.onWork === undefined) this.#keys.collect(1);
@@ -438,6 +441,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     this.#clusterVersion = restored.clusterVersion;
     this.leases.listener = listener;
     listener?.onReplaced();
+    this.onRestore?.();
     this.watchers.askAgain((prefix, from) => this.#changes(prefix, from));
   }
 }

@@ -42,6 +42,13 @@ export interface LineStore extends KeepStore {
     prefix: string,
     options: CallOptions & { readonly keysOnly?: boolean },
   ): Promise<{ readonly entries: readonly Entry[]; readonly revision: number }>;
+  /** One page of the keys that begin like this. */
+  list(
+    prefix: string,
+    options: CallOptions & { readonly keysOnly: true; readonly limit: number; readonly after: string },
+  ): Promise<{ readonly entries: readonly Entry[]; readonly more: boolean }>;
+  /** Waits until `key` is among the first `permits` of its queue. False: the key is gone. Null: the cluster cannot tell. */
+  awaitTurn(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null>;
   watch(prefix: string, options: WatchOptions): AsyncIterable<Changes>;
   /** A name that nobody else has, without a slash. */
   unique(): string;
@@ -69,7 +76,7 @@ export class Line {
     checkTtl(ttlMs, LEAST_KEPT_MS);
     const store = this.#store;
     return await within(store.clock, "lock", options, async (limits) => {
-      if (!isPatient && (await this.#all(limits)).entries.length >= this.#places) return null;
+      if (!isPatient && (await this.#isFull(limits))) return null;
       for (;;) {
         const key = `${this.#prefix}${store.unique()}`;
         const place = new Place(store, key, ttlMs);
@@ -82,7 +89,7 @@ export class Line {
             await place.release();
             return null;
           }
-          const token = isIn ? created : await place.whileHeld(limits, (over) => this.#untilIn(key, over));
+          const token = isIn ? created : await place.whileHeld(limits, (over) => this.#untilIn(key, created, over));
           if (token > 0 && (await place.hold(token, limits))) return place;
         } catch (error) {
           void place.release();
@@ -95,14 +102,31 @@ export class Line {
     });
   }
 
+  /** Reads only as many keys as it takes to find that all permits are held. */
+  async #isFull(limits: CallOptions): Promise<boolean> {
+    let [count, after] = [0, ""];
+    for (let limit = this.#places + 1; ; limit *= 2) {
+      const { entries, more } = await this.#store.list(this.#prefix, { keysOnly: true, limit, after, ...limits });
+      count += entries.filter(({ key }) => isInLine(this.#prefix, key)).length;
+      if (count >= this.#places || !more) return count >= this.#places;
+      // The keys of nested queues are skipped.
+      const { key } = entries.at(-1) as Entry;
+      const slash = key.indexOf("/", this.#prefix.length);
+      after = slash < 0 ? key : `${key.slice(0, slash)}/\uffff`;
+    }
+  }
+
   async #all(limits: CallOptions): Promise<{ readonly entries: readonly Entry[]; readonly revision: number }> {
     const { entries, revision } = await this.#store.entries(this.#prefix, { keysOnly: true, ...limits });
     return { entries: entries.filter(({ key }) => isInLine(this.#prefix, key)), revision };
   }
 
   /** Returns the revision that created the key; 0: the key is gone. */
-  async #untilIn(key: string, signal: AbortSignal): Promise<number> {
+  async #untilIn(key: string, ownCreated: number, signal: AbortSignal): Promise<number> {
     for (;;) {
+      const isAdmitted = await this.#store.awaitTurn(key, ownCreated, this.#places, signal);
+      if (isAdmitted !== null) return isAdmitted ? ownCreated : 0;
+      // In cluster version 1 each waiter has to read the whole queue.
       const { entries, revision } = await this.#all({ signal });
       const own = entries.find((entry) => entry.key === key);
       if (own === undefined) return 0;

@@ -24,15 +24,17 @@ export async function* observe(
   const isNew = (holder: Holder | null): boolean => seen !== (seen = holder?.token ?? 0);
   for (;;) {
     const { entries, revision } = await store.entries(prefix, limits);
+    // The map keeps the order of the queue, because a new key has the highest creation revision.
     const line = new Map<string, Entry>();
-    for (const entry of entries) if (isInLine(prefix, entry.key)) line.set(entry.key, entry);
+    const queued = entries.filter(({ key }) => isInLine(prefix, key));
+    for (const entry of queued.sort((a, b) => a.created - b.created)) line.set(entry.key, entry);
     const first = firstOf(line);
     if (isNew(first)) yield first;
     try {
       for await (const { changes } of store.watch(prefix, { from: revision + 1, ...limits })) {
         for (const change of changes) {
           if (change.type === "delete") line.delete(change.key);
-          else if (isInLine(prefix, change.entry.key)) line.set(change.entry.key, change.entry);
+          else if (isInLine(prefix, change.entry.key)) update(line, change.entry);
         }
         const next = firstOf(line);
         if (isNew(next)) yield next;
@@ -43,8 +45,12 @@ export async function* observe(
   }
 }
 
+function update(line: Map<string, Entry>, entry: Entry): void {
+  if (line.get(entry.key)?.created !== entry.created) line.delete(entry.key);
+  line.set(entry.key, entry);
+}
+
 function firstOf(line: ReadonlyMap<string, Entry>): Holder | null {
-  let first: Entry | null = null;
-  for (const entry of line.values()) if (first === null || entry.created < first.created) first = entry;
+  const [first = null] = line.values();
   return first && { token: first.created, value: String(first.value) };
 }

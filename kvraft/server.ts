@@ -7,6 +7,7 @@ import {
   OpKind,
   QuestionKind,
   type Answer,
+  type ChangesResult,
   type Question,
   type WriteOp,
   type WriteResult,
@@ -15,14 +16,14 @@ import { KvStore } from "./kv-store.js";
 import { LeaseKeeper } from "./lease-keeper.js";
 import { oldFormat } from "./old-format.js";
 import { DEFAULT_MAX_REPLY_BYTES } from "./reads.js";
+import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
+import { StreamHub, withStreams } from "./stream-hub.js";
+import { HAS_STREAMS, isForStream, isStreamQuery } from "./stream-protocol.js";
 
 export const KV_SERVICE = "KVServer";
 
 /** An idle watch gets an answer within twice this time. That must stay below SILENCE_MS in service/lane.ts. */
 const QUIET_MS = 2000;
-
-/** Indexing this many changes of the history takes a few milliseconds. */
-const MAX_INDEXED_AT_ONCE = 4096;
 
 export const DEFAULT_HISTORY_BYTES = 16 << 20;
 /**
@@ -35,7 +36,10 @@ type Settings = ServiceOptions<WriteOp, WriteResult, Question, Answer>;
 export type KVServerOptions = Omit<
   Settings,
   "name" | "stateMachine" | "isCommand" | "isQuestion" | "old" | "rules" | "maxRules"
->;
+> & {
+  /** The most watches and lock waiters that this server holds for all clients. Default: 250,000, or one per 4 KiB of a small heap. */
+  readonly maxWatches?: number | undefined;
+};
 
 /** Figures for people and tests. */
 export interface KVServerStatus {
@@ -49,7 +53,7 @@ export interface KVServerStatus {
   readonly revision: number;
   readonly sessions: number;
   readonly leases: number;
-  /** Questions that wait here for changes. */
+  /** Watches and lock waiters that this server holds. */
   readonly watchers: number;
   /** Index of the last log entry that is in the store. */
   readonly lastApplied: number;
@@ -63,19 +67,23 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
   readonly #store: KvStore;
   readonly #clock: Clock;
   readonly #keeper: LeaseKeeper;
+  readonly #streams: StreamHub;
   #quietTimer: TimerHandle | undefined;
   #workTimer: TimerHandle | undefined;
   #indexing: Promise<void> | undefined;
 
   constructor(options: KVServerOptions, store = new KvStore(savedHistoryOf(options), maxReplyBytesOf(options))) {
-    const guard = options.guard && withLeases(options.guard, store);
-    const checks = { isCommand: isWriteOp, isQuestion, guard };
+    const guard = options.guard && withStreams(withLeases(options.guard, store));
+    const isQuery = (query: unknown): boolean => isQuestion(query) || isStreamQuery(query);
+    const checks = { isCommand: isWriteOp, isQuestion: isQuery, guard };
+    const streams = new StreamHub({ ...options, store });
     const { historyBytes = DEFAULT_HISTORY_BYTES, ...others } = options.limits ?? NO_LIMITS;
     const limits = { ...others, historyBytes };
     super({ ...options, ...checks, limits, name: KV_SERVICE, stateMachine: store, old: oldFormat });
     const { clock } = options.runtime;
     this.#store = store;
     this.#clock = clock;
+    this.#streams = streams;
     this.#keeper = new LeaseKeeper({
       clock,
       leases: () => store.leases,
@@ -92,6 +100,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     });
     this.#keeper.look();
     store.watchers.onFirst = () => this.#ring();
+    store.onRestore = () => streams.reset();
     store.onWork = store.fanout.onBacklog = () => this.#work();
   }
 
@@ -99,19 +108,34 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     const { size: keys, bytes, historyBytes, revision, leases, watchers } = this.#store;
     const { entries: pendingEntries, bytes: pendingBytes } = this.pending;
     const { limits, sessions, lastApplied } = this;
-    const counts = { sessions, leases: leases.size, watchers: watchers.size };
+    const counts = { sessions, leases: leases.size, watchers: watchers.size + this.#streams.size };
     return { keys, bytes, historyBytes, limits, revision, ...counts, lastApplied, pendingEntries, pendingBytes };
   }
 
   /** Answers all waiting watches with "no changes", so that their clients poll again and find the current leader. */
   releaseWatches(): void {
     this.#store.watchers.releaseAll(this.#store.revision + 1);
+    this.#streams.closeAll();
   }
 
   override kill(): void {
     super.kill();
     this.#keeper.close();
+    this.#streams.stop();
     for (const timer of [this.#quietTimer, this.#workTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
+  }
+
+  protected override answerQuery(query: Question, caller: Caller | undefined): Answer | Promise<Answer> {
+    if (typeof query === "string") return this.#store.query(query);
+    if (isForStream(query as unknown)) return this.#streams.query(query as never, caller) as Answer | Promise<Answer>;
+    const answer = this.#store.query(query);
+    return isProbe(query) && this.versions.cluster >= 2
+      ? ([...(answer as ChangesResult), HAS_STREAMS] as never)
+      : answer;
+  }
+
+  protected override isHistoricalQuery(query: Question): boolean {
+    return isForStream(query as unknown) ? this.#streams.isHistorical(query as never) : this.#store.isTimeless(query);
   }
 
   /** Keep-alives may need an entry in the log first, and reads of the past an index. */
@@ -119,7 +143,9 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     let oldest = Infinity;
     const leases: number[] = [];
     for (const query of queries) {
-      if (typeof query === "string") continue;
+      if (typeof query === "string" || isForStream(query as unknown)) continue;
+      // The client learns from this answer whether the cluster version allows streams.
+      if (isProbe(query) && this.versions.rules === 0) return this.beginLog();
       if (query[0] === QuestionKind.keepLease) leases.push(query[1]);
       else oldest = Math.min(oldest, (query[0] === QuestionKind.list ? query[6] : query[2]) || Infinity);
     }
@@ -150,6 +176,11 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
       if (this.#store.watchers.size > 0) this.#ring();
     }, QUIET_MS);
   }
+}
+
+/** Whether a query asks for the revision at which a watch begins. */
+function isProbe(query: Exclude<Question, string>): boolean {
+  return query[0] === QuestionKind.changes && query[2] === 0;
 }
 
 /** Returns how much of the history goes into a snapshot: all of it, unless nobody has set its size and the log must be small. */

@@ -26,7 +26,7 @@ class LongPoll implements Subscriber {
   }
 }
 
-/** The long polls of watches that wait for a change. They are no part of the replicated state: each server has its own. */
+/** The long polls of watches that have no stream: those of older clients, and all in cluster version 1. They are not replicated. */
 export class Watchers {
   readonly #fanout: Fanout;
   readonly #polls = new Set<LongPoll>();

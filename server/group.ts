@@ -87,6 +87,7 @@ export interface GroupOptions {
   /** Of the messages between nodes. */
   readonly maxFrameBytes: number;
   readonly maxSessions: number;
+  readonly maxWatches: number | undefined;
   readonly limits: StateLimits;
   readonly maxClusterVersion: number | undefined;
   readonly clusterView: ClusterView;
@@ -206,7 +207,7 @@ export class Group {
       ...(watch && { watch: <E, R>(state: Replicated<E, R>) => watch.state(state) }),
     };
     if (stateMachine === undefined) {
-      this.kv = startKVServer({ ...common, guard: options.guard });
+      this.kv = startKVServer({ ...common, guard: options.guard, maxWatches: options.maxWatches });
       this.own = null;
       const service = observer === undefined ? this.kv.service : this.#timed(this.kv.service, observer);
       for (const server of [this.servers.peer, this.servers.client]) server.addService(service);

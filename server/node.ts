@@ -312,6 +312,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       maxPendingBytes,
       maxFrameBytes: resolveLimits(this.#limits).maxFrameBytes,
       maxSessions,
+      maxWatches: this.#config.maxWatches,
       limits: stateLimitsOf(this.#config, this.#runtime),
       maxClusterVersion: this.#config.maxClusterVersion,
       clusterView: this.#clusterView,

@@ -236,6 +236,11 @@ export const nodeSettings = {
   /** How many clients can write at a time; further ones take turns with them. */
   maxSessions: setting(whole(1, 10_000_000), DEFAULT_MAX_SESSIONS, "<count>", "clients that can write at a time"),
   /**
+   * The most watches and lock waiters that a group's leader holds for all clients; further ones fail with `TOO_MANY_WATCHES`.
+   * Default: 250,000, or one per 4 KiB of a smaller heap.
+   */
+  maxWatches: setting(whole(1, 10_000_000), undefined, "<count>", "most watches and lock waiters in a group"),
+  /**
    * The largest value, in bytes as UTF-8, up to 15 MiB. The limits of the leader count, for all nodes; a write beyond one fails
    * and changes nothing, and deletes still work.
    */

@@ -4,6 +4,7 @@ export { Client, DISPOSE_TIMEOUT_MS, type ClientOptions, type ServiceCallOptions
 export type { OnePieceStateMachine } from "./deprecated.js";
 export {
   batchesIn,
+  drawToken,
   EntryKind,
   MAX_COMMANDS,
   type Batch,

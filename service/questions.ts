@@ -2,10 +2,9 @@ import { TURN, type Runtime } from "../runtime/index.js";
 import type { Caller } from "../labrpc/index.js";
 import { copyAnswer, firstAnswers } from "./answers.js";
 import { Status, type Reply } from "./messages.js";
-import type { StateMachine } from "./state-machine.js";
 
 /** The server that answers. */
-export interface Leader<Q> {
+export interface Leader<Q, A> {
   readonly id: number;
   readonly runtime: Runtime;
   /** Whether its state machine may be called: it has not failed, and restores no snapshot. */
@@ -14,6 +13,10 @@ export interface Leader<Q> {
   confirm(): Promise<Reply | null>;
   /** Returns null if the state machine can answer these queries now. Otherwise they start over once the promise resolves. */
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
+  /** Answers one query, usually from the state machine. */
+  query(query: Q, caller: Caller | undefined): A | Promise<A>;
+  /** See `StateMachine.isTimeless`. */
+  isHistorical(query: Q): boolean;
   /** Returns null if the caller may send these queries now, and otherwise the refusal. */
   authorize(queries: readonly Q[], caller: Caller | undefined): Reply | null;
 }
@@ -26,8 +29,7 @@ const TRUSTED_MS = 100;
 
 /** Answers the questions of clients from the leader's state machine. */
 export class Questions<Q, A> {
-  readonly #machine: StateMachine<never, unknown, Q, A>;
-  readonly #leader: Leader<Q>;
+  readonly #leader: Leader<Q, A>;
   #trustedUntil = -Infinity;
   /** The questions of one turn share a confirmation. None may join one that has begun: it could miss a write. */
   readonly #confirmed: () => Promise<Reply | null>;
@@ -35,8 +37,7 @@ export class Questions<Q, A> {
   readonly #trusted: () => Promise<Reply | null>;
   readonly #turnEnded: () => Promise<void>;
 
-  constructor(machine: StateMachine<never, unknown, Q, A>, leader: Leader<Q>) {
-    this.#machine = machine;
+  constructor(leader: Leader<Q, A>) {
     this.#leader = leader;
     const { runtime } = leader;
     this.#confirmed = oncePerTurn(runtime, () => this.#confirm());
@@ -54,7 +55,7 @@ export class Questions<Q, A> {
       const prepared = this.#leader
         .prepare?.(questions)
         ?.then(() => this.#leader.authorize(questions, caller) ?? this.ask(questions, isAlone, caller));
-      return prepared ?? (isAlone ? this.#answerOne(questions[0] as Q, caller) : this.#answerAll(questions));
+      return prepared ?? (isAlone ? this.#answerOne(questions[0] as Q, caller) : this.#answerAll(questions, caller));
     });
   }
 
@@ -64,10 +65,10 @@ export class Questions<Q, A> {
     return refusal;
   }
 
-  readonly #isTimeless = (question: Q): boolean => this.#machine.isTimeless?.(question) === true;
+  readonly #isTimeless = (question: Q): boolean => this.#leader.isHistorical(question);
 
   #answerOne(question: Q, caller: Caller | undefined): Reply | Promise<Reply> {
-    const answer = this.#machine.query(question);
+    const answer = this.#leader.query(question, caller);
     if (!(answer instanceof Promise)) return this.#replyOne(answer);
     caller?.onRest?.();
     // The caller may lose its permissions while a long poll waits.
@@ -82,11 +83,11 @@ export class Questions<Q, A> {
 
   readonly #replyOne = (answer: A): Reply => [Status.ok, this.#leader.id, [copyAnswer(answer)]];
 
-  #answerAll(questions: readonly Q[]): Reply {
+  #answerAll(questions: readonly Q[], caller: Caller | undefined): Reply {
     const open: number[] = [];
     const answers = firstAnswers(questions, (question, i) => {
       try {
-        const answer = this.#machine.query(question);
+        const answer = this.#leader.query(question, caller);
         if (!(answer instanceof Promise)) return copyAnswer(answer ?? null);
         answer.catch(() => {});
       } catch {

@@ -128,12 +128,14 @@ export class ReplicatedService<C, R, Q, A> {
     this.isBatching = !needsUniqueIndexes(stateMachine);
     const ticks = this.isBatching ? runtime : {};
     this.#bundler = new Bundler(ticks, (entry, onAnswers) => this.#propose(entry, onAnswers), this.#replyTo);
-    const answerer = new Questions(stateMachine, {
+    const answerer = new Questions<Q, A>({
       id: this.raft.id,
       runtime,
       isReady: () => !this.#rsm.isRestoring && this.#rsm.failure === null,
       confirm: () => (readMode === "log" ? this.#propose([EntryKind.pass], () => null) : this.#passBarrier()),
       prepare: (queries) => this.prepare?.(queries) ?? null,
+      query: (query, caller) => this.answerQuery(query, caller),
+      isHistorical: (query) => this.isHistoricalQuery(query),
       authorize: (queries, caller) => this.#authorize(queries, caller, false),
     });
     this.service = makeService(name, {
@@ -231,6 +233,21 @@ export class ReplicatedService<C, R, Q, A> {
 
   /** @internal Called on the leader right before it answers queries. They start over when a returned promise resolves. */
   protected prepare?(queries: readonly Q[]): Promise<unknown> | null;
+
+  /** @internal A subclass can answer queries from state that is not replicated. */
+  protected answerQuery(query: Q, _caller: Caller | undefined): A | Promise<A> {
+    return this.#machine.query(query);
+  }
+
+  /** @internal */
+  protected isHistoricalQuery(query: Q): boolean {
+    return this.#machine.isTimeless?.(query) === true;
+  }
+
+  /** @internal Returns null if the log has a version entry. Otherwise it tries to write one, and resolves when that is over. */
+  protected beginLog(): Promise<void> | null {
+    return this.#state.rules < FIRST_RULES ? this.#upgrader.begin().catch(() => {}) : null;
+  }
 
   /** Stops this server at once; its persister holds what it promised. */
   kill(): void {

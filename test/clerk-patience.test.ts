@@ -92,8 +92,8 @@ test("a watch doubles its wait for a change that fills the link for 12 seconds",
     expect(copies).toBe(2);
   }));
 
-test("a watch that nobody reads asks for nothing, and misses nothing", () =>
-  clerkStory(1, { limits }, async ({ clerk, tap }) => {
+test("without streams, a watch that is not read asks for nothing, and misses nothing", () =>
+  clerkStory(1, { limits, maxClusterVersion: 1 }, async ({ clerk, tap }) => {
     await clerk.put("k", "first");
     const changes = clerk.watch("k", { from: 1 })[Symbol.asyncIterator]();
     await changes.next();

@@ -70,6 +70,8 @@ test("who hears late that its turn has come asks first whether that is still so"
         return lease === 1 ? 0 : ttlMs;
       },
       delete: async () => true,
+      list: async () => ({ entries: [], more: false }),
+      awaitTurn: async () => null,
       entries: async () => {
         // An answer that took longer than the lease lasts.
         if (keys.length === 1) await clock.sleep(ttlMs);

@@ -5,7 +5,6 @@ import { ServiceCluster } from "../labs/service-cluster.js";
 import { TURN, type Runtime } from "../runtime/index.js";
 import { Status, type Reply } from "../service/index.js";
 import { Questions } from "../service/questions.js";
-import { KvStore } from "../kvraft/kv-store.js";
 import { forSeeds } from "./harness/seeds.js";
 import { track } from "./harness/waiting.js";
 
@@ -78,7 +77,7 @@ describe("requests that reach the leader in one turn", () => {
       const barriers: ((refusal: null) => void)[] = [];
       const confirm = (): Promise<null> => new Promise((resolve) => barriers.push(resolve));
       const leader = { id: 0, runtime: withTurns(runtime), isReady: () => true, confirm, authorize: () => null };
-      const questions = new Questions(new KvStore(), leader);
+      const questions = new Questions<string, null>({ ...leader, query: () => null, isHistorical: () => false });
       const ask = () => track(questions.ask(["x"], false, undefined));
       const asked = [ask(), ask()];
       await runtime.clock.sleep(1);
@@ -120,7 +119,6 @@ test("timeless questions wait for the end of the turn, and cost no more answers 
     let asked = 0;
     // Each answer takes 1.5 MB as UTF-8.
     const query = (): unknown => [asked++, "語".repeat(500_000)];
-    const machine = { query, isTimeless: () => true, apply() {}, snapshot: () => [], restore() {} };
     const leader = {
       id: 0,
       runtime: withTurns(runtime),
@@ -128,7 +126,7 @@ test("timeless questions wait for the end of the turn, and cost no more answers 
       confirm: async () => null,
       authorize: () => null,
     };
-    const questions = new Questions<number, unknown>(machine, leader);
+    const questions = new Questions<number, unknown>({ ...leader, query, isHistorical: () => true });
     for (const round of [0, 1]) {
       const reply = questions.ask(new Array<number>(100).fill(0), false, undefined);
       expect(asked).toBe(3 * round);

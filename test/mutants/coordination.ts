@@ -328,7 +328,7 @@ export const coordinationMutants: readonly Mutant[] = [
   ...scaleMutants,
   told("write-overtakes-the-watch", "a watch misses the write that its client makes right after it", EDGES, [
     "kvraft/watch.ts",
-    "goesFirst: asked === 0",
+    "goesFirst: this.#next === 0",
     "goesFirst: false",
   ]),
   told("small-log-small-history", "a running server remembers only what its snapshots keep", EDGES, [
@@ -360,7 +360,7 @@ export const coordinationMutants: readonly Mutant[] = [
   {
     name: "watch-steps-back",
     mistake: "a watch continues from the revision of a server that is behind it",
-    edits: [["kvraft/watch.ts", "next < asked || ", ""]],
+    edits: [["kvraft/watch.ts", "if (next < this.#next) return;", ""]],
     scripts: ["test/watch-ahead.test.ts"],
   },
   {

@@ -13,6 +13,7 @@ import { revisionMutants } from "./revisions.js";
 import { sharingMutants } from "./sharing.js";
 import { snapshotMutants } from "./snapshots.js";
 import { strangerMutants } from "./strangers.js";
+import { streamMutants } from "./streams.js";
 import { upgradeMutants } from "./upgrades.js";
 import { weightMutants } from "./weight.js";
 
@@ -31,6 +32,7 @@ export const mutants: readonly Mutant[] = [
   ...diskMutants,
   ...nodeMutants,
   ...upgradeMutants,
+  ...streamMutants,
   ...weightMutants,
   ...registerMutants,
   ...paxosMutants,

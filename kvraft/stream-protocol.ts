@@ -1,0 +1,93 @@
+// The wire format of watch streams, which exist from cluster version 2 on.
+//
+// A stream multiplexes all watches and lock waiters of one client over a single long poll. It lives in the leader's memory and is not
+// replicated. The client names it by a random token, and the first subscription creates it. The server gives each stream a random
+// epoch, so a client notices when its stream was lost and created again. It then subscribes anew under another token.
+// Events are numbered from 0 and kept until a poll acknowledges them, so every query here can be retried.
+
+import { isCount } from "../runtime/index.js";
+import type { RevisionRow } from "./commands.js";
+
+/** These continue the numbers of `QuestionKind`. */
+export const StreamKind = { watch: 5, awaitTurn: 6, poll: 7, unsubscribe: 8 } as const;
+
+export type SubscribeQuery =
+  | readonly [kind: typeof StreamKind.watch, token: string, id: number, prefix: string, from: number]
+  /** Waits until `key`, which revision `created` has put, is among the first `permits` keys of its wait queue. */
+  | readonly [
+      kind: typeof StreamKind.awaitTurn,
+      token: string,
+      id: number,
+      key: string,
+      created: number,
+      permits: number,
+    ];
+
+export type StreamQuery =
+  | SubscribeQuery
+  /** `received`: the number of events that the client has. */
+  | readonly [kind: typeof StreamKind.poll, token: string, epoch: number, received: number]
+  /** An empty list closes the stream. */
+  | readonly [kind: typeof StreamKind.unsubscribe, token: string, ids: readonly number[]];
+
+/** The stream's epoch, or 0 and the limit if the server has too many watches. */
+export type SubscribeResult = readonly [epoch: number, maxWatches?: number];
+
+/**
+ * Null if the stream is gone. `next`: each synced watch has now received all its changes before this revision. `holdMs`: the
+ * server answers the next poll within this time.
+ */
+export type PollResult = readonly [next: number, holdMs: number, events: readonly StreamEvent[]] | null;
+
+export const EventKind = { changes: 0, synced: 1, lagging: 2, compacted: 3, denied: 4, turn: 5 } as const;
+
+export type StreamEvent =
+  | readonly [id: number, kind: typeof EventKind.changes, changes: RevisionRow]
+  /** The watch has caught up with the store, and gets each further change as it is applied. */
+  | readonly [id: number, kind: typeof EventKind.synced]
+  /** The watch is no longer synced. It will catch up from the history, beginning at `next`. */
+  | readonly [id: number, kind: typeof EventKind.lagging, next: number]
+  | readonly [id: number, kind: typeof EventKind.compacted, wanted: number, oldest: number]
+  | readonly [id: number, kind: typeof EventKind.denied, why: string]
+  /** `isAdmitted`: false if the waiter's key is gone. */
+  | readonly [id: number, kind: typeof EventKind.turn, isAdmitted: boolean];
+
+/** A leader that serves streams appends this to its answer to `[QuestionKind.changes, prefix, 0]`. Older clients ignore it. */
+export const HAS_STREAMS = 1;
+/** The server answers an idle poll within this time, unless it has very many streams. */
+export const MIN_HOLD_MS = 400;
+export const MAX_UNSUBSCRIBE_IDS = 1000;
+const MAX_TOKEN_LENGTH = 64;
+
+/** Whether a query that has passed validation belongs to a stream. */
+export function isForStream(query: unknown): query is StreamQuery {
+  return typeof query !== "string" && (query as StreamQuery)[0] >= StreamKind.watch;
+}
+
+/** Validates a query from a client. */
+export function isStreamQuery(query: unknown): boolean {
+  if (!Array.isArray(query)) return false;
+  const [kind, token, first, second, ...rest] = query as unknown[];
+  if (typeof token !== "string" || token.length > MAX_TOKEN_LENGTH) return false;
+  switch (kind) {
+    case StreamKind.watch:
+    case StreamKind.awaitTurn:
+      return (
+        query.length === (kind === StreamKind.watch ? 5 : 6) &&
+        isCount(first) &&
+        typeof second === "string" &&
+        rest.every((count) => isCount(count) && count > 0)
+      );
+    case StreamKind.poll:
+      return query.length === 4 && isCount(first) && isCount(second);
+    case StreamKind.unsubscribe:
+      return query.length === 3 && Array.isArray(first) && first.length <= MAX_UNSUBSCRIBE_IDS && first.every(isCount);
+    default:
+      return false;
+  }
+}
+
+/** Returns the prefix of the keys that a subscription reads: for a lock waiter, its wait queue. */
+export function prefixOf([kind, , , key]: SubscribeQuery): string {
+  return kind === StreamKind.watch ? key : key.slice(0, key.lastIndexOf("/") + 1);
+}

@@ -1,0 +1,64 @@
+import type { Edit, Mutant } from "./mutant.js";
+
+const CLIENT = "kvraft/client-stream.ts";
+const HUB = "kvraft/stream-hub.ts";
+const STREAM = "kvraft/server-stream.ts";
+const WAITERS = "kvraft/lock-waiters.ts";
+const WATCH = "kvraft/watch.ts";
+const STREAMS = "test/kv-streams.test.ts";
+
+const tested = (name: string, mistake: string, edit: Edit, script = STREAMS): Mutant => ({
+  ...{ name, mistake, edits: [edit], scripts: [script] },
+});
+
+/** Watch streams and lock waiters. */
+export const streamMutants: readonly Mutant[] = [
+  tested("quiet-watch-resumes-too-early", "a watch resumes from its last change, which other traffic has compacted", [
+    WATCH,
+    "this.#next = this.#position;",
+    "void this.#position;",
+  ]),
+  tested("unread-watch-buffers-all", "a watch that is not read buffers without a limit", [
+    WATCH,
+    "return this.#unreadBytes >= limit;",
+    "return limit < 0;",
+  ]),
+  tested("cancelled-watch-stays", "the leader keeps a watch that its client has cancelled", [
+    CLIENT,
+    "session.confirmed.delete(id) && !isOver",
+    "session.confirmed.delete(id) && isOver",
+  ]),
+  tested("stream-queues-all", "the leader queues changes for a slow client without a limit", [
+    STREAM,
+    "queuedBytes + bytes <= GUARANTEED_BYTES",
+    "queuedBytes + bytes > 0",
+  ]),
+  tested("stream-without-epoch", "a client takes a new stream for the one that has timed out", [
+    HUB,
+    ".int(1, 2 ** 31 - 1)",
+    ".int(1, 1)",
+  ]),
+  tested("unlimited-watches", "the leader accepts watches beyond maxWatches", [
+    HUB,
+    "this.#size + subscription.weight > this.#maxWatches",
+    "this.#size < 0",
+  ]),
+  tested(
+    "stream-ignores-permissions",
+    "a stream delivers changes after the permission to read them has ended",
+    [STREAM, "why === null ? queued.event", "why !== undefined ? queued.event"],
+    "test/security/restarts.test.ts",
+  ),
+  tested("waiter-reads-the-queue", "each lock waiter lists the whole queue", [
+    WATCH,
+    "if (!stream.isSupported) return null;",
+    "if (permits > 0) return null;",
+  ]),
+  {
+    name: "queue-in-key-order",
+    mistake: "a new leader admits lock waiters in the order of their keys",
+    edits: [[WAITERS, "items.sort((a, b) => a.created - b.created)", "items"]],
+    scripts: [STREAMS],
+    swarm: 300,
+  },
+];
