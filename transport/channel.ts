@@ -49,6 +49,8 @@ export class Channel {
   #drained = false;
   #heardAtMs: number;
   #drainedAtMs: number;
+  /** The total time for which this process was stalled while the channel was open. */
+  #stalledMs = 0;
   #watch: TimerHandle | undefined;
   #pingedAtMs = 0;
   /** How long a ping takes to the other side and back: falls at once and rises slowly, for busy programs answer late. */
@@ -115,27 +117,34 @@ export class Channel {
 
   /** Closes the channel when it is silent, or stuck, for `idleMs`. With `pingMs` it says so often that it is there. */
   watch(idleMs: number, pingMs: number | null): void {
-    this.#watch = this.#clock.setTimeout(
-      () => {
-        const nowMs = this.#clock.now();
-        if (this.#heard) this.#heardAtMs = nowMs;
-        if (this.#drained || !this.#outbox.isBlocked) this.#drainedAtMs = nowMs;
-        this.#heard = this.#drained = false;
-        if (nowMs - this.#drainedAtMs >= idleMs) {
-          this.destroy(new DisconnectedError(`the other side took no data for ${idleMs} ms`));
-        } else if (nowMs - this.#heardAtMs >= idleMs && !this.#isPaused) {
-          this.destroy(new DisconnectedError(`the other side was silent for ${idleMs} ms`));
-        } else if (this.#isTooSlow(nowMs)) {
-          this.destroy(new FrameError(`${this.#decoder.pendingBytes} bytes into a frame the rest came too slowly`));
-        } else {
-          if (pingMs !== null) this.#ping(nowMs);
-          // The other side cannot ask for a sign of life while it sends a large frame.
-          else if (this.#decoder.pendingBytes > 0) this.send(FrameKind.pong, 0, null, null);
-          this.watch(idleMs, pingMs);
-        }
-      },
-      pingMs ?? idleMs / 4,
-    );
+    const intervalMs = pingMs ?? idleMs / 4;
+    const dueMs = this.#clock.now() + intervalMs;
+    this.#watch = this.#clock.setTimeout(() => {
+      const nowMs = this.#clock.now();
+      if (nowMs - dueMs > intervalMs) this.#discountStall(nowMs - dueMs);
+      if (this.#heard) this.#heardAtMs = nowMs;
+      if (this.#drained || !this.#outbox.isBlocked) this.#drainedAtMs = nowMs;
+      this.#heard = this.#drained = false;
+      if (nowMs - this.#drainedAtMs >= idleMs) {
+        this.destroy(new DisconnectedError(`the other side took no data for ${idleMs} ms`));
+      } else if (nowMs - this.#heardAtMs >= idleMs && !this.#isPaused) {
+        this.destroy(new DisconnectedError(`the other side was silent for ${idleMs} ms`));
+      } else if (this.#isTooSlow(nowMs - this.#stalledMs)) {
+        this.destroy(new FrameError(`${this.#decoder.pendingBytes} bytes into a frame the rest came too slowly`));
+      } else {
+        if (pingMs !== null) this.#ping(nowMs);
+        // The other side cannot ask for a sign of life while it sends a large frame.
+        else if (this.#decoder.pendingBytes > 0) this.send(FrameKind.pong, 0, null, null);
+        this.watch(idleMs, pingMs);
+      }
+    }, intervalMs);
+  }
+
+  /** A stalled process neither reads nor pings, and its timers fire before it reads again. That time is not the peer's silence. */
+  #discountStall(ms: number): void {
+    this.#heardAtMs = Math.min(this.#heardAtMs + ms, this.#clock.now());
+    this.#drainedAtMs += ms;
+    this.#stalledMs += ms;
   }
 
   #ping(nowMs: number): void {

@@ -12,6 +12,7 @@ import { readMutants, serviceMutants } from "./service.js";
 import { revisionMutants } from "./revisions.js";
 import { sharingMutants } from "./sharing.js";
 import { snapshotMutants } from "./snapshots.js";
+import { stallMutants } from "./stalls.js";
 import { strangerMutants } from "./strangers.js";
 import { streamMutants } from "./streams.js";
 import { upgradeMutants } from "./upgrades.js";
@@ -27,6 +28,7 @@ export const mutants: readonly Mutant[] = [
   ...coordinationMutants,
   ...revisionMutants,
   ...strangerMutants,
+  ...stallMutants,
   ...defaultMutants,
   ...callerMutants,
   ...diskMutants,

@@ -317,3 +317,47 @@ describe("the end of the other side", () => {
       await server.close();
     }));
 });
+
+describe("a process that was stalled", () => {
+  const stall = async (world: SimWorld, machines: readonly number[], ms: number): Promise<void> => {
+    for (const id of machines) world.cluster.machine(id).pause();
+    await world.sleep(ms);
+    for (const id of machines) world.cluster.machine(id).resume();
+  };
+
+  test("keeps its connections, wherever between two pings the stall begins", async () => {
+    for (let beginMs = 1000; beginMs < 2500; beginMs += 100) {
+      await story(async (world) => {
+        const logger = new LogBook();
+        await world.connect({ logger }).ready();
+        await world.sleep(beginMs);
+        await stall(world, [0, 1], 20_000);
+        await world.sleep(10_000);
+        expect(logger.lines, `a stall after ${beginMs} ms`).toEqual([]);
+      });
+    }
+  });
+
+  test("does not count the stall against a frame that is arriving", () =>
+    story(async (world) => {
+      const end = world.connect({ limits: { patienceMs: 60_000 } });
+      await end.ready();
+      world.speed = 100;
+      const call = end.call("Test.Size", "x".repeat(300_000));
+      await world.sleep(1400);
+      await stall(world, [0, 1], 30_000);
+      expect(await call).toEqual({ size: 300_000 });
+    }));
+
+  test("still notices a silent peer, although it stalls again and again", () =>
+    story(async (world, end) => {
+      world.cut();
+      let stalls = 0;
+      for (; end.state().status === "ready" && stalls < 100; stalls++) {
+        await stall(world, [1], 3000);
+        await world.sleep(1);
+      }
+      // Each stall counts as one ping interval, and the idle limit is five of them.
+      expect(stalls).toBeLessThanOrEqual(7);
+    }));
+});
