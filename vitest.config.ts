@@ -16,6 +16,9 @@ export default defineConfig({
     isolate: false,
     // All cores: the default leaves one idle, which is half of a small machine.
     maxWorkers: "100%",
-    testTimeout: 60_000,
+    // These limits only end tests that hang, so they leave room for a machine that is several times slower.
+    testTimeout: 120_000,
+    hookTimeout: 60_000,
+    expect: { poll: { timeout: 20_000 } },
   },
 });

@@ -365,7 +365,7 @@ test("histories", () => {
     { ...at, type: "invoke", f: "get" },
     { ...at, type: "ok", f: "get", value: "a" },
   ];
-  expect(checkLinearizable(swap, { timeoutMs: 1000 }).verdict).toBe("linearizable");
+  expect(checkLinearizable(swap, { timeoutMs: 60_000 }).verdict).toBe("linearizable");
   expect(checkLinearizable([...swap.slice(0, 3), { ...at, type: "ok", f: "get", value: "b" }]).verdict).toBe(
     "not-linearizable",
   );

@@ -6,13 +6,13 @@ import { expect, onTestFinished, test } from "vitest";
 import { makePaxos, makeRaft, Network, Persister, Server, simulate, startRsm, type Rsm } from "../../index.js";
 import * as old from "../../kvraft/index.js";
 import { upgradeVotes } from "../../paxos/index.js";
-import { realRuntime } from "../../runtime/index.js";
 import { openStorage } from "../../server/index.js";
 import type { HardState } from "../../raft/index.js";
 import * as service from "../../service/index.js";
 import { ROOT } from "../harness/documents.js";
 import { scratch } from "../harness/nodes.js";
 import { Counter } from "./counter.js";
+import { stallFreeRuntime } from "../harness/stalls.js";
 
 test.each([
   ["Raft", makeRaft],
@@ -97,7 +97,7 @@ test("makeRsm restores the given snapshot, and startService takes over its data"
 test.each(["raft", "paxos"] as const)("makeRsm opens %s directories that 0.1.0 (39510c9) wrote", async (name) => {
   const dataDir = scratch();
   cpSync(join(ROOT, "test/data/0.1", name), dataDir, { recursive: true });
-  const runtime = realRuntime();
+  const runtime = stallFreeRuntime();
   const network = new Network(runtime);
   const start = async (id: number, me: number) => {
     const dir = join(dataDir, `node-${id}`, "sum");

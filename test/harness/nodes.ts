@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { onTestFinished } from "vitest";
 
 import { ConfigError, startNode, type KvNode, type NodeAddress, type NodeOptions } from "../../server/index.js";
+import { stallFreeRuntime } from "./stalls.js";
 
 /** A directory that goes with the test. */
 export function scratch(): string {
@@ -84,6 +85,7 @@ export class TestNodes {
       myid,
       dataDir: this.dataDir,
       timeout: 150,
+      runtime: stallFreeRuntime(),
       ...this.#common,
       ...options,
     });

@@ -229,20 +229,23 @@ export class ProcessCluster {
 
   // ---- state --------------------------------------------------------------------------------------------------------------
 
-  async #groups(): Promise<(GroupStatus | undefined)[]> {
-    const answers = await this.#client.status({ timeoutMs: STATUS_MS });
+  async #groups(client = this.#client): Promise<(GroupStatus | undefined)[]> {
+    const answers = await client.status({ timeoutMs: STATUS_MS });
     return answers.map(({ status }) => status?.groups[GROUP]);
   }
 
   /** How a node's group is; undefined where the node does not answer. */
   async statusOf(id: number): Promise<GroupStatus | undefined> {
-    return (await this.#groups())[this.ids.indexOf(id)];
+    await using client = this.connect([id]);
+    return (await this.#groups(client))[0];
   }
 
   /** Resolves to the status of a node's group once it `isSo`. */
-  until(id: number, what: string, isSo: (group: GroupStatus) => boolean): Promise<GroupStatus> {
-    return until(CHANGE_MS, `node ${id} ${what}`, async () => {
-      const group = await this.statusOf(id);
+  async until(id: number, what: string, isSo: (group: GroupStatus) => boolean): Promise<GroupStatus> {
+    // A client of all nodes would wait for the status of each node that is down, too.
+    await using client = this.connect([id]);
+    return await until(CHANGE_MS, `node ${id} ${what}`, async () => {
+      const [group] = await this.#groups(client);
       return group !== undefined && isSo(group) && group;
     });
   }

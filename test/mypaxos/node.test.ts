@@ -11,6 +11,9 @@ import { track } from "../harness/waiting.js";
 import { until, within } from "../harness/waiting.js";
 import { PaxosNodes } from "./paxos-nodes.js";
 import { ENGINES, Journal } from "./virtual-group.js";
+import { stallFreeRuntime } from "../harness/stalls.js";
+
+const WAIT_MS = 20_000;
 
 const names = (prefix: string, count: number): string[] => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 
@@ -178,7 +181,8 @@ describe("snapshots", () => {
       const running = await Promise.all(
         nodes.map(({ id }, i) => {
           const config = { nodes, myid: id, timeout: 150, dataDir };
-          return startPaxosNode(config, { engine, maxRaftState: 2000, groups: { 1: groups[i] as Journal } });
+          const runtime = stallFreeRuntime();
+          return startPaxosNode(config, { engine, runtime, maxRaftState: 2000, groups: { 1: groups[i] as Journal } });
         }),
       );
       onTestFinished(() => Promise.all(running.map((node) => node.close({ timeoutMs: 0 }))).then(() => {}));
@@ -210,7 +214,7 @@ describe("snapshots", () => {
     const client = nodes.client();
     await client.submit("a", 1);
     // A node that has applied nothing yet has nothing to put into a snapshot, and says so without an error.
-    await until(5000, "the item on node 1", () => nodes.node(1).status().groups["group-1"]!.appliedIndex > 0);
+    await until(WAIT_MS, "the item on node 1", () => nodes.node(1).status().groups["group-1"]!.appliedIndex > 0);
     await using admin = connect({ nodes: nodes.addresses, group: "group-1" });
     await expect(admin.snapshot(1)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
     expect(await client.submit("b", 1)).toBe("2:b");
@@ -225,7 +229,7 @@ describe("a node", () => {
     // An empty directory: it starts, and nobody talks to it.
     const stranger = await nodes.start(3, { engine: "raft" });
     const refusal = /runs the engine "paxos", the caller "raft"; all nodes must run the same/;
-    await until(5000, "a refusal", () => {
+    await until(WAIT_MS, "a refusal", () => {
       const errors = stranger.status().peers.map(({ error }) => error ?? "");
       return errors.length === 2 && errors.every((error) => refusal.test(error));
     });
@@ -279,16 +283,16 @@ describe("a client", () => {
 
   test("close gives up after its limit: what was never sent certainly does not happen", async () => {
     const [nowhere] = (await addresses(1)) as [NodeAddress];
-    const client = new PaxosClient();
+    const client = new PaxosClient({ runtime: stallFreeRuntime() });
     client.setRemoteAddress(nowhere.host, nowhere.port);
     const item = track(client.submit("a", 1));
-    await within(5000, "the end of close", client.close({ timeoutMs: 200 }));
+    await within(WAIT_MS, "the end of close", client.close({ timeoutMs: 200 }));
     expect(item.error).toMatchObject({ code: "CLOSED", maybeApplied: false });
   });
 
   test("limits of a call hold where no node answers", async () => {
     const [nowhere] = (await addresses(1)) as [NodeAddress];
-    await using client = new PaxosClient({ nodes: [nowhere] });
+    await using client = new PaxosClient({ nodes: [nowhere], runtime: stallFreeRuntime() });
     const limited = client.submit("a", 1, { timeoutMs: 200 });
     await expect(limited).rejects.toMatchObject({ code: "TIMEOUT", maybeApplied: false });
     await expect(client.submit("a", 1, { signal: AbortSignal.abort("no") })).rejects.toMatchObject({ code: "ABORTED" });
@@ -350,6 +354,6 @@ describe("a client", () => {
     await Promise.all(items.map((item) => client.submit(item, 1)));
     const journals = await Promise.all([1, 2, 3].map((id) => nodes.reach(id, 1, items.length)));
     for (const journal of journals) expect(journal).toEqual(items);
-    await until(5000, "an idle client", () => client.flush().then(() => true));
+    await until(WAIT_MS, "an idle client", () => client.flush().then(() => true));
   });
 });

@@ -6,6 +6,7 @@ import type { EngineName } from "../../server/settings.js";
 import { addresses, scratch } from "../harness/nodes.js";
 import { until } from "../harness/waiting.js";
 import { Journal } from "./virtual-group.js";
+import { stallFreeRuntime } from "../harness/stalls.js";
 
 const TIMEOUT_MS = 150;
 const LIMIT_MS = 20_000;
@@ -43,7 +44,7 @@ export class PaxosNodes {
   async start(myid: number, options: PaxosNodeOptions = {}): Promise<PaxosNode> {
     const journals = new Map([1, 2].map((group) => [group, new Journal()]));
     const config = { nodes: this.addresses, myid, timeout: TIMEOUT_MS, dataDir: this.#dataDir, ...this.#config };
-    const node = new PaxosNode(config, { engine: this.#engine, ...options });
+    const node = new PaxosNode(config, { engine: this.#engine, runtime: stallFreeRuntime(), ...options });
     for (const [group, journal] of journals) node.setGroupId(group, (bytes) => journal.apply(bytes));
     this.journals.set(myid, journals);
     this.#nodes.set(myid, node);
@@ -66,7 +67,7 @@ export class PaxosNodes {
 
   /** Knows the nodes in the order of `ids`. */
   client(options: PaxosClientOptions = {}, ids: readonly number[] = [1]): PaxosClient {
-    const client = new PaxosClient(options);
+    const client = new PaxosClient({ runtime: stallFreeRuntime(), ...options });
     for (const id of ids.toReversed()) {
       const { host, port } = this.addresses[id - 1] as NodeAddress;
       client.setRemoteAddress(host, port);

@@ -2,10 +2,11 @@ import { expect, test } from "vitest";
 
 import { DiskWrites } from "../../consensus/core/disk-writes.js";
 
+/** CPU time in milliseconds, which a stall of the process does not increase. */
 const timeOf = (act: () => void): number => {
-  const begun = performance.now();
+  const begun = process.cpuUsage();
   act();
-  return performance.now() - begun;
+  return process.cpuUsage(begun).user / 1000;
 };
 
 test("what a write costs does not depend on how many others wait", () => {

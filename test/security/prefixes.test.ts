@@ -2,11 +2,11 @@ import { describe, expect, onTestFinished, test } from "vitest";
 
 import { OpKind, QuestionKind } from "../../kvraft/index.js";
 import type { Answer, Question, WriteOp, WriteResult } from "../../kvraft/index.js";
-import { realRuntime } from "../../runtime/index.js";
 import { connect, connectTo, type KvClient } from "../../server/index.js";
 import { groupEnd } from "../../server/group-routes.js";
 import { Client } from "../../service/index.js";
 import { TestNodes } from "../harness/nodes.js";
+import { stallFreeRuntime } from "../harness/stalls.js";
 
 const SECRET = "the secret of the nodes";
 const LIMIT = { timeoutMs: 5000 };
@@ -125,7 +125,7 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
 
   test("nobody keeps up or ends the lease of keys that he may not write, even if he knows its number", async () => {
     const { nodes, owner, secret } = await scene();
-    const runtime = realRuntime();
+    const runtime = stallFreeRuntime();
     const raw = (with_: string): Client<WriteOp, WriteResult, Question, Answer> => {
       const ends = nodes.addresses.map(({ host, port }) =>
         connectTo({ runtime, host, port, clusterId: "kvraft", as: "client", secret: with_ }),
@@ -153,7 +153,7 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
 test("leases without keys count towards the size of the store", async () => {
   const nodes = await TestNodes.start(1, { maxStateBytes: 20_000 });
   const [{ host, port }] = nodes.addresses as [(typeof nodes.addresses)[0]];
-  const runtime = realRuntime();
+  const runtime = stallFreeRuntime();
   const end = connectTo({ runtime, host, port, clusterId: "kvraft", as: "client" });
   onTestFinished(() => end.close());
   const client = new Client<WriteOp, WriteResult>({ name: "KVServer", servers: [groupEnd(end, "kv")], runtime });

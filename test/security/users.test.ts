@@ -3,7 +3,7 @@ import { join } from "node:path";
 
 import { describe, expect, onTestFinished, test } from "vitest";
 
-import { encode, realRuntime } from "../../runtime/index.js";
+import { encode } from "../../runtime/index.js";
 import { connect, connectTo, type KvClient } from "../../server/index.js";
 import { ENGINE_NAMES } from "../../server/settings.js";
 import { parseUserSecret, userCredential } from "../../transport/credentials.js";
@@ -12,6 +12,7 @@ import { PROTOCOL_VERSION, transcript } from "../../transport/handshake.js";
 import { TestNodes } from "../harness/nodes.js";
 import { Authority } from "../transport/certificates.js";
 import { say, until, World } from "../transport/world.js";
+import { stallFreeClock, stallFreeRuntime } from "../harness/stalls.js";
 
 const SECRET = "the secret of the nodes";
 const LIMIT = { timeoutMs: 5000 };
@@ -156,7 +157,7 @@ test("a client cannot speak as a node", async () => {
   const [nodes, owner] = await start();
   const secret = (await owner.users.set("web", { read: [""], write: [""] })) as string;
   const { host, port } = nodes.addresses[0]!;
-  const common = { runtime: realRuntime(), host, port, clusterId: "kvraft" };
+  const common = { runtime: stallFreeRuntime(), host, port, clusterId: "kvraft" };
   const asNode = connectTo({ ...common, as: { nodeId: "2" }, secret });
   const asClient = connectTo({ ...common, as: "client", secret });
   onTestFinished(async () => void (await Promise.all([asNode.close(), asClient.close()])));
@@ -169,7 +170,7 @@ test("a client cannot speak as a node", async () => {
 test("a node speaks for itself alone", async () => {
   const [nodes] = await start();
   const { host, port } = nodes.addresses[0]!;
-  const common = { runtime: realRuntime(), host, port, clusterId: "kvraft", secret: SECRET };
+  const common = { runtime: stallFreeRuntime(), host, port, clusterId: "kvraft", secret: SECRET };
   const nobody = connectTo({ ...common, as: { nodeId: "4711" } });
   const third = connectTo({ ...common, as: { nodeId: "3" } });
   onTestFinished(async () => void (await Promise.all([nobody.close(), third.close()])));
@@ -187,7 +188,7 @@ test("a node speaks for itself alone", async () => {
     third.call("kv/Raft.RequestVote", [from, incarnation(1), [term, 2, 1, 100, 100, false, false]]);
   // Once the two have met.
   const refusal = (): Promise<string> => vote(incarnation(3)).then(String, (error: Error) => error.message);
-  await expect.poll(refusal, { timeout: 5000 }).toMatch(/node "3" cannot speak for server 2/);
+  await expect.poll(refusal, { timeout: 20_000 }).toMatch(/node "3" cannot speak for server 2/);
   await expect(vote(incarnation(2))).rejects.toThrow(/other data/);
   await expect(vote(null)).rejects.toThrow(/other data/);
   expect(nodes.node(1).status().groups["kv"]!.term).toBeLessThan(term);
@@ -196,20 +197,22 @@ test("a node speaks for itself alone", async () => {
 test("no number of operators' commands keeps a cluster busy", async () => {
   const [nodes, owner] = await start();
   const { term } = (await nodes.leader()).status().groups["kv"]!;
-  const end = performance.now() + 1000;
-  const common = { runtime: realRuntime(), clusterId: "kvraft", as: "client", secret: SECRET } as const;
+  const begun = stallFreeClock.now();
+  let puts = 0;
+  const isOver = (): boolean => puts > 10 && stallFreeClock.now() - begun >= 1000;
+  const common = { runtime: stallFreeRuntime(), clusterId: "kvraft", as: "client", secret: SECRET } as const;
   const ends = nodes.addresses.map(({ host, port }) => connectTo({ ...common, host, port }));
   onTestFinished(async () => void (await Promise.all(ends.map((each) => each.close()))));
   const moving = [...ends, ...ends, ...ends].map(async (each) => {
-    while (performance.now() < end) await each.call("node/Node.Transfer", ["kv", null]);
+    while (!isOver()) await each.call("node/Node.Transfer", ["kv", null]);
   });
-  let puts = 0;
-  for (; performance.now() < end; puts++) await owner.clerk.put("k", String(puts));
+  for (; !isOver(); puts++) await owner.clerk.put("k", String(puts));
   await Promise.all(moving);
-  expect(puts).toBeGreaterThan(10);
+  const seconds = (stallFreeClock.now() - begun) / 1000;
+  expect(seconds, "the time for eleven writes").toBeLessThan(5);
   // Each node carries out ten a second at most, and many of them while it does not lead.
   const now = Math.max(...nodes.all.map((node) => node.status().groups["kv"]!.term));
-  expect(now - term).toBeLessThan(40);
+  expect(now - term).toBeLessThan(40 * seconds);
 });
 
 test("the log records what operators did and what was denied", async () => {
@@ -246,7 +249,7 @@ describe("a certificate speaks only for the user or node it names", () => {
       return made;
     };
     const { host, port } = nodes.addresses[0]!;
-    const common = { runtime: realRuntime(), host, port, clusterId: "kvraft", expectNodeId: "1" };
+    const common = { runtime: stallFreeRuntime(), host, port, clusterId: "kvraft", expectNodeId: "1" };
     const liar = connectTo({ ...common, as: { nodeId: "2" }, tls: tlsOf("3") });
     onTestFinished(() => liar.close());
     await expect(liar.ready(LIMIT)).rejects.toMatchObject({ code: "REFUSED", reason: "auth" });

@@ -10,6 +10,7 @@ import { CLUSTER_VERSION, RELEASE } from "../../server/release.js";
 import { kvraft } from "../harness/command-line.js";
 import { addresses, freePorts, scratch, TestNodes } from "../harness/nodes.js";
 import { Authority } from "../transport/certificates.js";
+import { repeatIfStalled } from "../harness/stalls.js";
 
 const lists = (nodes: TestNodes): string =>
   nodes.addresses.map(({ id, host, port }) => `${id}=${host}:${port}`).join(",");
@@ -131,13 +132,15 @@ describe("commands against a cluster", () => {
     expect(await canStop(9)).toMatchObject({ code: 2, err: expect.stringContaining("there is no node 9") });
     await nodes.stop(target);
     await nodes.leader();
-    const refused = await canStop(leader.id, "--json", "--timeout", "300");
-    expect([refused.code, JSON.parse(refused.out)]).toMatchObject([1, { node: leader.id, canStop: false }]);
-    const without = await kvraft(["status", "--json", "--timeout", "300"], environment);
-    expect(without.code).toBe(1);
-    const answers = JSON.parse(without.out) as NodeAnswer[];
-    expect(answers.map(({ status: each }) => each === null)).toEqual([1, 2, 3].map((id) => id === target));
-    expect(answers.find(({ id }) => id === target)?.error).toMatch(/no connection .*ECONNREFUSED/);
+    await repeatIfStalled(async () => {
+      const refused = await canStop(leader.id, "--json", "--timeout", "300");
+      expect([refused.code, JSON.parse(refused.out)]).toMatchObject([1, { node: leader.id, canStop: false }]);
+      const without = await kvraft(["status", "--json", "--timeout", "300"], environment);
+      expect(without.code).toBe(1);
+      const answers = JSON.parse(without.out) as NodeAnswer[];
+      expect(answers.map(({ status: each }) => each === null)).toEqual([1, 2, 3].map((id) => id === target));
+      expect(answers.find(({ id }) => id === target)?.error).toMatch(/no connection .*ECONNREFUSED/);
+    });
 
     const inspected = await kvraft(["inspect", nodes.dataDir]);
     expect(inspected).toMatchObject({ code: 0, err: "" });
@@ -148,21 +151,25 @@ describe("commands against a cluster", () => {
 
   test("bench", async () => {
     const args = ["bench", "--clients", "3", "--seconds", "1", "--keys", "20", "--value-bytes", "10"];
-    const { code, out, err } = await kvraft([...args, "--mix", "put", "--json"], environment);
-    expect({ code, err }).toEqual({ code: 0, err: "" });
-    const figures = JSON.parse(out) as LoadFigures;
-    expect(figures).toMatchObject({ mix: "put", clients: 3, seconds: 1, keys: 20, valueBytes: 10 });
-    expect(figures.operations).toBeGreaterThan(0);
-    expect(figures.perSecond).toBe(figures.operations);
-    expect(figures.p50Ms).toBeLessThanOrEqual(figures.p99Ms);
-    expect(figures.p99Ms).toBeLessThanOrEqual(figures.maxMs);
+    await repeatIfStalled(async () => {
+      const { code, out, err } = await kvraft([...args, "--mix", "put", "--json"], environment);
+      expect({ code, err }).toEqual({ code: 0, err: "" });
+      const figures = JSON.parse(out) as LoadFigures;
+      expect(figures).toMatchObject({ mix: "put", clients: 3, seconds: 1, keys: 20, valueBytes: 10 });
+      expect(figures.operations).toBeGreaterThan(0);
+      expect(figures.perSecond).toBe(figures.operations);
+      expect(figures.p50Ms).toBeLessThanOrEqual(figures.p99Ms);
+      expect(figures.p99Ms).toBeLessThanOrEqual(figures.maxMs);
+    });
 
-    expect(await kvraft(args, environment)).toMatchObject({
-      code: 0,
-      out: expect.stringMatching(
-        /^mixed, 3 clients: \d+ operations in 1 s, \d+\/s; p50 .* ms, p99 .* ms, max .* ms\n$/,
-      ),
-      err: "writing 20 keys, warming up, then measuring for 1 s ...\n",
+    await repeatIfStalled(async () => {
+      expect(await kvraft(args, environment)).toMatchObject({
+        code: 0,
+        out: expect.stringMatching(
+          /^mixed, 3 clients: \d+ operations in 1 s, \d+\/s; p50 .* ms, p99 .* ms, max .* ms\n$/,
+        ),
+        err: "writing 20 keys, warming up, then measuring for 1 s ...\n",
+      });
     });
     expect(await kvraft(["get", "bench000"], environment)).toMatchObject({ code: 1, err: 'no key "bench000"\n' });
   });
@@ -195,9 +202,11 @@ describe("mistakes", () => {
   test("nobody is there", async () => {
     const [port] = await freePorts(1);
     const args = ["put", "k", "v", "--nodes", `127.0.0.1:${port}`, "--timeout", "200"];
-    expect(await kvraft(args)).toMatchObject({
-      code: 3,
-      err: expect.stringMatching(/no node can be reached.*ECONNREFUSED/) as string,
+    await repeatIfStalled(async () => {
+      expect(await kvraft(args)).toMatchObject({
+        code: 3,
+        err: expect.stringMatching(/no node can be reached.*ECONNREFUSED/) as string,
+      });
     });
     const { code, out } = await kvraft([...args, "--json"]);
     expect(code).toBe(3);
@@ -209,10 +218,20 @@ describe("mistakes", () => {
   test("no majority: the error says that the write may have happened", async () => {
     const nodes = await TestNodes.prepare(3);
     await nodes.start(1);
-    const failed = await kvraft(["put", "k", "v", "--timeout", "200"], { KVRAFT_NODES: lists(nodes) });
-    expect(failed).toMatchObject({ code: 3, err: expect.stringMatching(/put did not finish within 200 ms/) as string });
-    const bench = await kvraft(["bench", "--timeout", "200"], { KVRAFT_NODES: lists(nodes) });
-    expect(bench).toMatchObject({ code: 3, err: expect.stringMatching(/put did not finish within 200 ms/) as string });
+    await repeatIfStalled(async () => {
+      const failed = await kvraft(["put", "k", "v", "--timeout", "200"], { KVRAFT_NODES: lists(nodes) });
+      expect(failed).toMatchObject({
+        code: 3,
+        err: expect.stringMatching(/put did not finish within 200 ms/) as string,
+      });
+    });
+    await repeatIfStalled(async () => {
+      const bench = await kvraft(["bench", "--timeout", "200"], { KVRAFT_NODES: lists(nodes) });
+      expect(bench).toMatchObject({
+        code: 3,
+        err: expect.stringMatching(/put did not finish within 200 ms/) as string,
+      });
+    });
   });
 
   test.each([

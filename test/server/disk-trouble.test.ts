@@ -4,6 +4,7 @@ import type { Disk } from "../../runtime/index.js";
 import { startNode } from "../../server/index.js";
 import { nodeDisk } from "../../storage/index.js";
 import { scratch } from "../harness/nodes.js";
+import { stallFreeRuntime } from "../harness/stalls.js";
 
 // Whole nodes with full, hanging and failed disks run in virtual time: see test/nodes/trouble.test.ts.
 
@@ -31,7 +32,7 @@ function hangingDisk(hang: () => Promise<void> | undefined): Disk {
 test("closing a node does not wait for ever for a disk that hangs, and says so", async () => {
   let hung: Promise<void> | undefined;
   const options = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, dataDir: scratch(), timeout: 50 };
-  const node = await startNode({ ...options, disk: hangingDisk(() => hung) });
+  const node = await startNode({ ...options, runtime: stallFreeRuntime(), disk: hangingDisk(() => hung) });
   await node.clerk.put("k", "a");
   let release = (): void => {};
   hung = new Promise((resolve) => {

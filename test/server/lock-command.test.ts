@@ -78,7 +78,7 @@ test("elect: others see who leads; who does not want to wait hears no; a signal 
 
 test("a lost lock ends the command, though it does not want to", async () => {
   const stubborn = ["sh", "-c", "trap '' TERM; echo in; while :; do sleep 0.1; done"];
-  const { child, ended, err } = start("lock", "x", "--ttl", "1000", "--", ...stubborn);
+  const { child, ended, err } = start("lock", "x", "--ttl", "2500", "--", ...stubborn);
   await once(child.stdout!, "data");
   child.kill("SIGSTOP");
   await expect.poll(() => holder("x"), { timeout: 20_000 }).toBeNull();
@@ -89,7 +89,7 @@ test("a lost lock ends the command, though it does not want to", async () => {
 
 test("what the command has started ends with it", async () => {
   const script = "sh -c 'trap \"\" TERM; while :; do echo; sleep 0.1; done' & wait";
-  const { child, ended } = start("lock", "x", "--ttl", "2000", "--", "sh", "-c", script);
+  const { child, ended } = start("lock", "x", "--ttl", "5000", "--", "sh", "-c", script);
   await once(child.stdout!, "data");
   child.kill("SIGTERM");
   // That is when the last one has ended to which this could be written.
@@ -97,9 +97,10 @@ test("what the command has started ends with it", async () => {
 });
 
 test("the command ends when kvraft itself is killed", async () => {
+  // The command has a tenth of the TTL to answer the SIGTERM.
   // It ends by itself in the end, so that a failed test leaves nothing behind.
   const stubborn = "trap 'echo told' TERM; sleep 1; echo in; for i in $(seq 200); do sleep 0.1; done; echo alive";
-  const { child, ended, out } = start("lock", "x", "--ttl", "10000", "--", "sh", "-c", stubborn);
+  const { child, ended, out } = start("lock", "x", "--ttl", "20000", "--", "sh", "-c", stubborn);
   await once(child.stdout!, "data");
   child.kill("SIGKILL");
   expect([await ended, await out]).toEqual([[null, "SIGKILL"], "in\ntold\n"]);

@@ -11,6 +11,7 @@ import { kvraft } from "../harness/command-line.js";
 import { addresses, scratch, TestNodes } from "../harness/nodes.js";
 import { Sum } from "../harness/sum.js";
 import { Authority } from "../transport/certificates.js";
+import { stallFreeRuntime } from "../harness/stalls.js";
 
 describe("a node", () => {
   test("alone: writes, and finds them again after it was closed", async () => {
@@ -26,7 +27,8 @@ describe("a node", () => {
   });
 
   test("three: any of them serves, and the end of the leader is a hand-over", async () => {
-    const nodes = await TestNodes.start(3, { maxRaftState: 20_000 });
+    // A slow disk must not make the successor's first election time out.
+    const nodes = await TestNodes.start(3, { maxRaftState: 20_000, timeout: 1000 });
     await nodes.node(1).clerk.put("k", "v");
     for (const node of nodes.all) expect(await node.clerk.get("k")).toBe("v");
     const leader = await nodes.leader();
@@ -162,7 +164,7 @@ describe("TLS", () => {
     const foreign = new Authority("another one");
     await using stranger = connect({ nodes: nodes.addresses, tls: tlsOf(foreign, "somebody") });
     await expect(stranger.ready({ timeoutMs: 60_000 })).rejects.toMatchObject({ code: "REFUSED" });
-    await using plain = connect({ nodes: nodes.addresses });
+    await using plain = connect({ nodes: nodes.addresses, runtime: stallFreeRuntime() });
     await expect(plain.ready({ timeoutMs: 1000 })).rejects.toMatchObject({ code: "UNAVAILABLE" });
 
     // The certificate of a client does not make a node: the third one, with it, stays alone.

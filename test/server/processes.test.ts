@@ -96,7 +96,9 @@ describe("kvraft serve", () => {
       .map(({ id, host }) => ({ id, host }))
       .map(({ id }) => {
         const all = list.map((each) => `${each.id}=${each.host}:${each.port}`).join(",");
-        return new Program(["serve", "--nodes", all, "--myid", String(id), "--data-dir", scratch()]);
+        // The test counts terms, so a stalled process must not cause an election.
+        const flags = ["--myid", String(id), "--data-dir", scratch(), "--timeout", "2500"];
+        return new Program(["serve", "--nodes", all, ...flags]);
       });
     await Promise.all(nodes.map((node) => node.event(({ type }) => type === "ready")));
     return { nodes, client: connect({ nodes: list }) };
@@ -106,11 +108,11 @@ describe("kvraft serve", () => {
     const { nodes, client } = await startThree();
     await using _client = client;
     const first = await leaderOf(client);
-    const { term } = (await client.status({ timeoutMs: 300 })).find(({ id }) => id === first)!.status!.groups["kv"]!;
+    const { term } = (await client.status()).find(({ id }) => id === first)!.status!.groups["kv"]!;
     nodes[first - 1]!.signal("SIGTERM");
     expect(await nodes[first - 1]!.ended).toBe(0);
     const second = await leaderOf(client);
-    const { groups } = (await client.status({ timeoutMs: 300 })).find(({ id }) => id === second)!.status!;
+    const { groups } = (await client.status()).find(({ id }) => id === second)!.status!;
     expect(groups["kv"]!.term).toBe(term + 1);
     await client.clerk.put("k", "v");
 

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 
 import { connect, type ClientOptions, type KvClient } from "../../server/index.js";
 import { addresses, TestNodes } from "../harness/nodes.js";
+import { stallFreeRuntime } from "../harness/stalls.js";
 
 const SECRET = "a secret of many bytes";
 
@@ -15,7 +16,7 @@ async function errorOf(call: Promise<unknown>): Promise<unknown> {
 test("a call that is late says which nodes were asked, and what each said", async () => {
   const nodes = await TestNodes.prepare(3);
   await nodes.start(1);
-  await using client = connect({ nodes: nodes.addresses });
+  await using client = connect({ nodes: nodes.addresses, runtime: stallFreeRuntime() });
   const heard = nodes.addresses.map(({ id, port }) => ({
     server: `node ${id} (127.0.0.1:${port})`,
     said: id === 1 ? "knows no leader" : `cannot connect: connect ECONNREFUSED 127.0.0.1:${port}`,
@@ -27,7 +28,7 @@ test("a call that is late says which nodes were asked, and what each said", asyn
 });
 
 test("a cluster that was never reached: calls without a limit fail with the reason", async () => {
-  await using client = connect({ nodes: await addresses(2), connectTimeoutMs: 200 });
+  await using client = connect({ nodes: await addresses(2), connectTimeoutMs: 200, runtime: stallFreeRuntime() });
   expect(await errorOf(client.clerk.get("k"))).toMatchObject({
     code: "UNAVAILABLE",
     message: expect.stringMatching(

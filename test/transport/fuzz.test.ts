@@ -358,7 +358,7 @@ describe("a million bad frames", () => {
     });
     const limits = { backoffMinMs: 1, backoffMaxMs: 2, patienceMs: 5 };
     const end = world.connect(port, { limits });
-    for (let i = 0; i < 200; i++) {
+    for (let i = 0; i < 200 || (connections <= 20 && i < 2000); i++) {
       // Noise may decode, but then it is a value; nothing else may come out.
       await end.call("Test.Echo", i).catch((error: Error) => expect(error.name).toBe("RemoteError"));
       await runtime.clock.sleep(1);

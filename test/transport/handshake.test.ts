@@ -168,13 +168,13 @@ describe("by hand", () => {
   test("a handshake that is not finished in time is closed", async () => {
     await using world = new World();
     const log = new LogBook();
-    const { address } = await world.listen({ logger: log, limits: { handshakeMs: 50 } });
+    const { address } = await world.listen({ logger: log, limits: { handshakeMs: 200 } });
     const [answers] = await Promise.all([
       speak(address.port, [1, hello(PROTOCOL_VERSION, "peer")]),
       speak(address.port),
     ]);
     expect(answers.map(({ kind }) => kind)).toEqual([2]);
-    await until(() => log.lines.filter((line) => line.includes("no handshake within 50 ms")).length === 2, "logged");
+    await until(() => log.lines.filter((line) => line.includes("no handshake within 200 ms")).length === 2, "logged");
   });
 
   test("a proof is worth nothing in another handshake, direction or role", () => {

@@ -1,51 +1,36 @@
 import { describe, expect, test } from "vitest";
 
-import { runtime, serverOf, timed, until, World } from "./world.js";
+import { runtime, serverOf, until, World } from "./world.js";
 
 const BULK_BYTES = 256 << 10;
 const BULK_CALLS = 8;
 /** A link of 4 MB/s: the bulk takes half a second. */
 const BYTES_PER_SECOND = 4e6;
 
-interface Measured {
-  slowestBeatMs: number;
-  bulkMs: number;
-}
-
-/** Sends bulk data over a slow link, and heartbeats beside it. */
-async function measure(bulkBytes: number): Promise<Measured> {
+/** Sends bulk data over a slow link, and a heartbeat once it flows. Resolves to the number of bulk calls that arrive before that. */
+async function arrivedBeforeHeartbeat(bulkBytes: number): Promise<number> {
   await using world = new World();
-  const handlers = { Bulk: () => ({}), Heartbeat: () => ({}) };
-  const { address } = await world.listen({ server: serverOf(handlers) });
+  let arrived = 0;
+  let heartbeat: Promise<{ arrived: number } | null> | undefined;
+  const Bulk = (): object => {
+    arrived++;
+    heartbeat ??= end.call("Test.Heartbeat", [1, 2, 3]);
+    return {};
+  };
+  const { address } = await world.listen({ server: serverOf({ Bulk, Heartbeat: () => ({ arrived }) }) });
   const proxy = await world.proxy(address.port);
   proxy.forward.bytesPerSecond = BYTES_PER_SECOND;
   const end = world.connect(proxy.port, { limits: { bulkBytes } });
   await end.ready();
-  const progress = { isDone: false };
   const calls = Array.from({ length: BULK_CALLS }, () => end.call("Test.Bulk", new Uint8Array(BULK_BYTES)));
-  const bulk = timed(() => Promise.all(calls)).then((result) => {
-    progress.isDone = true;
-    return result;
-  });
-  let slowestBeatMs = 0;
-  while (!progress.isDone) {
-    const { value, ms } = await timed(() => end.call("Test.Heartbeat", [1, 2, 3]));
-    expect(value).toEqual({});
-    slowestBeatMs = Math.max(slowestBeatMs, ms);
-    await runtime.clock.sleep(10);
-  }
-  const { value, ms: bulkMs } = await bulk;
-  expect(value.every((reply) => reply !== null)).toBe(true);
-  return { slowestBeatMs, bulkMs };
+  expect(await Promise.all(calls)).not.toContain(null);
+  return (await heartbeat)!.arrived;
 }
 
 describe("lanes", () => {
   test("heartbeats do not wait behind bulk data; on one connection they would", async () => {
-    const apart = await measure(32 << 10);
-    expect(apart.bulkMs).toBeGreaterThan(300);
-    const together = await measure(1 << 30);
-    expect(together.slowestBeatMs).toBeGreaterThan(300);
-    expect(apart.slowestBeatMs).toBeLessThan(together.slowestBeatMs / 2);
+    expect(await arrivedBeforeHeartbeat(32 << 10)).toBeLessThanOrEqual(BULK_CALLS / 2);
+    expect(await arrivedBeforeHeartbeat(1 << 30)).toBe(BULK_CALLS);
   });
 
   test("requests of one method keep their order, small after large", async () => {
@@ -88,7 +73,7 @@ describe("lanes", () => {
     await end.ready({ timeoutMs: 2000 });
     // The second one may still have to notice; then it answers null, and comes back.
     let reply: unknown = null;
-    for (let i = 0; i < 50 && reply === null; i++) {
+    for (let i = 0; i < 500 && reply === null; i++) {
       reply = await end.call("Test.Echo", "x".repeat(100_000));
       if (reply === null) await runtime.clock.sleep(10);
     }

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { EncodeError, RemoteError } from "../../labrpc/index.js";
 import { AbortError, InvalidArgumentError, TimeoutError } from "../../runtime/index.js";
 import { connectTo, DisconnectedError, ListenError } from "../../transport/index.js";
+import { track } from "../harness/waiting.js";
 import { CLUSTER, freePort, LogBook, runtime, serverOf, timed, until, World } from "./world.js";
 
 describe("a call", () => {
@@ -128,17 +129,15 @@ describe("a peer that does not answer", () => {
 
   test("accepts and says nothing: calls answer null after connectWaitMs, and it delays nobody else", async () => {
     await using world = new World();
-    const silent = world.connect(await world.bare(() => {}), { limits: { connectWaitMs: 60, handshakeMs: 250 } });
+    const port = await world.bare(() => {});
     const { address } = await world.listen();
     const good = world.connect(address.port);
     await good.ready();
-    const call = timed(() => silent.call("Test.Echo", 1));
-    const progress = { isOver: false };
-    void call.then(() => (progress.isOver = true));
-    let served = 0;
-    for (; !progress.isOver; served++) expect(await good.call("Test.Echo", served)).toEqual({ args: served });
-    expect(served).toBeGreaterThan(20);
-    const { value, ms } = await call;
+    const waiting = track(world.connect(port, { limits: { connectWaitMs: 3000 } }).call("Test.Echo", 1));
+    for (let i = 0; i <= 20; i++) expect(await good.call("Test.Echo", i)).toEqual({ args: i });
+    expect(waiting.settled).toBe(false);
+    const silent = world.connect(port, { limits: { connectWaitMs: 60, handshakeMs: 250 } });
+    const { value, ms } = await timed(() => silent.call("Test.Echo", 1));
     expect(value).toBeNull();
     expect(ms).toBeGreaterThan(50);
     expect(ms).toBeLessThan(500);

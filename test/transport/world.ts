@@ -4,13 +4,13 @@ import type { AddressInfo, Socket } from "node:net";
 import { TcpProxy } from "../../bench/tcp-proxy.js";
 import { makeService, Server } from "../../labrpc/index.js";
 import type { Handler } from "../../labrpc/index.js";
-import { realRuntime } from "../../runtime/index.js";
 import { connectTo, listen } from "../../transport/index.js";
 import type { ConnectOptions, ListenOptions, Logger, TcpEnd, TransportServer } from "../../transport/index.js";
 import { FrameDecoder } from "../../transport/frames.js";
 import { freePorts } from "../harness/nodes.js";
+import { stallFreeRuntime } from "../harness/stalls.js";
 
-export const runtime = realRuntime();
+export const runtime = stallFreeRuntime();
 export const CLUSTER = "test-cluster";
 
 /** A log that can be asked what it holds. */
@@ -121,15 +121,15 @@ export function speak(port: number, ...frames: [number, Uint8Array][]): Promise<
 
 /** Waits until `condition` holds; fails after five seconds. */
 export async function until(condition: () => boolean, what: string): Promise<void> {
-  const end = performance.now() + 5000;
+  const end = runtime.clock.now() + 5000;
   while (!condition()) {
-    if (performance.now() > end) throw new Error(`not within five seconds: ${what}`);
+    if (runtime.clock.now() > end) throw new Error(`not within five seconds: ${what}`);
     await new Promise((resolve) => void setTimeout(resolve, 2));
   }
 }
 
 export async function timed<T>(act: () => Promise<T>): Promise<{ value: T; ms: number }> {
-  const started = performance.now();
+  const started = runtime.clock.now();
   const value = await act();
-  return { value, ms: performance.now() - started };
+  return { value, ms: runtime.clock.now() - started };
 }
