@@ -117,10 +117,12 @@ export function allOf<C extends Checks, O extends Checks = {}>(
   fields: C,
   others?: O,
 ): Check<Checked<C> & Partial<Checked<O>>> {
-  const all = { ...fields, ...others };
+  const checkPresent = someOf({ ...fields, ...others });
   return (value, field) => {
-    const found = someOf(all)(value, field);
-    for (const name of Object.keys(fields)) fields[name]!(found[name], within(field, name));
+    const found = checkPresent(value, field);
+    // The check of a missing field words the error.
+    for (const name of Object.keys(fields))
+      if (found[name] === undefined) fields[name]!(undefined, within(field, name));
     return found as Checked<C> & Partial<Checked<O>>;
   };
 }
