@@ -1,4 +1,4 @@
-import ts from "@typescript/typescript6";
+import { transformSync } from "rolldown/utils";
 
 import type { Edit, Mutant } from "./mutant.js";
 
@@ -26,12 +26,9 @@ function replaceOnce(name: string, text: string, [file, find, replace]: Edit): s
 
 /** JavaScript of a TypeScript source. @throws Error where it is no TypeScript; types are not looked at. */
 export function transpile(file: string, text: string): string {
-  const { outputText, diagnostics = [] } = ts.transpileModule(text, {
-    fileName: file,
-    reportDiagnostics: true,
-    compilerOptions: { target: ts.ScriptTarget.ES2023, module: ts.ModuleKind.ESNext },
-  });
-  const [first] = diagnostics;
-  if (first !== undefined) throw new Error(`${file}: ${ts.flattenDiagnosticMessageText(first.messageText, " ")}`);
-  return outputText;
+  // The same compiler and options as in compile.mjs.
+  const { code, errors } = transformSync(file, text, { target: "es2023", typescript: { onlyRemoveTypeImports: true } });
+  const [first] = errors;
+  if (first !== undefined) throw new Error(`${file}: ${first.message}`);
+  return code;
 }
