@@ -1,3 +1,5 @@
+import assert from "node:assert/strict";
+
 import { expect, test } from "vitest";
 
 import { Numbered, SeededRandom } from "../runtime/index.js";
@@ -14,12 +16,13 @@ test("Numbered answers as a Map does, and keeps the order of growing numbers", (
       own.set(number, `${number}`);
       map.set(number, `${number}`);
       const done = number - random.int(0, 3000);
-      expect(own.get(done)).toBe(map.get(done));
-      expect(own.has(done)).toBe(map.has(done));
+      // `expect` would take far longer than the rest of this loop.
+      assert.equal(own.get(done), map.get(done));
+      assert.equal(own.has(done), map.has(done));
       if (random.next() < keptRate) continue;
       own.delete(done);
       map.delete(done);
-      expect(own.size).toBe(map.size);
+      assert.equal(own.size, map.size);
     }
     expect([...own]).toEqual([...map]);
     const again = [...map.keys()][0] as number;
