@@ -97,9 +97,11 @@ test("what the command has started ends with it", async () => {
 });
 
 test("the command ends when kvraft itself is killed", async () => {
-  // The command has a tenth of the TTL to answer the SIGTERM.
   // It ends by itself in the end, so that a failed test leaves nothing behind.
-  const stubborn = "trap 'echo told' TERM; sleep 1; echo in; for i in $(seq 200); do sleep 0.1; done; echo alive";
+  // The list is made before "in", because the SIGTERM would also end `seq`.
+  const stubborn =
+    "trap 'echo told' TERM; all=$(seq 200); sleep 1; echo in; for i in $all; do sleep 0.1; done; echo alive";
+  // The command has a tenth of the TTL to answer the SIGTERM.
   const { child, ended, out } = start("lock", "x", "--ttl", "20000", "--", "sh", "-c", stubborn);
   await once(child.stdout!, "data");
   child.kill("SIGKILL");
