@@ -2,6 +2,7 @@ import { fileURLToPath } from "node:url";
 
 import { configDefaults, defineConfig } from "vitest/config";
 
+import { SlowFirst } from "./test/harness/sequencer.js";
 import { filesOfLabel } from "./test/labels.js";
 
 export default defineConfig({
@@ -16,6 +17,7 @@ export default defineConfig({
     isolate: false,
     // All cores: the default leaves one idle, which is half of a small machine.
     maxWorkers: "100%",
+    sequence: { sequencer: SlowFirst },
     // These limits only end tests that hang, so they leave room for a machine that is several times slower.
     testTimeout: 120_000,
     hookTimeout: 60_000,
