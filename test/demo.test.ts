@@ -9,6 +9,7 @@ import type { ReplicaStatus, Role } from "../consensus/index.js";
 import { checkLinearizable, type HistoryEvent } from "../sim/index.js";
 import { drawShow, PASSING_FAULTS, checkPlan, RULES, type Outcome, type ServerView } from "../sim/swarm/index.js";
 import { FakeOutside } from "./harness/fake-outside.js";
+import { soakCount } from "./harness/soak.js";
 
 const ESC = "\x1b";
 const ANSI = new RegExp(`${ESC}\\[[0-9;?]*[A-Za-z]`, "g");
@@ -200,13 +201,14 @@ async function play(
 
 describe("demo: a run", () => {
   test("with --fast: same seed, same output, on a terminal too; another seed, another run", async () => {
-    const first = await play({});
+    const seconds = soakCount(30);
+    const first = await play({ seconds });
     expect(first.code).toBe(0);
     expect(first.slept).toBe(0);
     expect(first.printed).not.toMatch(ANSI);
-    expect((await play({})).printed).toBe(first.printed);
-    expect((await play({}, new FakeOutside(true))).printed).toBe(first.printed);
-    expect((await play({ seed: 2 })).printed).not.toBe(first.printed);
+    expect((await play({ seconds })).printed).toBe(first.printed);
+    expect((await play({ seconds }, new FakeOutside(true))).printed).toBe(first.printed);
+    expect((await play({ seconds, seed: 2 })).printed).not.toBe(first.printed);
   });
 
   test("has faults of links, processes and disks, recovers, and sums up", async () => {

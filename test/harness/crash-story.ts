@@ -6,11 +6,12 @@ import { expect, onTestFinished, test } from "vitest";
 import { Links } from "../../bench/links.js";
 import { forkRandom, type Random, SeededRandom } from "../../runtime/index.js";
 import type { NodeConfig } from "../../server/index.js";
-import { ENGINE_NAMES, type EngineName } from "../../server/settings.js";
+import type { EngineName } from "../../server/settings.js";
 import { addresses } from "./nodes.js";
 import { ProcessCluster, type ProcessClusterOptions } from "./process-cluster.js";
 import { RecordedLoad } from "./recorded-load.js";
 import { within } from "./waiting.js";
+import { isFullSoak, SOAK_ENGINES } from "./soak.js";
 
 const CLIENTS = 5;
 /** Before the test's own end, so that there is time to say what went wrong. */
@@ -36,12 +37,12 @@ export interface CrashOptions extends Pick<ProcessClusterOptions, "startsLater" 
 }
 
 /**
- * A test for each engine. It starts a cluster of processes and clients that record what they do, lets `faults` happen, and
+ * A test for each of `engines`. It starts a cluster of processes and clients that record what they do, lets `faults` happen, and
  * checks in the end: the history is linearizable, and all replicas are the same, in status and byte by byte. When `faults`
  * ends, all nodes run and reach one another. A failure leaves data, logs and history behind, and says where.
  */
 export function crashTest(title: string, options: CrashOptions, faults: (scene: Scene) => Promise<void>): void {
-  const { engines = ENGINE_NAMES, limitMs = 100_000, settings, ...rest } = options;
+  const { engines = SOAK_ENGINES, limitMs = 100_000, settings, ...rest } = options;
   test.each(engines)(`${title} (%s)`, { timeout: limitMs + REPORT_MS }, async (engine) => {
     const random = new SeededRandom(seed);
     const links = await Links.between(await addresses(3), forkRandom(random, "network"));
@@ -76,7 +77,7 @@ function evidence(cluster: ProcessCluster, load: RecordedLoad): string {
   writeFileSync(history, load.asText());
   const file = relative(process.cwd(), expect.getState().testPath ?? "");
   return [
-    `\nrun the same faults again with: CRASH_SEED=${seed} npx vitest run ${file}`,
+    `\nrun the same faults again with: ${isFullSoak ? "FULL_SOAK=1 " : ""}CRASH_SEED=${seed} npx vitest run ${file}`,
     cluster.keep(),
     `the history is ${history} (npx kvraft check ${history}): ${load.summary()}`,
   ].join("\n");

@@ -17,6 +17,8 @@ export async function findFailingTest(job: ScriptJob, tell: (told: Told) => void
       pool: "forks",
       maxWorkers: 1,
       testTimeout: 60_000,
+      // A mutant may need the full size of a soak test, or its second engine.
+      env: { FULL_SOAK: "1" },
       bail: 1,
       reporters: [{ onTestCaseResult: () => tell({ run: ++run, seed: 0 }) }],
     },

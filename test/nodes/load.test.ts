@@ -3,13 +3,13 @@ import { describe, expect, test } from "vitest";
 import type { StateMachine } from "../../service/index.js";
 import { kvOf, withNodes } from "../harness/node-story.js";
 import { Sum } from "../harness/sum.js";
+import { SOAK_ENGINES } from "../harness/soak.js";
 
 const KB = 1024;
 const MB = 1024 * KB;
 const MBIT = 125;
-const engines = ["raft", "paxos"] as const;
 
-describe.each(engines)("load (%s)", (engine) => {
+describe.each(SOAK_ENGINES)("load (%s)", (engine) => {
   test("values of 4 MB over 100 Mbit/s cause no election, and each is sent once", () =>
     withNodes(
       async (cluster) => {

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { Clerk } from "../../kvraft/index.js";
 import type { NodeCluster, NodeClusterOptions } from "../../sim/nodes/index.js";
 import { kvOf, listener, withNodes, writeFile } from "../harness/node-story.js";
+import { SOAK_ENGINES } from "../harness/soak.js";
 
 const directoryOf = (id: number, group = "kv"): string => `/data/node-${id}/${group}`;
 
@@ -48,13 +49,12 @@ const losses: Record<string, { lose: (cluster: NodeCluster, id: number) => strin
   },
 };
 
-const engines = ["raft", "paxos"] as const;
 const MB = 1 << 20;
 
 /** Logs are long enough for a snapshot and a second file. */
 const LONG: NodeClusterOptions = { settings: { maxRaftState: 13 * MB } };
 
-describe.each(engines)("a node that has lost files of its log (%s)", (engine) => {
+describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engine) => {
   test.each(Object.entries(losses))("%s: it does not start, and what was acknowledged is there", (_, { lose, isAll }) =>
     withNodes(
       async (cluster) => {

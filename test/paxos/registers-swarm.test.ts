@@ -1,9 +1,10 @@
 import { expect, test } from "vitest";
 
 import { noCounts, runRegisters, type Counts } from "./registers-swarm/run.js";
+import { soakCount } from "../harness/soak.js";
 
 /** PAXOS_SEEDS=10000 runs as many; PAXOS_SEED=17 replays one. */
-const SEEDS = Number(process.env["PAXOS_SEEDS"] ?? 400);
+const SEEDS = Number(process.env["PAXOS_SEEDS"] ?? soakCount(400));
 const only = process.env["PAXOS_SEED"];
 
 test("single-decree Paxos, seed after seed: one value is chosen for a register, for ever", async () => {
@@ -25,5 +26,5 @@ test("single-decree Paxos, seed after seed: one value is chosen for a register, 
     `${seeds.length} seeds in ${seconds.toFixed(1)} s, ${(seeds.length / seconds).toFixed(0)} a second: ${figures.join(", ")}`,
   );
   if (seeds.length < 100) return;
-  for (const name of Object.keys(counts) as (keyof Counts)[]) expect(counts[name], name).toBeGreaterThan(20);
+  for (const name of Object.keys(counts) as (keyof Counts)[]) expect(counts[name], name).toBeGreaterThan(soakCount(20));
 }, 3_600_000);

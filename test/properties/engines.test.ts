@@ -10,6 +10,7 @@ import { StrictStorage, SUBJECTS, type Subject } from "./engines.js";
 import { plainData } from "./plain-data.js";
 import { holds, holdsAsync, isWholeRun } from "./property.js";
 import { nonsense } from "./raft-messages.js";
+import { soakCount } from "../harness/soak.js";
 
 const SILENT: ClientEnd = { call: () => Promise.resolve(null) };
 
@@ -159,11 +160,11 @@ describe.each(SUBJECTS)("$name", (subject) => {
           reached.refusing += seen.refusing;
         }),
       ),
-      600,
+      soakCount(600),
     );
     if (!isWholeRun) return;
     expect(reached.leading).toBeGreaterThan(reached.runs / 4);
     expect(reached.committing).toBeGreaterThan(reached.runs / 8);
-    expect(reached.refusing).toBeGreaterThan(10);
+    expect(reached.refusing).toBeGreaterThan(soakCount(10));
   });
 });

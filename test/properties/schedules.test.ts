@@ -3,10 +3,11 @@ import { expect, test } from "vitest";
 import { CoreCluster } from "../harness/core-cluster.js";
 import { PaxosCluster } from "../harness/paxos-cluster.js";
 import { runSchedules } from "../harness/schedule.js";
+import { soakCount } from "../harness/soak.js";
 
 const ENGINES = [
-  ["Raft", () => runSchedules(1200, (size, options) => new CoreCluster(size, options))],
-  ["Paxos", () => runSchedules(1200, (size, options) => new PaxosCluster(size, options))],
+  ["Raft", () => runSchedules(soakCount(1200), (size, options) => new CoreCluster(size, options))],
+  ["Paxos", () => runSchedules(soakCount(1200), (size, options) => new PaxosCluster(size, options))],
 ] as const;
 
 test.each(ENGINES)(

@@ -1,8 +1,9 @@
 import { expect } from "vitest";
 
-import { DEFAULT_ENGINE, ENGINE_NAMES } from "../../server/settings.js";
+import { DEFAULT_ENGINE } from "../../server/settings.js";
 import { crashTest, type Scene } from "../harness/crash-story.js";
 import { smallDisks, type SmallDisk } from "../harness/small-disks.js";
+import { SOAK_ENGINES } from "../harness/soak.js";
 
 /** The disk of one node is full for a while: it says so, leads no longer, and works on by itself when there is space. */
 async function fillFor({ cluster, load }: Scene, disk: SmallDisk, role: "leader" | "follower"): Promise<void> {
@@ -38,7 +39,7 @@ async function fillFor({ cluster, load }: Scene, disk: SmallDisk, role: "leader"
 // Each in a test of its own, by what fills the disk.
 for (const [i, disk] of smallDisks().entries()) {
   // How a disk says that it is full is the storage's affair: one kind is enough for the other engine.
-  const engines = i === 0 ? ENGINE_NAMES : [DEFAULT_ENGINE];
+  const engines = i === 0 ? SOAK_ENGINES : [DEFAULT_ENGINE];
   const options = { engines, settings: { maxRaftState: 20_000 }, starterFor: disk.starterFor };
   crashTest(`a full disk, by ${disk.name}: of the leader, of a follower`, options, async (scene) => {
     await fillFor(scene, disk, "leader");

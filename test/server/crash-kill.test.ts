@@ -2,8 +2,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { expect } from "vitest";
 
-import type { EngineName } from "../../server/settings.js";
+import { ENGINE_NAMES, type EngineName } from "../../server/settings.js";
 import { crashTest, type Scene } from "../harness/crash-story.js";
+import { soakCount } from "../harness/soak.js";
 
 // SIGKILL ends a process between any two instructions, but what it has written stays in the page cache of the machine:
 // these tests would pass without a single sync. What a power cut does, the tests in test/storage do, on a simulated disk
@@ -56,11 +57,11 @@ async function killAndStart(scene: Scene, victims: readonly number[]): Promise<v
 
 crashTest(
   "SIGKILL of the leader, of a follower, of all at once, again and again: nothing acknowledged is lost",
-  { limitMs: 270_000, settings: { maxRaftState: MAX_RAFT_STATE } },
+  { engines: ENGINE_NAMES, limitMs: 270_000, settings: { maxRaftState: MAX_RAFT_STATE } },
   async (scene) => {
     const { engine, load, random } = scene;
     const schedule = Object.entries(SCHEDULES[engine]) as [Kind, number][];
-    const kinds = schedule.flatMap(([kind, count]) => Array<Kind>(count).fill(kind));
+    const kinds = schedule.flatMap(([kind, count]) => Array<Kind>(soakCount(count)).fill(kind));
     while (kinds.length > 0) {
       const [kind] = kinds.splice(random.int(0, kinds.length - 1), 1) as [Kind];
       await load.progress(random.int(20, 200));

@@ -9,12 +9,13 @@ import type { Orders, Use } from "../holders/holder.js";
 import { addresses } from "../harness/nodes.js";
 import { ProcessCluster } from "../harness/process-cluster.js";
 import { until } from "../harness/waiting.js";
+import { soakCount } from "../harness/soak.js";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const SCRIPT = fileURLToPath(new URL("../holders/holder.js", import.meta.url)).replace(ROOT, `${ROOT}build/`);
 
-const PROCESSES = 10;
-const HOLDERS = 1000;
+const PROCESSES = soakCount(10);
+const HOLDERS = 100 * PROCESSES;
 const LOCKS = 20;
 /** What a busy machine may keep a process waiting, and it still has its locks. */
 const TTL_MS = 3000;
@@ -42,7 +43,7 @@ class Resource {
   }
 }
 
-/** Ten processes, in which holders wait for locks. */
+/** Processes in which holders wait for locks. */
 class Crowd {
   readonly resource = new Resource();
   /** Holders that have not had their turn. */
@@ -86,7 +87,7 @@ function answer(child: ChildProcess, id: number, isAllowed: boolean): void {
 }
 
 test(
-  "1,000 holders in ten processes, while leaders and holders are killed",
+  `${HOLDERS} holders in ${PROCESSES} processes, while leaders and holders are killed`,
   { timeout: LIMIT_MS + 20_000 },
   async () => {
     execFileSync(process.execPath, ["compile.mjs", "build", "test/holders"], { cwd: ROOT, stdio: "ignore" });

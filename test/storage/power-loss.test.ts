@@ -13,6 +13,7 @@ import {
   tailOverwritten,
   writesAndSyncsAtOnce,
 } from "./mistakes.js";
+import { soakCount } from "../harness/soak.js";
 
 /** Runs seed after seed until `lives` lives are over; STORAGE_SEED replays one. A failure names its seed. */
 async function survive(lives: number, firstSeed: number, options: LivesOptions): Promise<Marks> {
@@ -50,24 +51,24 @@ async function catchMistake(budget: number, options: LivesOptions): Promise<{ ru
 }
 
 describe("power loss", () => {
-  test("8,000 lives lose nothing that was acknowledged and recover nothing that was not written", async () => {
-    const marks = await survive(8000, 1, { shape: "mixed" });
+  test("thousands of lives lose nothing that was acknowledged and recover nothing that was not written", async () => {
+    const marks = await survive(soakCount(8000), 1, { shape: "mixed" });
     for (const name of ["cutTails", "lostSnapshots", "removedFiles", "severalSegments", "droppedSegments"] as const) {
-      expect(marks[name], name).toBeGreaterThan(process.env["STORAGE_SEED"] === undefined ? 100 : -1);
+      expect(marks[name], name).toBeGreaterThan(process.env["STORAGE_SEED"] === undefined ? soakCount(100) : -1);
     }
-  }, 60_000);
+  });
 
-  test("5,000 lives with records of one size", async () => {
-    await survive(5000, 1_000_000, { shape: "fixed" });
-  }, 60_000);
+  test("lives with records of one size", async () => {
+    await survive(soakCount(5000), 1_000_000, { shape: "fixed" });
+  });
 
-  test("3,000 lives on a disk that writes and syncs in one operation", async () => {
-    await survive(3000, 3_000_000, { shape: "mixed", wrap: writesAndSyncsAtOnce });
-  }, 60_000);
+  test("lives on a disk that writes and syncs in one operation", async () => {
+    await survive(soakCount(3000), 3_000_000, { shape: "mixed", wrap: writesAndSyncsAtOnce });
+  });
 
-  test("2,000 lives on a disk whose syncs fail", async () => {
-    await survive(2000, 2_000_000, { shape: "mixed", syncErrorRate: 0.05 });
-  }, 60_000);
+  test("lives on a disk whose syncs fail", async () => {
+    await survive(soakCount(2000), 2_000_000, { shape: "mixed", syncErrorRate: 0.05 });
+  });
 });
 
 const MISTAKES: readonly (readonly [name: string, budget: number, options: LivesOptions])[] = [
@@ -87,17 +88,13 @@ const MISTAKES: readonly (readonly [name: string, budget: number, options: Lives
 ];
 
 describe("mistakes put back on purpose are caught", () => {
-  test.each(MISTAKES)(
-    "%s, within %i runs",
-    async (name, budget, options) => {
-      const caught = await catchMistake(budget, options);
-      console.log(`${name}: run ${caught?.run} of ${budget}: ${caught?.error.message.split("\n")[0]?.slice(0, 100)}`);
-      expect(caught).not.toBeNull();
-    },
-    60_000,
-  );
+  test.each(MISTAKES)("%s, within %i runs", async (name, budget, options) => {
+    const caught = await catchMistake(budget, options);
+    console.log(`${name}: run ${caught?.run} of ${budget}: ${caught?.error.message.split("\n")[0]?.slice(0, 100)}`);
+    expect(caught).not.toBeNull();
+  });
 
   test("and no mistake is not", async () => {
-    expect(await catchMistake(500, { shape: "mixed", syncErrorRate: 0.02 })).toBeNull();
-  }, 60_000);
+    expect(await catchMistake(soakCount(500), { shape: "mixed", syncErrorRate: 0.02 })).toBeNull();
+  });
 });

@@ -16,6 +16,7 @@ import { resolveParty } from "../../transport/settings.js";
 import { Turns } from "../../transport/turns.js";
 import { strangeBytes } from "../properties/strange-bytes.js";
 import { CLUSTER, runtime, serverOf, World } from "./world.js";
+import { soakCount } from "../harness/soak.js";
 
 setFlagsFromString("--expose-gc");
 const collectGarbage = runInNewContext("gc") as () => void;
@@ -189,19 +190,19 @@ function makeFeeder(secret?: string, world = runtime): Feeder {
   return feeder;
 }
 
-describe("a million bad frames", () => {
+describe("a flood of bad frames", () => {
   // Each connection ends in an error that nobody reads; vitest asks for stacks of a hundred frames.
   const { stackTraceLimit } = Error;
   beforeAll(() => void (Error.stackTraceLimit = 0));
   afterAll(() => void (Error.stackTraceLimit = stackTraceLimit));
 
-  test("from strangers: 80,000 connections end, nothing else happens", { timeout: 120_000 }, async () => {
+  test("from strangers: thousands of connections end, nothing else happens", { timeout: 120_000 }, async () => {
     const bad = new BadFrames(1);
     const feeder = makeFeeder("a secret of the cluster");
     let opened = 0;
     let before = 0;
-    for (let i = 0; i < 80_000; i++) {
-      if (i === 30_000) before = await heapBytes();
+    for (let i = 0; i < soakCount(80_000); i++) {
+      if (i === soakCount(30_000)) before = await heapBytes();
       const socket = new Mute();
       const session = new Session(feeder.host, socket, "fuzz");
       opened++;
@@ -217,7 +218,7 @@ describe("a million bad frames", () => {
   });
 
   test(
-    "from those who were let in: 400,000 frames; an error reply or a closed connection",
+    "from those who were let in: for any frame an error reply or a closed connection",
     { timeout: 120_000 },
     async () => {
       const bad = new BadFrames(2);
@@ -225,8 +226,8 @@ describe("a million bad frames", () => {
       let opened = 0;
       let before = 0;
       let socket: Mute | null = null;
-      for (let i = 0; i < 400_000; i++) {
-        if (i === 30_000) before = await heapBytes();
+      for (let i = 0; i < soakCount(400_000); i++) {
+        if (i === soakCount(30_000)) before = await heapBytes();
         if (socket === null || feeder.closed === opened) {
           socket = new Mute();
           const session = new Session(feeder.host, socket, "fuzz");
@@ -241,14 +242,14 @@ describe("a million bad frames", () => {
         if (i % 500 === 0) await turn();
       }
       await turn();
-      expect(opened).toBeGreaterThan(10_000);
-      expect(Mute.written).toBeGreaterThan(500_000);
+      expect(opened).toBeGreaterThan(soakCount(10_000));
+      expect(Mute.written).toBeGreaterThan(soakCount(500_000));
       expect((await heapBytes()) - before).toBeLessThan(4 << 20);
     },
   );
 
   test("who knows our format learns nothing of what others have sent: an answer depends on its question alone", async () => {
-    const strange = fc.sample(strangeBytes, { numRuns: 6000, seed: 5 });
+    const strange = fc.sample(strangeBytes, { numRuns: soakCount(6000), seed: 5 });
     const fillers = ["A", "B"].map((letter) => request("g/Test.Echo", encode(letter.repeat(4000))));
     // Two answers to the same hello must not differ by chance.
     const world = { ...runtime, randomBytes: (count: number) => new Uint8Array(count) };
@@ -285,7 +286,7 @@ describe("a million bad frames", () => {
       answers.add(told[0] as string);
     }
     // Some of them are well-formed.
-    expect(answers.size).toBeGreaterThan(300);
+    expect(answers.size).toBeGreaterThan(soakCount(300));
     other.finish(new Error("enough"));
   });
 
