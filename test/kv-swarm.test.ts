@@ -7,6 +7,7 @@ import type { Random, Runtime } from "../runtime/index.js";
 import { NO_LIMITS } from "../service/index.js";
 import { forSeeds } from "./harness/seeds.js";
 import { ServiceCluster } from "../labs/service-cluster.js";
+import { soakCount } from "./harness/soak.js";
 
 type Cluster = ServiceCluster<KVServer>;
 
@@ -155,7 +156,7 @@ const markers = (value: string): string[] => value.match(/\[\d+ \d+\]/g) ?? [];
 
 describe("kv swarm", () => {
   test("under every fault each write happens once, reads are fresh, replicas end equal", { timeout: 600_000 }, () =>
-    forSeeds(40, async (runtime) => {
+    forSeeds(soakCount(40), async (runtime) => {
       const { cluster, maxRaftState } = drawCluster(runtime);
       const acknowledged: string[] = [];
       const clients = Array.from({ length: CLIENTS }, (_, who) => new Client(who, cluster, runtime, acknowledged));

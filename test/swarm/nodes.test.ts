@@ -4,9 +4,10 @@ import { nodeProgram } from "../../sim/nodes/index.js";
 import { ENGINE_NAMES, runPlan } from "../../sim/swarm/index.js";
 import { judgePlan, planOf } from "../../sim/sweep/index.js";
 import { replayCommand } from "../../cli/sweep-words.js";
+import { soakCount } from "../harness/soak.js";
 
 test.each(ENGINE_NAMES)("whole nodes of %s break no rule, and do the same again", async (engine) => {
-  for (let seed = 1; seed <= 8; seed++) {
+  for (let seed = 1; seed <= soakCount(8); seed++) {
     const plan = planOf(seed, { engine, nodes: true });
     const { violation, operations } = await judgePlan(plan, { checkDeterminism: true });
     expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();

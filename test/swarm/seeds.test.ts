@@ -2,9 +2,10 @@ import { describe, expect, test } from "vitest";
 
 import { drawPlan, ENGINE_NAMES, ENGINES, FAULT_KINDS, runPlan } from "../../sim/swarm/index.js";
 import { replayCommand } from "../../cli/sweep-words.js";
+import { isFullSoak, soakCount } from "../harness/soak.js";
 
 const FIRST = 1;
-const COUNT = 120;
+const COUNT = soakCount(120);
 
 describe("swarm seeds", () => {
   test.each(ENGINE_NAMES)(
@@ -18,6 +19,8 @@ describe("swarm seeds", () => {
         expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
         for (const mark of Object.keys(coverage)) reached.add(mark);
       }
+      // Rare states need all the seeds.
+      if (!isFullSoak) return;
       for (const kind of FAULT_KINDS) {
         if (kind !== "hook") expect(reached).toContain(`fault.${kind}`);
       }

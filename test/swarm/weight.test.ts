@@ -1,7 +1,8 @@
 import { describe, expect, test } from "vitest";
 
-import { drawPlan, ENGINE_NAMES, runPlan, type EngineName, type Plan } from "../../sim/swarm/index.js";
+import { drawPlan, runPlan, type EngineName, type Plan } from "../../sim/swarm/index.js";
 import type { Operation } from "../../sim/swarm/plan-load.js";
+import { SOAK_ENGINES } from "../harness/soak.js";
 
 // What bytes, distance and missing files do to a cluster.
 
@@ -23,7 +24,7 @@ function quiet(engine: EngineName, clients: Plan["clients"]): Plan {
   return { ...plan, network: links, clients, limits: { livenessMs, eventsPerSecond } };
 }
 
-describe.each(ENGINE_NAMES)("%s", (engine) => {
+describe.each(SOAK_ENGINES)("%s", (engine) => {
   test("a value that needs longer than a heartbeat is sent once", async () => {
     const plan = quiet(engine, [{ operations: times(3, (i) => operation(0, i, { bytes: 64 * KB })) }]);
     const limits = { ...plan.limits, livenessMs: 10_000, elections: 0, sentPerByte: 3 };
