@@ -359,7 +359,8 @@ describe("a flood of bad frames", () => {
     });
     const limits = { backoffMinMs: 1, backoffMaxMs: 2, patienceMs: 5 };
     const end = world.connect(port, { limits });
-    for (let i = 0; i < 200 || (connections <= 20 && i < 2000); i++) {
+    const isEnough = (calls: number): boolean => calls >= 200 && connections > 20;
+    for (let i = 0; i < 2000 && !isEnough(i); i++) {
       // Noise may decode, but then it is a value; nothing else may come out.
       await end.call("Test.Echo", i).catch((error: Error) => expect(error.name).toBe("RemoteError"));
       await runtime.clock.sleep(1);
