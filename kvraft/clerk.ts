@@ -2,7 +2,7 @@ import { Backoff, forkRandom, InvalidArgumentError, isCount, KvraftError, random
 import { mustBe, within } from "../runtime/index.js";
 import type { CallOptions, Random, Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/index.js";
-import { Client, type ClientOptions, type Lanes, type ServiceCallOptions } from "../service/index.js";
+import { Client, type ClientOptions, type Lanes, type ServiceCallOptions, type Span } from "../service/index.js";
 import { checkBytes, checkCount, checkKey, checkOptions, checkValue, sizeOf } from "./arguments.js";
 import { ClientStream } from "./client-stream.js";
 import {
@@ -26,8 +26,9 @@ import { checkTtl, openLease, type KeptLease, type Lease, type LeaseOptions, typ
 import { Line, type LineStore, type Lock, type LockOptions } from "./lock.js";
 import { observe, type Holder } from "./observe.js";
 import { KV_SERVICE } from "./server.js";
-import { conditionOf, operationOf, ownOf, putOf, resultOf, transact } from "./transaction.js";
+import { conditionOf, operationOf, ownOf, putOf, resultOf, spanOf, transact } from "./transaction.js";
 import type { Comparison, Outcome, Step, Steps, Transaction } from "./transaction.js";
+import { TransactionOrder } from "./transaction-order.js";
 import { Watches, type WatchOptions } from "./watch.js";
 
 /** Numbers have 53 bits. */
@@ -143,17 +144,20 @@ export class KVClerk implements Clerk {
     const { clock, random } = this.#runtime;
     const backoff = new Backoff(random, FIRST_PAUSE_MS, LONGEST_PAUSE_MS);
     const name = "transaction";
-    const attempts = (limits: CallOptions): Promise<T> =>
-      transact(body, {
-        read: (key, at) =>
-          this.#client.ask([QuestionKind.entry, key, at], callOf(name, limits, key, true)) as ReturnType<Steps["read"]>,
+    const attempts = async (limits: CallOptions): Promise<T> => {
+      const order = new TransactionOrder(clock, (onBlocking) => this.#client.claim(onBlocking));
+      const partOf = (key?: string, span?: Span): ServiceCallOptions =>
+        ({ name, key, span, claim: order.claim, isPart: true, signal: limits.signal }) as ServiceCallOptions;
+      const steps: Steps = {
+        read: (key, at) => this.#client.ask([QuestionKind.entry, key, at], partOf(key)) as ReturnType<Steps["read"]>,
         checkKey,
         checkValue,
         textOf,
         commit: async (conditions, ops) => {
           const op: WriteOp = [OpKind.transaction, conditions, ops, []];
           checkBytes(op);
-          const result = (await this.#client.submit(op, callOf(name, limits, undefined, true))) as
+          // Only the written keys count, so that transactions which read a common key do not wait for each other.
+          const result = (await this.#client.submit(op, partOf(undefined, spanOf([], ops)))) as
             | TransactionResult
             | Refusal;
           if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf(ops), result);
@@ -162,8 +166,15 @@ export class KVClerk implements Clerk {
         },
         hasRead: (revision) => options.onRevision?.(revision),
         pause: () => clock.sleep(backoff.next(), limits.signal),
+        order,
         signal: limits.signal,
-      });
+      };
+      try {
+        return await transact(body, steps);
+      } finally {
+        order.end();
+      }
+    };
     return this.#client.whole(() => within(clock, name, options, attempts));
   }
 
@@ -185,7 +196,11 @@ export class KVClerk implements Clerk {
       );
     }
     checkBytes(op);
-    const result = (await this.#client.submit(op, callOf(name, options))) as TransactionResult | Refusal;
+    const [, conditions, thenOps, otherwiseOps] = op as WriteOp & { 0: typeof OpKind.transaction };
+    const span = spanOf(conditions, [...thenOps, ...otherwiseOps]);
+    const result = (await this.#client.submit(op, callOf(name, options, undefined, span))) as
+      | TransactionResult
+      | Refusal;
     if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf([...then, ...otherwise]), result);
     const [ok, revision, results] = result;
     return { ok, revision, results: results.map(resultOf) };
@@ -324,7 +339,8 @@ export class KVClerk implements Clerk {
     checkKey(key);
     if (kind === OpKind.append) checkKey(value, "value");
     else if (op.length > 2) checkValue(value);
-    const result = await this.#client.submit(op, callOf(name, options, key));
+    const span = kind === OpKind.deleteRange ? { keys: [], prefixes: [key] } : undefined;
+    const result = await this.#client.submit(op, callOf(name, options, key, span));
     if (typeof result !== "number" && result.length === 3) throw errorOfRefusal(name, key, result as Refusal);
     const [revision, effect] = typeof result === "number" ? [Math.abs(result), result] : (result as [number, number]);
     options?.onRevision?.(revision);
@@ -333,8 +349,8 @@ export class KVClerk implements Clerk {
 }
 
 /** Copies the limits field by field: V8 takes microseconds for a spread that further fields follow. */
-function callOf(name: string, limits: CallOptions | undefined, key?: string, isPart = false): ServiceCallOptions {
-  return { name, key, isPart, signal: limits?.signal, timeoutMs: limits?.timeoutMs } as ServiceCallOptions;
+function callOf(name: string, limits: CallOptions | undefined, key?: string, span?: Span): ServiceCallOptions {
+  return { name, key, span, signal: limits?.signal, timeoutMs: limits?.timeoutMs } as ServiceCallOptions;
 }
 
 /** Draws ten letters and digits. Two small numbers turn into text faster than a large one. */

@@ -1,8 +1,10 @@
 import { InvalidArgumentError, isCount, onAbort } from "../runtime/index.js";
+import type { Span } from "../service/index.js";
 import { Field, MAX_TRANSACTION_OPS, OpKind } from "./commands.js";
 import type { Compacted, Condition, EntryResult, Relation, Row, SimpleOp, TransactionOp, Value } from "./commands.js";
 import { entryOf, type Entry } from "./entry.js";
 import type { Lease } from "./lease.js";
+import type { TransactionOrder } from "./transaction-order.js";
 
 /**
  * Reads see one revision, and what this transaction has written itself. Writes are kept until the end, and happen all at once or not at
@@ -30,6 +32,8 @@ export interface Steps {
   readonly hasRead: (revision: number) => void;
   /** Before another try. */
   readonly pause: () => Promise<void>;
+  /** Decides when the transaction may go on, among the other calls of its clerk. */
+  readonly order: TransactionOrder;
   /** Aborted when a limit of the whole is met; undefined without limits. */
   readonly signal: AbortSignal | undefined;
 }
@@ -40,12 +44,14 @@ export async function transact<T>(body: (tx: Transaction) => T | Promise<T>, ste
     const attempt = new Attempt(steps);
     try {
       let result: T | undefined;
+      steps.order.enterBody();
       try {
         // The body may wait for something else than this store, for ever.
         result = await unlessAborted(steps.signal, () => body(attempt));
       } catch (error) {
         if (!attempt.hasConflict) throw error;
       }
+      steps.order.leaveBody();
       if (!attempt.hasConflict && (await attempt.commit())) return result as T;
     } finally {
       attempt.end();
@@ -114,7 +120,7 @@ class Attempt implements Transaction {
   }
 
   #read(key: string): Promise<EntryResult | Compacted> {
-    return this.#steps.read(key, this.#revision ?? 0);
+    return this.#steps.order.read(key, this.#steps.read(key, this.#revision ?? 0));
   }
 
   #remembered(found: EntryResult | Compacted): EntryResult {
@@ -131,11 +137,13 @@ class Attempt implements Transaction {
     this.#check(key);
     this.#steps.checkValue(value);
     this.#writes.set(key, putOf(key, value, lease));
+    this.#steps.order.write(key);
   }
 
   delete(key: string): void {
     this.#check(key);
     this.#writes.set(key, [OpKind.delete, key]);
+    this.#steps.order.write(key);
   }
 
   async commit(): Promise<boolean> {
@@ -217,6 +225,14 @@ export function operationOf(step: Step): TransactionOp {
     case "get":
       return [OpKind.get, step[1]];
   }
+}
+
+/** Returns the keys and prefixes that these conditions and operations touch. */
+export function spanOf(conditions: readonly Condition[], ops: readonly TransactionOp[]): Span {
+  const keys = conditions.map(([key]) => key);
+  const prefixes: string[] = [];
+  for (const [kind, key] of ops) (kind === OpKind.deleteRange ? prefixes : keys).push(key);
+  return { keys, prefixes };
 }
 
 export function resultOf(result: number | Row | null): number | Entry | null {

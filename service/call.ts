@@ -15,6 +15,24 @@ export interface CallOwner {
   moveTo(carrier: Carrier, count: number): boolean;
 }
 
+/** The keys that a command touches, if they are more than one. */
+export interface Span {
+  readonly keys: readonly string[];
+  /** The command also touches every key that begins with one of these. */
+  readonly prefixes?: readonly string[];
+}
+
+/** Reserves a position in a client's order for an operation of several calls, which names its keys as it goes. */
+export interface Claim {
+  /** The position that the operation's calls take. It is undefined after `release`. */
+  readonly sequence: number | undefined;
+  /** Makes later commands with this key wait for `release`, and later queries too if `isWrite` is true. */
+  add(key: string, isWrite: boolean): void;
+  /** Returns whether no earlier call or claim would hold back a command with this key. */
+  isFirst(key: string): boolean;
+  release(): void;
+}
+
 /** One command or question of a client, on its way to an answer or an error. */
 export interface Call {
   carrier: Carrier;
@@ -25,6 +43,11 @@ export interface Call {
   readonly number: number;
   readonly bytes: number;
   key: string | undefined;
+  readonly span: Span | undefined;
+  /** The call's position among all calls of its owner. */
+  readonly sequence: number;
+  /** The state that `KeyOrder` keeps for this call. */
+  ticket: object | undefined;
   /** Use `settle` and `fail`: a call ends once. */
   resolve: (answer: never) => void;
   reject: (error: Error) => void;

@@ -1,6 +1,6 @@
 import { closeWithin, decode, encode, EncodeError, InvalidArgumentError, refusal } from "../runtime/index.js";
 import { untilLimit, watchLimits, type CallOptions, type Clock, type Heard } from "../runtime/index.js";
-import { endEarly, type Call, type CallOwner, type Carrier } from "./call.js";
+import { endEarly, type Call, type CallOwner, type Carrier, type Claim, type Span } from "./call.js";
 import type { CommandLane } from "./command-lane.js";
 import { ClosedError } from "./errors.js";
 import { Gate, KeyOrder } from "./key-order.js";
@@ -22,6 +22,10 @@ export interface ServiceCallOptions extends CallOptions {
   readonly name?: string;
   /** Calls of this client that name the same key take effect in the order in which they were made. */
   readonly key?: string | undefined;
+  /** Replaces `key` for a command that touches several keys. */
+  readonly span?: Span | undefined;
+  /** The call takes this claim's position in the order, and not the last one. */
+  readonly claim?: Claim | undefined;
   /** A question whose answer may take for ever. It travels by itself from the beginning, and ends when the client is closed. */
   readonly waits?: boolean;
   /** A question without a key whose answer must show no later command of this client. Those wait until it has ended. */
@@ -33,6 +37,10 @@ export interface ServiceCallOptions extends CallOptions {
 }
 
 export const DISPOSE_TIMEOUT_MS = 1000;
+
+function send(calls: readonly Call[]): void {
+  for (const call of calls) call.carrier.add(call);
+}
 
 /**
  * A client of a replicated service. Every call waits until the service has answered, through any number of failures, unless
@@ -61,6 +69,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #newest = 0;
   #newestInDoubt = 0;
   readonly #order = new KeyOrder();
+  #sequence = 0;
   #gate: Gate | undefined;
   /** Calls without an answer. */
   #waiting = 0;
@@ -99,6 +108,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     } finally {
       this.#onLess();
     }
+  }
+
+  /** Reserves the next position in this client's order. `onBlocking` is called when a later call waits for it, and must make no call. */
+  claim(onBlocking: () => void): Claim {
+    return this.#order.claim(++this.#sequence, onBlocking, send);
   }
 
   /** Resolves once no call waits. */
@@ -150,6 +164,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
         what: copy === null ? what : decode(copy),
         bytes,
         key: options.key,
+        span: options.span,
+        sequence: options.claim?.sequence ?? ++this.#sequence,
+        ticket: undefined,
         resolve,
         reject,
         release: undefined,

@@ -1,5 +1,5 @@
 export type { Answer } from "./answers.js";
-export { endEarly, type Call } from "./call.js";
+export { endEarly, type Call, type Claim, type Span } from "./call.js";
 export { Client, DISPOSE_TIMEOUT_MS, type ClientOptions, type ServiceCallOptions } from "./client.js";
 export type { OnePieceStateMachine } from "./deprecated.js";
 export {
