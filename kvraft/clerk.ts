@@ -1,4 +1,4 @@
-import { Backoff, forkRandom, InvalidArgumentError, isCount, KvraftError, randomBytes } from "../runtime/index.js";
+import { forkRandom, InvalidArgumentError, isCount, KvraftError, randomBytes } from "../runtime/index.js";
 import { mustBe, within } from "../runtime/index.js";
 import type { CallOptions, Random, Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/index.js";
@@ -18,6 +18,7 @@ import {
   type ListResult,
 } from "./commands.js";
 import type { Question, ReadResult, Refusal, TransactionResult, Value, WriteOp, WriteResult } from "./commands.js";
+import { Contender, Contention, isContentionKey } from "./contention.js";
 import type { Clerk, KvCallOptions, ListOptions, PutOptions } from "./contract.js";
 import { entryOf, type Changes, type Entry } from "./entry.js";
 import { CompactedError, errorOfRefusal, NotTextError } from "./errors.js";
@@ -36,9 +37,6 @@ const LEASE_BYTES = 7;
 
 export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;
 
-/** A transaction that has met another one waits so long at first, and then twice as long each time. */
-const FIRST_PAUSE_MS = 1;
-const LONGEST_PAUSE_MS = 250;
 const LAST = ".last";
 
 export class KVClerk implements Clerk {
@@ -48,6 +46,7 @@ export class KVClerk implements Clerk {
   readonly #leases = new Set<KeptLease>();
   readonly #watches: Watches;
   #madeStore: (LineStore & LeaseStore) | undefined;
+  #contention: Contention | undefined;
 
   /** `lanes` and `stream`: shared with other clients. Default: its own. */
   constructor(options: ClientOptions, lanes?: Lanes, stream?: ClientStream) {
@@ -141,11 +140,17 @@ export class KVClerk implements Clerk {
 
   transaction<T>(body: (tx: Transaction) => T | Promise<T>, options: KvCallOptions = {}): Promise<T> {
     if (typeof body !== "function") return Promise.reject(mustBe("the body of a transaction", "a function", body));
-    const { clock, random } = this.#runtime;
-    const backoff = new Backoff(random, FIRST_PAUSE_MS, LONGEST_PAUSE_MS);
+    const { clock } = this.#runtime;
+    const contention = (this.#contention ??= new Contention({
+      runtime: this.#runtime,
+      lock: (lockName, given) => this.lock(lockName, given),
+      count: async (prefix, limit, limits) =>
+        (await this.list(prefix, { ...limits, limit, keysOnly: true })).entries.length,
+    }));
     const name = "transaction";
     const attempts = async (limits: CallOptions): Promise<T> => {
       const order = new TransactionOrder(clock, (onBlocking) => this.#client.claim(onBlocking));
+      const contender = new Contender(contention, order);
       const partOf = (key?: string, span?: Span): ServiceCallOptions =>
         ({ name, key, span, claim: order.claim, isPart: true, signal: limits.signal }) as ServiceCallOptions;
       const steps: Steps = {
@@ -156,22 +161,24 @@ export class KVClerk implements Clerk {
         commit: async (conditions, ops) => {
           const op: WriteOp = [OpKind.transaction, conditions, ops, []];
           checkBytes(op);
+          if (!contender.mayCommit(conditions, ops)) return false;
           // Only the written keys count, so that transactions which read a common key do not wait for each other.
-          const result = (await this.#client.submit(op, partOf(undefined, spanOf([], ops)))) as
-            | TransactionResult
-            | Refusal;
+          const sent = this.#client.submit(op, partOf(undefined, spanOf([], ops)));
+          contender.onCommitSent();
+          const result = (await sent) as TransactionResult | Refusal;
           if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf(ops), result);
           if (result[0]) options.onRevision?.(result[1]);
           return result[0];
         },
         hasRead: (revision) => options.onRevision?.(revision),
-        pause: () => clock.sleep(backoff.next(), limits.signal),
+        pause: () => contender.beforeRetry(limits),
         order,
         signal: limits.signal,
       };
       try {
         return await transact(body, steps);
       } finally {
+        contender.end();
         order.end();
       }
     };
@@ -350,7 +357,9 @@ export class KVClerk implements Clerk {
 
 /** Copies the limits field by field: V8 takes microseconds for a spread that further fields follow. */
 function callOf(name: string, limits: CallOptions | undefined, key?: string, span?: Span): ServiceCallOptions {
-  return { name, key, span, signal: limits?.signal, timeoutMs: limits?.timeoutMs } as ServiceCallOptions;
+  // A transaction waits for these keys, so they must not wait behind a later deleteRange, which waits for the transaction.
+  const ordered = key !== undefined && isContentionKey(key) ? undefined : key;
+  return { name, key: ordered, span, signal: limits?.signal, timeoutMs: limits?.timeoutMs } as ServiceCallOptions;
 }
 
 /** Draws ten letters and digits. Two small numbers turn into text faster than a large one. */

@@ -26,6 +26,11 @@ export class TransactionOrder {
     });
   }
 
+  /** Whether a later call has had to wait for this transaction. */
+  get isBlocking(): boolean {
+    return this.#isBlocking;
+  }
+
   enterBody(): void {
     this.#isInBody = true;
     this.#onProgress();

@@ -30,6 +30,8 @@ export interface Claim {
   add(key: string, isWrite: boolean): void;
   /** Returns whether no earlier call or claim would hold back a command with this key. */
   isFirst(key: string): boolean;
+  /** Returns whether an earlier call or claim is about to write this key. */
+  followsWrite(key: string): boolean;
   release(): void;
 }
 

@@ -177,7 +177,8 @@ export class KeyOrder {
         if (wasWrite === undefined) ticket.untilOver = hold(ticket, this.#commands.open(key), ticket.untilOver);
         if (isWrite) ticket.untilOver = hold(ticket, this.#queries.open(key), ticket.untilOver);
       },
-      isFirst: (key: string): boolean => this.#commands.find(key, sequence) === undefined,
+      isFirst: (key: string): boolean => this.#commands.find(key, claim.sequence ?? 0) === undefined,
+      followsWrite: (key: string): boolean => this.#queries.find(key, claim.sequence ?? 0) !== undefined,
       release: (): void => {
         if (claim.sequence === undefined) return;
         claim.sequence = undefined;
