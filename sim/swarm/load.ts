@@ -26,6 +26,7 @@ export class Load {
   /** The last entry that opened a session, and how many did. */
   #lastOpened = 0;
   #opened = 0;
+  #allowsLocks = false;
   /** What people have asked of the clients; each resolves when it is done. */
   readonly byHand: Promise<void>[] = [];
   readonly #keysByHand = new Set<string>();
@@ -85,6 +86,12 @@ export class Load {
     for (const { token, steps = [] } of this.open.values()) if (token.f === "txn") this.history.info(token, steps);
     this.open.clear();
     return this.history.events;
+  }
+
+  /** A transaction that has lost may join a wait queue, whose revisions no operation of the history claims. */
+  allowLocks(): void {
+    if (!this.#allowsLocks) this.history.invoke(this.nextProcess(), "others", "locks/");
+    this.#allowsLocks = true;
   }
 
   nextProcess(): number {
@@ -280,6 +287,7 @@ class Client {
   /** The body of a transaction: what it may have done is known before it is asked for. */
   async #move(tx: Transaction, open: Open): Promise<readonly HistoryStep[]> {
     const { key, value, to = key } = open.operation;
+    if (open.steps !== undefined) this.#load.allowLocks();
     open.steps = [];
     const read = async (one: string): Promise<HistoryStep> => ["r", one, this.#check(one, await tx.get(one)) || null];
     const reads = [await read(key), ...(to === key ? [] : [await read(to)])];
