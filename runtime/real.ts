@@ -96,6 +96,7 @@ export function realRuntime(seed?: number): Runtime {
     atTurnEnd,
     randomBytes: drawBytes,
     timeOfDay: () => Date.now(),
+    warn: (message) => process.emitWarning(message, "KvraftWarning"),
     pid: process.pid,
     heapBytes: getHeapStatistics().heap_size_limit,
   };

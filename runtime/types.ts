@@ -45,6 +45,8 @@ export interface Runtime {
    * differs between machines. Elsewhere the clock's own time stands for it.
    */
   timeOfDay?(): number;
+  /** Optional. Reports a problem that no call can return and for which the program has set no handler. */
+  warn?(message: string): void;
   /** Offered by real life: the number by which the system knows this process. */
   readonly pid?: number;
   /** Offered by real life: the most bytes that objects and texts of this process may take. */
