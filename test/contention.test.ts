@@ -55,7 +55,8 @@ describe("transactions that contend for a key", () => {
   test("wait their fair share if many of them use one clerk", () =>
     forSeeds(1, async (runtime) => {
       const server = oneServer(runtime);
-      const shared = Array<Contender>(60).fill({ clerk: server.clerk() });
+      const clerk = server.clerk();
+      const shared = Array.from({ length: 60 }, () => ({ clerk }));
       const { fairWaits } = await contend(
         [...shared, ...Array.from({ length: 10 }, () => ({ clerk: server.clerk() }))],
         300,
@@ -85,7 +86,7 @@ describe("transactions that contend for a key", () => {
         isHung = true;
         await new Promise(() => {});
       });
-      for (let i = 0; !isHung && i < 100; i++) await runtime.clock.sleep(50);
+      await runtime.clock.sleep(3000);
       expect(isHung).toBe(true);
       for (let i = 0; i < 10; i++) await quick.transaction(increment);
       expect([await quick.get("n"), (await quick.list("locks/")).entries]).toEqual(["10", []]);
