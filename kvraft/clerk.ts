@@ -37,8 +37,6 @@ const LEASE_BYTES = 7;
 
 export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;
 
-const LAST = ".last";
-
 export class KVClerk implements Clerk {
   readonly #client: Client<WriteOp, WriteResult, Question, Answer>;
   readonly #runtime: Runtime;
@@ -243,13 +241,8 @@ export class KVClerk implements Clerk {
 
   every(name: string, periodMs: number, job: (run: Run) => unknown, options: EveryOptions = {}): Repeated {
     const line = this.#line(JOBS, name);
-    const key = `${JOBS}${name}/${LAST}`;
-    const store = {
-      runtime: this.#runtime,
-      line,
-      read: () => this.read(key),
-      write: (value: string, version: number) => this.putIf(key, value, version),
-    };
+    const runtime = this.#runtime;
+    const store = { runtime, clerk: this, line, name, prefix: `${JOBS}${name}/`, id: drawName(runtime.random) };
     return new Repeater(store, periodMs, job, options);
   }
 

@@ -74,6 +74,9 @@ export interface Clerk {
   /**
    * Reads and writes several keys as one: `body` sees one revision, and its writes happen all together, if nothing that it has
    * read was changed meanwhile. Otherwise it runs again, so it should do nothing else. An error that it throws ends the transaction.
+   *
+   * Once `body` has used a key, this clerk's later writes to that key wait for the transaction, unless `body` awaits something other
+   * than `tx` for 100 ms. Transactions that keep losing to each other take turns, by a lock below `locks/KEY/`.
    */
   transaction<T>(body: (tx: Transaction) => T | Promise<T>, options?: KvCallOptions): Promise<T>;
   /**
@@ -114,7 +117,8 @@ export interface Clerk {
   observe(name: string, options?: { readonly signal?: AbortSignal }): AsyncIterable<Holder | null>;
   /**
    * Runs a job once per period, in one of all processes that call this with the same name and period. A run whose process dies is
-   * repeated by another one, under a higher token. No period is left out: those that were missed run one after the other.
+   * repeated by another one, under a higher token. No period is left out: those that were missed run one after the other,
+   * unless `skipMissed` is set. The processes compare their wall clocks, follow the majority, and report a wrong one to `onError`.
    */
   every(name: string, periodMs: number, job: (run: Run) => unknown, options?: EveryOptions): Repeated;
   /**

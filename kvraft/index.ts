@@ -38,6 +38,7 @@ export {
 } from "./errors.js";
 export type { Change, Changes, Entry } from "./entry.js";
 export { ITEM_BYTES } from "./items.js";
+export { ClockSkewError } from "./job-clock.js";
 export { KvStore } from "./kv-store.js";
 export type { EveryOptions, Repeated, Run } from "./every.js";
 export type { Lease, LeaseOptions } from "./lease.js";

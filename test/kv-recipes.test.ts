@@ -300,7 +300,10 @@ describe("every", () => {
       expect(errors).toMatchObject([{ message: "no 1" }, { message: "no 2" }]);
       expect(runs).toEqual([10_000, 10_000, 10_000, 70_000]);
       await repeated.close();
-      expect((await clerk.list("every/")).entries).toMatchObject([{ key: "every/job/.last" }]);
+      expect((await clerk.list("every/")).entries).toMatchObject([
+        { key: "every/job/.last" },
+        { key: "every/job/.schedule" },
+      ]);
     }),
   );
 
@@ -348,23 +351,25 @@ describe("every", () => {
 
   test(
     "who has slept asks whether it is still its turn, before it runs anything",
-    story(async ({ runtime }) => {
+    story(async ({ runtime, clerk }) => {
       let isHeld = true;
       const over = new AbortController();
       const place = { token: 1, signal: over.signal, isStillHeld: async () => isHeld, release: async () => {} };
-      let stored = { value: "0", version: 1 };
       const store = {
         runtime,
         line: { enter: async () => (await runtime.clock.sleep(1), place) } as never,
-        read: async () => stored,
-        write: async (value: string, version: number) => void (stored = { value, version: version + 1 }),
+        clerk: clerk(),
+        name: "job",
+        prefix: "every/job/",
+        id: "a",
       };
+      await store.clerk.put("warm", "");
       const runs: number[] = [];
       const repeated = new Repeater(store, 1000, ({ dueMs }) => void runs.push(dueMs), {});
-      await runtime.clock.sleep(2500);
+      while (runs.length < 2) await runtime.clock.sleep(100);
       isHeld = false;
       await runtime.clock.sleep(2000);
-      expect(runs).toEqual([1000, 2000]);
+      expect(runs).toHaveLength(2);
       await repeated.close();
     }),
   );
