@@ -3,6 +3,7 @@ import { coordinationMutants } from "./coordination.js";
 import { defaultMutants } from "./defaults.js";
 import { diskMutants } from "./disk.js";
 import { electionMutants } from "./elections.js";
+import { jobMutants, orderMutants } from "./jobs-and-order.js";
 import type { Mutant } from "./mutant.js";
 import { nodeMutants } from "./nodes.js";
 import { paxosMutants } from "./paxos.js";
@@ -26,6 +27,8 @@ export const mutants: readonly Mutant[] = [
   ...serviceMutants,
   ...sharingMutants,
   ...coordinationMutants,
+  ...orderMutants,
+  ...jobMutants,
   ...revisionMutants,
   ...strangerMutants,
   ...stallMutants,

@@ -1,0 +1,75 @@
+import type { Edit, Mutant } from "./mutant.js";
+
+const CLERK = "kvraft/clerk.ts";
+const CLOCK = "kvraft/job-clock.ts";
+const CONTENTION = "kvraft/contention.ts";
+const EVERY = "kvraft/every.ts";
+const SCHEDULE = "kvraft/job-schedule.ts";
+
+const caughtBy =
+  (script: string) =>
+  (name: string, mistake: string, edit: Edit): Mutant => ({ name, mistake, edits: [edit], scripts: [script] });
+const ofOrder = caughtBy("test/write-order.test.ts");
+const ofContention = caughtBy("test/contention.test.ts");
+const ofJobs = caughtBy("test/job-clocks.test.ts");
+
+export const orderMutants: readonly Mutant[] = [
+  ofOrder("compare-overtakes", "compare overtakes an earlier write of its clerk", [
+    CLERK,
+    "callOf(name, options, undefined, span)",
+    "callOf(name, options)",
+  ]),
+  ofOrder("range-overtakes", "deleteRange overtakes an earlier write of its clerk", [
+    CLERK,
+    "callOf(name, options, key, span)",
+    "callOf(name, options, key)",
+  ]),
+  ofOrder("transaction-is-overtaken", "a write overtakes an earlier transaction of its clerk", [
+    "kvraft/transaction-order.ts",
+    "this.claim.add(key, false);",
+    "",
+  ]),
+  ofContention("loser-never-queues", "a distant transaction loses to a near one forever", [
+    CONTENTION,
+    "this.#want([...(this.#changed ?? [])]);",
+    "this.#want([]);",
+  ]),
+  ofContention("winner-ignores-the-queue", "a clerk that never loses does not look for waiting transactions", [
+    CONTENTION,
+    "++recent.commits % CHECK_INTERVAL !== 0 && !isRetry",
+    "!isRetry",
+  ]),
+];
+
+export const jobMutants: readonly Mutant[] = [
+  ofJobs("job-follows-a-jump", "a job runs future periods when the wall clock jumps", [
+    CLOCK,
+    "gapMs <= MAX_DRIFT_MS || isAccepted",
+    "true",
+  ]),
+  ofJobs("job-polls-no-clocks", "a process with a wrong clock takes over a job without asking the others", [
+    "kvraft/job-poll.ts",
+    "if (others > 0)",
+    "if (others < 0)",
+  ]),
+  ofJobs("future-period-silences-the-job", "a job waits for a stored period that lies in the future", [
+    EVERY,
+    "lastMs > clock.now() + periodMs + TOLERANCE_MS",
+    "lastMs > Infinity",
+  ]),
+  ofJobs("new-offset-repeats-a-period", "a job runs a period again under a later offset", [
+    SCHEDULE,
+    "lastMs + Math.min(periodMs, old?.periodMs ?? periodMs) / 2",
+    "lastMs",
+  ]),
+  ofJobs("shorter-period-invents-runs", "a job runs the periods of a new schedule that lie before the change", [
+    SCHEDULE,
+    "if (periodMs >= old.periodMs) return first;",
+    "if (periodMs > 0) return first;",
+  ]),
+  ofJobs("job-close-waits-forever", "closing a job waits for a cluster that is gone", [
+    EVERY,
+    "if (closing.aborted && run.signal.aborted) abandon.abort();",
+    "",
+  ]),
+];
