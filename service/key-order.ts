@@ -117,6 +117,11 @@ class Ticket {
   }
 }
 
+/** Stands for a ticket that has not been issued yet. */
+const DEFERRED = new Ticket(0, undefined);
+/** Issuing this many tickets at once takes a few milliseconds. */
+const MAX_DEFERRED = 8192;
+
 /** Keeps the order of a client's calls that touch the same key. Calls without a key or a span wait for nothing. */
 export class KeyOrder {
   readonly #commands = new Table();
@@ -130,17 +135,17 @@ export class KeyOrder {
   readonly #ranges = new Barrier();
   /** The number of calls and claims that have a ticket. */
   #tickets = 0;
-  /** Most clients make one call after the other, so a call gets its ticket only when a second one arrives. */
-  #only: Call | undefined;
+  /**
+   * Calls of one kind never wait for each other, so they get their tickets only when a different call arrives. The first one
+   * here has not ended.
+   */
+  readonly #deferred = new Queue<Call>();
 
   /** Returns whether the call may go now; if not, `leave` will return it. */
   enter(call: Call): boolean {
     if (call.key === undefined && call.span === undefined) return true;
-    if (this.#tickets === 0 && this.#only === undefined) {
-      this.#only = call;
-      return true;
-    }
-    this.#ticketOnly();
+    if (this.#defer(call)) return true;
+    this.#issueDeferred();
     const ticket = this.#issue(call);
     if (!this.#park(ticket, call)) return true;
     call.isHeld = true;
@@ -153,16 +158,17 @@ export class KeyOrder {
 
   /** The call is over, or keeps no order any more. Returns the calls that may go now, in order. */
   leave(call: Call): readonly Call[] {
-    if (call === this.#only) this.#only = undefined;
     const ticket = call.ticket as Ticket | undefined;
     if (ticket === undefined) return NONE;
     call.ticket = undefined;
-    return this.#end(ticket);
+    if (ticket !== DEFERRED) return this.#end(ticket);
+    while (this.#deferred.length > 0 && this.#deferred.at(0)?.ticket !== DEFERRED) this.#deferred.shift();
+    return NONE;
   }
 
   /** Opens a claim with this sequence number. `send` gets the calls that may go when it is released. */
   claim(sequence: number, onBlocking: () => void, send: (calls: readonly Call[]) => void): Claim {
-    this.#ticketOnly();
+    this.#issueDeferred();
     this.#tickets++;
     const ticket = new Ticket(sequence, undefined, onBlocking);
     ticket.untilOver = hold(ticket, this.#ranges, undefined);
@@ -188,9 +194,19 @@ export class KeyOrder {
     return claim;
   }
 
-  #ticketOnly(): void {
-    if (this.#only !== undefined) this.#issue(this.#only);
-    this.#only = undefined;
+  #defer(call: Call): boolean {
+    const deferred = this.#deferred;
+    const isSameKind = (deferred.at(0)?.isCommand ?? call.isCommand) === call.isCommand;
+    if (this.#tickets > 0 || !isSameKind || deferred.length === MAX_DEFERRED) return false;
+    call.ticket = DEFERRED;
+    deferred.push(call);
+    return true;
+  }
+
+  #issueDeferred(): void {
+    for (let call = this.#deferred.shift(); call !== undefined; call = this.#deferred.shift()) {
+      if (call.ticket === DEFERRED) this.#issue(call);
+    }
   }
 
   #issue(call: Call): Ticket {
