@@ -1,13 +1,17 @@
 import type { Clock } from "../../runtime/index.js";
 import { ITEM_BYTES, type Entry } from "../../kvraft/index.js";
 import { ClientProcess } from "./client-process.js";
+import { ExpiryLoad } from "./expiry-load.js";
 import type { Mark } from "./marks.js";
 import type { Party } from "./party.js";
+import { QueueLoad } from "./queue-load.js";
 import { Resource } from "./resource.js";
 import type { Rule } from "./rules.js";
+import type { ScaleLoad } from "./scale-load.js";
 import { Transfers } from "./transfers.js";
 import type { TrueStore } from "./true-store.js";
 import { Truth } from "./truth.js";
+import { WatchLoad } from "./watch-load.js";
 import { describe, Watching } from "./watching.js";
 import { Worker } from "./worker.js";
 import type { World } from "./world.js";
@@ -24,10 +28,11 @@ export class Coordination implements Party {
   readonly #resources = new Map<string, Resource>();
   readonly #workers: readonly Worker[];
   readonly #watchers: readonly Watching[];
+  readonly #loads: ScaleLoad[] = [];
   #isCalm = false;
 
   constructor(world: World, hurried: Promise<void>) {
-    const { clients, workers = [], watchers = [] } = world.plan;
+    const { clients, expiryLoad, queueLoad, watchLoad, workers = [], watchers = [] } = world.plan;
     this.#world = world;
     this.clock = world.clock;
     this.truth = new Truth(world.plan, this.fail);
@@ -36,7 +41,11 @@ export class Coordination implements Party {
     // Those of the load come first, and the one that reads every key in the end.
     let host = clients.length + 1;
     this.#workers = workers.map((plan, i) => new Worker(this, i, plan, new ClientProcess(world, host++, plan.rate)));
-    this.#watchers = watchers.map((plan, i) => new Watching(this, i, plan, new ClientProcess(world, host++, 1)));
+    const process = (): ClientProcess => new ClientProcess(world, host++, 1);
+    this.#watchers = watchers.map((plan, i) => new Watching(this, `watcher ${i}`, plan, process()));
+    if (expiryLoad) this.#loads.push(new ExpiryLoad(this, world, expiryLoad, process()));
+    if (queueLoad) this.#loads.push(new QueueLoad(this, queueLoad, Array.from({ length: queueLoad.clerks }, process)));
+    if (watchLoad) this.#loads.push(new WatchLoad(this, watchLoad, process(), process()));
   }
 
   readonly fail = (rule: Rule, message: string): void => this.#world.fail(rule, message);
@@ -61,11 +70,12 @@ export class Coordination implements Party {
   /** Resolves when all workers have done their errands. Watchers go on until `finish`. */
   async run(): Promise<void> {
     for (const watcher of this.#watchers) void watcher.run();
-    await Promise.all(this.#workers.map((worker) => worker.run()));
+    await Promise.all([...this.#workers, ...this.#loads].map((one) => one.run()));
   }
 
   /** What is still to come; null: nothing. */
   get missing(): string | null {
+    for (const { missing } of this.#loads) if (missing !== null) return missing;
     const passing = [...this.truth.store.items.values()].find(({ lease }) => lease !== 0);
     if (passing !== undefined) return `${passing.key} has a time to live, and is still there`;
     return this.#watchers.map(({ missing }) => missing).find((missing) => missing !== null) ?? null;
@@ -73,8 +83,9 @@ export class Coordination implements Party {
 
   /** Nobody writes any more: waits until leases have ended and watchers have heard it, and judges what several keys show. */
   async finish(): Promise<void> {
+    for (const load of this.#loads) await load.finish?.();
     while (this.missing !== null) await this.clock.sleep(LOOK_MS);
-    for (const watcher of this.#watchers) watcher.stop();
+    for (const one of [...this.#watchers, ...this.#loads]) one.stop?.();
     const problem = this.transfers.check(this.truth.store);
     if (problem !== null) this.fail("transactions", problem);
   }

@@ -3,6 +3,7 @@ import { chance, pick, shuffled } from "./chance.js";
 import { drawFaults } from "./faults.js";
 import { drawClients, MOST_CLIENTS, withRevisedKinds } from "./plan-load.js";
 import type { CorePlan, DiskPlan, EngineName, Fate, Plan } from "./plan.js";
+import { isScaleWorld, withScaleLoad } from "./scale-worlds.js";
 import type { Range } from "./shape.js";
 import { withUpgrades } from "./plan-upgrades.js";
 import { drawWorld, livenessMs, roomOf, type WorldName } from "./worlds.js";
@@ -16,19 +17,25 @@ const LEARN_MS = 4000;
 /** Election timeouts that differ by less than this are about as close as a question for a vote and its answer. */
 const CLOSE_MS = 100;
 
-/** Everything that `seed` decides, the same for each engine, but for a limit. `world`: of this kind, whichever the seed would draw. */
-export function drawPlan(seed: number, name: EngineName = "raft", world?: WorldName): Plan {
+/**
+ * Everything that `seed` decides, the same for each engine, but for a limit. `world`: of this kind, whichever the seed would draw.
+ * "general" leaves the kind to the seed, but adds no scale load.
+ */
+export function drawPlan(seed: number, name: EngineName = "raft", world?: WorldName | "general"): Plan {
   const root = new SeededRandom(seed);
-  const revised = drawRevisions(
-    forkRandom(root, "revisions"),
-    drawWorld(forkRandom(root, "world"), drawOrdinary(root, seed), world),
-  );
+  const revised = drawRevisions(forkRandom(root, "revisions"), drawKind(root, drawOrdinary(root, seed), world));
   const plan = withUpgrades(root, revised);
   if (name === "raft") return plan;
   const { limits, raft } = plan;
   if (limits.firstAnswerMs === undefined || raft.preVote === true) return { ...plan, engine: name };
   // Without asking first, a server can lead that has to learn a snapshot before it can answer anybody.
   return { ...plan, engine: name, limits: { ...limits, firstAnswerMs: limits.firstAnswerMs + LEARN_MS } };
+}
+
+function drawKind(root: Random, ordinary: Plan, world: WorldName | "general" | undefined): Plan {
+  if (isScaleWorld(world)) return withScaleLoad(root, ordinary, world);
+  const plan = drawWorld(forkRandom(root, "world"), ordinary, world === "general" ? undefined : world);
+  return plan === ordinary && world === undefined ? withScaleLoad(root, plan) : plan;
 }
 
 /** In every other world the clients hear of revisions. Where the load is the matter, it stays as it is. */

@@ -7,6 +7,7 @@ export { describeAction, isOfWorld } from "./actions.js";
 export type { Action, Intervention, WorldAction, WorldIntervention } from "./actions.js";
 export { describeFault, FAULT_KINDS, PASSING_FAULTS, type Fault, type FaultKind } from "./faults.js";
 export { HISTORY_NAMES, type Operation } from "./plan-load.js";
+export { describeScaleLoads, scaleClientCount } from "./plan-scale.js";
 export type { Link } from "./shape.js";
 export type {
   CoreState,

@@ -1,10 +1,13 @@
 import type { KvMachine } from "./machine.js";
+import { scaleWriteCount } from "./plan-scale.js";
 import type { Plan } from "./plan.js";
 
 /** Beside entries a log holds sessions, no-ops and the term. */
 const SPARE_BYTES = 1000;
 /** What a transaction of the workers takes in the log, about. */
 const TRANSACTION_BYTES = 300;
+/** A write of a scale load takes about this much. A clerk may send all of them in one entry. */
+const WRITE_BYTES = 30;
 
 /** What is still there although nobody wants anything any more; null where all is tidy. */
 export function leftOver(machines: readonly KvMachine[], plan: Plan): string | null {
@@ -37,10 +40,11 @@ function leftIn({ host, kv, snapshotFiles, storage }: KvMachine, plan: Plan): st
 }
 
 /** A log may outgrow its limit by what came last, and by as much as a snapshot costs. */
-function mostLogBytes({ clients, faults, kv, nodes, workers }: Plan, snapshotBytes: number): number {
+function mostLogBytes(plan: Plan, snapshotBytes: number): number {
+  const { clients, faults, kv, nodes, workers } = plan;
   // What comes while a snapshot is taken stays, and a slow one leaves time for any load.
   if (kv.maxRaftState < 0 || kv.snapshotPartMs !== undefined) return Infinity;
-  const most = workers === undefined ? 0 : TRANSACTION_BYTES;
+  const most = Math.max(workers === undefined ? 0 : TRANSACTION_BYTES, scaleWriteCount(plan) * WRITE_BYTES);
   const largest = Math.max(most, ...clients.flatMap(({ operations }) => operations.map(({ bytes = 0 }) => bytes)));
   // In a node it grows by the size of the last snapshot before the next one begins, and while that is being made.
   const part = nodes === true ? 2 : 1.5;

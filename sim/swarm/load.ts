@@ -5,6 +5,7 @@ import type { Clerk, Transaction } from "../../kvraft/index.js";
 import { HistoryRecorder, MachineClock, type Host } from "../index.js";
 import type { HistoryEvent, HistoryStep, HistoryToken, HistoryValue } from "../index.js";
 import { HISTORY_NAMES, type ClientPlan, type Operation } from "./plan-load.js";
+import { hasCoordination } from "./plan-scale.js";
 import { ACCOUNTS, PASSING } from "./plan-workers.js";
 import type { ClerkMaker } from "./program.js";
 import type { Rule } from "./rules.js";
@@ -47,8 +48,7 @@ export class Load {
         this.#opened++;
       },
     });
-    const { hasRevisions, watchers, workers = watchers } = world.plan;
-    if (hasRevisions === true && workers !== undefined) {
+    if (world.plan.hasRevisions === true && hasCoordination(world.plan)) {
       for (const prefix of OTHERS) this.history.invoke(this.nextProcess(), "others", prefix);
     }
     this.clients = world.plan.clients.map((plan, number) => new Client(this, number, plan));

@@ -147,16 +147,23 @@ export class KvMachine extends Machine {
   #serve(process: Process, storage: DurableStorage): void {
     const { plan } = this.#context;
     const { life } = process;
-    const { limits = [], historyBytes = 0, ...settings } = plan.kv;
+    const { limits = [], historyBytes = 0, maxReplyBytes, ...settings } = plan.kv;
     const own = limits[this.number] ?? NO_LIMITS;
     const kv = startKVServer({
       servers: process.servers,
       me: this.number,
       persister: this.#watchStorage(process, storage),
       runtime: process,
-      config: plan.raft,
+      // The server derives its bound on replies from this setting. The log must not get it, or it would refuse bursts of writes.
+      config: { ...plan.raft, ...(maxReplyBytes !== undefined && { maxEntryBytes: maxReplyBytes }) },
       maxClusterVersion: this.maxClusterVersion,
-      engine: (options) => engineOf(plan).makeLog(options, this.#watchLog(life)),
+      engine: (options) => {
+        const { maxEntryBytes = Number.MAX_SAFE_INTEGER } = plan.raft;
+        return engineOf(plan).makeLog(
+          { ...options, config: { ...options.config, maxEntryBytes } },
+          this.#watchLog(life),
+        );
+      },
       watch: (state) => this.#watchService(process, state),
       onFailure: (error) => this.#onFailure(life, error),
       // Clients that are gone must give way within the time that the others have.

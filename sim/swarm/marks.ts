@@ -54,6 +54,9 @@ export const MARKS = {
   lockLost: "a lock was lost while somebody held it",
   lockRefused: "a resource refused an old token",
   transactionRetried: "a transaction met another one and ran again",
+  ttlOutlivedLeader: "a leader was restarted while many TTLs were running",
+  waiterCancelled: "a waiter left a long lock queue before it was served",
+  watchCancelled: "one of many watches on a clerk was cancelled",
   // Disks and processes.
   tornTail: "recovery cut off a torn end of the log",
   lostUnsynced: "recovery found less than was under way",
@@ -81,6 +84,7 @@ const SHARED = [
   ...(["tornTail", "lostUnsynced", "keptUnsynced", "snapshotNotKept", "recoveredSnapshot", "diskFullWait"] as const),
   ...(["diskFailed", "allDown", "noMajorityUp"] as const),
   ...(["watchResumed", "watchCompacted", "lockTaken", "lockLost", "lockRefused", "transactionRetried"] as const),
+  ...(["ttlOutlivedLeader", "waiterCancelled", "watchCancelled"] as const),
 ] satisfies readonly Mark[];
 
 const PAXOS_OWN = {

@@ -4,6 +4,7 @@ import { resolveReplicaConfig, type ReplicaConfig } from "../../consensus/index.
 import { checkOperation, intervention } from "./actions.js";
 import { fault } from "./faults.js";
 import { clientPlan, REVISED_KINDS, type OperationKind } from "./plan-load.js";
+import { hasCoordination, scaleLoads } from "./plan-scale.js";
 import { watcher, worker } from "./plan-workers.js";
 import { MOST_SERVERS, ms, range, rate, server, type Of } from "./shape.js";
 import { storageLimits } from "../../storage/index.js";
@@ -37,6 +38,8 @@ const kv = allOf(
     sessionIdleMs: positive(),
     /** How much the store remembers of earlier revisions. Default: nothing. */
     historyBytes: whole(),
+    /** Bounds a reply and a batch of expiries, as the size of a frame does in a node. Whole nodes ignore it. Default: no limit. */
+    maxReplyBytes: whole(100),
     /** Small snapshots are taken and restored as large ones are: part by part, each of which takes so long. Default: at once. */
     snapshotPartMs: positive(),
   },
@@ -156,6 +159,7 @@ const plan = allOf(
     /** Clients that coordinate, beside the others. The store has no limits then. */
     workers: listOf(worker, "workers"),
     watchers: listOf(watcher, "watchers"),
+    ...scaleLoads,
     far: listOf(farServer, "servers"),
     /** So that a plan written by hand can say who stands for election, and need not look for a seed. */
     electionTimeouts: listOf(electionTimeout, "election timeouts"),
@@ -183,8 +187,10 @@ export function checkPlan(value: unknown): Plan {
   for (const [i, { action }] of interventions.entries()) {
     if (action.type === "operation") checkOperation(action, `interventions[${i}].action`, checked.clients.length);
   }
-  if (checked.kv.limits !== undefined && (checked.workers ?? checked.watchers) !== undefined) {
-    throw new InvalidArgumentError("kv.limits cannot be judged beside workers and watchers; leave one of them out");
+  if (checked.kv.limits !== undefined && hasCoordination(checked)) {
+    throw new InvalidArgumentError(
+      "kv.limits cannot be judged beside workers, watchers or scale loads; leave one of them out",
+    );
   }
   const needy = checked.clients
     .flatMap(({ operations }) => operations)

@@ -26,6 +26,9 @@ export const RULES = {
   leaseTime: "keys live as long as their leases",
   transactions: "transactions are serializable",
   lists: "a list shows one revision",
+  // Of the scale loads.
+  ttlEnds: "a TTL runs out in time, although leaders change",
+  expiryEntries: "expiries are batched, and proposed once",
   // Of worlds without faults.
   elections: "no election without need",
   slowest: "no operation takes long",

@@ -17,6 +17,7 @@ import { Load } from "./load.js";
 import { Nemesis } from "./nemesis.js";
 import type { WorldObserver } from "./observer.js";
 import type { Plan } from "./plan.js";
+import { hasCoordination } from "./plan-scale.js";
 import { leftOver } from "./left-over.js";
 import { hashBytes } from "./hash.js";
 import type { HistoryEvent } from "../index.js";
@@ -134,8 +135,7 @@ class Run {
     this.#upgrades = new Upgrades(world);
     const load = new Load(world);
     this.#load = load;
-    const { watchers, workers } = this.#plan;
-    if ((watchers ?? workers) !== undefined) this.#coordination = new Coordination(world, load.hurried);
+    if (hasCoordination(this.#plan)) this.#coordination = new Coordination(world, load.hurried);
     this.#options.onSteering?.((action) => world.interventions.add(action));
     await Promise.race([world.broken, this.#phases(world, load)]);
     if (world.violation === null) this.#judge(world, load);

@@ -16,17 +16,19 @@ export class Watching {
   readonly #process: ClientProcess;
   #over = new AbortController();
   #isOver = false;
+  #iterator: AsyncIterator<Changes> | undefined;
   /** Up to this revision it has heard all; -1: it began with what came next, and has heard nothing yet. */
   #told: number;
   /** That of the store when it began. */
   #begunAt = 0;
 
-  constructor(all: Party, number: number, plan: WatcherPlan, process: ClientProcess) {
+  /** `after`: it begins with the revision after this one, whatever the plan says. */
+  constructor(all: Party, name: string, plan: WatcherPlan, process: ClientProcess, after?: number) {
     this.#all = all;
-    this.#name = `watcher ${number}`;
+    this.#name = name;
     this.#plan = plan;
     this.#process = process;
-    this.#told = plan.isFromStart ? 0 : -1;
+    this.#told = after ?? (plan.isFromStart ? 0 : -1);
   }
 
   async run(): Promise<void> {
@@ -56,9 +58,10 @@ export class Watching {
     return next === undefined ? null : `${this.#name} of "${prefix}" waits for revision ${next.revision}`;
   }
 
-  stop(): void {
+  stop(by: "abort" | "return" = "abort"): void {
     this.#isOver = true;
-    this.#over.abort();
+    if (by === "abort") this.#over.abort();
+    else this.#iterator?.return?.().catch((error: unknown) => this.#all.failBy(this.#name, error));
   }
 
   async #watch(): Promise<void> {
@@ -71,7 +74,8 @@ export class Watching {
     else if (from > 1) this.#all.mark("watchResumed");
     const options = { signal, ...(from > 0 && { from }), ...(hearsProgress && { progress: true }) };
     try {
-      for await (const item of clerk.watch(prefix, options)) {
+      const iterator = (this.#iterator = clerk.watch(prefix, options)[Symbol.asyncIterator]());
+      for await (const item of { [Symbol.asyncIterator]: () => iterator }) {
         if (this.#process.life !== life) return;
         this.#check(item);
         if (paceMs > 0 && !this.#all.isCalm()) await this.#pause(clock, paceMs);

@@ -5,6 +5,7 @@ import { drawFaults, type Fault, type FaultRoom } from "./faults.js";
 import { drawClient, drawClients, MARK, MIXES, type ClientPlan, type Operation } from "./plan-load.js";
 import { drawWatchers, drawWorkers } from "./plan-workers.js";
 import type { Plan } from "./plan.js";
+import type { ScaleWorldName } from "./scale-worlds.js";
 import { addWeight } from "./weight.js";
 
 interface WorldKind {
@@ -29,16 +30,17 @@ export const WORLDS = {
   restoring: { share: 0.005, make: makeRestoring },
 } satisfies Readonly<Record<string, WorldKind>>;
 
-export type WorldName = keyof typeof WORLDS;
+type GeneralWorldName = keyof typeof WORLDS;
+export type WorldName = GeneralWorldName | ScaleWorldName;
 
 /** Makes another world of an ordinary one, of this kind or of the one that chance gives. */
 export function drawWorld(random: Random, plan: Plan, name = drawName(random)): Plan {
   return name === null ? plan : WORLDS[name].make(forkRandom(random, name), plan);
 }
 
-function drawName(random: Random): WorldName | null {
+function drawName(random: Random): GeneralWorldName | null {
   let left = random.next();
-  const names = Object.keys(WORLDS) as WorldName[];
+  const names = Object.keys(WORLDS) as GeneralWorldName[];
   return names.find((name) => (left -= WORLDS[name].share) < 0) ?? null;
 }
 
