@@ -1,5 +1,6 @@
 import { runPlan, type Outcome, type Plan } from "../swarm/index.js";
 import { programOf } from "./judge.js";
+import { SCALE_LISTS, scaleSizeOf, SMALLER_LOADS } from "./shrink-scale.js";
 
 export interface ShrinkOptions {
   /** Most runs to spend. Default 3000. */
@@ -59,6 +60,11 @@ class Shrinker {
       await this.#shorten();
       await this.#reduce(this.#plan.faults, (faults) => ({ ...this.#plan, faults }));
       await this.#reduce(operationsOf(this.#plan), (operations) => withOperations(this.#plan, operations));
+      for (const list of SCALE_LISTS) {
+        const found = list(this.#plan);
+        if (found !== undefined) await this.#reduce(found.items, (items) => found.with(this.#plan, items));
+      }
+      for (const smaller of SMALLER_LOADS) while (await this.#try(smaller(this.#plan)));
       for (const plainer of PLAINER) await this.#try(plainer(this.#plan));
     }
     return { plan: this.#plan, outcome: this.#outcome, runs: this.#runs, isDone: !this.#isOver };
@@ -130,7 +136,7 @@ function withOperations(plan: Plan, places: readonly Place[]): Plan {
 }
 
 function sizeOf(plan: Plan): number {
-  return plan.faults.length + operationsOf(plan).length + plan.chaosMs / 1e6;
+  return plan.faults.length + operationsOf(plan).length + scaleSizeOf(plan) + plan.chaosMs / 1e6;
 }
 
 /** Each gives a plainer plan, or null where there is nothing left of its kind. */
