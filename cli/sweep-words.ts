@@ -1,4 +1,4 @@
-import { describeViolation, type FaultKind, type Outcome, type Plan } from "../sim/swarm/index.js";
+import { describeScaleLoads, describeViolation, type FaultKind, type Outcome, type Plan } from "../sim/swarm/index.js";
 import type { Shrunk, Tally, Unreached } from "../sim/sweep/index.js";
 
 /** What a plan is made of, in a line. */
@@ -11,6 +11,7 @@ export function describePlan(plan: Plan): string {
     `${servers} servers${engine === "raft" ? "" : ` of ${engine}`}`,
     `${clients.length} clients`,
     `${operations} operations`,
+    ...describeScaleLoads(plan),
     `heartbeat ${raft.heartbeatMs} ms, election ${raft.electionTimeoutMinMs}-${raft.electionTimeoutMaxMs} ms`,
     ...(flags === "" ? [] : [flags]),
     snapshots,

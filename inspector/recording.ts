@@ -14,6 +14,7 @@ import {
   logChanges,
   runPlan,
   type RunOptions,
+  scaleClientCount,
   storedLog,
   type Outcome,
   type Intervention,
@@ -68,7 +69,8 @@ class PlanRecorder {
     this.#recorder = new RunRecorder({
       ...{ title: this.#title, seed: plan.seed, servers: plan.servers },
       // One more reads every key in the end.
-      clients: plan.clients.length + 1 + (plan.workers?.length ?? 0) + (plan.watchers?.length ?? 0),
+      clients:
+        plan.clients.length + 1 + (plan.workers?.length ?? 0) + (plan.watchers?.length ?? 0) + scaleClientCount(plan),
       ...(options.replay !== undefined && { replay: options.replay }),
     });
     // Called first: what the others write down happens at the time of the event, under its number.
