@@ -11,6 +11,7 @@ import { logMutants } from "./replication.js";
 import { registerMutants } from "./paxos-registers.js";
 import { readMutants, serviceMutants } from "./service.js";
 import { revisionMutants } from "./revisions.js";
+import { scaleLoadMutants } from "./scale-loads.js";
 import { sharingMutants } from "./sharing.js";
 import { snapshotMutants } from "./snapshots.js";
 import { stallMutants } from "./stalls.js";
@@ -29,6 +30,7 @@ export const mutants: readonly Mutant[] = [
   ...coordinationMutants,
   ...orderMutants,
   ...jobMutants,
+  ...scaleLoadMutants,
   ...revisionMutants,
   ...strangerMutants,
   ...stallMutants,

@@ -37,7 +37,9 @@ async function findRegisters({ firstSeed, runs }: RegistersJob): Promise<Told> {
   return SURVIVED;
 }
 
-async function findSeed({ kind, engine, firstSeed, runs, page, world }: SwarmJob): Promise<Told> {
+async function findSeed({ kind, engine, firstSeed, runs, page, ...job }: SwarmJob): Promise<Told> {
+  // A mutant gets scale loads only if it names their world, so a new load leaves the budgets of the others valid.
+  const { world = "general" } = job;
   for (let run = 1; run <= runs; run++) {
     const seed = firstSeed + run - 1;
     tell({ run, seed });

@@ -1,0 +1,92 @@
+import type { WorldName } from "../../sim/swarm/index.js";
+import type { Edit, Mutant } from "./mutant.js";
+
+const FANOUT = "kvraft/fanout.ts";
+const HISTORY = "kvraft/history.ts";
+const KEEPER = "kvraft/lease-keeper.ts";
+const LEASES = "kvraft/leases.ts";
+
+/** Returns a maker of mutants that the sweep must find in this world, within `swarm` seeds. */
+const foundIn =
+  (world: WorldName) =>
+  (name: string, mistake: string, swarm: number, ...edits: readonly Edit[]): Mutant => ({
+    ...{ name, mistake, edits, swarm, world },
+  });
+
+const expiring = foundIn("expiring");
+const queued = foundIn("queued");
+const watched = foundIn("watched");
+
+/** Bugs that show only with many TTLs, a long lock queue, or many watches of a long history. */
+export const scaleLoadMutants: readonly Mutant[] = [
+  expiring("lease-clock-stands-still", "checkpoints do not advance the lease clock, so restarts prolong TTLs", 100, [
+    LEASES,
+    "this.clockMs = Math.max(this.clockMs, clockMs);",
+    "",
+  ]),
+  expiring("ttl-counts-from-an-old-checkpoint", "a new leader charges a TTL with time from before its put", 200, [
+    LEASES,
+    "for (const epoch of this.#closing) epoch.startMs = this.clockMs;",
+    "for (const epoch of this.#closing) epoch.startMs = Math.max(0, this.clockMs - 1000);",
+  ]),
+  expiring("expiry-one-by-one", "a leader proposes an entry for each lease that is due", 100, [
+    KEEPER,
+    "room -= Math.max(1, lease.keyCount);",
+    "room = 0;",
+  ]),
+  expiring("expiry-beyond-an-entry", "a batch of expiries ignores the largest size of an entry", 100, [
+    KEEPER,
+    "Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds)",
+    "isBatched ? BATCH_KEYS : V1_BATCH_KEYS",
+  ]),
+  expiring("expiry-proposed-again", "a leader proposes an expiry again while it is in the log", 200, [
+    KEEPER,
+    "this.deadlines.delete(lease);",
+    "this.deadlines.set(lease, nowMs + RETRY_MS);",
+  ]),
+  expiring("deadline-heap-never-sifts-up", "a short TTL waits behind the longer ones that were put before it", 200, [
+    "kvraft/deadlines.ts",
+    "while (hole > 0 && ",
+    "while (false && ",
+  ]),
+  queued("queue-length-wraps", "the stored length of a lock queue wraps around at 16", 100, [
+    "kvraft/lock-queues.ts",
+    "this.#lengths.set(queue, length);",
+    "this.#lengths.set(queue, length % 16);",
+  ]),
+  watched("fanout-wakes-one-watch", "only the first of several watches of a prefix gets a change", 100, [
+    FANOUT,
+    "for (const subscriber of subscribers) {",
+    "for (const subscriber of [...subscribers].slice(0, 1)) {",
+  ]),
+  watched("prefix-tree-drops-a-branch", "a watch that ends takes the watches of longer prefixes with it", 100, [
+    "kvraft/prefix-tree.ts",
+    "if (only !== undefined) return adopt(parent, only);",
+    "",
+  ]),
+  watched("indexed-changes-out-of-order", "a watch that is far behind gets its changes key by key", 100, [
+    HISTORY,
+    "return Float64Array.from(found).sort();",
+    "return Float64Array.from(found);",
+  ]),
+  watched("index-keeps-compacted-changes", "compaction removes the wrong positions from the history's index", 200, [
+    HISTORY,
+    "entry.positions.splice(0, entry.first);",
+    "entry.positions.splice(0, entry.first + 1);",
+  ]),
+  watched("old-append-shows-later-text", "a late watch sees text that was appended after the revision", 100, [
+    HISTORY,
+    "text.value.slice(0, appendedAt)",
+    "text.value",
+  ]),
+  watched("old-list-misses-deleted-keys", "a list far in the past lacks the keys that were deleted since", 200, [
+    HISTORY,
+    "for (const { key } of this.#index.from(from)) {",
+    "for (const { key } of [] as KeyChanges[]) {",
+  ]),
+  watched("next-page-skips-a-revision", "a watch that catches up in pages loses a revision between them", 100, [
+    "kvraft/reads.ts",
+    "return [revision, page.slice(0, -1)];",
+    "return [revision + 1, page.slice(0, -1)];",
+  ]),
+];
