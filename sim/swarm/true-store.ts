@@ -103,10 +103,10 @@ export class TrueStore implements StateMachine<WriteOp, WriteResult> {
     }
   }
 
-  /** How many keys but this one stand in a line: there is no "/" behind the line's own name in theirs. */
+  /** How many keys but this one stand in a line: behind its name theirs have no "/", and do not begin with ".". */
   #othersIn(line: string, key: string): number {
     const inLine = [...this.items.keys()].filter(
-      (one) => one.startsWith(line) && !one.slice(line.length).includes("/"),
+      (one) => one.startsWith(line) && !/^\.|\//.test(one.slice(line.length)),
     );
     return inLine.filter((one) => one !== key).length;
   }
