@@ -1,4 +1,4 @@
-import { forkRandom, type Clock, type Random } from "../../runtime/index.js";
+import { forkRandom, type Clock, type Random, type Runtime } from "../../runtime/index.js";
 import { makeClerk, type Clerk } from "../../kvraft/index.js";
 import { MachineClock, type Host } from "../index.js";
 import type { World } from "./world.js";
@@ -10,6 +10,7 @@ export class ClientProcess {
   readonly #host: Host;
   readonly #random: Random;
   readonly #machineClock: MachineClock;
+  readonly #wallClock: Pick<Runtime, "timeOfDay"> | undefined;
   clock: Clock;
   clerk: Clerk;
   /** Resolves when this life is over. */
@@ -22,8 +23,9 @@ export class ClientProcess {
   /** What waits for it to wake: timers that came due, and messages. */
   #waiting: (() => void)[] = [];
 
-  /** `rate`: of its clock, where 1 is that of the world. */
-  constructor(world: World, number: number, rate: number) {
+  /** `rate`: of its clock, where 1 is that of the world. `timeOfDay`: its wall clock, if it has one. */
+  constructor(world: World, number: number, rate: number, timeOfDay?: () => number) {
+    this.#wallClock = timeOfDay && { timeOfDay };
     this.#world = world;
     this.#number = number;
     this.#host = world.cluster.client(number);
@@ -41,7 +43,7 @@ export class ClientProcess {
     });
     this.life++;
     const clock = this.#machineClock.beginLife();
-    const runtime = { clock, random: forkRandom(this.#random, `life ${this.life}`) };
+    const runtime = { clock, random: forkRandom(this.#random, `life ${this.life}`), ...this.#wallClock };
     const { cluster, program } = this.#world;
     const ends = (): Clerk => makeClerk(cluster.clientEnds(this.#number), { runtime });
     return [clock, program?.makeClerks(this.#host, runtime).make() ?? ends()];

@@ -2,6 +2,7 @@ import type { Clock } from "../../runtime/index.js";
 import { ITEM_BYTES, type Entry } from "../../kvraft/index.js";
 import { ClientProcess } from "./client-process.js";
 import { ExpiryLoad } from "./expiry-load.js";
+import { JobLoad } from "./job-load.js";
 import type { Mark } from "./marks.js";
 import type { Party } from "./party.js";
 import { QueueLoad } from "./queue-load.js";
@@ -32,7 +33,7 @@ export class Coordination implements Party {
   #isCalm = false;
 
   constructor(world: World, hurried: Promise<void>) {
-    const { clients, expiryLoad, queueLoad, watchLoad, workers = [], watchers = [] } = world.plan;
+    const { clients, expiryLoad, jobLoad, queueLoad, watchLoad, workers = [], watchers = [] } = world.plan;
     this.#world = world;
     this.clock = world.clock;
     this.truth = new Truth(world.plan, this.fail);
@@ -46,6 +47,7 @@ export class Coordination implements Party {
     if (expiryLoad) this.#loads.push(new ExpiryLoad(this, world, expiryLoad, process()));
     if (queueLoad) this.#loads.push(new QueueLoad(this, queueLoad, Array.from({ length: queueLoad.clerks }, process)));
     if (watchLoad) this.#loads.push(new WatchLoad(this, watchLoad, process(), process()));
+    if (jobLoad) this.#loads.push(new JobLoad(this, jobLoad, (wall) => new ClientProcess(world, host++, 1, wall)));
   }
 
   readonly fail = (rule: Rule, message: string): void => this.#world.fail(rule, message);

@@ -57,6 +57,7 @@ export const MARKS = {
   ttlOutlivedLeader: "a leader was restarted while many TTLs were running",
   waiterCancelled: "a waiter left a long lock queue before it was served",
   watchCancelled: "one of many watches on a clerk was cancelled",
+  wrongClockRead: "a job read a wall clock that was wrong",
   // Disks and processes.
   tornTail: "recovery cut off a torn end of the log",
   lostUnsynced: "recovery found less than was under way",
@@ -84,7 +85,7 @@ const SHARED = [
   ...(["tornTail", "lostUnsynced", "keptUnsynced", "snapshotNotKept", "recoveredSnapshot", "diskFullWait"] as const),
   ...(["diskFailed", "allDown", "noMajorityUp"] as const),
   ...(["watchResumed", "watchCompacted", "lockTaken", "lockLost", "lockRefused", "transactionRetried"] as const),
-  ...(["ttlOutlivedLeader", "waiterCancelled", "watchCancelled"] as const),
+  ...(["ttlOutlivedLeader", "waiterCancelled", "watchCancelled", "wrongClockRead"] as const),
 ] satisfies readonly Mark[];
 
 const PAXOS_OWN = {

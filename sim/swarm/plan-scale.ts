@@ -1,7 +1,7 @@
 // Small versions of the loads that are hard on a store at scale: many equal TTLs, a long lock queue, many late watches, and a
 // periodic job beside a wrong wall clock. This file has their part of the plan's format, and scale-worlds.ts generates them.
 
-import { allOf, listOf, oneOf, whole, yesOrNo } from "../../runtime/index.js";
+import { allOf, listOf, number, oneOf, whole, yesOrNo } from "../../runtime/index.js";
 import type { Plan } from "./plan.js";
 import { ms, text, type Of } from "./shape.js";
 
@@ -77,12 +77,31 @@ export type LateWatchPlan = Of<typeof lateWatch>;
 const watchLoad = allOf({ writes: listOf(writes, "writes"), watches: listOf(lateWatch, "watches") });
 export type WatchLoadPlan = Of<typeof watchLoad>;
 
+/** The wall clock of the first runner is ahead by `byMs` for a while, or behind if that is negative. */
+const clockError = allOf({ atMs: ms, forMs: ms, byMs: number(-1e12, 1e12) });
+export type ClockError = Of<typeof clockError>;
+
+/** One `every` job. Each runner has its own machine, and joins at `atMs`. */
+const jobLoad = allOf({
+  periodMs: whole(1, 1e4),
+  offsetMs: whole(),
+  ttlMs: renewedTtlMs,
+  runners: listOf(allOf({ atMs: ms }), "runners"),
+  clockErrors: listOf(clockError, "clock errors"),
+});
+export type JobPlan = Of<typeof jobLoad>;
+
 /** The optional fields of a plan. If one is absent, the run has no such load. */
-export const scaleLoads = { expiryLoad, queueLoad, watchLoad };
+export const scaleLoads = { expiryLoad, queueLoad, watchLoad, jobLoad };
 
 /** Returns the number of client machines that the scale loads of a plan run on. */
-export function scaleClientCount({ expiryLoad: expiry, queueLoad: queue, watchLoad: watch }: Plan): number {
-  return (expiry ? 1 : 0) + (queue?.clerks ?? 0) + (watch ? 2 : 0);
+export function scaleClientCount({
+  expiryLoad: expiry,
+  jobLoad: job,
+  queueLoad: queue,
+  watchLoad: watch,
+}: Plan): number {
+  return (expiry ? 1 : 0) + (queue?.clerks ?? 0) + (watch ? 2 : 0) + (job?.runners.length ?? 0);
 }
 
 /** Whether any client runs beside those whose operations are in the history. */
@@ -91,11 +110,17 @@ export function hasCoordination(plan: Plan): boolean {
 }
 
 /** Returns a short description of each scale load. */
-export function describeScaleLoads({ expiryLoad: expiry, queueLoad: queue, watchLoad: watch }: Plan): string[] {
+export function describeScaleLoads({
+  expiryLoad: expiry,
+  jobLoad: job,
+  queueLoad: queue,
+  watchLoad: watch,
+}: Plan): string[] {
   return [
     expiry && `${countOf(expiry.bursts)} puts with a TTL${expiry.leaderMs === undefined ? "" : ", leaders restart"}`,
     queue && `${queue.waiters.length} waiters for ${queue.permits === 1 ? "a lock" : `${queue.permits} permits`}`,
     watch && `${watch.watches.length} late watches of ${countOf(watch.writes)} writes`,
+    job && `a job on ${job.runners.length} machines with ${job.clockErrors.length} clock errors`,
   ].filter((description) => description !== undefined);
 }
 

@@ -29,6 +29,8 @@ export const RULES = {
   // Of the scale loads.
   ttlEnds: "a TTL runs out in time, although leaders change",
   expiryEntries: "expiries are batched, and proposed once",
+  jobOnce: "no period of a job runs twice",
+  jobBurst: "a wrong clock causes no burst of runs",
   // Of worlds without faults.
   elections: "no election without need",
   slowest: "no operation takes long",

@@ -1,6 +1,13 @@
 import { forkRandom, type Random } from "../../runtime/index.js";
 import { chance, pick } from "./chance.js";
-import { MIN_LEADER_MS, type Burst, type LateWatchPlan, type WaiterPlan, type WritesPlan } from "./plan-scale.js";
+import {
+  MIN_LEADER_MS,
+  type Burst,
+  type ClockError,
+  type LateWatchPlan,
+  type WaiterPlan,
+  type WritesPlan,
+} from "./plan-scale.js";
 import type { Plan } from "./plan.js";
 
 const KB = 1024;
@@ -13,6 +20,7 @@ const SCALE_WORLDS = {
   expiring: addExpiryLoad,
   queued: addQueueLoad,
   watched: addWatchLoad,
+  scheduled: addJobLoad,
 } satisfies Readonly<Record<string, (random: Random, plan: Plan) => Plan>>;
 
 export type ScaleWorldName = keyof typeof SCALE_WORLDS;
@@ -113,4 +121,22 @@ function addWatchLoad(random: Random, plan: Plan): Plan {
   // Small replies make a watch catch up in several pages. The largest revision still fits into one.
   const replies = chance(random, 0.5) && { maxReplyBytes: 8 * KB };
   return { ...plan, kv: { ...plan.kv, historyBytes, ...replies }, watchLoad: { writes, watches } };
+}
+
+const HOUR_MS = 3_600_000;
+
+function addJobLoad(random: Random, plan: Plan): Plan {
+  const { chaosMs } = plan;
+  const periodMs = random.int(200, 600);
+  const clockErrors = Array.from({ length: random.int(1, 2) }, (): ClockError => {
+    const sizeMs = pick(random, [random.int(1, 4 * periodMs), HOUR_MS, 30 * 24 * HOUR_MS]);
+    const atMs = pick(random, [0, random.int(0, chaosMs), random.int(0, chaosMs)]);
+    return { atMs, forMs: random.int(1500, 6000), byMs: chance(random, 0.7) ? sizeMs : -sizeMs };
+  });
+  // The runner with the wrong clock mostly joins first, so that it holds the job.
+  const runners = Array.from({ length: random.int(2, 3) }, (_, i) => ({
+    atMs: i === 0 && chance(random, 0.7) ? 0 : random.int(0, 1500),
+  }));
+  const times = { periodMs, offsetMs: random.int(0, periodMs), ttlMs: random.int(500, 2000) };
+  return { ...plan, jobLoad: { ...times, runners, clockErrors } };
 }

@@ -1,6 +1,6 @@
 import type { Plan } from "../swarm/index.js";
 
-type LoadName = "expiryLoad" | "queueLoad" | "watchLoad";
+type LoadName = "expiryLoad" | "queueLoad" | "watchLoad" | "jobLoad";
 
 /** A list in a scale load from which items can be removed. */
 interface ScaleList {
@@ -26,6 +26,7 @@ export const SCALE_LISTS = [
   listIn("queueLoad", "waiters"),
   listIn("watchLoad", "watches"),
   listIn("watchLoad", "writes"),
+  listIn("jobLoad", "clockErrors"),
 ];
 
 function without(load: LoadName): (plan: Plan) => Plan | null {
@@ -43,6 +44,7 @@ export const SMALLER_LOADS: readonly ((plan: Plan) => Plan | null)[] = [
   without("expiryLoad"),
   without("queueLoad"),
   without("watchLoad"),
+  without("jobLoad"),
   (plan) => {
     const { expiryLoad } = plan;
     return expiryLoad?.leaderMs === undefined ? null : { ...plan, expiryLoad: { bursts: expiryLoad.bursts } };

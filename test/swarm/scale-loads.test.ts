@@ -11,6 +11,7 @@ const WORLDS = [
   ["expiring", "ttlOutlivedLeader", /\d+ puts with a TTL/],
   ["queued", "waiterCancelled", /\d+ waiters for/],
   ["watched", "watchCancelled", /\d+ late watches of \d+ writes/],
+  ["scheduled", "wrongClockRead", /a job on \d machines with \d clock errors/],
 ] as const;
 
 /** Shrinks a plan without running it: a candidate fails if `fails` says so. */
