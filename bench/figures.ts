@@ -39,3 +39,21 @@ export async function rateOf(callers: number, ms: number, call: (caller: number)
   const seconds = (performance.now() - started) / 1000;
   return { perSecond: waits.length / seconds, p50Ms: percentile(waits, 0.5), p99Ms: percentile(waits, 0.99) };
 }
+
+/** Returns the CPU time of this process since its start, in microseconds. */
+export function ownCpuMicros(): number {
+  const { user, system } = process.cpuUsage();
+  return user + system;
+}
+
+/** Rounds to an integer with thousands separators. */
+export const grouped = (value: number): string => Math.round(value).toLocaleString("en");
+
+/** Formats a Markdown table. The first row is its header. */
+export function markdownTable(rows: readonly (readonly string[])[]): string {
+  const [header = [], ...body] = rows;
+  const widths = header.map((_, i) => Math.max(3, ...rows.map((row) => row[i]?.length ?? 0)));
+  const line = (row: readonly string[]): string =>
+    `| ${widths.map((width, i) => (row[i] ?? "").padEnd(width)).join(" | ")} |`;
+  return [header, widths.map((width) => "-".repeat(width)), ...body].map(line).join("\n");
+}

@@ -1,5 +1,5 @@
-import { table } from "../cli/table.js";
 import type { GroupStatus, KvClient, NodeStatus } from "../server/index.js";
+import { markdownTable } from "./figures.js";
 import type { Answers, Question } from "./probe.js";
 import { isLeader, type Nodes } from "./nodes.js";
 
@@ -19,7 +19,7 @@ export function finding(what: string, found: string, goal = "", holds: boolean |
 export function findingsTable(findings: readonly Finding[]): string {
   const words = (holds: boolean | null): string => (holds === null ? "" : holds ? "yes" : "NO");
   const rows = findings.map(({ what, found, goal, holds }) => [what, found, goal, words(holds)]);
-  return table([["what", "measured", "goal", "holds"], ...rows]);
+  return markdownTable([["what", "measured", "goal", "holds"], ...rows]);
 }
 
 export const MB = 1e6;

@@ -3,13 +3,26 @@
  * when it is asked. Answers go over the channel to the process that has started the node.
  */
 import { readFileSync } from "node:fs";
+import { PerformanceObserver, type PerformanceEntry } from "node:perf_hooks";
 
-export type Question = "pause" | "memory";
+import { ownCpuMicros } from "./figures.js";
+
+export type Question = "pause" | "memory" | "cpu";
 
 /** The longest pause since the last question, in milliseconds. */
 export interface Pause {
   readonly ms: number;
   /** The longest without the time in which other processes had all cores: what the node itself did in one go. */
+  readonly ownMs: number;
+  /** The longest pause with neither that time nor garbage collection. */
+  readonly withoutGcMs: number;
+}
+
+/** An interval in which the timer of the probe was overdue. */
+interface Gap {
+  readonly from: number;
+  readonly to: number;
+  readonly ms: number;
   readonly ownMs: number;
 }
 
@@ -24,6 +37,8 @@ export interface Answers {
   readonly pause: Pause;
   /** After a collection. */
   readonly memory: Memory;
+  /** The CPU time of all threads since the start, in microseconds. */
+  readonly cpu: number;
 }
 
 const TICK_MS = 5;
@@ -31,7 +46,11 @@ const TICK_MS = 5;
 const COLLECTIONS = 3;
 const REST_MS = 300;
 
-let longest: Pause = { ms: 0, ownMs: 0 };
+/** Shorter delays are the jitter of the timer. */
+const MIN_GAP_MS = 1;
+
+const gaps: Gap[] = [];
+const collections: PerformanceEntry[] = [];
 
 /** How long this thread has waited for a core; 0 where the system does not say. */
 function waitedMs(): number {
@@ -50,20 +69,36 @@ function watchPauses(): void {
     const waitedNow = waitedMs();
     const ms = Math.max(0, now - last - TICK_MS);
     const ownMs = Math.max(0, ms - (waitedNow - waited));
-    longest = { ms: Math.max(longest.ms, ms), ownMs: Math.max(longest.ownMs, ownMs) };
+    if (ms >= MIN_GAP_MS) gaps.push({ from: last, to: now, ms, ownMs });
     last = now;
     waited = waitedNow;
   }, TICK_MS);
   timer.unref();
+  new PerformanceObserver((list) => collections.push(...list.getEntries())).observe({ entryTypes: ["gc"] });
 }
 
-function takePause(): Pause {
-  const pause = longest;
-  longest = { ms: 0, ownMs: 0 };
+async function takePause(): Promise<Pause> {
+  // The timer must see a pause that has just ended, and Node reports a collection two iterations of the event loop late.
+  const until = performance.now();
+  for (let i = 0; i < 3; i++) await new Promise((resolve) => setTimeout(resolve, TICK_MS));
+  const pause = { ms: 0, ownMs: 0, withoutGcMs: 0 };
+  for (const { from, to, ms, ownMs } of gaps.splice(0, gaps.findLastIndex((gap) => gap.from < until) + 1)) {
+    let gcMs = 0;
+    while ((collections[0]?.startTime ?? Infinity) < to) {
+      const { startTime, duration } = collections.shift() as PerformanceEntry;
+      if (startTime >= from) gcMs += duration;
+    }
+    pause.ms = Math.max(pause.ms, ms);
+    pause.ownMs = Math.max(pause.ownMs, ownMs);
+    // A collection waits for a core too. Scaling avoids subtracting that time twice.
+    pause.withoutGcMs = Math.max(pause.withoutGcMs, ownMs * (1 - gcMs / ms));
+  }
   return pause;
 }
 
 async function measureMemory(): Promise<Memory> {
+  // The records of the probe are not the node's memory.
+  gaps.length = collections.length = 0;
   for (let i = 0; i < COLLECTIONS; i++) {
     (globalThis as { gc?: () => void }).gc?.();
     await new Promise((resolve) => setTimeout(resolve, REST_MS));
@@ -76,7 +111,8 @@ async function measureMemory(): Promise<Memory> {
 if (process.send !== undefined) {
   watchPauses();
   process.on("message", (question: Question) => {
-    if (question === "pause") process.send?.({ pause: takePause() });
+    if (question === "pause") void takePause().then((pause) => process.send?.({ pause }));
+    else if (question === "cpu") process.send?.({ cpu: ownCpuMicros() });
     else if (question === "memory") void measureMemory().then((memory) => process.send?.({ memory }));
   });
 }

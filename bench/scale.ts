@@ -1,0 +1,133 @@
+/**
+ * Shows whether the cost of an operation depends on how much else the store holds. Each load runs on three real nodes at a usual size
+ * and at ten times that. The tables give the CPU time per operation, the longest pause, and the speed of mass expiry. See --help.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+
+import { ENGINE_NAMES } from "../server/settings.js";
+import { grouped, markdownTable } from "./figures.js";
+import { ask } from "./goals.js";
+import { Meter, type Cost } from "./meter.js";
+import { isLeader, Nodes, serving } from "./nodes.js";
+import { SCALE_LOADS, type LoadContext, type ScaleLoad } from "./scale-loads.js";
+import { watchHost } from "./sides.js";
+
+const PROGRAM = fileURLToPath(new URL("../cli/main.js", import.meta.url));
+const PROBE = new URL("./probe.js", import.meta.url).href;
+const NODES = 3;
+const CLERKS = 64;
+const GROWTH = 10;
+const MIN_SIZE = 10;
+const MAX_RATIO = 1.5;
+const MAX_PAUSE_MS = 50;
+
+const HELP = `npm run bench:scale -- [options]
+
+  --parts ${Object.keys(SCALE_LOADS).join()}   which loads; ttl includes mass expiry
+  --engine raft       or paxos
+  --scale 1           multiplies all sizes
+  --seconds 1         measured for each steady load, after a quarter of that to warm up
+  --timeout 240       seconds after which a part fails
+  --dir build/bench   where the data are, on a disk; removed afterwards
+`;
+
+const { values: options } = parseArgs({
+  options: {
+    parts: { type: "string", default: Object.keys(SCALE_LOADS).join() },
+    engine: { type: "string", default: "raft" },
+    scale: { type: "string", default: "1" },
+    seconds: { type: "string", default: "1" },
+    timeout: { type: "string", default: "240" },
+    dir: { type: "string", default: "build/bench" },
+    help: { type: "boolean", default: false },
+  },
+});
+
+function positive(name: "scale" | "seconds" | "timeout"): number {
+  const value = Number(options[name]);
+  if (value > 0 && Number.isFinite(value)) return value;
+  throw new Error(`--${name} must be a positive number, got "${options[name]}"`);
+}
+
+const costRows = [["size", "operation", "nodes, CPU µs", "ratio", "client, CPU µs", "ratio", "longest pause, ms"]];
+const expiryRows = [
+  ["keys due together", "keys a second", "elections", "puts of another client", "its longest call, ms"],
+];
+const misses: string[] = [];
+
+async function measure(load: ScaleLoad, engine: (typeof ENGINE_NAMES)[number]): Promise<void> {
+  const usual = Math.max(MIN_SIZE, Math.round(load.usualSize * positive("scale")));
+  const ms = positive("seconds") * 1000;
+  const settings = serving({ ...load.settings, engine });
+  await using nodes = await Nodes.prepare(PROGRAM, options.dir, NODES, settings, ["--import", PROBE]);
+  await nodes.startAll();
+  await using client = nodes.connect();
+  await nodes.until(client, isLeader);
+  const clerks = Array.from({ length: CLERKS }, () => client.makeClerk());
+  const timeout = sleep(positive("timeout") * 1000, undefined, { ref: false }).then(() => {
+    throw new Error(`no result after ${options.timeout} s; lower --scale or raise --timeout`);
+  });
+  const run = async (size: number, isWarmUp = false): Promise<ReadonlyMap<string, Cost>> => {
+    const meter = new Meter(nodes, isWarmUp ? ms / 2 : ms);
+    const onExpiry: LoadContext["onExpiry"] = ({ perSecond, elections, puts, maxMs }) => {
+      if (!isWarmUp) expiryRows.push([size, perSecond, elections, puts, maxMs].map(grouped));
+    };
+    await Promise.race([load.run({ nodes, client, clerks, meter, onExpiry }, size), timeout]);
+    return meter.costs;
+  };
+  // Without this run V8 would compile during the usual size, and the ratios would look better than they are.
+  await run(usual, true);
+  await Promise.all(nodes.ids.map((id) => ask(nodes, id, "pause")));
+  addRows(load.unit, usual, await run(usual), await run(usual * GROWTH));
+}
+
+function addRows(unit: string, size: number, usual: ReadonlyMap<string, Cost>, large: ReadonlyMap<string, Cost>): void {
+  let label = `${grouped(size)} / ${grouped(size * GROWTH)} ${unit}`;
+  const micros = (value: number): string => (value < 10 ? value.toFixed(value < 1 ? 2 : 1) : grouped(value));
+  for (const [operation, before] of usual) {
+    const after = large.get(operation) as Cost;
+    const fields = ["nodeMicros", "clientMicros"] as const;
+    const cells = fields.flatMap((field) => [
+      `${micros(before[field])} / ${micros(after[field])}`,
+      (after[field] / before[field]).toFixed(2),
+    ]);
+    costRows.push([label, operation, ...cells, `${grouped(before.pauseMs)} / ${grouped(after.pauseMs)}`]);
+    label = "";
+    const isCostly = fields.some((field) => after[field] > MAX_RATIO * before[field]);
+    if (isCostly) misses.push(`${unit}, ${operation}: a ratio is above ${MAX_RATIO}`);
+    if (Math.max(before.pauseMs, after.pauseMs) > MAX_PAUSE_MS) {
+      misses.push(`${unit}, ${operation}: a pause is above ${MAX_PAUSE_MS} ms`);
+    }
+  }
+}
+
+async function main(): Promise<void> {
+  const engine = ENGINE_NAMES.find((name) => name === options.engine);
+  if (engine === undefined) throw new Error(`there is no engine "${options.engine}"; see --help`);
+  const names = options.parts.split(",");
+  const unknown = names.find((name) => !Object.hasOwn(SCALE_LOADS, name));
+  if (unknown !== undefined) throw new Error(`there is no part "${unknown}"; see --help`);
+  for (const name of ["scale", "seconds", "timeout"] as const) positive(name);
+  const describeHost = watchHost();
+  for (const name of names) {
+    const begun = performance.now();
+    // A part that fails does not take the figures of the others with it.
+    await measure(SCALE_LOADS[name] as ScaleLoad, engine).catch((error: unknown) => {
+      misses.push(`${name} failed: ${String(error)}`);
+      process.exitCode = 1;
+    });
+    console.error(`${name}: ${grouped((performance.now() - begun) / 1000)} s`);
+  }
+  for (const rows of [costRows, expiryRows]) if (rows.length > 1) console.log(`${markdownTable(rows)}\n`);
+  console.log([...misses, `${engine}; ${describeHost()}`].join("\n"));
+}
+
+for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
+if (options.help) console.log(HELP);
+else {
+  await main();
+  // The calls of a part that has failed may still be waiting.
+  process.exit();
+}
