@@ -7,14 +7,16 @@ import { keyOf } from "../cli/load.js";
 import type { Clerk } from "../kvraft/index.js";
 import type { KvClient } from "../server/index.js";
 import { compileGo, EtcdCluster } from "./etcd/cluster.js";
-import { rateOf, type Rate } from "./figures.js";
-import { cpuMsOf } from "./nodes.js";
+import { awaitExpiry, putDueTogether, type Expiry } from "./expiry.js";
+import { ownCpuMicros, percentile, rateOf, type Rate } from "./figures.js";
+import { countElections } from "./goals.js";
+import { LockQueue, Watchers, type Latencies } from "./waiters.js";
 
 export interface SideLoad {
-  readonly mix: "put" | "get" | keyof typeof RECIPES;
-  /** Each makes a call, waits for its answer, and makes the next one. */
+  readonly mix: "put" | "get" | keyof typeof RECIPES | "fan-out" | "lock-queue";
+  /** Each makes a call, waits for its answer, and makes the next one. For the last two mixes they are watchers and waiters. */
   readonly clients: number;
-  /** To each node; the clients share them. */
+  /** The clients share this many connections to the leader. */
   readonly connections: number;
 }
 
@@ -29,6 +31,8 @@ export interface SideFigures {
 export interface Side extends AsyncDisposable {
   readonly name: string;
   measure(load: SideLoad, seconds: number): Promise<SideFigures>;
+  /** Lets keys fall due together. Only etcd uses `keysPerLease`: in kvraft each key has a TTL of its own. */
+  expire(keys: number, keysPerLease: number): Promise<Expiry>;
 }
 
 const NODES = 3;
@@ -98,22 +102,40 @@ export async function kvraftSide(name: string, build: string, folder: string, de
   await fillKeys(firstClerks, plan);
   /** By their count: they stay, so that each load finds them warm. */
   const connected = new Map<number, readonly KvClient[]>([[1, [first]]]);
+  const cpuMicrosSoFar = (): number => (nodes.cpuMs()?.reduce((sum, ms) => sum + ms) ?? NaN) * 1000 + ownCpuMicros();
+  const afterWarmUp = async (run: (ms: number) => Promise<Latencies>, seconds: number): Promise<SideFigures> => {
+    await run(seconds * WARM_UP * 1000);
+    const before = cpuMicrosSoFar();
+    const { waits, ms } = await run(seconds * 1000);
+    const cpuMicros = (cpuMicrosSoFar() - before) / waits.length;
+    return { perSecond: (waits.length * 1000) / ms, p99Ms: percentile(waits, 0.99), cpuMicros };
+  };
   return {
     name,
+    async expire(keys) {
+      const dueAt = await putDueTogether(firstClerks, keys);
+      const { result, elections } = await countElections(nodes, first, () => awaitExpiry(first.clerk, keys, dueAt));
+      return { ...result, elections };
+    },
     async measure({ mix, clients, connections: count }, seconds) {
+      if (mix === "fan-out") {
+        await using watchers = await Watchers.open(first.clerk, clients, () => "fan-out");
+        return await afterWarmUp((ms) => watchers.putFor(ms, ["fan-out"], 1, VALUE), seconds);
+      }
+      if (mix === "lock-queue") {
+        await using queue = await LockQueue.open(first, clients);
+        return await afterWarmUp((ms) => queue.handOverFor(ms), seconds);
+      }
       const connections = connected.get(count) ?? Array.from({ length: count }, () => nodes.connect());
       connected.set(count, connections);
       const clerks = Array.from({ length: clients }, (_, i) => (connections[i % count] as KvClient).makeClerk());
-      const nodesBefore = nodes.cpuMs();
-      const before = process.cpuUsage();
+      const before = cpuMicrosSoFar();
       const warmUpSeconds = seconds * WARM_UP;
       const { perSecond, p99Ms } =
         mix === "put" || mix === "get"
           ? await runLoad(clerks, { ...plan, mix, seconds, warmUpSeconds }, realRuntime())
           : await runRecipe(clerks, mix, seconds);
-      const { user, system } = process.cpuUsage(before);
-      const ofNodes = nodes.cpuMs()?.reduce((sum, ms, i) => sum + ms - (nodesBefore?.[i] ?? 0), 0) ?? NaN;
-      const cpuMicros = (ofNodes * 1000 + user + system) / (perSecond * (seconds + warmUpSeconds));
+      const cpuMicros = (cpuMicrosSoFar() - before) / (perSecond * (seconds + warmUpSeconds));
       await Promise.all(clerks.map((clerk) => clerk.close()));
       return { perSecond, p99Ms, cpuMicros };
     },
@@ -126,17 +148,16 @@ export async function kvraftSide(name: string, build: string, folder: string, de
 
 /** Three etcd processes, under the load program of etcd/load.go. */
 export async function etcdSide(folder: string): Promise<Side> {
-  const etcd = await EtcdCluster.start(folder, await compileGo("bench/etcd/load.go", folder));
+  const program = await compileGo("bench/etcd/load.go", folder, ["bench/etcd/coordination.go"]);
+  const etcd = await EtcdCluster.start(folder, program);
+  const shared = { clients: 256, connections: 1 };
   // Random puts, until nearly every key is there.
-  for (let puts = 0; puts < 4 * PLAN.keys;) puts += (await etcd.measure("put", 256, 1)).perSecond;
+  for (let puts = 0; puts < 4 * PLAN.keys;)
+    puts += (await etcd.measure({ ...shared, part: "put", seconds: 1 })).perSecond;
   return {
     name: "etcd",
-    async measure({ mix, clients, connections }, seconds) {
-      const before = cpuMsOf(etcd.pids);
-      const { perSecond, p99Ms, cpuMicros } = await etcd.measure(mix, clients, seconds, connections);
-      const spentMs = (cpuMsOf(etcd.pids) ?? NaN) - (before ?? NaN);
-      return { perSecond, p99Ms, cpuMicros: cpuMicros + (spentMs * 1000) / (perSecond * seconds * (1 + WARM_UP)) };
-    },
+    measure: ({ mix, clients, connections }, seconds) => etcd.measure({ part: mix, clients, connections, seconds }),
+    expire: (keys, keysPerLease) => etcd.measure({ ...shared, part: "expiry", keys, keysPerLease }),
     [Symbol.asyncDispose]: () => etcd[Symbol.asyncDispose](),
   };
 }

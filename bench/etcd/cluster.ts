@@ -1,10 +1,12 @@
-import { execFile, spawn, type ChildProcess } from "node:child_process";
+import { execFile, spawn, type ChildProcess, type ChildProcessByStdio } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { basename, join } from "node:path";
+import { basename, join, resolve } from "node:path";
+import { createInterface } from "node:readline";
+import type { Readable, Writable } from "node:stream";
 import { promisify } from "node:util";
 
-import { freePorts } from "../nodes.js";
+import { cpuMsOf, freePorts } from "../nodes.js";
 
 const run = promisify(execFile);
 /** Debian's golang-etcd-server-dev puts etcd's client and all that it needs here. */
@@ -20,32 +22,47 @@ export async function hasEtcd(): Promise<boolean> {
   );
 }
 
-/** Compiles a program of this folder, which imports parts of etcd, into `folder`, where it stays. */
-export async function compileGo(source: string, folder: string): Promise<string> {
-  const program = join(process.cwd(), folder, `etcd-${basename(source, ".go")}`);
+/** Compiles a program of this folder, which imports parts of etcd, into `folder`, where it stays. `more` are its other files. */
+export async function compileGo(source: string, folder: string, more: readonly string[] = []): Promise<string> {
+  const program = resolve(folder, `etcd-${basename(source, ".go")}`);
   const env = { ...process.env, GO111MODULE: "off", GOPATH: DEBIAN_SOURCES };
-  await run("go", ["build", "-o", program, source], { env });
+  await run("go", ["build", "-o", program, source, ...more], { env });
   return program;
+}
+
+/** A request to load.go, which describes the fields. */
+export interface EtcdLoad {
+  readonly part: string;
+  readonly clients: number;
+  readonly connections: number;
+  readonly seconds?: number;
+  readonly keys?: number;
+  readonly keysPerLease?: number;
 }
 
 export interface EtcdFigures {
   readonly perSecond: number;
   readonly p99Ms: number;
+  readonly maxMs: number;
+  /** The CPU time of all nodes and the load program for one operation. */
   readonly cpuMicros: number;
+  readonly elections: number;
 }
 
-/** Three etcd processes on loopback, with the load program of this folder. */
+/** Three etcd processes on loopback, and the load program of this folder, which runs as long as they do. */
 export class EtcdCluster {
   readonly #root: string;
-  readonly #load: string;
-  readonly #endpoints: string;
+  readonly #load: ChildProcessByStdio<Writable, Readable, null>;
+  readonly #lines: AsyncIterator<string>;
   readonly #processes: readonly ChildProcess[];
 
-  private constructor(root: string, load: string, endpoints: string, processes: readonly ChildProcess[]) {
+  private constructor(root: string, load: string, endpoints: string, nodes: readonly ChildProcess[]) {
     this.#root = root;
-    this.#load = load;
-    this.#endpoints = endpoints;
-    this.#processes = processes;
+    this.#load = spawn(load, [endpoints], { stdio: ["pipe", "pipe", "inherit"] });
+    // If the program has ended, #nextLine reports that.
+    this.#load.stdin.on("error", () => {});
+    this.#lines = createInterface({ input: this.#load.stdout })[Symbol.asyncIterator]();
+    this.#processes = [this.#load, ...nodes];
     process.once("exit", this.#onExit);
   }
 
@@ -68,16 +85,23 @@ export class EtcdCluster {
     return new EtcdCluster(root, load, names.map((_, i) => url(i)).join(), processes);
   }
 
-  get pids(): readonly number[] {
-    return this.#processes.map(({ pid }) => pid as number);
+  /** Runs one load. Its setup and cleanup do not count towards the CPU time. */
+  async measure(load: EtcdLoad): Promise<EtcdFigures> {
+    const cpuMs = (): number => cpuMsOf(this.#processes.map(({ pid }) => pid as number)) ?? NaN;
+    this.#load.stdin.write(`${JSON.stringify(load)}\n`);
+    await this.#nextLine();
+    const before = cpuMs();
+    await this.#nextLine();
+    const spentMs = cpuMs() - before;
+    type Reply = Omit<EtcdFigures, "cpuMicros"> & { readonly operations: number };
+    const { operations, ...figures } = JSON.parse(await this.#nextLine()) as Reply;
+    return { ...figures, cpuMicros: (spentMs * 1000) / operations };
   }
 
-  /** `connections`: to each node, shared by the clients. `cpuMicros`: of the load itself. */
-  async measure(part: string, clients: number, seconds: number, connections = 1): Promise<EtcdFigures> {
-    const args = [part, clients, connections, seconds].map(String);
-    const { stdout } = await run(this.#load, [this.#endpoints, ...args]);
-    const [perSecond, p99Ms, cpuMicros] = stdout.split(" ").map(Number) as [number, number, number];
-    return { perSecond, p99Ms, cpuMicros };
+  async #nextLine(): Promise<string> {
+    const line = await this.#lines.next();
+    if (line.done === true) throw new Error("etcd's load program has ended; its message is above");
+    return line.value;
   }
 
   readonly #onExit = (): void => {
@@ -87,8 +111,9 @@ export class EtcdCluster {
 
   async [Symbol.asyncDispose](): Promise<void> {
     process.off("exit", this.#onExit);
-    const ended = this.#processes.map((each) => once(each, "exit"));
-    for (const each of this.#processes) each.kill("SIGKILL");
+    const running = this.#processes.filter(({ exitCode, signalCode }) => exitCode === null && signalCode === null);
+    const ended = running.map((each) => once(each, "exit"));
+    for (const each of running) each.kill("SIGKILL");
     await Promise.all(ended);
     rmSync(this.#root, { recursive: true, force: true });
   }

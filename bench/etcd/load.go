@@ -1,19 +1,21 @@
 // The load on etcd, written in Go because a client in Node would be its bottleneck.
-// Usage: load ENDPOINTS PART CLIENTS CONNECTIONS SECONDS, with so many connections to each node.
-// Prints operations a second, the 99th percentile of their latency in ms, and the load's own processor time for one in µs.
+//
+// Usage: load ENDPOINTS. The program reads one request in JSON from each line of its input. For each it prints "begin" and "end"
+// around the measured work, and then the figures in JSON. Like kvraft's client it talks to the leader only, and it keeps its
+// connections and sessions from one request to the next.
 package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
 	"log"
 	"math/rand"
 	"os"
 	"sort"
-	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
@@ -25,7 +27,65 @@ const (
 	keys       = 10_000
 	valueBytes = 256
 	warmUp     = 4 // One part in so many of the measured time comes before it.
+	timeout    = 5 * time.Minute
 )
+
+type request struct {
+	Part        string
+	Clients     int
+	Connections int // The clients share this many connections to the leader.
+	Seconds     float64
+	// Only the part "expiry" uses these two.
+	Keys, KeysPerLease int
+}
+
+type figures struct {
+	PerSecond  float64 `json:"perSecond"`
+	P99Ms      float64 `json:"p99Ms"`
+	MaxMs      float64 `json:"maxMs"`
+	Operations int     `json:"operations"` // This counts all operations between "begin" and "end".
+	Elections  uint64  `json:"elections"`
+}
+
+type connection struct {
+	*clientv3.Client
+	sessions map[int]*concurrency.Session
+}
+
+// Returns the session of client i, which has etcd's default TTL of 60 s.
+func (c *connection) session(i int) *concurrency.Session {
+	if c.sessions[i] == nil {
+		session, err := concurrency.NewSession(c.Client)
+		must(err)
+		c.sessions[i] = session
+	}
+	return c.sessions[i]
+}
+
+// A pool holds the open connections to each endpoint.
+type pool map[string][]*connection
+
+func (p pool) connect(endpoint string, count int) []*connection {
+	for len(p[endpoint]) < count {
+		client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
+		must(err)
+		p[endpoint] = append(p[endpoint], &connection{client, map[int]*concurrency.Session{}})
+	}
+	return p[endpoint][:count]
+}
+
+// Waits until one of the endpoints leads, and returns it with its term.
+func (p pool) leader(ctx context.Context, endpoints []string) (string, uint64) {
+	for ; ; time.Sleep(50 * time.Millisecond) {
+		for _, endpoint := range endpoints {
+			status, err := p.connect(endpoint, 1)[0].Status(ctx, endpoint)
+			must(ctx.Err())
+			if err == nil && status.Leader == status.Header.MemberId {
+				return endpoint, status.RaftTerm
+			}
+		}
+	}
+}
 
 var value = strings.Repeat("v", valueBytes)
 
@@ -34,8 +94,9 @@ func key(random *rand.Rand) string {
 }
 
 // Returns what client i does again and again.
-func operation(client *clientv3.Client, part string, i int) func(context.Context) error {
-	random := rand.New(rand.NewSource(int64(i)))
+func operation(c *connection, part string, i int) func(context.Context) error {
+	client := c.Client
+	random := rand.New(rand.NewSource(rand.Int63()))
 	switch part {
 	case "put":
 		return func(ctx context.Context) error {
@@ -49,10 +110,7 @@ func operation(client *clientv3.Client, part string, i int) func(context.Context
 		}
 	case "lock":
 		// A session has one lease for all locks of its client.
-		session, err := concurrency.NewSession(client)
-		if err != nil {
-			log.Fatal(err)
-		}
+		session := c.session(i)
 		return func(ctx context.Context) error {
 			mutex := concurrency.NewMutex(session, fmt.Sprintf("lock%d", i))
 			if err := mutex.Lock(ctx); err != nil {
@@ -84,81 +142,104 @@ func operation(client *clientv3.Client, part string, i int) func(context.Context
 	return nil
 }
 
-// Processor time of this process so far.
-func spent() time.Duration {
-	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+// Each client makes a call, waits for its reply, and makes the next one.
+func calls(ctx context.Context, connections []*connection, r request) figures {
+	operations := make([]func(context.Context) error, r.Clients)
+	for i := range operations {
+		operations[i] = operation(connections[i%len(connections)], r.Part, i)
+	}
+	// Each client has its own slot, so that they share nothing.
+	waits := make([][]time.Duration, r.Clients)
+	counts := make([]int, r.Clients)
+	fmt.Println("begin")
+	from := time.Now().Add(r.duration() / warmUp)
+	until := from.Add(r.duration())
+	inParallel(r.Clients, func(i int) {
+		for begun := time.Now(); begun.Before(until); counts[i]++ {
+			must(operations[i](ctx))
+			ended := time.Now()
+			// A call counts even if it began in the warm-up. Otherwise long latencies would lower the rate.
+			if ended.After(from) && ended.Before(until) {
+				waits[i] = append(waits[i], ended.Sub(begun))
+			}
+			begun = ended
+		}
+	})
+	fmt.Println("end")
+	var all []time.Duration
+	count := 0
+	for i := range waits {
+		all = append(all, waits[i]...)
+		count += counts[i]
+	}
+	return summarize(all, len(all), r.duration(), count)
+}
+
+func (r request) duration() time.Duration {
+	return time.Duration(r.Seconds * float64(time.Second))
+}
+
+// The rate is `done` operations in the time `took`.
+func summarize(waits []time.Duration, done int, took time.Duration, operations int) figures {
+	if len(waits) == 0 {
+		log.Fatal("no operation ended in the measured time; raise --seconds")
+	}
+	sort.Slice(waits, func(i, j int) bool { return waits[i] < waits[j] })
+	return figures{
+		PerSecond:  float64(done) / took.Seconds(),
+		P99Ms:      waits[len(waits)*99/100].Seconds() * 1000,
+		MaxMs:      waits[len(waits)-1].Seconds() * 1000,
+		Operations: operations,
+	}
+}
+
+func inParallel(count int, work func(i int)) {
+	var group sync.WaitGroup
+	group.Add(count)
+	for i := 0; i < count; i++ {
+		go func(i int) {
+			defer group.Done()
+			work(i)
+		}(i)
+	}
+	group.Wait()
+}
+
+func must(err error) {
+	if err != nil {
 		log.Fatal(err)
 	}
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 func main() {
 	log.SetFlags(0)
-	if len(os.Args) != 6 {
-		log.Fatal("usage: load ENDPOINTS PART CLIENTS CONNECTIONS SECONDS")
+	if len(os.Args) != 2 {
+		log.Fatal("usage: load ENDPOINTS")
 	}
-	clients, _ := strconv.Atoi(os.Args[3])
-	connectionCount, _ := strconv.Atoi(os.Args[4])
-	connections := make([]*clientv3.Client, connectionCount)
-	seconds, _ := strconv.ParseFloat(os.Args[5], 64)
-	for i := range connections {
-		client, err := clientv3.New(clientv3.Config{
-			Endpoints:   strings.Split(os.Args[1], ","),
-			DialTimeout: 10 * time.Second,
-		})
-		if err != nil {
-			log.Fatal(err)
+	endpoints := strings.Split(os.Args[1], ",")
+	open := pool{}
+	for input := json.NewDecoder(os.Stdin); ; {
+		var r request
+		err := input.Decode(&r)
+		if err == io.EOF {
+			return
 		}
-		defer client.Close()
-		connections[i] = client
+		must(err)
+		run := calls
+		switch r.Part {
+		case "fan-out":
+			run = fanOut
+		case "lock-queue":
+			run = lockQueue
+		case "expiry":
+			run = expiry
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), timeout+2*r.duration())
+		leader, termBefore := open.leader(ctx, endpoints)
+		result := run(ctx, open.connect(leader, r.Connections), r)
+		_, term := open.leader(ctx, endpoints)
+		result.Elections = term - termBefore
+		cancel()
+		must(json.NewEncoder(os.Stdout).Encode(result))
 	}
-	// A fresh cluster may need longer for its election than the whole measurement lasts.
-	starting, started := context.WithTimeout(context.Background(), 30*time.Second)
-	if _, err := connections[0].Get(starting, "leader"); err != nil {
-		log.Fatal(err)
-	}
-	started()
-	operations := make([]func(context.Context) error, clients)
-	for i := range operations {
-		operations[i] = operation(connections[i%len(connections)], os.Args[2], i)
-	}
-	measured := time.Duration(seconds * float64(time.Second))
-	from := time.Now().Add(measured / warmUp)
-	until := from.Add(measured)
-	ctx, cancel := context.WithDeadline(context.Background(), until.Add(30*time.Second))
-	defer cancel()
-	before := spent()
-	// By client, so that they share nothing.
-	waits := make([][]time.Duration, clients)
-	all := make([]int, clients)
-	var group sync.WaitGroup
-	for i, operate := range operations {
-		group.Add(1)
-		go func(i int, operate func(context.Context) error) {
-			defer group.Done()
-			for begun := time.Now(); begun.Before(until); all[i]++ {
-				if err := operate(ctx); err != nil {
-					log.Fatal(err)
-				}
-				ended := time.Now()
-				if begun.After(from) && ended.Before(until) {
-					waits[i] = append(waits[i], ended.Sub(begun))
-				}
-				begun = ended
-			}
-		}(i, operate)
-	}
-	group.Wait()
-	cpu := spent() - before
-	var sorted []time.Duration
-	count := 0
-	for i := range waits {
-		sorted = append(sorted, waits[i]...)
-		count += all[i]
-	}
-	sort.Slice(sorted, func(i, j int) bool { return sorted[i] < sorted[j] })
-	p99 := sorted[len(sorted)*99/100]
-	micros := float64(cpu.Microseconds()) / float64(count)
-	fmt.Printf("%.1f %.3f %.2f\n", float64(len(sorted))/seconds, float64(p99.Microseconds())/1000, micros)
 }
