@@ -5,4 +5,4 @@ export type { RemoteErrorCode } from "./errors.js";
 export { Network } from "./network.js";
 export { carryOut, checkMethod, encodeRequest, serve, type Services } from "./serve.js";
 export { makeService, Server } from "./server.js";
-export type { Caller, ClientEnd, Handler, Service } from "./types.js";
+export type { Caller, CallHint, ClientEnd, Handler, LongPoll, Service } from "./types.js";

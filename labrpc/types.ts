@@ -1,3 +1,14 @@
+/** A call that the server may hold for long. An end may queue it, so that it cannot starve other calls. */
+export interface LongPoll {
+  /** True once the caller has stopped waiting. The end then need not send it. */
+  readonly isCancelled: boolean;
+  /** Called when the call enters and leaves the end's queue. The time in between says nothing about the server. */
+  setQueued(isQueued: boolean): void;
+}
+
+/** Tells an end how to schedule a call, which it may ignore. An "urgent" call is small, and should overtake a backlog. */
+export type CallHint = "urgent" | LongPoll;
+
 /** One caller's channel to one server. */
 export interface ClientEnd {
   /**
@@ -5,7 +16,7 @@ export interface ClientEnd {
    * as false): the call may or may not have been carried out.
    * @throws RemoteError where service or method do not exist or the handler threw; EncodeError where `args` cannot be carried.
    */
-  call<Reply = unknown>(method: string, args: unknown): Promise<Reply | null>;
+  call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null>;
   /** Offered over a real network: who is there, and why calls get no answer now, where that is known. For errors. */
   about?(): { readonly name: string; readonly trouble: string | null };
 }
@@ -23,6 +34,8 @@ export interface Caller {
    * that are worked on.
    */
   readonly onRest?: () => void;
+  /** Returns false if the caller's budget for long polls is used up. The handler should then refuse instead of waiting. */
+  readonly canLongPoll?: () => boolean;
 }
 
 /**

@@ -2,7 +2,7 @@
 // A group is a prefix of the method name, as on a node (see group-routes.ts).
 
 import { InvalidArgumentError, type CallOptions } from "../runtime/index.js";
-import type { Server } from "../labrpc/index.js";
+import type { CallHint, Server } from "../labrpc/index.js";
 import * as transport from "../transport/index.js";
 import { groupServices, type Offering } from "./group-routes.js";
 
@@ -78,9 +78,9 @@ class SharedEnd implements TcpEnd {
     this.#group = group;
   }
 
-  call<Reply = unknown>(method: string, args: unknown): Promise<Reply | null> {
+  call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null> {
     if (!this.#open.has(this)) return Promise.resolve(null);
-    return this.#inner.call(this.#group === undefined ? method : `${this.#group}/${method}`, args);
+    return this.#inner.call(this.#group === undefined ? method : `${this.#group}/${method}`, args, hint);
   }
 
   forGroup(group: string): TcpEnd {

@@ -10,7 +10,7 @@ export function groupEnd(node: TcpEnd, group: string): ClientEnd {
   /** Full names by method, built once. */
   const names = new Map<string, string>();
   const nameOf = (method: string): string => getOrMake(names, method, () => `${group}/${method}`);
-  return { call: (method, args) => node.call(nameOf(method), args), about: () => node.about() };
+  return { call: (method, args, hint) => node.call(nameOf(method), args, hint), about: () => node.about() };
 }
 
 /** Quoted of the name of a group that there is not. */

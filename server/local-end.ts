@@ -1,5 +1,5 @@
 import { decode, encode } from "../runtime/index.js";
-import { RemoteError, type ClientEnd, type Server } from "../labrpc/index.js";
+import { RemoteError, type CallHint, type ClientEnd, type Server } from "../labrpc/index.js";
 import { StoppedError } from "../service/index.js";
 import { RefusedError, type TcpEnd } from "../transport/index.js";
 
@@ -37,15 +37,18 @@ export function unlessHopeless(end: ClientEnd, hopeless: () => Error | null): Cl
     if (reason !== null) throw reason;
     return reply;
   };
-  return { ...end, call: <Reply>(method: string, args: unknown) => end.call<Reply>(method, args).then(check) };
+  return {
+    ...end,
+    call: <Reply>(method: string, args: unknown, hint?: CallHint) => end.call<Reply>(method, args, hint).then(check),
+  };
 }
 
 /** An end for a client that goes with its owner: after that its calls fail, instead of being tried again for ever. */
 export function untilClosed(end: ClientEnd, owner: { readonly name: string; readonly isClosed: boolean }): ClientEnd {
   return {
     ...end,
-    call: (method, args) => {
-      if (!owner.isClosed) return end.call(method, args);
+    call: (method, args, hint) => {
+      if (!owner.isClosed) return end.call(method, args, hint);
       return Promise.reject(new StoppedError(`${owner.name} was closed before this call had its answer`));
     },
   };
