@@ -102,13 +102,18 @@ export class Connection implements DialOwner {
     return this.#unsent.length + this.#calls.size;
   }
 
+  /** Begins to connect, unless there is a connection, or an attempt is in progress or has just failed. */
+  open(): void {
+    if (this.status === "idle") this.#connect();
+  }
+
   /** The call is answered in every case, null where it cannot be sent. */
   send(call: SentRequest): void {
     if (call.bytes > this.#maxRequestBytes) {
       call.reject(this.#tooLarge(call));
       return;
     }
-    if (this.status === "idle") this.#connect();
+    this.open();
     const { maxInFlight, maxQueuedBytes, connectWaitMs } = this.#target.limits;
     if (this.inFlight >= maxInFlight || this.queuedBytes + call.bytes > maxQueuedBytes) {
       call.resolve(null);

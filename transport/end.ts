@@ -1,12 +1,13 @@
 import { encode, InvalidArgumentError, refusal, TimeoutError, untilLimit, whole } from "../runtime/index.js";
 import type { CallOptions } from "../runtime/index.js";
-import { checkMethod, RemoteError, type ClientEnd } from "../labrpc/index.js";
+import { checkMethod, RemoteError, type CallHint, type ClientEnd } from "../labrpc/index.js";
 import { noCredential, parseUserSecret, secretOfNodes, sharedSecret, userCredential } from "./credentials.js";
 import type { Credential, Secret, UserSecret } from "./credentials.js";
 import type { DialTarget } from "./dial.js";
 import { DisconnectedError, RefusedError } from "./errors.js";
 import type { Welcome } from "./handshake.js";
 import { SentRequest, Connection, type ConnectionStatus } from "./connection.js";
+import { LongPolls } from "./long-polls.js";
 import { checkName, resolveParty, type PartyOptions } from "./settings.js";
 import { hostAndPort } from "./text.js";
 
@@ -73,6 +74,9 @@ const MAX_ROUTE_BYTES = 65_535;
 const FOR_EVER_MS = 2 ** 31 - 1;
 /** An end remembers this many methods; programs have some ten. */
 const MAX_ROUTES = 1000;
+/** With more requests than this in flight on the main connection, urgent calls take a dedicated one. */
+const BACKLOG_REQUESTS = 16;
+const NO_OWNER = { onReady: (): void => {}, onLost: (): void => {} };
 
 /**
  * The way to one server: two connections. Large requests, and those of `isBulk`, take the second one, made when it is
@@ -80,12 +84,16 @@ const MAX_ROUTES = 1000;
  * on a shared connection would not do: what the system has buffered, some megabytes on a slow link, cannot be overtaken.
  *
  * Requests of one method keep their order: while a large one is on its way, small ones follow it. One that overtakes the one
- * before it might be refused, and sent again.
+ * before it might be refused, and sent again. Calls with a hint keep no order: long polls beyond their share of the main
+ * connection, and urgent calls behind a backlog, each take a further connection, which is made when it is first needed.
  */
 class TwoLaneEnd implements TcpEnd {
   readonly #target: DialTarget;
   readonly #fast: Connection;
   readonly #bulk: Connection;
+  readonly #urgent: Connection;
+  readonly #connections: readonly Connection[];
+  readonly #longPolls: LongPolls;
   readonly #isBulk: (method: string) => boolean;
   readonly #routes = new Map<string, Route>();
   readonly #waiters = new Set<Waiter>();
@@ -97,11 +105,17 @@ class TwoLaneEnd implements TcpEnd {
     this.#isBulk = isBulk ?? (() => false);
     const patient =
       isBulk === undefined ? target : { ...target, limits: { ...target.limits, patienceMs: FOR_EVER_MS } };
-    this.#bulk = new Connection(patient, false, { onReady: () => {}, onLost: () => {} });
+    this.#bulk = new Connection(patient, false, NO_OWNER);
     this.#fast = new Connection(target, true, this);
+    this.#urgent = new Connection(target, false, NO_OWNER);
+    const { limits, runtime } = target;
+    const pollLimits = { ...limits, maxInFlight: limits.maxLongPolls, connectWaitMs: limits.handshakeMs };
+    const polls = new Connection({ ...target, limits: pollLimits }, false, NO_OWNER);
+    this.#longPolls = new LongPolls(runtime.clock, limits, this.#fast, polls);
+    this.#connections = [this.#fast, this.#bulk, this.#urgent, polls];
   }
 
-  call<Reply = unknown>(method: string, args: unknown): Promise<Reply | null> {
+  call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null> {
     let route: Route;
     let payload: Uint8Array;
     try {
@@ -111,13 +125,24 @@ class TwoLaneEnd implements TcpEnd {
       return Promise.reject(error);
     }
     return new Promise<unknown>((resolve, reject) => {
-      if (route.bulk === 0 && payload.length <= this.#target.limits.bulkBytes) {
+      if (hint === "urgent") {
+        this.#forUrgent().send(new SentRequest(route.bytes, payload, resolve, reject, null));
+      } else if (hint !== undefined) {
+        this.#longPolls.send({ route: route.bytes, payload, resolve, reject, poll: hint });
+      } else if (route.bulk === 0 && payload.length <= this.#target.limits.bulkBytes) {
         this.#fast.send(new SentRequest(route.bytes, payload, resolve, reject, null));
       } else {
         route.bulk++;
         this.#bulk.send(new SentRequest(route.bytes, payload, resolve, reject, route.onBulkSettled));
       }
     }) as Promise<Reply | null>;
+  }
+
+  /** A server queues fairly between connections, but in order within one. The main connection serves until the other is ready. */
+  #forUrgent(): Connection {
+    const requests = this.#fast.inFlight - this.#longPolls.onMain;
+    if (requests > Math.min(BACKLOG_REQUESTS, this.#target.limits.maxInFlight / 2)) this.#urgent.open();
+    return this.#urgent.status === "ready" ? this.#urgent : this.#fast;
   }
 
   #addRoute(method: string): Route {
@@ -182,8 +207,8 @@ class TwoLaneEnd implements TcpEnd {
       error: this.#error,
       node: this.#node,
       roundTripMs: this.#fast.roundTripMs,
-      inFlight: this.#fast.inFlight + this.#bulk.inFlight,
-      queuedBytes: this.#fast.queuedBytes + this.#bulk.queuedBytes,
+      inFlight: this.#connections.reduce((sum, { inFlight }) => sum + inFlight, 0),
+      queuedBytes: this.#connections.reduce((sum, { queuedBytes }) => sum + queuedBytes, 0),
     };
   }
 
@@ -195,8 +220,8 @@ class TwoLaneEnd implements TcpEnd {
   }
 
   close(): Promise<void> {
-    this.#fast.close();
-    this.#bulk.close();
+    for (const connection of this.#connections) connection.close();
+    this.#longPolls.close();
     this.#rejectWaiters(closed());
     return Promise.resolve();
   }

@@ -24,8 +24,10 @@ export const transportLimits = {
   maxHandshakes: limit(128),
   /** Connections of clients. The rest is kept for nodes, which no crowd of clients can lock out. */
   maxClientConnections: limit(896),
-  /** Requests without reply on a connection. Further calls answer null. */
+  /** Requests without reply on a connection. Further calls answer null. A server does not count the long polls that it holds. */
   maxInFlight: limit(4096),
+  /** Long polls that a client has at one server, cancelled ones included. The client queues further ones; a server refuses them. */
+  maxLongPolls: limit(8192),
   /** Time for connection, TLS and handshake together. */
   handshakeMs: limit(3000),
   /** A call waits this long for a connection that is being made, then it answers null. */

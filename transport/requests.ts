@@ -45,6 +45,12 @@ export interface Sender {
   readonly maxFrameBytes: number;
 }
 
+/** The connection's side of a request that becomes a long poll. */
+interface LongPollBudget {
+  hasCapacity(request: Request): boolean;
+  hold(request: Request): void;
+}
+
 /** A request that was taken, and has no reply yet. To its handler it is the caller. */
 class Request implements Turn, Caller {
   readonly id: number;
@@ -59,7 +65,9 @@ class Request implements Turn, Caller {
   readonly role: Caller["role"];
   readonly name: string;
   readonly address: string;
-  readonly #onRest: (request: Request) => void;
+  /** It is a long poll that waits. */
+  isHeld = false;
+  readonly #budget: LongPollBudget;
 
   constructor(
     id: number,
@@ -67,7 +75,7 @@ class Request implements Turn, Caller {
     handler: Handler,
     bytes: number,
     { role, name, address = "" }: Caller,
-    onRest: (request: Request) => void,
+    budget: LongPollBudget,
   ) {
     this.id = id;
     this.route = route;
@@ -76,11 +84,15 @@ class Request implements Turn, Caller {
     this.role = role;
     this.name = name;
     this.address = address;
-    this.#onRest = onRest;
+    this.#budget = budget;
   }
 
   onRest(): void {
-    this.#onRest(this);
+    this.#budget.hold(this);
+  }
+
+  canLongPoll(): boolean {
+    return this.#budget.hasCapacity(this);
   }
 }
 
@@ -94,6 +106,9 @@ export class Requests {
   /** Without a reply, and the bytes of their arguments: those that wait included. */
   count = 0;
   bytes = 0;
+  /** The long polls among them, which count against `maxLongPolls` instead of `maxInFlight`. */
+  #longPolls = 0;
+  #longPollBytes = 0;
   readonly #waiting: Held;
 
   constructor(host: RequestHost, channel: Channel, sender: Sender) {
@@ -141,7 +156,7 @@ export class Requests {
     this.count++;
     this.bytes += bytes;
     const args = body.subarray(routeEnd);
-    const request = new Request(id, route, handler, bytes, this.#sender.caller, this.#onRest);
+    const request = new Request(id, route, handler, bytes, this.#sender.caller, this.#budget);
     if (this.#visitor !== null && !this.#host.turns.mayBegin(this.#visitor, request)) this.#wait(request, args);
     else this.#begin(request, args);
   }
@@ -149,7 +164,8 @@ export class Requests {
   #isTooMuch(bytes: number): boolean {
     const { isClosing, party } = this.#host;
     const { limits, memory } = party;
-    if (isClosing || this.count >= limits.maxInFlight || this.bytes + bytes > limits.maxQueuedBytes) return true;
+    const inFlight = this.count - this.#longPolls;
+    if (isClosing || inFlight >= limits.maxInFlight || this.bytes + bytes > limits.maxQueuedBytes) return true;
     return this.#visitor !== null && memory.bytes + bytes > memory.maxBytes;
   }
 
@@ -191,12 +207,30 @@ export class Requests {
     if (isLater && visitor !== null) turns.stays(visitor);
   }
 
-  readonly #onRest = (request: Request): void => {
-    if (this.#visitor !== null) this.#host.turns.rest(this.#visitor, request);
+  readonly #budget: LongPollBudget = {
+    hasCapacity: ({ bytes }) => {
+      const { maxLongPolls, maxQueuedBytes } = this.#host.party.limits;
+      // The first one may have any size, or it could never be served.
+      const fits = this.#longPolls === 0 || this.#longPollBytes + bytes <= maxQueuedBytes / 2;
+      return this.#longPolls < maxLongPolls && fits;
+    },
+    hold: (request) => {
+      if (request.isHeld) return;
+      // A handler that waits without asking for capacity must stay within some limit.
+      if (this.#budget.hasCapacity(request)) this.#countLongPoll(request, 1);
+      if (this.#visitor !== null) this.#host.turns.rest(this.#visitor, request);
+    },
   };
+
+  #countLongPoll(request: Request, change: 1 | -1): void {
+    request.isHeld = change > 0;
+    this.#longPolls += change;
+    this.#longPollBytes += change * request.bytes;
+  }
 
   #end(request: Request, answerBytes: number): void {
     const { party, turns } = this.#host;
+    if (request.isHeld) this.#countLongPoll(request, -1);
     this.count--;
     this.bytes -= request.bytes;
     party.memory.change(-request.bytes);

@@ -1,0 +1,99 @@
+import { Queue, type Clock, type TimerHandle } from "../runtime/index.js";
+import type { LongPoll } from "../labrpc/index.js";
+import { SentRequest, type Connection } from "./connection.js";
+import type { TransportLimits } from "./limits.js";
+
+/** Long polls may take this part of the main connection's `maxInFlight`, so most clients never need a second connection. */
+const SHARED_PART = 1 / 4;
+/** A larger long poll never takes the main connection, whose `maxQueuedBytes` it would hold for seconds. */
+const MAX_SHARED_BYTES = 1024;
+/** The most queued long polls that are sent or dropped in one tick of the event loop. */
+const SLICE = 256;
+
+interface Queued {
+  readonly route: Uint8Array;
+  readonly payload: Uint8Array;
+  readonly resolve: (reply: unknown) => void;
+  readonly reject: (error: Error) => void;
+  readonly poll: LongPoll;
+}
+
+/**
+ * Keeps the long polls of one end within `maxLongPolls`, and away from the budget of other requests. A cancelled poll counts until
+ * its reply arrives, because the server still holds it. Further polls wait here in order, and are never sent if they are cancelled
+ * meanwhile. Most of the budget is on a dedicated connection, because a server of release 0.1.0 counts polls as requests.
+ */
+export class LongPolls {
+  readonly #clock: Clock;
+  readonly #limits: TransportLimits;
+  readonly #main: Connection;
+  readonly #dedicated: Connection;
+  readonly #queue = new Queue<Queued>();
+  #onMain = 0;
+  #onDedicated = 0;
+  #timer: TimerHandle | undefined;
+
+  constructor(clock: Clock, limits: TransportLimits, main: Connection, dedicated: Connection) {
+    this.#clock = clock;
+    this.#limits = limits;
+    this.#main = main;
+    this.#dedicated = dedicated;
+  }
+
+  /** The long polls in flight on the main connection. */
+  get onMain(): number {
+    return this.#onMain;
+  }
+
+  send(call: Queued): void {
+    if (this.#queue.length === 0 && this.#hasCapacity) return this.#transmit(call);
+    call.poll.setQueued(true);
+    this.#queue.push(call);
+  }
+
+  /** Answers the queued polls with null. Close the connections first. */
+  close(): void {
+    if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
+    this.#timer = undefined;
+    while (this.#queue.length > 0) this.#queue.shift()?.resolve(null);
+  }
+
+  get #hasCapacity(): boolean {
+    return this.#onMain + this.#onDedicated < this.#limits.maxLongPolls;
+  }
+
+  #transmit({ route, payload, resolve, reject }: Queued): void {
+    if (this.#onMain + 1 <= this.#limits.maxInFlight * SHARED_PART && payload.length <= MAX_SHARED_BYTES) {
+      this.#onMain++;
+      this.#main.send(new SentRequest(route, payload, resolve, reject, this.#onMainSettled));
+    } else {
+      this.#onDedicated++;
+      this.#dedicated.send(new SentRequest(route, payload, resolve, reject, this.#onDedicatedSettled));
+    }
+  }
+
+  readonly #onMainSettled = (): void => {
+    this.#onMain--;
+    this.#schedule();
+  };
+
+  readonly #onDedicatedSettled = (): void => {
+    this.#onDedicated--;
+    this.#schedule();
+  };
+
+  #schedule(): void {
+    if (this.#queue.length > 0 && this.#hasCapacity) this.#timer ??= this.#clock.setTimeout(this.#drain, 0);
+  }
+
+  readonly #drain = (): void => {
+    this.#timer = undefined;
+    for (let left = SLICE; left > 0 && this.#queue.length > 0 && this.#hasCapacity; left--) {
+      const call = this.#queue.shift() as Queued;
+      call.poll.setQueued(false);
+      if (call.poll.isCancelled) call.resolve(null);
+      else this.#transmit(call);
+    }
+    this.#schedule();
+  };
+}
