@@ -2,6 +2,21 @@
 export class Linked {
   older: Linked = this;
   newer: Linked = this;
+
+  /** Moves this node to the newest position of the list that `end` closes. */
+  linkBefore(end: Linked): void {
+    this.unlink();
+    this.older = end.older;
+    this.newer = end;
+    this.older.newer = end.older = this;
+  }
+
+  /** Takes this node out of its list, if it is in one. */
+  unlink(): void {
+    this.older.newer = this.newer;
+    this.newer.older = this.older;
+    this.older = this.newer = this;
+  }
 }
 
 /**
@@ -26,11 +41,7 @@ export class ByUse<V extends Linked> implements Iterable<V> {
 
   /** Makes the value the most recently used one. */
   use(value: V): void {
-    value.older.newer = value.newer;
-    value.newer.older = value.older;
-    value.older = this.#end.older;
-    value.newer = this.#end;
-    value.older.newer = this.#end.older = value;
+    value.linkBefore(this.#end);
   }
 
   add(number: number, value: V): void {
@@ -42,8 +53,7 @@ export class ByUse<V extends Linked> implements Iterable<V> {
   delete(number: number): boolean {
     const value = this.#values.get(number);
     if (value === undefined) return false;
-    value.older.newer = value.newer;
-    value.newer.older = value.older;
+    value.unlink();
     return this.#values.delete(number);
   }
 

@@ -28,6 +28,8 @@ export interface ServiceCallOptions extends CallOptions {
   readonly claim?: Claim | undefined;
   /** A question whose answer may take for ever. It travels by itself from the beginning, and ends when the client is closed. */
   readonly waits?: boolean;
+  /** A small query without a key, such as a keep-alive, that overtakes this client's backlog of other calls. */
+  readonly isUrgent?: boolean;
   /** A question without a key whose answer must show no later command of this client. Those wait until it has ended. */
   readonly goesFirst?: boolean;
   /** It belongs to a `whole` that began before the client was closed, and is not refused. */
@@ -193,9 +195,10 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
    * Commands go where those before them are. So they keep their order, and no copy of one that was given up can be heard after a
    * later one.
    */
-  #carrierFor(isCommand: boolean, bytes: number, { waits }: ServiceCallOptions): Carrier {
+  #carrierFor(isCommand: boolean, bytes: number, { waits, isUrgent }: ServiceCallOptions): Carrier {
     const { lanes } = this;
     if (!isCommand) {
+      if (isUrgent === true) return lanes.forUrgent(bytes);
       return waits === true ? lanes.forOne() : (this.#questionLane = lanes.forQuestion(this.#questionLane, bytes));
     }
     this.#newest++;

@@ -104,6 +104,8 @@ const REQUEST: readonly Check[] = [isNumber, isToken, isNumber, Array.isArray];
 export const REGISTER: readonly Check[] = [isToken];
 /** Arguments of the method "EndSession". */
 export const END_SESSION: readonly Check[] = [isNumber, isToken];
+/** Valid arguments of "EndSession" that name no session, because no log reaches this index. */
+export const NO_SESSION = [Number.MAX_SAFE_INTEGER, "-".repeat(TOKEN_LENGTH)] as const;
 
 /** A list with one element for each of the checks. */
 export function parseFields(args: unknown, checks: readonly Check[]): readonly unknown[] {

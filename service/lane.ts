@@ -5,11 +5,10 @@ import type { Clock, Heard, Random, Runtime, TimerHandle } from "../runtime/inde
 import type { ClientEnd } from "../labrpc/index.js";
 import { voteResult } from "../consensus/index.js";
 import { bytesOf, endEarly, fail, type Call, type Carrier } from "./call.js";
+import { Copy, type CopySender, type Servers } from "./copy.js";
 import { MAX_COMMANDS } from "./entries.js";
 import { StateMachineError } from "./errors.js";
-import type { LastWords } from "./heard.js";
 import { Status, type Method, type Reply } from "./messages.js";
-import type { Route } from "./route.js";
 import type { StateMachine } from "./state-machine.js";
 
 /** The calls that travel together, however often it takes. */
@@ -17,17 +16,6 @@ export interface Request {
   calls: readonly Call[];
   /** Number of the first command in the session; 0 before it is numbered. */
   firstSeq: number;
-}
-
-/** One copy of a request, sent to one server. */
-interface Copy {
-  /** The same for all copies of a request. */
-  readonly key: unknown;
-  readonly servers: Servers;
-  readonly target: number;
-  readonly askedAt: number;
-  readonly resolve: (reply: Reply | null) => void;
-  readonly reject: (error: Error) => void;
 }
 
 /** What lanes to the same servers share. */
@@ -53,16 +41,6 @@ export interface VersionGate extends Pick<StateMachine<never, unknown>, "minRule
   localRules?(): number;
 }
 
-export interface Servers {
-  readonly ends: readonly ClientEnd[];
-  readonly route: Route;
-  readonly lastWords: LastWords;
-  /** About how long the quickest answers take of late. */
-  quickestMs: number;
-  /** The highest state machine version that the servers have reported as in force. */
-  rules: number;
-}
-
 /** Calls that have had no answer for some time. They are still being tried. */
 export interface Waiting {
   readonly waitedMs: number;
@@ -76,7 +54,7 @@ const PATIENCE_MS = 1000;
 const MAX_PATIENCE_MS = 16_000;
 /** A leader that had to wait for its majority took long too, and the next one may be quicker. */
 const MAX_LEARNED_MS = 3000;
-/** A healthy server may keep a waiting question for seconds. Its lane waits this long, unless other lanes have moved on. */
+/** A healthy server may keep a waiting question for seconds. Its lane waits this long, unless failover.ts finds another leader. */
 const SILENCE_MS = 5000;
 
 /** A client that waits for ever says after so long why. */
@@ -104,7 +82,10 @@ const NO_ANSWER = new Error("no server has answered yet");
 export abstract class Lane implements Carrier {
   protected readonly isForOne: boolean;
   protected readonly options: LaneOptions;
+  /** Its requests ask the transport to overtake a backlog. */
+  protected isUrgent = false;
   readonly #backoff: Backoff;
+  readonly #sender: CopySender;
   /** Calls that are in no request yet, in order. */
   #queue: Call[] = [];
   #queuedBytes = 0;
@@ -134,6 +115,7 @@ export abstract class Lane implements Carrier {
     this.options = options;
     this.isForOne = isForOne;
     this.#backoff = new Backoff(options.random, FIRST_PAUSE_MS, MAX_PAUSE_MS);
+    this.#sender = { clock: options.clock, isLongPoll: isForOne, giveUp: () => this.#take(null) };
   }
 
   /** Makes one attempt. Returns whether the request is done with; if not, another server must be asked. */
@@ -321,25 +303,28 @@ export abstract class Lane implements Carrier {
     this.#late = null;
     if (late !== null && late.key === key) return Promise.resolve(late.reply);
     const { clock, servers } = this.options;
-    const { target } = servers.route;
-    this.#asked = target;
+    this.#asked = servers.route.target;
     this.#hint = null;
-    const askedAt = clock.now();
-    servers.lastWords.asked(target, askedAt);
     this.#patienceTimer ??= clock.setTimeout(this.#onPatience, this.#patienceMs);
     return new Promise((resolve, reject) =>
-      this.#send({ key, servers, target, askedAt, resolve, reject }, method, args),
+      this.#send(new Copy(this.#sender, servers, key, resolve, reject), method, args),
     );
   }
 
   /** Every call of every client passes here, and may wait for long. So a copy holds as few closures as possible. */
   #send(copy: Copy, method: string, args: unknown): void {
+    const { servers, target, askedAt } = copy;
+    this.#open?.end();
     this.#open = copy;
-    (copy.servers.ends[copy.target] as ClientEnd).call<Reply>(method, args).then(
+    servers.lastWords.asked(target, askedAt);
+    servers.failover.add(copy, askedAt);
+    const hint = this.isForOne ? copy : this.isUrgent ? "urgent" : undefined;
+    (servers.ends[target] as ClientEnd).call<Reply>(method, args, hint).then(
       (reply) => this.#onReply(copy, reply),
       (error: Error) => {
         if (this.#open !== copy) return;
         this.#open = null;
+        copy.end();
         copy.reject(error);
       },
     );
@@ -347,22 +332,24 @@ export abstract class Lane implements Carrier {
 
   #onReply(copy: Copy, reply: Reply | null): void {
     const { key, target, servers } = copy;
+    const nowMs = this.options.clock.now();
     servers.lastWords.answered(target, reply);
     if (reply !== null && servers.route.target === target) {
       servers.route.learn(reply[1]);
       if (reply[0] === Status.notLeader && reply[2] === null) servers.route.noteUndecided();
     }
-    if (reply?.[0] === Status.ok) this.#learnPatience(this.options.clock.now() - copy.askedAt);
-    if (this.#open === copy) this.#take(reply);
-    else if (reply?.[0] !== Status.ok) return;
-    else if (this.#open !== null && this.#open.key === key) this.#take(reply);
-    else if (this.#request !== undefined) this.#late = { key, reply };
+    const isOk = reply?.[0] === Status.ok;
+    if (isOk) this.#learnPatience(nowMs - copy.askedAt);
+    if (this.#open === copy || (isOk && this.#open?.key === key)) this.#take(reply);
+    else if (isOk && this.#request !== undefined) this.#late = { key, reply };
+    if (reply !== null) servers.failover.onReply(target, reply, nowMs);
   }
 
   /** Ends the wait for a reply, if there is one. */
   #take(reply: Reply | null): void {
     const copy = this.#open;
     this.#open = null;
+    copy?.end();
     const stopped = reply === null ? null : this.#learn(reply);
     if (stopped === null) copy?.resolve(reply);
     else copy?.reject(stopped);
@@ -392,12 +379,11 @@ export abstract class Lane implements Carrier {
   readonly #onPatience = (): void => {
     this.#patienceTimer = undefined;
     if (this.#open === null) return;
-    const { clock, servers } = this.options;
-    const mayBeSilent = this.isForOne && servers.route.target === this.#open.target;
-    const patienceMs = Math.max(this.#patienceMs, mayBeSilent ? SILENCE_MS : 0);
+    const { clock } = this.options;
+    const patienceMs = Math.max(this.#patienceMs, this.isForOne ? SILENCE_MS : 0);
     const left = this.#open.askedAt + patienceMs - clock.now();
     if (left > 0) {
-      this.#patienceTimer = clock.setTimeout(this.#onPatience, mayBeSilent ? Math.min(left, PATIENCE_MS) : left);
+      this.#patienceTimer = clock.setTimeout(this.#onPatience, Math.min(left, patienceMs));
       return;
     }
     // Not the server but the network may be this slow; then it takes more patience to ever get an answer.

@@ -2,18 +2,12 @@ import { forkRandom, getOrMake, InvalidArgumentError, type Runtime } from "../ru
 import type { ClientEnd } from "../labrpc/index.js";
 import { bytesOf, type Call, type CallOwner } from "./call.js";
 import { CommandLane } from "./command-lane.js";
+import type { Servers } from "./copy.js";
+import { Failover, type FailoverOptions } from "./failover.js";
 import { LastWords } from "./heard.js";
-import {
-  LARGE_BYTES,
-  SHARED_BYTES,
-  type Lane,
-  type LaneOptions,
-  type Servers,
-  type VersionGate,
-  type Waiting,
-} from "./lane.js";
+import { LARGE_BYTES, SHARED_BYTES, type Lane, type LaneOptions, type VersionGate, type Waiting } from "./lane.js";
 import { Method } from "./messages.js";
-import { QuestionLane, SoloLane } from "./question-lane.js";
+import { QuestionLane, SoloLane, UrgentLane } from "./question-lane.js";
 import { Route } from "./route.js";
 import { FIRST_RULES } from "./versions.js";
 
@@ -55,6 +49,7 @@ export class Lanes {
   readonly #most: number;
   readonly #commands: CommandLane[] = [];
   readonly #questions: QuestionLane[] = [];
+  readonly #urgent: QuestionLane[] = [];
   /** Those whose question was answered. The next question that needs its own lane reuses one, with its timers. */
   readonly #free: SoloLane[] = [];
   #turn = 0;
@@ -64,13 +59,14 @@ export class Lanes {
     if (servers.length === 0) throw new InvalidArgumentError("a client needs at least one server");
     this.#runtime = runtime;
     this.#most = most;
+    const methods = methodsOf(name);
     this.#options = {
-      methods: methodsOf(name),
+      methods,
       clock: runtime.clock,
       random: forkRandom(runtime.random, `client of ${name}`),
       atTurnEnd: runtime.atTurnEnd,
       maxBytes: isBatching ? Math.min(maxBytes, MAX_REQUEST_BYTES) : 1,
-      servers: serversOf(servers),
+      servers: serversOf(servers, { clock: runtime.clock, methods }),
       spread: (queue) => this.#spread(queue),
       onWaiting,
       gate,
@@ -79,7 +75,7 @@ export class Lanes {
 
   /** Replaces the servers. The first one is asked first. */
   set servers(ends: readonly ClientEnd[]) {
-    this.#options.servers = serversOf(ends);
+    this.#options.servers = serversOf(ends, this.#options);
   }
 
   get lastWords(): LastWords {
@@ -93,6 +89,11 @@ export class Lanes {
 
   forQuestion(last: QuestionLane | undefined, bytes: number): QuestionLane {
     return this.#choose(this.#questions, last, bytes, () => new QuestionLane(this.#options));
+  }
+
+  /** For a query that must not wait behind other queries, such as a keep-alive. */
+  forUrgent(bytes: number): QuestionLane {
+    return this.#choose(this.#urgent, this.#urgent[0], bytes, () => new UrgentLane(this.#options));
   }
 
   /** For a question whose answer may take long. It holds up no other one there. */
@@ -116,7 +117,9 @@ export class Lanes {
     try {
       await Promise.all(this.#commands.map((lane) => lane.leave()));
     } finally {
-      for (const lane of [...this.#commands, ...this.#questions, ...this.#free.splice(0)]) lane.close();
+      for (const lane of [...this.#commands, ...this.#questions, ...this.#urgent, ...this.#free.splice(0)])
+        lane.close();
+      this.#options.servers.failover.close();
     }
   }
 
@@ -176,6 +179,8 @@ function methodsOf(service: string): LaneOptions["methods"] {
   return Object.fromEntries(names) as Record<keyof typeof Method, string>;
 }
 
-function serversOf(ends: readonly ClientEnd[]): Servers {
-  return { ends, route: new Route(ends.length), lastWords: new LastWords(ends), quickestMs: 0, rules: FIRST_RULES };
+function serversOf(ends: readonly ClientEnd[], options: FailoverOptions): Servers {
+  const route = new Route(ends.length);
+  const failover = new Failover(options, ends, route);
+  return { ends, route, failover, lastWords: new LastWords(ends), quickestMs: 0, rules: FIRST_RULES };
 }

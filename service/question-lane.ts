@@ -56,6 +56,11 @@ export class QuestionLane extends Lane {
   }
 }
 
+/** Carries keep-alives and other small queries that must not wait behind a backlog. */
+export class UrgentLane extends QuestionLane {
+  protected override isUrgent = true;
+}
+
 /**
  * Carries one question at a time, whose answer may take long or be large. A thousand watches are a thousand waiting questions, and
  * every young garbage collection copies all that they hold. So a waiting question holds no async function and no closure here.

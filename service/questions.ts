@@ -68,6 +68,8 @@ export class Questions<Q, A> {
   readonly #isTimeless = (question: Q): boolean => this.#leader.isHistorical(question);
 
   #answerOne(question: Q, caller: Caller | undefined): Reply | Promise<Reply> {
+    // A query that has begun to wait cannot be withdrawn from the state machine, so the budget is checked first.
+    if (caller?.canLongPoll?.() === false) return [Status.retry, this.#leader.id];
     const answer = this.#leader.query(question, caller);
     if (!(answer instanceof Promise)) return this.#replyOne(answer);
     caller?.onRest?.();

@@ -26,6 +26,12 @@ export class Route {
     this.#serverAt[this.target] = server;
   }
 
+  /** Makes `end` the target, because `server` behind it has proven to be the leader. */
+  follow(end: number, server: number): void {
+    this.target = end;
+    this.learn(server);
+  }
+
   /** The server at `target` knows no leader. It may be a candidate, so it is asked again if others name it. */
   noteUndecided(): void {
     this.#undecided[this.target] = this.#round;
