@@ -266,7 +266,10 @@ export class KVClerk implements Clerk {
         return { created, ahead };
       },
       keep: (lease, limits) =>
-        this.#client.ask([QuestionKind.keepLease, lease], callOf("lease", limits)) as Promise<number>,
+        this.#client.ask([QuestionKind.keepLease, lease], {
+          ...callOf("lease", limits),
+          isUrgent: true,
+        }) as Promise<number>,
       delete: (key, limits) => this.delete(key, limits),
       entries: (prefix, limits) => this.#all(prefix, limits),
       watch: (watched, given) => this.watch(watched, given),
