@@ -17,8 +17,15 @@ const MAX_REPLY_BYTES = 4 << 20;
 
 const LONG_TEXT = 1024;
 
-/** Returns as many answers as fit into a reply, but always one, and computes at most one more. The client asks again for the rest. */
-export function firstAnswers<T>(asked: readonly T[], answerTo: (one: T, place: number) => Field): Field[] {
+/**
+ * Returns as many answers as fit into a reply, but always one, and computes at most one more. It stops early once `isEnough` returns
+ * true. The client asks again for the rest.
+ */
+export function firstAnswers<T>(
+  asked: readonly T[],
+  answerTo: (one: T, place: number) => Field,
+  isEnough?: () => boolean,
+): Field[] {
   if (asked.length === 1) return [answerTo(asked[0] as T, 0)];
   const answers: Field[] = [];
   for (let i = 0, bytes = 0; i < asked.length; i++) {
@@ -26,6 +33,7 @@ export function firstAnswers<T>(asked: readonly T[], answerTo: (one: T, place: n
     bytes += mostBytesOf(answer);
     if (i > 0 && bytes > MAX_REPLY_BYTES) break;
     answers.push(answer);
+    if (isEnough?.() === true) break;
   }
   return answers;
 }

@@ -26,6 +26,8 @@ export class Linked {
 export class ByUse<V extends Linked> implements Iterable<V> {
   readonly #values = new Map<number, V>();
   readonly #end = new Linked();
+  /** The newest value that `sweep` has returned and that has not been used since, or the end of the list. */
+  #swept = this.#end;
 
   get size(): number {
     return this.#values.size;
@@ -41,7 +43,15 @@ export class ByUse<V extends Linked> implements Iterable<V> {
 
   /** Makes the value the most recently used one. */
   use(value: V): void {
+    if (value === this.#swept) this.#swept = value.older;
     value.linkBefore(this.#end);
+  }
+
+  /** Returns the least recently used value that it has not returned since that value's last use, but never the newest one. */
+  sweep(): V | undefined {
+    const next = this.#swept.newer;
+    if (next === this.#end || next.newer === this.#end) return undefined;
+    return (this.#swept = next) as V;
   }
 
   add(number: number, value: V): void {
@@ -53,13 +63,14 @@ export class ByUse<V extends Linked> implements Iterable<V> {
   delete(number: number): boolean {
     const value = this.#values.get(number);
     if (value === undefined) return false;
+    if (value === this.#swept) this.#swept = value.older;
     value.unlink();
     return this.#values.delete(number);
   }
 
   clear(): void {
     this.#values.clear();
-    this.#end.older = this.#end.newer = this.#end;
+    this.#swept = this.#end.older = this.#end.newer = this.#end;
   }
 
   /** Iterates from the least recently used value to the most recent. */

@@ -1,6 +1,6 @@
 import pRetry from "p-retry";
 
-import { Backoff, describeHeard, TURN } from "../runtime/index.js";
+import { Backoff, describeHeard, Queue, TURN } from "../runtime/index.js";
 import type { Clock, Heard, Random, Runtime, TimerHandle } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/index.js";
 import { voteResult } from "../consensus/index.js";
@@ -87,7 +87,7 @@ export abstract class Lane implements Carrier {
   readonly #backoff: Backoff;
   readonly #sender: CopySender;
   /** Calls that are in no request yet, in order. */
-  #queue: Call[] = [];
+  readonly #queue = new Queue<Call>();
   #queuedBytes = 0;
   /** The queue holds commands of several clients, and more than one request can take. */
   #isCrowded = false;
@@ -151,7 +151,7 @@ export abstract class Lane implements Carrier {
   }
 
   add(call: Call): void {
-    if (this.isFull && call.isCommand && call.owner !== this.#queue[0]?.owner) this.#isCrowded = true;
+    if (this.isFull && call.isCommand && call.owner !== this.#queue.at(0)?.owner) this.#isCrowded = true;
     this.#queue.push(call);
     this.#queuedBytes += call.bytes;
     if (this.#request !== undefined || this.#queue.length > 1) return;
@@ -237,25 +237,27 @@ export abstract class Lane implements Carrier {
   #nextRequest(): Request {
     if (this.#isCrowded) {
       this.#isCrowded = false;
-      this.options.spread(this.#queue);
-      this.#queue = this.#queue.filter(({ carrier }) => carrier === this);
-      this.#queuedBytes = bytesOf(this.#queue);
+      const queued = [...this.#queue];
+      this.options.spread(queued);
+      this.#queue.clear();
+      for (const call of queued) if (call.carrier === this) this.#queue.push(call);
+      this.#queuedBytes = bytesOf([...this.#queue]);
     }
     let bytes = 0;
-    let count = 0;
+    const calls: Call[] = [];
     const { maxBytes } = this.options;
-    const owner = this.#queue[0]?.owner;
+    const owner = this.#queue.at(0)?.owner;
     let isShared = false;
-    for (const call of this.#queue) {
+    for (let call = this.#queue.at(0); call !== undefined; call = this.#queue.at(0)) {
       isShared ||= call.owner !== owner;
       // The same bound as `isFull`: a call that found room must not wait for a second round trip.
       if (isShared && bytes >= SHARED_BYTES) break;
-      if (count > 0 && (count === MAX_COMMANDS || bytes + call.bytes > maxBytes)) break;
+      if (calls.length > 0 && (calls.length === MAX_COMMANDS || bytes + call.bytes > maxBytes)) break;
       bytes += call.bytes;
-      count++;
+      calls.push(call);
+      this.#queue.shift();
     }
     this.#queuedBytes -= bytes;
-    const calls = this.#queue.splice(0, count);
     // Calls that have ended are not sent, and take no number.
     return { calls: calls.some((call) => call.isOver) ? calls.filter((call) => !call.isOver) : calls, firstSeq: 0 };
   }

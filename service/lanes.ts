@@ -37,6 +37,11 @@ export interface LanesOptions {
 const MAX_REQUEST_BYTES = 64 << 10;
 /** How many free lanes for single questions are kept. */
 const FREE_LANES = 128;
+/**
+ * The most lanes of one kind, and so the most of its requests in flight. Further calls queue in the client: more requests would
+ * only wait at the server, where they use up the connection's `maxInFlight`.
+ */
+export const MAX_LANES = 256;
 
 /**
  * The lanes to the servers of a service. Clients that share them travel together: a request, and an entry of the log, for all that
@@ -135,6 +140,7 @@ export class Lanes {
     for (const [owner, calls] of byOwner) {
       const bytes = bytesOf(calls);
       if (takenBytes > 0 && takenBytes + bytes > SHARED_BYTES) {
+        if (this.#commands.length === MAX_LANES && !this.#commands.some(({ isIdle }) => isIdle)) return;
         lane = this.forCommand(undefined, LARGE_BYTES);
         takenBytes = 0;
       }
@@ -151,7 +157,10 @@ export class Lanes {
   #choose<L extends Lane>(lanes: L[], last: L | undefined, bytes: number, make: () => L): L {
     const most = this.#most;
     if (last !== undefined && most === 1) return last;
+    // A burst fills one lane after the other, and its calls must not each look at all the full ones.
+    if (last !== undefined && lanes.length > most && bytes < LARGE_BYTES && isGathering(last)) return last;
     const open = (): L => {
+      if (lanes.length === MAX_LANES) return lanes[this.#turn++ % MAX_LANES] as L;
       const lane = make();
       lanes.push(lane);
       return lane;
@@ -171,6 +180,11 @@ export class Lanes {
     if (roomy.length < most) return open();
     return last !== undefined && roomy.includes(last) ? last : (roomy[this.#turn++ % roomy.length] as L);
   }
+}
+
+/** Returns whether a lane is collecting calls for a request that has yet to be sent, and has space for another. */
+function isGathering(lane: Lane): boolean {
+  return !lane.isBusy && !lane.isFull && !lane.isIdle;
 }
 
 /** Builds the full name of each method once. The transport looks it up with every call, which takes longer for a new string. */

@@ -54,6 +54,8 @@ const SNAPSHOT_AT = 0.75;
 export const DEFAULT_MAX_PENDING_BYTES = 64 << 20;
 /** Between two snapshots the log grows by at least this part of the limit. */
 const SNAPSHOT_STEP = SNAPSHOT_AT / 2;
+/** The most waiters of an earlier term that are rejected in one tick of the event loop. Each one needs an error with a stack. */
+const REJECT_SLICE = 512;
 /** The disk's own errors: the log ends the server for them, or waits until there is space. */
 const DISK_ERRORS = ["DISK_FULL", "DISK_FAILED", "STORAGE_CLOSED"];
 
@@ -352,7 +354,14 @@ export class Rsm<E, R> {
    */
   #onStateChange(): void {
     const { term } = this.log.getState();
-    for (const [index, waiter] of this.#waiters) if (waiter.term !== term) this.#reject(index, true);
+    let left = REJECT_SLICE;
+    for (const [index, waiter] of this.#waiters) {
+      if (waiter.term === term) continue;
+      this.#reject(index, true);
+      if (--left > 0) continue;
+      this.#runtime.clock.setTimeout(() => this.#onStateChange(), 0);
+      break;
+    }
     this.#wakeDrained();
   }
 

@@ -11,7 +11,8 @@ import { NotLeaderError, resolveReplicaConfig, type ReplicatedLog } from "../con
 import { firstAnswers } from "./answers.js";
 import { Bundler } from "./bundler.js";
 import { needsUniqueIndexes } from "./deprecated.js";
-import { clusterTag, END_SESSION, EntryKind, parseFields, parseList, parseRequest, REGISTER } from "./entries.js";
+import { clusterTag, END_SESSION, EntryKind, NO_SESSION, REGISTER } from "./entries.js";
+import { parseFields, parseList, parseRequest } from "./entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "./entries.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "./errors.js";
 import { LEAVE, Method, Status, type Denial, type Reply } from "./messages.js";
@@ -136,6 +137,7 @@ export class ReplicatedService<C, R, Q, A> {
       prepare: (queries) => this.prepare?.(queries) ?? null,
       query: (query, caller) => this.answerQuery(query, caller),
       isHistorical: (query) => this.isHistoricalQuery(query),
+      isUrgent: (query) => this.isUrgent?.(query) === true,
       authorize: (queries, caller) => this.#authorize(queries, caller, false),
     });
     this.service = makeService(name, {
@@ -153,6 +155,8 @@ export class ReplicatedService<C, R, Q, A> {
       },
       [Method.endSession]: async (args) => {
         const [session, token] = parseFields(args, END_SESSION) as [number, string];
+        // A client's probe for the leader needs no log entry: see failover.ts.
+        if (session === NO_SESSION[0]) return this.#elsewhere() ?? (await this.#passBarrier()) ?? this.#replyTo(null);
         const reply = await this.#propose([EntryKind.end, session, this.#proofOf(session, token)], this.#replyTo);
         this.#queue.callNext();
         return reply;
@@ -248,6 +252,8 @@ export class ReplicatedService<C, R, Q, A> {
   protected beginLog(): Promise<void> | null {
     return this.#state.rules < FIRST_RULES ? this.#upgrader.begin().catch(() => {}) : null;
   }
+  /** @internal Returns whether a query overtakes others when the leader has a backlog, as a keep-alive must. */
+  protected isUrgent?(query: Q): boolean;
 
   /** Stops this server at once; its persister holds what it promised. */
   kill(): void {
@@ -410,6 +416,8 @@ export class ReplicatedService<C, R, Q, A> {
       if (elsewhere !== null) return elsewhere;
       if ((isNext || this.#queue.isNobodyWaiting) && this.#state.hasRoom(this.#maxSessions, this.#logTime())) {
         const reply = await this.#propose([EntryKind.open, token, this.#maxSessions], this.#replyTo);
+        // Many sessions may have become idle together.
+        if (this.#state.hasRoom(this.#maxSessions, this.#logTime())) this.#queue.callNext();
         if (reply[0] === Status.ok) return [reply[0], reply[1], [reply[2][0], this.#idleMs]];
         // Another one may have been quicker.
         if (reply[0] !== Status.expired) return reply;

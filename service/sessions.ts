@@ -68,6 +68,8 @@ export const SESSION_IDLE_MS = 30_000;
 const MAX_ANSWER_BYTES = 64 << 20;
 /** A part of a snapshot holds so many sessions. */
 const SESSIONS_IN_PART = 4096;
+/** A part ends early once its sessions have this many answers, so that it is quick to encode. */
+const ANSWERS_IN_PART = 32_768;
 
 /**
  * Makes each command of each client happen once, whatever the state machine is. Part of the replicated state: it changes
@@ -208,16 +210,17 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
       session.answers = answers;
       if (this.#answerBytes > this.#maxAnswerBytes) {
         if (context.rules === 0) this.#makeRoom(Infinity);
-        else this.#forgetAnswers(session);
+        else this.#forgetAnswers();
       }
     }
     return answers;
   }
 
   /** Who asks again for one of them learns that its command was applied, and nothing more. */
-  #forgetAnswers(newest: Session): void {
-    for (const session of this.#sessions) {
-      if (this.#answerBytes <= this.#maxAnswerBytes || session === newest) return;
+  #forgetAnswers(): void {
+    while (this.#answerBytes > this.#maxAnswerBytes) {
+      const session = this.#sessions.sweep();
+      if (session === undefined) return;
       this.#answerBytes -= bytesOf(session.answers);
       session.answers = [];
     }
@@ -253,16 +256,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
 
   /** No generator itself: what it gives is the state of this moment, also where it is asked for later. */
   snapshot(): Iterable<Uint8Array> {
-    const rows = Array.from(this.#sessions, ({ id, token, last, usedAtMs, answers }): SessionRow => [
-      id,
-      token,
-      last,
-      usedAtMs,
-      ...answers,
-    ]);
-    const sessionParts = Math.ceil(rows.length / SESSIONS_IN_PART);
-    const head: Head = [this.#rules, sessionParts, this.#timeMs, ...writtenLimits(this.#limits)];
-    return allParts(encode([...clusterTag(this.#clusterVersion), ...head]), rows, snapshotOf(this.#machine));
+    const parts = partsOf(this.#sessions);
+    const head: Head = [this.#rules, parts.length, this.#timeMs, ...writtenLimits(this.#limits)];
+    return allParts(encode([...clusterTag(this.#clusterVersion), ...head]), parts, snapshotOf(this.#machine));
   }
 
   restore(parts: SnapshotParts): void | Promise<void> {
@@ -314,9 +310,32 @@ const RUN_THE_SAME = "run the release that the others run";
 type Head = [rules: number, sessionParts: number, timeMs: number, ...limits: WrittenLimits];
 const OLD_HEAD: Head = [0, 0, 0, 0, 0, 0];
 
-function* allParts(head: Uint8Array, rows: readonly SessionRow[], state: Iterable<Uint8Array>): Iterable<Uint8Array> {
+/** A session at one moment. It shares the list of answers, which is only ever replaced. */
+type SavedSession = readonly [id: number, token: string, last: number, usedAtMs: number, answers: readonly Answer[]];
+
+function partsOf(sessions: Iterable<Session>): SavedSession[][] {
+  const parts: SavedSession[][] = [];
+  let part: SavedSession[] = [];
+  let count = Infinity;
+  for (const { id, token, last, usedAtMs, answers } of sessions) {
+    if (part.length === SESSIONS_IN_PART || count >= ANSWERS_IN_PART) {
+      parts.push((part = []));
+      count = 0;
+    }
+    part.push([id, token, last, usedAtMs, answers]);
+    count += answers.length;
+  }
+  return parts;
+}
+
+function* allParts(
+  head: Uint8Array,
+  parts: readonly SavedSession[][],
+  state: Iterable<Uint8Array>,
+): Iterable<Uint8Array> {
   yield head;
-  for (let at = 0; at < rows.length; at += SESSIONS_IN_PART) yield encode(rows.slice(at, at + SESSIONS_IN_PART));
+  for (const part of parts)
+    yield encode(part.map(([id, token, last, usedAtMs, answers]) => [id, token, last, usedAtMs, ...answers]));
   yield* state;
 }
 
