@@ -154,6 +154,10 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     return renewing ?? (isIndexed ? null : (this.#indexing ??= this.#indexHistory()));
   }
 
+  protected override isUrgent(query: Question): boolean {
+    return typeof query !== "string" && query[0] === QuestionKind.keepLease;
+  }
+
   async #indexHistory(): Promise<void> {
     do await this.#clock.sleep(0);
     while (this.#store.history.index(MAX_INDEXED_AT_ONCE));
