@@ -152,14 +152,16 @@ describe("clerk: sessions", () => {
       const calls = [clerk.append("x", "b"), clerk.get("x"), clerk.append("x", "c")].map((call) =>
         track<unknown>(call),
       );
-      tap.onCall = ({ method }) => (method === "KVServer.Request" && tap.requests.length >= 3 ? drown() : undefined);
+      let drowning: Promise<null> | undefined;
+      tap.onCall = ({ method }) =>
+        method === "KVServer.Request" && tap.requests.length >= 3 ? (drowning ??= drown()) : undefined;
       const drown = async (): Promise<null> => {
         // Between the two attempts other clients come and go.
-        tap.onCall = () => undefined;
         for (let i = 0; i < 3; i++) {
           await runtime.clock.sleep(310);
           await makeClerk(cluster.clientEnds(), { runtime }).append("x", ".");
         }
+        tap.onCall = () => undefined;
         return null;
       };
       await eventually(runtime, () => calls.every((call) => call.settled), 10_000);
@@ -198,15 +200,15 @@ describe("clerk: sessions", () => {
 
   test("where sessions expire before they can be used, a write ends in an error", () =>
     clerkStory(3, { maxSessions: 1 }, async ({ runtime, cluster, clerk, tap }) => {
-      let registered = 0;
+      let intrusion: Promise<null> | undefined;
       const intrude = async (): Promise<null> => {
         await makeClerk(cluster.clientEnds(), { runtime }).append("x", ".");
         return null;
       };
       tap.onCall = (call) => {
-        if (call.method !== "KVServer.Request" || registered > 5) return undefined;
-        registered++;
-        return intrude().then(() => cluster.clientEnds([call.end])[0]!.call(call.method, call.args));
+        if (call.method !== "KVServer.Request") return undefined;
+        // Every copy of the request waits until another client has taken the session.
+        return (intrusion ??= intrude()).then(() => cluster.clientEnds([call.end])[0]!.call(call.method, call.args));
       };
       const error = await clerk.append("x", "a").catch((reason: unknown) => reason);
       expect(error).toMatchObject({ code: "SESSION_EXPIRED", maybeApplied: true });

@@ -125,8 +125,8 @@ const toldMutants: readonly Mutant[] = [
   ]),
   told("one-timeless-question-is-enough", "a read skips the majority if it travels with one about the past", RPCS, [
     "service/questions.ts",
-    "questions.every(",
-    "questions.some(",
+    "questions.every(this.#isTimeless",
+    "questions.some(this.#isTimeless",
   ]),
   told("leader-trusted-for-ever", "a leader that is cut off keeps its watchers", RPCS, [
     "service/questions.ts",

@@ -287,11 +287,7 @@ export const serviceMutants: readonly Mutant[] = [
     mistake: "a call is answered by whatever entry comes to stand at its index, also after leadership was lost",
     edits: [
       [RSM, "    if (waiter.term !== term) return this.#reject(index, false);\n", ""],
-      [
-        RSM,
-        "if (waiter.term !== term) this.#reject(index, true);",
-        "if (waiter.term < 0) this.#reject(index, term > 0);",
-      ],
+      [RSM, "if (waiter.term === term) continue;", "if (waiter.term >= 0 || term < 0) continue;"],
       [RSM, "its entry was cut from this log.\n        this.#reject(index, true);", "its entry was cut from this log."],
     ],
     scripts: machine,
@@ -307,13 +303,7 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "waiters-kept-after-step-down",
     mistake: "a call goes on waiting when a later term begins",
-    edits: [
-      [
-        RSM,
-        "if (waiter.term !== term) this.#reject(index, true);",
-        "if (waiter.term < 0) this.#reject(index, term > 0);",
-      ],
-    ],
+    edits: [[RSM, "if (waiter.term === term) continue;", "if (waiter.term >= 0 || term < 0) continue;"]],
     scripts: machine,
     note: "no wrong answer, the terms still differ; a caller waits longer, and a Clerk asks elsewhere after a second",
   },

@@ -18,12 +18,12 @@ const ofTurns = caughtBy("test/kv-turns.test.ts");
 export const sharingMutants: readonly Mutant[] = [
   ofTurns("watchers-before-the-writer", "the answer to a write waits behind those to all watchers that it wakes", [
     "service/questions.ts",
-    "this.#turnEnded().then(() => reply)",
-    "Promise.resolve(reply)",
+    "this.#turnEnded().then(",
+    "Promise.resolve().then(",
   ]),
   ofClerks("backlogs-share-one-lane", "the backlogs of many clients travel 8 KB a round trip", [
     LANE,
-    "this.options.spread(this.#queue);",
+    "this.options.spread(queued);",
     "",
   ]),
   ofClerks("last-call-left-behind", "the call that fills a lane waits for a second round trip", [
@@ -87,9 +87,9 @@ export const sharingMutants: readonly Mutant[] = [
     "SILENCE_MS = 0",
   ]),
   ofPatience("watch-stays-with-a-frozen-leader", "a watch waits at a leader that its client has left", [
-    LANE,
-    " && servers.route.target === this.#open.target",
-    "",
+    "service/copy.ts",
+    "this.#sender.giveUp();",
+    "return;",
   ]),
   ofPatience("slow-answer-lowers-patience", "copies of large answers fill a slow link", [
     LANE,

@@ -117,7 +117,7 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "snapshot-without-sessions",
     mistake: "a snapshot leaves the sessions out",
-    edits: [[SESSIONS, "Array.from(this.#sessions, ({ id,", "Array.from(new Array<Session>(), ({ id,"]],
+    edits: [[SESSIONS, "partsOf(this.#sessions)", "partsOf([])"]],
     scripts: [...store, ...clerks],
     swarm: 200,
     blackBox: 200,
@@ -126,7 +126,9 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "snapshot-forgets-what-was-applied",
     mistake: "a snapshot holds the sessions, but not which writes they have seen",
-    edits: [[SESSIONS, "      last,\n      usedAtMs,\n      ...answers,\n", "      0 * last,\n      usedAtMs,\n"]],
+    edits: [
+      [SESSIONS, "part.push([id, token, last, usedAtMs, answers]);", "part.push([id, token, 0 * last, usedAtMs, []]);"],
+    ],
     scripts: [...store, ...clerks],
     swarm: 1000,
     blackBox: 1000,
@@ -254,7 +256,7 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "answers-of-a-later-moment",
     mistake: "a question is answered with a part of the state, which changes before the answer is sent",
-    edits: [["service/questions.ts", "return copyAnswer(answer ?? null);", "return answer as never;"]],
+    edits: [["service/questions.ts", "copyAnswer(answer ?? null);", "answer as never;"]],
     scripts: ["test/service.test.ts"],
     note: "the answers of the store are made for each question",
   },

@@ -12,6 +12,7 @@ import { registerMutants } from "./paxos-registers.js";
 import { readMutants, serviceMutants } from "./service.js";
 import { revisionMutants } from "./revisions.js";
 import { scaleLoadMutants } from "./scale-loads.js";
+import { routingMutants } from "./routing.js";
 import { sharingMutants } from "./sharing.js";
 import { snapshotMutants } from "./snapshots.js";
 import { stallMutants } from "./stalls.js";
@@ -27,6 +28,7 @@ export const mutants: readonly Mutant[] = [
   ...snapshotMutants,
   ...serviceMutants,
   ...sharingMutants,
+  ...routingMutants,
   ...coordinationMutants,
   ...orderMutants,
   ...jobMutants,
