@@ -1,4 +1,4 @@
-import { Queue, type Clock, type TimerHandle } from "../runtime/index.js";
+import { Queue, type Clock } from "../runtime/index.js";
 
 /** The work of one slice, in the units of `workOf`. It takes some 10 ms, the encoding of the replies included. */
 export const SLICE_WORK = 32_768;
@@ -27,7 +27,7 @@ export class QuerySlices {
   readonly #urgent = new Queue<() => void>();
   readonly #ordinary = new Queue<() => void>();
   #work = 0;
-  #timer: TimerHandle | undefined;
+  #isScheduled = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -42,7 +42,9 @@ export class QuerySlices {
   charge(work: number): void {
     this.#work += work;
     // The next slice is scheduled early, so that a steady load never has to wait for it.
-    if (this.#work >= SLICE_WORK / 2) this.#timer ??= this.#clock.setTimeout(this.#nextSlice, 0);
+    if (this.#work < SLICE_WORK / 2 || this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#clock.setTimeout(this.#nextSlice, 0);
   }
 
   /** Runs `job` in a later slice. Call it only while this one is not open. Urgent jobs go first, but get only half of a slice. */
@@ -52,14 +54,14 @@ export class QuerySlices {
         try {
           resolve(job());
         } catch (error) {
-          reject(error as Error);
+          reject(error);
         }
       });
     });
   }
 
   readonly #nextSlice = (): void => {
-    this.#timer = undefined;
+    this.#isScheduled = false;
     this.#work = 0;
     while (this.isOpen) {
       const isUrgent = this.#urgent.length > 0 && (this.#work < SLICE_WORK / 2 || this.#ordinary.length === 0);
