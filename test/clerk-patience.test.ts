@@ -59,14 +59,16 @@ test.each([0, 2])("a watch that once lost %i answers leaves a frozen leader soon
     await clerk.put("other", "v");
     const change = track(clerk.watch("k")[Symbol.asyncIterator]().next());
     for (let lost = 0; lost < losses; lost++) {
-      tap.onReply = () => {
+      tap.onReply = (first, { method }) => {
+        if (!method.endsWith("Ask")) return first;
         tap.onReply = (reply) => reply;
         return never();
       };
       await runtime.clock.sleep(60_000);
     }
     // The worst moment is just after the watch has asked.
-    for (const asked = tap.calls.length; tap.calls.length === asked;) await runtime.clock.sleep(20);
+    const polls = (): number => tap.calls.filter(({ method }) => method.endsWith("Ask")).length;
+    for (const asked = polls(); polls() === asked;) await runtime.clock.sleep(20);
     await runtime.clock.sleep(100);
     const frozen = tap.calls.at(-1)?.end;
     tap.onReply = (reply, { end }) => (end === frozen ? never() : reply);
@@ -76,6 +78,18 @@ test.each([0, 2])("a watch that once lost %i answers leaves a frozen leader soon
     expect(change.value?.value).toMatchObject({ revision: 2 });
   }),
 );
+
+test("a quiet watch repeats each lost poll after five seconds", () =>
+  clerkStory(1, { limits, size: 1 }, async ({ clerk, runtime, tap }) => {
+    track(clerk.watch("k", { from: 1 })[Symbol.asyncIterator]().next());
+    for (let lost = 0; lost < 3; lost++) {
+      await runtime.clock.sleep(30_000);
+      const sentAt: number[] = [];
+      tap.onCall = () => (sentAt.push(runtime.clock.now()) === 1 ? never() : undefined);
+      await runtime.clock.sleep(30_000);
+      expect(sentAt[1]! - sentAt[0]!).toBeLessThan(5100);
+    }
+  }));
 
 test("a watch doubles its wait for a change that fills the link for 12 seconds", () =>
   clerkStory(1, { limits }, async ({ clerk, runtime, tap }) => {

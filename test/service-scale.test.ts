@@ -1,9 +1,10 @@
 import { describe, expect, test } from "vitest";
 
+import { Persister } from "../index.js";
 import { Bulk, TURN, type Clock, type Runtime } from "../runtime/index.js";
 import { ByUse, Linked } from "../service/by-use.js";
 import { REDIRECT_SLICE } from "../service/failover.js";
-import { Client, EntryKind, joinParts, Lanes, Sessions, SnapshotParts, Status } from "../service/index.js";
+import { Client, EntryKind, joinParts, Lanes, Rsm, Sessions, SnapshotParts, Status } from "../service/index.js";
 import type { Entry, Reply, StateMachine } from "../service/index.js";
 import { MAX_LANES } from "../service/lanes.js";
 import { SLICE_WORK } from "../service/query-slices.js";
@@ -90,7 +91,7 @@ describe("a leader's queries", () => {
 
   test("that one write wakes are sent in slices", () =>
     story(async (ticks) => {
-      let wake = (_: number[]): void => {};
+      let wake: (answer: number[]) => void = () => {};
       const woken = new Promise<number[]>((resolve) => (wake = resolve));
       const questions = new Questions<string, number[]>(
         machineOf(() => woken),
@@ -167,6 +168,27 @@ describe("sessions", () => {
     expect(joinParts(restored.snapshot()).map(String)).toEqual(joinParts(parts).map(String));
   });
 });
+
+test("a deposed leader rejects its waiting entries in slices", () =>
+  story(async (ticks) => {
+    let term = 1;
+    let index = 0;
+    let onStateChange = (): void => {};
+    const log = {
+      applyCh: { [Symbol.asyncIterator]: () => ({ next: never }) },
+      onStateChange: (listener: () => void) => (onStateChange = listener),
+      getState: () => ({ term, isLeader: term === 1 }),
+      start: () => ({ index: ++index, term, isLeader: true }),
+      stateSize: () => 0,
+    };
+    const options = { servers: [], me: 0, persister: new Persister(), maxRaftState: -1, runtime: ticks.runtime };
+    const rsm = new Rsm(new Sessions(machineOf(never)), { ...options, engine: () => log as never });
+    const entries = Array.from({ length: 3000 }, () => rsm.submit([EntryKind.pass]).catch(() => ticks.count()));
+    term++;
+    onStateChange();
+    await Promise.all(entries);
+    expect(ticks.most).toBe(512);
+  }));
 
 describe("a client", () => {
   test("with 100,000 queued reads has few requests in flight, and sends an urgent query at once", () =>
