@@ -1,10 +1,8 @@
 import { type Clock, type TimerHandle } from "../runtime/index.js";
-import type { Caller } from "../labrpc/index.js";
-import { NO_LIMITS, ReplicatedService, type Guard, type ServiceOptions, type StateLimits } from "../service/index.js";
+import { NO_LIMITS, ReplicatedService, type ServiceOptions, type StateLimits } from "../service/index.js";
 import {
   isQuestion,
   isWriteOp,
-  OpKind,
   QuestionKind,
   type Answer,
   type ChangesResult,
@@ -13,6 +11,7 @@ import {
   type WriteResult,
 } from "./commands.js";
 import { KvStore } from "./kv-store.js";
+import { withLeases } from "./lease-guard.js";
 import { LeaseKeeper } from "./lease-keeper.js";
 import { oldFormat } from "./old-format.js";
 import { DEFAULT_MAX_REPLY_BYTES } from "./reads.js";
@@ -195,23 +194,6 @@ function savedHistoryOf({ limits, maxRaftState }: KVServerOptions): number {
 /** A reply must fit into a frame, as an entry of the log must. */
 function maxReplyBytesOf({ config }: KVServerOptions): number {
   return Math.min(config?.maxEntryBytes ?? Infinity, DEFAULT_MAX_REPLY_BYTES);
-}
-
-/** Ending a lease deletes its keys, and keeping it up keeps them: both take the right to write them all. */
-function withLeases(guard: Guard<WriteOp, Question>, store: KvStore): Guard<WriteOp, Question> {
-  const ofLease = (caller: Caller, lease: number): string | null => {
-    for (const key of store.leases.get(lease)?.keys ?? []) {
-      const why = guard.command(caller, [OpKind.delete, key]);
-      if (why !== null) return why;
-    }
-    return null;
-  };
-  return {
-    canJudge: (caller) => guard.canJudge?.(caller) ?? true,
-    command: (caller, op) => (op[0] === OpKind.revoke ? ofLease(caller, op[1]) : guard.command(caller, op)),
-    question: (caller, question) =>
-      question[0] === QuestionKind.keepLease ? ofLease(caller, question[1]) : guard.question(caller, question),
-  };
 }
 
 /**
