@@ -7,6 +7,8 @@ const LENGTH_BYTES = 4;
 const END = 0xffff_ffff;
 /** A stream goes out in pieces of about this size: small enough to cost a millisecond, large enough for a disk. */
 const PIECE_BYTES = 256 << 10;
+/** A piece ends early after this much work. */
+const LONGEST_PIECE_MS = 10;
 /** After each piece everything else gets this many times as long as the piece took. */
 const REST = 6;
 /** A process that slept, or a disk that hung, took long for other reasons: the log must not grow for twice that time. */
@@ -40,7 +42,8 @@ export async function* streamParts(
   for (let next = iterator.next(); !next.done; next = iterator.next()) {
     piece.add(uint32(next.value.length));
     piece.add(next.value);
-    if (piece.length < pieceBytes) continue;
+    // Parts may be small and still take long to make.
+    if (piece.length < pieceBytes && (atTurnEnd === undefined || clock.now() - begun < LONGEST_PIECE_MS)) continue;
     yield piece.take();
     const workedMs = clock.now() - begun;
     if (atTurnEnd !== undefined && workedMs > 0) await clock.sleep(Math.min(workedMs * REST, LONGEST_REST_MS));
@@ -148,13 +151,14 @@ export class SnapshotParts implements IterableIterator<Uint8Array, undefined>, A
   [Symbol.asyncIterator](): AsyncIterator<Uint8Array, undefined> {
     return {
       next: async () => {
-        await this.#pauseIfLong();
+        await this.pauseIfLong();
         return this.next();
       },
     };
   }
 
-  async #pauseIfLong(): Promise<void> {
+  /** @internal Lets other work run if the restore has kept the thread for a slice. */
+  async pauseIfLong(): Promise<void> {
     const { atTurnEnd, clock } = this.#runtime ?? {};
     if (atTurnEnd === undefined || clock === undefined || clock.now() - this.#sliceBegan < SLICE_MS) return;
     await new Promise<void>((resolve) => atTurnEnd(resolve));
