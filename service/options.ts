@@ -15,7 +15,7 @@ export type ReadMode = "barrier" | "log";
 /** Says why a caller may not send something; null: it may. The leader asks. */
 export interface Guard<C, Q> {
   /** False while the caller's permissions may be out of date. The server then tells it to try again. Default: true. */
-  canJudge?(caller: Caller): boolean;
+  canJudge?(caller: Caller, commands?: readonly (C | null)[], queries?: readonly Q[]): boolean;
   command(caller: Caller, command: C): string | null;
   question(caller: Caller, question: Q): string | null;
 }

@@ -150,8 +150,10 @@ export class ReplicatedService<C, R, Q, A> {
         // Only the leader decides: a follower may not have applied the caller's latest permissions.
         const refusal = this.#elsewhere() ?? this.#authorize(request[3], caller, true);
         if (refusal !== null) return refusal;
-        if (this.#tooNew(request[3]) === null) return this.#request(request);
-        return this.#withVersions(() => this.#tooNew(request[3]) ?? this.#request(request));
+        const [session, token, firstSeq, sent] = request;
+        const slots = (caller && this.annotate?.(sent, caller)) ?? sent;
+        const submit = (): Promise<Reply> => this.#request([session, token, firstSeq, slots]);
+        return this.#tooNew(slots) === null ? submit() : this.#withVersions(() => this.#tooNew(slots) ?? submit());
       },
       [Method.endSession]: async (args) => {
         const [session, token] = parseFields(args, END_SESSION) as [number, string];
@@ -255,6 +257,9 @@ export class ReplicatedService<C, R, Q, A> {
   /** @internal Returns whether a query overtakes others when the leader has a backlog, as a keep-alive must. */
   protected isUrgent?(query: Q): boolean;
 
+  /** @internal Called on the leader with a caller's authorized commands. Returns them as they go into the log. */
+  protected annotate?(slots: readonly Slot<C>[], caller: Caller): readonly Slot<C>[];
+
   /** Stops this server at once; its persister holds what it promised. */
   kill(): void {
     this.#rsm.kill();
@@ -264,7 +269,10 @@ export class ReplicatedService<C, R, Q, A> {
   #authorize(list: readonly (Slot<C> | Q)[], caller: Caller | undefined, areCommands: boolean): Reply | null {
     const guard = this.#guard;
     if (guard === undefined || caller === undefined) return null;
-    if (guard.canJudge?.(caller) === false) return [Status.retry, this.raft.id];
+    const canJudge = areCommands
+      ? guard.canJudge?.(caller, list as Slot<C>[])
+      : guard.canJudge?.(caller, [], list as Q[]);
+    if (canJudge === false) return [Status.retry, this.raft.id];
     const denials: Denial[] = [];
     for (let place = 0; place < list.length; place++) {
       const what = list[place];
