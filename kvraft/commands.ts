@@ -56,8 +56,8 @@ export type WriteOp =
       then: readonly TransactionOp[],
       otherwise: readonly TransactionOp[],
     ]
-  /** The client draws the lease's number. */
-  | readonly [kind: typeof OpKind.grant, lease: number, ttlMs: number]
+  /** The client draws the lease's number. From cluster version 2 on the leader adds the caller's name; no client may send one. */
+  | readonly [kind: typeof OpKind.grant, lease: number, ttlMs: number, owner?: string]
   | readonly [kind: typeof OpKind.revoke, lease: number]
   /** `line`: the answer also says how many other keys stand in the line that begins like this. */
   | readonly [kind: typeof OpKind.putFor, key: string, value: Value, lease: number, ttlMs: number, line?: string];

@@ -51,6 +51,8 @@ const MAX_SCAN = 128;
 const SCAN_PER_KEY = 8;
 /** If one write compacts more changes than this, the index is dropped instead of updated. */
 const MAX_UNINDEXED = 4096;
+/** One write compacts at most this many changes. If the limit was lowered a lot, the following writes do the rest. */
+const MAX_COMPACTED = 65_536;
 
 export class History {
   readonly #changes = new Tail<Past>(0);
@@ -71,7 +73,7 @@ export class History {
   add(past: Past, maxBytes: number): void {
     this.#changes.set(this.#changes.last + 1, past);
     this.#bytes += past.bytes;
-    for (let count = 0; this.#bytes > maxBytes; count++) {
+    for (let count = 0; this.#bytes > maxBytes && count < MAX_COMPACTED; count++) {
       if (count === MAX_UNINDEXED) this.#dropIndex();
       this.#compactFirst();
     }

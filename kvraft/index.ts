@@ -41,6 +41,7 @@ export { ITEM_BYTES } from "./items.js";
 export { ClockSkewError } from "./job-clock.js";
 export { KvStore } from "./kv-store.js";
 export type { EveryOptions, Repeated, Run } from "./every.js";
+export type { KvGuard } from "./lease-guard.js";
 export type { Lease, LeaseOptions } from "./lease.js";
 export type { Lock, LockOptions } from "./lock.js";
 export type { Holder } from "./observe.js";

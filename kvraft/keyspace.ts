@@ -3,17 +3,19 @@
 // A large range is deleted lazily. Its blocks leave the ordered map at once, and its items become garbage that `collect` cleans up
 // in slices. Garbage still counts as bytes and still holds its leases, but no result may depend on how much has been collected,
 // because replicas collect at different times. So `hasRoom` and `leaseOf` first collect what would change their answer.
+// The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
 
 import { utf8Length } from "../runtime/index.js";
 import { isRemoval, type Step } from "./changeset.js";
 import { isInLine, type Value } from "./commands.js";
+import { ItemMap, type VisibleItems } from "./item-map.js";
 import { ITEM_BYTES, Surcharge, surchargeOf, type Item } from "./items.js";
 import { Leases, type Granted } from "./leases.js";
 import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
-import { OrderedMap, type SortedItems } from "./ordered-map.js";
+import type { SortedList } from "./ordered-map.js";
 
 export class Keyspace {
-  readonly items = new OrderedMap<Item>();
+  readonly items = new ItemMap((item) => this.#count(item, -1));
   readonly leases = new Leases();
   readonly queues = new LockQueues();
   /** The highest version that a deleted key had. New keys start above it, so a version that a client remembers never comes back. */
@@ -24,6 +26,7 @@ export class Keyspace {
   #surcharge = 0;
   /** Blocks of deleted items. */
   #garbage: (readonly Item[])[] = [];
+  readonly #isDeleted = (item: Item): boolean => this.#garbage.length > 0 && this.items.get(item.key) !== item;
 
   /** Returns the count that `limits.stateBytes` bounds, garbage included. */
   bytesIn(clusterVersion: number): number {
@@ -41,7 +44,7 @@ export class Keyspace {
   leaseOf(id: number): Granted | undefined {
     const lease = this.leases.get(id);
     if (lease?.isOwn !== true || !this.hasGarbage || lease.keyCount === 0) return lease;
-    for (const key of lease.keys) {
+    for (let key = lease.keyFrom(""); key !== undefined; key = lease.keyFrom("")) {
       if (this.items.get(key)?.lease === id) return lease;
       this.leases.detach(id, key);
     }
@@ -50,23 +53,27 @@ export class Keyspace {
 
   add(item: Item): void {
     this.items.add(item);
-    this.leases.attach(item.lease, item.key);
+    this.attach(item);
     this.queues.count(item.key, 1);
     this.#count(item, 1);
   }
 
-  /** Returns the item to read from now on: a snapshot may keep the old one. The caller sets its revision and version. */
+  attach(item: Item): void {
+    this.leases.attachItem(item, this.#isDeleted);
+  }
+
+  /** Returns the item to read from now on, with its next version: a snapshot may keep the old one. The caller sets its revision. */
   change(item: Item, value: Value, bytes: number, lease: number): Item {
-    const own = this.items.own(item);
+    const own = this.items.nextVersion(item);
     this.#bytes += bytes - own.bytes;
     this.#surcharge += valueSurcharge(value, bytes, lease) - valueSurcharge(own.value, own.bytes, own.lease);
     own.value = value;
     own.bytes = bytes;
     if (own.lease !== lease) {
       this.leases.detach(own.lease, own.key);
-      this.leases.attach(lease, own.key);
       own.lease = lease;
-    }
+      this.attach(own);
+    } else if (lease !== 0) this.leases.get(lease)?.update(own);
     return own;
   }
 
@@ -77,29 +84,34 @@ export class Keyspace {
     this.items.delete(item);
   }
 
-  /** Deletes a range that is not empty, and returns its items. Reads each item's version, and leaves the rest to `collect`. */
-  cut(from: string, to: string, clusterVersion: number): SortedItems<Item> {
+  /** Deletes a range that is not empty, in a step per block, and returns its items. `collect` does the rest. */
+  cut(from: string, to: string, clusterVersion: number): VisibleItems {
     const removed = this.items.cut(from, to);
-    const chunks = removed.chunks();
-    let highest = this.deletedVersion;
-    let hasLeases = false;
-    for (const chunk of chunks) {
-      for (const { lease, version } of chunk) {
-        if (version > highest) highest = version;
-        if (lease !== 0) hasLeases = true;
-      }
-    }
-    this.deletedVersion = highest;
+    const chunks = removed.all.chunks();
+    this.leases.detachRange(from, to);
+    this.#noteDeleted(removed);
+    this.#garbage = this.#garbage.concat(chunks);
+    // In cluster version 1, rollbacks and snapshots depend on which keys a lease still holds.
+    const isEager = clusterVersion < 2 && this.leases.size > 0;
+    if (isEager && chunks.some((chunk) => chunk.some(({ lease }) => lease !== 0))) this.collect(Infinity);
+    return removed;
+  }
+
+  /** Ends a large lease and deletes its keys, in a step per block, and returns them. `collect` does the rest. */
+  hide(id: number): VisibleItems {
+    const removed = this.items.hide(id, this.leases.take(id)?.list as SortedList<Item>);
+    this.#noteDeleted(removed);
+    return removed;
+  }
+
+  #noteDeleted(removed: VisibleItems): void {
+    this.deletedVersion = Math.max(this.deletedVersion, removed.all.maxVersion);
     for (const root of QUEUE_ROOTS) {
       for (const item of removed.from(root)) {
         if (!item.key.startsWith(root)) break;
         this.queues.count(item.key, -1);
       }
     }
-    this.#garbage = this.#garbage.concat(chunks);
-    // In cluster version 1, rollbacks and snapshots depend on which keys a lease still holds.
-    if (hasLeases && clusterVersion < 2) this.collect(Infinity);
-    return removed;
   }
 
   /** Undoes the steps of a refused transaction, and brings back the leases that ended with them. */
@@ -136,20 +148,19 @@ export class Keyspace {
   }
 
   get hasGarbage(): boolean {
-    return this.#garbage.length > 0;
+    return this.#garbage.length > 0 || this.items.hasHidden;
   }
 
   /** Cleans up whole blocks until about `count` items are done. Returns whether garbage is left. */
   collect(count: number): boolean {
     for (let left = count; left > 0 && this.hasGarbage;) {
-      const chunk = this.#garbage.pop() as readonly Item[];
-      left -= chunk.length;
-      for (const item of chunk) {
+      const chunk = this.#garbage.pop();
+      left -= chunk?.length ?? this.items.purgeHidden();
+      for (const item of chunk ?? []) {
         // The key may have been put again with the same lease, and a new lease without keys may have the same id.
         const isHeld = item.lease !== 0 && this.leases.get(item.lease)?.keyCount !== 0;
         if (isHeld && this.items.get(item.key)?.lease !== item.lease) this.leases.detach(item.lease, item.key);
         this.items.purge(item);
-        this.#count(item, -1);
       }
     }
     return this.hasGarbage;

@@ -1,5 +1,5 @@
 import { utf8Length } from "../runtime/index.js";
-import { SnapshotParts, type ApplyContext, type StateMachine } from "../service/index.js";
+import { SnapshotParts, type StateMachine } from "../service/index.js";
 import { MAX_READ_BYTES, minClusterVersion, OpKind, QuestionKind, Refused } from "./commands.js";
 import type {
   Answer,
@@ -17,27 +17,27 @@ import type {
   WriteOp,
   WriteResult,
 } from "./commands.js";
-import { Changeset, isRemoval, type Step } from "./changeset.js";
+import { Changeset, isRemoval, removalOf, type Step } from "./changeset.js";
 import { Fanout } from "./fanout.js";
 import { History, pastOf } from "./history.js";
+import type { VisibleItems } from "./item-map.js";
 import { copyOf, holds, ITEM_BYTES, rowOf, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";
-import { growthOf, Keyspace } from "./keyspace.js";
-import type { Leases } from "./leases.js";
+import { Keyspace } from "./keyspace.js";
+import { LARGE_LEASE_KEYS, type Leases } from "./leases.js";
 import { boundsOf, changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, list, type Shown } from "./reads.js";
+import { MAX_VALUE_BYTES, refusalOf, type Rules } from "./refusals.js";
 import { publish, record } from "./revisions.js";
 import { encodeParts, FORMAT, RestoredState, type Head } from "./store-snapshot.js";
 import { Watchers } from "./watchers.js";
 
-/** No limit allows more for a value: V8 cannot make a text of more than 512 MiB, nor read one of so many bytes. */
-const MAX_VALUE_BYTES = 256 << 20;
 /** Larger ranges are deleted lazily; see keyspace.ts. */
 const MAX_EAGER_DELETES = 512;
 /** One slice of deferred work handles this many keys: a few milliseconds. */
 const SLICE_KEYS = 2048;
+/** A list skips this many deleted keys in a few milliseconds. */
+const MAX_SKIPPED_KEYS = 16_384;
 /** V8 needs some 60 bytes for each joint of a concatenated string, so shorter ones are flattened after every append. */
 const MIN_ROPE_LENGTH = 4096;
-/** Rules and limits: a write has the same result wherever these are the same. */
-type Rules = Pick<ApplyContext, "rules" | "limits">;
 
 /**
  * Keys with values and versions. `revision` counts the successful writes of the whole store: a put, an append, a
@@ -106,6 +106,14 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   /** @internal Does one slice of deferred work, which changes no result. Returns whether more is left. */
   work(): boolean {
     return [this.fanout.work(), this.#keys.collect(SLICE_KEYS)].includes(true);
+  }
+
+  /** @internal Whether this is a list that might have to skip many deleted keys, which `work` has yet to purge. */
+  isSlowToList(query: Question): boolean {
+    const { items } = this.#keys;
+    if (!items.hasHidden || typeof query === "string" || query[0] !== QuestionKind.list) return false;
+    const [from, to] = boundsOf([query[1], query[2], query[3]]);
+    return items.hiddenIn(from, to) > MAX_SKIPPED_KEYS;
   }
 
   minRules(op: WriteOp): number {
@@ -189,7 +197,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
         // Those without keys take room too, and anybody may ask for them.
         const wanted = (): number => this.bytes + (by.rules < 2 ? (leases.size + 1) * ITEM_BYTES : Surcharge.lease);
         if (!keys.hasRoom(wanted, by.limits.stateBytes)) return [Refused.stateBytes, wanted(), by.limits.stateBytes];
-        return keys.leaseOf(op[1]) === undefined && leases.grant(op[1], op[2]) ? 1 : 0;
+        return keys.leaseOf(op[1]) === undefined && leases.grant(op[1], op[2], false, true, op[3]) ? 1 : 0;
       }
       case OpKind.revoke:
         return this.#revoke(op[1], by);
@@ -213,7 +221,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
         if (typeof result !== "number") leases.take(lease);
         if (typeof result !== "number") return result;
         // The key may have carried this id already, from a lease that cluster version 1 lost.
-        if (by.rules >= 2) leases.attach(lease, key);
+        if (by.rules >= 2) keys.attach(keys.items.get(key) as Item);
         return line === undefined ? this.#revision : [this.#revision, keys.othersIn(line, key)];
       }
       default: {
@@ -287,12 +295,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   #deleteRange(span: Span, by: Rules): number {
     const [from, to] = boundsOf(span);
     const size = this.#keys.items.countIn(from, to);
-    if (size > MAX_EAGER_DELETES) {
-      this.#next();
-      const removed = this.#keys.cut(from, to, by.rules);
-      this.#steps.push({ size, prefix: span[0], from: (key) => removed.from(key) });
-      this.onWork?.();
-    } else if (size > 0) {
+    if (size > MAX_EAGER_DELETES) this.#deleteLazily(this.#keys.cut(from, to, by.rules));
+    else if (size > 0) {
       const items = this.#keys.items.from(from);
       this.#deleteAll(
         Array.from({ length: size }, () => items.next().value as Item),
@@ -303,12 +307,23 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   }
 
   #revoke(lease: number, by: Rules): number {
-    if (this.#keys.leaseOf(lease) === undefined) return 0;
+    const keyCount = this.#keys.leaseOf(lease)?.keyCount;
+    if (keyCount === undefined) return 0;
+    if (keyCount > LARGE_LEASE_KEYS && by.rules >= 2) {
+      this.#deleteLazily(this.#keys.hide(lease));
+      return 1;
+    }
     // Some of its keys may be garbage already.
     const found = (this.leases.end(lease) as string[]).map((key) => this.#keys.items.get(key));
     const items = found.filter((item): item is Item => item?.lease === lease);
     if (items.length > 0) this.#deleteAll(items, by);
     return 1;
+  }
+
+  #deleteLazily(removed: VisibleItems): void {
+    this.#next();
+    this.#steps.push(removalOf(removed));
+    this.onWork?.();
   }
 
   #deleteAll(items: readonly Item[], by: Rules): void {
@@ -326,7 +341,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
 
   #put(key: string, item: Item | undefined, value: Value, by: Rules, lease = 0): number | Refusal {
     const bytes = sizeOf(value);
-    const refusal = this.#refusal(key, item, { value, bytes, lease }, by);
+    const refusal = refusalOf(this.#keys, key, item, { value, bytes, lease }, by);
     if (refusal !== null) return refusal;
     // The bytes came as a part of something larger, which they would keep in memory.
     const own = typeof value === "string" ? value : new Uint8Array(value);
@@ -346,7 +361,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     // The size comes first: V8 throws if the joined text is too long.
     if (bytes > MAX_VALUE_BYTES) return [Refused.valueBytes, bytes, Math.min(by.limits.valueBytes, MAX_VALUE_BYTES)];
     const joined = value + text;
-    const refusal = this.#refusal(key, item, { value: joined, bytes, lease }, by);
+    const refusal = refusalOf(this.#keys, key, item, { value: joined, bytes, lease }, by);
     if (refusal !== null) return refusal;
     // The history keeps only the old length. A transaction needs the old text for a rollback, and so do snapshots of version 1.
     const isBrief = by.rules >= 2 && !this.leases.isInTransaction;
@@ -361,28 +376,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     return version;
   }
 
-  /** null: the write may happen. Writes that make nothing larger are allowed even above the limits. */
-  #refusal(
-    key: string,
-    item: Item | undefined,
-    next: Pick<Item, "value" | "bytes" | "lease">,
-    by: Rules,
-  ): Refusal | null {
-    const { limits } = by;
-    const maxBytes = Math.min(limits.valueBytes, MAX_VALUE_BYTES);
-    if (next.bytes > maxBytes && next.bytes > (item?.bytes ?? 0)) return [Refused.valueBytes, next.bytes, maxBytes];
-    if (item === undefined && this.size >= limits.keys) return [Refused.keys, this.size + 1, limits.keys];
-    const growth = growthOf(key, item, next, by.rules);
-    if (growth <= 0 || this.bytes + growth <= limits.stateBytes) return null;
-    const wanted = (): number => this.bytes + growth;
-    return this.#keys.hasRoom(wanted, limits.stateBytes) ? null : [Refused.stateBytes, wanted(), limits.stateBytes];
-  }
-
   #change(item: Item, value: Value, bytes: number, by: Rules, lease: number): number {
     const own = this.#keys.change(item, value, bytes, lease);
     // A server that got these writes in a snapshot of version 0.1 knows no revisions for them.
     own.modified = by.rules === 0 ? 0 : this.#revision;
-    return ++own.version;
+    return own.version;
   }
 
   /** The revision of the next change: one for all that a command changes. */
@@ -417,23 +415,28 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     const { oldest, changes } = this.#history.newest(this.#savedHistoryBytes);
     const common = [FORMAT, this.#revision, deletedVersion, this.#revision + 1 - oldest] as const;
     const head: Head = this.#clusterVersion < 2 ? common : [...common, leases.clockMs, leases.term];
-    return encodeParts(head, leases.snapshot(), items.copy(this.#revision).from(), changes);
+    return encodeParts(head, leases.snapshot(), items.copy(this.#revision).scan(), changes);
   }
 
   restore(parts: Iterable<Uint8Array>): void | Promise<void> {
     const restored = new RestoredState();
     if (parts instanceof SnapshotParts && parts.areMany) return this.#restoreSlowly(parts, restored);
     for (const part of parts) restored.add(part);
+    while (restored.finish());
     this.#become(restored);
   }
 
   async #restoreSlowly(parts: SnapshotParts, restored: RestoredState): Promise<void> {
+    // The heap may not hold two full stores. Nothing is read or written until the restore has ended.
+    const { listener } = this.leases;
+    [this.#keys, this.#history] = [new Keyspace(), new History()];
+    this.leases.listener = listener;
     for await (const part of parts) restored.add(part);
+    while (restored.finish()) await parts.pauseIfLong();
     this.#become(restored);
   }
 
   #become(restored: RestoredState): void {
-    restored.finish();
     const { listener } = this.leases;
     this.#keys = restored.keyspace;
     this.#history = restored.history;

@@ -8,64 +8,17 @@
 // Keep-alives are not logged. A lease that its owner renews is therefore in an epoch that stays open until the next leader's first
 // checkpoint. Only the first keep-alive under each leader goes through the log, to move the lease into that leader's open epoch.
 
+import { Granted, type Epoch } from "./granted.js";
+import type { Item } from "./items.js";
 import { SHARDS } from "./ordered-map.js";
+
+export { Granted };
 
 /** The `startMs` of epochs that have not started. Part of the snapshot format. */
 export const Pending = { fresh: -1, closing: -2, renewing: -3 } as const;
 
-interface Epoch {
-  /** By the lease clock, or one of `Pending`. */
-  startMs: number;
-}
-
-/** A lease. Snapshots read it later, so only its keys and positions may change. */
-export class Granted {
-  readonly id: number;
-  readonly ttlMs: number;
-  /** Made for one key alone: it ends when that key lets go of it. */
-  readonly isOwn: boolean;
-  readonly epoch: Epoch;
-  /** Positions in the table, and in the leader's heap of deadlines. */
-  slot = -1;
-  heapIndex = -1;
-  /** Most leases have one key, and a Set would double their memory. */
-  #keys: string | Set<string> | undefined;
-
-  constructor(terms: Pick<Granted, "id" | "ttlMs" | "isOwn">, epoch: Epoch) {
-    this.id = terms.id;
-    this.ttlMs = terms.ttlMs;
-    this.isOwn = terms.isOwn;
-    this.epoch = epoch;
-  }
-
-  /** Do not change the result. */
-  get keys(): Set<string> {
-    const keys = this.#keys;
-    return typeof keys === "object" ? keys : new Set(keys === undefined ? [] : [keys]);
-  }
-
-  get keyCount(): number {
-    const keys = this.#keys;
-    return typeof keys === "object" ? keys.size : Number(keys !== undefined);
-  }
-
-  attach(key: string): void {
-    if (this.#keys === undefined) this.#keys = key;
-    else if (this.#keys !== key) this.#keys = this.keys.add(key);
-  }
-
-  detach(key: string): void {
-    if (this.#keys === key) this.#keys = undefined;
-    else if (typeof this.#keys === "object") this.#keys.delete(key);
-  }
-
-  /** Returns the same lease in another epoch. */
-  movedTo(epoch: Epoch): Granted {
-    const moved = new Granted(this, epoch);
-    moved.#keys = this.#keys;
-    return moved;
-  }
-}
+/** A lease with more keys than this is large: its keys are deleted lazily. Deleting this many takes a few milliseconds. */
+export const LARGE_LEASE_KEYS = 2048;
 
 /** Is notified of leases that are new or were renewed, and of those that have ended. */
 export interface LeaseListener {
@@ -79,7 +32,7 @@ export interface LeaseListener {
 
 export type LeaseRow = readonly [id: number, ttlMs: number, isOwn: boolean];
 /** A lease in a snapshot of cluster version 2. */
-export type TimedLeaseRow = readonly [...LeaseRow, startMs: number];
+export type TimedLeaseRow = readonly [...LeaseRow, startMs: number, owner: string | null];
 
 export class Leases {
   listener: LeaseListener | undefined;
@@ -90,6 +43,8 @@ export class Leases {
   readonly #shards: (Map<number, Granted> | undefined)[] = new Array(SHARDS).fill(undefined);
   /** A dense list, which a snapshot can copy at once. */
   readonly #table: Granted[] = [];
+  /** The large leases, and some that have been large. They hold no deleted keys, so their counts and versions are exact. */
+  readonly #large = new Set<Granted>();
   #shared = 0;
   #fresh: Epoch = { startMs: Pending.fresh };
   #closing: Epoch[] = [{ startMs: Pending.closing }];
@@ -119,9 +74,9 @@ export class Leases {
   }
 
   /** Returns false if there is one with this id. `isRenewed`: its owner sends keep-alives. */
-  grant(id: number, ttlMs: number, isOwn = false, isRenewed = true): boolean {
+  grant(id: number, ttlMs: number, isOwn = false, isRenewed = true, owner?: string): boolean {
     if (this.get(id) !== undefined) return false;
-    const lease = new Granted({ id, ttlMs, isOwn }, isRenewed ? this.#renewing : this.#fresh);
+    const lease = new Granted({ id, ttlMs, isOwn, owner }, isRenewed ? this.#renewing : this.#fresh);
     this.#insert(lease);
     this.listener?.onKept(id, ttlMs, lease);
     return true;
@@ -138,7 +93,7 @@ export class Leases {
   /** Ends a lease and returns its keys in order, or undefined if there is no such lease. */
   end(id: number): readonly string[] | undefined {
     const lease = this.take(id);
-    return lease && [...lease.keys].toSorted();
+    return lease?.items.map(({ key }) => key);
   }
 
   /** Ends a lease and returns it. */
@@ -151,15 +106,38 @@ export class Leases {
     return lease;
   }
 
+  /** @deprecated Put the key with the lease. This attaches only its name. */
   attach(id: number, key: string): void {
-    if (id !== 0) this.get(id)?.attach(key);
+    this.get(id)?.attach({ key, value: "", bytes: 0, version: 0, created: 0, modified: 0, lease: id });
+  }
+
+  /** Attaches an item to its lease. A lease that becomes large drops the items for which `isDeleted` is true. */
+  attachItem(item: Item, isDeleted: (item: Item) => boolean): void {
+    const lease = item.lease === 0 ? undefined : this.get(item.lease);
+    lease?.attach(item);
+    if (lease === undefined || lease.keyCount <= LARGE_LEASE_KEYS || this.#large.has(lease)) return;
+    for (const { key } of lease.items.filter(isDeleted)) lease.detach(key);
+    if (lease.list !== undefined) this.#large.add(lease);
   }
 
   /** Returns the lease if this has ended it. */
   detach(id: number, key: string): Granted | undefined {
     const lease = id === 0 ? undefined : this.get(id);
     lease?.detach(key);
-    return lease?.isOwn === true && lease.keyCount === 0 ? this.take(id) : undefined;
+    return lease && this.#afterDetach(lease);
+  }
+
+  /** Detaches a deleted range from the large leases. The others lose their keys when the garbage is collected. */
+  detachRange(from: string, to: string): void {
+    for (const lease of this.#large) {
+      lease.detachRange(from, to);
+      this.#afterDetach(lease);
+    }
+  }
+
+  #afterDetach(lease: Granted): Granted | undefined {
+    if (lease.list === undefined) this.#large.delete(lease);
+    return lease.isOwn && lease.keyCount === 0 ? this.take(lease.id) : undefined;
   }
 
   all(): Iterable<readonly [id: number, lease: Granted]> {
@@ -172,13 +150,14 @@ export class Leases {
   }
 
   /** Returns a copy of the list of all leases. */
-  list(): readonly Granted[] {
+  list(): Granted[] {
     return this.#table.slice();
   }
 
   #insert(lease: Granted): void {
     (this.#shards[lease.id % SHARDS] ??= new Map()).set(lease.id, lease);
     lease.slot = this.#table.push(lease) - 1;
+    if (lease.keyCount > LARGE_LEASE_KEYS) this.#large.add(lease);
     this.#count(lease, 1);
   }
 
@@ -187,6 +166,7 @@ export class Leases {
     const last = this.#table.pop() as Granted;
     if (last !== lease) (this.#table[lease.slot] = last).slot = lease.slot;
     lease.slot = -1;
+    this.#large.delete(lease);
     this.#count(lease, -1);
   }
 
@@ -264,15 +244,15 @@ export class Leases {
     const table = this.list();
     const pending = new Map([this.#fresh, this.#renewing, ...this.#closing].map((epoch) => [epoch, epoch.startMs]));
     return (function* () {
-      for (const { id, ttlMs, isOwn, epoch } of table) {
-        yield [id, ttlMs, isOwn, pending.get(epoch) ?? epoch.startMs] as const;
+      for (const { id, ttlMs, isOwn, owner = null, epoch } of table) {
+        yield [id, ttlMs, isOwn, pending.get(epoch) ?? epoch.startMs, owner] as const;
       }
     })();
   }
 
-  restore([id, ttlMs, isOwn, startMs = Pending.renewing]: LeaseRow | TimedLeaseRow): void {
+  restore([id, ttlMs, isOwn, startMs = Pending.renewing, owner]: LeaseRow | TimedLeaseRow): void {
     const known = [this.#restored, this.#fresh, this.#renewing, ...this.#closing];
     this.#restored = known.find((epoch) => epoch.startMs === startMs) ?? { startMs };
-    this.#insert(new Granted({ id, ttlMs, isOwn }, this.#restored));
+    this.#insert(new Granted({ id, ttlMs, isOwn, owner: owner ?? undefined }, this.#restored));
   }
 }

@@ -4,6 +4,8 @@ export interface MapItem {
   readonly key: string;
   /** When it last changed, in a count that grows with every change of anything in the map. */
   modified: number;
+  /** Call `replace` after raising it. */
+  readonly version?: number;
 }
 
 /** Some neighbours in the order of keys. */
@@ -15,6 +17,8 @@ interface Block<T> {
   readonly items: T[];
   /** This many of the first items are in order. New items go to the end, and are put in their places when the block is read. */
   inOrder: number;
+  /** The highest version of the items, so that deleting a range need not read them. */
+  maxVersion: number;
 }
 
 /** A larger block makes fewer of them to search in, and more to copy at the first write to each after a copy. */
@@ -60,6 +64,29 @@ export class SortedItems<T extends MapItem> {
     return count;
   }
 
+  /** Finds an item by binary search. */
+  find(key: string): T | undefined {
+    const items = sorted(this.blocks[this.blockOf(key)] as Block<T>);
+    const item = items[placeOf(key, items)];
+    return item?.key === key ? item : undefined;
+  }
+
+  /** The item with the largest key. */
+  get last(): T | undefined {
+    const block = this.blocks.findLast(({ items }) => items.length > 0);
+    return block && sorted(block).at(-1);
+  }
+
+  /** The highest version of any item, found in a step per block. */
+  get maxVersion(): number {
+    return this.blocks.reduce((max, { maxVersion }) => Math.max(max, maxVersion), 0);
+  }
+
+  /** Returns the lower bound of the block that lies `count` blocks after that of `key`, or "" if there is none. */
+  boundAfter(key: string, count: number): string {
+    return this.blocks[this.blockOf(key) + count]?.first ?? "";
+  }
+
   /** Returns the items block by block. Those of one block are in any order. */
   chunks(): (readonly T[])[] {
     return this.blocks.map(({ items }) => items);
@@ -89,6 +116,18 @@ export class SortedItems<T extends MapItem> {
   }
 }
 
+/** `items` must be in order. */
+function newBlock<T extends MapItem>(owner: object | null, first: string, items: T[]): Block<T> {
+  return { owner, first, items, inOrder: items.length, maxVersion: maxVersionOf(items, Infinity) };
+}
+
+/** `bound`: no version is higher, so the search ends at the first item that has it. */
+function maxVersionOf(items: readonly MapItem[], bound: number): number {
+  let max = 0;
+  for (let i = 0; i < items.length && max < bound; i++) max = Math.max(max, (items[i] as MapItem).version ?? 0);
+  return max;
+}
+
 /** The items of the block, from now on in their order. Copies may share the block, and see the same items. */
 function sorted<T extends MapItem>(block: Block<T>): readonly T[] {
   const { items } = block;
@@ -113,83 +152,58 @@ function placeOf(key: string, items: readonly MapItem[], count = items.length): 
 }
 
 /**
- * Items by key: found and changed as fast as in a Map, read in the order of keys, and copied at once, whatever the size.
- *
- * A copy shares all blocks and items with the map. What the map changes afterwards it copies first: a block when keys come
- * or go, an item when it changes. So a copy costs only what is written while somebody still reads it, and needs no farewell.
+ * Sorted items that can change, in copy-on-write blocks. A copy shares all blocks with the list, and the list copies a block before it
+ * changes it. So a copy costs only what is written while it is still being read.
  */
-export class OrderedMap<T extends MapItem> extends SortedItems<T> {
-  readonly #shards: (Map<string, T> | undefined)[] = new Array(SHARDS).fill(undefined);
-  /** Changes with each copy, for then nothing belongs to this map alone. */
+export class SortedList<T extends MapItem> extends SortedItems<T> {
+  /** Changes with each copy, for then nothing belongs to this list alone. */
   #owner: object = {};
   #ownerOfList: object | null = null;
-  /** Items that changed at this time or before may be shown by a copy. */
-  #copiedAt = -1;
-  /** The number of items that `cut` has removed and that the hash index may still hold. */
-  #stale = 0;
 
   constructor() {
-    super([{ owner: null, first: "", items: [], inOrder: 0 }], 0);
-  }
-
-  get(key: string): T | undefined {
-    const item = this.#shards[hashString(key) % SHARDS]?.get(key);
-    if (this.#stale === 0 || item === undefined) return item;
-    return (this.blocks[this.blockOf(key)] as Block<T>).items.includes(item) ? item : undefined;
+    super([newBlock(null, "", [])], 0);
   }
 
   /** Its key must be new. */
   add(item: T): void {
-    const { key } = item;
-    (this.#shards[hashString(key) % SHARDS] ??= new Map()).set(key, item);
+    const { key, version = 0 } = item;
     this.count++;
     const at = this.blockOf(key);
     const block = this.#ownBlock(at);
     const last = block.items.at(-1);
     if (block.inOrder === block.items.length && (last === undefined || last.key < key)) block.inOrder++;
+    if (version > block.maxVersion) block.maxVersion = version;
     if (block.items.push(item) > MAX_BLOCK) this.#split(at);
   }
 
-  /** An item of this map as one that may be changed: itself, or its successor where a copy shows it. Set `modified` then. */
-  own(item: T): T {
-    if (item.modified > this.#copiedAt) return item;
-    const { key } = item;
-    const own = { ...item };
-    this.#shards[hashString(key) % SHARDS]?.set(key, own);
-    const { items } = this.#ownBlock(this.blockOf(key));
-    items[items.indexOf(item)] = own;
-    return own;
+  /** Puts `next` in the position of `item`, which has the same key and no higher version. They may be the same object. */
+  replace(item: T, next: T): void {
+    const { key, version = 0 } = next;
+    const block = this.#ownBlock(this.blockOf(key));
+    if (next !== item) block.items[block.items.indexOf(item)] = next;
+    if (version > block.maxVersion) block.maxVersion = version;
   }
 
-  /** Takes out an item of this map. */
+  /** Takes out an item of this list. */
   delete(item: T): void {
-    const { key } = item;
-    this.#shards[hashString(key) % SHARDS]?.delete(key);
     this.count--;
-    const at = this.blockOf(key);
+    const at = this.blockOf(item.key);
     const block = this.#ownBlock(at);
     const { items } = block;
     const place = items.indexOf(item);
     if (place < block.inOrder) block.inOrder--;
     items.splice(place, 1);
+    if ((item.version ?? 0) >= block.maxVersion) block.maxVersion = maxVersionOf(items, block.maxVersion);
     if (items.length === 0 && this.blocks.length > 1) this.#ownList().splice(at, 1);
   }
 
-  /**
-   * Removes the keys from `from` on and before `to`, in a step per block, and returns them. The range must not be empty. Pass each
-   * of its items to `purge` later: until then they keep their memory, and lookups are slower.
-   */
+  /** Removes the keys from `from` on and before `to`, in a step per block, and returns them. The range must not be empty. */
   cut(from: string, to: string): SortedItems<T> {
     const count = this.countIn(from, to);
     const [first, start] = this.locate(from);
     const [last, end] = to === "" ? this.locateEnd() : this.locate(to);
     const [head, tail] = [this.blocks[first], this.blocks[last]] as [Block<T>, Block<T>];
-    const block = (bound: string, items: T[]): Block<T> => ({
-      owner: this.#owner,
-      first: bound,
-      items,
-      inOrder: items.length,
-    });
+    const block = (bound: string, items: T[]): Block<T> => newBlock(this.#owner, bound, items);
     const removed = this.blocks.slice(first, last + 1);
     removed[last - first] = block(tail.first, tail.items.slice(0, end));
     removed[0] = block("", (removed[0] as Block<T>).items.slice(start));
@@ -198,21 +212,21 @@ export class OrderedMap<T extends MapItem> extends SortedItems<T> {
     list.splice(first, removed.length, ...kept.filter(({ items }) => items.length > 0));
     if (list.length === 0) list.push(block("", []));
     this.count -= count;
-    this.#stale += count;
     return new SortedItems(removed, count);
   }
 
-  /** Takes an item that `cut` has returned out of the hash index. */
-  purge(item: T): void {
-    const shard = this.#shards[hashString(item.key) % SHARDS];
-    if (shard?.get(item.key) === item) shard.delete(item.key);
-    this.#stale--;
+  /** Removes the last block, and returns its items in any order. */
+  pop(): readonly T[] {
+    const list = this.#ownList();
+    const { items } = list.pop() as Block<T>;
+    if (list.length === 0) list.push(newBlock(null, "", []));
+    this.count -= items.length;
+    return items;
   }
 
-  /** What the map holds now, for good. `now`: no item has changed later than that, and all that follows is later. */
-  copy(now: number): SortedItems<T> {
+  /** Returns the items of this moment. Later changes of the list do not show in the result. */
+  freeze(): SortedItems<T> {
     this.#owner = {};
-    this.#copiedAt = now;
     return new SortedItems(this.blocks, this.count);
   }
 
@@ -225,12 +239,8 @@ export class OrderedMap<T extends MapItem> extends SortedItems<T> {
   #ownBlock(at: number): Block<T> {
     const block = this.blocks[at] as Block<T>;
     if (block.owner === this.#owner) return block;
-    return (this.#ownList()[at] = {
-      owner: this.#owner,
-      first: block.first,
-      items: block.items.slice(),
-      inOrder: block.inOrder,
-    });
+    const { first, items, inOrder, maxVersion } = block;
+    return (this.#ownList()[at] = { owner: this.#owner, first, items: items.slice(), inOrder, maxVersion });
   }
 
   /** Keys often come in their order. Then the last block stays full, and the next one begins with the new key. */
@@ -238,14 +248,66 @@ export class OrderedMap<T extends MapItem> extends SortedItems<T> {
     const block = this.blocks[at] as Block<T>;
     const items = sorted(block);
     const middle = at === this.blocks.length - 1 ? MAX_BLOCK : MAX_BLOCK >>> 1;
-    const halves = [items.slice(0, middle), items.slice(middle)] as const;
-    const [first, second] = [block.first, (items[middle] as T).key];
     this.#ownList().splice(
       at,
       1,
-      { owner: this.#owner, first, items: halves[0], inOrder: halves[0].length },
-      { owner: this.#owner, first: second, items: halves[1], inOrder: halves[1].length },
+      newBlock(this.#owner, block.first, items.slice(0, middle)),
+      newBlock(this.#owner, (items[middle] as T).key, items.slice(middle)),
     );
+  }
+}
+
+/** A sorted list with a hash index: items are found as fast as in a Map. An item is copied before it changes if a copy shows it. */
+export class OrderedMap<T extends MapItem> extends SortedList<T> {
+  readonly #shards: (Map<string, T> | undefined)[] = new Array(SHARDS).fill(undefined);
+  /** Items that changed at this time or before may be shown by a copy. */
+  #copiedAt = -1;
+  /** The number of items that `cut` has removed and that the hash index may still hold. */
+  #stale = 0;
+
+  get(key: string): T | undefined {
+    const item = this.#shards[hashString(key) % SHARDS]?.get(key);
+    if (this.#stale === 0 || item === undefined) return item;
+    return (this.blocks[this.blockOf(key)] as Block<T>).items.includes(item) ? item : undefined;
+  }
+
+  override add(item: T): void {
+    (this.#shards[hashString(item.key) % SHARDS] ??= new Map()).set(item.key, item);
+    super.add(item);
+  }
+
+  /** An item of this map as one that may be changed: itself, or its successor where a copy shows it. Set `modified` then. */
+  own(item: T): T {
+    if (item.modified > this.#copiedAt) return item;
+    const own = { ...item };
+    this.#shards[hashString(item.key) % SHARDS]?.set(item.key, own);
+    this.replace(item, own);
+    return own;
+  }
+
+  override delete(item: T): void {
+    this.#shards[hashString(item.key) % SHARDS]?.delete(item.key);
+    super.delete(item);
+  }
+
+  /** Pass each item of the result to `purge` later: until then they keep their memory, and lookups are slower. */
+  override cut(from: string, to: string): SortedItems<T> {
+    const removed = super.cut(from, to);
+    this.#stale += removed.size;
+    return removed;
+  }
+
+  /** Takes an item that `cut` has returned out of the hash index. */
+  purge(item: T): void {
+    const shard = this.#shards[hashString(item.key) % SHARDS];
+    if (shard?.get(item.key) === item) shard.delete(item.key);
+    this.#stale--;
+  }
+
+  /** What the map holds now, for good. `now`: no item has changed later than that, and all that follows is later. */
+  copy(now: number): SortedItems<T> {
+    this.#copiedAt = now;
+    return this.freeze();
   }
 }
 

@@ -1,8 +1,9 @@
 import { utf8Length } from "../runtime/index.js";
 import type { Answer, ChangeRow, ChangesResult, Compacted, RevisionRow, Row, Span } from "./commands.js";
 import type { History, Lookup } from "./history.js";
+import type { ItemMap } from "./item-map.js";
 import { ITEM_BYTES, rowOf, sizeOf, type Item, type UnknownRevision } from "./items.js";
-import { prefixEnd, type OrderedMap } from "./ordered-map.js";
+import { prefixEnd } from "./ordered-map.js";
 
 /** A page of a list or of changes ends at about this many bytes. */
 const PAGE_BYTES = 1 << 20;
@@ -16,7 +17,7 @@ const DELETE_ROW_BYTES = 6;
 
 /** A store, and what it remembers of earlier revisions. */
 export interface Shown {
-  readonly items: OrderedMap<Item>;
+  readonly items: ItemMap;
   readonly history: History;
   /** The newest one. */
   readonly revision: number;

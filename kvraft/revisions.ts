@@ -12,8 +12,8 @@ const MIN_CHANGE_BYTES = 100;
 
 /** Adds a revision to the history. One that cannot fit, or that no watch could receive, compacts the history in one step. */
 export function record(changes: Changeset, { history, items }: Shown, maxBytes: number): void {
-  const { pasts, revision, size } = changes;
-  if (size > MAX_REVISION_CHANGES || size * MIN_CHANGE_BYTES > maxBytes) return history.clear(revision);
+  const { pasts, revision, size, span } = changes;
+  if (Math.max(size, span) > MAX_REVISION_CHANGES || size * MIN_CHANGE_BYTES > maxBytes) return history.clear(revision);
   for (const item of changes.removed()) history.add(pastOf(revision, item.key, item), maxBytes);
   // A key that was created and deleted again has not changed.
   for (const past of pasts.values()) if (past.before !== null || items.get(past.key)) history.add(past, maxBytes);

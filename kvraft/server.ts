@@ -1,4 +1,5 @@
 import { type Clock, type TimerHandle } from "../runtime/index.js";
+import type { Caller } from "../labrpc/index.js";
 import { NO_LIMITS, ReplicatedService, type ServiceOptions, type StateLimits } from "../service/index.js";
 import {
   isQuestion,
@@ -11,7 +12,7 @@ import {
   type WriteResult,
 } from "./commands.js";
 import { KvStore } from "./kv-store.js";
-import { withLeases } from "./lease-guard.js";
+import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
 import { LeaseKeeper } from "./lease-keeper.js";
 import { oldFormat } from "./old-format.js";
 import { DEFAULT_MAX_REPLY_BYTES } from "./reads.js";
@@ -24,6 +25,9 @@ export const KV_SERVICE = "KVServer";
 /** An idle watch gets an answer within twice this time. That must stay below SILENCE_MS in service/lane.ts. */
 const QUIET_MS = 2000;
 
+/** A list that waits for the keys of a revoked lease to be purged starts over at this interval. */
+const PURGE_POLL_MS = 50;
+
 export const DEFAULT_HISTORY_BYTES = 16 << 20;
 /**
  * The labs allow a snapshot of 500 bytes where `maxRaftState` is 1,000. A small change counts as 260 bytes of history and takes some
@@ -34,8 +38,9 @@ const SAVED_PER_LOG_BYTE = 5;
 type Settings = ServiceOptions<WriteOp, WriteResult, Question, Answer>;
 export type KVServerOptions = Omit<
   Settings,
-  "name" | "stateMachine" | "isCommand" | "isQuestion" | "old" | "rules" | "maxRules"
+  "name" | "stateMachine" | "isCommand" | "isQuestion" | "old" | "rules" | "maxRules" | "guard"
 > & {
+  readonly guard?: KvGuard | undefined;
   /** The most watches and lock waiters that this server holds for all clients. Default: 250,000, or one per 4 KiB of a small heap. */
   readonly maxWatches?: number | undefined;
 };
@@ -67,12 +72,16 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
   readonly #clock: Clock;
   readonly #keeper: LeaseKeeper;
   readonly #streams: StreamHub;
+  readonly #hasOwners: boolean;
+  /** The last term in which this server, as the leader, had applied all entries of earlier leaders. */
+  #currentTerm = 0;
   #quietTimer: TimerHandle | undefined;
   #workTimer: TimerHandle | undefined;
   #indexing: Promise<void> | undefined;
 
   constructor(options: KVServerOptions, store = new KvStore(savedHistoryOf(options), maxReplyBytesOf(options))) {
-    const guard = options.guard && withStreams(withLeases(options.guard, store));
+    const isCurrent = (): boolean => this.#currentTerm === this.raft.getState().term;
+    const guard = options.guard && withStreams(withLeases(options.guard, store, isCurrent));
     const isQuery = (query: unknown): boolean => isQuestion(query) || isStreamQuery(query);
     const checks = { isCommand: isWriteOp, isQuestion: isQuery, guard };
     const streams = new StreamHub({ ...options, store });
@@ -83,6 +92,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     this.#store = store;
     this.#clock = clock;
     this.#streams = streams;
+    this.#hasOwners = options.guard?.writablePrefix !== undefined;
     this.#keeper = new LeaseKeeper({
       clock,
       leases: () => store.leases,
@@ -98,6 +108,10 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
       if (!this.raft.getState().isLeader) this.releaseWatches();
     });
     this.#keeper.look();
+    if (guard !== undefined) {
+      this.raft.onStateChange(() => this.#catchUp());
+      this.#catchUp();
+    }
     store.watchers.onFirst = () => this.#ring();
     store.onRestore = () => streams.reset();
     store.onWork = store.fanout.onBacklog = () => this.#work();
@@ -137,8 +151,13 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     return isForStream(query as unknown) ? this.#streams.isHistorical(query as never) : this.#store.isTimeless(query);
   }
 
-  /** Keep-alives may need an entry in the log first, and reads of the past an index. */
+  protected override annotate(ops: readonly (WriteOp | null)[], caller: Caller): readonly (WriteOp | null)[] {
+    return this.#hasOwners && this.versions.cluster >= 2 ? withOwners(ops, caller) : ops;
+  }
+
+  /** Keep-alives may need an entry in the log first, reads of the past an index, and lists a range without tombstones. */
   protected override prepare(queries: readonly Question[]): Promise<unknown> | null {
+    if (queries.some((query) => this.#store.isSlowToList(query))) return this.#clock.sleep(PURGE_POLL_MS);
     let oldest = Infinity;
     const leases: number[] = [];
     for (const query of queries) {
@@ -155,6 +174,12 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
 
   protected override isUrgent(query: Question): boolean {
     return typeof query !== "string" && query[0] === QuestionKind.keepLease;
+  }
+
+  #catchUp(): void {
+    const { isLeader, term } = this.raft.getState();
+    // The read fails only if this server stops leading.
+    if (isLeader && term !== this.#currentTerm) this.read(() => (this.#currentTerm = term)).catch(() => {});
   }
 
   async #indexHistory(): Promise<void> {

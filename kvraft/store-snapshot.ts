@@ -3,7 +3,7 @@ import type { Value } from "./commands.js";
 import { History, pastOf, type Past } from "./history.js";
 import { costOf, ITEM_BYTES, sizeOf, type Item } from "./items.js";
 import { Keyspace } from "./keyspace.js";
-import type { LeaseRow, TimedLeaseRow } from "./leases.js";
+import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
 
 /** The first part of a snapshot. `remembered`: how many revisions the history holds. Cluster version 2 adds the lease clock. */
 export type Head = readonly [
@@ -22,12 +22,15 @@ export const PartKind = { items: -1, history: -2, leases: -3, timedLeases: -4 } 
 /** A part takes about so many bytes, or one item. */
 const PART_BYTES = 256 << 10;
 
-type Cell = Value | number | boolean;
+/** Checking this many leases takes a few milliseconds at most. */
+const SLICE_LEASES = 4096;
+
+type Cell = Value | number | boolean | null;
 const ITEM_CELLS = 6;
 /** The revision stands in front. A key that was absent has version 0. An append has the length of the old text as its value. */
 const PAST_CELLS = 1 + ITEM_CELLS;
 const LEASE_CELLS = 3;
-const TIMED_LEASE_CELLS = 4;
+const TIMED_LEASE_CELLS = 5;
 
 const cellsOf = ({ key, value, version, created, modified, lease }: Item): Cell[] => [
   key,
@@ -44,18 +47,18 @@ function itemOf([key, value, version, created, modified, lease]: readonly Cell[]
   return { key: key as string, value: own, bytes: sizeOf(own), ...numbers };
 }
 
-/** Each part is made when it is asked for. */
+/** Each part is made when it is asked for. A null among the items is a deleted one: it takes time, so a part may have no rows. */
 export function* encodeParts(
   head: Head,
   leases: Iterable<TimedLeaseRow>,
-  items: Iterable<Item>,
+  items: Iterable<Item | null>,
   history: Iterable<Past>,
 ): Generator<Uint8Array> {
   yield encodeBriefly(head);
   // Rows count for more than their size, so that each part takes about as long to make.
   if (head.length > 4) yield* pack(PartKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
   else yield* pack(PartKind.leases, leases, (lease) => [lease.slice(0, LEASE_CELLS), ITEM_BYTES]);
-  yield* pack(PartKind.items, items, (item) => [cellsOf(item), costOf(item)]);
+  yield* pack(PartKind.items, items, (item) => (item === null ? [[], ITEM_BYTES] : [cellsOf(item), costOf(item)]));
   yield* pack(PartKind.history, history, (past) => [pastCellsOf(past), past.bytes]);
 }
 
@@ -99,6 +102,7 @@ export class RestoredState {
   clusterVersion = 1;
   /** The keys of the revision that is being read. Release 0.1.0 stored every step of a transaction; only the first counts. */
   #seen = { revision: 0, keys: new Set<string>() };
+  #unchecked: Granted[] | undefined;
 
   add(part: Uint8Array): void {
     const { history, keyspace } = this;
@@ -120,11 +124,13 @@ export class RestoredState {
     });
   }
 
-  /** Drops the leases whose only keys were garbage when the snapshot was taken. */
-  finish(): void {
+  /** Drops the leases whose only keys were garbage when the snapshot was taken, a slice at a time. Returns whether more are left. */
+  finish(): boolean {
     const { leases } = this.keyspace;
-    if (this.clusterVersion < 2) return;
-    for (const lease of leases.list()) if (lease.isOwn && lease.keyCount === 0) leases.take(lease.id);
+    if (this.clusterVersion < 2) return false;
+    const unchecked = (this.#unchecked ??= leases.list());
+    for (const lease of unchecked.splice(-SLICE_LEASES)) if (lease.isOwn && lease.keyCount === 0) leases.take(lease.id);
+    return unchecked.length > 0;
   }
 }
 

@@ -1,7 +1,7 @@
 import { errorOf, KvraftError, type Clock } from "../runtime/index.js";
 import type { Caller } from "../labrpc/index.js";
-import { touchedByQuestion, touchedByWrite, type Question, type Touched, type WriteOp } from "../kvraft/index.js";
-import { NotPermittedError, type Guard } from "../service/index.js";
+import { touchedByQuestion, touchedByWrite, type KvGuard, type Touched } from "../kvraft/index.js";
+import { NotPermittedError } from "../service/index.js";
 import { SparingLogger, type Logger } from "../transport/index.js";
 import type { UserBook } from "./users.js";
 
@@ -19,10 +19,12 @@ const CATCH_UP_POLL_MS = 20;
 /** Decides what callers may do on a node, and writes down what operators did and what was denied. */
 export class Access {
   /** Of the key/value groups. */
-  readonly guard: Guard<WriteOp, Question> = {
+  readonly guard: KvGuard = {
     canJudge: (caller) => !isUser(caller) || this.#users.isCurrent(),
     command: (caller, op) => this.#denial(caller, op, touchedByWrite),
     question: (caller, question) => this.#denial(caller, question, touchedByQuestion),
+    writablePrefix: (name, key) =>
+      name === "" ? "" : this.#users.find(name)?.write.find((each) => key.startsWith(each)),
   };
   readonly #users: UserBook;
   readonly #clock: Clock;

@@ -63,7 +63,7 @@ const watchMutants: readonly Mutant[] = [
     "history-not-in-the-snapshot",
     "a server that starts from a snapshot has forgotten what it says it remembers",
     400,
-    [STORE, "items.copy(this.#revision).from(), changes)", "items.copy(this.#revision).from(), [])"],
+    [STORE, "items.copy(this.#revision).scan(), changes)", "items.copy(this.#revision).scan(), [])"],
   ),
   seen("half-forgotten-revision", "a store counts a revision as remembered whose first change is forgotten", 1500, [
     HISTORY,

@@ -164,7 +164,7 @@ const limitMutants: readonly Mutant[] = [
   {
     name: "full-store-is-stuck",
     mistake: "above a limit that was lowered, no value can be made shorter",
-    edits: [[STORE, "growth <= 0 || ", ""]],
+    edits: [["kvraft/refusals.ts", "growth <= 0 || ", ""]],
     scripts: limits,
     note: NO_LIMITS,
   },

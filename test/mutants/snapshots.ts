@@ -154,7 +154,7 @@ export const snapshotMutants: readonly Mutant[] = [
     edits: [
       [
         STORE,
-        "    restored.finish();\n",
+        "    while (restored.finish());\n",
         "    for (const item of this.entries()) if (!restored.keyspace.items.get(item.key)) restored.keyspace.add(item);\n",
       ],
     ],
@@ -164,7 +164,7 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "snapshot-of-a-later-moment",
     mistake: "a snapshot holds what the store has when its parts are read, not when it was taken",
-    edits: [[STORE, "items.copy(this.#revision).from()", "items.from()"]],
+    edits: [[STORE, "items.copy(this.#revision).scan()", "items.scan()"]],
     scripts: storeProperties,
     note: AT_ONCE,
   },

@@ -4,6 +4,7 @@ import { defaultMutants } from "./defaults.js";
 import { diskMutants } from "./disk.js";
 import { electionMutants } from "./elections.js";
 import { jobMutants, orderMutants } from "./jobs-and-order.js";
+import { largeLeaseMutants } from "./large-leases.js";
 import type { Mutant } from "./mutant.js";
 import { nodeMutants } from "./nodes.js";
 import { paxosMutants } from "./paxos.js";
@@ -42,6 +43,7 @@ export const mutants: readonly Mutant[] = [
   ...nodeMutants,
   ...upgradeMutants,
   ...streamMutants,
+  ...largeLeaseMutants,
   ...weightMutants,
   ...registerMutants,
   ...paxosMutants,

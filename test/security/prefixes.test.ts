@@ -123,6 +123,23 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
     expect((await owner.clerk.list("", LIMIT)).entries).toEqual([]);
   });
 
+  test("a key that the lease's owner may not write is not attached, so the owner keeps its lease", async () => {
+    const { nodes, owner, user } = await scene("both/");
+    const secret = (await owner.users.set("other", { read: [], write: ["b/", "both/"] })) as string;
+    const other = connect({ nodes: nodes.addresses, secret });
+    onTestFinished(() => other.close());
+    const lease = await user.clerk.lease(LIMIT);
+    const refused = { ...DENIED, message: expect.stringContaining('opened this lease may not write "b/1"') as string };
+    for (const { clerk } of [other, owner]) {
+      await expect(clerk.put("b/1", "x", { ...LIMIT, lease })).rejects.toMatchObject(refused);
+      await expect(clerk.transaction((tx) => tx.put("b/1", "x", { lease }), LIMIT)).rejects.toMatchObject(refused);
+    }
+    await user.clerk.put("a/1", "x", { ...LIMIT, lease });
+    await other.clerk.put("both/1", "x", { ...LIMIT, lease });
+    await lease.release();
+    expect((await owner.clerk.list("", LIMIT)).entries).toEqual([]);
+  });
+
   test("nobody keeps up or ends the lease of keys that he may not write, even if he knows its number", async () => {
     const { nodes, owner, secret } = await scene();
     const runtime = stallFreeRuntime();

@@ -1,0 +1,186 @@
+// The items of a store by key, with lazy deletion for the keys of a large lease.
+//
+// Those keys lie anywhere between the others, so they cannot be cut out as a range is. Instead the lease's sorted list of them becomes
+// a list of tombstones: its items stay in the ordered map, every read skips them, and `purgeHidden` removes them block by block.
+// Counts subtract the tombstones, so no result depends on how many have been purged.
+
+import type { Item } from "./items.js";
+import { OrderedMap, type SortedItems, type SortedList } from "./ordered-map.js";
+
+/** After this many hidden items in a row, a reader searches for the end of the run by counts instead of item by item. */
+const MAX_RUN = 64;
+
+/** Lists of hidden items by the id of their lease. An id has several if it was granted and revoked again. */
+type Hidden<List = SortedItems<Item>> = Map<number, List[]>;
+
+/** Sorted items without the hidden ones. */
+export class VisibleItems {
+  /** Hidden items included. */
+  readonly all: SortedItems<Item>;
+  readonly #hidden: Hidden;
+
+  constructor(all: SortedItems<Item>, hidden: Hidden = new Map()) {
+    this.all = all;
+    this.#hidden = hidden;
+  }
+
+  /** Returns the number of keys from `from` on and before `to`, in a step per block. An empty `to` has no end. */
+  countIn(from: string, to: string): number {
+    return this.all.countIn(from, to) - this.hiddenIn(from, to);
+  }
+
+  hiddenIn(from: string, to: string): number {
+    let count = 0;
+    for (const lists of this.#hidden.values()) for (const list of lists) count += list.countIn(from, to);
+    return count;
+  }
+
+  /** Yields the items whose keys are `key` or larger. The map must not change before the last one was taken; copies never do. */
+  from(key = ""): Generator<Item, void, undefined> {
+    return this.#hidden.size === 0 ? this.all.from(key) : this.#visibleFrom(key);
+  }
+
+  /** Yields all items, and null for each hidden one, so that a reader can pause within a long run of them. */
+  *scan(): Generator<Item | null> {
+    for (const item of this.all.from()) yield this.isHidden(item) ? null : item;
+  }
+
+  protected isHidden(item: Item): boolean {
+    return item.lease !== 0 && this.#hidden.get(item.lease)?.some((list) => list.find(item.key) === item) === true;
+  }
+
+  *#visibleFrom(key: string): Generator<Item, void, undefined> {
+    let items = this.all.from(key);
+    for (let run = 0, item = items.next().value; item !== undefined; item = items.next().value) {
+      run = this.isHidden(item) ? run + 1 : 0;
+      if (run === 0) yield item;
+      if (run < MAX_RUN) continue;
+      const next = this.#skipHiddenBlocks(item.key);
+      if (next === null) return;
+      if (next !== item.key) items = this.all.from(next);
+      run = 0;
+    }
+  }
+
+  /** Exponential search: returns a key from `start` on in the next block that has a visible item, or null if none has. */
+  #skipHiddenBlocks(start: string): string | null {
+    for (let [from, blocks] = [start, 1]; ;) {
+      const to = this.all.boundAfter(from, blocks);
+      if (this.countIn(from, to) > 0) {
+        if (blocks === 1) return from;
+        blocks = 1;
+      } else if (to === "") return null;
+      else [from, blocks] = [to, 2 * blocks];
+    }
+  }
+}
+
+export class ItemMap extends VisibleItems {
+  readonly #map: OrderedMap<Item>;
+  readonly #lists: Hidden<SortedList<Item>>;
+  #hiddenCount = 0;
+  readonly #onPurged: (item: Item) => void;
+
+  /** `onPurged` is called for each item of `hide` or `cut` when its memory is released. */
+  constructor(onPurged: (item: Item) => void) {
+    const [map, lists] = [new OrderedMap<Item>(), new Map<number, SortedList<Item>[]>()];
+    super(map, lists);
+    this.#map = map;
+    this.#lists = lists;
+    this.#onPurged = onPurged;
+  }
+
+  get size(): number {
+    return this.#map.size - this.#hiddenCount;
+  }
+
+  get hasHidden(): boolean {
+    return this.#hiddenCount > 0;
+  }
+
+  get(key: string): Item | undefined {
+    const item = this.#map.get(key);
+    return this.hasHidden && item !== undefined && this.isHidden(item) ? undefined : item;
+  }
+
+  /** Its key must be new, or hidden. */
+  add(item: Item): void {
+    const old = this.hasHidden ? this.#map.get(item.key) : undefined;
+    if (old !== undefined) {
+      const list = this.#lists.get(old.lease)?.find((each) => each.find(old.key) === old) as SortedList<Item>;
+      list.delete(old);
+      this.#purgeAll(old.lease, [old]);
+    }
+    this.#map.add(item);
+  }
+
+  /** Returns the item with its next version, to be changed further: a copy if a snapshot shows it. Set `modified` then. */
+  nextVersion(item: Item): Item {
+    const own = this.#map.own(item);
+    own.version++;
+    this.#map.replace(own, own);
+    return own;
+  }
+
+  delete(item: Item): void {
+    this.#map.delete(item);
+  }
+
+  /** Deletes the items of a lease in one step, and returns them. All must be in this map, which takes the list over. */
+  hide(lease: number, list: SortedList<Item>): VisibleItems {
+    this.#lists.set(lease, [...(this.#lists.get(lease) ?? []), list]);
+    this.#hiddenCount += list.size;
+    return new VisibleItems(list.freeze());
+  }
+
+  /** Releases one block of hidden items, of which there must be some. Returns its length. */
+  purgeHidden(): number {
+    const [lease, [list]] = this.#lists.entries().next().value as [number, [SortedList<Item>]];
+    const items = list.pop();
+    this.#purgeAll(lease, items);
+    return items.length;
+  }
+
+  /** Deletes a range that is not empty, in a step per block. Pass each item in `all` of the result to `purge` later. */
+  cut(from: string, to: string): VisibleItems {
+    const hidden: Hidden = new Map();
+    for (const [lease, lists] of this.#lists) {
+      const removed = lists.filter((list) => list.countIn(from, to) > 0).map((list) => list.cut(from, to));
+      if (removed.length > 0) hidden.set(lease, removed);
+      for (const { size } of removed) this.#hiddenCount -= size;
+      this.#dropEmptyLists(lease);
+    }
+    return new VisibleItems(this.#map.cut(from, to), hidden);
+  }
+
+  purge(item: Item): void {
+    this.#map.purge(item);
+    this.#onPurged(item);
+  }
+
+  /** Returns the items of this moment. `now`: no item has changed later than that, and all that follows is later. */
+  copy(now: number): VisibleItems {
+    const hidden: Hidden = new Map();
+    for (const [lease, lists] of this.#lists)
+      hidden.set(
+        lease,
+        lists.map((list) => list.freeze()),
+      );
+    return new VisibleItems(this.#map.copy(now), hidden);
+  }
+
+  #purgeAll(lease: number, items: readonly Item[]): void {
+    for (const item of items) {
+      this.#map.delete(item);
+      this.#onPurged(item);
+    }
+    this.#hiddenCount -= items.length;
+    this.#dropEmptyLists(lease);
+  }
+
+  #dropEmptyLists(lease: number): void {
+    const lists = this.#lists.get(lease)?.filter(({ size }) => size > 0) ?? [];
+    if (lists.length === 0) this.#lists.delete(lease);
+    else this.#lists.set(lease, lists);
+  }
+}

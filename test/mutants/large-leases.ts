@@ -1,0 +1,55 @@
+import type { Edit, Mutant } from "./mutant.js";
+
+const GUARD = "kvraft/lease-guard.ts";
+const ITEMS = "kvraft/item-map.ts";
+const GUARD_TEST = "test/kv-lease-guard.test.ts";
+const LARGE_TEST = "test/kv-large-leases.test.ts";
+
+const mutant = (name: string, mistake: string, script: string, edit: Edit): Mutant => ({
+  name,
+  mistake,
+  edits: [edit],
+  scripts: [script],
+});
+
+/** Leases with many keys or several users. */
+export const largeLeaseMutants: readonly Mutant[] = [
+  mutant("foreign-key-takes-the-lease", "a key is attached to a lease whose owner may not write it", GUARD_TEST, [
+    GUARD,
+    " ?? ofAttachment(op)",
+    "",
+  ]),
+  mutant(
+    "keep-alive-checks-each-key",
+    "the permission check of a keep-alive visits every key of the lease",
+    GUARD_TEST,
+    [GUARD, "prefix === undefined ?", "true ?"],
+  ),
+  mutant(
+    "lease-judged-before-catch-up",
+    "a new leader allows everything for a lease that it has not applied",
+    GUARD_TEST,
+    [GUARD, "(isCurrent() ||", "(true ||"],
+  ),
+  mutant("large-lease-in-one-step", "the keys of a large lease are deleted one by one in a single step", LARGE_TEST, [
+    "kvraft/kv-store.ts",
+    "keyCount > LARGE_LEASE_KEYS && by.rules >= 2",
+    "false",
+  ]),
+  mutant(
+    "revoked-keys-are-counted",
+    "deleteRange counts the keys of a revoked lease until they are purged",
+    LARGE_TEST,
+    [ITEMS, " - this.hiddenIn(from, to)", ""],
+  ),
+  mutant("revoked-keys-in-the-snapshot", "a snapshot brings back the keys of a revoked lease", LARGE_TEST, [
+    ITEMS,
+    "this.isHidden(item) ? null : item",
+    "item",
+  ]),
+  mutant("block-misses-a-version", "a version comes back after a large deleteRange", LARGE_TEST, [
+    ITEMS,
+    "    this.#map.replace(own, own);\n",
+    "",
+  ]),
+];
