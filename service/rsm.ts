@@ -30,6 +30,8 @@ export interface ServerOptions {
   readonly maxRaftState: number;
   /** The log may grow beyond that until it is as large as the last snapshot: each one costs as much as the whole state. */
   readonly growsWithState?: boolean;
+  /** Also take a snapshot after this many entries, unless `maxRaftState` is -1: each entry takes heap. Default: no limit. */
+  readonly maxLogEntries?: number;
   readonly runtime: Runtime;
   readonly config?: Partial<ReplicaConfig>;
   /** Bytes of commands that may wait here to be applied; beyond that commands are refused. Default 64 MiB. */
@@ -67,6 +69,7 @@ export class Rsm<E, R> {
   readonly #runtime: Runtime;
   readonly #maxRaftState: number;
   readonly #growsWithState: boolean;
+  readonly #maxLogEntries: number;
   readonly #maxPendingBytes: number;
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #stopListening: () => void;
@@ -80,6 +83,8 @@ export class Rsm<E, R> {
   /** The least the log has measured since the last snapshot, and the size of that. */
   #leastLogBytes = 0;
   #snapshotBytes = 0;
+  /** Entries applied since the last snapshot began. */
+  #newEntries = 0;
   /** The last snapshot left enough entries for another one, up to this index. Otherwise Infinity. */
   #backlogEnd = Infinity;
   #saving: Promise<void> | null = null;
@@ -102,6 +107,7 @@ export class Rsm<E, R> {
     this.#runtime = options.runtime;
     this.#growsWithState = options.growsWithState ?? false;
     this.#maxRaftState = maxRaftState;
+    this.#maxLogEntries = options.maxLogEntries ?? Infinity;
     this.#maxPendingBytes = options.maxPendingBytes ?? DEFAULT_MAX_PENDING_BYTES;
     this.#onFailure = options.onFailure;
     const { snapshot } = persister.load();
@@ -201,6 +207,7 @@ export class Rsm<E, R> {
 
   async #save(): Promise<void> {
     this.#backlogEnd = Infinity;
+    this.#newEntries = 0;
     const index = this.#lastApplied;
     const machine = this.#machine;
     const parts = machine.snapshot();
@@ -318,6 +325,7 @@ export class Rsm<E, R> {
     const bytes = this.log.stateSize();
     if (bytes < this.#leastLogBytes) this.#leastLogBytes = bytes;
     if (this.#isLarge(bytes, this.#leastLogBytes)) this.#beginSnapshot();
+    if (++this.#newEntries >= this.#maxLogEntries) this.#beginSnapshot();
   }
 
   /** A server that catches up takes its first snapshot early. The rest must not stay in the log until that grows again. */

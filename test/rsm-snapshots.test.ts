@@ -104,6 +104,18 @@ test("the log grows by the size of an installed snapshot before the next one is 
   });
 });
 
+test("many small entries lead to a snapshot although the log is small", () =>
+  forSeeds(1, async (runtime) => {
+    const log = new FakeLog();
+    const rsm = rsmOn(log, new Sum(() => []), { maxRaftState: 1e9, maxLogEntries: 4, runtime });
+    for (let index = 1; index <= 9; index++) {
+      track(rsm.submit(1));
+      log.commit(index);
+      await runtime.clock.sleep(0);
+    }
+    expect(log.snapshots).toMatchObject([{ index: 4 }, { index: 8 }]);
+  }));
+
 test.each([0, 5])("a backlog that is applied in steps of %i ms does not stay in the log", (stepMs) =>
   forSeeds(1, async (runtime) => {
     const log = new FakeLog();
