@@ -1,6 +1,7 @@
 import { randomFillSync, randomInt } from "node:crypto";
 import { getHeapStatistics } from "node:v8";
 
+import { oldGenerationBytes } from "./heap.js";
 import { SeededRandom } from "./random.js";
 import type { Clock, Runtime, TimerHandle } from "./types.js";
 
@@ -98,6 +99,9 @@ export function realRuntime(seed?: number): Runtime {
     timeOfDay: () => Date.now(),
     warn: (message) => process.emitWarning(message, "KvraftWarning"),
     pid: process.pid,
-    heapBytes: getHeapStatistics().heap_size_limit,
+    heapBytes: oldGenerationBytes(
+      getHeapStatistics().heap_size_limit,
+      [process.env.NODE_OPTIONS, ...process.execArgv].join(" "),
+    ),
   };
 }

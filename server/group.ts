@@ -23,6 +23,7 @@ import { forwarding } from "./forward.js";
 import { describeRecovery, diskStatus, replicaStatus, storeStatus } from "./group-status.js";
 import { localEnd } from "./local-end.js";
 import { GroupWatch, timedDisk, type GroupObserver, type GroupWatcher } from "./observer.js";
+import type { LogLimits } from "./state-limits.js";
 import type { GroupStatus } from "./status.js";
 import { openStorage, sizeOfRow, withWrite } from "../storage/index.js";
 import type { DurableStorage, LogWitness, Storage } from "../storage/index.js";
@@ -45,7 +46,7 @@ export class CloseTimeoutError extends KvraftError {
 const MAX_UNDURABLE_BYTES = 128 << 20;
 
 /** TCP loses no messages, and large ones fill a fast or distant link. Who was away for a moment gets the log, not a snapshot. */
-const NETWORK: Partial<RaftConfig> = { lossyNetwork: false, maxInflightBytes: 4 << 20, keptLogBytes: 8 << 20 };
+const NETWORK: Partial<RaftConfig> = { lossyNetwork: false, maxInflightBytes: 4 << 20 };
 
 /** A message that carries a single entry takes so many bytes more at most. */
 const MESSAGE_BYTES = 1024;
@@ -89,6 +90,7 @@ export interface GroupOptions {
   readonly maxSessions: number;
   readonly maxWatches: number | undefined;
   readonly limits: StateLimits;
+  readonly logLimits: LogLimits;
   readonly maxClusterVersion: number | undefined;
   readonly clusterView: ClusterView;
   /** Null: keep everything in memory. */
@@ -185,6 +187,7 @@ export class Group {
     this.#memory = durable === null ? new Persister() : null;
     this.localEnd = localEnd(this.servers.peer);
     const watch: GroupWatcher | undefined = options.watcher ?? (observer && new GroupWatch(runtime.clock, observer));
+    const { keptLogBytes, maxLogEntries } = options.logLimits;
     const makeLog = options.engine.make;
     const storage = this.#withEvents(durable ?? (this.#memory as Persister));
     const common = {
@@ -194,6 +197,7 @@ export class Group {
       persister: watch?.storage(storage, durable) ?? storage,
       maxRaftState: options.maxRaftState,
       growsWithState: true,
+      maxLogEntries,
       maxPendingBytes: options.maxPendingBytes,
       maxSessions: options.maxSessions,
       limits: options.limits,
@@ -201,7 +205,7 @@ export class Group {
       clusterView: options.clusterView,
       runtime,
       engine: watch?.engine?.(makeLog) ?? makeLog,
-      config: { ...NETWORK, maxEntryBytes: options.maxFrameBytes - MESSAGE_BYTES, ...options.config },
+      config: { ...NETWORK, keptLogBytes, maxEntryBytes: options.maxFrameBytes - MESSAGE_BYTES, ...options.config },
       onFailure: (error: Error) => this.#onFailure(error),
       onAmnesia: (server: number, index: number) => this.#onAmnesia(server, index),
       ...(watch && { watch: <E, R>(state: Replicated<E, R>) => watch.state(state) }),

@@ -26,7 +26,7 @@ import { OwnClients } from "./own-clients.js";
 import { addressText, Peers } from "./peers.js";
 import { RELEASE } from "./release.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "./settings.js";
-import { stateLimitsOf } from "./state-limits.js";
+import { logLimitsOf, stateLimitsOf } from "./state-limits.js";
 import type { NodeStatus } from "./status.js";
 import { UserBook, type UserCommand, type UserRecord } from "./users.js";
 import { nodeDisk } from "../storage/index.js";
@@ -314,6 +314,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       maxSessions,
       maxWatches: this.#config.maxWatches,
       limits: stateLimitsOf(this.#config, this.#runtime),
+      logLimits: logLimitsOf(this.#config, this.#runtime),
       maxClusterVersion: this.#config.maxClusterVersion,
       clusterView: this.#clusterView,
       dir: enableDataPersistence ? groupDirectory(dataDir, myid, group) : null,

@@ -1,17 +1,52 @@
+// Divides the heap among the groups of a node, so that STORE_FULL comes before the heap ends.
+//
+// Keys and history may be in memory twice: a snapshot that is being written keeps what has been overwritten since it began. So keys get
+// a third of a group's share, and the history a sixteenth. The log keeps its bytes outside the heap, but each entry has objects in it.
+
+import { DEFAULT_HISTORY_BYTES } from "../kvraft/index.js";
 import type { Runtime } from "../runtime/index.js";
 import type { StateLimits } from "../service/index.js";
 import type { ResolvedNode } from "./config.js";
 
-/** All key/value groups together may take this fraction of the heap. The rest is for the log, for messages, and for garbage. */
+type Config = Pick<ResolvedNode, "groups" | "maxValueBytes" | "maxStateBytes" | "maxKeys" | "maxHistoryBytes">;
+type Heap = Pick<Runtime, "heapBytes">;
+
+/** Code, connections and requests in flight take about this much. */
+const RESERVED_BYTES = 32 << 20;
 const STATE_FRACTION = 1 / 3;
+const HISTORY_FRACTION = 1 / 16;
+const LOG_FRACTION = 1 / 16;
+/** The heap that one entry of the log takes, and the size of the smallest entries in the log. */
+const ENTRY_HEAP_BYTES = 256;
+const MIN_ENTRY_BYTES = 32;
+const KEPT_LOG_BYTES = 8 << 20;
+
+function shareOf({ groups }: Config, { heapBytes = Infinity }: Heap): number {
+  return Math.max(heapBytes - RESERVED_BYTES, heapBytes / 4) / Math.max(1, groups.length);
+}
 
 /** Returns the limits of each group's state: the node's settings, with defaults that follow the heap. */
-export function stateLimitsOf(config: ResolvedNode, { heapBytes = Infinity }: Runtime): StateLimits {
-  const { maxValueBytes: valueBytes, maxStateBytes, maxKeys: keys = Infinity, maxHistoryBytes: historyBytes } = config;
-  return {
-    valueBytes,
-    stateBytes: maxStateBytes ?? Math.floor((heapBytes * STATE_FRACTION) / Math.max(1, config.groups.length)),
-    keys,
-    historyBytes,
-  };
+export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
+  const { maxValueBytes: valueBytes, maxStateBytes, maxKeys: keys = Infinity, maxHistoryBytes } = config;
+  const share = shareOf(config, heap);
+  const historyShare = Math.floor(share * HISTORY_FRACTION);
+  const historyBytes =
+    maxHistoryBytes === DEFAULT_HISTORY_BYTES ? Math.min(maxHistoryBytes, historyShare) : maxHistoryBytes;
+  // A history that was set larger than its share takes the rest from the keys, down to a quarter of theirs.
+  const stateShare = share * STATE_FRACTION;
+  const left = Math.max(stateShare - Math.max(0, historyBytes - historyShare), stateShare / 4);
+  return { valueBytes, stateBytes: maxStateBytes ?? Math.floor(left), keys, historyBytes };
+}
+
+export interface LogLimits {
+  /** A group takes a snapshot after this many entries, however small they are. */
+  readonly maxLogEntries: number;
+  /** This much of the log stays behind a snapshot, for followers that lag. */
+  readonly keptLogBytes: number;
+}
+
+/** Returns the limits that keep each group's log within its share of the heap. */
+export function logLimitsOf(config: Config, heap: Heap): LogLimits {
+  const maxLogEntries = Math.ceil((shareOf(config, heap) * LOG_FRACTION) / ENTRY_HEAP_BYTES);
+  return { maxLogEntries, keptLogBytes: Math.min(KEPT_LOG_BYTES, maxLogEntries * MIN_ENTRY_BYTES) };
 }

@@ -3,6 +3,7 @@ import type { Edit, Mutant } from "./mutant.js";
 const GUARD = "kvraft/lease-guard.ts";
 const ITEMS = "kvraft/item-map.ts";
 const GUARD_TEST = "test/kv-lease-guard.test.ts";
+const MEMORY_TEST = "test/kv-memory.test.ts";
 const LARGE_TEST = "test/kv-large-leases.test.ts";
 
 const mutant = (name: string, mistake: string, script: string, edit: Edit): Mutant => ({
@@ -12,7 +13,7 @@ const mutant = (name: string, mistake: string, script: string, edit: Edit): Muta
   scripts: [script],
 });
 
-/** Leases with many keys or several users. */
+/** Leases with many keys or several users, and the heap. */
 export const largeLeaseMutants: readonly Mutant[] = [
   mutant("foreign-key-takes-the-lease", "a key is attached to a lease whose owner may not write it", GUARD_TEST, [
     GUARD,
@@ -51,5 +52,21 @@ export const largeLeaseMutants: readonly Mutant[] = [
     ITEMS,
     "    this.#map.replace(own, own);\n",
     "",
+  ]),
+  mutant("young-generation-is-room", "the default limits count on the young generation of the heap", MEMORY_TEST, [
+    "runtime/heap.ts",
+    "given > 0 && given < limit",
+    "false",
+  ]),
+  mutant(
+    "history-for-each-group",
+    "each group keeps the full default history, however small the heap is",
+    MEMORY_TEST,
+    ["server/state-limits.ts", "Math.min(maxHistoryBytes, historyShare)", "maxHistoryBytes"],
+  ),
+  mutant("small-entries-fill-the-heap", "only the bytes of the log lead to a snapshot", "test/rsm-snapshots.test.ts", [
+    "service/rsm.ts",
+    "++this.#newEntries >= this.#maxLogEntries",
+    "false",
   ]),
 ];
