@@ -4,6 +4,8 @@ import type { ApplyMessages, ApplyMsg } from "./types.js";
 
 /** Messages made ready at once; the rest stays in the log, so a slow consumer holds up nothing and fills no queue. */
 const BATCH = 64;
+/** A batch also ends at this many bytes, because decoded commands take heap. */
+const BATCH_BYTES = 1 << 20;
 /**
  * So long the consumer may work in a row; then everything else gets its turn. Promises alone would not let it: a long log,
  * or slow commands, would hold up heartbeats.
@@ -193,10 +195,12 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     this.#next = 0;
     // The log may have been replaced by a snapshot that is not durable yet and comes later.
     if (this.#takenIndex < log.lastIncludedIndex) return;
+    let bytes = 0;
     for (let index = this.#takenIndex + 1; index <= commitIndex && this.#batch.length < BATCH; index++) {
       const { type, term, data } = log.entryAt(index);
       if (type === EntryType.command) this.#batch.push({ type: "command", index, term, command: decode(data) });
       else if (this.#batch.length === 0) this.#takenIndex = index;
+      if (this.#batch.length > 0 && (bytes += data.length) >= BATCH_BYTES) break;
     }
   }
 

@@ -35,3 +35,11 @@ test("a long log is handed out in streaks, between which everything else has its
   channel.close();
   await consumed;
 });
+
+test("large commands are decoded one at a time, so that a replay does not fill the heap", () => {
+  const entry = makeEntry(1, EntryType.command, encode("x".repeat(1 << 20)));
+  let decoded = 0;
+  const log = { commitIndex: 100, log: { lastIncludedIndex: 0, entryAt: () => (decoded++, entry) } };
+  const channel = new ApplyChannel(log, 0, { clock: realRuntime().clock });
+  expect([channel.poll()?.index, channel.poll()?.index, decoded]).toEqual([1, 2, 2]);
+});
