@@ -75,6 +75,10 @@ export class VisibleItems {
   }
 }
 
+function raiseVersion(item: Item): void {
+  item.version++;
+}
+
 export class ItemMap extends VisibleItems {
   readonly #map: OrderedMap<Item>;
   readonly #lists: Hidden<SortedList<Item>>;
@@ -116,10 +120,7 @@ export class ItemMap extends VisibleItems {
 
   /** Returns the item with its next version, to be changed further: a copy if a snapshot shows it. Set `modified` then. */
   nextVersion(item: Item): Item {
-    const own = this.#map.own(item);
-    own.version++;
-    this.#map.replace(own, own);
-    return own;
+    return this.#map.own(item, raiseVersion);
   }
 
   delete(item: Item): void {

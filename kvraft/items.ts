@@ -38,6 +38,15 @@ export function sizeOf(value: Value): number {
   return typeof value === "string" ? utf8Length(value) : value.length;
 }
 
+/** V8 needs some 60 bytes for each joint of a concatenated string, so shorter ones are flattened after every append. */
+const MIN_ROPE_LENGTH = 4096;
+
+/** Reading a text flattens it. The longer it is, the fewer of its versions are worth the copy. */
+export function flattenSometimes(text: string, version: number): void {
+  const every = text.length < MIN_ROPE_LENGTH ? 1 : 2 ** Math.floor(Math.log2(text.length / 64));
+  if (version % every === 0) utf8Length(text);
+}
+
 export function costOf({ key, bytes }: Item): number {
   return ITEM_BYTES + utf8Length(key) + bytes;
 }

@@ -14,6 +14,9 @@ import { Leases, type Granted } from "./leases.js";
 import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
 import type { SortedList } from "./ordered-map.js";
 
+/** Larger ranges are deleted lazily. */
+export const MAX_EAGER_DELETES = 512;
+
 export class Keyspace {
   readonly items = new ItemMap((item) => this.#count(item, -1));
   readonly leases = new Leases();

@@ -1,43 +1,34 @@
 import { utf8Length } from "../runtime/index.js";
 import { SnapshotParts, type StateMachine } from "../service/index.js";
 import { MAX_READ_BYTES, minClusterVersion, OpKind, QuestionKind, Refused } from "./commands.js";
-import type {
-  Answer,
-  Effect,
-  LeaderOp,
-  Question,
-  ReadResult,
-  Refusal,
-  Row,
-  SimpleOp,
-  Span,
-  TransactionOp,
-  TransactionResult,
-  Value,
-  WriteOp,
-  WriteResult,
-} from "./commands.js";
+import type { Answer, LeaderOp, Question, ReadResult, Refusal, Row, SimpleOp, Span } from "./commands.js";
+import type { TransactionOp, TransactionResult, Value, WriteOp, WriteResult } from "./commands.js";
 import { Changeset, isRemoval, removalOf, type Step } from "./changeset.js";
+import { dryRunOf, withoutStoreLimits } from "./dry-run.js";
 import { Fanout } from "./fanout.js";
 import { History, pastOf } from "./history.js";
 import type { VisibleItems } from "./item-map.js";
-import { copyOf, holds, ITEM_BYTES, rowOf, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";
-import { Keyspace } from "./keyspace.js";
+import {
+  copyOf,
+  flattenSometimes,
+  holds,
+  ITEM_BYTES,
+  rowOf,
+  sizeOf,
+  Surcharge,
+  unknownKind,
+  type Item,
+} from "./items.js";
+import { Keyspace, MAX_EAGER_DELETES } from "./keyspace.js";
 import { LARGE_LEASE_KEYS, type Leases } from "./leases.js";
-import { boundsOf, changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, list, type Shown } from "./reads.js";
+import { boundsOf, changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, isSlowToList, list, type Shown } from "./reads.js";
 import { MAX_VALUE_BYTES, refusalOf, type Rules } from "./refusals.js";
-import { publish, record } from "./revisions.js";
+import { publish, record, resultOf } from "./revisions.js";
 import { encodeParts, FORMAT, RestoredState, type Head } from "./store-snapshot.js";
 import { Watchers } from "./watchers.js";
 
-/** Larger ranges are deleted lazily; see keyspace.ts. */
-const MAX_EAGER_DELETES = 512;
 /** One slice of deferred work handles this many keys: a few milliseconds. */
 const SLICE_KEYS = 2048;
-/** A list skips this many deleted keys in a few milliseconds. */
-const MAX_SKIPPED_KEYS = 16_384;
-/** V8 needs some 60 bytes for each joint of a concatenated string, so shorter ones are flattened after every append. */
-const MIN_ROPE_LENGTH = 4096;
 
 /**
  * Keys with values and versions. `revision` counts the successful writes of the whole store: a put, an append, a
@@ -110,10 +101,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
 
   /** @internal Whether this is a list that might have to skip many deleted keys, which `work` has yet to purge. */
   isSlowToList(query: Question): boolean {
-    const { items } = this.#keys;
-    if (!items.hasHidden || typeof query === "string" || query[0] !== QuestionKind.list) return false;
-    const [from, to] = boundsOf([query[1], query[2], query[3]]);
-    return items.hiddenIn(from, to) > MAX_SKIPPED_KEYS;
+    return this.#keys.items.hasHidden && isSlowToList(this.#keys.items, query);
   }
 
   minRules(op: WriteOp): number {
@@ -160,14 +148,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
 
   /** @internal */
   get shown(): Shown {
-    const { items } = this.#keys;
-    return {
-      items,
-      history: this.#history,
-      revision: this.#revision,
-      unknown: this.#unknown,
-      maxReplyBytes: this.#maxReplyBytes,
-    };
+    const [history, revision, maxReplyBytes] = [this.#history, this.#revision, this.#maxReplyBytes];
+    return { items: this.#keys.items, history, revision, unknown: this.#unknown, maxReplyBytes };
   }
 
   #changes(prefix: string, from: number): Answer | Promise<Answer> {
@@ -226,14 +208,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
       }
       default: {
         const result = this.#write(op, by);
-        return typeof result === "number" ? this.#resultOf(op[0], result) : result;
+        return typeof result === "number" ? resultOf(op[0], result, this.#revision) : result;
       }
     }
-  }
-
-  #resultOf(kind: SimpleOp[0], effect: Effect): WriteResult {
-    if (kind === OpKind.putIf || kind === OpKind.deleteRange) return [this.#revision, effect];
-    return kind === OpKind.delete && effect === 0 ? 0 - this.#revision : this.#revision;
   }
 
   #write(op: SimpleOp, by: Rules): number | Refusal {
@@ -263,27 +240,37 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     [, conditions, then, otherwise]: WriteOp & readonly [6, ...unknown[]],
     by: Rules,
   ): TransactionResult | Refusal {
+    const isTrue = conditions.every((condition) => holds(condition, this.#keys.items.get(condition[0]), this.#unknown));
+    const ops = isTrue ? then : otherwise;
+    const dryOps = by.rules < 2 ? null : dryRunOf(ops, this.#keys);
+    const foreseen = dryOps && this.#run(dryOps, withoutStoreLimits(by), isTrue, true);
+    return foreseen && typeof foreseen[0] === "number" ? foreseen : this.#run(ops, by, isTrue, false);
+  }
+
+  #run(ops: readonly TransactionOp[], by: Rules, isTrue: boolean, isDry: boolean): TransactionResult | Refusal {
     const { items, leases, deletedVersion } = this.#keys;
-    const isTrue = conditions.every((condition) => holds(condition, items.get(condition[0]), this.#unknown));
     const revision = this.#revision;
     leases.beginTransaction();
     const results: (number | Row | null)[] = [];
     let readBytes = 0;
-    for (const op of isTrue ? then : otherwise) {
+    let refusal: Refusal | undefined;
+    for (const op of ops) {
       if (op[0] === OpKind.get) readBytes += items.get(op[1])?.bytes ?? 0;
       const isTooMuch = readBytes > MAX_READ_BYTES;
       const result = isTooMuch ? ([Refused.readBytes, readBytes, MAX_READ_BYTES] as const) : this.#step(op, by);
       if (typeof result === "object" && result !== null && result.length === 3) {
-        this.#keys.rollBack(this.#steps.splice(0), by.rules);
-        this.#keys.deletedVersion = deletedVersion;
-        this.#revision = revision;
-        leases.endTransaction();
-        return result;
+        refusal = result;
+        break;
       }
       results.push(result);
     }
+    if (refusal !== undefined || isDry) {
+      this.#keys.rollBack(this.#steps.splice(0), by.rules);
+      this.#keys.deletedVersion = deletedVersion;
+      this.#revision = revision;
+    }
     leases.endTransaction();
-    return [isTrue, this.#revision, results];
+    return refusal ?? [isTrue, this.#revision, results];
   }
 
   #step(op: TransactionOp, by: Rules): number | Refusal | Row | null {
@@ -370,9 +357,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
       isBrief ? pastOf(revision, key, { ...item, value: "" }, value.length) : pastOf(revision, key, copyOf(item)),
     );
     const version = this.#change(item, joined, bytes, by, lease);
-    // Reading a text flattens it. The longer it is, the less often that is worth the copy.
-    const every = joined.length < MIN_ROPE_LENGTH ? 1 : 2 ** Math.floor(Math.log2(joined.length / 64));
-    if (version % every === 0) utf8Length(joined);
+    flattenSometimes(joined, version);
     return version;
   }
 

@@ -276,12 +276,21 @@ export class OrderedMap<T extends MapItem> extends SortedList<T> {
     super.add(item);
   }
 
-  /** An item of this map as one that may be changed: itself, or its successor where a copy shows it. Set `modified` then. */
-  own(item: T): T {
+  /**
+   * Returns an item of this map as one that may be changed: itself, or its successor if a copy shows it. Set `modified` then.
+   * Only `change` may raise its version.
+   */
+  own(item: T, change?: (own: T) => void): T {
+    const own = this.#writable(item);
+    change?.(own);
+    this.replace(item, own);
+    return own;
+  }
+
+  #writable(item: T): T {
     if (item.modified > this.#copiedAt) return item;
     const own = { ...item };
     this.#shards[hashString(item.key) % SHARDS]?.set(item.key, own);
-    this.replace(item, own);
     return own;
   }
 

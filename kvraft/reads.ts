@@ -1,4 +1,5 @@
 import { utf8Length } from "../runtime/index.js";
+import { QuestionKind, type Question } from "./commands.js";
 import type { Answer, ChangeRow, ChangesResult, Compacted, RevisionRow, Row, Span } from "./commands.js";
 import type { History, Lookup } from "./history.js";
 import type { ItemMap } from "./item-map.js";
@@ -11,6 +12,8 @@ const PAGE_BYTES = 1 << 20;
 export const MAX_REVISION_CHANGES = 65_536;
 /** Leaves room for the largest transaction within the default frame. */
 export const DEFAULT_MAX_REPLY_BYTES = (16 << 20) + (512 << 10);
+/** A list skips this many deleted keys in a few milliseconds. */
+const MAX_SKIPPED_KEYS = 16_384;
 /** Upper bounds of what a row takes in a reply beside its key and value. */
 const PUT_ROW_BYTES = 40;
 const DELETE_ROW_BYTES = 6;
@@ -51,6 +54,12 @@ export function entryAt(shown: Shown, key: string, at: number): Answer {
 function itemAt(shown: Shown, key: string, now: Item | undefined, revision: number): Item | null {
   const isUnchanged = revision === shown.revision || (now !== undefined && now.modified <= revision);
   return isUnchanged ? (now ?? null) : shown.history.itemAt(key, revision, () => now);
+}
+
+/** Whether this is a list whose range holds many keys of revoked leases that are not purged yet. */
+export function isSlowToList(items: ItemMap, query: Question): boolean {
+  if (typeof query === "string" || query[0] !== QuestionKind.list) return false;
+  return items.hiddenIn(...boundsOf([query[1], query[2], query[3]])) > MAX_SKIPPED_KEYS;
 }
 
 /** Reads one page of the keys in a span. */

@@ -1,7 +1,7 @@
 // Records a committed revision in the history, and publishes it to the watches.
 
 import type { Changeset } from "./changeset.js";
-import type { ChangeRow } from "./commands.js";
+import { OpKind, type ChangeRow, type Effect, type SimpleOp, type WriteResult } from "./commands.js";
 import type { Fanout } from "./fanout.js";
 import { pastOf } from "./history.js";
 import { rowOf } from "./items.js";
@@ -17,6 +17,12 @@ export function record(changes: Changeset, { history, items }: Shown, maxBytes: 
   for (const item of changes.removed()) history.add(pastOf(revision, item.key, item), maxBytes);
   // A key that was created and deleted again has not changed.
   for (const past of pasts.values()) if (past.before !== null || items.get(past.key)) history.add(past, maxBytes);
+}
+
+/** Returns the result of a simple write, which names the store's revision after it. */
+export function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): WriteResult {
+  if (kind === OpKind.putIf || kind === OpKind.deleteRange) return [revision, effect];
+  return kind === OpKind.delete && effect === 0 ? 0 - revision : revision;
 }
 
 /** Hands a revision to the watches of its keys. */

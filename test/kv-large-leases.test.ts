@@ -1,7 +1,7 @@
 // A large lease or range is deleted in one revision without visiting its keys, and no result depends on the clean-up that follows.
 import { expect, test } from "vitest";
 
-import { KvStore, OpKind, QuestionKind, type WriteOp } from "../kvraft/index.js";
+import { KvStore, OpKind, QuestionKind, Refused, type TransactionOp, type WriteOp } from "../kvraft/index.js";
 import { LARGE_LEASE_KEYS } from "../kvraft/leases.js";
 import { SeededRandom } from "../runtime/index.js";
 import { NO_LIMITS } from "../service/index.js";
@@ -46,6 +46,16 @@ test.each<[string, WriteOp]>([
   reads.clear();
   expect(store.work()).toBe(true);
   expect(reads.size).toBeLessThan(3000);
+});
+
+test("a transaction that is refused after a large deleteRange reads few of its keys", () => {
+  const { store, reads } = leased(6000);
+  const all = [OpKind.deleteRange, "k/", "", ""] as const;
+  const transact = (...ops: TransactionOp[]) => store.apply([OpKind.transaction, [], ops, []], BY);
+  store.apply([OpKind.put, "k/bytes", new Uint8Array(1)], BY);
+  expect(transact(all, [OpKind.put, "other", "", 8])).toEqual([Refused.lease, 0, 0]);
+  expect([store.size, reads.size < 1000]).toEqual([6002, true]);
+  expect(transact(all, [OpKind.append, "k/bytes", "text"])).toEqual([true, store.revision, [6002, 3]]);
 });
 
 test("a watch gets all keys of a large lease in one revision, although they are purged meanwhile", async () => {
@@ -97,6 +107,7 @@ test.each([1])("replicas that purge at different times agree with one that delet
       const ops: WriteOp[] = [
         range,
         [OpKind.transaction, [], [range, [OpKind.put, keyOf(), "", lease], [OpKind.put, "big", "x".repeat(101)]], []],
+        [OpKind.transaction, [], [range, [OpKind.put, keyOf(from + 9), "", lease]], []],
         [OpKind.put, keyOf(), "plain"],
         [OpKind.put, keyOf(), "moved", 3 - lease],
         [OpKind.append, keyOf(), "x"],

@@ -49,9 +49,14 @@ export const largeLeaseMutants: readonly Mutant[] = [
     "item",
   ]),
   mutant("block-misses-a-version", "a version comes back after a large deleteRange", LARGE_TEST, [
-    ITEMS,
-    "    this.#map.replace(own, own);\n",
-    "",
+    "kvraft/ordered-map.ts",
+    "    change?.(own);\n    this.replace(item, own);\n",
+    "    this.replace(item, own);\n    change?.(own);\n",
+  ]),
+  mutant("no-dry-run", "a refused transaction deletes a large range and puts every key back", LARGE_TEST, [
+    "kvraft/dry-run.ts",
+    "!ops.some(isLarge)",
+    "true",
   ]),
   mutant("young-generation-is-room", "the default limits count on the young generation of the heap", MEMORY_TEST, [
     "runtime/heap.ts",
@@ -69,4 +74,10 @@ export const largeLeaseMutants: readonly Mutant[] = [
     "++this.#newEntries >= this.#maxLogEntries",
     "false",
   ]),
+  mutant(
+    "replay-decodes-too-much",
+    "a restart decodes 64 entries at once, however large they are",
+    "test/apply-channel.test.ts",
+    ["consensus/apply-channel.ts", "const BATCH_BYTES = 1 << 20;", "const BATCH_BYTES = Infinity;"],
+  ),
 ];

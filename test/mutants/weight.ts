@@ -174,7 +174,7 @@ export const weightMutants: readonly Mutant[] = [
   {
     name: "log-dropped-at-once",
     mistake: "a leader keeps no log behind its snapshot, and who was away for a moment needs the whole state",
-    edits: [[GROUP, "keptLogBytes: 8 << 20", "keptLogBytes: 0"]],
+    edits: [[GROUP, "NETWORK, keptLogBytes,", "NETWORK, keptLogBytes: 0,"]],
     scripts: load,
   },
   {
