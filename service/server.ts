@@ -1,30 +1,24 @@
-import {
-  EncodeError,
-  InvalidArgumentError,
-  isCount,
-  Numbered,
-  type CallOptions,
-  type Clock,
-} from "../runtime/index.js";
+import { InvalidArgumentError, isCount, Numbered, type CallOptions, type Clock } from "../runtime/index.js";
 import { makeService, type Caller, type Service } from "../labrpc/index.js";
-import { NotLeaderError, resolveReplicaConfig, type ReplicatedLog } from "../consensus/index.js";
+import { resolveReplicaConfig, type ReplicatedLog } from "../consensus/index.js";
 import { firstAnswers } from "./answers.js";
 import { Bundler } from "./bundler.js";
 import { needsUniqueIndexes } from "./deprecated.js";
 import { clusterTag, END_SESSION, EntryKind, NO_SESSION, REGISTER } from "./entries.js";
 import { parseFields, parseList, parseRequest } from "./entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "./entries.js";
-import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "./errors.js";
-import { LEAVE, Method, Status, type Denial, type Reply } from "./messages.js";
+import { OverloadedError } from "./errors.js";
+import { LEAVE, Method, Status, type Reply } from "./messages.js";
 import { maxVersionsOf, type Guard, type ServiceOptions } from "./options.js";
 import { Questions } from "./questions.js";
+import { authorize, refuseTooNew, replyToError } from "./refusals.js";
 import { Rsm } from "./rsm.js";
 import { SessionQueue } from "./session-queue.js";
 import { SESSION_IDLE_MS, Sessions } from "./sessions.js";
 import type { Answers } from "./sessions.js";
 import { NO_LIMITS, writtenLimits } from "./state-machine.js";
 import type { StateLimits, StateMachine } from "./state-machine.js";
-import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader, versionTooLow } from "./versions.js";
+import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader } from "./versions.js";
 import type { Versions } from "./versions.js";
 
 export const DEFAULT_MAX_SESSIONS = 10_000;
@@ -268,19 +262,9 @@ export class ReplicatedService<C, R, Q, A> {
   /** Returns null if the caller may send all of these commands or queries, and otherwise the reply that refuses them. */
   #authorize(list: readonly (Slot<C> | Q)[], caller: Caller | undefined, areCommands: boolean): Reply | null {
     const guard = this.#guard;
-    if (guard === undefined || caller === undefined) return null;
-    const canJudge = areCommands
-      ? guard.canJudge?.(caller, list as Slot<C>[])
-      : guard.canJudge?.(caller, [], list as Q[]);
-    if (canJudge === false) return [Status.retry, this.raft.id];
-    const denials: Denial[] = [];
-    for (let place = 0; place < list.length; place++) {
-      const what = list[place];
-      if (areCommands && what === null) continue;
-      const why = areCommands ? guard.command(caller, what as C) : guard.question(caller, what as Q);
-      if (why !== null) denials.push([place, why]);
-    }
-    return denials.length === 0 ? null : [Status.denied, this.raft.id, denials];
+    return guard === undefined || caller === undefined
+      ? null
+      : authorize(this.raft.id, guard, caller, list, areCommands);
   }
 
   // ---- versions -----------------------------------------------------------------------------------------------------------
@@ -290,13 +274,7 @@ export class ReplicatedService<C, R, Q, A> {
     const machine = this.#machine;
     const rules = Math.max(this.#state.rules, FIRST_RULES);
     if (machine.minRules === undefined || (machine.followsClusterVersion && rules >= this.#newestRules)) return null;
-    const denials: Denial[] = [];
-    for (const [place, slot] of slots.entries()) {
-      const needed = slot === null ? 0 : (machine.minRules(slot) ?? 0);
-      if (needed <= rules) continue;
-      denials.push([place, versionTooLow(needed, rules, machine.followsClusterVersion === true), true]);
-    }
-    return denials.length === 0 ? null : [Status.denied, this.raft.id, denials];
+    return refuseTooNew(this.raft.id, machine, rules, slots);
   }
 
   /** Answers once the state shows the versions that are in force. A new leader may not have applied or written them yet. */
@@ -305,7 +283,7 @@ export class ReplicatedService<C, R, Q, A> {
       await this.#rsm.read(() => null);
       if (this.#state.rules < FIRST_RULES) await this.#upgrader.begin();
     } catch (error) {
-      return this.#refuse(error);
+      return replyToError(this.raft, error);
     }
     return answer();
   }
@@ -365,7 +343,7 @@ export class ReplicatedService<C, R, Q, A> {
     const elsewhere = this.#elsewhere();
     if (elsewhere !== null) return Promise.resolve(elsewhere);
     return this.#submit(entry, isFirst).then(onAnswers, (error: unknown) => {
-      if (!(error instanceof OverloadedError)) return this.#refuse(error);
+      if (!(error instanceof OverloadedError)) return replyToError(this.raft, error);
       return this.#rsm.drained().then(() => this.#propose(entry, onAnswers, false));
     });
   }
@@ -438,7 +416,7 @@ export class ReplicatedService<C, R, Q, A> {
   // ---- questions ----------------------------------------------------------------------------------------------------------
 
   #passBarrier(): Promise<Reply | null> {
-    return this.#rsm.read(() => null).catch((error: unknown) => this.#refuse(error));
+    return this.#rsm.read(() => null).catch((error: unknown) => replyToError(this.raft, error));
   }
 
   // ---- refusals -----------------------------------------------------------------------------------------------------------
@@ -446,19 +424,8 @@ export class ReplicatedService<C, R, Q, A> {
   /** What most calls to a follower come to, without the cost of an error that says so. */
   #elsewhere(): Reply | null {
     const { failure } = this.#rsm;
-    if (failure !== null) return this.#refuse(failure);
+    if (failure !== null) return replyToError(this.raft, failure);
     return this.raft.getState().isLeader ? null : [Status.notLeader, this.raft.id, this.raft.leaderHint()];
-  }
-
-  #refuse(error: unknown): Reply {
-    if (error instanceof NotLeaderError) return [Status.notLeader, this.raft.id, error.leader];
-    if (error instanceof StateMachineError) {
-      return [Status.stopped, this.raft.id, error.message, this.raft.status().members];
-    }
-    if (error instanceof EncodeError) return [Status.refused, this.raft.id, error.message];
-    const mayRetry = [OverloadedError, LeadershipLostError, StoppedError];
-    if (mayRetry.some((kind) => error instanceof kind)) return [Status.retry, this.raft.id];
-    throw error;
   }
 }
 
