@@ -7,7 +7,7 @@ import { Queue, type Clock, type Runtime, type TimerHandle } from "../runtime/in
 import { ClosedError, drawToken, endEarly, NotPermittedError, type Call, type Client } from "../service/index.js";
 import type { ServiceCallOptions } from "../service/index.js";
 import { TooManyWatchesError } from "./errors.js";
-import { EventKind, MAX_UNSUBSCRIBE_IDS, MIN_HOLD_MS, StreamKind } from "./stream-protocol.js";
+import { EventKind, MAX_UNSUBSCRIBE_IDS, StreamKind } from "./stream-protocol.js";
 import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeResult } from "./stream-protocol.js";
 
 /** A watch or a lock waiter. */
@@ -178,7 +178,7 @@ export class ClientStream {
     listener.wasAccepted = true;
     if (session.epoch === 0) {
       session.epoch = epoch;
-      this.#poll(session, 0, MIN_HOLD_MS);
+      this.#poll(session, 0);
     }
     if (epoch !== session.epoch) this.#reset(session);
     else if (this.#listeners.has(id)) session.confirmed.add(id);
@@ -221,16 +221,15 @@ export class ClientStream {
     this.#ask(session, [StreamKind.unsubscribe, session.token, ids], {}, onDone, onDone);
   }
 
-  #poll(session: Session, received: number, holdMs: number): void {
-    void holdMs;
+  #poll(session: Session, received: number): void {
     const onAnswer = (result: PollResult): void => {
       if (result === null) return this.#reset(session);
-      const [next, nextHoldMs, events] = result;
+      const [next, events] = result;
       for (const event of events) if (session === this.#session) this.#deliver(session, event);
       if (session !== this.#session) return;
       this.next = Math.max(this.next, next);
       this.#reportProgress();
-      this.#poll(session, received + events.length, nextHoldMs);
+      this.#poll(session, received + events.length);
     };
     const query: StreamQuery = [StreamKind.poll, session.token, session.epoch, received];
     this.#ask(session, query, { name: "watch", waits: true }, onAnswer, (error) => this.#failAll(error));

@@ -53,6 +53,8 @@ export {
   type KVServerOptions,
   type KVServerStatus,
 } from "./server.js";
+/** @internal */
+export { STREAM_TIMEOUT_MS } from "./stream-hub.js";
 export type { Comparison, LeaseId, Outcome, Step, Transaction } from "./transaction.js";
 export type { WatchOptions } from "./watch.js";
 export { ClosedError, SessionExpiredError, StateMachineError, StoppedError, VersionError } from "../service/index.js";

@@ -11,7 +11,7 @@ import type { KvStore } from "./kv-store.js";
 import { LockWaiter, QueueIndexes } from "./lock-waiters.js";
 import { pageBytesOf } from "./reads.js";
 import { ServerStream, STEP_BYTES, StreamWatch, type StreamHost, type Subscription } from "./server-stream.js";
-import { isForStream, MIN_HOLD_MS, prefixOf, StreamKind } from "./stream-protocol.js";
+import { isForStream, prefixOf, StreamKind } from "./stream-protocol.js";
 import type { PollResult, StreamQuery, SubscribeQuery, SubscribeResult } from "./stream-protocol.js";
 
 const DEFAULT_MAX_WATCHES = 250_000;
@@ -20,7 +20,9 @@ const HEAP_BYTES_PER_WATCH = 4096;
 /** The timer visits every stream. */
 const MAX_STREAMS = 65_536;
 const TICK_MS = 100;
-/** Each stream adds a millisecond to the hold time, so idle clients cause about 1,000 polls a second until this bound is reached. */
+/** An idle poll is answered within this time, so a client's position is at most this old at a failover. */
+const MIN_HOLD_MS = 400;
+/** With many streams the hold time is a millisecond per stream, up to this bound. It must stay below the client's SILENCE_MS. */
 const MAX_HOLD_MS = 4000;
 /** A stream that is not used for this long is closed. It must outlast a round trip on a congested link. */
 export const STREAM_TIMEOUT_MS = 10_000;
@@ -169,9 +171,9 @@ export class StreamHub implements StreamHost {
   }
 
   #poll(stream: ServerStream, received: number, caller: Caller | undefined): PollResult | Promise<PollResult> {
-    if (!stream.acknowledge(received)) return [0, this.#holdMs, []];
+    if (!stream.acknowledge(received)) return [0, []];
     // A retry replaces the poll that it repeats.
-    this.#polls.get(stream)?.resolve([0, this.#holdMs, []]);
+    this.#polls.get(stream)?.resolve([0, []]);
     return new Promise((resolve) => {
       this.#polls.set(stream, { resolve, caller, dueAt: stream.usedAt + this.#holdMs - TICK_MS });
       if (stream.hasEvents || stream.lagging.size > 0) this.onReady(stream);
@@ -257,7 +259,7 @@ export class StreamHub implements StreamHost {
     // Sending a reply costs as much as some ten events.
     this.#spent += bytes + 10 * STEP_BYTES;
     stream.usedAt = this.#runtime.clock.now();
-    poll.resolve([next, this.#holdMs, events]);
+    poll.resolve([next, events]);
   }
 }
 

@@ -33,11 +33,8 @@ export type StreamQuery =
 /** The stream's epoch, or 0 and the limit if the server has too many watches. */
 export type SubscribeResult = readonly [epoch: number, maxWatches?: number];
 
-/**
- * Null if the stream is gone. `next`: each synced watch has now received all its changes before this revision. `holdMs`: the
- * server answers the next poll within this time.
- */
-export type PollResult = readonly [next: number, holdMs: number, events: readonly StreamEvent[]] | null;
+/** Null if the stream is gone. `next`: each synced watch has now received all its changes before this revision. */
+export type PollResult = readonly [next: number, events: readonly StreamEvent[]] | null;
 
 export const EventKind = { changes: 0, synced: 1, lagging: 2, compacted: 3, denied: 4, turn: 5 } as const;
 
@@ -54,8 +51,6 @@ export type StreamEvent =
 
 /** A leader that serves streams appends this to its answer to `[QuestionKind.changes, prefix, 0]`. Older clients ignore it. */
 export const HAS_STREAMS = 1;
-/** The server answers an idle poll within this time, unless it has very many streams. */
-export const MIN_HOLD_MS = 400;
 export const MAX_UNSUBSCRIBE_IDS = 1000;
 const MAX_TOKEN_LENGTH = 64;
 

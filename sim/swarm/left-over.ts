@@ -29,7 +29,7 @@ function leftIn({ host, kv, snapshotFiles, storage }: KvMachine, plan: Plan): st
   }
   if (leases > 0) return `has ${leases} leases without keys`;
   // Those who have gone without a word are forgotten after a while.
-  if (watchers > 0) return `keeps ${watchers} questions of watchers`;
+  if (watchers > 0) return `keeps ${watchers} watches`;
   const [call] = host.handling;
   if (call !== undefined) return `is not done: ${call.describe()}`;
   // On a disk that has failed nothing is tidied before the next start.

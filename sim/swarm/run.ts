@@ -1,3 +1,4 @@
+import { STREAM_TIMEOUT_MS } from "../../kvraft/index.js";
 import { InvalidArgumentError } from "../../runtime/index.js";
 import {
   checkLinearizable,
@@ -193,6 +194,9 @@ class Run {
   async #checkLeftOver(world: World): Promise<void> {
     const { clock, cluster, plan } = world;
     const machines = plan.core.servers.map((server) => cluster.machine(server));
+    // The leader learns only by a timeout that a client with a watch stream has crashed.
+    const streamsEndAt = clock.now() + STREAM_TIMEOUT_MS;
+    while (clock.now() < streamsEndAt && machines.some(({ kv }) => kv?.status().watchers)) await clock.sleep(LOOK_MS);
     for (let covered = -1, until = 0; ;) {
       // Slow snapshots may follow one another, and each leaves its predecessor to be removed.
       const before = covered;
