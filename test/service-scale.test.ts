@@ -46,16 +46,20 @@ function machineOf<Q, A>(query: (query: Q) => A | Promise<A>): StateMachine<neve
   return { apply: () => null, query, snapshot: () => [], restore: () => {} };
 }
 
+type Leader<A> = ConstructorParameters<typeof Questions<string, A>>[0];
+
 describe("a leader's queries", () => {
   const VALUES = 1000;
   const page = new Array<number>(VALUES).fill(0);
-  const leaderOf = (runtime: Runtime) => ({
+  const leaderOf = <A>(runtime: Runtime, query: () => A | Promise<A>): Leader<A> => ({
+    query,
+    isHistorical: () => false,
     id: 0,
     runtime,
     isReady: () => true,
     confirm: () => TURN.then(() => null),
     authorize: (): Reply | null => null,
-    isUrgent: (query: string) => query === "urgent",
+    isUrgent: (asked: string) => asked === "urgent",
   });
   const batch = (count: number): string[] => new Array<string>(count).fill("list");
 
@@ -64,8 +68,7 @@ describe("a leader's queries", () => {
     [1000, 1],
   ])("are answered in slices: %i requests of %i", (requests, size) =>
     story(async (ticks) => {
-      const machine = machineOf(() => (ticks.count(VALUES), page));
-      const questions = new Questions<string, number[]>(machine, leaderOf(ticks.runtime));
+      const questions = new Questions(leaderOf(ticks.runtime, () => (ticks.count(VALUES), page)));
       const askAll = async (): Promise<void> => {
         for (let left = size; left > 0;) left -= ((await questions.ask(batch(left), false, undefined))[2] as []).length;
       };
@@ -76,11 +79,8 @@ describe("a leader's queries", () => {
 
   test("let an urgent one overtake, and check the permissions of those that have waited", () =>
     story(async ({ runtime }) => {
-      const leader = leaderOf(runtime);
-      const questions = new Questions<string, number[]>(
-        machineOf(() => page),
-        leader,
-      );
+      const leader = leaderOf(runtime, () => page);
+      const questions = new Questions(leader);
       const replies = Array.from({ length: 20 }, () => questions.ask(batch(100), false, undefined));
       const states = replies.map(track);
       await questions.ask(["urgent"], false, undefined);
@@ -93,10 +93,7 @@ describe("a leader's queries", () => {
     story(async (ticks) => {
       let wake: (answer: number[]) => void = () => {};
       const woken = new Promise<number[]>((resolve) => (wake = resolve));
-      const questions = new Questions<string, number[]>(
-        machineOf(() => woken),
-        leaderOf(ticks.runtime),
-      );
+      const questions = new Questions(leaderOf(ticks.runtime, () => woken));
       const poll = () => questions.ask(["wait"], true, undefined).then(() => ticks.count(VALUES));
       const polls = Array.from({ length: 500 }, poll);
       await ticks.runtime.clock.sleep(10);
@@ -107,7 +104,7 @@ describe("a leader's queries", () => {
 
   test("do not begin to wait beyond the caller's budget", () =>
     story(async ({ runtime }) => {
-      const questions = new Questions<string, never>(machineOf(never), leaderOf(runtime));
+      const questions = new Questions(leaderOf(runtime, never));
       const reply = track(questions.ask(["wait"], true, { role: "client", name: "", canLongPoll: () => false }));
       await runtime.clock.sleep(1);
       expect(reply.value).toEqual([Status.retry, 0]);

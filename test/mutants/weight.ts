@@ -276,7 +276,11 @@ export const weightMutants: readonly Mutant[] = [
     name: "refusal-leaves-a-doubt",
     mistake: "a command that the leader's log cannot take fails as if it might have been applied",
     edits: [
-      [SERVER, "    if (error instanceof EncodeError) return [Status.refused, this.raft.id, error.message];\n", ""],
+      [
+        "service/refusals.ts",
+        "  if (error instanceof EncodeError) return [Status.refused, log.id, error.message];\n",
+        "",
+      ],
     ],
     scripts: largest,
   },
