@@ -9,6 +9,7 @@ import { Copy, type CopySender, type Servers } from "./copy.js";
 import { MAX_COMMANDS } from "./entries.js";
 import { StateMachineError } from "./errors.js";
 import { Status, type Method, type Reply } from "./messages.js";
+import type { RetryPacer } from "./retry-pacer.js";
 import type { StateMachine } from "./state-machine.js";
 
 /** The calls that travel together, however often it takes. */
@@ -29,6 +30,7 @@ export interface LaneOptions {
   readonly maxBytes: number;
   readonly gate: VersionGate | undefined;
   servers: Servers;
+  readonly pollRetries: RetryPacer;
   /** Hands some commands of a crowded queue to other carriers. */
   readonly spread: (queue: readonly Call[]) => void;
   /** Told once of each request that has no answer after WAITING_MS, or a waiting question after SILENCE_MS. */
@@ -279,11 +281,20 @@ export abstract class Lane implements Carrier {
   async #turnToNext(request: Request): Promise<void> {
     const { clock } = this.options;
     // Whoever waited for long and had enough says nothing about the server.
-    if ((this.isForOne && hasEnded(request)) || !this.turnAway(request) || hasEnded(request)) return;
+    if (this.isForOne && hasEnded(request)) return;
+    const mustPause = this.turnAway(request);
+    const admitted = this.isForOne ? this.options.pollRetries.admit() : null;
+    if (admitted !== null) return this.#pauseUntil(admitted);
+    if (!mustPause || hasEnded(request)) return;
     this.#detours = 0;
+    await this.#pauseUntil(clock.sleep(this.#backoff.next()));
+  }
+
+  /** The pause ends early if all calls of the request end. */
+  async #pauseUntil(end: Promise<void>): Promise<void> {
     await new Promise<void>((resolve) => {
       this.#endPause = resolve;
-      clock.setTimeout(resolve, this.#backoff.next());
+      void end.then(resolve);
     });
     this.#endPause = undefined;
   }

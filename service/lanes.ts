@@ -8,6 +8,7 @@ import { LastWords } from "./heard.js";
 import { LARGE_BYTES, SHARED_BYTES, type Lane, type LaneOptions, type VersionGate, type Waiting } from "./lane.js";
 import { Method } from "./messages.js";
 import { QuestionLane, SoloLane, UrgentLane } from "./question-lane.js";
+import { RetryPacer } from "./retry-pacer.js";
 import { Route } from "./route.js";
 import { FIRST_RULES } from "./versions.js";
 
@@ -72,6 +73,7 @@ export class Lanes {
       atTurnEnd: runtime.atTurnEnd,
       maxBytes: isBatching ? Math.min(maxBytes, MAX_REQUEST_BYTES) : 1,
       servers: serversOf(servers, { clock: runtime.clock, methods }),
+      pollRetries: new RetryPacer(runtime.clock),
       spread: (queue) => this.#spread(queue),
       onWaiting,
       gate,
@@ -125,6 +127,7 @@ export class Lanes {
       for (const lane of [...this.#commands, ...this.#questions, ...this.#urgent, ...this.#free.splice(0)])
         lane.close();
       this.#options.servers.failover.close();
+      this.#options.pollRetries.close();
     }
   }
 

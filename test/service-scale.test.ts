@@ -212,7 +212,28 @@ describe("a client", () => {
         return [Status.ok, 1, [1]] as R;
       };
       const client = new Client<never, never, string>({ name: "Moved", servers: [{ call: never }, { call }], runtime });
-      await Promise.all(Array.from({ length: 1000 }, () => client.ask("wait", { waits: true, timeoutMs: 1000 })));
-      expect(ticks.most).toBe(REDIRECT_SLICE);
+      await Promise.all(Array.from({ length: 1000 }, () => client.ask("wait", { waits: true, timeoutMs: 1500 })));
+      expect(ticks.most).toBeLessThanOrEqual(REDIRECT_SLICE);
+    }));
+
+  test("retries few of its long polls while there is no leader, and all of them soon after there is one", () =>
+    story(async ({ runtime }) => {
+      let calls = 0;
+      let hasLeader = false;
+      const servers = [0, 1, 2].map((id) => ({
+        async call<R>(method: string): Promise<R> {
+          calls++;
+          await runtime.clock.sleep(1);
+          if (!hasLeader || id !== 2) return [Status.notLeader, id, hasLeader ? 2 : null] as R;
+          return (method.endsWith("EndSession") ? [Status.expired, id] : [Status.ok, id, [1]]) as R;
+        },
+      }));
+      const client = new Client<never, never, string>({ name: "Electing", servers, runtime });
+      const all = track(Promise.all(Array.from({ length: 1000 }, () => client.ask("wait", { waits: true }))));
+      await runtime.clock.sleep(1000);
+      expect(calls).toBeLessThan(1500);
+      hasLeader = true;
+      await runtime.clock.sleep(350);
+      expect(all.settled).toBe(true);
     }));
 });

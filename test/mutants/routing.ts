@@ -59,6 +59,11 @@ export const routingMutants: readonly Mutant[] = [
     "if (this.#slices.isOpen) return",
     "if (true) return",
   ]),
+  ofScale("long-polls-retry-in-a-storm", "thousands of long polls each search for the leader", [
+    "service/retry-pacer.ts",
+    "this.#left === 0",
+    "false",
+  ]),
   ofScale("idle-sessions-trickle", "sessions that become idle together are handed out four times a second", [
     "service/server.ts",
     "this.#logTime())) this.#queue.callNext();",
