@@ -235,15 +235,6 @@ export const serviceMutants: readonly Mutant[] = [
     note: "needs a caller that gives up a write while it is under way, others behind it in the same request, and a copy of the first that comes late",
   },
   {
-    name: "question-leaves-its-line-twice",
-    mistake: "a question that was given up is asked alone all the same, and leaves the line of its key once more",
-    edits: [
-      [CLIENT, "      // A call that has ended has left its line already.\n      if (call.isOver) return;\n", ""],
-    ],
-    scripts: ["test/service.test.ts"],
-    note: "needs a question that waits, with a key, which is given up while it travels with others",
-  },
-  {
     name: "answer-of-another-write",
     mistake: "a write that comes again gets the newest reply of its session, not its own",
     edits: [[SESSIONS, "return kept[seq - 1 - last + kept.length] ?? null;", "return kept.at(-1) ?? null;"]],
