@@ -2,7 +2,6 @@
 // periodic job beside a wrong wall clock. This file has their part of the plan's format, and scale-worlds.ts generates them.
 
 import { allOf, listOf, number, oneOf, whole, yesOrNo } from "../../runtime/index.js";
-import type { Plan } from "./plan.js";
 import { ms, text, type Of } from "./shape.js";
 
 /** The keys of TTL bursts and of watched writes begin with these. */
@@ -93,6 +92,7 @@ export type JobPlan = Of<typeof jobLoad>;
 
 /** The optional fields of a plan. If one is absent, the run has no such load. */
 export const scaleLoads = { expiryLoad, queueLoad, watchLoad, jobLoad };
+type ScaleLoads = { readonly [K in keyof typeof scaleLoads]?: Of<(typeof scaleLoads)[K]> };
 
 /** Returns the number of client machines that the scale loads of a plan run on. */
 export function scaleClientCount({
@@ -100,12 +100,14 @@ export function scaleClientCount({
   jobLoad: job,
   queueLoad: queue,
   watchLoad: watch,
-}: Plan): number {
+}: ScaleLoads): number {
   return (expiry ? 1 : 0) + (queue?.clerks ?? 0) + (watch ? 2 : 0) + (job?.runners.length ?? 0);
 }
 
 /** Whether any client runs beside those whose operations are in the history. */
-export function hasCoordination(plan: Plan): boolean {
+export function hasCoordination(
+  plan: ScaleLoads & { readonly workers?: unknown; readonly watchers?: unknown },
+): boolean {
   return (plan.workers ?? plan.watchers) !== undefined || scaleClientCount(plan) > 0;
 }
 
@@ -115,7 +117,7 @@ export function describeScaleLoads({
   jobLoad: job,
   queueLoad: queue,
   watchLoad: watch,
-}: Plan): string[] {
+}: ScaleLoads): string[] {
   return [
     expiry && `${countOf(expiry.bursts)} puts with a TTL${expiry.leaderMs === undefined ? "" : ", leaders restart"}`,
     queue && `${queue.waiters.length} waiters for ${queue.permits === 1 ? "a lock" : `${queue.permits} permits`}`,
@@ -125,7 +127,7 @@ export function describeScaleLoads({
 }
 
 /** Returns about how many writes the scale loads of a plan make. */
-export function scaleWriteCount({ expiryLoad: expiry, queueLoad: queue, watchLoad: watch }: Plan): number {
+export function scaleWriteCount({ expiryLoad: expiry, queueLoad: queue, watchLoad: watch }: ScaleLoads): number {
   return countOf(expiry?.bursts ?? []) + 2 * (queue?.waiters.length ?? 0) + countOf(watch?.writes ?? []);
 }
 
