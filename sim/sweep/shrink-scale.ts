@@ -30,7 +30,7 @@ export const SCALE_LISTS = [
 ];
 
 function without(load: LoadName): (plan: Plan) => Plan | null {
-  return ({ [load]: found, ...rest }) => (found === undefined ? null : (rest as Plan));
+  return ({ [load]: found, ...rest }) => (found === undefined ? null : rest);
 }
 
 /** Returns the bursts with half of their writes, or null if each has only one. */
