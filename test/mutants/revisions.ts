@@ -14,9 +14,9 @@ const told = (name: string, mistake: string, swarm: number, ...edits: readonly E
 /** Answers that do not fit the order of revisions. */
 export const revisionMutants: readonly Mutant[] = [
   told("write-names-the-revision-before", "a write says that it made the revision before its own", 40, [
-    STORE,
-    "? 0 - this.#revision : this.#revision;",
-    "? 0 - this.#revision : this.#revision - 1;",
+    "kvraft/revisions.ts",
+    "? 0 - revision : revision;",
+    "? 0 - revision : revision - 1;",
   ]),
   told("reply-names-the-newest-revision", "a write that arrives again hears of the newest revision, not its own", 400, [
     SESSIONS,
