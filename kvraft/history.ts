@@ -49,6 +49,9 @@ interface WholeText {
 const MAX_SCAN = 128;
 /** The log is scanned if it has at most this many changes for each key that the index would have to visit. */
 const SCAN_PER_KEY = 8;
+/** This many changes of other keys in a row end the first scan. */
+const MAX_GAP = 8;
+const MIN_WINDOW = 32_768;
 /** If one write compacts more changes than this, the index is dropped instead of updated. */
 const MAX_UNINDEXED = 4096;
 /** One write compacts at most this many changes. If the limit was lowered a lot, the following writes do the rest. */
@@ -210,24 +213,34 @@ export class History {
     }
   }
 
-  /** Scans the log or the index, whichever has less to visit. */
+  /** Scans the log while it keeps matching. After that it reads the log or the index, whichever has less to visit. */
   *#positionsUnder(prefix: string, first: number): Generator<number> {
     const { last } = this.#changes;
-    if (!this.#isRecent(first)) {
+    let at = first;
+    for (let end = first + MAX_GAP; at <= last && at < end; at++, this.steps++) {
+      if (!this.#at(at).key.startsWith(prefix)) continue;
+      end = at + MAX_GAP;
+      yield at;
+    }
+    if (!this.#isRecent(at)) {
       this.index();
-      if (last - first > SCAN_PER_KEY * this.#index.countIn(prefix, prefixEnd(prefix))) {
-        return yield* this.#indexedUnder(prefix, first);
+      const keys = this.#index.countIn(prefix, prefixEnd(prefix));
+      // The reader may stop after a page, so the index is read in windows that double.
+      for (let size = Math.max(keys, MIN_WINDOW); last - at > SCAN_PER_KEY * keys; at += size, size *= 2) {
+        yield* this.#indexedUnder(prefix, at, at + size);
       }
     }
-    for (let at = first; at <= last; at++, this.steps++) if (this.#at(at).key.startsWith(prefix)) yield at;
+    for (; at <= last; at++, this.steps++) if (this.#at(at).key.startsWith(prefix)) yield at;
   }
 
-  #indexedUnder(prefix: string, first: number): Float64Array {
+  /** Returns the positions from `first` on and before `end`, in order. */
+  #indexedUnder(prefix: string, first: number, end: number): Float64Array {
     const found: number[] = [];
     for (const entry of this.#index.from(prefix)) {
       if (!entry.key.startsWith(prefix)) break;
-      this.steps++;
-      for (let i = firstFrom(entry, first); i < entry.positions.length; i++) found.push(entry.positions[i] as number);
+      const [from, to] = [firstFrom(entry, first), firstFrom(entry, end)];
+      for (let i = from; i < to; i++) found.push(entry.positions[i] as number);
+      this.steps += Math.max(1, to - from);
     }
     return Float64Array.from(found).sort();
   }

@@ -63,6 +63,20 @@ const revisionIn = (one: TrueStore["revisions"][0], prefix: string) => [
 const sorted = (answer: unknown) =>
   (answer as [number, [number, ...unknown[][]][]])[1].map(([revision, ...rows]) => [revision, ...rows.toSorted(byKey)]);
 
+test.each([1, 20])(
+  "a page of a long replay costs the same for any length of the rest (every %ith change matches)",
+  (gap) => {
+    const stepsOfPage = (count: number): number => {
+      const store = new KvStore();
+      for (let i = 0; i < count; i++)
+        store.apply([OpKind.put, i % gap === 0 ? `a/${i % 100}` : "b", "v".repeat(1000)], BY);
+      void watch(store, "a/", 1);
+      return store.history.steps;
+    };
+    expect(stepsOfPage(100_000)).toBe(stepsOfPage(40_000));
+  },
+);
+
 test("a page at an old revision and a watch that catches up cost what they return", () => {
   const store = storeWith(10, (i) => `a/${i}`);
   storeWith(20_000, (i) => `b/${i}`, store);
