@@ -3,7 +3,7 @@
 // It exists on the leader only while there are subscriptions. When the leader changes or has dropped it, every subscription is sent
 // again from its current position, a limited number at a time, so that other calls are not held up.
 
-import { Queue, type Clock, type Runtime, type TimerHandle } from "../runtime/index.js";
+import { Queue, type Clock, type Runtime } from "../runtime/index.js";
 import { ClosedError, drawToken, endEarly, NotPermittedError, type Call, type Client } from "../service/index.js";
 import type { ServiceCallOptions } from "../service/index.js";
 import { TooManyWatchesError } from "./errors.js";
@@ -14,9 +14,9 @@ import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeRes
 export interface StreamListener {
   /** How errors call it. */
   readonly name: string;
-  /** A leader has accepted it before. It then waits for capacity instead of failing with TOO_MANY_WATCHES. */
+  /** A leader has accepted it before. */
   wasAccepted: boolean;
-  query(token: string, id: number): SubscribeQuery;
+  query(token: string, id: number, isResumed: boolean): SubscribeQuery;
   onEvent(event: StreamEvent): void;
   /** It has been removed from the stream. */
   onError(error: Error): void;
@@ -37,16 +37,12 @@ interface Session {
   readonly unsent: Queue<number>;
   readonly confirmed: Set<number>;
   readonly cancelled: Set<number>;
-  /** Subscriptions that were accepted earlier and refused now. */
-  readonly refused: number[];
-  retryTimer: TimerHandle | undefined;
   subscribing: number;
   isCancelling: boolean;
 }
 
 const MAX_SUBSCRIBING = 1000;
 const PROGRESS_INTERVAL_MS = 2000;
-const RETRY_REFUSED_MS = 1000;
 /** Closing a client waits at most this long for the leader to drop its stream. Otherwise the stream times out there. */
 const CLOSE_TIMEOUT_MS = 250;
 /** A client that found cluster version 1 asks again after this time. */
@@ -79,6 +75,13 @@ export class ClientStream {
     return !this.isSupported && this.#clock.now() - this.#probedAt >= PROBE_INTERVAL_MS;
   }
 
+  /** Returns whether a running long poll should probe. It is true for one caller per interval. */
+  claimProbe(): boolean {
+    if (!this.needsProbe) return false;
+    this.#probedAt = this.#clock.now();
+    return true;
+  }
+
   onProbe(isSupported: boolean): void {
     this.isSupported ||= isSupported;
     this.#probedAt = this.#clock.now();
@@ -108,14 +111,13 @@ export class ClientStream {
 
   #newSession(): Session {
     const sets = { calls: new Set<Call>(), confirmed: new Set<number>(), cancelled: new Set<number>() };
-    const idle = { retryTimer: undefined, subscribing: 0, isCancelling: false };
-    return { token: drawToken(this.#runtime), epoch: 0, unsent: new Queue(), refused: [], ...sets, ...idle };
+    const idle = { subscribing: 0, isCancelling: false };
+    return { token: drawToken(this.#runtime), epoch: 0, unsent: new Queue(), ...sets, ...idle };
   }
 
   #endSession(session: Session): void {
     this.#session = undefined;
     this.next = 0;
-    if (session.retryTimer !== undefined) this.#clock.clearTimeout(session.retryTimer);
     const ended = new ClosedError();
     for (const call of session.calls) if (!call.isOver) endEarly(call, () => ended);
     this.#client.ask([StreamKind.unsubscribe, session.token, []], { timeoutMs: CLOSE_TIMEOUT_MS }).catch(() => {});
@@ -164,7 +166,7 @@ export class ClientStream {
         };
       this.#ask(
         session,
-        listener.query(session.token, id),
+        listener.query(session.token, id, listener.wasAccepted),
         { name: listener.name },
         then((result: SubscribeResult) => this.#onSubscribed(session, id, listener, result)),
         then((error: Error) => this.#fail(id, error)),
@@ -173,7 +175,6 @@ export class ClientStream {
   }
 
   #onSubscribed(session: Session, id: number, listener: StreamListener, [epoch, limit = 0]: SubscribeResult): void {
-    if (epoch === 0 && listener.wasAccepted) return this.#retryLater(session, id);
     if (epoch === 0) return this.#fail(id, new TooManyWatchesError(listener.name, limit));
     listener.wasAccepted = true;
     if (session.epoch === 0) {
@@ -183,15 +184,6 @@ export class ClientStream {
     if (epoch !== session.epoch) this.#reset(session);
     else if (this.#listeners.has(id)) session.confirmed.add(id);
     else this.#cancel(session, id);
-  }
-
-  #retryLater(session: Session, id: number): void {
-    session.refused.push(id);
-    session.retryTimer ??= this.#clock.setTimeout(() => {
-      session.retryTimer = undefined;
-      for (const refused of session.refused.splice(0)) session.unsent.push(refused);
-      this.#sendSubscriptions(session);
-    }, RETRY_REFUSED_MS);
   }
 
   #fail(id: number, error: Error): void {

@@ -21,6 +21,7 @@ import {
 } from "./items.js";
 import { Keyspace, MAX_EAGER_DELETES } from "./keyspace.js";
 import { LARGE_LEASE_KEYS, type Leases } from "./leases.js";
+import type { LockQueues } from "./lock-queues.js";
 import { boundsOf, changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, isSlowToList, list, type Shown } from "./reads.js";
 import { MAX_VALUE_BYTES, refusalOf, type Rules } from "./refusals.js";
 import { publish, record, resultOf } from "./revisions.js";
@@ -83,6 +84,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   /** @internal */
   get history(): History {
     return this.#history;
+  }
+
+  /** @internal */
+  get queues(): LockQueues {
+    return this.#keys.queues;
   }
 
   get leases(): Leases {

@@ -69,12 +69,9 @@ class QueueIndex implements Subscriber {
   }
 
   #load(): void {
-    const items: Readonly<Item>[] = [];
-    for (const item of this.#store.shown.items.from(this.prefix)) {
-      if (!item.key.startsWith(this.prefix)) break;
-      this.steps++;
-      if (isInLine(this.prefix, item.key)) items.push(item);
-    }
+    const { queues, shown } = this.#store;
+    const items = queues.keysOf(this.prefix).map((key) => shown.items.get(key) as Item);
+    this.steps += items.length;
     this.#holding.clear();
     this.#waiting.clear();
     this.#head = undefined;
@@ -179,7 +176,9 @@ export class LockWaiter implements Subscription {
 
   catchUp(): number {
     this.#stream.lagging.delete(this);
-    if (!isInLine(this.prefix, this.#key) || this.#stream.host.store.query(this.#key) === null) {
+    const { store } = this.#stream.host;
+    const isQueued = isInLine(this.prefix, this.#key) && store.queues.lengthOf(this.prefix) !== undefined;
+    if (!isQueued || store.query(this.#key) === null) {
       this.end(false);
       return STEP_BYTES;
     }

@@ -18,7 +18,8 @@ const GUARANTEED_BYTES = 1024;
 const MAX_WATCH_BYTES = 4 << 20;
 const MAX_STREAM_BYTES = 16 << 20;
 const MAX_GROUP_BYTES = 64 << 20;
-const MIN_REPLY_BYTES = 64 << 10;
+/** A stream may queue this much even if other clients have used up the group's limit. */
+const GUARANTEED_STREAM_BYTES = 64 << 10;
 /** Indexing this many changes of the history takes a few milliseconds. */
 export const MAX_INDEXED_AT_ONCE = 4096;
 
@@ -82,9 +83,13 @@ export class ServerStream {
     return this.#events.length > 0;
   }
 
-  /** Whether a subscription may queue an event of this size. */
-  hasCapacity({ queuedBytes }: Subscription, bytes: number): boolean {
-    if (queuedBytes + bytes <= GUARANTEED_BYTES) return true;
+  /** Whether a synced watch may queue a change of this size. Its first one always fits, whatever other watches have queued. */
+  hasCapacity(watch: Subscription, bytes: number): boolean {
+    return watch.queuedBytes === 0 || watch.queuedBytes + bytes <= GUARANTEED_BYTES || this.#isBelowLimits(watch);
+  }
+
+  #isBelowLimits({ queuedBytes }: Subscription): boolean {
+    if (this.#bytes < GUARANTEED_STREAM_BYTES) return true;
     return queuedBytes < MAX_WATCH_BYTES && this.#bytes < MAX_STREAM_BYTES && this.host.queuedBytes < MAX_GROUP_BYTES;
   }
 
@@ -111,14 +116,13 @@ export class ServerStream {
   }
 
   /** Lets lagging subscriptions catch up until `maxWork` is done or they run out of capacity. Returns the work done. */
-  catchUp(maxWork: number, isPolled: boolean): number {
+  catchUp(maxWork: number): number {
     let work = 0;
     for (const subscription of this.lagging) {
-      // A client that waits for events gets some even if other clients have used up the group's capacity.
-      const isStarved = isPolled && this.#bytes < MIN_REPLY_BYTES;
-      if (work >= maxWork || (!isStarved && this.#bytes >= MAX_STREAM_BYTES)) break;
-      if (isStarved || this.hasCapacity(subscription, Infinity)) work += subscription.catchUp();
-      else if (this.host.queuedBytes >= MAX_GROUP_BYTES) break;
+      if (work >= maxWork) break;
+      if (this.#isBelowLimits(subscription)) work += subscription.catchUp();
+      // Otherwise a limit is reached that holds for all of them.
+      else if (subscription.queuedBytes < MAX_WATCH_BYTES) break;
     }
     return work;
   }

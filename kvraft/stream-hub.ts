@@ -143,7 +143,9 @@ export class StreamHub implements StreamHost {
       query[0] === StreamKind.watch
         ? new StreamWatch(stream, id, query[3], query[4])
         : new LockWaiter(stream, this.#queues, id, prefixOf(query), query[3], query[5]);
-    if (this.#size + subscription.weight > this.#maxWatches) return [0, this.#maxWatches];
+    // A resumed subscription has headroom: newcomers may have taken its place during a failover.
+    const limit = query.at(-1) === true ? 2 * this.#maxWatches : this.#maxWatches;
+    if (this.#size + subscription.weight > limit) return [0, this.#maxWatches];
     if (known === undefined) this.#open(stream);
     this.#size += subscription.weight;
     stream.subscriptions.set(id, subscription);
@@ -245,7 +247,7 @@ export class StreamHub implements StreamHost {
 
   #serve(stream: ServerStream): void {
     const poll = this.#polls.get(stream);
-    this.#spent += stream.catchUp(SLICE_BYTES - this.#spent, poll !== undefined);
+    this.#spent += stream.catchUp(SLICE_BYTES - this.#spent);
     this.#ready.delete(stream);
     // It continues in the next slice, after the other streams.
     if (this.#spent >= SLICE_BYTES && stream.lagging.size > 0) this.#ready.add(stream);

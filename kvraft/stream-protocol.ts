@@ -11,8 +11,16 @@ import type { RevisionRow } from "./commands.js";
 /** These continue the numbers of `QuestionKind`. */
 export const StreamKind = { watch: 5, awaitTurn: 6, poll: 7, unsubscribe: 8 } as const;
 
+/** `isResumed`: a leader has accepted this subscription before. */
 export type SubscribeQuery =
-  | readonly [kind: typeof StreamKind.watch, token: string, id: number, prefix: string, from: number]
+  | readonly [
+      kind: typeof StreamKind.watch,
+      token: string,
+      id: number,
+      prefix: string,
+      from: number,
+      isResumed: boolean,
+    ]
   /** Waits until `key`, which revision `created` has put, is among the first `permits` keys of its wait queue. */
   | readonly [
       kind: typeof StreamKind.awaitTurn,
@@ -21,6 +29,7 @@ export type SubscribeQuery =
       key: string,
       created: number,
       permits: number,
+      isResumed: boolean,
     ];
 
 export type StreamQuery =
@@ -68,7 +77,8 @@ export function isStreamQuery(query: unknown): boolean {
     case StreamKind.watch:
     case StreamKind.awaitTurn:
       return (
-        query.length === (kind === StreamKind.watch ? 5 : 6) &&
+        query.length === (kind === StreamKind.watch ? 6 : 7) &&
+        typeof rest.pop() === "boolean" &&
         isCount(first) &&
         typeof second === "string" &&
         rest.every((count) => isCount(count) && count > 0)

@@ -69,7 +69,7 @@ export class Watches {
       const id = stream.subscribe({
         name: "lock",
         wasAccepted: false,
-        query: (token, own) => [StreamKind.awaitTurn, token, own, key, created, permits],
+        query: (token, own, isResumed) => [StreamKind.awaitTurn, token, own, key, created, permits, isResumed],
         onEvent: ([, , isAdmitted]) => {
           forget();
           stream.unsubscribe(id, true);
@@ -187,6 +187,7 @@ class Watch implements StreamListener {
   #fill(): void {
     if (this.#id !== 0 || this.#isAsking || this.#error !== undefined) return;
     if (this.#owner.stream.isSupported) this.#id = this.#owner.stream.subscribe(this);
+    else if (this.#owner.stream.claimProbe()) this.#probe();
     else this.#longPoll();
   }
 
@@ -239,8 +240,8 @@ class Watch implements StreamListener {
     return this.#isSynced ? Math.max(this.#next, this.#owner.stream.next) : this.#next;
   }
 
-  query(token: string, id: number): SubscribeQuery {
-    return [StreamKind.watch, token, id, this.#prefix, this.#next];
+  query(token: string, id: number, isResumed: boolean): SubscribeQuery {
+    return [StreamKind.watch, token, id, this.#prefix, this.#next, isResumed];
   }
 
   onEvent(event: StreamEvent): void {

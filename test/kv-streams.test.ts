@@ -1,14 +1,16 @@
 // Watches and lock waiters share one stream per client. These tests count requests, bytes and subscriptions.
 import { describe, expect, test } from "vitest";
 
-import { Clerks, makeClerk, type Changes, type Clerk } from "../kvraft/index.js";
+import { Clerks, makeClerk, startKVServer, type Changes, type Clerk } from "../kvraft/index.js";
 import { STREAM_TIMEOUT_MS } from "../kvraft/stream-hub.js";
 import { isStreamQuery, StreamKind } from "../kvraft/stream-protocol.js";
+import { ServiceCluster } from "../labs/service-cluster.js";
 import { PAXOS, RAFT } from "../labs/subjects.js";
 import { encode } from "../runtime/index.js";
 import { NO_LIMITS } from "../service/index.js";
 import { clerkStory, type ClerkWorld } from "./harness/clerk-story.js";
-import type { TappedCall } from "./harness/tapped-end.js";
+import { forSeeds } from "./harness/seeds.js";
+import { Tap, type TappedCall } from "./harness/tapped-end.js";
 import { eventually, track } from "./harness/waiting.js";
 
 const MIB = 1 << 20;
@@ -175,6 +177,51 @@ test("beyond maxWatches a new watch or waiter is refused at once, and the others
     for (const watch of watches) expect((await watch.next()).value).toMatchObject({ changes: [{ type: "put" }] });
   }));
 
+test("after a failover a waiter resumes although newcomers have filled maxWatches", () =>
+  clerkStory(1, { maxWatches: 1 }, async (world) => {
+    const { clerk, cluster, runtime, tap } = world;
+    const other = otherClerk(world);
+    const held = await other.lock("door");
+    const waiting = clerk.lock("door");
+    await eventually(runtime, () => watchersIn(world) === 1);
+    tap.onCall = (call) => (kindOf(call) === StreamKind.awaitTurn ? Promise.resolve(null) : undefined);
+    const leader = await cluster.leader();
+    cluster.shutdown(leader);
+    cluster.start(leader);
+    await open(other, "locks/", { from: 1 }).next();
+    await held.release();
+    tap.onCall = () => undefined;
+    expect((await waiting).token).toBe(2);
+  }));
+
+test("a watch gets its change although other watches of its client have filled the stream", () =>
+  clerkStory(1, { size: 1, limits: small }, async (world) => {
+    const watches = Array.from({ length: 20 }, () => open(world.clerk, "k"));
+    await eventually(world.runtime, () => watchersIn(world) === 20);
+    await world.clerk.put("k", new Uint8Array(MIB));
+    await world.clerk.put("k", "small");
+    for (const watch of watches) expect(await revisionOf(watch)).toBe(1);
+  }));
+
+test("a running watch moves to the stream when the cluster version rises", () => {
+  const options = { size: 1, maxClusterVersion: 1 };
+  return forSeeds(1, async (runtime) => {
+    const cluster = new ServiceCluster(runtime, 1, (context) =>
+      startKVServer({ ...context, ...options, maxRaftState: -1, runtime }),
+    );
+    const tap = new Tap(cluster.clientEnds());
+    const clerk = makeClerk(tap.ends, { runtime });
+    const next = revisionOf(open(clerk, "k"));
+    await runtime.clock.sleep(3000);
+    options.maxClusterVersion = 2;
+    cluster.shutdownAll();
+    cluster.startAll();
+    await eventually(runtime, () => tap.calls.some((call) => kindOf(call) === StreamKind.poll), 20_000);
+    await clerk.put("k", "v");
+    expect(await next).toBe(1);
+  });
+});
+
 test("an idle watch with progress reports the store's revision every few seconds", () =>
   clerkStory(1, {}, async ({ clerk, runtime }) => {
     const watch = open(clerk, "k", { from: 1, progress: true });
@@ -237,10 +284,11 @@ test("in cluster version 1 no query of a stream is sent", () =>
   }));
 
 test.each([
-  [[StreamKind.watch, "token", 1, "prefix", 0]],
-  [[StreamKind.watch, "t".repeat(65), 1, "prefix", 1]],
-  [[StreamKind.awaitTurn, "token", 1, "locks/a/b", 1]],
-  [[StreamKind.awaitTurn, "token", 1, "locks/a/b", 1, 0]],
+  [[StreamKind.watch, "token", 1, "prefix", 0, false]],
+  [[StreamKind.watch, "t".repeat(65), 1, "prefix", 1, false]],
+  [[StreamKind.watch, "token", 1, "prefix", 1, 1]],
+  [[StreamKind.awaitTurn, "token", 1, "locks/a/b", 1, false]],
+  [[StreamKind.awaitTurn, "token", 1, "locks/a/b", 1, 0, false]],
   [[StreamKind.poll, "token", 1, -1]],
   [[StreamKind.unsubscribe, "token", ["1"]]],
   [[9, "token"]],

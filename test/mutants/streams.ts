@@ -30,8 +30,8 @@ export const streamMutants: readonly Mutant[] = [
   ]),
   tested("stream-queues-all", "the leader queues changes for a slow client without a limit", [
     STREAM,
-    "queuedBytes + bytes <= GUARANTEED_BYTES",
-    "queuedBytes + bytes > 0",
+    "watch.queuedBytes + bytes <= GUARANTEED_BYTES",
+    "bytes > 0",
   ]),
   tested("stream-without-epoch", "a client takes a new stream for the one that has timed out", [
     HUB,
@@ -40,7 +40,7 @@ export const streamMutants: readonly Mutant[] = [
   ]),
   tested("unlimited-watches", "the leader accepts watches beyond maxWatches", [
     HUB,
-    "this.#size + subscription.weight > this.#maxWatches",
+    "this.#size + subscription.weight > limit",
     "this.#size < 0",
   ]),
   tested(
@@ -57,7 +57,7 @@ export const streamMutants: readonly Mutant[] = [
   {
     name: "queue-in-key-order",
     mistake: "a new leader admits lock waiters in the order of their keys",
-    edits: [[WAITERS, "items.sort((a, b) => a.created - b.created)", "items"]],
+    edits: [[WAITERS, "(a, b) => a.created - b.created", "(a, b) => (a.key < b.key ? -1 : 1)"]],
     scripts: [STREAMS],
     swarm: 300,
   },
