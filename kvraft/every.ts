@@ -48,7 +48,11 @@ const FIRST_PAUSE_MS = 500;
 const LONGEST_PAUSE_MS = 60_000;
 /** `close` waits this long for a run, unless the caller sets a timeout. */
 const CLOSE_GRACE_MS = 60_000;
-const LONG_OUTAGE_MS = 3_600_000;
+/** An outage is long if it exceeds an hour and two periods, or a minute and this many periods. */
+const LONG_OUTAGE_PERIODS = 100;
+/** A process polls this many times, with this pause, before it catches up after a long outage. */
+const OUTAGE_POLLS = 10;
+const OUTAGE_POLL_PAUSE_MS = 2000;
 
 /** The time during which this process holds the job's lock. */
 interface Tenure {
@@ -77,6 +81,7 @@ export class Repeater implements Repeated {
   readonly #graceOver = new AbortController();
   /** The clock's offset when this process last chose the job's starting point without a majority. */
   #guessedAt: number | undefined;
+  #outagePollsLeft = 0;
   /** The version of `.last` that was last reported to lie in the future. */
   #reportedVersion = 0;
   readonly #ended: Promise<void>;
@@ -176,6 +181,7 @@ export class Repeater implements Repeated {
     const tenure = { lock, rest: rest.signal, signal: run.signal, abandoned: abandon.signal };
     this.#poll.reset();
     this.#guessedAt = undefined;
+    this.#outagePollsLeft = OUTAGE_POLLS;
     try {
       const work = this.#runDue(tenure, onDone);
       await untilLimit(this.#store.runtime.clock, "the job", { signal: abandon.signal }, work);
@@ -226,9 +232,10 @@ export class Repeater implements Repeated {
     const wasWrongGuess =
       clock.isConfirmed && Math.abs(clock.offset - (this.#guessedAt ?? clock.offset)) > periodMs + TOLERANCE_MS;
     if (clock.isConfirmed) this.#guessedAt = undefined;
-    if (lastMs === undefined || wasWrongGuess) {
+    if (lastMs === undefined || wasWrongGuess || clock.predatesJob(progress.nextMs ?? lastMs + periodMs)) {
       // The current period began before the job did, so it counts as done.
       clock.dropShift();
+      if (lastMs === undefined) clock.markOrigin();
       if (!clock.isConfirmed) this.#guessedAt = clock.offset;
       lastMs = periodStart(schedule, clock.now());
       nextMs = lastMs + periodMs;
@@ -249,7 +256,10 @@ export class Repeater implements Repeated {
     const found = `its last run is recorded for a time ${describeMs(lastMs - clock.now())} ahead of this machine's clock`;
     // Clients of earlier releases ran future periods whenever their clock said so.
     const rewinds = clock.isConfirmed || (nextMs === undefined && this.#poll.isAlone);
-    if (rewinds && !clock.isConfirmed) this.#guessedAt = clock.offset;
+    if (rewinds && !clock.isConfirmed) {
+      this.#guessedAt = clock.offset;
+      clock.markOrigin();
+    }
     if (!rewinds) clock.advanceTo(lastMs, this.#schedule.periodMs);
     const remedy = rewinds
       ? "the job continues from the present, so periods that ran early will run again"
@@ -259,18 +269,25 @@ export class Repeater implements Repeated {
     return rewinds;
   }
 
-  /** A new process cannot tell a long outage from a clock that is ahead, so it gives others time to join. Returns whether it did. */
+  /**
+   * A long outage looks the same as a clock that is ahead, or as a job that was started by a clock that was behind. Only other
+   * processes can tell these apart, so this one gives them time to reply. Returns whether it did.
+   */
   async #awaitsSecondOpinion(nextMs: number, signal: AbortSignal): Promise<boolean> {
     const clock = this.#clock;
-    const isLong = clock.now() - nextMs > Math.max(LONG_OUTAGE_MS, 2 * this.#schedule.periodMs);
-    const mustWait = isLong && !clock.isEstablished;
-    if (mustWait) {
-      await this.#store.runtime.clock.sleep(CHECK_INTERVAL_MS, signal);
-      this.#poll.reset();
-      await this.#poll.update(nextMs - this.#schedule.periodMs, signal);
+    const { periodMs } = this.#schedule;
+    const longMs = Math.min(Math.max(3_600_000, 2 * periodMs), Math.max(60_000, LONG_OUTAGE_PERIODS * periodMs));
+    const isCertain = clock.isConfirmed && clock.origin !== undefined;
+    if (clock.now() - nextMs <= longMs || isCertain || this.#outagePollsLeft === 0) {
+      this.#outagePollsLeft = 0;
+      clock.isEstablished = true;
+      return false;
     }
-    clock.isEstablished = true;
-    return mustWait;
+    this.#outagePollsLeft--;
+    await this.#store.runtime.clock.sleep(OUTAGE_POLL_PAUSE_MS, signal);
+    this.#poll.reset();
+    await this.#poll.update(nextMs - periodMs, signal);
+    return true;
   }
 
   /** Waits until `timeMs`. Returns false if the job's time has changed meanwhile, which calls for a new plan. */

@@ -29,6 +29,12 @@ export interface Verdict {
   readonly isConfirmed: boolean;
 }
 
+/** When a job chose its starting point: by this process's monotonic clock, and by the clock that made the choice. */
+export interface Origin {
+  readonly at: number;
+  readonly timeMs: number;
+}
+
 const agree = (one: number, other: number): boolean => Math.abs(one - other) <= TOLERANCE_MS;
 
 const majorityOf = (votes: readonly number[]): number | undefined =>
@@ -41,6 +47,9 @@ export class JobClock {
   isConfirmed = false;
   /** Whether the job has been running by this time, so that one dissenter must not change it. */
   isEstablished = false;
+  /** Polls pass this on, because the stored progress cannot show whether it is old or comes from a clock that was behind. */
+  origin: Origin | undefined;
+  #hasPolled = false;
   readonly #runtime: Runtime;
   readonly #report: (what: string) => void;
   #wall: number;
@@ -120,7 +129,7 @@ export class JobClock {
     const isOwn = agree(offset, this.#steady);
     this.#overruled = isOwn ? undefined : { offset, at: this.#runtime.clock.now() };
     this.isConfirmed = isConfirmed;
-    this.isEstablished = true;
+    this.isEstablished = this.#hasPolled = true;
     const wrong = isOwn ? votes.slice(1).find((vote) => !agree(vote, offset)) : this.#steady;
     const skewMs = (wrong ?? offset) - offset;
     const isNews = wrong !== undefined && !agree(skewMs, this.#reportedMs);
@@ -138,6 +147,23 @@ export class JobClock {
       this.#overruled = undefined;
     }
     this.#shiftMs += Math.max(0, Math.ceil((timeMs - this.now()) / periodMs)) * periodMs;
+  }
+
+  /** Notes that the job chooses its starting point now. */
+  markOrigin(): void {
+    this.origin = { at: this.#runtime.clock.now(), timeMs: Math.round(this.now()) };
+  }
+
+  /** Keeps the later origin, because a job starts again if its progress is deleted. */
+  learnOrigin(origin: Origin): void {
+    if (origin.timeMs !== this.origin?.timeMs && origin.at > (this.origin?.at ?? -Infinity)) this.origin = origin;
+  }
+
+  /** Whether a period that ended at `endMs` lies before the job began, because the clock that started the job was behind. */
+  predatesJob(endMs: number): boolean {
+    // A process on its own cannot tell a corrected clock from a machine that was suspended.
+    if (this.origin === undefined || !this.#hasPolled) return false;
+    return Math.max(endMs, this.origin.timeMs) < this.origin.at + this.offset - TOLERANCE_MS;
   }
 
   dropShift(): void {

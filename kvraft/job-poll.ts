@@ -1,8 +1,8 @@
 // How the processes of a job compare their clocks.
 //
 // The process that runs the job writes a new poll id to `.poll`. The others watch that key, and reply in `.clock.ID`. The poll's result
-// goes to `.poll` again, so that the next process to run the job knows the time too. All these keys expire. Clients of earlier
-// releases do not reply, and have no vote.
+// goes to `.poll` again, so that the next process to run the job knows the time too. Replies and results also carry the job's
+// age, if their sender knows it. All these keys expire. Clients of earlier releases do not reply, and have no vote.
 
 import { KvraftError } from "../runtime/index.js";
 import { isInLine } from "./commands.js";
@@ -75,7 +75,7 @@ export class ClockPoll {
       const poll = `${id}.${this.#polls++}`;
       const beganAt = runtime.clock.now();
       await clerk.put(this.#key, JSON.stringify({ poll }), options);
-      const replies = await this.#collect(poll, expected, signal);
+      const replies = await this.#collect(poll, beganAt, expected, signal);
       if (runtime.clock.now() - beganAt > MAX_POLL_MS) continue;
       const at = (beganAt + runtime.clock.now()) / 2;
       this.#clock.decide(
@@ -83,14 +83,20 @@ export class ClockPoll {
         lastMs,
       );
       const { offset, isConfirmed } = this.#clock.verdict;
-      const result = { poll, timeMs: Math.round(at + offset), isConfirmed, voters: [...replies.keys()] };
+      const result = {
+        poll,
+        timeMs: Math.round(at + offset),
+        isConfirmed,
+        voters: [...replies.keys()],
+        ...this.#originFields(at),
+      };
       if (replies.size > 0) await clerk.put(this.#key, JSON.stringify(result), options);
       return;
     }
   }
 
   /** Returns the times of day that the other processes have sent, by their ids. */
-  async #collect(poll: string, expected: number, signal: AbortSignal): Promise<Map<string, Reading>> {
+  async #collect(poll: string, beganAt: number, expected: number, signal: AbortSignal): Promise<Map<string, Reading>> {
     const { clerk, prefix, runtime } = this.#store;
     const folder = `${prefix}.clock.`;
     const replies = new Map<string, Reading>();
@@ -99,8 +105,9 @@ export class ClockPoll {
       await runtime.clock.sleep(Math.min(pauseMs, until - runtime.clock.now()), signal);
       for (const entry of (await clerk.list(folder, { limit: 2 * MAX_VOTERS, signal })).entries) {
         const { poll: repliedTo, steady, wall } = fieldsOf(entry);
-        if (repliedTo === poll && isTime(steady) && isTime(wall))
-          replies.set(entry.key.slice(folder.length), { steady, wall });
+        if (repliedTo !== poll || !isTime(steady) || !isTime(wall)) continue;
+        replies.set(entry.key.slice(folder.length), { steady, wall });
+        this.#learnOrigin(entry, beganAt);
       }
     }
     return replies;
@@ -135,12 +142,29 @@ export class ClockPoll {
     if (isTime(timeMs)) {
       // Only a voter knows when the poll took place, because its reply arrived in time.
       if (this.#replied?.poll !== poll || !Array.isArray(voters) || !voters.includes(id)) return;
+      this.#learnOrigin(entry, this.#replied.at);
       return this.#clock.adopt({ offset: timeMs - this.#replied.at, isConfirmed: isConfirmed === true });
     }
     const at = runtime.clock.now();
     const { steady, wall } = this.#clock.reading;
     this.#replied = { poll, at };
-    const reply = JSON.stringify({ poll, steady: Math.round(at + steady), wall: Math.round(at + wall) });
+    const reply = JSON.stringify({
+      poll,
+      steady: Math.round(at + steady),
+      wall: Math.round(at + wall),
+      ...this.#originFields(at),
+    });
     await clerk.put(`${prefix}.clock.${id}`, reply, { ttlMs: KEY_TTL_MS, signal });
+  }
+
+  /** Describes the job's origin at the monotonic time `at`. An age means the same on every machine, whatever its wall clock says. */
+  #originFields(at: number): { ageMs?: number; originMs?: number } {
+    const { origin } = this.#clock;
+    return origin === undefined ? {} : { ageMs: Math.round(at - origin.at), originMs: origin.timeMs };
+  }
+
+  #learnOrigin(entry: Entry | null, at: number): void {
+    const { ageMs, originMs } = fieldsOf(entry);
+    if (isTime(ageMs) && isTime(originMs)) this.#clock.learnOrigin({ at: at - ageMs, timeMs: originMs });
   }
 }

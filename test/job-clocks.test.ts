@@ -111,7 +111,45 @@ describe.each([30 * DAY, -30 * DAY])("a job with one wall clock that is wrong by
     }));
 });
 
+describe.each([HOUR, 30 * DAY])("a job that was created by a clock that is %d ms behind", (behindMs) => {
+  test.each([1, 2])("runs no period from before its creation when one of %d others takes over", (others) =>
+    scene(async (s) => {
+      const first = await s.join(-behindMs);
+      for (let i = 0; i < others; i++) await s.join();
+      // The creator's lock ends before it has polled, as if its lease had run out.
+      const { entries } = await s.clerk.list("every/job/", { after: "every/job//" });
+      await s.clerk.delete(entries.sort((one, other) => one.created - other.created)[0]!.key);
+      first.wrongMs = 0;
+      await s.pass(3.2);
+      expectOnTime(s);
+    }),
+  );
+
+  test("runs no such period if a majority forms only after its creator has left", () =>
+    scene(async (s) => {
+      const first = await s.join(-behindMs);
+      await s.join();
+      await s.pass(0.6);
+      await first.job.close();
+      await s.join();
+      await s.join();
+      await s.pass(2.6);
+      expect(s.runs.length).toBeLessThanOrEqual(3);
+      expect(s.runs.at(-1)?.dueMs).toBe(START + 3 * PERIOD);
+    }));
+});
+
 describe("a job", () => {
+  test("catches up after a long outage that no process can explain", () =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      s.skippedMs = 200 * PERIOD;
+      await s.join();
+      await s.join();
+      await s.pass(2.2);
+      expect(s.runs.map(({ dueMs }) => (dueMs - START) / PERIOD)).toEqual(Array.from({ length: 202 }, (_, i) => i + 1));
+    }));
+
   test("keeps its pace if its only process restarts with a clock that is behind", () =>
     scene(async (s) => {
       const first = await s.join();
