@@ -67,6 +67,20 @@ export const jobMutants: readonly Mutant[] = [
     "if (periodMs >= old.periodMs) return first;",
     "if (periodMs > 0) return first;",
   ]),
+  {
+    name: "job-runs-periods-before-its-creation",
+    mistake: "a job that was created by a clock that is behind catches up periods that never existed",
+    edits: [[EVERY, " || clock.predatesJob(progress.nextMs ?? lastMs + periodMs)", ""]],
+    world: "scheduled",
+    swarm: 100,
+  },
+  {
+    name: "job-repeats-a-finished-period",
+    mistake: "a job records a finished period as the next one, and runs it again",
+    edits: [[EVERY, "nextMs: dueMs + periodMs }", "nextMs: dueMs }"]],
+    world: "scheduled",
+    swarm: 20,
+  },
   ofJobs("job-close-waits-forever", "closing a job waits for a cluster that is gone", [
     EVERY,
     "if (closing.aborted && run.signal.aborted) abandon.abort();",
