@@ -132,11 +132,11 @@ export class ClientStream {
   }
 
   /** Sends a query of a session. Neither callback is called after the session has ended. */
-  #ask<T>(
+  #ask(
     session: Session,
     query: StreamQuery,
     options: ServiceCallOptions,
-    onAnswer: (answer: T) => void,
+    onAnswer: (answer: never) => void,
     onError: (error: Error) => void,
   ): void {
     let sent: Call | undefined;
@@ -146,7 +146,7 @@ export class ClientStream {
       return session === this.#session;
     };
     this.#client.ask(query, { ...options, onBegin }).then(
-      (answer) => isCurrent() && onAnswer(answer as T),
+      (answer) => isCurrent() && onAnswer(answer as never),
       (error: Error) => isCurrent() && onError(error),
     );
   }

@@ -18,7 +18,7 @@ import { oldFormat } from "./old-format.js";
 import { DEFAULT_MAX_REPLY_BYTES } from "./reads.js";
 import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
 import { StreamHub, withStreams } from "./stream-hub.js";
-import { HAS_STREAMS, isForStream, isStreamQuery } from "./stream-protocol.js";
+import { HAS_STREAMS, isForStream, isStreamQuery, type StreamQuery } from "./stream-protocol.js";
 
 export const KV_SERVICE = "KVServer";
 
@@ -138,17 +138,17 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     for (const timer of [this.#quietTimer, this.#workTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
   }
 
-  protected override answerQuery(query: Question, caller: Caller | undefined): Answer | Promise<Answer> {
+  protected override answerQuery(query: Question | StreamQuery, caller: Caller | undefined): Answer | Promise<Answer> {
     if (typeof query === "string") return this.#store.query(query);
-    if (isForStream(query as unknown)) return this.#streams.query(query as never, caller) as Answer | Promise<Answer>;
+    if (isForStream(query)) return this.#streams.query(query, caller) as Answer | Promise<Answer>;
     const answer = this.#store.query(query);
     return isProbe(query) && this.versions.cluster >= 2
       ? ([...(answer as ChangesResult), HAS_STREAMS] as never)
       : answer;
   }
 
-  protected override isHistoricalQuery(query: Question): boolean {
-    return isForStream(query as unknown) ? this.#streams.isHistorical(query as never) : this.#store.isTimeless(query);
+  protected override isHistoricalQuery(query: Question | StreamQuery): boolean {
+    return isForStream(query) ? this.#streams.isHistorical(query) : this.#store.isTimeless(query);
   }
 
   protected override annotate(ops: readonly (WriteOp | null)[], caller: Caller): readonly (WriteOp | null)[] {
@@ -161,7 +161,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     let oldest = Infinity;
     const leases: number[] = [];
     for (const query of queries) {
-      if (typeof query === "string" || isForStream(query as unknown)) continue;
+      if (typeof query === "string" || isForStream(query)) continue;
       // The client learns from this answer whether the cluster version allows streams.
       if (isProbe(query) && this.versions.rules === 0) return this.beginLog();
       if (query[0] === QuestionKind.keepLease) leases.push(query[1]);
