@@ -45,10 +45,11 @@ export interface Call {
   readonly number: number;
   readonly bytes: number;
   key: string | undefined;
+  /** @internal */
   readonly span: Span | undefined;
-  /** The call's position among all calls of its owner. */
+  /** @internal The call's position among all calls of its owner. */
   readonly sequence: number;
-  /** The state that `KeyOrder` keeps for this call. */
+  /** @internal The state that `KeyOrder` keeps for this call. */
   ticket: object | undefined;
   /** Use `settle` and `fail`: a call ends once. */
   resolve: (answer: never) => void;
