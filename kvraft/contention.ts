@@ -185,6 +185,8 @@ export class Contender {
     const { clock, random } = this.#shared.store.runtime;
     this.#hasRetriedWithLocks = true;
     if (this.#locked.length > 0) this.#lossesWithLocks++;
+    // The clerk's later transactions go first from now on, and may need these locks.
+    if (this.#order.onFailedAttempt()) this.#unlock();
     this.#want(this.#queued());
     if (++this.#retries >= MAX_OPTIMISTIC_ATTEMPTS || this.#isFarBehind) this.#want([...(this.#changed ?? [])]);
     const mustLock = this.#wanted.length > this.#locked.length && this.#mayQueue;

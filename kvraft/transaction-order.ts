@@ -3,17 +3,20 @@ import type { Claim } from "../service/index.js";
 
 /** Later calls wait this long for a transaction whose function awaits something other than its own reads. */
 const MAX_IDLE_MS = 100;
+/** Later calls wait for this many failed attempts. Plain writes of other clients can make a transaction fail forever. */
+const MAX_FAILED_ATTEMPTS = 8;
 
 /**
- * Keeps a transaction's position among the calls of its clerk, through all attempts. From the moment at which its function uses a
+ * Keeps a transaction's position among the calls of its clerk, across its attempts. From the moment at which its function uses a
  * key, later writes to that key wait for the transaction. The function may itself be waiting for such a write, so the transaction
- * gives up its position if the function stays idle.
+ * gives up its position if the function stays idle. It also does so if it keeps failing.
  */
 export class TransactionOrder {
   readonly claim: Claim;
   readonly #clock: Clock;
   #isInBody = false;
   #readsInFlight = 0;
+  #failedAttempts = 0;
   #idleSince = 0;
   #isBlocking = false;
   #timer: TimerHandle | undefined;
@@ -49,6 +52,14 @@ export class TransactionOrder {
 
   write(key: string): void {
     this.claim.add(key, true);
+  }
+
+  /** Counts a failed attempt. Returns whether the transaction has given up its position because of it. */
+  onFailedAttempt(): boolean {
+    if (++this.#failedAttempts < MAX_FAILED_ATTEMPTS || !this.#isBlocking || this.claim.sequence === undefined)
+      return false;
+    this.claim.release();
+    return true;
   }
 
   end(): void {

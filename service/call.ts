@@ -26,7 +26,7 @@ export interface Span {
 export interface Claim {
   /** The position that the operation's calls take. It is undefined after `release`. */
   readonly sequence: number | undefined;
-  /** Makes later commands with this key wait for `release`, and later queries too if `isWrite` is true. */
+  /** Makes later commands with this key wait for `release`, and the queries of later claims too if `isWrite` is true. */
   add(key: string, isWrite: boolean): void;
   /** Returns whether no earlier call or claim would hold back a command with this key. */
   isFirst(key: string): boolean;

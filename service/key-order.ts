@@ -128,6 +128,10 @@ export class KeyOrder {
   readonly #queries = new Table();
   readonly #commandsByPrefix = new PrefixTable();
   readonly #queriesByPrefix = new PrefixTable();
+  /** The keys that claims are going to write. Only the queries of later claims wait here, because their results would be stale. */
+  readonly #claimedWrites = new Table();
+  /** The sequence numbers of the open claims. */
+  readonly #claims = new Set<number>();
   /**
    * A command with a prefix waits here for all earlier queries, claims and unsent commands, whatever their keys. Finding those with
    * its prefix would take a sorted index, which every other call would pay for.
@@ -170,6 +174,7 @@ export class KeyOrder {
   claim(sequence: number, onBlocking: () => void, send: (calls: readonly Call[]) => void): Claim {
     this.#issueDeferred();
     this.#tickets++;
+    this.#claims.add(sequence);
     const ticket = new Ticket(sequence, undefined, onBlocking);
     ticket.untilOver = hold(ticket, this.#ranges, undefined);
     /** For each claimed key, whether it is claimed for writing. */
@@ -181,13 +186,15 @@ export class KeyOrder {
         if (claim.sequence === undefined || wasWrite === true || wasWrite === isWrite) return;
         keys.set(key, isWrite);
         if (wasWrite === undefined) ticket.untilOver = hold(ticket, this.#commands.open(key), ticket.untilOver);
-        if (isWrite) ticket.untilOver = hold(ticket, this.#queries.open(key), ticket.untilOver);
+        if (isWrite) ticket.untilOver = hold(ticket, this.#claimedWrites.open(key), ticket.untilOver);
       },
-      isFirst: (key: string): boolean => this.#commands.find(key, claim.sequence ?? 0) === undefined,
-      followsWrite: (key: string): boolean => this.#queries.find(key, claim.sequence ?? 0) !== undefined,
+      isFirst: (key: string): boolean => this.#commands.find(key, claim.sequence ?? Infinity) === undefined,
+      followsWrite: (key: string): boolean =>
+        (this.#queries.find(key, claim.sequence ?? 0) ?? this.#claimedWriteAt(key, sequence)) !== undefined,
       release: (): void => {
         if (claim.sequence === undefined) return;
         claim.sequence = undefined;
+        this.#claims.delete(sequence);
         send(this.#end(ticket));
       },
     };
@@ -231,7 +238,13 @@ export class KeyOrder {
   #barrierAt(key: string, { isCommand, sequence }: Call): Barrier | undefined {
     return isCommand
       ? (this.#commands.find(key, sequence) ?? this.#commandsByPrefix.find(key, sequence))
-      : (this.#queries.find(key, sequence) ?? this.#queriesByPrefix.find(key, sequence));
+      : (this.#queries.find(key, sequence) ??
+          this.#queriesByPrefix.find(key, sequence) ??
+          this.#claimedWriteAt(key, sequence));
+  }
+
+  #claimedWriteAt(key: string, sequence: number): Barrier | undefined {
+    return this.#claims.has(sequence) ? this.#claimedWrites.find(key, sequence) : undefined;
   }
 
   #barrierIn({ keys, prefixes = NO_KEYS }: Span, ticket: Ticket): Barrier | undefined {

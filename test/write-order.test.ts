@@ -94,6 +94,51 @@ describe("the order of one clerk's calls", () => {
   );
 
   test(
+    "does not hold back a read for a transaction's function",
+    story(async ({ clerk: make, runtime: { clock } }) => {
+      const clerk = make();
+      await clerk.put("k", "old");
+      await clerk.transaction(async (tx) => {
+        tx.put("k", "new");
+        const beganAt = clock.now();
+        expect(await clerk.get("k")).toBe("old");
+        expect(clock.now() - beganAt).toBeLessThan(50);
+      });
+    }),
+  );
+
+  test(
+    "runs each of many transactions on one key at most twice",
+    story(async ({ clerk: make }) => {
+      const clerk = make();
+      const letters = "abcdefghijklmnopqrst";
+      let attempts = 0;
+      const append = (letter: string): Promise<void> =>
+        clerk.transaction(async (tx) => (attempts++, tx.put("k", (await tx.get("k")) + letter)));
+      await Promise.all(letters.split("").map(append));
+      expect(await clerk.get("k")).toBe(letters);
+      expect(attempts).toBeLessThan(2 * letters.length);
+    }),
+  );
+
+  test.each([1, 7, 30])("keeps a later write behind a transaction for eight of its %i losses at most", (losses) =>
+    story(async ({ clerk: make }) => {
+      const [clerk, rival] = [make(), make()];
+      let attempts = 0;
+      const losing = clerk.transaction(async (tx) => {
+        await tx.get("k");
+        if (++attempts <= losses) await rival.put("k", "rival");
+        tx.put("k", "transaction");
+      });
+      const later = [clerk.deleteRange("tmp/"), clerk.put("tmp/x", "1"), clerk.get("tmp/y"), clerk.put("k", "later")];
+      await Promise.all(later);
+      expect(attempts).toBeLessThanOrEqual(10);
+      await losing;
+      expect(await clerk.get("k")).toBe(losses < 8 ? "later" : "transaction");
+    })(),
+  );
+
+  test(
     "goes on behind a write that was cancelled while it waited",
     story(async ({ clerk: make }) => {
       const clerk = make();

@@ -29,6 +29,16 @@ export const orderMutants: readonly Mutant[] = [
     "this.claim.add(key, false);",
     "",
   ]),
+  ofOrder("starved-transaction-blocks", "a transaction that keeps losing holds back its clerk's calls forever", [
+    "kvraft/transaction-order.ts",
+    "const MAX_FAILED_ATTEMPTS = 8;",
+    "const MAX_FAILED_ATTEMPTS = Infinity;",
+  ]),
+  ofOrder("read-waits-for-a-transaction", "a plain read waits for a transaction whose function still runs", [
+    "service/key-order.ts",
+    "this.#claims.has(sequence) ?",
+    "this.#claims.size > 0 ?",
+  ]),
   ofContention("loser-never-queues", "a distant transaction loses to a near one forever", [
     CONTENTION,
     "this.#want([...(this.#changed ?? [])]);",
