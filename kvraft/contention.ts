@@ -50,7 +50,8 @@ interface Handover {
 }
 
 export function isContentionKey(key: string): boolean {
-  return key.startsWith(LOCKS) && key.includes(`${LOCK_SUFFIX}/`);
+  // Every call passes here, and comparing one character is several times faster than `startsWith`.
+  return key[0] === LOCKS[0] && key.startsWith(LOCKS) && key.includes(`${LOCK_SUFFIX}/`);
 }
 
 /** The state that the transactions of one clerk share. */

@@ -140,10 +140,12 @@ export class KeyOrder {
   /** The number of calls and claims that have a ticket. */
   #tickets = 0;
   /**
-   * Calls of one kind never wait for each other, so they get their tickets only when a different call arrives. The first one
-   * here has not ended.
+   * Calls of one kind never wait for each other, so they get their tickets only when a different call arrives. This is the oldest
+   * such call that has not ended. A client that makes one call at a time thus never touches the queue, which is costly in cache misses.
    */
-  readonly #deferred = new Queue<Call>();
+  #firstDeferred: Call | undefined;
+  /** The deferred calls after the first, some of which may have ended. */
+  #deferred: Queue<Call> | undefined;
 
   /** Returns whether the call may go now; if not, `leave` will return it. */
   enter(call: Call): boolean {
@@ -166,7 +168,8 @@ export class KeyOrder {
     if (ticket === undefined) return NONE;
     call.ticket = undefined;
     if (ticket !== DEFERRED) return this.#end(ticket);
-    while (this.#deferred.length > 0 && this.#deferred.at(0)?.ticket !== DEFERRED) this.#deferred.shift();
+    while (this.#firstDeferred !== undefined && this.#firstDeferred.ticket !== DEFERRED)
+      this.#firstDeferred = this.#deferred?.shift();
     return NONE;
   }
 
@@ -202,18 +205,20 @@ export class KeyOrder {
   }
 
   #defer(call: Call): boolean {
-    const deferred = this.#deferred;
-    const isSameKind = (deferred.at(0)?.isCommand ?? call.isCommand) === call.isCommand;
-    if (this.#tickets > 0 || !isSameKind || deferred.length === MAX_DEFERRED) return false;
+    const first = this.#firstDeferred;
+    if (this.#tickets > 0) return false;
+    if (first === undefined) this.#firstDeferred = call;
+    else if (first.isCommand !== call.isCommand || this.#deferred?.length === MAX_DEFERRED) return false;
+    else (this.#deferred ??= new Queue()).push(call);
     call.ticket = DEFERRED;
-    deferred.push(call);
     return true;
   }
 
   #issueDeferred(): void {
-    for (let call = this.#deferred.shift(); call !== undefined; call = this.#deferred.shift()) {
+    for (let call = this.#firstDeferred; call !== undefined; call = this.#deferred?.shift()) {
       if (call.ticket === DEFERRED) this.#issue(call);
     }
+    this.#firstDeferred = undefined;
   }
 
   #issue(call: Call): Ticket {
