@@ -50,7 +50,8 @@ const LONGEST_PAUSE_MS = 60_000;
 const CLOSE_GRACE_MS = 60_000;
 /** An outage is long if it exceeds an hour and two periods, or a minute and this many periods. */
 const LONG_OUTAGE_PERIODS = 100;
-/** A process polls this many times, with this pause, before it catches up after a long outage. */
+/** A process polls this many times, with this pause, before it catches up after a short or a long outage. */
+const SHORT_OUTAGE_POLLS = 3;
 const OUTAGE_POLLS = 10;
 const OUTAGE_POLL_PAUSE_MS = 2000;
 
@@ -63,6 +64,11 @@ interface Tenure {
   readonly signal: AbortSignal;
   /** Aborted when `close` waits no longer for the run and its record. */
   readonly abandoned: AbortSignal;
+}
+
+/** The next period to run, with the version that `.last` has and the `createdMs` that is stored beside it. */
+interface Plan extends Pick<Progress, "version" | "createdMs"> {
+  readonly nextMs: number;
 }
 
 /**
@@ -199,7 +205,7 @@ export class Repeater implements Repeated {
       await this.#poll.update(progress.lastMs, rest);
       const plan = await this.#plan(progress, rest);
       if (plan === null || !(await this.#until(plan.nextMs, progress, rest))) continue;
-      const { nextMs, version } = plan;
+      const { nextMs, version, createdMs } = plan;
       if (await this.#awaitsSecondOpinion(nextMs, rest)) continue;
       // A process that slept meanwhile may have lost its place, and another one may have done this period.
       if (!(await lock.isStillHeld(signal))) return;
@@ -213,41 +219,55 @@ export class Repeater implements Repeated {
         if (!signal.aborted) throw new JobFailure("the job has failed", { cause: error });
       }
       if (signal.aborted) return;
-      const done = { ...this.#schedule, lastMs: dueMs, nextMs: dueMs + periodMs };
+      const done = { ...this.#schedule, createdMs, lastMs: dueMs, nextMs: dueMs + periodMs };
       await writeProgress(this.#store, version, done, abandoned);
       onDone();
     }
   }
 
-  /**
-   * Returns the next period to run, and the version that `.last` has. Stores a new or changed schedule, and returns null if
-   * another process has written first.
-   */
-  async #plan(progress: Progress, signal: AbortSignal): Promise<{ nextMs: number; version: number } | null> {
+  /** Stores a new or changed schedule. Returns null if another process has written first. */
+  async #plan(progress: Progress, signal: AbortSignal): Promise<Plan | null> {
     const [clock, schedule] = [this.#clock, this.#schedule];
     const { periodMs } = schedule;
     const { version } = progress;
     let { lastMs } = progress;
     let nextMs: number;
     const wasWrongGuess =
-      clock.isConfirmed && Math.abs(clock.offset - (this.#guessedAt ?? clock.offset)) > periodMs + TOLERANCE_MS;
+      clock.isConfirmed && (this.#guessedAt ?? clock.offset) - clock.offset > periodMs + TOLERANCE_MS;
     if (clock.isConfirmed) this.#guessedAt = undefined;
-    if (lastMs === undefined || wasWrongGuess || clock.predatesJob(progress.nextMs ?? lastMs + periodMs)) {
-      // The current period began before the job did, so it counts as done.
+    // Unconfirmed progress carries the evidence of a jump, because this process may end before another one joins.
+    const inheritedMs = this.#guessedAt === undefined ? progress.createdMs : undefined;
+    const createdMs = clock.isConfirmed ? undefined : (clock.createdByJump ?? inheritedMs);
+    const pendingMs = progress.nextMs ?? (lastMs ?? Infinity) + periodMs;
+    const beganMs = clock.correctedCreation(progress.createdMs) ?? -Infinity;
+    const predatesJob = pendingMs < beganMs - TOLERANCE_MS;
+    if (lastMs === undefined || wasWrongGuess || predatesJob) {
+      // The period in which the job starts began before the job did, so it counts as done.
       clock.dropShift();
       if (lastMs === undefined) clock.markOrigin();
       if (!clock.isConfirmed) this.#guessedAt = clock.offset;
-      lastMs = periodStart(schedule, clock.now());
+      lastMs = periodStart(schedule, Math.min(clock.now(), predatesJob ? beganMs : Infinity));
       nextMs = lastMs + periodMs;
     } else if (lastMs > clock.now() + periodMs + TOLERANCE_MS && this.#rewinds(lastMs, progress)) {
       // Nothing is stored before the next run, because another process may prove this clock wrong until then.
       return { nextMs: periodStart(schedule, clock.now()) + periodMs, version };
     } else {
       nextMs = nextPeriod(schedule, lastMs, progress, clock.now());
-      if (isSameSchedule(schedule, progress.schedule)) return { nextMs, version };
+      const isStored = Math.abs((createdMs ?? 0) - (progress.createdMs ?? 0)) <= TOLERANCE_MS;
+      if (isStored && isSameSchedule(schedule, progress.schedule)) return { nextMs, version, createdMs };
     }
-    const written = await writeProgress(this.#store, version, { ...schedule, lastMs, nextMs }, signal);
-    return written === undefined ? null : { nextMs, version: written };
+    const written = await writeProgress(this.#store, version, { ...schedule, lastMs, nextMs, createdMs }, signal);
+    if (written === undefined) return null;
+    if ((predatesJob || wasWrongGuess) && pendingMs <= lastMs) this.#reportDropped(pendingMs, lastMs);
+    return { nextMs, version: written, createdMs };
+  }
+
+  #reportDropped(firstMs: number, lastMs: number): void {
+    const [first, last] = [firstMs, lastMs].map((timeMs) => new Date(timeMs).toJSON());
+    this.#reportSkew(
+      `the periods from ${first} to ${last} will not run, because the clock that created the job seems to have been behind; ` +
+        "if that machine was suspended instead, run them by hand",
+    );
   }
 
   /** Handles progress that lies in the future. Returns true if the progress is taken to be wrong, and false if the clock is. */
@@ -270,7 +290,7 @@ export class Repeater implements Repeated {
   }
 
   /**
-   * A long outage looks the same as a clock that is ahead, or as a job that was started by a clock that was behind. Only other
+   * An outage looks the same as a clock that is ahead, or as a job that was started by a clock that was behind. Only other
    * processes can tell these apart, so this one gives them time to reply. Returns whether it did.
    */
   async #awaitsSecondOpinion(nextMs: number, signal: AbortSignal): Promise<boolean> {
@@ -278,7 +298,11 @@ export class Repeater implements Repeated {
     const { periodMs } = this.#schedule;
     const longMs = Math.min(Math.max(3_600_000, 2 * periodMs), Math.max(60_000, LONG_OUTAGE_PERIODS * periodMs));
     const isCertain = clock.isConfirmed && clock.origin !== undefined;
-    if (clock.now() - nextMs <= longMs || isCertain || this.#outagePollsLeft === 0) {
+    const overdueMs = clock.now() - nextMs;
+    const isEarlyInWait = OUTAGE_POLLS - this.#outagePollsLeft < SHORT_OUTAGE_POLLS;
+    const doubtsOwnClock = overdueMs > TOLERANCE_MS && !clock.isEstablished && isEarlyInWait;
+    const doubtsOutage = overdueMs > longMs && !isCertain;
+    if (!(doubtsOwnClock || doubtsOutage) || this.#outagePollsLeft === 0) {
       this.#outagePollsLeft = 0;
       clock.isEstablished = true;
       return false;
@@ -290,15 +314,16 @@ export class Repeater implements Repeated {
     return true;
   }
 
-  /** Waits until `timeMs`. Returns false if the job's time has changed meanwhile, which calls for a new plan. */
+  /** Waits until `timeMs`. Returns false if a clock has changed meanwhile, which calls for a new plan. */
   async #until(timeMs: number, { lastMs }: Progress, signal: AbortSignal): Promise<boolean> {
     const clock = this.#clock;
-    const { offset, isConfirmed } = clock;
+    const { offset, isConfirmed, jumps } = clock;
     while (clock.now() < timeMs) {
       clock.isEstablished = true;
       // Rounding up keeps a remainder below the resolution of the clock from making this loop spin.
       await this.#store.runtime.clock.sleep(Math.min(Math.ceil(timeMs - clock.now()), CHECK_INTERVAL_MS), signal);
       await this.#poll.update(lastMs, signal);
+      if (clock.jumps !== jumps) return false;
       if (Math.abs(clock.offset - offset) > TOLERANCE_MS || clock.isConfirmed !== isConfirmed) return false;
     }
     return true;

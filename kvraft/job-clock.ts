@@ -159,11 +159,22 @@ export class JobClock {
     if (origin.timeMs !== this.origin?.timeMs && origin.at > (this.origin?.at ?? -Infinity)) this.origin = origin;
   }
 
-  /** Whether a period that ended at `endMs` lies before the job began, because the clock that started the job was behind. */
-  predatesJob(endMs: number): boolean {
-    // A process on its own cannot tell a corrected clock from a machine that was suspended.
-    if (this.origin === undefined || !this.#hasPolled) return false;
-    return Math.max(endMs, this.origin.timeMs) < this.origin.at + this.offset - TOLERANCE_MS;
+  /**
+   * Returns when the job was created, if that is later than its creator thought. `storedMs` is an earlier holder's `createdByJump`.
+   * A suspended machine looks the same as a corrected clock, so a process on its own returns nothing, and catches up.
+   */
+  correctedCreation(storedMs: number | undefined): number | undefined {
+    if (this.origin === undefined) {
+      return this.isConfirmed && storedMs !== undefined && storedMs <= this.now() ? storedMs : undefined;
+    }
+    const createdMs = this.origin.at + this.offset;
+    return this.#hasPolled && createdMs > this.origin.timeMs + TOLERANCE_MS ? createdMs : undefined;
+  }
+
+  /** When the job was created by the wall clock, if that clock has jumped forward and the jump is not accepted yet. */
+  get createdByJump(): number | undefined {
+    if (this.origin === undefined || this.#wall - this.#steady <= TOLERANCE_MS) return undefined;
+    return Math.round(this.origin.at + this.#wall);
   }
 
   dropShift(): void {

@@ -20,6 +20,8 @@ export interface Progress {
   readonly schedule: Schedule | undefined;
   /** The next period under that schedule. It is undefined if a client of an earlier release wrote `lastMs`. */
   readonly nextMs: number | undefined;
+  /** When the job was created, by a wall clock that has jumped forward since. It is stored until a majority can judge it. */
+  readonly createdMs?: number | undefined;
 }
 
 /** Returns the start of the period that contains `timeMs`. */
@@ -55,11 +57,13 @@ export async function readProgress({ clerk, prefix }: JobStore, signal: AbortSig
     clerk.entry(`${prefix}.schedule`, { signal }),
   ]);
   const lastMs = typeof last?.value === "string" && /^-?\d+$/.test(last.value) ? Number(last.value) : undefined;
-  const { periodMs, offsetMs, nextMs, lastMs: describedMs } = fieldsOf(described);
+  const { periodMs, offsetMs, nextMs, createdMs, lastMs: describedMs } = fieldsOf(described);
   const schedule = isTime(periodMs) && periodMs > 0 && isTime(offsetMs) ? { periodMs, offsetMs } : undefined;
   const version = last?.version ?? 0;
   if (!isTime(lastMs)) return { version, lastMs: undefined, schedule: undefined, nextMs: undefined };
-  if (describedMs === lastMs && isTime(nextMs)) return { version, lastMs, schedule, nextMs };
+  if (describedMs === lastMs && isTime(nextMs)) {
+    return { version, lastMs, schedule, nextMs, createdMs: isTime(createdMs) ? createdMs : undefined };
+  }
   const isUnchanged = schedule !== undefined && periodStart(schedule, lastMs) === lastMs;
   return { version, lastMs, schedule: isUnchanged ? schedule : undefined, nextMs: undefined };
 }
@@ -68,7 +72,7 @@ export async function readProgress({ clerk, prefix }: JobStore, signal: AbortSig
 export async function writeProgress(
   { clerk, prefix }: JobStore,
   version: number,
-  progress: Schedule & { readonly lastMs: number; readonly nextMs: number },
+  progress: Schedule & Pick<Progress, "createdMs"> & { readonly lastMs: number; readonly nextMs: number },
   signal: AbortSignal,
 ): Promise<number | undefined> {
   const write = async (...steps: Step[]): Promise<number | undefined> =>

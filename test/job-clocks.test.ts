@@ -47,6 +47,10 @@ class Scene {
     return Object.assign(state, { job });
   }
 
+  get periods(): number[] {
+    return this.runs.map(({ dueMs }) => (dueMs - START) / PERIOD);
+  }
+
   pass(periods: number): Promise<void> {
     return this.runtime.clock.sleep(periods * PERIOD);
   }
@@ -125,7 +129,7 @@ describe.each([HOUR, 30 * DAY])("a job that was created by a clock that is %d ms
     }),
   );
 
-  test("runs no such period if a majority forms only after its creator has left", () =>
+  test("catches up no such period if a majority forms only after its creator has left", () =>
     scene(async (s) => {
       const first = await s.join(-behindMs);
       await s.join();
@@ -134,12 +138,90 @@ describe.each([HOUR, 30 * DAY])("a job that was created by a clock that is %d ms
       await s.join();
       await s.join();
       await s.pass(2.6);
-      expect(s.runs.length).toBeLessThanOrEqual(3);
-      expect(s.runs.at(-1)?.dueMs).toBe(START + 3 * PERIOD);
+      // One period passes by the creator's time before the majority forms.
+      expect(s.periods).toEqual([1 - behindMs / PERIOD, 1, 2, 3]);
     }));
 });
 
+describe("a job whose creator sees its wall clock jump forward", () => {
+  test("reports the periods that seem older than the job, and runs the later ones", () =>
+    scene(async (s) => {
+      await s.join();
+      await s.pass(2.5);
+      s.skippedMs = 10 * PERIOD;
+      await s.join();
+      await s.pass(1);
+      expect(s.periods).toEqual([1, 2, 11, 12, 13]);
+      expect(s.reports.join()).toContain("from 2026-06-01T00:01:00.000Z to 2026-06-01T00:03:20.000Z will not run");
+    }));
+
+  test("runs every period if the job is older than the jump is large", () =>
+    scene(async (s) => {
+      await s.join();
+      await s.pass(4.5);
+      s.skippedMs = 3 * PERIOD;
+      await s.join();
+      await s.pass(1);
+      expect(s.periods).toEqual([1, 2, 3, 4, 5, 6, 7, 8]);
+    }));
+
+  test.each([PERIOD, HOUR])("runs no older period of %d ms after the creator has left", (periodMs) =>
+    scene(async (s) => {
+      const first = await s.join(-DAY, {}, periodMs);
+      first.wrongMs = 0;
+      await s.pass(2.2);
+      await first.job.close();
+      s.runs.length = 0;
+      for (let i = 0; i < 3; i++) await s.join(0, {}, periodMs);
+      await s.pass(1);
+      expect(s.periods).toEqual(periodMs === PERIOD ? [1, 2, 3] : []);
+      expect(s.reports.filter((report) => report.includes("will not run"))).toHaveLength(1);
+    }),
+  );
+
+  test.each([
+    ["is undone", 3 * PERIOD, 0],
+    ["is wrong", DAY, DAY],
+  ])("catches up after an outage if the jump %s", (_, jumpMs, finalMs) =>
+    scene(async (s) => {
+      const first = await s.join();
+      for (const wrongMs of [jumpMs, finalMs]) {
+        first.wrongMs = wrongMs;
+        await s.pass(0.6);
+      }
+      await first.job.close();
+      s.skippedMs = 4 * PERIOD;
+      for (let i = 0; i < 2; i++) await s.join();
+      await s.pass(0.5);
+      expect(s.periods).toEqual([1, 2, 3, 4, 5]);
+    }),
+  );
+});
+
 describe("a job", () => {
+  test.each([
+    [PERIOD, 30 * PERIOD],
+    [DAY, DAY],
+  ])("of %d ms runs nothing early if the first process to restart is %d ms ahead", (periodMs, aheadMs) =>
+    scene(async (s) => {
+      await (await s.join(0, {}, periodMs)).job.close();
+      await s.runtime.clock.sleep(5000);
+      await s.join(aheadMs, {}, periodMs);
+      await s.runtime.clock.sleep(1000);
+      for (let i = 0; i < 2; i++) await s.join(0, {}, periodMs);
+      await s.pass(2);
+      expect(s.periods).toEqual(periodMs === PERIOD ? [1, 2] : []);
+    }),
+  );
+
+  test("does not wait for other processes if it restarts just after a period has begun", () =>
+    scene(async (s) => {
+      await (await s.join()).job.close();
+      await s.pass(1);
+      await s.join();
+      expectOnTime(s);
+    }));
+
   test("catches up after a long outage that no process can explain", () =>
     scene(async (s) => {
       await (await s.join()).job.close();
@@ -207,7 +289,8 @@ describe("a job", () => {
       await s.clerk.put(LAST, String(START + 2 * PERIOD));
       await s.pass(2);
       await s.join();
-      expect(s.runs.map(({ dueMs }) => (dueMs - START) / PERIOD)).toEqual([1, 3, 4]);
+      await s.pass(0.3);
+      expect(s.periods).toEqual([1, 3, 4]);
     }));
 
   test.each([
@@ -218,6 +301,7 @@ describe("a job", () => {
       await (await s.join()).job.close();
       s.skippedMs = 5 * PERIOD;
       await s.join(0, { skipMissed });
+      await s.pass(0.3);
       expect(s.runs.map(({ dueMs }) => (dueMs - START) / PERIOD)).toEqual(expected);
     }),
   );
@@ -249,6 +333,7 @@ describe("a changed schedule", () => {
       await (await s.join(0, {}, HOUR)).job.close();
       s.skippedMs = 12 * HOUR;
       await s.join(0, {}, HOUR);
+      await s.pass(0.3);
       expect(s.runs.map(({ dueMs }) => (dueMs - START) / HOUR)).toEqual([11, 12]);
     }));
 });

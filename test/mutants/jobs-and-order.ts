@@ -80,7 +80,7 @@ export const jobMutants: readonly Mutant[] = [
   {
     name: "job-runs-periods-before-its-creation",
     mistake: "a job that was created by a clock that is behind catches up periods that never existed",
-    edits: [[EVERY, " || clock.predatesJob(progress.nextMs ?? lastMs + periodMs)", ""]],
+    edits: [[EVERY, "pendingMs < beganMs - TOLERANCE_MS", "false"]],
     world: "scheduled",
     swarm: 100,
   },
@@ -91,6 +91,21 @@ export const jobMutants: readonly Mutant[] = [
     world: "scheduled",
     swarm: 20,
   },
+  ofJobs("job-drops-periods-silently", "a job does not report the periods that it takes to be older than itself", [
+    EVERY,
+    "this.#reportDropped(pendingMs, lastMs);",
+    "void 0;",
+  ]),
+  ofJobs("job-trusts-the-first-clock-back", "a restarted process whose clock is ahead runs future periods at once", [
+    EVERY,
+    "const SHORT_OUTAGE_POLLS = 3;",
+    "const SHORT_OUTAGE_POLLS = 0;",
+  ]),
+  ofJobs("job-forgets-a-corrected-clock", "the correction of the creator's clock is lost when the creator ends", [
+    EVERY,
+    "clock.createdByJump ?? inheritedMs",
+    "inheritedMs",
+  ]),
   ofJobs("job-close-waits-forever", "closing a job waits for a cluster that is gone", [
     EVERY,
     "if (closing.aborted && run.signal.aborted) abandon.abort();",
