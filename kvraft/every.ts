@@ -1,4 +1,13 @@
-import { AbortError, Backoff, InvalidArgumentError, isCount, KvraftError, mustBe, onAbort } from "../runtime/index.js";
+import {
+  formatTimeOfDay,
+  AbortError,
+  Backoff,
+  InvalidArgumentError,
+  isCount,
+  KvraftError,
+  mustBe,
+  onAbort,
+} from "../runtime/index.js";
 import { refusal, untilLimit, type CallOptions } from "../runtime/index.js";
 import { ClockSkewError, describeMs, JobClock, TOLERANCE_MS } from "./job-clock.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./job-poll.js";
@@ -263,7 +272,7 @@ export class Repeater implements Repeated {
   }
 
   #reportDropped(firstMs: number, lastMs: number): void {
-    const [first, last] = [firstMs, lastMs].map((timeMs) => new Date(timeMs).toJSON());
+    const [first, last] = [firstMs, lastMs].map(formatTimeOfDay);
     this.#reportSkew(
       `the periods from ${first} to ${last} will not run, because the clock that created the job seems to have been behind; ` +
         "if that machine was suspended instead, run them by hand",

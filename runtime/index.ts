@@ -23,7 +23,7 @@ export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
 export { Queue } from "./queue.js";
 export { Tail } from "./tail.js";
 export { TURN } from "./turn.js";
-export { realRuntime, sleepOn } from "./real.js";
+export { formatTimeOfDay, realRuntime, sleepOn } from "./real.js";
 export { encode, encodeBriefly, EncodeError, isWellFormed } from "./codec.js";
 export { decode, DecodeError, valuesDecoded } from "./decode.js";
 export {

@@ -105,3 +105,8 @@ export function realRuntime(seed?: number): Runtime {
     ),
   };
 }
+
+/** Formats milliseconds since 1970 as ISO 8601. It reads no clock, so deterministic code may call it. */
+export function formatTimeOfDay(timeMs: number): string {
+  return new Date(timeMs).toJSON();
+}
