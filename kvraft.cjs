@@ -8,7 +8,7 @@ const { pathToFileURL } = require("node:url");
 /** Commands that scripts call again and again. They load nothing outside the bundle, which cached code could not do. */
 const BRIEF = ["get", "put", "set", "append", "del", "delete", "rm", "cas", "list", "txn"];
 
-const compiler = join(__dirname, "compile.mjs");
+const compiler = join(__dirname, "scripts/build.mjs");
 if (fs.existsSync(compiler)) {
   const { spawnSync } = require("node:child_process");
   const { status } = spawnSync(process.execPath, [compiler], { stdio: ["ignore", "ignore", "inherit"] });
@@ -16,7 +16,7 @@ if (fs.existsSync(compiler)) {
 }
 // Nodes run from separate modules, which take less memory than the bundle. Other commands start faster from the bundle.
 const isForLong = ["cluster", "serve"].includes(process.argv[2]);
-const program = join(__dirname, "dist/cli", isForLong ? "main.js" : "kvraft.cjs");
+const program = join(__dirname, "dist/tools/cli", isForLong ? "main.js" : "kvraft.cjs");
 // The program runs only if it believes that it is the script that was started.
 process.argv[1] = program;
 if (isForLong) void import(pathToFileURL(program).href);

@@ -11,14 +11,14 @@ const OF_COMMANDS = /(^\.|\/cli)\/[\w-]+\.[jt]s$/;
  * it. The bundle is CommonJS, because Node 20 takes longer to load an ES module.
  */
 export default defineConfig({
-  input: "cli/main.ts",
+  input: "tools/cli/main.ts",
   platform: "node",
   logLevel: "silent",
   resolve: { mainFields: ["module", "main"] },
   external: (id, importer) =>
     id.startsWith("node:") || (importer?.endsWith("/cli/index.ts") === true && OF_COMMANDS.test(id) && !QUICK.test(id)),
   output: {
-    dir: "dist/cli",
+    dir: "dist/tools/cli",
     entryFileNames: "kvraft.cjs",
     format: "cjs",
     codeSplitting: false,

@@ -7,7 +7,7 @@ import { defineConfig, type InputOptions, type OutputOptions, type Plugin } from
 /** The inspector's page: one HTML file with its style and its script, and a place for a record. */
 
 const root = fileURLToPath(new URL("./", import.meta.url));
-const page = `${root}inspector/page/`;
+const page = `${root}tools/inspector/page/`;
 const shims = `${page}shims/`;
 
 /** What the simulation takes from Node, in the page's own form. */
@@ -84,7 +84,7 @@ export function writePage(folder: string, styles = ["page.css"]): Plugin {
 }
 
 export const input = {
-  input: "inspector/page/main.ts",
+  input: "tools/inspector/page/main.ts",
   platform: "browser",
   // Parts of Node that the page never calls.
   shimMissingExports: true,
@@ -93,7 +93,7 @@ export const input = {
 } satisfies InputOptions;
 
 export const output = {
-  dir: "dist/inspector",
+  dir: "dist/tools/inspector",
   entryFileNames: "page.js",
   format: "iife",
   minify: true,

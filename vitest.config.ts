@@ -3,7 +3,7 @@ import { fileURLToPath } from "node:url";
 import { configDefaults, defineConfig } from "vitest/config";
 
 import { SlowFirst } from "./test/harness/sequencer.js";
-import { filesOfLabel } from "./test/labels.js";
+import { filesOfLabel } from "./test/repo/labels.js";
 
 export default defineConfig({
   test: {

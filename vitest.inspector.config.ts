@@ -3,7 +3,7 @@ import { defineConfig } from "vitest/config";
 /** The inspector's page in a real browser, which is not on every machine: `npm run test:inspector`. */
 export default defineConfig({
   test: {
-    include: ["test/inspector/*.browser.ts"],
+    include: ["test/tools/inspector/*.browser.ts"],
     pool: "forks",
     // Chromium paints on all cores.
     maxWorkers: 1,

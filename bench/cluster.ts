@@ -10,13 +10,13 @@ import { parseArgs } from "node:util";
 
 import { realRuntime } from "../runtime/index.js";
 import type { KvClient, NodeConfig, NodeStatus } from "../server/index.js";
-import { table } from "../cli/table.js";
-import { fillKeys, MIXES, runLoad, type LoadFigures, type LoadPlan, type Mix } from "../cli/load.js";
+import { table } from "../tools/cli/table.js";
+import { fillKeys, MIXES, runLoad, type LoadFigures, type LoadPlan, type Mix } from "../tools/cli/load.js";
 import { measureFailover } from "./failover.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
 import { measureRestart } from "./restart.js";
 
-const PROGRAM = fileURLToPath(new URL("../cli/main.js", import.meta.url));
+const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const NODES = 3;
 const WARM_UP_CLIENTS = 64;
 const WARM_UP_SECONDS = 1.5;

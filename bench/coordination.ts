@@ -15,7 +15,7 @@ import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost, type Turn }
 import { measureWatches } from "./watches.js";
 
 const BUILD = fileURLToPath(new URL("..", import.meta.url));
-const PROGRAM = fileURLToPath(new URL("../cli/main.js", import.meta.url));
+const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const NODES = 3;
 /** Leaders let others hear from them this often, unless it is set otherwise. */
 const HEARTBEAT_MS = 50;

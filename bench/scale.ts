@@ -14,7 +14,7 @@ import { isLeader, Nodes, serving } from "./nodes.js";
 import { SCALE_LOADS, type LoadContext, type ScaleLoad } from "./scale-loads.js";
 import { watchHost } from "./sides.js";
 
-const PROGRAM = fileURLToPath(new URL("../cli/main.js", import.meta.url));
+const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
 const PROBE = new URL("./probe.js", import.meta.url).href;
 const NODES = 3;
 const CLERKS = 64;

@@ -3,7 +3,7 @@ import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 
-import { keyOf } from "../cli/load.js";
+import { keyOf } from "../tools/cli/load.js";
 import type { Clerk } from "../kvraft/index.js";
 import type { KvClient } from "../server/index.js";
 import { compileGo, EtcdCluster } from "./etcd/cluster.js";
@@ -90,9 +90,9 @@ export const ratioOf = ([own, other]: Turn): number => own.perSecond / other.per
 export async function kvraftSide(name: string, build: string, folder: string, delayMs = 0): Promise<Side> {
   const load = async <T>(file: string): Promise<T> => (await import(pathToFileURL(join(build, file)).href)) as T;
   const { Nodes, serving, isLeader } = await load<typeof import("./nodes.js")>("bench/nodes.js");
-  const { fillKeys, runLoad } = await load<typeof import("../cli/load.js")>("cli/load.js");
+  const { fillKeys, runLoad } = await load<typeof import("../tools/cli/load.js")>("tools/cli/load.js");
   const { realRuntime } = await load<typeof import("../runtime/index.js")>("runtime/index.js");
-  const nodes = await Nodes.prepare(join(build, "cli/main.js"), folder, NODES, serving());
+  const nodes = await Nodes.prepare(join(build, "tools/cli/main.js"), folder, NODES, serving());
   if (delayMs > 0) (await nodes.link(realRuntime().random)).changeAll({ delayMs });
   await nodes.startAll();
   const first = nodes.connect();

@@ -26,7 +26,12 @@ function run(args: readonly string[]): number {
 const residentBytes = (pid: number): number =>
   Number(/VmRSS:\s+(\d+) kB/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1]) * 1024;
 
-await using nodes = await Nodes.prepare(join(ROOT, "dist/cli/main.js"), process.argv[2] ?? "build/bench", 3, serving());
+await using nodes = await Nodes.prepare(
+  join(ROOT, "dist/tools/cli/main.js"),
+  process.argv[2] ?? "build/bench",
+  3,
+  serving(),
+);
 await nodes.startAll();
 await using client = nodes.connect();
 await nodes.until(client, isLeader);
@@ -34,7 +39,7 @@ await client.clerk.put("key", "value");
 
 const list = nodes.addresses.map(({ host, port }) => `${host}:${port}`).join(",");
 // The command as it is installed: in a clone it first looks for sources that have changed.
-for (const file of ["package.json", "kvraft.cjs", "dist/cli/kvraft.cjs"])
+for (const file of ["package.json", "kvraft.cjs", "dist/tools/cli/kvraft.cjs"])
   cpSync(join(ROOT, file), join(nodes.root, file));
 const get = [join(nodes.root, "kvraft.cjs"), "get", "key", "--nodes", list];
 run(get);

@@ -3,8 +3,8 @@
  * Arguments: the number of keys, default 1,000,000. Run node with --expose-gc for the bytes.
  */
 import { OpKind } from "../kvraft/index.js";
-import { KvStore } from "../kvraft/kv-store.js";
-import { OrderedMap } from "../kvraft/ordered-map.js";
+import { KvStore } from "../kvraft/store/kv-store.js";
+import { OrderedMap } from "../kvraft/store/ordered-map.js";
 import { NO_LIMITS } from "../service/index.js";
 
 interface Item {

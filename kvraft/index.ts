@@ -1,6 +1,6 @@
-export { makeClerk, type ClerkOptions } from "./clerk.js";
-export { Clerks } from "./clerks.js";
-export type { Clerk, KvCallOptions, ListOptions, PutOptions } from "./contract.js";
+export { makeClerk, type ClerkOptions } from "./client/clerk.js";
+export { Clerks } from "./client/clerks.js";
+export type { Clerk, KvCallOptions, ListOptions, PutOptions } from "./client/contract.js";
 export {
   isWriteOp,
   minClusterVersion,
@@ -37,25 +37,25 @@ export {
   ValueTooLargeError,
 } from "./errors.js";
 export type { Change, Changes, Entry } from "./entry.js";
-export { ITEM_BYTES } from "./items.js";
-export { ClockSkewError } from "./job-clock.js";
-export { KvStore } from "./kv-store.js";
-export type { EveryOptions, Repeated, Run } from "./every.js";
-export type { KvGuard } from "./lease-guard.js";
-export type { Lease, LeaseOptions } from "./lease.js";
-export type { Lock, LockOptions } from "./lock.js";
-export type { Holder } from "./observe.js";
-export { oldFormat } from "./old-format.js";
+export { ITEM_BYTES } from "./store/items.js";
+export { ClockSkewError } from "./client/job-clock.js";
+export { KvStore } from "./store/kv-store.js";
+export type { EveryOptions, Repeated, Run } from "./client/every.js";
+export type { KvGuard } from "./server/lease-guard.js";
+export type { Lease, LeaseOptions } from "./client/lease.js";
+export type { Lock, LockOptions } from "./client/lock.js";
+export type { Holder } from "./client/observe.js";
+export { oldFormat } from "./store/old-format.js";
 export {
   DEFAULT_HISTORY_BYTES,
   startKVServer,
   type KVServer,
   type KVServerOptions,
   type KVServerStatus,
-} from "./server.js";
+} from "./server/server.js";
 /** @internal */
-export { STREAM_TIMEOUT_MS } from "./stream-hub.js";
-export type { Comparison, LeaseId, Outcome, Step, Transaction } from "./transaction.js";
-export type { WatchOptions } from "./watch.js";
+export { STREAM_TIMEOUT_MS } from "./server/stream-hub.js";
+export type { Comparison, LeaseId, Outcome, Step, Transaction } from "./client/transaction.js";
+export type { WatchOptions } from "./client/watch.js";
 export { ClosedError, SessionExpiredError, StateMachineError, StoppedError, VersionError } from "../service/index.js";
 export type { MakeLog, ReadMode, Waiting } from "../service/index.js";

@@ -1,4 +1,4 @@
-export { Bulk, type BulkFile } from "./bulk.js";
+export { Bulk, type BulkFile } from "./snapshot-blob.js";
 export { BytePool, bytesIn, concatBytes, utf8Length } from "./bytes.js";
 export { DirectoryLockedError } from "./disk.js";
 export type { Disk, DiskFile, DiskLock } from "./disk.js";
@@ -15,14 +15,14 @@ export {
   TimeoutError,
   type Heard,
 } from "./errors.js";
-export { closeWithin, onAbort, refusal, untilLimit, watchLimits, within, type LimitError } from "./limits.js";
+export { closeWithin, onAbort, refusal, untilLimit, watchLimits, within, type LimitError } from "./deadlines.js";
 export { getOrMake } from "./maps.js";
-export { Numbered } from "./numbered.js";
+export { Numbered } from "./ring-map.js";
 export { Backoff } from "./backoff.js";
 export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
 export { Queue } from "./queue.js";
-export { Tail } from "./tail.js";
-export { TURN } from "./turn.js";
+export { Tail } from "./chunked-array.js";
+export { TURN } from "./microtask.js";
 export { formatTimeOfDay, realRuntime, sleepOn } from "./real.js";
 export { encode, encodeBriefly, EncodeError, isWellFormed } from "./codec.js";
 export { decode, DecodeError, valuesDecoded } from "./decode.js";

@@ -1,4 +1,4 @@
-import type { SnapshotParts } from "./parts.js";
+import type { SnapshotParts } from "./snapshot-chunks.js";
 
 /** Where in the log an entry stands: the same on every server. */
 export interface Place {

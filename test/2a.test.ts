@@ -1,4 +1,4 @@
-import { suite2A } from "../labs/suites/2a.js";
+import { suite2A } from "../tools/labs/suites/2a.js";
 import { runSuite } from "./harness/runner.js";
 
 runSuite(suite2A);

@@ -1,4 +1,4 @@
-import { suite2C } from "../labs/suites/2c.js";
+import { suite2C } from "../tools/labs/suites/2c.js";
 import { runSuite } from "./harness/runner.js";
 
 runSuite(suite2C);

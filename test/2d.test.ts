@@ -1,4 +1,4 @@
-import { suite2D } from "../labs/suites/2d.js";
+import { suite2D } from "../tools/labs/suites/2d.js";
 import { runSuite } from "./harness/runner.js";
 
 runSuite(suite2D);

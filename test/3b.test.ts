@@ -1,4 +1,4 @@
-import { suite3B } from "../labs/suites/3b.js";
+import { suite3B } from "../tools/labs/suites/3b.js";
 import { runSuite } from "./harness/runner.js";
 
 runSuite(suite3B);

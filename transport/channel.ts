@@ -3,7 +3,7 @@ import { DisconnectedError, FrameError } from "./errors.js";
 import { FrameDecoder, FrameKind } from "./frames.js";
 import { Held, Memory } from "./memory.js";
 import { Outbox } from "./outbox.js";
-import { Pace } from "./pace.js";
+import { Pace } from "./slow-frames.js";
 
 const LINGER_MS = 1000;
 /** So much is read from one connection; then the others have their turn, and the timers. Node itself would read 2 MB. */

@@ -6,7 +6,7 @@ import { FrameKind, HEAD_BYTES } from "./frames.js";
 import { Held } from "./memory.js";
 import type { Party } from "./settings.js";
 import { clip } from "./text.js";
-import type { Turn, Turns, Visitor } from "./turns.js";
+import type { Turn, Turns, Visitor } from "./fair-queue.js";
 
 const MAX_ERROR_LENGTH = 2000;
 /**

@@ -4,15 +4,15 @@ import { createServer as createTlsServer, type TLSSocket } from "node:tls";
 import type { Caller, Services } from "../labrpc/index.js";
 import { InvalidArgumentError, portNumber } from "../runtime/index.js";
 import type { CallOptions, Listener, Socket } from "../runtime/index.js";
-import type { Guests, Users } from "./callers.js";
+import type { Guests, Users } from "./auth-policy.js";
 import { parseUserSecret } from "./credentials.js";
 import { DisconnectedError, FrameError, ListenError, RefusedError } from "./errors.js";
 import { MIN_PROTOCOL_VERSION, type Hello, type Role } from "./handshake.js";
-import { addressOf, Lobby } from "./lobby.js";
+import { addressOf, Lobby } from "./handshake-limiter.js";
 import { SparingLogger } from "./logger.js";
 import { Session, type SessionHost } from "./session.js";
 import { checkBind, checkName, resolveParty, serverTls, type Party, type PartyOptions } from "./settings.js";
-import { Turns } from "./turns.js";
+import { Turns } from "./fair-queue.js";
 
 export interface ListenOptions extends PartyOptions {
   /** The address to bind to. Default 127.0.0.1. An address that other machines can reach needs `tls` or `secret`. */

@@ -2,7 +2,7 @@ import { TLSSocket } from "node:tls";
 
 import type { Socket, TimerHandle } from "../runtime/index.js";
 import type { Caller, Services } from "../labrpc/index.js";
-import { entrancesFor, type Entrance, type Guests } from "./callers.js";
+import { entrancesFor, type Entrance, type Guests } from "./auth-policy.js";
 import { Channel, type ChannelOwner } from "./channel.js";
 import { DisconnectedError, FrameError, RefusedError } from "./errors.js";
 import { FrameKind } from "./frames.js";

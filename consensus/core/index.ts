@@ -6,7 +6,7 @@ export * from "./messages.js";
 export { committedIndex, jointCommittedIndex, jointVoteResult, voteResult, type VoteResult } from "./quorum.js";
 export { Progress } from "./progress.js";
 export { ReadRounds } from "./reads.js";
-export { entryOf, snapshotOf, storedOf } from "./rows.js";
+export { entryOf, snapshotOf, storedOf } from "./stored-entries.js";
 export { ServerCore, type Protocol } from "./server-core.js";
 export { Window, type InflightRequest } from "./window.js";
 export { chunkAt, IncomingSnapshot, type Chunk } from "./snapshots.js";

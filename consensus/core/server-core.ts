@@ -1,6 +1,6 @@
 import { assert, InvalidArgumentError, type Bulk } from "../../runtime/index.js";
 import type { Progress } from "./progress.js";
-import { isSpare, rest } from "./rest.js";
+import { isSpare, rest } from "./deferred-replication.js";
 import type { ServerState } from "./server-state.js";
 import {
   EntryType,

@@ -6,7 +6,7 @@ import { DiskWrites } from "./disk-writes.js";
 import { Members, MembersInLog } from "./members.js";
 import type { Progress } from "./progress.js";
 import { ReadRounds } from "./reads.js";
-import { snapshotOf, storedOf } from "./rows.js";
+import { snapshotOf, storedOf } from "./stored-entries.js";
 import { IncomingSnapshot } from "./snapshots.js";
 import type {
   CoreOptions,

@@ -2,7 +2,7 @@ import { EventEmitter } from "node:events";
 
 import type { Listener, Socket, Sockets } from "../../runtime/index.js";
 import type { Host, Stack } from "./host.js";
-import { Way } from "./way.js";
+import { Way } from "./directed-link.js";
 
 /** So much may be on its way to a program, or wait for it to read. */
 const WINDOW_BYTES = 1 << 20;

@@ -23,4 +23,4 @@ export {
 export { findIllegal } from "./illegal.js";
 export { MessageRecorder } from "./messages.js";
 export { inspectorHtml, InspectorMissingError, pageWith } from "./page.js";
-export type { KvEntry } from "./words.js";
+export type { KvEntry } from "./describe.js";

@@ -33,10 +33,10 @@ export function pageWith(content: object, template: string = builtTemplate()): s
 /** In a built package the page lies beside `sim/`; the sources find it where the build puts it. */
 function builtTemplate(): string {
   try {
-    return readFileSync(new URL("../../inspector/page.html", import.meta.url), "utf8");
+    return readFileSync(new URL("../../tools/inspector/page.html", import.meta.url), "utf8");
   } catch {
     try {
-      return readFileSync(new URL("../../dist/inspector/page.html", import.meta.url), "utf8");
+      return readFileSync(new URL("../../dist/tools/inspector/page.html", import.meta.url), "utf8");
     } catch (error) {
       throw missing(error);
     }
@@ -44,5 +44,5 @@ function builtTemplate(): string {
 }
 
 function missing(cause: unknown): InspectorMissingError {
-  return new InspectorMissingError("the inspector's page is not built; run `node compile.mjs` first", { cause });
+  return new InspectorMissingError("the inspector's page is not built; run `node scripts/build.mjs` first", { cause });
 }

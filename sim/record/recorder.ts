@@ -17,7 +17,7 @@ import { findIllegal } from "./illegal.js";
 import { Interner } from "./interner.js";
 import { StoreReplica } from "./store-replica.js";
 import { messageContent, messageKind } from "./wire.js";
-import { describeEntry, LONGEST_VALUE, type KvEntry } from "./words.js";
+import { describeEntry, LONGEST_VALUE, type KvEntry } from "./describe.js";
 
 export interface RecorderOptions {
   readonly title: string;

@@ -11,7 +11,7 @@ import {
 import { batchesIn, EntryKind, Sessions, SnapshotParts } from "../../service/index.js";
 import type { StoreChange } from "./format.js";
 import type { Interner } from "./interner.js";
-import { textOf, type KvEntry } from "./words.js";
+import { textOf, type KvEntry } from "./describe.js";
 
 /**
  * Follows one server's store by the entries that it applied: a second store fed the same commands. Only so

@@ -5,7 +5,7 @@ import { EntryType, makeEntry, type Entry } from "../../raft/index.js";
 import { MESSAGE_FIELDS, MESSAGE_KINDS, type MessageKind } from "./format.js";
 import type { Interner } from "./interner.js";
 import { describeData } from "../describe.js";
-import { describeAnswers, describeQuestions, describeRequest, LONGEST_VALUE } from "./words.js";
+import { describeAnswers, describeQuestions, describeRequest, LONGEST_VALUE } from "./describe.js";
 
 const KINDS = new Map<string, number>(MESSAGE_KINDS.map((name, number) => [name, number]));
 /** Appends without entries, which have a method of their own. */

@@ -96,7 +96,7 @@ test("makeRsm restores the given snapshot, and startService takes over its data"
 
 test.each(["raft", "paxos"] as const)("makeRsm opens %s directories that 0.1.0 (39510c9) wrote", async (name) => {
   const dataDir = scratch();
-  cpSync(join(ROOT, "test/data/0.1", name), dataDir, { recursive: true });
+  cpSync(join(ROOT, "test/fixtures/0.1", name), dataDir, { recursive: true });
   const runtime = stallFreeRuntime();
   const network = new Network(runtime);
   const start = async (id: number, me: number) => {

@@ -16,7 +16,7 @@ const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
 
 test.each(["raft", "paxos"] as const)("an old machine opens the %s data that 0.1.0 (39510c9) wrote", async (engine) => {
   const dataDir = scratch();
-  cpSync(join(ROOT, "test/data/0.1", engine), dataDir, { recursive: true });
+  cpSync(join(ROOT, "test/fixtures/0.1", engine), dataDir, { recursive: true });
   const ports = await freePorts(3);
   const nodes = [3, 5, 9].map((id, i) => ({ id, host: "127.0.0.1", port: ports[i] as number }));
   const start = (myid: number): Promise<KvNode> => {

@@ -2,7 +2,7 @@ import { makeClerk, startKVServer } from "../../kvraft/index.js";
 import type { Clerk, KVServer, KVServerOptions } from "../../kvraft/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import { forSeeds } from "./seeds.js";
-import { ServiceCluster } from "../../labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { Tap } from "./tapped-end.js";
 
 export interface ClerkWorld {

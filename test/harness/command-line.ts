@@ -1,4 +1,4 @@
-import { main } from "../../cli/main.js";
+import { main } from "../../tools/cli/main.js";
 
 export interface Outcome {
   readonly code: number;

@@ -4,5 +4,5 @@ import { fileURLToPath } from "node:url";
 /** Runs once before all tests: some start processes of the program, or write pages, which takes what `dist/` holds. */
 export default function setup(): void {
   const root = fileURLToPath(new URL("../../", import.meta.url));
-  execFileSync(process.execPath, ["compile.mjs"], { cwd: root, stdio: ["ignore", "ignore", "pipe"] });
+  execFileSync(process.execPath, ["scripts/build.mjs"], { cwd: root, stdio: ["ignore", "ignore", "pipe"] });
 }

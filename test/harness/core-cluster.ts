@@ -1,8 +1,8 @@
 import { RaftCore, resolveReplicaConfig, type ReplicaConfig, type Reply, type Request } from "../../raft/core/index.js";
 import { formatDisk, type Disk, type TakenSnapshot } from "./core-disks.js";
 import { EntryType } from "../../consensus/core/index.js";
-import { hashBytes } from "../../sim/swarm/hash.js";
-import { Oracle } from "../../sim/swarm/oracle.js";
+import { hashBytes } from "../../tools/sweep/hash.js";
+import { Oracle } from "../../tools/sweep/invariants/oracle.js";
 import type { EngineClusterOptions } from "./engine-cluster.js";
 import { EngineStory } from "./engine-story.js";
 

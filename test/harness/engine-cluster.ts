@@ -12,9 +12,9 @@ import { Bulk, concatBytes, SeededRandom, type Random } from "../../runtime/inde
 import { bytes } from "./core-messages.js";
 import type { CoreNode, Gated, Sight } from "./core-node.js";
 import { fits, isRequest, type Match, type Packet } from "./core-packets.js";
-import type { LogOracle } from "../../sim/swarm/log-oracle.js";
-import type { WorldEventType, WorldObserver } from "../../sim/swarm/observer.js";
-import { RULES } from "../../sim/swarm/rules.js";
+import type { LogOracle } from "../../tools/sweep/invariants/log-oracle.js";
+import type { WorldEventType, WorldObserver } from "../../tools/sweep/cluster/observer.js";
+import { RULES } from "../../tools/sweep/invariant-list.js";
 import type { SteppedEngine, SteppedState } from "./stepped-engine.js";
 
 export interface EngineClusterOptions<Q extends RequestMessage, A extends Message> {

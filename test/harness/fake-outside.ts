@@ -1,4 +1,4 @@
-import type { Outside } from "../../demo/display.js";
+import type { Outside } from "../../tools/demo/display.js";
 import type { RunRecord } from "../../sim/index.js";
 
 /** A world outside in which a sleep takes no time. */

@@ -2,7 +2,7 @@ import type { Clerk } from "../../kvraft/index.js";
 import type { GroupStatus, Logger } from "../../server/index.js";
 import { CLUSTER_VERSION } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
-import { NodeCluster, type NodeClusterOptions } from "../../sim/nodes/index.js";
+import { NodeCluster, type NodeClusterOptions } from "../../tools/sweep/nodes/index.js";
 
 /** Runs `tell` with three whole nodes in virtual time, none of which has started. */
 export function withNodes(

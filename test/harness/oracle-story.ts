@@ -1,6 +1,6 @@
 import { EMPTY, NO_CHANGE, type StorageWrite, type StoredState } from "../../storage/index.js";
-import type { WorldObserver } from "../../sim/swarm/observer.js";
-import type { Rule } from "../../sim/swarm/rules.js";
+import type { WorldObserver } from "../../tools/sweep/cluster/observer.js";
+import type { Rule } from "../../tools/sweep/invariant-list.js";
 
 /** Three servers, and an oracle that is told a story. */
 export class OracleStory<O extends Required<Pick<WorldObserver, "started" | "writing" | "durable">>> {

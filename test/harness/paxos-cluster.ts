@@ -10,7 +10,7 @@ import { bytes, text } from "./core-messages.js";
 import type { Match, Packet } from "./core-packets.js";
 import type { EngineClusterOptions } from "./engine-cluster.js";
 import { EngineStory } from "./engine-story.js";
-import { PaxosOracle } from "../../sim/swarm/paxos-oracle.js";
+import { PaxosOracle } from "../../tools/sweep/invariants/paxos-oracle.js";
 
 export type PaxosPacket = Packet<Request | Reply>;
 export type PaxosMatch = Match<Request | Reply>;

@@ -9,7 +9,7 @@ import { onTestFinished } from "vitest";
 const root = fileURLToPath(new URL("../../", import.meta.url));
 
 /** The program, which `test/harness/compiled.ts` has built of today's sources. */
-export const PROGRAM = join(root, "dist/cli/main.js");
+export const PROGRAM = join(root, "dist/tools/cli/main.js");
 
 export type Json = Readonly<Record<string, unknown>>;
 

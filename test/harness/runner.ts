@@ -2,11 +2,11 @@ import { relative } from "node:path";
 
 import { test } from "vitest";
 
-import { LabError, LIMIT_MS } from "../../labs/lab.js";
-import { type Outcome, runTest, summary } from "../../labs/run.js";
-import { ENGINES, titleFor, type Subject } from "../../labs/subjects.js";
-import { concerns, type LabTest, type Suite } from "../../labs/test.js";
-import { unwatch, watch } from "../../labs/watchdog.js";
+import { LabError, LIMIT_MS } from "../../tools/labs/lab.js";
+import { type Outcome, runTest, summary } from "../../tools/labs/run.js";
+import { ENGINES, titleFor, type Subject } from "../../tools/labs/subjects.js";
+import { concerns, type LabTest, type Suite } from "../../tools/labs/test.js";
+import { unwatch, watch } from "../../tools/labs/watchdog.js";
 import { parseLabSettings } from "./settings.js";
 
 const settings = parseLabSettings(process.env);

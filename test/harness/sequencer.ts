@@ -1,8 +1,7 @@
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 
 /** Files that are small but take long. */
-const SLOW =
-  /\/test\/(server\/(crash-|holders|processes|lock-command)|swarm\/(seeds|weight|nodes)|labs\/lab\.|security\/fairness)/;
+const SLOW = /\/test\/(system\/|tools\/sweep\/(seeds|stress|nodes)|tools\/labs\/lab\.|security\/fairness)/;
 
 /** Starts the slow files first. In a fresh clone vitest orders by size, so one of them would run alone at the end. */
 export class SlowFirst extends BaseSequencer {

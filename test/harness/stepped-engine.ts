@@ -5,8 +5,8 @@ import type {
   ReplicaState,
   RequestMessage,
 } from "../../consensus/core/index.js";
-import type { LogOracle } from "../../sim/swarm/log-oracle.js";
-import type { Rule } from "../../sim/swarm/rules.js";
+import type { LogOracle } from "../../tools/sweep/invariants/log-oracle.js";
+import type { Rule } from "../../tools/sweep/invariant-list.js";
 
 /** What the cluster needs of a core, besides what a driver does. */
 export interface SteppedState extends ReplicaState {

@@ -1,4 +1,4 @@
-import { ServiceCluster } from "../../labs/service-cluster.js";
+import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { makeClerk, startKVServer, type Clerk, type KVServer } from "../../kvraft/index.js";
 import { makePaxos } from "../../paxos/index.js";
 import { makeRaft } from "../../raft/index.js";

@@ -26,7 +26,7 @@ function replaceOnce(name: string, text: string, [file, find, replace]: Edit): s
 
 /** JavaScript of a TypeScript source. @throws Error where it is no TypeScript; types are not looked at. */
 export function transpile(file: string, text: string): string {
-  // The same compiler and options as in compile.mjs.
+  // The same compiler and options as in scripts/build.mjs.
   const { code, errors } = transformSync(file, text, { target: "es2023", typescript: { onlyRemoveTypeImports: true } });
   const [first] = errors;
   if (first !== undefined) throw new Error(`${file}: ${first.message}`);

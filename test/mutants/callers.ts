@@ -1,6 +1,6 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-const CALLERS = "transport/callers.ts";
+const CALLERS = "transport/auth-policy.ts";
 const ACCESS = "server/access.ts";
 
 const mutant = (name: string, mistake: string, ...edit: Edit): Mutant => ({

@@ -1,23 +1,23 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-const CLERK = "kvraft/clerk.ts";
-const HISTORY = "kvraft/history.ts";
-const KEEPER = "kvraft/lease-keeper.ts";
-const LEASE = "kvraft/lease.ts";
-const LEASES = "kvraft/leases.ts";
-const LOCK = "kvraft/lock.ts";
-const READS = "kvraft/reads.ts";
-const SERVER = "kvraft/server.ts";
-const STORE = "kvraft/kv-store.ts";
-const TRANSACTION = "kvraft/transaction.ts";
-const WATCHERS = "kvraft/watchers.ts";
-const leases = ["test/kv-leases.test.ts"];
-const COORDINATION = "test/kv-coordination.test.ts";
-const RECIPES = "test/kv-recipes.test.ts";
-const EDGES = "test/kv-edges.test.ts";
-const RPCS = "test/kv-server.test.ts";
-const KEYSPACE = "kvraft/keyspace.ts";
-const SCALE = "test/kv-scale.test.ts";
+const CLERK = "kvraft/client/clerk.ts";
+const HISTORY = "kvraft/store/history.ts";
+const KEEPER = "kvraft/server/lease-expiry.ts";
+const LEASE = "kvraft/client/lease.ts";
+const LEASES = "kvraft/store/leases.ts";
+const LOCK = "kvraft/client/lock.ts";
+const READS = "kvraft/store/reads.ts";
+const SERVER = "kvraft/server/server.ts";
+const STORE = "kvraft/store/kv-store.ts";
+const TRANSACTION = "kvraft/client/transaction.ts";
+const WATCHERS = "kvraft/store/watchers.ts";
+const leases = ["test/kvraft/leases.test.ts"];
+const COORDINATION = "test/kvraft/coordination.test.ts";
+const RECIPES = "test/kvraft/recipes.test.ts";
+const EDGES = "test/kvraft/edges.test.ts";
+const RPCS = "test/kvraft/server.test.ts";
+const KEYSPACE = "kvraft/store/keyspace.ts";
+const SCALE = "test/kvraft/scale.test.ts";
 const ANSWER = "return [shown.revision + 1, page];";
 
 /** One that the clients who coordinate must notice within so many seeds. */
@@ -44,7 +44,7 @@ const watchMutants: readonly Mutant[] = [
     "[changes[0] + 1, [changes.slice(0, 2) as never]]",
   ]),
   seen("watch-misses-the-whole-key", "who watches a key by its whole name hears nothing", 400, [
-    "kvraft/prefix-tree.ts",
+    "kvraft/store/prefix-tree.ts",
     "if (node.value !== undefined) visit(",
     "if (node.value !== undefined && node.prefix !== key) visit(",
   ]),
@@ -124,12 +124,12 @@ const toldMutants: readonly Mutant[] = [
     "true",
   ]),
   told("one-timeless-question-is-enough", "a read skips the majority if it travels with one about the past", RPCS, [
-    "service/questions.ts",
+    "service/server/queries.ts",
     "questions.every(this.#isTimeless",
     "questions.some(this.#isTimeless",
   ]),
   told("leader-trusted-for-ever", "a leader that is cut off keeps its watchers", RPCS, [
-    "service/questions.ts",
+    "service/server/queries.ts",
     "TRUSTED_MS = 100;",
     "TRUSTED_MS = Infinity;",
   ]),
@@ -141,7 +141,7 @@ const toldMutants: readonly Mutant[] = [
   told(
     "watch-gets-all-at-once",
     "a watch that comes back asks for more than an answer carries",
-    "test/kv-store.test.ts",
+    "test/kvraft/store.test.ts",
     [READS, "page.length > 1 && bytes + count * ITEM_BYTES > pageBytes", "false"],
   ),
   told("reads-at-two-revisions", "reads of a transaction that overlap see different revisions", COORDINATION, [
@@ -160,15 +160,20 @@ const toldMutants: readonly Mutant[] = [
     "",
   ]),
   told("sleeper-repeats-a-period", "a process that slept runs a period that another one has done", RECIPES, [
-    "kvraft/every.ts",
+    "kvraft/client/every.ts",
     "      if (!(await lock.isStillHeld(signal))) return;\n",
     "",
   ]),
-  told("large-answers-end-sessions", "large answers to one client end the sessions of others", "test/service.test.ts", [
-    "service/sessions.ts",
-    "if (context.rules === 0) this.#makeRoom(Infinity);",
-    "if (context.rules >= 0) this.#makeRoom(Infinity);",
-  ]),
+  told(
+    "large-answers-end-sessions",
+    "large answers to one client end the sessions of others",
+    "test/service/service.test.ts",
+    [
+      "service/server/sessions.ts",
+      "if (context.rules === 0) this.#makeRoom(Infinity);",
+      "if (context.rules >= 0) this.#makeRoom(Infinity);",
+    ],
+  ),
 ];
 
 const transactionMutants: readonly Mutant[] = [
@@ -297,7 +302,7 @@ const scaleMutants: readonly Mutant[] = [
     "return false;",
   ]),
   told("garbage-is-read", "a key of a large deleted range is found until it is collected", SCALE, [
-    "kvraft/ordered-map.ts",
+    "kvraft/store/ordered-map.ts",
     "this.#stale === 0 || item === undefined",
     "true",
   ]),
@@ -307,7 +312,7 @@ const scaleMutants: readonly Mutant[] = [
     "const SCAN_PER_KEY = Infinity;",
   ]),
   told("revision-beyond-a-frame", "a watch is sent a revision that fits into no reply", SCALE, [
-    "kvraft/fanout.ts",
+    "kvraft/store/fanout.ts",
     "return bytes > this.#maxReplyBytes || ",
     "return ",
   ]),
@@ -327,7 +332,7 @@ export const coordinationMutants: readonly Mutant[] = [
   ...lockMutants,
   ...scaleMutants,
   told("write-overtakes-the-watch", "a watch misses the write that its client makes right after it", EDGES, [
-    "kvraft/watch.ts",
+    "kvraft/client/watch.ts",
     "goesFirst: this.#next === 0",
     "goesFirst: false",
   ]),
@@ -354,20 +359,20 @@ export const coordinationMutants: readonly Mutant[] = [
   {
     name: "future-watcher-kept",
     mistake: "a server keeps every question of a watch from a future revision",
-    edits: [["kvraft/watchers.ts", "if (poll.isOld) this", "if (poll.isOld && poll.next <= next) this"]],
-    scripts: ["test/watch-ahead.test.ts"],
+    edits: [["kvraft/store/watchers.ts", "if (poll.isOld) this", "if (poll.isOld && poll.next <= next) this"]],
+    scripts: ["test/kvraft/watch-ahead.test.ts"],
   },
   {
     name: "watch-steps-back",
     mistake: "a watch continues from the revision of a server that is behind it",
-    edits: [["kvraft/watch.ts", "if (next < this.#next) return;", ""]],
-    scripts: ["test/watch-ahead.test.ts"],
+    edits: [["kvraft/client/watch.ts", "if (next < this.#next) return;", ""]],
+    scripts: ["test/kvraft/watch-ahead.test.ts"],
   },
   {
     name: "no-history-by-default",
     mistake: "a server without settings remembers no change, so its watches fail",
     edits: [[SERVER, "historyBytes = DEFAULT_HISTORY_BYTES", "historyBytes = 0"]],
-    scripts: ["test/contract.test.ts"],
+    scripts: ["test/repo/contract.test.ts"],
   },
   {
     name: "caught-conflict-commits",
@@ -378,7 +383,7 @@ export const coordinationMutants: readonly Mutant[] = [
   {
     name: "job-error-ends-the-job",
     mistake: "a process leaves a job without a word when the job uses a closed client",
-    edits: [["kvraft/every.ts", 'new JobFailure("the job has failed", { cause: error })', "error"]],
+    edits: [["kvraft/client/every.ts", 'new JobFailure("the job has failed", { cause: error })', "error"]],
     scripts: [RECIPES],
   },
 ];

@@ -1,6 +1,6 @@
 import type { Mutant } from "./mutant.js";
 
-const SESSIONS = "service/sessions.ts";
+const SESSIONS = "service/server/sessions.ts";
 
 const SETTINGS = "server/settings.ts";
 
@@ -48,7 +48,7 @@ export const defaultMutants: readonly Mutant[] = [
   {
     name: "secret-among-the-flags",
     mistake: "the command line takes a secret as a flag, which every user of the machine can read",
-    edits: [["cli/command.ts", "for (const secret of secrets) refuseFlag(secret, texts);", ""]],
+    edits: [["tools/cli/command.ts", "for (const secret of secrets) refuseFlag(secret, texts);", ""]],
     scripts: secrets,
   },
   {
@@ -60,7 +60,7 @@ export const defaultMutants: readonly Mutant[] = [
   {
     name: "orders-to-the-terminal",
     mistake: "a value that somebody wrote moves the cursor of who reads it, or worse",
-    edits: [["cli/visible.ts", "return text.replace(", 'if (text !== "") return text;\n  return text.replace(']],
+    edits: [["tools/cli/visible.ts", "return text.replace(", 'if (text !== "") return text;\n  return text.replace(']],
     scripts: terminal,
   },
   {

@@ -6,11 +6,7 @@ const QUORUM = "consensus/core/quorum.ts";
 const STATE = "consensus/core/server-state.ts";
 const CORE = "consensus/core/server-core.ts";
 
-const elections = [
-  "test/raft-core/election.test.ts",
-  "test/raft-core/prevote.test.ts",
-  "test/stories/elections.test.ts",
-];
+const elections = ["test/raft/election.test.ts", "test/raft/prevote.test.ts", "test/stories/elections.test.ts"];
 
 /** Votes, terms and roles. */
 export const electionMutants: readonly Mutant[] = [
@@ -234,7 +230,7 @@ export const electionMutants: readonly Mutant[] = [
     name: "members-of-the-election-count",
     mistake: "a leader counts those who voted when it was elected, whatever the log names since",
     edits: [["consensus/core/server-state.ts", "    if (this.isLeader()) this.meetFollowers();\n", ""]],
-    scripts: ["test/raft-core/members.test.ts"],
+    scripts: ["test/raft/members.test.ts"],
     note: "nobody changes the members yet",
   },
 ];

@@ -1,4 +1,4 @@
-import type { EngineName, WorldName } from "../../sim/swarm/index.js";
+import type { EngineName, WorldName } from "../../tools/sweep/index.js";
 import type { Power } from "./mutant.js";
 
 /** Runs test files on the sources as a mutant changes them. */

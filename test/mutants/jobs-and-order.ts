@@ -1,17 +1,17 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-const CLERK = "kvraft/clerk.ts";
-const CLOCK = "kvraft/job-clock.ts";
-const CONTENTION = "kvraft/contention.ts";
-const EVERY = "kvraft/every.ts";
-const SCHEDULE = "kvraft/job-schedule.ts";
+const CLERK = "kvraft/client/clerk.ts";
+const CLOCK = "kvraft/client/job-clock.ts";
+const CONTENTION = "kvraft/client/contention.ts";
+const EVERY = "kvraft/client/every.ts";
+const SCHEDULE = "kvraft/client/job-schedule.ts";
 
 const caughtBy =
   (script: string) =>
   (name: string, mistake: string, edit: Edit): Mutant => ({ name, mistake, edits: [edit], scripts: [script] });
-const ofOrder = caughtBy("test/write-order.test.ts");
-const ofContention = caughtBy("test/contention.test.ts");
-const ofJobs = caughtBy("test/job-clocks.test.ts");
+const ofOrder = caughtBy("test/kvraft/write-order.test.ts");
+const ofContention = caughtBy("test/kvraft/contention.test.ts");
+const ofJobs = caughtBy("test/kvraft/job-clocks.test.ts");
 
 export const orderMutants: readonly Mutant[] = [
   ofOrder("compare-overtakes", "compare overtakes an earlier write of its clerk", [
@@ -25,17 +25,17 @@ export const orderMutants: readonly Mutant[] = [
     "callOf(name, options, key)",
   ]),
   ofOrder("transaction-is-overtaken", "a write overtakes an earlier transaction of its clerk", [
-    "kvraft/transaction-order.ts",
+    "kvraft/client/transaction-order.ts",
     "this.claim.add(key, false);",
     "",
   ]),
   ofOrder("starved-transaction-blocks", "a transaction that keeps losing holds back its clerk's calls forever", [
-    "kvraft/transaction-order.ts",
+    "kvraft/client/transaction-order.ts",
     "const MAX_FAILED_ATTEMPTS = 8;",
     "const MAX_FAILED_ATTEMPTS = Infinity;",
   ]),
   ofOrder("read-waits-for-a-transaction", "a plain read waits for a transaction whose function still runs", [
-    "service/key-order.ts",
+    "service/client/key-order.ts",
     "this.#claims.has(sequence) ?",
     "this.#claims.size > 0 ?",
   ]),
@@ -58,7 +58,7 @@ export const jobMutants: readonly Mutant[] = [
     "true",
   ]),
   ofJobs("job-polls-no-clocks", "a process with a wrong clock takes over a job without asking the others", [
-    "kvraft/job-poll.ts",
+    "kvraft/client/job-poll.ts",
     "if (others > 0)",
     "if (others < 0)",
   ]),

@@ -1,10 +1,10 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-const GUARD = "kvraft/lease-guard.ts";
-const ITEMS = "kvraft/item-map.ts";
-const GUARD_TEST = "test/kv-lease-guard.test.ts";
-const MEMORY_TEST = "test/kv-memory.test.ts";
-const LARGE_TEST = "test/kv-large-leases.test.ts";
+const GUARD = "kvraft/server/lease-guard.ts";
+const ITEMS = "kvraft/store/item-map.ts";
+const GUARD_TEST = "test/kvraft/lease-guard.test.ts";
+const MEMORY_TEST = "test/kvraft/memory.test.ts";
+const LARGE_TEST = "test/kvraft/large-leases.test.ts";
 
 const mutant = (name: string, mistake: string, script: string, edit: Edit): Mutant => ({
   name,
@@ -33,7 +33,7 @@ export const largeLeaseMutants: readonly Mutant[] = [
     [GUARD, "(isCurrent() ||", "(true ||"],
   ),
   mutant("large-lease-in-one-step", "the keys of a large lease are deleted one by one in a single step", LARGE_TEST, [
-    "kvraft/kv-store.ts",
+    "kvraft/store/kv-store.ts",
     "keyCount > LARGE_LEASE_KEYS && by.rules >= 2",
     "false",
   ]),
@@ -49,12 +49,12 @@ export const largeLeaseMutants: readonly Mutant[] = [
     "item",
   ]),
   mutant("block-misses-a-version", "a version comes back after a large deleteRange", LARGE_TEST, [
-    "kvraft/ordered-map.ts",
+    "kvraft/store/ordered-map.ts",
     "    change?.(own);\n    this.replace(item, own);\n",
     "    this.replace(item, own);\n    change?.(own);\n",
   ]),
   mutant("no-dry-run", "a refused transaction deletes a large range and puts every key back", LARGE_TEST, [
-    "kvraft/dry-run.ts",
+    "kvraft/store/dry-run.ts",
     "!ops.some(isLarge)",
     "true",
   ]),
@@ -69,15 +69,16 @@ export const largeLeaseMutants: readonly Mutant[] = [
     MEMORY_TEST,
     ["server/state-limits.ts", "Math.min(maxHistoryBytes, historyShare)", "maxHistoryBytes"],
   ),
-  mutant("small-entries-fill-the-heap", "only the bytes of the log lead to a snapshot", "test/rsm-snapshots.test.ts", [
-    "service/rsm.ts",
-    "++this.#newEntries >= this.#maxLogEntries",
-    "false",
-  ]),
+  mutant(
+    "small-entries-fill-the-heap",
+    "only the bytes of the log lead to a snapshot",
+    "test/service/rsm-snapshots.test.ts",
+    ["service/server/rsm.ts", "++this.#newEntries >= this.#maxLogEntries", "false"],
+  ),
   mutant(
     "replay-decodes-too-much",
     "a restart decodes 64 entries at once, however large they are",
-    "test/apply-channel.test.ts",
+    "test/consensus/apply-channel.test.ts",
     ["consensus/apply-channel.ts", "const BATCH_BYTES = 1 << 20;", "const BATCH_BYTES = Infinity;"],
   ),
 ];

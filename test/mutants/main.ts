@@ -123,7 +123,7 @@ async function run(): Promise<boolean> {
 }
 
 function preparePages(folder: string): { folder: string; template: string } {
-  const template = join(root, "dist/inspector/page.html");
+  const template = join(root, "dist/tools/inspector/page.html");
   if (!existsSync(template)) quit("--pages needs the inspector's page: run npm run build first");
   mkdirSync(folder, { recursive: true });
   return { folder: resolve(folder), template: readFileSync(template, "utf8") };

@@ -1,4 +1,4 @@
-import type { EngineName, WorldName } from "../../sim/swarm/index.js";
+import type { EngineName, WorldName } from "../../tools/sweep/index.js";
 
 /** One place of the shipped sources: `find` stands there exactly once, and `replace` is the mistake in its place. */
 export type Edit = readonly [file: string, find: string, replace: string];

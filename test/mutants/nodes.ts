@@ -28,7 +28,7 @@ export const nodeMutants: readonly Mutant[] = [
     edits: [
       [IDENTITY, "return this.#change(() => this.#save({ ...this.#content, witness }));", "return Promise.resolve();"],
     ],
-    scripts: ["test/nodes/admission.test.ts"],
+    scripts: ["test/server/simulated/admission.test.ts"],
     note,
   },
   {
@@ -50,7 +50,7 @@ export const nodeMutants: readonly Mutant[] = [
     edits: [
       ["server/forward.ts", "return (await leader?.call<Reply>(`${name}.${method}`, args)) ?? reply;", "return reply;"],
     ],
-    scripts: ["test/nodes/groups.test.ts"],
+    scripts: ["test/server/simulated/groups.test.ts"],
     note,
   },
   {

@@ -8,10 +8,10 @@ const STATE = "consensus/core/server-state.ts";
 const CORE = "consensus/core/server-core.ts";
 const WRITES = "consensus/core/disk-writes.ts";
 
-const commits = ["test/raft-core/commit.test.ts", "test/stories/replication.test.ts", "test/stories/disk.test.ts"];
+const commits = ["test/raft/commit.test.ts", "test/stories/replication.test.ts", "test/stories/disk.test.ts"];
 const replication = [
-  "test/raft-core/replication.test.ts",
-  "test/raft-core/reconcile.test.ts",
+  "test/raft/replication.test.ts",
+  "test/raft/reconcile.test.ts",
   "test/stories/replication.test.ts",
 ];
 
@@ -27,7 +27,7 @@ export const logMutants: readonly Mutant[] = [
         "if (index <= state.commitIndex) return;",
       ],
     ],
-    scripts: ["test/transcripts/transcripts.test.ts"],
+    scripts: ["test/raft/transcripts/transcripts.test.ts"],
     swarm: 200,
   },
   {
@@ -39,7 +39,7 @@ export const logMutants: readonly Mutant[] = [
         "if (index <= state.commitIndex || state.log.termAt(index) !== state.term) return;",
         "if (index <= state.commitIndex) return;",
       ],
-      ["service/server.ts", "noopOnElection: true", "noopOnElection: false"],
+      ["service/server/server.ts", "noopOnElection: true", "noopOnElection: false"],
     ],
     scripts: commits,
     swarm: 200,
@@ -170,7 +170,7 @@ export const logMutants: readonly Mutant[] = [
       [STATE, "    if (term < this.term) return false;\n", ""],
       [STATE, "    this.becomeFollower(term, leader);", "    this.becomeFollower(Math.max(term, this.term), leader);"],
     ],
-    scripts: ["test/raft-core/election.test.ts", ...replication],
+    scripts: ["test/raft/election.test.ts", ...replication],
     swarm: 1000,
   },
   {
@@ -252,7 +252,7 @@ export const logMutants: readonly Mutant[] = [
     name: "refused-append-stays-in-flight",
     mistake: "an append that overtook another one is waited for although it was refused",
     edits: [[LEADER, "      if (progress.isInflight(message.seq)) progress.retreat();\n", ""]],
-    scripts: ["test/raft-core/replication.test.ts"],
+    scripts: ["test/raft/replication.test.ts"],
     swarm: 3000,
   },
   {
@@ -327,7 +327,7 @@ export const logMutants: readonly Mutant[] = [
         "progress.becomeProbe(message.index);",
       ],
     ],
-    scripts: ["test/transcripts/transcripts.test.ts"],
+    scripts: ["test/raft/transcripts/transcripts.test.ts"],
     note: "costs time only: a round trip for each entry that differs",
   },
   {
@@ -382,7 +382,7 @@ export const logMutants: readonly Mutant[] = [
         "const copy: Persister = this.stateSize() >= 0 ? this : new Persister();",
       ],
     ],
-    scripts: ["test/contract.test.ts", "test/properties/engines.test.ts"],
+    scripts: ["test/repo/contract.test.ts", "test/properties/engines.test.ts"],
     note: "only the labs' storage in memory is copied",
   },
   {
@@ -396,7 +396,7 @@ export const logMutants: readonly Mutant[] = [
         "SHARED.splice(0, Infinity, ...(this.#entries.slice(from, end - 1) as Entry[]));\n    return SHARED;",
       ],
     ],
-    scripts: [...commits, "test/raft-core/pure.test.ts"],
+    scripts: [...commits, "test/raft/pure.test.ts"],
     note: "the driver encodes a message before the log changes; only who keeps messages, as the tests of the core do, sees it",
   },
 ];

@@ -1,9 +1,9 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-const CLERK = "kvraft/clerk.ts";
-const SESSIONS = "service/sessions.ts";
-const STORE = "kvraft/kv-store.ts";
-const TRANSACTION = "kvraft/transaction.ts";
+const CLERK = "kvraft/client/clerk.ts";
+const SESSIONS = "service/server/sessions.ts";
+const STORE = "kvraft/store/kv-store.ts";
+const TRANSACTION = "kvraft/client/transaction.ts";
 
 /** One that only the revisions in clients' answers show: none of these clients is judged by anything else. */
 const told = (name: string, mistake: string, swarm: number, ...edits: readonly Edit[]): Mutant => ({
@@ -14,7 +14,7 @@ const told = (name: string, mistake: string, swarm: number, ...edits: readonly E
 /** Answers that do not fit the order of revisions. */
 export const revisionMutants: readonly Mutant[] = [
   told("write-names-the-revision-before", "a write says that it made the revision before its own", 40, [
-    "kvraft/revisions.ts",
+    "kvraft/store/revisions.ts",
     "? 0 - revision : revision;",
     "? 0 - revision : revision - 1;",
   ]),
@@ -39,7 +39,7 @@ export const revisionMutants: readonly Mutant[] = [
       "    const rows = [...first.slice(0, 1), ...next[1].slice(1)];",
   ]),
   told("transaction-misses-a-delete", "a transaction does not see that a key it has read was deleted since", 400, [
-    "kvraft/items.ts",
+    "kvraft/store/items.ts",
     "  if (field === Field.value) {",
     "  if (item === undefined) return true;\n  if (field === Field.value) {",
   ]),
@@ -49,7 +49,7 @@ export const revisionMutants: readonly Mutant[] = [
     "[...this.#writes.values()].filter((op) => op[0] !== OpKind.delete));",
   ]),
   told("range-with-its-end", "a range that is deleted takes the key with it before which it ends", 1500, [
-    "kvraft/reads.ts",
+    "kvraft/store/reads.ts",
     "? to : end];",
     "? `${to}\\0` : end];",
   ]),

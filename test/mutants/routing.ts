@@ -2,16 +2,16 @@ import type { Edit, Mutant } from "./mutant.js";
 
 // Bugs in a client's failover, in the budgets of long polls and keep-alives, and in the slicing of a service's work.
 
-const FAILOVER = "service/failover.ts";
-const QUERIES = "service/questions.ts";
+const FAILOVER = "service/client/failover.ts";
+const QUERIES = "service/server/queries.ts";
 const POLLS = "transport/long-polls.ts";
 
 const caughtBy =
   (script: string) =>
   (name: string, mistake: string, ...edits: readonly Edit[]): Mutant => ({ name, mistake, edits, scripts: [script] });
-const ofNodes = caughtBy("test/nodes/failover.test.ts");
+const ofNodes = caughtBy("test/server/simulated/failover.test.ts");
 const ofTransport = caughtBy("test/transport/long-polls.test.ts");
-const ofScale = caughtBy("test/service-scale.test.ts");
+const ofScale = caughtBy("test/service/scale.test.ts");
 
 export const routingMutants: readonly Mutant[] = [
   ofNodes("write-waits-at-a-silent-leader", "a request waits out its doubled timeout although a new leader serves", [
@@ -25,7 +25,7 @@ export const routingMutants: readonly Mutant[] = [
     "nowMs + PROBE_MS",
   ]),
   ofNodes("keep-alive-behind-the-backlog", "a keep-alive waits behind all reads of its client", [
-    "service/client.ts",
+    "service/client/client.ts",
     "isUrgent === true",
     "false",
   ]),
@@ -60,17 +60,17 @@ export const routingMutants: readonly Mutant[] = [
     "if (true) return",
   ]),
   ofScale("long-polls-retry-in-a-storm", "thousands of long polls each search for the leader", [
-    "service/retry-pacer.ts",
+    "service/client/retry-pacer.ts",
     "this.#left === 0",
     "false",
   ]),
   ofScale("idle-sessions-trickle", "sessions that become idle together are handed out four times a second", [
-    "service/server.ts",
+    "service/server/server.ts",
     "this.#logTime())) this.#queue.callNext();",
     "this.#logTime())) void 0;",
   ]),
   ofScale("unbounded-requests-in-flight", "a burst of reads puts any number of requests in flight", [
-    "service/lanes.ts",
+    "service/client/batcher-pool.ts",
     "if (lanes.length === MAX_LANES)",
     "if (false)",
   ]),

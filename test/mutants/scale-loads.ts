@@ -1,10 +1,10 @@
-import type { WorldName } from "../../sim/swarm/index.js";
+import type { WorldName } from "../../tools/sweep/index.js";
 import type { Edit, Mutant } from "./mutant.js";
 
-const FANOUT = "kvraft/fanout.ts";
-const HISTORY = "kvraft/history.ts";
-const KEEPER = "kvraft/lease-keeper.ts";
-const LEASES = "kvraft/leases.ts";
+const FANOUT = "kvraft/store/fanout.ts";
+const HISTORY = "kvraft/store/history.ts";
+const KEEPER = "kvraft/server/lease-expiry.ts";
+const LEASES = "kvraft/store/leases.ts";
 
 /** Returns a maker of mutants that the sweep must find in this world, within `swarm` seeds. */
 const foundIn =
@@ -45,12 +45,12 @@ export const scaleLoadMutants: readonly Mutant[] = [
     "this.deadlines.set(lease, nowMs + RETRY_MS);",
   ]),
   expiring("deadline-heap-never-sifts-up", "a short TTL waits behind the longer ones that were put before it", 200, [
-    "kvraft/deadlines.ts",
+    "kvraft/server/deadlines.ts",
     "while (hole > 0 && ",
     "while (false && ",
   ]),
   queued("queue-length-wraps", "the stored length of a lock queue wraps around at 16", 100, [
-    "kvraft/lock-queues.ts",
+    "kvraft/store/lock-queues.ts",
     "(members?.size ?? 0);",
     "(members?.size ?? 0) % 16;",
   ]),
@@ -60,7 +60,7 @@ export const scaleLoadMutants: readonly Mutant[] = [
     "for (const subscriber of [...subscribers].slice(0, 1)) {",
   ]),
   watched("prefix-tree-drops-a-branch", "a watch that ends takes the watches of longer prefixes with it", 100, [
-    "kvraft/prefix-tree.ts",
+    "kvraft/store/prefix-tree.ts",
     "if (only !== undefined) return adopt(parent, only);",
     "",
   ]),
@@ -85,7 +85,7 @@ export const scaleLoadMutants: readonly Mutant[] = [
     "for (const { key } of [] as KeyChanges[]) {",
   ]),
   watched("next-page-skips-a-revision", "a watch that catches up in pages loses a revision between them", 100, [
-    "kvraft/reads.ts",
+    "kvraft/store/reads.ts",
     "return [revision, page.slice(0, -1)];",
     "return [revision + 1, page.slice(0, -1)];",
   ]),

@@ -2,21 +2,21 @@ import type { Mutant } from "./mutant.js";
 
 const CORE = "consensus/core/server-core.ts";
 const LEADER = "raft/core/leader.ts";
-const CLIENT = "service/client.ts";
-const COMMANDS = "service/command-lane.ts";
+const CLIENT = "service/client/client.ts";
+const COMMANDS = "service/client/command-batcher.ts";
 const READS = "consensus/core/reads.ts";
 const EXPIRED = "throw new SessionExpiredError();";
 const REFUSED = "    if (reply?.[0] !== Status.ok) return false;\n    const answers = reply[2] as readonly Answer[];";
 const SENT = "    for (const call of calls) call.wasSent = true;";
-const RSM = "service/rsm.ts";
-const SESSIONS = "service/sessions.ts";
+const RSM = "service/server/rsm.ts";
+const SESSIONS = "service/server/sessions.ts";
 const STATE = "consensus/core/server-state.ts";
-const STORE = "kvraft/kv-store.ts";
-const reads = ["test/raft-core/reads.test.ts", "test/stories/reads.test.ts"];
-const store = ["test/kv-store.test.ts", "test/kv-server.test.ts"];
-const clerks = ["test/clerk-sessions.test.ts", "test/clerk.test.ts"];
-const machine = ["test/rsm.test.ts"];
-const limits = ["test/kv-limits.test.ts"];
+const STORE = "kvraft/store/kv-store.ts";
+const reads = ["test/raft/reads.test.ts", "test/stories/reads.test.ts"];
+const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
+const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
+const machine = ["test/service/rsm.test.ts"];
+const limits = ["test/kvraft/limits.test.ts"];
 const NO_LIMITS = "how much room is left in the end does not show in answers that all servers give alike";
 
 /** Reads that are linearizable without an entry in the log, and leases. */
@@ -78,7 +78,7 @@ export const readMutants: readonly Mutant[] = [
         "if (index >= 0) this.calls.resolve(read, undefined);",
       ],
     ],
-    scripts: ["test/raft-driver-leadership.test.ts", ...store],
+    scripts: ["test/consensus/driver-leadership.test.ts", ...store],
     swarm: 100,
     world: "restoring",
   },
@@ -134,7 +134,7 @@ const limitMutants: readonly Mutant[] = [
     mistake: "a server that starts from a snapshot takes writes that the others refuse",
     edits: [
       [
-        "service/sessions.ts",
+        "service/server/sessions.ts",
         "      this.#timeMs = timeMs;\n      this.#limits = limitsIn(limits);\n",
         "      this.#timeMs = timeMs;\n",
       ],
@@ -153,7 +153,7 @@ const limitMutants: readonly Mutant[] = [
     mistake: "the store counts what was deleted, and is full though it is empty",
     edits: [
       [
-        "kvraft/keyspace.ts",
+        "kvraft/store/keyspace.ts",
         "    this.#count(item, -1);\n    this.items.delete(item);",
         "    this.items.delete(item);",
       ],
@@ -164,7 +164,7 @@ const limitMutants: readonly Mutant[] = [
   {
     name: "full-store-is-stuck",
     mistake: "above a limit that was lowered, no value can be made shorter",
-    edits: [["kvraft/refusals.ts", "growth <= 0 || ", ""]],
+    edits: [["kvraft/store/refusals.ts", "growth <= 0 || ", ""]],
     scripts: limits,
     note: NO_LIMITS,
   },
@@ -175,8 +175,8 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "patience-falls-too-low",
     mistake: "a client waits less for the next answer than the last one has taken",
-    edits: [["service/lane.ts", "Math.min(2 * tookMs, mostMs), ", ""]],
-    scripts: ["test/route.test.ts"],
+    edits: [["service/client/batcher.ts", "Math.min(2 * tookMs, mostMs), ", ""]],
+    scripts: ["test/service/route.test.ts"],
     note: "costs values that are carried several times",
   },
   ...limitMutants,
@@ -252,20 +252,20 @@ export const serviceMutants: readonly Mutant[] = [
     mistake:
       "a client that gave up a write goes on in another session, and a late copy of that write takes effect after it",
     edits: [[CLIENT, "this.#commands++ === 0 && this.#newestInDoubt === 0", "this.#commands++ === 0"]],
-    scripts: ["test/clerks.test.ts"],
+    scripts: ["test/kvraft/clerks.test.ts"],
   },
   {
     name: "writes-of-one-client-go-apart",
     mistake: "a client that waits for an answer sends its next write in another session, which may be quicker",
     edits: [[CLIENT, "this.#commands++ === 0 && this.#newestInDoubt", "this.#commands++ >= 0 && this.#newestInDoubt"]],
-    scripts: ["test/clerks.test.ts"],
+    scripts: ["test/kvraft/clerks.test.ts"],
     swarm: 1000,
   },
   {
     name: "large-request-goes-to-everybody",
     mistake: "a client sends a large value to each follower before it asks a slow leader again",
-    edits: [["service/route.ts", "const isWorthIt = isLarge ||", "const isWorthIt = !isLarge ||"]],
-    scripts: ["test/route.test.ts"],
+    edits: [["service/client/route.ts", "const isWorthIt = isLarge ||", "const isWorthIt = !isLarge ||"]],
+    scripts: ["test/service/route.test.ts"],
   },
   {
     name: "all-told-of-room-for-one",

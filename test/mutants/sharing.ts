@@ -3,21 +3,21 @@ import type { Edit, Mutant } from "./mutant.js";
 // Mistakes in the ways in which a leader saves work: followers that rest, and requests that share an entry or a barrier.
 
 const CORE = "consensus/core/server-core.ts";
-const REST = "consensus/core/rest.ts";
-const LANE = "service/lane.ts";
-const BUNDLER = "service/bundler.ts";
+const REST = "consensus/core/deferred-replication.ts";
+const LANE = "service/client/batcher.ts";
+const BUNDLER = "service/server/proposal-batcher.ts";
 
 const caughtBy =
   (script: string) =>
   (name: string, mistake: string, ...edits: readonly Edit[]): Mutant => ({ name, mistake, edits, scripts: [script] });
-const ofRests = caughtBy("test/raft-core/rest.test.ts");
-const ofPatience = caughtBy("test/clerk-patience.test.ts");
-const ofClerks = caughtBy("test/clerks.test.ts");
-const ofTurns = caughtBy("test/kv-turns.test.ts");
+const ofRests = caughtBy("test/raft/deferred-replication.test.ts");
+const ofPatience = caughtBy("test/kvraft/clerk-timeouts.test.ts");
+const ofClerks = caughtBy("test/kvraft/clerks.test.ts");
+const ofTurns = caughtBy("test/kvraft/batching.test.ts");
 
 export const sharingMutants: readonly Mutant[] = [
   ofTurns("watchers-before-the-writer", "the answer to a write waits behind those to all watchers that it wakes", [
-    "service/questions.ts",
+    "service/server/queries.ts",
     "this.#turnEnded().then(",
     "Promise.resolve().then(",
   ]),
@@ -32,22 +32,22 @@ export const sharingMutants: readonly Mutant[] = [
     "isShared && bytes + call.bytes > SHARED_BYTES",
   ]),
   ofClerks("client-moves-in-part", "a client changes its session while some of its writes wait for a read", [
-    "service/client.ts",
+    "service/client/client.ts",
     "count < this.#commands || ",
     "",
   ]),
   ofClerks("client-moves-in-doubt", "a backlog leaves the session in which its client gave up a write", [
-    "service/client.ts",
+    "service/client/client.ts",
     " || this.#newestInDoubt > 0",
     "",
   ]),
   ofClerks("calls-of-a-turn-scatter", "the calls of one turn travel in several requests", [
-    "service/lanes.ts",
+    "service/client/batcher-pool.ts",
     "if (!lane.isIdle) return lane;",
     "if (!lane.isIdle) continue;",
   ]),
   ofPatience("client-waits-for-its-own-session", "a client asks for a second session while its first one is idle", [
-    "service/lanes.ts",
+    "service/client/batcher-pool.ts",
     "idle.needsSession && !lane.needsSession",
     "false",
   ]),
@@ -66,15 +66,15 @@ export const sharingMutants: readonly Mutant[] = [
     "Math.min(patienceMs * 2,",
     "Math.min(this.#patienceMs * 2,",
   ]),
-  caughtBy("test/route.test.ts")(
+  caughtBy("test/service/route.test.ts")(
     "hint-of-a-stranger-ignored",
     "a new client asks every server before the leader that they name",
-    ["service/route.ts", "this.#positionOf(hint)", "this.#serverAt.indexOf(hint)"],
+    ["service/client/route.ts", "this.#positionOf(hint)", "this.#serverAt.indexOf(hint)"],
   ),
-  caughtBy("test/route.test.ts")(
+  caughtBy("test/service/route.test.ts")(
     "winner-asked-last",
     "a client that has asked a candidate asks all others before it returns there",
-    ["service/route.ts", "this.#undecided[this.target] = this.#round;", ""],
+    ["service/client/route.ts", "this.#undecided[this.target] = this.#round;", ""],
   ),
   ofPatience("calls-gather-behind-a-farewell", "calls gather in a lane that is ending its session", [
     LANE,
@@ -87,7 +87,7 @@ export const sharingMutants: readonly Mutant[] = [
     "SILENCE_MS = 0",
   ]),
   ofPatience("watch-stays-with-a-frozen-leader", "a watch waits at a leader that its client has left", [
-    "service/copy.ts",
+    "service/client/copy.ts",
     "this.#sender.giveUp();",
     "return;",
   ]),
@@ -96,10 +96,10 @@ export const sharingMutants: readonly Mutant[] = [
     "Math.max(MAX_LEARNED_MS, this.#patienceMs)",
     "MAX_LEARNED_MS",
   ]),
-  caughtBy("test/kv-server.test.ts")(
+  caughtBy("test/kvraft/server.test.ts")(
     "former-leader-keeps-registrations",
     "a former leader lets every copy of a registration wait",
-    ["service/server.ts", "this.#elsewhere() ?? this.#register(token)", "this.#register(token)"],
+    ["service/server/server.ts", "this.#elsewhere() ?? this.#register(token)", "this.#register(token)"],
   ),
   ofRests("rest-has-no-timer", "a follower rests until the next heartbeat", [
     CORE,
@@ -153,7 +153,7 @@ export const sharingMutants: readonly Mutant[] = [
     "false",
   ]),
   ofTurns("read-joins-a-running-barrier", "a read shares a barrier that began before it came", [
-    "service/questions.ts",
+    "service/server/queries.ts",
     "next = null;\n        work()",
     "work().finally(() => (next = null))",
   ]),

@@ -1,18 +1,14 @@
 import type { Mutant } from "./mutant.js";
 
 const FOLLOWER = "raft/core/follower.ts";
-const RSM = "service/rsm.ts";
-const SESSIONS = "service/sessions.ts";
-const STORE = "kvraft/kv-store.ts";
-const MAP = "kvraft/ordered-map.ts";
-const snapshots = [
-  "test/raft-core/snapshot.test.ts",
-  "test/raft-core/reconcile.test.ts",
-  "test/stories/snapshots.test.ts",
-];
-const store = ["test/kv-store.test.ts", "test/kv-server.test.ts"];
-const clerks = ["test/clerk-sessions.test.ts", "test/clerk.test.ts"];
-const machine = ["test/rsm.test.ts"];
+const RSM = "service/server/rsm.ts";
+const SESSIONS = "service/server/sessions.ts";
+const STORE = "kvraft/store/kv-store.ts";
+const MAP = "kvraft/store/ordered-map.ts";
+const snapshots = ["test/raft/snapshot.test.ts", "test/raft/reconcile.test.ts", "test/stories/snapshots.test.ts"];
+const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
+const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
+const machine = ["test/service/rsm.test.ts"];
 
 const storeProperties = ["test/properties/store.test.ts"];
 const AT_ONCE = "the servers of the swarm read a snapshot to its end before they apply the next entry";
@@ -212,29 +208,29 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "snapshot-rests-as-long-as-it-slept",
     mistake: "a snapshot that a sleeping process or a hanging disk held up rests for twice that time",
-    edits: [["service/parts.ts", "Math.min(workedMs * REST, LONGEST_REST_MS)", "workedMs * REST"]],
-    scripts: ["test/parts.test.ts"],
+    edits: [["service/snapshot-chunks.ts", "Math.min(workedMs * REST, LONGEST_REST_MS)", "workedMs * REST"]],
+    scripts: ["test/service/snapshot-chunks.test.ts"],
     quick: true,
   },
   {
     name: "snapshot-is-a-view",
     mistake: "a snapshot is kept as a view of its caller's buffer, which is used again",
     edits: [["consensus/driver.ts", "[concatBytes([snapshot])]", "[snapshot.slice()]"]],
-    scripts: ["test/raft-driver.test.ts"],
+    scripts: ["test/consensus/driver.test.ts"],
     note: "the swarm's services make a new buffer for each snapshot",
   },
   {
     name: "snapshot-parts-are-views",
     mistake: "the parts of a snapshot are kept as views of the service's buffer, which is used again",
-    edits: [["service/parts.ts", "concatBytes([part])", "part"]],
-    scripts: ["test/service.test.ts"],
+    edits: [["service/snapshot-chunks.ts", "concatBytes([part])", "part"]],
+    scripts: ["test/service/service.test.ts"],
     note: "the swarm's services make a new buffer for each part",
   },
   {
     name: "snapshot-pieces-are-views",
     mistake: "a snapshot in memory is kept as views of the buffer in which its pieces come one after the other",
     edits: [["consensus/driver.ts", "parts.push(concatBytes([piece]))", "parts.push(piece)"]],
-    scripts: ["test/raft-driver.test.ts"],
+    scripts: ["test/consensus/driver.test.ts"],
     note: "the servers of the swarm keep their snapshots on disks",
   },
   {
@@ -248,28 +244,32 @@ export const snapshotMutants: readonly Mutant[] = [
     name: "restored-parts-are-views",
     mistake: "a service changes the stored snapshot from which it was restored",
     edits: [
-      ["service/parts.ts", "return concatBytes(found === null ? [] : [found]);", "return found ?? concatBytes([]);"],
+      [
+        "service/snapshot-chunks.ts",
+        "return concatBytes(found === null ? [] : [found]);",
+        "return found ?? concatBytes([]);",
+      ],
     ],
-    scripts: ["test/parts.test.ts"],
+    scripts: ["test/service/snapshot-chunks.test.ts"],
     note: "the swarm's services read their snapshot, and keep nothing of it",
   },
   {
     name: "answers-of-a-later-moment",
     mistake: "a question is answered with a part of the state, which changes before the answer is sent",
-    edits: [["service/questions.ts", "copyAnswer(answer ?? null);", "answer as never;"]],
-    scripts: ["test/service.test.ts"],
+    edits: [["service/server/queries.ts", "copyAnswer(answer ?? null);", "answer as never;"]],
+    scripts: ["test/service/service.test.ts"],
     note: "the answers of the store are made for each question",
   },
   {
     name: "backlog-stays-in-the-log",
     mistake: "a server that has caught up keeps its backlog until the log grows again",
-    edits: [["service/rsm.ts", "        }\n        this.#snapshotIfCaughtUp();", "        }"]],
-    scripts: ["test/rsm-snapshots.test.ts"],
+    edits: [["service/server/rsm.ts", "        }\n        this.#snapshotIfCaughtUp();", "        }"]],
+    scripts: ["test/service/rsm-snapshots.test.ts"],
   },
   {
     name: "backlog-missed-while-saving",
     mistake: "a backlog that is applied during a snapshot stays in the log",
-    edits: [["service/rsm.ts", "this.#saving;\n    this.#snapshotIfCaughtUp();", "this.#saving;"]],
-    scripts: ["test/rsm-snapshots.test.ts"],
+    edits: [["service/server/rsm.ts", "this.#saving;\n    this.#snapshotIfCaughtUp();", "this.#saving;"]],
+    scripts: ["test/service/rsm-snapshots.test.ts"],
   },
 ];

@@ -1,11 +1,11 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-const CLIENT = "kvraft/client-stream.ts";
-const HUB = "kvraft/stream-hub.ts";
-const STREAM = "kvraft/server-stream.ts";
-const WAITERS = "kvraft/lock-waiters.ts";
-const WATCH = "kvraft/watch.ts";
-const STREAMS = "test/kv-streams.test.ts";
+const CLIENT = "kvraft/client/client-stream.ts";
+const HUB = "kvraft/server/stream-hub.ts";
+const STREAM = "kvraft/server/server-stream.ts";
+const WAITERS = "kvraft/server/lock-waiters.ts";
+const WATCH = "kvraft/client/watch.ts";
+const STREAMS = "test/kvraft/streams.test.ts";
 
 const tested = (name: string, mistake: string, edit: Edit, script = STREAMS): Mutant => ({
   ...{ name, mistake, edits: [edit], scripts: [script] },

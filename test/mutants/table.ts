@@ -17,10 +17,10 @@ import { routingMutants } from "./routing.js";
 import { sharingMutants } from "./sharing.js";
 import { snapshotMutants } from "./snapshots.js";
 import { stallMutants } from "./stalls.js";
-import { strangerMutants } from "./strangers.js";
+import { strangerMutants } from "./unauthenticated.js";
 import { streamMutants } from "./streams.js";
 import { upgradeMutants } from "./upgrades.js";
-import { weightMutants } from "./weight.js";
+import { weightMutants } from "./stress.js";
 
 export const mutants: readonly Mutant[] = [
   ...electionMutants,

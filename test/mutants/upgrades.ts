@@ -1,9 +1,9 @@
 import type { Edit, Mutant } from "./mutant.js";
 
 const VERSIONS = "service/versions.ts";
-const READINESS = "test/nodes/readiness.test.ts";
+const READINESS = "test/server/simulated/readiness.test.ts";
 const RESTARTS = "test/security/restarts.test.ts";
-const UPGRADES = "test/nodes/upgrades.test.ts";
+const UPGRADES = "test/server/simulated/upgrades.test.ts";
 
 const tested = (name: string, mistake: string, script: string, ...edits: readonly Edit[]): Mutant => ({
   ...{ name, mistake, edits, scripts: [script] },
@@ -27,7 +27,7 @@ export const upgradeMutants: readonly Mutant[] = [
   {
     name: "version-not-in-the-snapshot",
     mistake: "a snapshot does not record the cluster version",
-    edits: [["service/sessions.ts", "...clusterTag(this.#clusterVersion), ...head", "...head"]],
+    edits: [["service/server/sessions.ts", "...clusterTag(this.#clusterVersion), ...head", "...head"]],
     swarm: 40,
     quick: true,
   },
@@ -37,12 +37,12 @@ export const upgradeMutants: readonly Mutant[] = [
     "",
   ]),
   tested("client-sends-what-is-too-new", "a client sends a command that the leader's code does not know", UPGRADES, [
-    "service/command-lane.ts",
+    "service/client/command-batcher.ts",
     "request.calls.some(this.#isTooNew) &&",
     "false &&",
   ]),
   tested("unknown-write-is-skipped", "the store skips a kind of write that it does not know", UPGRADES, [
-    "kvraft/kv-store.ts",
+    "kvraft/store/kv-store.ts",
     'throw unknownKind("write", (op as readonly unknown[])[0]);',
     "return 0;",
   ]),
@@ -57,7 +57,7 @@ export const upgradeMutants: readonly Mutant[] = [
     "true",
   ]),
   tested("watch-checked-once", "a waiting watch is not checked again when it is answered", RESTARTS, [
-    "service/questions.ts",
+    "service/server/queries.ts",
     "this.#leader.authorize([question], caller) ?? ",
     "",
   ]),

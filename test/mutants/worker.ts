@@ -1,9 +1,9 @@
 import { writeFileSync } from "node:fs";
 
-import { inspectorHtml, recordPlan } from "../../inspector/index.js";
-import { drawPlan, runPlan } from "../../sim/swarm/index.js";
+import { inspectorHtml, recordPlan } from "../../tools/inspector/index.js";
+import { drawPlan, runPlan } from "../../tools/sweep/index.js";
 import { runRegisters } from "../paxos/registers-swarm/run.js";
-import { runLives } from "../storage/lives.js";
+import { runLives } from "../storage/boots.js";
 import type { Job, PowerJob, RegistersJob, SwarmJob, Told } from "./job.js";
 import { findFailingTest } from "./scripts.js";
 

@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
-import { OrderedMap, type SortedItems } from "../../kvraft/ordered-map.js";
+import { OrderedMap, type SortedItems } from "../../kvraft/store/ordered-map.js";
 import { holds } from "./property.js";
 
 interface Item {

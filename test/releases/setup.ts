@@ -31,7 +31,7 @@ async function build(release: Release): Promise<void> {
   await run("tar", ["-xf", "sources.tar"], { cwd });
   await run("npm", ["ci", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"], { cwd });
   await run("npm", ["run", "build"], { cwd });
-  // With compile.mjs beside it, the `kvraft` command would look for changed sources at every start.
-  for (const file of ["sources.tar", "compile.mjs"]) rmSync(join(cwd, file), { force: true });
+  // With its build script beside it, the `kvraft` command would look for changed sources at every start.
+  for (const file of ["sources.tar", "compile.mjs", "scripts/build.mjs"]) rmSync(join(cwd, file), { force: true });
   renameSync(cwd, directoryOf(release));
 }

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { Clerk } from "../../kvraft/index.js";
 import { percentile } from "../../bench/figures.js";
-import type { NodeCluster } from "../../sim/nodes/index.js";
+import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { withNodes } from "../harness/node-story.js";
 
 const DISK = { syncMs: [0.3, 0.6] as [number, number] };

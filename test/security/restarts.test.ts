@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { GroupWatcher } from "../../server/index.js";
 import { ENGINE_NAMES } from "../../server/settings.js";
-import type { NodeCluster } from "../../sim/nodes/index.js";
+import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { withNodes } from "../harness/node-story.js";
 
 const DENIED = { code: "NOT_PERMITTED" };

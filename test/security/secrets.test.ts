@@ -3,7 +3,7 @@ import { join } from "node:path";
 
 import { describe, expect, test } from "vitest";
 
-import { jsonLogger } from "../../cli/json-logger.js";
+import { jsonLogger } from "../../tools/cli/json-logger.js";
 import { connect } from "../../server/index.js";
 import { combine, readConfigFile } from "../../server/config-sources.js";
 import { resolveNode } from "../../server/config.js";

@@ -5,7 +5,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 
 import { startNode } from "../../server/index.js";
 import type { NodeAnswer } from "../../server/index.js";
-import type { LoadFigures } from "../../cli/load.js";
+import type { LoadFigures } from "../../tools/cli/load.js";
 import { CLUSTER_VERSION, RELEASE } from "../../server/release.js";
 import { kvraft } from "../harness/command-line.js";
 import { addresses, freePorts, scratch, TestNodes } from "../harness/nodes.js";

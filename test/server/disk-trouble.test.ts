@@ -6,7 +6,7 @@ import { nodeDisk } from "../../storage/index.js";
 import { scratch } from "../harness/nodes.js";
 import { stallFreeRuntime } from "../harness/stalls.js";
 
-// Whole nodes with full, hanging and failed disks run in virtual time: see test/nodes/trouble.test.ts.
+// Whole nodes with full, hanging and failed disks run in virtual time: see test/server/simulated/trouble.test.ts.
 
 /** The disk of this machine; its syncs wait for what `hang` gives them. */
 function hangingDisk(hang: () => Promise<void> | undefined): Disk {

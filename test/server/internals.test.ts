@@ -10,8 +10,8 @@ test("every file that docs/internals.md names exists", () => {
   expect(names.length).toBeGreaterThan(60);
   // Within a sentence a name may stand without its folder, which was named just before.
   const rooms = [
-    ...["runtime", "labrpc", "transport", "storage", "consensus", "raft", "paxos", "kvraft"],
-    ...["sim", "server", "cli", "test"],
+    ...["runtime", "labrpc", "transport", "storage", "consensus", "raft", "paxos", "service", "kvraft"],
+    ...["sim", "server", "tools", "test"],
   ];
   const files = rooms.flatMap((room) => readdirSync(`${ROOT}${room}`, { recursive: true, encoding: "utf8" }));
   const known = new Set(files.map((file) => basename(file)));

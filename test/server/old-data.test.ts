@@ -9,10 +9,10 @@ import { openStorage } from "../../storage/index.js";
 import { ROOT } from "../harness/documents.js";
 import { freePorts, scratch } from "../harness/nodes.js";
 
-// test/data/0.1 holds the data directories of three clusters that version 0.1.0 wrote: a store and a state machine on each
+// test/fixtures/0.1 holds the data directories of three clusters that version 0.1.0 wrote: a store and a state machine on each
 // engine, and groups with callbacks. All have a snapshot with a log behind it, several terms, and open sessions.
 
-const OLD = `${ROOT}test/data/0.1`;
+const OLD = `${ROOT}test/fixtures/0.1`;
 const IDS = [3, 5, 9];
 
 /** A copy of the old directory, and addresses for its nodes. */

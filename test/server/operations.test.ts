@@ -1,8 +1,8 @@
 import { Command } from "commander";
 import { describe, expect, test } from "vitest";
 
-import { addCommands } from "../../cli/index.js";
-import { EXIT_OF, processOutside } from "../../cli/outside.js";
+import { addCommands } from "../../tools/cli/index.js";
+import { EXIT_OF, processOutside } from "../../tools/cli/outside.js";
 import { NodeMetrics } from "../../server/metrics.js";
 import { isFlag, placesOf } from "../../runtime/index.js";
 import { startNode } from "../../server/index.js";

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
-import { describe as tableOf } from "../../cli/operate.js";
-import { plots } from "../../cli/watch.js";
+import { describe as tableOf } from "../../tools/cli/operate.js";
+import { plots } from "../../tools/cli/watch.js";
 import { LATENCY_STEPS_MS, loadBetween, transferCommand, viewOf, type Sample } from "../../server/load.js";
 import type { GroupStatus, NodeStatus } from "../../server/index.js";
 

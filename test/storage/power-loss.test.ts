@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { noMarks, runLives, type LivesOptions, type Marks } from "./lives.js";
+import { noMarks, runLives, type LivesOptions, type Marks } from "./boots.js";
 import {
   ackBeforeSync,
   appendAfterTornTail,
@@ -12,7 +12,7 @@ import {
   renameBeforeSync,
   tailOverwritten,
   writesAndSyncsAtOnce,
-} from "./mistakes.js";
+} from "./bugs.js";
 import { soakCount } from "../harness/soak.js";
 
 /** Runs seed after seed until `lives` lives are over; STORAGE_SEED replays one. A failure names its seed. */

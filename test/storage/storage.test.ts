@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { formatInspection, inspect, Persister, withWrite, type Row, type StorageHealth } from "../../storage/index.js";
-import { writesAndSyncsAtOnce } from "./mistakes.js";
+import { writesAndSyncsAtOnce } from "./bugs.js";
 import { change, inWorld, save, SEGMENT, snapshotAt, texts, type World, write } from "./world.js";
 
 describe("durable storage", () => {

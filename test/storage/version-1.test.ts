@@ -9,7 +9,7 @@ import { ROOT } from "../harness/documents.js";
 
 // Version 0.1 wrote this directory: a snapshot from another server, entries that others replaced, several segments, and at
 // the end a write that was interrupted.
-const OLD = join(ROOT, "test/data/0.1/segments");
+const OLD = join(ROOT, "test/fixtures/0.1/segments");
 
 async function putOldFiles(machine: SimDisk): Promise<void> {
   const disk = machine.mount();

@@ -13,7 +13,7 @@ import { groupServices } from "../../server/group-routes.js";
 import { Session } from "../../transport/session.js";
 import type { SessionHost } from "../../transport/session.js";
 import { resolveParty } from "../../transport/settings.js";
-import { Turns } from "../../transport/turns.js";
+import { Turns } from "../../transport/fair-queue.js";
 import { strangeBytes } from "../properties/strange-bytes.js";
 import { CLUSTER, runtime, serverOf, World } from "./world.js";
 import { soakCount } from "../harness/soak.js";

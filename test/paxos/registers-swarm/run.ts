@@ -4,7 +4,7 @@ import { forkRandom, type Random, type Runtime } from "../../../runtime/index.js
 import { openStorage } from "../../../storage/index.js";
 import { simulate, startCluster, type Cluster, type LinkConditions, type Machine } from "../../../sim/index.js";
 import type { NetMessage, Process, SimRuntime } from "../../../sim/index.js";
-import { chance, pick } from "../../../sim/swarm/chance.js";
+import { chance, pick } from "../../../tools/sweep/plan/random.js";
 import { Oracle } from "./oracle.js";
 
 /** What happened in some runs: a run in which nothing crashes proves nothing about crashes. */

@@ -1,0 +1,162 @@
+/**
+ * This version beside another cluster under the same loads, in turns of about a second: shared machines change their speed from
+ * minute to minute, and so both sides meet the same. See --help.
+ */
+import { spawn, type ChildProcess } from "node:child_process";
+import { mkdirSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+
+import { hasEtcd, PACKAGES } from "./etcd/cluster.js";
+import type { Expiry } from "./expiry.js";
+import { grouped, markdownTable, percentile } from "./figures.js";
+import { etcdSide, kvraftSide, ratioOf, takeTurn, warmUp, watchHost } from "./sides.js";
+import type { Side, SideFigures, SideLoad, Turn } from "./sides.js";
+
+const BUILD = fileURLToPath(new URL("..", import.meta.url));
+const WATCHERS = 1000;
+const WAITERS = 500;
+/** etcd revokes at most 1,000 leases a second, so its users let many keys share a lease. It runs both ways. */
+const EXPIRIES = [
+  { keys: 5000, keysPerLease: 1 },
+  { keys: 100_000, keysPerLease: 1000 },
+];
+
+const HELP = `npm run bench:etcd -- [options]
+
+  --rival etcd           needs Debian's ${PACKAGES};
+                         or the folder "build" of another version, made there with: node scripts/build.mjs build bench
+  --parts calls,waiters,expiry   plain calls; watch fan-out and the lock queue; mass expiry;
+                         beside another version the default is calls
+  --scale 1              multiplies the watchers, waiters and keys of the last two parts
+  --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
+  --mixes put,get        gets are linearizable; there are also lock and transaction
+  --seconds 1            of each turn, after a quarter of that to warm up
+  --rounds 5             each side has so many turns with each load
+  --warm-up 10           seconds of load for each side before all that, in which V8 compiles
+  --busy 0               other programs that run meanwhile, each of which keeps a core busy
+  --delay 0              milliseconds from node to node; only beside another version
+  --dir build/bench      where the data are, on a disk; removed afterwards
+`;
+
+const { values: options } = parseArgs({
+  options: {
+    rival: { type: "string", default: "etcd" },
+    parts: { type: "string" },
+    scale: { type: "string", default: "1" },
+    loads: { type: "string", default: "256,256x256,64,1" },
+    mixes: { type: "string", default: "put,get" },
+    seconds: { type: "string", default: "1" },
+    rounds: { type: "string", default: "5" },
+    "warm-up": { type: "string", default: "10" },
+    busy: { type: "string", default: "0" },
+    delay: { type: "string", default: "0" },
+    dir: { type: "string", default: "build/bench" },
+    help: { type: "boolean", default: false },
+  },
+});
+
+async function measure(sides: readonly [Side, Side], load: SideLoad): Promise<Turn[]> {
+  const seconds = Number(options.seconds);
+  // Nobody's first turn counts.
+  for (const side of sides) await side.measure(load, seconds / 2);
+  const turns: Turn[] = [];
+  for (let round = 0; round < Number(options.rounds); round++) turns.push(await takeTurn(sides, load, seconds, round));
+  return turns;
+}
+
+function cellsOf(turns: readonly Turn[]): string[] {
+  const median = (values: readonly number[]): number => percentile(values, 0.5);
+  const ratios = turns.map(ratioOf);
+  const pair = (field: keyof SideFigures, digits: number): string =>
+    [0, 1]
+      .map((side) => median(turns.map((turn) => turn[side]![field])))
+      .map((value) => (digits === 0 ? grouped(value) : value.toFixed(digits)))
+      .join(" / ");
+  const spread = `${percentile(ratios, 0.1).toFixed(2)} to ${percentile(ratios, 0.9).toFixed(2)}`;
+  return [`${median(ratios).toFixed(2)} (${spread})`, pair("perSecond", 0), pair("p99Ms", 1), pair("cpuMicros", 0)];
+}
+
+const COLUMNS = ["load", "what", "ratio, median and spread", "operations a second", "p99 in ms", "CPU µs for one"];
+const scaled = (count: number): number => Math.max(1, Math.round(count * Number(options.scale)));
+
+/** Each part yields the header of its table, and then each row as soon as it is measured. */
+const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIterable<string[]>>> = {
+  async *calls(sides) {
+    yield COLUMNS;
+    for (const text of options.loads.split(",")) {
+      const [clients, connections = 1] = text.split("x").map(Number) as [number, number?];
+      const sharing = connections === clients ? "a connection each" : `${connections} connections`;
+      const who = clients === 1 ? "1 client" : `${clients} clients, ${connections === 1 ? "one connection" : sharing}`;
+      for (const mix of options.mixes.split(",") as SideLoad["mix"][]) {
+        yield [who, mix, ...cellsOf(await measure(sides, { mix, clients, connections }))];
+      }
+    }
+  },
+  async *waiters(sides) {
+    yield COLUMNS;
+    for (const [mix, clients, who, what] of [
+      ["fan-out", scaled(WATCHERS), "watchers of one key", "event"],
+      ["lock-queue", scaled(WAITERS), "waiters at one lock", "handover"],
+    ] as const) {
+      yield [`${grouped(clients)} ${who}`, what, ...cellsOf(await measure(sides, { mix, clients, connections: 1 }))];
+    }
+  },
+  async *expiry([own, other]) {
+    yield [
+      "keys",
+      "keys to a lease in etcd",
+      "ratio",
+      "keys a second",
+      "elections",
+      "longest call of another client, ms",
+    ];
+    for (const { keys, keysPerLease } of EXPIRIES) {
+      const ours = await own.expire(scaled(keys), keysPerLease);
+      const theirs = await other.expire(scaled(keys), keysPerLease);
+      const pair = (field: keyof Expiry): string => `${grouped(ours[field])} / ${grouped(theirs[field])}`;
+      const ratio = (ours.perSecond / theirs.perSecond).toFixed(2);
+      yield [grouped(scaled(keys)), grouped(keysPerLease), ratio, pair("perSecond"), pair("elections"), pair("maxMs")];
+    }
+  },
+};
+
+/** Other programs, each in a session of its own: the system shares the processor among these. */
+function startPrograms(count: number): ChildProcess[] {
+  const apart = { detached: true, stdio: "ignore" } as const;
+  const programs = Array.from({ length: count }, () => spawn(process.execPath, ["-e", "for (;;);"], apart));
+  process.once("exit", () => programs.forEach((program) => program.kill("SIGKILL")));
+  return programs;
+}
+
+async function main(): Promise<void> {
+  const { rival, dir } = options;
+  const parts = (options.parts ?? (rival === "etcd" ? Object.keys(PARTS).join() : "calls")).split(",").map((name) => {
+    const part = PARTS[name];
+    if (part === undefined) throw new Error(`there is no part "${name}"; see --help`);
+    return part;
+  });
+  if (rival === "etcd" && !(await hasEtcd())) throw new Error(`install ${PACKAGES}, or name another --rival`);
+  const delayMs = Number(options.delay);
+  if (rival === "etcd" && delayMs > 0) throw new Error("--delay needs another version as --rival");
+  mkdirSync(dir, { recursive: true });
+  await using own = await kvraftSide("kvraft", BUILD, dir, delayMs);
+  await using other =
+    rival === "etcd" ? await etcdSide(dir) : await kvraftSide("the other version", rival, dir, delayMs);
+  for (const side of [own, other]) await warmUp(side, Number(options["warm-up"]));
+  const programs = startPrograms(Number(options.busy));
+  const describeHost = watchHost();
+  for (const part of parts) {
+    const rows: string[][] = [];
+    for await (const row of part([own, other])) if (rows.push(row) > 1) console.error(row.join("  "));
+    console.log(`${markdownTable(rows)}\n`);
+  }
+  console.log(`${own.name} / ${other.name}: medians of ${options.rounds} turns; three nodes and the load on loopback`);
+  if (programs.length > 0) console.log(`beside ${programs.length} other programs that keep a core busy each`);
+  for (const program of programs) program.kill("SIGKILL");
+  console.log(describeHost());
+}
+
+for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
+if (options.help) console.log(HELP);
+else await main();

@@ -1,0 +1,92 @@
+/**
+ * Real clusters under weight: large states, slow and distant links, memory, heavy clients. Three `kvraft serve` processes with synced
+ * disks on loopback, and this process as their load. Prints each figure beside its goal. See --help.
+ */
+import { mkdirSync } from "node:fs";
+import { availableParallelism, loadavg } from "node:os";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+
+import { SeededRandom } from "../runtime/index.js";
+import type { NodeConfig } from "../server/index.js";
+import { measureCatchUp } from "./catch-up.js";
+import { measureFairness } from "./fairness.js";
+import { findingsTable, type Finding } from "./goals.js";
+import { measureMemory } from "./memory.js";
+import { Nodes, serving } from "./nodes.js";
+import { LARGE_VALUES, measureSlowLink, SMALL_VALUES } from "./slow-link.js";
+import { measureSnapshots } from "./snapshots.js";
+
+const PROGRAM = fileURLToPath(new URL("../tools/cli/main.js", import.meta.url));
+const PROBE = new URL("./probe.js", import.meta.url).href;
+const NODES = 3;
+const CATCH_UP_LIMIT_SECONDS = 90;
+
+const HELP = `npm run bench:weight -- [options]
+
+  --parts snapshots,catch-up,slow-link,memory,fairness   which parts
+  --seconds 20                                           measured for each load
+  --dir build/bench                                      where the data are, on a disk; removed afterwards
+`;
+
+const { values: options } = parseArgs({
+  options: {
+    parts: { type: "string", default: "snapshots,catch-up,slow-link,memory,fairness" },
+    seconds: { type: "string", default: "20" },
+    dir: { type: "string", default: "build/bench" },
+    help: { type: "boolean", default: false },
+  },
+});
+
+const seconds = Number(options.seconds);
+const random = new SeededRandom(1);
+
+const prepare = (settings?: Partial<NodeConfig>): Promise<Nodes> =>
+  Nodes.prepare(PROGRAM, options.dir, NODES, serving(settings), ["--expose-gc", "--import", PROBE]);
+
+/** Each on clusters of its own. */
+const PARTS: Readonly<Record<string, () => Promise<Finding[]>>> = {
+  async snapshots() {
+    await using nodes = await prepare();
+    return await measureSnapshots(nodes, seconds);
+  },
+  async "catch-up"() {
+    await using nodes = await prepare({ httpPort: 0 });
+    return await measureCatchUp(nodes, random, CATCH_UP_LIMIT_SECONDS);
+  },
+  async "slow-link"() {
+    const findings: Finding[] = [];
+    for (const scene of [SMALL_VALUES, LARGE_VALUES]) {
+      await using nodes = await prepare();
+      findings.push(...(await measureSlowLink(nodes, random, scene, seconds)));
+    }
+    return findings;
+  },
+  memory: () => measureMemory(prepare, seconds),
+  async fairness() {
+    await using nodes = await prepare();
+    return await measureFairness(PROGRAM, nodes, seconds);
+  },
+};
+
+async function main(): Promise<void> {
+  mkdirSync(options.dir, { recursive: true });
+  for (const name of options.parts.split(",")) {
+    const part = PARTS[name];
+    if (part === undefined) throw new Error(`there is no part "${name}"; see --help`);
+    const started = performance.now();
+    const findings = await part();
+    const took = ((performance.now() - started) / 1000).toFixed(0);
+    const busy = (loadavg()[0] as number).toFixed(1);
+    console.log(`${name}, ${took} s, ${availableParallelism()} cores with a load of ${busy}, node ${process.version}`);
+    console.log(`${findingsTable(findings)}\n`);
+  }
+}
+
+for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
+if (options.help) console.log(HELP);
+else {
+  await main();
+  // After resets of sockets, as the proxies make them, Node 20 can stay busy for ever when it ends by itself.
+  process.exit();
+}

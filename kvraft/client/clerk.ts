@@ -1,0 +1,380 @@
+import { forkRandom, InvalidArgumentError, isCount, KvraftError, randomBytes } from "../../runtime/index.js";
+import { mustBe, within } from "../../runtime/index.js";
+import type { CallOptions, Random, Runtime } from "../../runtime/index.js";
+import type { ClientEnd } from "../../labrpc/index.js";
+import { Client, type ClientOptions, type Lanes, type ServiceCallOptions, type Span } from "../../service/index.js";
+import { checkBytes, checkCount, checkKey, checkOptions, checkValue, sizeOf } from "./arguments.js";
+import { ClientStream } from "./client-stream.js";
+import {
+  isWriteOp,
+  JOBS,
+  LOCKS,
+  OpKind,
+  QuestionKind,
+  VERSION_GATE,
+  type Answer,
+  type Compacted,
+  type EntryResult,
+  type ListResult,
+} from "../commands.js";
+import type { Question, ReadResult, Refusal, TransactionResult, Value, WriteOp, WriteResult } from "../commands.js";
+import { Contender, Contention, isContentionKey } from "./contention.js";
+import type { Clerk, KvCallOptions, ListOptions, PutOptions } from "./contract.js";
+import { entryOf, type Changes, type Entry } from "../entry.js";
+import { CompactedError, errorOfRefusal, NotTextError } from "../errors.js";
+import { Repeater, type EveryOptions, type Repeated, type Run } from "./every.js";
+import { checkTtl, openLease, type KeptLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
+import { Line, type LineStore, type Lock, type LockOptions } from "./lock.js";
+import { observe, type Holder } from "./observe.js";
+import { KV_SERVICE } from "../server/server.js";
+import { conditionOf, operationOf, ownOf, putOf, resultOf, spanOf, transact } from "./transaction.js";
+import type { Comparison, Outcome, Step, Steps, Transaction } from "./transaction.js";
+import { TransactionOrder } from "./transaction-order.js";
+import { Watches, type WatchOptions } from "./watch.js";
+
+/** Numbers have 53 bits. */
+const LEASE_BYTES = 7;
+
+export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;
+
+export class KVClerk implements Clerk {
+  readonly #client: Client<WriteOp, WriteResult, Question, Answer>;
+  readonly #runtime: Runtime;
+  /** Leases that this client keeps up. Each of its places in the line of a lock has one. */
+  readonly #leases = new Set<KeptLease>();
+  readonly #watches: Watches;
+  #madeStore: (LineStore & LeaseStore) | undefined;
+  #contention: Contention | undefined;
+
+  /** `lanes` and `stream`: shared with other clients. Default: its own. */
+  constructor(options: ClientOptions, lanes?: Lanes, stream?: ClientStream) {
+    this.#client = new Client({ ...options, sizeOf, gate: VERSION_GATE }, lanes);
+    this.#runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
+    this.#watches = new Watches(this.#client, stream ?? new ClientStream(this.#client as never, this.#runtime));
+  }
+
+  async get(key: string, options?: KvCallOptions): Promise<string> {
+    const item = await this.#read("get", key, options);
+    return item === null ? "" : textOf("get", key, item[0]);
+  }
+
+  async put(key: string, value: Value, options?: PutOptions): Promise<void> {
+    const { ttlMs, lease } = options ?? {};
+    if (ttlMs === undefined) return void (await this.#write("put", putOf(key, value, lease), options));
+    checkTtl(ttlMs);
+    if (lease !== undefined) throw new InvalidArgumentError("put takes ttlMs or a lease, which has its own, not both");
+    await this.#write("put", [OpKind.putFor, key, ownOf(value), this.#newLease(), ttlMs], options);
+  }
+
+  async append(key: string, value: string, options?: KvCallOptions): Promise<void> {
+    await this.#write("append", [OpKind.append, key, value], options);
+  }
+
+  async read(key: string, options?: KvCallOptions): Promise<{ value: string; version: number } | null> {
+    const item = await this.#read("read", key, options);
+    return item && { value: textOf("read", key, item[0]), version: item[1] };
+  }
+
+  async putIf(
+    key: string,
+    value: Value,
+    version: number,
+    options?: KvCallOptions,
+  ): Promise<{ ok: boolean; version: number }> {
+    if (!isCount(version)) {
+      const message = `the version of putIf must be a whole number, 0 for a key that is absent, not ${String(version)}`;
+      throw new InvalidArgumentError(message);
+    }
+    const [, result] = await this.#write("putIf", [OpKind.putIf, key, ownOf(value), version], options);
+    return { ok: result > 0, version: Math.abs(result) };
+  }
+
+  async delete(key: string, options?: KvCallOptions): Promise<boolean> {
+    const [, result] = await this.#write("delete", [OpKind.delete, key], options);
+    return result > 0;
+  }
+
+  entry(key: string, options?: KvCallOptions): Promise<Entry | null> {
+    return this.#entry("entry", key, options);
+  }
+
+  async #entry(name: string, key: string, options?: KvCallOptions): Promise<Entry | null> {
+    checkKey(key);
+    const answer = await this.#client.ask([QuestionKind.entry, key, 0], callOf(name, options, key));
+    const [revision, row] = answer as EntryResult;
+    options?.onRevision?.(revision);
+    return entryOf(row);
+  }
+
+  async list(
+    prefix: string,
+    options: ListOptions = {},
+  ): Promise<{ entries: Entry[]; revision: number; more: boolean }> {
+    checkOptions("list", options);
+    const { limit = 0, after, before = "", keysOnly = false, at = 0, ...limits } = options;
+    for (const text of [prefix, after ?? "", before]) checkKey(text);
+    for (const [name, count] of Object.entries({ limit, at })) checkCount(name, count);
+    if (typeof keysOnly !== "boolean") throw new InvalidArgumentError("keysOnly must be true or false");
+    // No text is between a key and the same one with a zero behind it.
+    const from = after === undefined ? "" : `${after}\0`;
+    const question: Question = [QuestionKind.list, prefix, from, before, limit, keysOnly, at];
+    const answer = (await this.#client.ask(question, callOf("list", limits))) as ListResult | Compacted;
+    if (answer.length === 1) throw new CompactedError("list", at, answer[0]);
+    const [revision, rows, more] = answer;
+    if (revision < at)
+      throw new InvalidArgumentError(`list cannot read at ${at}: the store is at revision ${revision}`);
+    // The question takes 0 for the newest revision.
+    if (options.at === 0) return { entries: [], revision: 0, more: false };
+    return { entries: rows.map((row) => entryOf(row)), revision, more };
+  }
+
+  async deleteRange(prefix: string, options: KvCallOptions & { from?: string; before?: string } = {}): Promise<number> {
+    checkOptions("deleteRange", options);
+    const { from = "", before = "", ...limits } = options;
+    for (const text of [from, before]) checkKey(text);
+    const [, count] = await this.#write("deleteRange", [OpKind.deleteRange, prefix, from, before], limits);
+    return count;
+  }
+
+  transaction<T>(body: (tx: Transaction) => T | Promise<T>, options: KvCallOptions = {}): Promise<T> {
+    if (typeof body !== "function") return Promise.reject(mustBe("the body of a transaction", "a function", body));
+    const { clock } = this.#runtime;
+    const contention = (this.#contention ??= new Contention({
+      runtime: this.#runtime,
+      lock: (lockName, given) => this.lock(lockName, given),
+      count: async (prefix, limit, limits) =>
+        (await this.list(prefix, { ...limits, limit, keysOnly: true })).entries.length,
+    }));
+    const name = "transaction";
+    const attempts = async (limits: CallOptions): Promise<T> => {
+      const order = new TransactionOrder(clock, (onBlocking) => this.#client.claim(onBlocking));
+      const contender = new Contender(contention, order);
+      const partOf = (key?: string, span?: Span): ServiceCallOptions =>
+        ({ name, key, span, claim: order.claim, isPart: true, signal: limits.signal }) as ServiceCallOptions;
+      const steps: Steps = {
+        read: (key, at) => this.#client.ask([QuestionKind.entry, key, at], partOf(key)) as ReturnType<Steps["read"]>,
+        checkKey,
+        checkValue,
+        textOf,
+        commit: async (conditions, ops) => {
+          const op: WriteOp = [OpKind.transaction, conditions, ops, []];
+          checkBytes(op);
+          if (!contender.mayCommit(conditions, ops)) return false;
+          // Only the written keys count, so that transactions which read a common key do not wait for each other.
+          const sent = this.#client.submit(op, partOf(undefined, spanOf([], ops)));
+          contender.onCommitSent();
+          const result = (await sent) as TransactionResult | Refusal;
+          if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf(ops), result);
+          if (result[0]) options.onRevision?.(result[1]);
+          return result[0];
+        },
+        hasRead: (revision) => options.onRevision?.(revision),
+        pause: () => contender.beforeRetry(limits),
+        order,
+        signal: limits.signal,
+      };
+      try {
+        return await transact(body, steps);
+      } finally {
+        contender.end();
+        order.end();
+      }
+    };
+    return this.#client.whole(() => within(clock, name, options, attempts));
+  }
+
+  async compare(
+    comparisons: readonly Comparison[],
+    then: readonly Step[],
+    otherwise: readonly Step[] = [],
+    options: CallOptions = {},
+  ): Promise<Outcome> {
+    const name = "compare";
+    const areLists = [comparisons, then, otherwise].every((list) => Array.isArray(list) && list.every(Array.isArray));
+    const op: WriteOp | null = areLists
+      ? [OpKind.transaction, comparisons.map(conditionOf), then.map(operationOf), otherwise.map(operationOf)]
+      : null;
+    if (op === null || !isWriteOp(op)) {
+      throw new InvalidArgumentError(
+        'compare takes lists like [["key", "version", "=", 1]] and [["put", "key", "value"], ["delete", "key"]], of up to ' +
+          "1024 elements",
+      );
+    }
+    checkBytes(op);
+    const [, conditions, thenOps, otherwiseOps] = op as WriteOp & { 0: typeof OpKind.transaction };
+    const span = spanOf(conditions, [...thenOps, ...otherwiseOps]);
+    const result = (await this.#client.submit(op, callOf(name, options, undefined, span))) as
+      | TransactionResult
+      | Refusal;
+    if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf([...then, ...otherwise]), result);
+    const [ok, revision, results] = result;
+    return { ok, revision, results: results.map(resultOf) };
+  }
+
+  lease(options: LeaseOptions = {}): Promise<Lease> {
+    return openLease(this.#store, options);
+  }
+
+  lock(name: string, options: LockOptions = {}): Promise<Lock> {
+    return this.elect(name, "", options);
+  }
+
+  async tryLock(name: string, { value = "", ...options }: LockOptions & { value?: string } = {}): Promise<Lock | null> {
+    return this.#line(LOCKS, name).enter(value, options, false);
+  }
+
+  async semaphore(name: string, places: number, options: LockOptions = {}): Promise<Lock> {
+    if (!isCount(places) || places === 0) {
+      throw new InvalidArgumentError(`a semaphore needs a whole number of places from 1 on, not ${String(places)}`);
+    }
+    return (await this.#line(LOCKS, name, places).enter("", options, true)) as Lock;
+  }
+
+  async elect(name: string, value = "", options: LockOptions = {}): Promise<Lock> {
+    return (await this.#line(LOCKS, name).enter(value, options, true)) as Lock;
+  }
+
+  observe(name: string, options: { readonly signal?: AbortSignal } = {}): AsyncIterable<Holder | null> {
+    checkKey(name, "name");
+    return observe(this.#store, `${LOCKS}${name}/`, options);
+  }
+
+  every(name: string, periodMs: number, job: (run: Run) => unknown, options: EveryOptions = {}): Repeated {
+    const line = this.#line(JOBS, name);
+    const runtime = this.#runtime;
+    const store = { runtime, clerk: this, line, name, prefix: `${JOBS}${name}/`, id: drawName(runtime.random) };
+    return new Repeater(store, periodMs, job, options);
+  }
+
+  #line(folder: string, name: string, places?: number): Line {
+    checkKey(name, "name");
+    return new Line(this.#store, `${folder}${name}/`, places);
+  }
+
+  get #store(): LineStore & LeaseStore {
+    return (this.#madeStore ??= {
+      clock: this.#runtime.clock,
+      leases: this.#leases,
+      newLease: () => this.#newLease(),
+      grant: async (lease, ttlMs, limits) => {
+        const result = await this.#client.submit([OpKind.grant, lease, ttlMs], callOf("lease", limits));
+        if (typeof result !== "number") throw errorOfRefusal("lease", undefined, result as Refusal);
+      },
+      revoke: (lease, limits) => this.#client.submit([OpKind.revoke, lease], callOf("lease", limits)),
+      join: async (line, key, value, lease, ttlMs, limits) => {
+        const [created, ahead] = await this.#write("lock", [OpKind.putFor, key, value, lease, ttlMs, line], limits);
+        return { created, ahead };
+      },
+      keep: (lease, limits) =>
+        this.#client.ask([QuestionKind.keepLease, lease], {
+          ...callOf("lease", limits),
+          isUrgent: true,
+        }) as Promise<number>,
+      delete: (key, limits) => this.delete(key, limits),
+      entries: (prefix, limits) => this.#all(prefix, limits),
+      watch: (watched, given) => this.watch(watched, given),
+      awaitTurn: (...args) => this.#watches.awaitTurn(...args),
+      list: (prefix, given) => this.list(prefix, given),
+      unique: () => drawName(this.#runtime.random),
+    });
+  }
+
+  /** All pages of a list, at one revision. */
+  async #all(prefix: string, options: ListOptions): Promise<{ entries: Entry[]; revision: number }> {
+    for (;;) {
+      try {
+        const { entries, revision, ...first } = await this.list(prefix, options);
+        for (let { more } = first; more;) {
+          const page = await this.list(prefix, { ...options, at: revision, after: (entries.at(-1) as Entry).key });
+          entries.push(...page.entries);
+          ({ more } = page);
+        }
+        return { entries, revision };
+      } catch (error) {
+        // The store has forgotten the revision of the first page: read all again.
+        if (!(error instanceof KvraftError && error.code === "COMPACTED")) throw error;
+      }
+    }
+  }
+
+  /** Draws a number that nobody can guess, because any client that knows it can end the lease and its keys. */
+  #newLease(): number {
+    const bytes = randomBytes(this.#runtime, LEASE_BYTES);
+    let number = (bytes[0] as number) % 16;
+    for (let i = 1; i < LEASE_BYTES; i++) number = number * 256 + (bytes[i] as number);
+    return number + 1;
+  }
+
+  watch(prefix: string, options: WatchOptions = {}): AsyncIterable<Changes> {
+    checkKey(prefix);
+    checkCount("from", options.from ?? 0);
+    return this.#watches.watch(prefix, options);
+  }
+
+  close(options?: CallOptions): Promise<void> {
+    this.#leave();
+    return this.#client.close(options);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    this.#leave();
+    return this.#client[Symbol.asyncDispose]();
+  }
+
+  #leave(): void {
+    for (const lease of this.#leases) lease.close();
+    this.#watches.close();
+  }
+
+  #read(name: string, key: string, options?: KvCallOptions): Promise<ReadResult> {
+    checkKey(key);
+    if (options?.onRevision === undefined)
+      return this.#client.ask(key, callOf(name, options, key)) as Promise<ReadResult>;
+    return this.#entry(name, key, options).then((entry) => entry && [entry.value, entry.version]);
+  }
+
+  async #write(
+    name: string,
+    op: WriteOp & readonly [number, string, ...unknown[]],
+    options: KvCallOptions | undefined,
+  ): Promise<readonly [revision: number, effect: number]> {
+    const [kind, key, value] = op;
+    checkKey(key);
+    if (kind === OpKind.append) checkKey(value, "value");
+    else if (op.length > 2) checkValue(value);
+    const span = kind === OpKind.deleteRange ? { keys: [], prefixes: [key] } : undefined;
+    const result = await this.#client.submit(op, callOf(name, options, key, span));
+    if (typeof result !== "number" && result.length === 3) throw errorOfRefusal(name, key, result as Refusal);
+    const [revision, effect] = typeof result === "number" ? [Math.abs(result), result] : (result as [number, number]);
+    options?.onRevision?.(revision);
+    return [revision, effect];
+  }
+}
+
+/** Copies the limits field by field: V8 takes microseconds for a spread that further fields follow. */
+function callOf(name: string, limits: CallOptions | undefined, key?: string, span?: Span): ServiceCallOptions {
+  // A transaction waits for these keys, so they must not wait behind a later deleteRange, which waits for the transaction.
+  const ordered = key !== undefined && isContentionKey(key) ? undefined : key;
+  return { name, key: ordered, span, signal: limits?.signal, timeoutMs: limits?.timeoutMs } as ServiceCallOptions;
+}
+
+/** Draws ten letters and digits. Two small numbers turn into text faster than a large one. */
+function drawName(random: Random): string {
+  const half = (): string => random.int(36 ** 4, 36 ** 5 - 1).toString(36);
+  return half() + half();
+}
+
+/** The store does not say which step of a transaction it refused. */
+function onlyKeyOf(steps: readonly (readonly [what: unknown, key: string, ...rest: unknown[]])[]): string | undefined {
+  return steps.length === 1 ? steps[0]?.[1] : undefined;
+}
+
+function textOf(name: string, key: string, value: Value): string {
+  if (typeof value === "string") return value;
+  throw new NotTextError(name, key);
+}
+
+/** A client of the servers behind `servers`, which may stand in any order. It sends nothing before its first call. */
+export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions): Clerk {
+  return new KVClerk({ ...options, name: KV_SERVICE, servers });
+}

@@ -1,0 +1,243 @@
+// The client's side of a watch stream; see stream-protocol.ts. All clerks that share sessions share one stream.
+//
+// It exists on the leader only while there are subscriptions. When the leader changes or has dropped it, every subscription is sent
+// again from its current position, a limited number at a time, so that other calls are not held up.
+
+import { Queue, type Clock, type Runtime } from "../../runtime/index.js";
+import { ClosedError, drawToken, endEarly, NotPermittedError, type Call, type Client } from "../../service/index.js";
+import type { ServiceCallOptions } from "../../service/index.js";
+import { TooManyWatchesError } from "../errors.js";
+import { EventKind, MAX_UNSUBSCRIBE_IDS, StreamKind } from "../stream-protocol.js";
+import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeResult } from "../stream-protocol.js";
+
+/** A watch or a lock waiter. */
+export interface StreamListener {
+  /** How errors call it. */
+  readonly name: string;
+  /** A leader has accepted it before. */
+  wasAccepted: boolean;
+  query(token: string, id: number, isResumed: boolean): SubscribeQuery;
+  onEvent(event: StreamEvent): void;
+  /** It has been removed from the stream. */
+  onError(error: Error): void;
+  /** The stream was lost. `ClientStream.next` is still the old one's. */
+  onReset?(): void;
+  /** Called every few seconds if `wantsProgress` is set. */
+  onProgress?(): void;
+  readonly wantsProgress?: boolean;
+}
+
+/** One stream on one leader. */
+interface Session {
+  readonly token: string;
+  /** 0 until a subscription has been answered. */
+  epoch: number;
+  readonly calls: Set<Call>;
+  /** Ids of subscriptions that wait to be sent, that the leader has confirmed, and that it should drop. */
+  readonly unsent: Queue<number>;
+  readonly confirmed: Set<number>;
+  readonly cancelled: Set<number>;
+  subscribing: number;
+  isCancelling: boolean;
+}
+
+const MAX_SUBSCRIBING = 1000;
+const PROGRESS_INTERVAL_MS = 2000;
+/** Closing a client waits at most this long for the leader to drop its stream. Otherwise the stream times out there. */
+const CLOSE_TIMEOUT_MS = 250;
+/** A client that found cluster version 1 asks again after this time. */
+const PROBE_INTERVAL_MS = 5000;
+
+export class ClientStream {
+  /** Whether the cluster version allows streams. It never goes back. */
+  isSupported = false;
+  /** Each synced watch has received all its changes before this revision. */
+  next = 0;
+  /** The bytes of changes that watches have received and their readers have not taken. */
+  unreadBytes = 0;
+  readonly #client: Client<never, unknown, StreamQuery>;
+  readonly #runtime: Runtime;
+  readonly #clock: Clock;
+  readonly #listeners = new Map<number, StreamListener>();
+  readonly #withProgress = new Set<StreamListener>();
+  #session: Session | undefined;
+  #lastId = 0;
+  #probedAt = -Infinity;
+  #progressAt = 0;
+
+  constructor(client: Client<never, unknown, StreamQuery>, runtime: Runtime) {
+    this.#client = client;
+    this.#runtime = runtime;
+    this.#clock = runtime.clock;
+  }
+
+  get needsProbe(): boolean {
+    return !this.isSupported && this.#clock.now() - this.#probedAt >= PROBE_INTERVAL_MS;
+  }
+
+  /** Returns whether a running long poll should probe. It is true for one caller per interval. */
+  claimProbe(): boolean {
+    if (!this.needsProbe) return false;
+    this.#probedAt = this.#clock.now();
+    return true;
+  }
+
+  onProbe(isSupported: boolean): void {
+    this.isSupported ||= isSupported;
+    this.#probedAt = this.#clock.now();
+  }
+
+  /** Returns the id for `unsubscribe`. */
+  subscribe(listener: StreamListener): number {
+    const id = ++this.#lastId;
+    this.#listeners.set(id, listener);
+    if (listener.wantsProgress === true) this.#withProgress.add(listener);
+    const session = (this.#session ??= this.#newSession());
+    session.unsent.push(id);
+    this.#sendSubscriptions(session);
+    return id;
+  }
+
+  /** `isOver`: the leader has dropped the subscription by itself. */
+  unsubscribe(id: number, isOver = false): void {
+    const [listener, session] = [this.#listeners.get(id), this.#session];
+    if (listener === undefined || session === undefined) return;
+    this.#listeners.delete(id);
+    this.#withProgress.delete(listener);
+    if (this.#listeners.size === 0) this.#endSession(session);
+    // An unconfirmed subscription is cancelled when its answer comes, or the cancellation could overtake it.
+    else if (session.confirmed.delete(id) && !isOver) this.#cancel(session, id);
+  }
+
+  #newSession(): Session {
+    const sets = { calls: new Set<Call>(), confirmed: new Set<number>(), cancelled: new Set<number>() };
+    const idle = { subscribing: 0, isCancelling: false };
+    return { token: drawToken(this.#runtime), epoch: 0, unsent: new Queue(), ...sets, ...idle };
+  }
+
+  #endSession(session: Session): void {
+    this.#session = undefined;
+    this.next = 0;
+    const ended = new ClosedError();
+    for (const call of session.calls) if (!call.isOver) endEarly(call, () => ended);
+    this.#client.ask([StreamKind.unsubscribe, session.token, []], { timeoutMs: CLOSE_TIMEOUT_MS }).catch(() => {});
+  }
+
+  #reset(lost: Session): void {
+    for (const listener of this.#listeners.values()) listener.onReset?.();
+    this.#endSession(lost);
+    const session = (this.#session = this.#newSession());
+    for (const id of this.#listeners.keys()) session.unsent.push(id);
+    this.#sendSubscriptions(session);
+  }
+
+  /** Sends a query of a session. Neither callback is called after the session has ended. */
+  #ask(
+    session: Session,
+    query: StreamQuery,
+    options: ServiceCallOptions,
+    onAnswer: (answer: never) => void,
+    onError: (error: Error) => void,
+  ): void {
+    let sent: Call | undefined;
+    const onBegin = (call: Call): void => void session.calls.add((sent = call));
+    const isCurrent = (): boolean => {
+      session.calls.delete(sent as Call);
+      return session === this.#session;
+    };
+    this.#client.ask(query, { ...options, onBegin }).then(
+      (answer) => isCurrent() && onAnswer(answer as never),
+      (error: Error) => isCurrent() && onError(error),
+    );
+  }
+
+  #sendSubscriptions(session: Session): void {
+    while (session === this.#session && session.subscribing < MAX_SUBSCRIBING && session.unsent.length > 0) {
+      const id = session.unsent.shift() as number;
+      const listener = this.#listeners.get(id);
+      if (listener === undefined) continue;
+      session.subscribing++;
+      const then =
+        <T>(handle: (outcome: T) => void) =>
+        (outcome: T): void => {
+          session.subscribing--;
+          handle(outcome);
+          this.#sendSubscriptions(session);
+        };
+      this.#ask(
+        session,
+        listener.query(session.token, id, listener.wasAccepted),
+        { name: listener.name },
+        then((result: SubscribeResult) => this.#onSubscribed(session, id, listener, result)),
+        then((error: Error) => this.#fail(id, error)),
+      );
+    }
+  }
+
+  #onSubscribed(session: Session, id: number, listener: StreamListener, [epoch, limit = 0]: SubscribeResult): void {
+    if (epoch === 0) return this.#fail(id, new TooManyWatchesError(listener.name, limit));
+    listener.wasAccepted = true;
+    if (session.epoch === 0) {
+      session.epoch = epoch;
+      this.#poll(session, 0);
+    }
+    if (epoch !== session.epoch) this.#reset(session);
+    else if (this.#listeners.has(id)) session.confirmed.add(id);
+    else this.#cancel(session, id);
+  }
+
+  #fail(id: number, error: Error): void {
+    const listener = this.#listeners.get(id);
+    this.unsubscribe(id);
+    listener?.onError(error);
+  }
+
+  #failAll(error: Error): void {
+    for (const id of Array.from(this.#listeners.keys())) this.#fail(id, error);
+  }
+
+  /** Cancellations are batched, with one query in flight. */
+  #cancel(session: Session, id?: number): void {
+    if (id !== undefined) session.cancelled.add(id);
+    if (session.isCancelling || session.cancelled.size === 0) return;
+    session.isCancelling = true;
+    const ids: number[] = [];
+    for (const cancelled of session.cancelled) {
+      session.cancelled.delete(cancelled);
+      if (ids.push(cancelled) === MAX_UNSUBSCRIBE_IDS) break;
+    }
+    const onDone = (): void => {
+      session.isCancelling = false;
+      this.#cancel(session);
+    };
+    this.#ask(session, [StreamKind.unsubscribe, session.token, ids], {}, onDone, onDone);
+  }
+
+  #poll(session: Session, received: number): void {
+    const onAnswer = (result: PollResult): void => {
+      if (result === null) return this.#reset(session);
+      const [next, events] = result;
+      for (const event of events) if (session === this.#session) this.#deliver(session, event);
+      if (session !== this.#session) return;
+      this.next = Math.max(this.next, next);
+      this.#reportProgress();
+      this.#poll(session, received + events.length);
+    };
+    const query: StreamQuery = [StreamKind.poll, session.token, session.epoch, received];
+    this.#ask(session, query, { name: "watch", waits: true }, onAnswer, (error) => this.#failAll(error));
+  }
+
+  #deliver(session: Session, event: StreamEvent): void {
+    const listener = this.#listeners.get(event[0]);
+    // A delayed duplicate of a subscription may have revived it after its cancellation.
+    if (listener === undefined) this.#cancel(session, event[0]);
+    else if (event[1] === EventKind.denied) this.#fail(event[0], new NotPermittedError(event[2]));
+    else listener.onEvent(event);
+  }
+
+  #reportProgress(): void {
+    if (this.#withProgress.size === 0 || this.#clock.now() < this.#progressAt) return;
+    this.#progressAt = this.#clock.now() + PROGRESS_INTERVAL_MS;
+    for (const listener of this.#withProgress) listener.onProgress?.();
+  }
+}

@@ -1,0 +1,265 @@
+// Fairness for transactions that contend for a key.
+//
+// Optimistic retries favour the client that is nearest to the leader, however they are timed. So a transaction that keeps losing
+// joins a FIFO wait queue, which is an ordinary lock, and transactions that find the queue in use join it too. The lock is advisory:
+// the comparisons of the commit alone decide the outcome. If the lock is lost or refused, the transaction just retries.
+
+import { KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../runtime/index.js";
+import { LOCKS, type Condition, type SimpleOp } from "../commands.js";
+import type { Lock, LockOptions } from "./lock.js";
+import type { TransactionOrder } from "./transaction-order.js";
+
+/** The lock's name begins with the key, so that permissions by prefix work for it. */
+const LOCK_SUFFIX = "/.transactions";
+const MAX_OPTIMISTIC_ATTEMPTS = 3;
+/** A transaction joins one attempt earlier if a key has advanced by this many revisions between two attempts. */
+const FAR_BEHIND = 8;
+/** A clerk that never loses looks for a queue with every fourth commit to a key. */
+const CHECK_INTERVAL = 4;
+/** A transaction that loses this often at the head of the queue loses to plain writes. It slows down to spare the servers. */
+const HOPELESS_LOSSES = 8;
+const HOPELESS_PAUSE_MS = 50;
+const MAX_RECENT_KEYS = 256;
+/** A transaction looks for queues at this many of its keys, and joins at most this many. */
+const MAX_QUEUES = 16;
+/** A contender that dies holds up the queue for this long. */
+const TTL_MS = 3000;
+/** A transaction leaves the queue after this time. The limit doubles if it was too short for one attempt. */
+const INITIAL_HOLD_MS = 1000;
+
+export interface ContentionStore {
+  readonly runtime: Runtime;
+  lock(name: string, options: LockOptions): Promise<Lock>;
+  /** Returns the number of keys with this prefix, up to `limit`. */
+  count(prefix: string, limit: number, options: CallOptions): Promise<number>;
+}
+
+/** What a clerk knows about a key that its transactions have written lately. */
+interface RecentKey {
+  commits: number;
+  hasQueue: boolean;
+  isChecking: boolean;
+  isDenied: boolean;
+}
+
+/** A lock that one transaction has left for the next one of its clerk. */
+interface Handover {
+  readonly lock: Lock;
+  readonly acquiredAt: number;
+  readonly timer: TimerHandle;
+}
+
+export function isContentionKey(key: string): boolean {
+  // Every call passes here, and comparing one character is several times faster than `startsWith`.
+  return key[0] === LOCKS[0] && key.startsWith(LOCKS) && key.includes(`${LOCK_SUFFIX}/`);
+}
+
+/** The state that the transactions of one clerk share. */
+export class Contention {
+  readonly store: ContentionStore;
+  readonly #recent = new Map<string, RecentKey>();
+  readonly #handovers = new Map<string, Handover>();
+
+  constructor(store: ContentionStore) {
+    this.store = store;
+  }
+
+  hasQueue(key: string): boolean {
+    return this.#recent.get(key)?.hasQueue === true || this.#handovers.has(key);
+  }
+
+  /** Counts a commit, and at times looks for a queue in the background. `ownLocks` is 1 if the caller is in that queue. */
+  onCommit(key: string, isRetry: boolean, ownLocks: number): void {
+    const recent = this.#recentOf(key);
+    if ((++recent.commits % CHECK_INTERVAL !== 0 && !isRetry) || recent.isChecking || recent.isDenied) return;
+    recent.isChecking = true;
+    void this.store
+      .count(`${LOCKS}${key}${LOCK_SUFFIX}/`, ownLocks + 1, { timeoutMs: TTL_MS })
+      .then(
+        (count) => (recent.hasQueue = count > ownLocks),
+        (error: unknown) => this.#onError(key, error),
+      )
+      .finally(() => (recent.isChecking = false));
+  }
+
+  /** Waits for the lock of a key. Returns null if it is not to be had, or if `limits` end the wait. */
+  async lock(key: string, limits: CallOptions): Promise<Lock | null> {
+    if (this.#recent.get(key)?.isDenied === true) return null;
+    try {
+      return await this.store.lock(key + LOCK_SUFFIX, { ...limits, ttlMs: TTL_MS });
+    } catch (error) {
+      this.#onError(key, error);
+      return null;
+    }
+  }
+
+  /** Keeps a lock for up to `waitMs`, for the clerk's next transaction. */
+  handOver(key: string, lock: Lock, acquiredAt: number, waitMs: number): void {
+    void this.takeOver(key)?.lock.release();
+    const timer = this.store.runtime.clock.setTimeout(() => void this.takeOver(key)?.lock.release(), waitMs);
+    this.#handovers.set(key, { lock, acquiredAt, timer });
+  }
+
+  takeOver(key: string): Handover | undefined {
+    const handover = this.#handovers.get(key);
+    if (handover !== undefined) this.store.runtime.clock.clearTimeout(handover.timer);
+    this.#handovers.delete(key);
+    return handover;
+  }
+
+  #onError(key: string, error: unknown): void {
+    const recent = this.#recentOf(key);
+    recent.hasQueue = false;
+    recent.isDenied ||= error instanceof KvraftError && error.code === "NOT_PERMITTED";
+  }
+
+  #recentOf(key: string): RecentKey {
+    let recent = this.#recent.get(key);
+    if (recent !== undefined) return recent;
+    // Forgetting a busy key costs only a few commits without a check.
+    if (this.#recent.size === MAX_RECENT_KEYS) this.#recent.clear();
+    this.#recent.set(key, (recent = { commits: 0, hasQueue: false, isChecking: false, isDenied: false }));
+    return recent;
+  }
+}
+
+/** One transaction's part in the wait queues. */
+export class Contender {
+  readonly #shared: Contention;
+  readonly #order: TransactionOrder;
+  readonly #beganAt: number;
+  /** The keys whose locks this transaction wants. */
+  #wanted: string[] = [];
+  /** The locks of `#locked`, in the same order. */
+  #locks: Lock[] = [];
+  #locked: string[] = [];
+  #acquiredAt = 0;
+  #attemptBeganAt = 0;
+  #holdMs = INITIAL_HOLD_MS;
+  #holdTimer: TimerHandle | undefined;
+  #hasRetriedWithLocks = false;
+  #hasReleasedEarly = false;
+  #isRefused = false;
+  #isFarBehind = false;
+  #retries = 0;
+  #lossesWithLocks = 0;
+  #conditions: readonly Condition[] = [];
+  #written: readonly string[] = [];
+  /** The keys that others have changed between two attempts. */
+  #changed: Set<string> | undefined;
+
+  constructor(shared: Contention, order: TransactionOrder) {
+    this.#shared = shared;
+    this.#order = order;
+    this.#beganAt = shared.store.runtime.clock.now();
+  }
+
+  /** Returns false if the attempt must be dropped, because other transactions go first. */
+  mayCommit(conditions: readonly Condition[], ops: readonly SimpleOp[]): boolean {
+    this.#written = ops.slice(0, MAX_QUEUES).map(([, key]) => key);
+    // The commit would fail anyway. The next attempt's read waits for that earlier write.
+    if (conditions.some(([key]) => this.#order.claim.followsWrite(key))) return false;
+    if (this.#conditions.length > 0) {
+      const before = new Map(this.#conditions.map(([key, , , operand]) => [key, operand]));
+      for (const [key, , , operand] of conditions) {
+        const advance = Number(operand) - Number(before.get(key) ?? operand);
+        if (advance !== 0) (this.#changed ??= new Set()).add(key);
+        this.#isFarBehind ||= advance >= FAR_BEHIND;
+      }
+    }
+    this.#conditions = conditions;
+    if (this.#want(this.#queued())) return false;
+    for (const key of this.#written) this.#shared.onCommit(key, this.#retries > 0, Number(this.#locked.includes(key)));
+    return true;
+  }
+
+  /** Sends the release together with the commit, which saves the queue a round trip. A transaction risks its position only once. */
+  onCommitSent(): void {
+    if (this.#hasReleasedEarly || this.#locked.length === 0 || this.#order.isBlocking || this.#queued().length === 0)
+      return;
+    this.#hasReleasedEarly = true;
+    this.#unlock();
+  }
+
+  /** Waits until the next attempt may begin. Rejects if `limits` end the wait. */
+  async beforeRetry(limits: CallOptions): Promise<void> {
+    const { clock, random } = this.#shared.store.runtime;
+    this.#hasRetriedWithLocks = true;
+    if (this.#locked.length > 0) this.#lossesWithLocks++;
+    // The clerk's later transactions go first from now on, and may need these locks.
+    if (this.#order.onFailedAttempt()) this.#unlock();
+    this.#want(this.#queued());
+    if (++this.#retries >= MAX_OPTIMISTIC_ATTEMPTS || this.#isFarBehind) this.#want([...(this.#changed ?? [])]);
+    const mustLock = this.#wanted.length > this.#locked.length && this.#mayQueue;
+    if (mustLock) await this.#lockAll(limits);
+    // A backoff that grew with each loss would favour the transactions that have waited least.
+    const maxPauseMs = this.#lossesWithLocks < HOPELESS_LOSSES ? 1 : HOPELESS_PAUSE_MS;
+    await clock.sleep(mustLock ? 0 : random.next() * maxPauseMs, limits.signal);
+    this.#attemptBeganAt = clock.now();
+  }
+
+  end(): void {
+    const [key] = this.#locked;
+    if (key !== undefined && this.#locked.length === 1 && this.#order.isBlocking) {
+      // Only the oldest transaction of a clerk is in the queue, so it stands for those that waited behind it.
+      const attemptMs = this.#shared.store.runtime.clock.now() - this.#attemptBeganAt;
+      this.#shared.handOver(
+        key,
+        this.#locks.pop() as Lock,
+        this.#acquiredAt,
+        Math.min(2 * attemptMs + 1, INITIAL_HOLD_MS),
+      );
+    }
+    this.#unlock();
+  }
+
+  #queued(): string[] {
+    return this.#written.filter((key) => this.#shared.hasQueue(key));
+  }
+
+  /** A transaction must not hold a lock while it waits for an earlier one of its clerk, which may need that lock. */
+  get #mayQueue(): boolean {
+    return !this.#isRefused && this.#written.every((key) => this.#order.claim.isFirst(key));
+  }
+
+  /** Adds to the wanted locks. Returns whether one of them is new. */
+  #want(keys: readonly string[]): boolean {
+    if (keys.length === 0 || !this.#mayQueue) return false;
+    const { length } = this.#wanted;
+    this.#wanted = [...new Set([...this.#wanted, ...keys])].slice(0, MAX_QUEUES);
+    return this.#wanted.length > length;
+  }
+
+  /** Takes the locks in the order of their keys, which rules out a deadlock. */
+  async #lockAll(limits: CallOptions): Promise<void> {
+    const { clock } = this.#shared.store.runtime;
+    this.#unlock();
+    for (const key of this.#wanted.toSorted()) {
+      const handover = this.#shared.takeOver(key);
+      const isInherited = handover !== undefined && this.#wanted.length === 1 && this.#beganAt < handover.acquiredAt;
+      if (!isInherited) void handover?.lock.release();
+      const lock = isInherited ? handover.lock : await this.#shared.lock(key, limits);
+      if (lock === null) {
+        this.#isRefused = true;
+        return this.#unlock();
+      }
+      this.#acquiredAt = isInherited ? handover.acquiredAt : clock.now();
+      this.#locks.push(lock);
+      this.#locked.push(key);
+    }
+    this.#hasRetriedWithLocks = false;
+    this.#holdTimer = clock.setTimeout(() => {
+      if (!this.#hasRetriedWithLocks) this.#holdMs *= 2;
+      this.#unlock();
+    }, this.#holdMs);
+  }
+
+  #unlock(): void {
+    if (this.#locked.length === 0) return;
+    if (this.#holdTimer !== undefined) this.#shared.store.runtime.clock.clearTimeout(this.#holdTimer);
+    for (const lock of this.#locks) void lock.release();
+    this.#holdTimer = undefined;
+    this.#locks = [];
+    this.#locked = [];
+  }
+}

@@ -1,0 +1,353 @@
+import {
+  formatTimeOfDay,
+  AbortError,
+  Backoff,
+  InvalidArgumentError,
+  isCount,
+  KvraftError,
+  mustBe,
+  onAbort,
+} from "../../runtime/index.js";
+import { refusal, untilLimit, type CallOptions } from "../../runtime/index.js";
+import { ClockSkewError, describeMs, JobClock, TOLERANCE_MS } from "./job-clock.js";
+import { CHECK_INTERVAL_MS, ClockPoll } from "./job-poll.js";
+import { isSameSchedule, nextPeriod, periodStart, readProgress, writeProgress } from "./job-schedule.js";
+import type { Progress, Schedule } from "./job-schedule.js";
+import type { JobStore } from "./job-store.js";
+import { checkTtl, LEAST_KEPT_MS } from "./lease.js";
+import type { Place } from "./lock.js";
+
+/** One run of a job. */
+export interface Run {
+  /** When its period began, in milliseconds since 1970: each period has another one, and a run that is repeated has the same. */
+  readonly dueMs: number;
+  /** Grows with every process that takes over: let what the job changes refuse lower ones. */
+  readonly token: number;
+  /** Aborted when another process may soon run the job in this one's place. */
+  readonly signal: AbortSignal;
+}
+
+export interface EveryOptions {
+  /** Periods begin so long after midnight UTC, or after a multiple of the period since 1970. Default 0. */
+  readonly offsetMs?: number;
+  /** When the process that runs the job dies, another one takes over after this time. Default 10 s. */
+  readonly ttlMs?: number;
+  /** If several periods are due, only the latest one runs. Default false: all run, one after the other. */
+  readonly skipMissed?: boolean;
+  /**
+   * Told what the job has thrown. It runs again after a pause, perhaps in another process. Default: nobody is told, this process
+   * takes no further part, and the error is an unhandled rejection, which ends a Node process.
+   *
+   * It is also called with a ClockSkewError (CLOCK_SKEW) when the job sees a wrong wall clock. By default that is a process warning.
+   */
+  readonly onError?: (error: unknown) => void;
+}
+
+/** A job that this process takes part in. */
+export interface Repeated extends AsyncDisposable {
+  /**
+   * Waits until a run in progress has ended, and leaves the job to the other processes. If the lock is lost or a minute passes first,
+   * the run's signal is aborted, the call returns, and another process repeats the period. `timeoutMs` replaces that minute and may be
+   * Infinity. After a timeout or an abort the call rejects, and the run continues.
+   */
+  close(options?: CallOptions): Promise<void>;
+}
+
+const FIRST_PAUSE_MS = 500;
+const LONGEST_PAUSE_MS = 60_000;
+/** `close` waits this long for a run, unless the caller sets a timeout. */
+const CLOSE_GRACE_MS = 60_000;
+/** An outage is long if it exceeds an hour and two periods, or a minute and this many periods. */
+const LONG_OUTAGE_PERIODS = 100;
+/** A process polls this many times, with this pause, before it catches up after a short or a long outage. */
+const SHORT_OUTAGE_POLLS = 3;
+const OUTAGE_POLLS = 10;
+const OUTAGE_POLL_PAUSE_MS = 2000;
+
+/** The time during which this process holds the job's lock. */
+interface Tenure {
+  readonly lock: Place;
+  /** Aborted when the lock is lost or the job is closed: no further run begins. */
+  readonly rest: AbortSignal;
+  /** The signal of the runs. */
+  readonly signal: AbortSignal;
+  /** Aborted when `close` waits no longer for the run and its record. */
+  readonly abandoned: AbortSignal;
+}
+
+/** The next period to run, with the version that `.last` has and the `createdMs` that is stored beside it. */
+interface Plan extends Pick<Progress, "version" | "createdMs"> {
+  readonly nextMs: number;
+}
+
+/**
+ * Runs a job once in each period, in one of all processes that do this. The first in line runs it and writes down each period that
+ * is done; when it dies, the next one continues behind that. job-clock.ts decides when a period begins, and job-schedule.ts which
+ * one is next.
+ */
+export class Repeater implements Repeated {
+  readonly #store: JobStore;
+  readonly #schedule: Schedule;
+  readonly #job: (run: Run) => unknown;
+  readonly #options: EveryOptions;
+  readonly #clock: JobClock;
+  readonly #poll: ClockPoll;
+  readonly #closing = new AbortController();
+  readonly #graceOver = new AbortController();
+  /** The clock's offset when this process last chose the job's starting point without a majority. */
+  #guessedAt: number | undefined;
+  #outagePollsLeft = 0;
+  /** The version of `.last` that was last reported to lie in the future. */
+  #reportedVersion = 0;
+  readonly #ended: Promise<void>;
+
+  constructor(store: JobStore, periodMs: number, job: (run: Run) => unknown, options: EveryOptions) {
+    const { ttlMs, offsetMs = 0, skipMissed = false } = options;
+    for (const [name, value, least] of [["periodMs", periodMs, 1] as const, ["offsetMs", offsetMs, 0] as const]) {
+      if (isCount(value) && value >= least) continue;
+      throw new InvalidArgumentError(`${name} must be a whole number of milliseconds from ${least} on, not ${value}`);
+    }
+    if (typeof job !== "function") throw mustBe("the job", "a function", job);
+    if (typeof skipMissed !== "boolean") throw mustBe("skipMissed", "true or false", skipMissed);
+    if (ttlMs !== undefined) checkTtl(ttlMs, LEAST_KEPT_MS);
+    this.#store = store;
+    this.#schedule = { periodMs, offsetMs };
+    this.#job = job;
+    this.#options = options;
+    this.#clock = new JobClock(store.runtime, (what) => this.#reportSkew(`${what}; check the time synchronization`));
+    this.#poll = new ClockPoll(store, this.#clock);
+    this.#ended = this.#takePart().finally(() => this.#closing.abort());
+    void this.#poll.serve(this.#closing.signal);
+    void this.#watchClock();
+  }
+
+  async close(options: CallOptions = {}): Promise<void> {
+    const refused = refusal("close", options);
+    if (refused) throw refused;
+    const { clock } = this.#store.runtime;
+    this.#closing.abort();
+    // The run may never end: it can be waiting for its signal, or for this very call.
+    const giveUp = (): void => this.#graceOver.abort();
+    const timer = options.timeoutMs === undefined ? clock.setTimeout(giveUp, CLOSE_GRACE_MS) : undefined;
+    try {
+      await untilLimit(clock, "close", options, this.#ended);
+    } finally {
+      if (timer !== undefined) clock.clearTimeout(timer);
+    }
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  /** Notices a jump of the wall clock while this process waits for the lock or runs the job. */
+  async #watchClock(): Promise<void> {
+    const { signal } = this.#closing;
+    while (!signal.aborted) {
+      this.#clock.check();
+      await this.#store.runtime.clock.sleep(CHECK_INTERVAL_MS, signal).catch(() => {});
+    }
+  }
+
+  #reportSkew(what: string): void {
+    const { onError } = this.#options;
+    const message = `job ${JSON.stringify(this.#store.name)}: ${what}`;
+    if (onError === undefined) this.#store.runtime.warn?.(message);
+    // The handler may throw or close the job, so it must not run in the middle of a decision.
+    else void Promise.resolve(new ClockSkewError(message)).then(onError);
+  }
+
+  async #takePart(): Promise<void> {
+    const { runtime, line } = this.#store;
+    const { ttlMs, onError } = this.#options;
+    const pauses = new Backoff(runtime.random, FIRST_PAUSE_MS, LONGEST_PAUSE_MS);
+    const { signal } = this.#closing;
+    while (!signal.aborted) {
+      try {
+        const lock = (await line.enter("", { signal, ...(ttlMs !== undefined && { ttlMs }) }, true)) as Place;
+        try {
+          await this.#lead(lock, () => pauses.reset());
+        } finally {
+          await lock.release();
+        }
+      } catch (caught) {
+        if (isEnd(caught, signal)) return;
+        const error = caught instanceof JobFailure ? caught.cause : caught;
+        if (onError === undefined) throw error;
+        onError(error);
+        await runtime.clock.sleep(pauses.next(), signal).catch(() => {});
+      }
+    }
+  }
+
+  /** Runs the job as long as this process is the first in line. */
+  async #lead(lock: Place, onDone: () => void): Promise<void> {
+    const [rest, run, abandon] = [new AbortController(), new AbortController(), new AbortController()];
+    const [closing, graceOver] = [this.#closing.signal, this.#graceOver.signal];
+    const onChange = (): void => {
+      rest.abort();
+      if (lock.isClosed) this.#closing.abort();
+      if (lock.signal.aborted) run.abort(lock.signal.reason);
+      else if (graceOver.aborted) run.abort(new AbortError("the job was closed", false, undefined));
+      if (closing.aborted && run.signal.aborted) abandon.abort();
+    };
+    if (lock.signal.aborted || closing.aborted) return;
+    const listeners = [lock.signal, closing, graceOver].map((signal) => onAbort(signal, onChange));
+    const tenure = { lock, rest: rest.signal, signal: run.signal, abandoned: abandon.signal };
+    this.#poll.reset();
+    this.#guessedAt = undefined;
+    this.#outagePollsLeft = OUTAGE_POLLS;
+    try {
+      const work = this.#runDue(tenure, onDone);
+      await untilLimit(this.#store.runtime.clock, "the job", { signal: abandon.signal }, work);
+    } catch (error) {
+      if (!isAborted(error, rest.signal)) throw error;
+    } finally {
+      for (const forget of listeners) forget();
+    }
+  }
+
+  async #runDue({ lock, rest, signal, abandoned }: Tenure, onDone: () => void): Promise<void> {
+    const { periodMs } = this.#schedule;
+    while (!rest.aborted) {
+      const progress = await readProgress(this.#store, rest);
+      await this.#poll.update(progress.lastMs, rest);
+      const plan = await this.#plan(progress, rest);
+      if (plan === null || !(await this.#until(plan.nextMs, progress, rest))) continue;
+      const { nextMs, version, createdMs } = plan;
+      if (await this.#awaitsSecondOpinion(nextMs, rest)) continue;
+      // A process that slept meanwhile may have lost its place, and another one may have done this period.
+      if (!(await lock.isStillHeld(signal))) return;
+      if (rest.aborted) return;
+      const currentMs = periodStart(this.#schedule, this.#clock.now());
+      const dueMs = this.#options.skipMissed === true ? Math.max(nextMs, currentMs) : nextMs;
+      try {
+        await this.#job({ dueMs, token: lock.token, signal });
+      } catch (error) {
+        // A job that was told to stop may throw to say so.
+        if (!signal.aborted) throw new JobFailure("the job has failed", { cause: error });
+      }
+      if (signal.aborted) return;
+      const done = { ...this.#schedule, createdMs, lastMs: dueMs, nextMs: dueMs + periodMs };
+      await writeProgress(this.#store, version, done, abandoned);
+      onDone();
+    }
+  }
+
+  /** Stores a new or changed schedule. Returns null if another process has written first. */
+  async #plan(progress: Progress, signal: AbortSignal): Promise<Plan | null> {
+    const [clock, schedule] = [this.#clock, this.#schedule];
+    const { periodMs } = schedule;
+    const { version } = progress;
+    let { lastMs } = progress;
+    let nextMs: number;
+    const wasWrongGuess =
+      clock.isConfirmed && (this.#guessedAt ?? clock.offset) - clock.offset > periodMs + TOLERANCE_MS;
+    if (clock.isConfirmed) this.#guessedAt = undefined;
+    // Unconfirmed progress carries the evidence of a jump, because this process may end before another one joins.
+    const inheritedMs = this.#guessedAt === undefined ? progress.createdMs : undefined;
+    const createdMs = clock.isConfirmed ? undefined : (clock.createdByJump ?? inheritedMs);
+    const pendingMs = progress.nextMs ?? (lastMs ?? Infinity) + periodMs;
+    const beganMs = clock.correctedCreation(progress.createdMs) ?? -Infinity;
+    const predatesJob = pendingMs < beganMs - TOLERANCE_MS;
+    if (lastMs === undefined || wasWrongGuess || predatesJob) {
+      // The period in which the job starts began before the job did, so it counts as done.
+      clock.dropShift();
+      if (lastMs === undefined) clock.markOrigin();
+      if (!clock.isConfirmed) this.#guessedAt = clock.offset;
+      lastMs = periodStart(schedule, Math.min(clock.now(), predatesJob ? beganMs : Infinity));
+      nextMs = lastMs + periodMs;
+    } else if (lastMs > clock.now() + periodMs + TOLERANCE_MS && this.#rewinds(lastMs, progress)) {
+      // Nothing is stored before the next run, because another process may prove this clock wrong until then.
+      return { nextMs: periodStart(schedule, clock.now()) + periodMs, version };
+    } else {
+      nextMs = nextPeriod(schedule, lastMs, progress, clock.now());
+      const isStored = Math.abs((createdMs ?? 0) - (progress.createdMs ?? 0)) <= TOLERANCE_MS;
+      if (isStored && isSameSchedule(schedule, progress.schedule)) return { nextMs, version, createdMs };
+    }
+    const written = await writeProgress(this.#store, version, { ...schedule, lastMs, nextMs, createdMs }, signal);
+    if (written === undefined) return null;
+    if ((predatesJob || wasWrongGuess) && pendingMs <= lastMs) this.#reportDropped(pendingMs, lastMs);
+    return { nextMs, version: written, createdMs };
+  }
+
+  #reportDropped(firstMs: number, lastMs: number): void {
+    const [first, last] = [firstMs, lastMs].map(formatTimeOfDay);
+    this.#reportSkew(
+      `the periods from ${first} to ${last} will not run, because the clock that created the job seems to have been behind; ` +
+        "if that machine was suspended instead, run them by hand",
+    );
+  }
+
+  /** Handles progress that lies in the future. Returns true if the progress is taken to be wrong, and false if the clock is. */
+  #rewinds(lastMs: number, { nextMs, version }: Progress): boolean {
+    const clock = this.#clock;
+    const found = `its last run is recorded for a time ${describeMs(lastMs - clock.now())} ahead of this machine's clock`;
+    // Clients of earlier releases ran future periods whenever their clock said so.
+    const rewinds = clock.isConfirmed || (nextMs === undefined && this.#poll.isAlone);
+    if (rewinds && !clock.isConfirmed) {
+      this.#guessedAt = clock.offset;
+      clock.markOrigin();
+    }
+    if (!rewinds) clock.advanceTo(lastMs, this.#schedule.periodMs);
+    const remedy = rewinds
+      ? "the job continues from the present, so periods that ran early will run again"
+      : `the job continues from that run; if this clock is right, delete the key ${this.#store.prefix}.last`;
+    if (version !== this.#reportedVersion) this.#reportSkew(`${found}; ${remedy}`);
+    this.#reportedVersion = version;
+    return rewinds;
+  }
+
+  /**
+   * An outage looks the same as a clock that is ahead, or as a job that was started by a clock that was behind. Only other
+   * processes can tell these apart, so this one gives them time to reply. Returns whether it did.
+   */
+  async #awaitsSecondOpinion(nextMs: number, signal: AbortSignal): Promise<boolean> {
+    const clock = this.#clock;
+    const { periodMs } = this.#schedule;
+    const longMs = Math.min(Math.max(3_600_000, 2 * periodMs), Math.max(60_000, LONG_OUTAGE_PERIODS * periodMs));
+    const isCertain = clock.isConfirmed && clock.origin !== undefined;
+    const overdueMs = clock.now() - nextMs;
+    const isEarlyInWait = OUTAGE_POLLS - this.#outagePollsLeft < SHORT_OUTAGE_POLLS;
+    const doubtsOwnClock = overdueMs > TOLERANCE_MS && !clock.isEstablished && isEarlyInWait;
+    const doubtsOutage = overdueMs > longMs && !isCertain;
+    if (!(doubtsOwnClock || doubtsOutage) || this.#outagePollsLeft === 0) {
+      this.#outagePollsLeft = 0;
+      clock.isEstablished = true;
+      return false;
+    }
+    this.#outagePollsLeft--;
+    await this.#store.runtime.clock.sleep(OUTAGE_POLL_PAUSE_MS, signal);
+    this.#poll.reset();
+    await this.#poll.update(nextMs - periodMs, signal);
+    return true;
+  }
+
+  /** Waits until `timeMs`. Returns false if a clock has changed meanwhile, which calls for a new plan. */
+  async #until(timeMs: number, { lastMs }: Progress, signal: AbortSignal): Promise<boolean> {
+    const clock = this.#clock;
+    const { offset, isConfirmed, jumps } = clock;
+    while (clock.now() < timeMs) {
+      clock.isEstablished = true;
+      // Rounding up keeps a remainder below the resolution of the clock from making this loop spin.
+      await this.#store.runtime.clock.sleep(Math.min(Math.ceil(timeMs - clock.now()), CHECK_INTERVAL_MS), signal);
+      await this.#poll.update(lastMs, signal);
+      if (clock.jumps !== jumps) return false;
+      if (Math.abs(clock.offset - offset) > TOLERANCE_MS || clock.isConfirmed !== isConfirmed) return false;
+    }
+    return true;
+  }
+}
+
+function isAborted(error: unknown, signal: AbortSignal): boolean {
+  return signal.aborted && (error === signal.reason || (error instanceof KvraftError && error.code === "ABORTED"));
+}
+
+/** Wraps an error of the job, which may look like one of this client: the job can use another client that is closed. */
+class JobFailure extends Error {}
+
+/** The client was closed, or waiting for a turn was given up. */
+function isEnd(error: unknown, closing: AbortSignal): boolean {
+  if (!(error instanceof KvraftError)) return false;
+  return error.code === "CLOSED" || error.code === "STOPPED" || (error.code === "ABORTED" && closing.aborted);
+}

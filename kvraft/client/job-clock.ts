@@ -1,0 +1,210 @@
+// The time of day for a job, which survives a wrong wall clock on one machine.
+//
+// Each process keeps a steady clock: its wall clock without the jumps, which it measures against the monotonic clock. The process that
+// runs the job polls the steady clocks of the others (job-poll.ts), and follows the majority. All clocks here are offsets from this
+// process's monotonic clock, so a reading stays valid as time passes.
+
+import { errorOf, type Runtime } from "../../runtime/index.js";
+
+/** Passed to `onError` of a job that has seen a wrong wall clock. The job goes on. Code `CLOCK_SKEW`. */
+export class ClockSkewError extends errorOf("CLOCK_SKEW") {}
+
+/** Clocks that differ by no more than this agree. */
+export const TOLERANCE_MS = 5000;
+/** A larger change of the wall clock between two checks is a jump. */
+const MAX_DRIFT_MS = 2000;
+/** A jump that no other process confirms is accepted once it has lasted as long as it is large, or this long. */
+const MAX_PROBATION_MS = 24 * 3_600_000;
+export const POLL_INTERVAL_MS = 600_000;
+
+/** The two clocks of one process. */
+export interface Reading {
+  readonly steady: number;
+  readonly wall: number;
+}
+
+/** The result of a poll. `isConfirmed`: a majority of at least two processes has this time. */
+export interface Verdict {
+  readonly offset: number;
+  readonly isConfirmed: boolean;
+}
+
+/** When a job chose its starting point: by this process's monotonic clock, and by the clock that made the choice. */
+export interface Origin {
+  readonly at: number;
+  readonly timeMs: number;
+}
+
+const agree = (one: number, other: number): boolean => Math.abs(one - other) <= TOLERANCE_MS;
+
+const majorityOf = (votes: readonly number[]): number | undefined =>
+  votes.find((vote) => 2 * votes.filter((other) => agree(vote, other)).length > votes.length);
+
+export class JobClock {
+  /** Counts the jumps of the wall clock and of the steady clock. Each one calls for a poll. */
+  jumps = 0;
+  /** Whether a majority has confirmed the time that `now` returns. */
+  isConfirmed = false;
+  /** Whether the job has been running by this time, so that one dissenter must not change it. */
+  isEstablished = false;
+  /** Polls pass this on, because the stored progress cannot show whether it is old or comes from a clock that was behind. */
+  origin: Origin | undefined;
+  #hasPolled = false;
+  readonly #runtime: Runtime;
+  readonly #report: (what: string) => void;
+  #wall: number;
+  #steady: number;
+  /** The monotonic time at which the wall clock was last seen to match the steady one. */
+  #matchedAt: number;
+  /** The result of the last poll, if it went against the steady clock. */
+  #overruled: { readonly offset: number; readonly at: number } | undefined;
+  /** Whole periods that are added to a clock which is behind the job's progress. */
+  #shiftMs = 0;
+  #reportedMs = 0;
+
+  constructor(runtime: Runtime, report: (what: string) => void) {
+    this.#runtime = runtime;
+    this.#report = report;
+    this.#wall = this.#steady = this.#readWall();
+    this.#matchedAt = runtime.clock.now();
+  }
+
+  get reading(): Reading {
+    return { steady: this.#steady, wall: this.#wall };
+  }
+
+  get verdict(): Verdict {
+    return { offset: this.#overruled?.offset ?? this.#steady, isConfirmed: this.isConfirmed };
+  }
+
+  /** The difference between `now` and the monotonic clock. */
+  get offset(): number {
+    return this.verdict.offset + this.#shiftMs;
+  }
+
+  /** Returns the time by which the job runs, in milliseconds since 1970. */
+  now(): number {
+    return this.#runtime.clock.now() + this.offset;
+  }
+
+  /** Reads the wall clock: follows its drift, and reports a jump. */
+  check(): void {
+    const now = this.#runtime.clock.now();
+    const wall = this.#readWall();
+    const jumpMs = wall - this.#wall;
+    const hasJumped = Math.abs(jumpMs) > MAX_DRIFT_MS;
+    this.#wall = wall;
+    const gapMs = Math.abs(wall - this.#steady);
+    // A steady clock that needs a shift is no better than the new time.
+    const isAccepted = this.#shiftMs > 0 || now - this.#matchedAt >= Math.min(gapMs, MAX_PROBATION_MS);
+    if (gapMs <= MAX_DRIFT_MS || isAccepted) this.#followWall();
+    const overruled = this.#overruled;
+    if (overruled !== undefined && now - overruled.at > POLL_INTERVAL_MS + MAX_PROBATION_MS) {
+      this.#overruled = undefined;
+      this.isConfirmed = false;
+      this.jumps++;
+    }
+    if (!hasJumped) return;
+    this.jumps++;
+    this.#report(`the wall clock of this machine jumped ${describeMs(jumpMs)} ${jumpMs > 0 ? "forward" : "back"}`);
+  }
+
+  /** Picks the time from the readings of the other processes. `lastMs` is the start of the last period that is done. */
+  decide(others: readonly Reading[], lastMs: number | undefined): void {
+    if (others.length === 0) return;
+    const votes = [this.#steady, ...others.map(({ steady }) => steady)];
+    const agreed = majorityOf(votes) ?? majorityOf([this.#wall, ...others.map(({ wall }) => wall)]);
+    // Without a majority the job keeps its time, or takes the earliest one that fits its progress: late is safer than early.
+    const least = (lastMs ?? -Infinity) - TOLERANCE_MS - this.#runtime.clock.now();
+    const current = this.verdict.offset;
+    const fitting = this.isEstablished && current >= least ? [current] : votes.filter((vote) => vote >= least);
+    const offset = agreed ?? (fitting.length > 0 ? Math.min(...fitting) : current);
+    this.adopt({ offset, isConfirmed: agreed !== undefined || (this.isConfirmed && offset === current) }, votes);
+  }
+
+  /** Takes the result of a poll, and reports this process's clock, or else one of `votes`, if it disagrees. */
+  adopt({ offset, isConfirmed }: Verdict, votes: readonly number[] = []): void {
+    if (isConfirmed || !agree(offset, this.verdict.offset)) this.#shiftMs = 0;
+    if (agree(offset, this.#wall)) this.#followWall();
+    const isOwn = agree(offset, this.#steady);
+    this.#overruled = isOwn ? undefined : { offset, at: this.#runtime.clock.now() };
+    this.isConfirmed = isConfirmed;
+    this.isEstablished = this.#hasPolled = true;
+    const wrong = isOwn ? votes.slice(1).find((vote) => !agree(vote, offset)) : this.#steady;
+    const skewMs = (wrong ?? offset) - offset;
+    const isNews = wrong !== undefined && !agree(skewMs, this.#reportedMs);
+    if (isNews || wrong === undefined) this.#reportedMs = skewMs;
+    if (!isNews) return;
+    const skew = `${describeMs(skewMs)} ${skewMs > 0 ? "ahead of" : "behind"}`;
+    const reference = isConfirmed ? "that of most processes" : "the time by which the job runs";
+    this.#report(`the clock of ${isOwn ? "another process" : "this machine"} is ${skew} ${reference}`);
+  }
+
+  /** Makes `now` reach `timeMs`: by the wall clock if that has got there, or else by adding whole periods. */
+  advanceTo(timeMs: number, periodMs: number): void {
+    if (this.#runtime.clock.now() + this.#wall >= timeMs) {
+      this.#followWall();
+      this.#overruled = undefined;
+    }
+    this.#shiftMs += Math.max(0, Math.ceil((timeMs - this.now()) / periodMs)) * periodMs;
+  }
+
+  /** Notes that the job chooses its starting point now. */
+  markOrigin(): void {
+    this.origin = { at: this.#runtime.clock.now(), timeMs: Math.round(this.now()) };
+  }
+
+  /** Keeps the later origin, because a job starts again if its progress is deleted. */
+  learnOrigin(origin: Origin): void {
+    if (origin.timeMs !== this.origin?.timeMs && origin.at > (this.origin?.at ?? -Infinity)) this.origin = origin;
+  }
+
+  /**
+   * Returns when the job was created, if that is later than its creator thought. `storedMs` is an earlier holder's `createdByJump`.
+   * A suspended machine looks the same as a corrected clock, so a process on its own returns nothing, and catches up.
+   */
+  correctedCreation(storedMs: number | undefined): number | undefined {
+    if (this.origin === undefined) {
+      return this.isConfirmed && storedMs !== undefined && storedMs <= this.now() ? storedMs : undefined;
+    }
+    const createdMs = this.origin.at + this.offset;
+    return this.#hasPolled && createdMs > this.origin.timeMs + TOLERANCE_MS ? createdMs : undefined;
+  }
+
+  /** When the job was created by the wall clock, if that clock has jumped forward and the jump is not accepted yet. */
+  get createdByJump(): number | undefined {
+    if (this.origin === undefined || this.#wall - this.#steady <= TOLERANCE_MS) return undefined;
+    return Math.round(this.origin.at + this.#wall);
+  }
+
+  dropShift(): void {
+    this.#shiftMs = 0;
+  }
+
+  #followWall(): void {
+    if (Math.abs(this.#wall - this.#steady) > MAX_DRIFT_MS) {
+      this.jumps++;
+      this.#shiftMs = 0;
+      this.isConfirmed &&= this.#overruled !== undefined;
+    }
+    this.#steady = this.#wall;
+    this.#matchedAt = this.#runtime.clock.now();
+  }
+
+  #readWall(): number {
+    const timeMs = this.#runtime.timeOfDay?.();
+    return timeMs === undefined ? 0 : timeMs - this.#runtime.clock.now();
+  }
+}
+
+/** Formats the size of a duration. */
+export function describeMs(durationMs: number): string {
+  const seconds = Math.abs(durationMs) / 1000;
+  const units = [
+    ["days", 86_400],
+    ["hours", 3600],
+    ["minutes", 60],
+  ] as const;
+  const [unit, size] = units.find(([, each]) => seconds >= 2 * each) ?? ["seconds", 1];
+  return `${Math.round(seconds / size)} ${unit}`;
+}

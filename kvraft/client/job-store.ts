@@ -1,0 +1,52 @@
+import { KvraftError, type CallOptions, type Runtime } from "../../runtime/index.js";
+import type { Changes, Entry } from "../entry.js";
+import type { Line } from "./lock.js";
+import type { Comparison, Outcome, Step } from "./transaction.js";
+import type { WatchOptions } from "./watch.js";
+
+/** The calls of a clerk that a job needs. */
+export interface JobClerk {
+  entry(
+    key: string,
+    options: CallOptions & { readonly onRevision?: (revision: number) => void },
+  ): Promise<Entry | null>;
+  put(key: string, value: string, options: CallOptions & { readonly ttlMs: number }): Promise<void>;
+  list(
+    prefix: string,
+    options: CallOptions & { readonly limit: number; readonly after?: string },
+  ): Promise<{ entries: Entry[]; more: boolean }>;
+  compare(
+    comparisons: readonly Comparison[],
+    then: readonly Step[],
+    otherwise: readonly Step[],
+    options: CallOptions,
+  ): Promise<Outcome>;
+  watch(prefix: string, options: WatchOptions): AsyncIterable<Changes>;
+}
+
+export interface JobStore {
+  readonly runtime: Runtime;
+  readonly clerk: JobClerk;
+  readonly line: Line;
+  readonly name: string;
+  /** All keys of the job begin with this. */
+  readonly prefix: string;
+  /** Identifies this process among those that share the job. */
+  readonly id: string;
+}
+
+/** Returns the JSON object in an entry, or an empty one: any client may have written anything to the key. */
+export function fieldsOf(entry: Entry | null): Readonly<Record<string, unknown>> {
+  try {
+    return Object(JSON.parse(String(entry?.value))) as Record<string, unknown>;
+  } catch {
+    return {};
+  }
+}
+
+/** Rethrows any error but that of a store without room. A job needs only `.last`, so a full store must not stop it. */
+export function ignoreNoRoom(error: unknown): void {
+  if (!(error instanceof KvraftError && (error.code === "STORE_FULL" || error.code === "VALUE_TOO_LARGE"))) throw error;
+}
+
+export const isTime = (value: unknown): value is number => Number.isSafeInteger(value);

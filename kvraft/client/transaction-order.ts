@@ -1,0 +1,96 @@
+import type { Clock, TimerHandle } from "../../runtime/index.js";
+import type { Claim } from "../../service/index.js";
+
+/** Later calls wait this long for a transaction whose function awaits something other than its own reads. */
+const MAX_IDLE_MS = 100;
+/** Later calls wait for this many failed attempts. Plain writes of other clients can make a transaction fail forever. */
+const MAX_FAILED_ATTEMPTS = 8;
+
+/**
+ * Keeps a transaction's position among the calls of its clerk, across its attempts. From the moment at which its function uses a
+ * key, later writes to that key wait for the transaction. The function may itself be waiting for such a write, so the transaction
+ * gives up its position if the function stays idle. It also does so if it keeps failing.
+ */
+export class TransactionOrder {
+  readonly claim: Claim;
+  readonly #clock: Clock;
+  #isInBody = false;
+  #readsInFlight = 0;
+  #failedAttempts = 0;
+  #idleSince = 0;
+  #isBlocking = false;
+  #timer: TimerHandle | undefined;
+
+  constructor(clock: Clock, claim: (onBlocking: () => void) => Claim) {
+    this.#clock = clock;
+    this.claim = claim(() => {
+      this.#isBlocking = true;
+      this.#arm();
+    });
+  }
+
+  /** Whether a later call has had to wait for this transaction. */
+  get isBlocking(): boolean {
+    return this.#isBlocking;
+  }
+
+  enterBody(): void {
+    this.#isInBody = true;
+    this.#onProgress();
+  }
+
+  leaveBody(): void {
+    this.#isInBody = false;
+  }
+
+  read<T>(key: string, result: Promise<T>): Promise<T> {
+    this.claim.add(key, false);
+    this.#readsInFlight++;
+    result.then(this.#onRead, this.#onRead);
+    return result;
+  }
+
+  write(key: string): void {
+    this.claim.add(key, true);
+  }
+
+  /** Counts a failed attempt. Returns whether the transaction has given up its position because of it. */
+  onFailedAttempt(): boolean {
+    if (++this.#failedAttempts < MAX_FAILED_ATTEMPTS || !this.#isBlocking || this.claim.sequence === undefined)
+      return false;
+    this.claim.release();
+    return true;
+  }
+
+  end(): void {
+    this.leaveBody();
+    if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
+    this.claim.release();
+  }
+
+  readonly #onRead = (): void => {
+    this.#readsInFlight--;
+    this.#onProgress();
+  };
+
+  #onProgress(): void {
+    this.#idleSince = this.#clock.now();
+    this.#arm();
+  }
+
+  get #isIdle(): boolean {
+    return this.#isInBody && this.#readsInFlight === 0;
+  }
+
+  /** Most transactions hold back no call, and need no timer. */
+  #arm(): void {
+    if (!this.#isBlocking || !this.#isIdle || this.#timer !== undefined) return;
+    const since = this.#idleSince;
+    const check = (): void => {
+      this.#timer = undefined;
+      if (this.#isIdle && this.#idleSince === since) this.claim.release();
+      else this.#arm();
+    };
+    this.#timer = this.#clock.setTimeout(check, Math.max(0, since + MAX_IDLE_MS - this.#clock.now()));
+  }
+}

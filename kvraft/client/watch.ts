@@ -1,0 +1,313 @@
+// The client's watches. From cluster version 2 on they share a stream; before that each is a long poll of its own.
+//
+// A watch always knows the next revision that it wants, so it can continue at any leader, by either means. A watch whose reader
+// falls behind leaves the stream, and subscribes again when its buffer is empty.
+
+import { AbortError, InvalidArgumentError, onAbort, Queue } from "../../runtime/index.js";
+import { ClosedError, endEarly, type Call, type Client, type ServiceCallOptions } from "../../service/index.js";
+import type { ClientStream, StreamListener } from "./client-stream.js";
+import { QuestionKind, type ChangesResult, type Compacted, type Question, type RevisionRow } from "../commands.js";
+import { changesOf, type Changes } from "../entry.js";
+import { CompactedError } from "../errors.js";
+import { EventKind, HAS_STREAMS, StreamKind, type StreamEvent, type SubscribeQuery } from "../stream-protocol.js";
+
+export interface WatchOptions {
+  /** The first revision wanted. Default: the next one, so the watch sees every later write of the same clerk. */
+  readonly from?: number;
+  /** Also hear, every few seconds, up to which revision nothing has happened: an item without changes. */
+  readonly progress?: boolean;
+  /** Ends the watch with an AbortError. */
+  readonly signal?: AbortSignal;
+}
+
+/** A watch may always buffer this much. Beyond it, the limits per watch and per stream apply. */
+const GUARANTEED_BYTES = 1024;
+const MAX_WATCH_BYTES = 4 << 20;
+const MAX_STREAM_BYTES = 64 << 20;
+const CHANGE_BYTES = 100;
+
+/** The watches and lock waiters of one clerk. */
+export class Watches {
+  readonly client: Client<never, unknown, Question>;
+  readonly stream: ClientStream;
+  readonly open = new Set<Watch>();
+  isClosed = false;
+
+  constructor(client: Watches["client"], stream: ClientStream) {
+    this.client = client;
+    this.stream = stream;
+  }
+
+  /** The watch begins at once, and not when its first item is requested. */
+  watch(prefix: string, options: WatchOptions): AsyncIterable<Changes> {
+    const watch = new Watch(this, prefix, options);
+    return { [Symbol.asyncIterator]: () => watch.iterator() };
+  }
+
+  /** Returns the store's next revision, and finds out whether the cluster has streams. */
+  async probe(prefix: string, options: ServiceCallOptions): Promise<number> {
+    const [next, , flag] = (await this.client.ask([QuestionKind.changes, prefix, 0], options)) as readonly unknown[];
+    this.stream.onProbe(flag === HAS_STREAMS);
+    return next as number;
+  }
+
+  /**
+   * Waits until `key` is among the first `permits` keys of its wait queue. Resolves to false if the key is gone, and at once to null
+   * if the cluster has no streams.
+   */
+  async awaitTurn(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null> {
+    const { stream } = this;
+    if (stream.needsProbe) await this.probe(key, { name: "lock", signal });
+    if (!stream.isSupported) return null;
+    return new Promise((resolve, reject) => {
+      const abort = (): void => reject(new AbortError("lock was aborted", false, signal.reason));
+      if (signal.aborted) return abort();
+      const forget = onAbort(signal, () => {
+        stream.unsubscribe(id);
+        abort();
+      });
+      const id = stream.subscribe({
+        name: "lock",
+        wasAccepted: false,
+        query: (token, own, isResumed) => [StreamKind.awaitTurn, token, own, key, created, permits, isResumed],
+        onEvent: ([, , isAdmitted]) => {
+          forget();
+          stream.unsubscribe(id, true);
+          resolve(isAdmitted === true);
+        },
+        onError: (error) => {
+          forget();
+          reject(error);
+        },
+      });
+    });
+  }
+
+  /** Ends each watch with a ClosedError, after the items that it has received. */
+  close(): void {
+    this.isClosed = true;
+    const error = new ClosedError();
+    for (const watch of this.open) watch.onError(error);
+  }
+}
+
+class Watch implements StreamListener {
+  readonly name = "watch";
+  readonly wantsProgress: boolean;
+  wasAccepted = false;
+  readonly #owner: Watches;
+  readonly #prefix: string;
+  /** The first revision that has not been received, or 0 before the starting point is known. See also `#position`. */
+  #next: number;
+  readonly #unread = new Queue<RevisionRow>();
+  #unreadBytes = 0;
+  /** Its id in the stream, or 0 while it is not subscribed. */
+  #id = 0;
+  #isSynced = false;
+  /** It has had no item since the last progress report. */
+  #isQuiet = false;
+  /** A probe or a long poll is in flight. */
+  #isAsking = false;
+  #call: Call | undefined;
+  #error: Error | undefined;
+  #wake: (() => void) | undefined;
+  readonly #forgetSignal: (() => void) | undefined;
+  #isRead = false;
+  /** The reader has left its loop, so it gets no error. */
+  #isLeft = false;
+
+  constructor(owner: Watches, prefix: string, { from, progress = false, signal }: WatchOptions) {
+    this.#owner = owner;
+    this.#prefix = prefix;
+    this.#next = from === undefined ? 0 : Math.max(from, 1);
+    this.wantsProgress = progress;
+    if (signal?.aborted === true) this.#abort(signal);
+    else if (owner.isClosed) this.onError(new ClosedError());
+    else {
+      this.#forgetSignal = signal && onAbort(signal, () => this.#abort(signal));
+      owner.open.add(this);
+      if (this.#next === 0 || owner.stream.needsProbe) this.#probe();
+      else this.#fill();
+    }
+  }
+
+  iterator(): AsyncIterator<Changes> {
+    if (this.#isRead) throw new InvalidArgumentError("a watch can be read once; call watch() again");
+    this.#isRead = true;
+    const items = this.#items();
+    return {
+      next: () => items.next(),
+      // By itself a generator would wait for the next change first.
+      return: (value?: unknown) => {
+        this.#isLeft = true;
+        this.#abort(undefined);
+        return items.return(value as undefined);
+      },
+    };
+  }
+
+  async *#items(): AsyncGenerator<Changes, void> {
+    for (;;) {
+      while (this.#unread.length > 0) yield changesOf(this.#take());
+      if (this.#error !== undefined) break;
+      this.#fill();
+      await new Promise<void>((resolve) => (this.#wake = resolve));
+    }
+    this.#forgetSignal?.();
+    if (!this.#isLeft) throw this.#error;
+  }
+
+  // ---- the buffer ---------------------------------------------------------------------------------------------------------
+
+  #put(changes: RevisionRow): void {
+    this.#unread.push(changes);
+    this.#count(bytesOf(changes));
+    this.#isQuiet = false;
+    this.#wake?.();
+  }
+
+  #take(): RevisionRow {
+    const changes = this.#unread.shift() as RevisionRow;
+    this.#count(-bytesOf(changes));
+    return changes;
+  }
+
+  /** A watch that has ended no longer counts against the stream's limit: its reader may never come back. */
+  #count(bytes: number): void {
+    this.#unreadBytes += bytes;
+    if (this.#error === undefined) this.#owner.stream.unreadBytes += bytes;
+  }
+
+  get #isFull(): boolean {
+    const limit = this.#owner.stream.unreadBytes < MAX_STREAM_BYTES ? MAX_WATCH_BYTES : GUARANTEED_BYTES;
+    return this.#unreadBytes >= limit;
+  }
+
+  /** Makes sure that further changes will arrive. */
+  #fill(): void {
+    if (this.#id !== 0 || this.#isAsking || this.#error !== undefined) return;
+    if (this.#owner.stream.isSupported) this.#id = this.#owner.stream.subscribe(this);
+    else if (this.#owner.stream.claimProbe()) this.#probe();
+    else this.#longPoll();
+  }
+
+  // ---- queries of its own -------------------------------------------------------------------------------------------------
+
+  #probe(): void {
+    const options = { name: this.name, goesFirst: this.#next === 0, onBegin: this.#onBegin() };
+    this.#await(this.#owner.probe(this.#prefix, options), (next) => {
+      if (this.#next === 0 && this.wantsProgress) this.#put([next - 1]);
+      this.#next ||= next;
+      this.#fill();
+    });
+  }
+
+  #longPoll(): void {
+    const options = { name: this.name, waits: true, onBegin: this.#onBegin() };
+    const asked = this.#owner.client.ask([QuestionKind.changes, this.#prefix, this.#next], options);
+    this.#await(asked as Promise<ChangesResult | Compacted>, (answer) => {
+      if (answer.length === 1) return this.onError(new CompactedError(this.name, this.#next, answer[0]));
+      const [next, revisions] = answer;
+      // The server has not reached the revision yet.
+      if (next < this.#next) return;
+      for (const changes of revisions) this.#put(changes);
+      if (this.wantsProgress && revisions.length === 0) this.#put([next - 1]);
+      this.#next = next;
+    });
+  }
+
+  #onBegin(): (call: Call) => void {
+    return (call) => void (this.#call = call);
+  }
+
+  #await<T>(answer: Promise<T>, onAnswer: (answer: T) => void): void {
+    this.#isAsking = true;
+    answer.then(
+      (value) => {
+        this.#isAsking = false;
+        this.#call = undefined;
+        if (this.#error === undefined) onAnswer(value);
+        this.#wake?.();
+      },
+      (error: Error) => this.onError(error),
+    );
+  }
+
+  // ---- the stream ---------------------------------------------------------------------------------------------------------
+
+  /** The stream tells all synced watches at once up to which revision nothing has happened. */
+  get #position(): number {
+    return this.#isSynced ? Math.max(this.#next, this.#owner.stream.next) : this.#next;
+  }
+
+  query(token: string, id: number, isResumed: boolean): SubscribeQuery {
+    return [StreamKind.watch, token, id, this.#prefix, this.#next, isResumed];
+  }
+
+  onEvent(event: StreamEvent): void {
+    switch (event[1]) {
+      case EventKind.changes:
+        this.#next = event[2][0];
+        if (this.#isFull) return this.#unsubscribe();
+        this.#next++;
+        return this.#put(event[2]);
+      case EventKind.synced:
+        this.#isSynced = true;
+        return;
+      case EventKind.lagging:
+        this.#isSynced = false;
+        this.#next = event[2];
+        return;
+      case EventKind.compacted:
+        return this.onError(new CompactedError(this.name, event[2], event[3]));
+      default:
+    }
+  }
+
+  onReset(): void {
+    this.#next = this.#position;
+    this.#isSynced = false;
+  }
+
+  onProgress(): void {
+    const { next } = this.#owner.stream;
+    if (this.#isQuiet && this.#isSynced && next >= this.#next && this.#unread.length === 0) this.#put([next - 1]);
+    this.#isQuiet = true;
+  }
+
+  #unsubscribe(): void {
+    this.#isSynced = false;
+    this.#owner.stream.unsubscribe(this.#id);
+    this.#id = 0;
+  }
+
+  // ---- the end ------------------------------------------------------------------------------------------------------------
+
+  /** The reader gets the error after the items that are buffered. */
+  onError(error: Error): void {
+    if (this.#error !== undefined) return;
+    this.#owner.stream.unreadBytes -= this.#unreadBytes;
+    this.#error = error;
+    this.#owner.open.delete(this);
+    this.#unsubscribe();
+    if (this.#call?.isOver === false) endEarly(this.#call, () => error);
+    if (this.#unread.length === 0) this.#forgetSignal?.();
+    this.#wake?.();
+  }
+
+  #abort(signal: AbortSignal | undefined): void {
+    const error = new AbortError("watch was aborted", false, signal?.reason);
+    this.onError(error);
+    this.#error = error;
+    this.#unread.clear();
+    this.#forgetSignal?.();
+  }
+}
+
+/** Estimates the memory of a revision's changes. */
+function bytesOf(changes: RevisionRow): number {
+  let bytes = 0;
+  for (const row of changes)
+    bytes += CHANGE_BYTES + (typeof row === "number" ? 0 : row[0].length + (row[1]?.length ?? 0));
+  return bytes;
+}

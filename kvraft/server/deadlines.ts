@@ -1,0 +1,58 @@
+import type { Granted } from "../store/leases.js";
+
+/** An indexed binary min-heap of leases by deadline. Each lease knows its position, so it can be moved or removed in O(log n). */
+export class Deadlines {
+  readonly #leases: Granted[] = [];
+  readonly #times: number[] = [];
+
+  /** The earliest deadline; Infinity if there is none. */
+  get next(): number {
+    return this.#times[0] ?? Infinity;
+  }
+
+  get first(): Granted | undefined {
+    return this.#leases[0];
+  }
+
+  /** A lease may still carry its position in the heap of an earlier term. */
+  has(lease: Granted): boolean {
+    return lease.heapIndex >= 0 && this.#leases[lease.heapIndex] === lease;
+  }
+
+  set(lease: Granted, time: number): void {
+    if (!this.has(lease)) {
+      lease.heapIndex = this.#leases.push(lease) - 1;
+      this.#times.push(time);
+    }
+    this.#sift(lease.heapIndex, lease, time);
+  }
+
+  delete(lease: Granted): void {
+    if (!this.has(lease)) return;
+    const [last, time] = [this.#leases.pop() as Granted, this.#times.pop() as number];
+    if (last !== lease) this.#sift(lease.heapIndex, last, time);
+    lease.heapIndex = -1;
+  }
+
+  /** Fills the hole at `start` with a lease, which moves up or down to where it belongs. */
+  #sift(start: number, lease: Granted, time: number): void {
+    const times = this.#times;
+    let hole = start;
+    while (hole > 0 && (times[(hole - 1) >> 1] as number) > time) hole = this.#fill(hole, (hole - 1) >> 1);
+    for (let child = 2 * hole + 1; child < times.length; child = 2 * hole + 1) {
+      if (child + 1 < times.length && (times[child + 1] as number) < (times[child] as number)) child++;
+      if ((times[child] as number) >= time) break;
+      hole = this.#fill(hole, child);
+    }
+    this.#leases[hole] = lease;
+    times[hole] = time;
+    lease.heapIndex = hole;
+  }
+
+  /** Moves an entry into the hole, and returns the new hole. */
+  #fill(hole: number, from: number): number {
+    (this.#leases[hole] = this.#leases[from] as Granted).heapIndex = hole;
+    this.#times[hole] = this.#times[from] as number;
+    return from;
+  }
+}

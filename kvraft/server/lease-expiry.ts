@@ -1,0 +1,258 @@
+// Expires leases by the leader's monotonic clock. No wall clock matters, and no two clocks are compared.
+//
+// Deadlines sit in a heap. Due leases are proposed in batches, with a pause between batches and a bound on those in flight, so a
+// million equal TTLs delay neither heartbeats nor clients. From cluster version 2 on the leader also writes checkpoints of the lease
+// clock (leases.ts), from which the next leader learns the remaining times. In version 1 each leader restarts every TTL.
+
+import { KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
+import { Deadlines } from "./deadlines.js";
+import type { Granted, Leases, LeaseListener } from "../store/leases.js";
+
+export interface LeaseKeeperOptions {
+  readonly clock: Clock;
+  readonly leases: () => Leases;
+  /** The largest entry of the log. Default: no limit. */
+  readonly maxEntryBytes?: number;
+  /** The term that this server leads; 0 if it does not. */
+  readonly leadingTerm: () => number;
+  readonly clusterVersion: () => number;
+  /** Resolves once everything that is committed is applied here. Rejects if this server stops leading. */
+  readonly readBarrier: () => Promise<unknown>;
+  /** Resolves once the write is applied. If it rejects within the same term, the write is not in the log. */
+  readonly propose: (op: WriteOp | LeaderOp) => Promise<unknown>;
+}
+
+/** One batch expires about this many keys. Cluster version 1 needs an entry for each lease, so its batches are smaller. */
+const BATCH_KEYS = 1000;
+const V1_BATCH_KEYS = 100;
+const BATCH_PAUSE_MS = 5;
+const MAX_BATCHES_IN_FLIGHT = 4;
+/** An id takes nine bytes, and an entry has a few other fields. */
+const BYTES_PER_ID = 12;
+const RETRY_MS = 100;
+/** A new leader puts this many leases into its heap at a time. */
+const SLICE_LEASES = 16_384;
+const MAX_RENEWALS = 4096;
+/** A change of leader extends a TTL by up to three intervals. Each is this fraction of the shortest remaining time, within bounds. */
+const CHECKPOINT_FRACTION = 1 / 10;
+const MIN_CHECKPOINT_MS = 250;
+const MAX_CHECKPOINT_MS = 30_000;
+
+/** Passes the store's notifications to the present term's expiry. */
+export class LeaseKeeper implements LeaseListener {
+  readonly #options: LeaseKeeperOptions;
+  #expiry: Expiry | null = null;
+
+  constructor(options: LeaseKeeperOptions) {
+    this.#options = options;
+  }
+
+  /** Call it when this server may have begun or ceased to lead. */
+  look(): void {
+    const term = this.#options.leadingTerm();
+    if (term !== (this.#expiry?.term ?? 0)) this.close();
+    if (term > 0 && this.#options.leases().size > 0) this.#expiry ??= new Expiry(this.#options, term);
+  }
+
+  /** A server may lead before it has restored the snapshot that it began with. The expiry begins only after that. */
+  onReplaced(): void {
+    this.look();
+  }
+
+  onKept(_id: number, _ttlMs: number, lease?: Granted): void {
+    if (this.#expiry === null) this.look();
+    this.#expiry?.restart(lease as Granted);
+  }
+
+  onEnded(_id: number, lease?: Granted): void {
+    this.#expiry?.deadlines.delete(lease as Granted);
+  }
+
+  isEnding(id: number): boolean {
+    return this.#expiry?.ending.has(id) === true;
+  }
+
+  /**
+   * Returns null if keep-alives for these leases can be answered now. Otherwise it logs their renewal, and resolves when it is
+   * worth asking again.
+   */
+  logRenewals(ids: readonly number[]): Promise<void> | null {
+    const { clusterVersion, leases } = this.#options;
+    const expiry = this.#expiry;
+    if (clusterVersion() < 2) return null;
+    // A server that was deposed after its read barrier cannot log anything. The next barrier sends the client on.
+    if (expiry === null) return this.#options.leadingTerm() === 0 ? Promise.resolve() : null;
+    const unlogged = ids.flatMap((id) => {
+      const lease = leases().get(id);
+      return lease === undefined || expiry.ending.has(id) || leases().isRenewing(lease, expiry.term) ? [] : lease;
+    });
+    return unlogged.length === 0 ? null : expiry.renew(unlogged);
+  }
+
+  close(): void {
+    this.#expiry?.close();
+    this.#expiry = null;
+  }
+}
+
+/** The deadlines of one term of leadership. */
+class Expiry {
+  readonly term: number;
+  readonly deadlines = new Deadlines();
+  /** The leases whose end is in the log. */
+  readonly ending = new Set<number>();
+  readonly #options: LeaseKeeperOptions;
+  /** When the state had caught up, by this server's clock and by the lease clock. Null until then. */
+  #start: { readonly atMs: number; readonly clockMs: number } | null = null;
+  #isClosed = false;
+  #timer: TimerHandle | undefined;
+  #timerAt = Infinity;
+  #batches = 0;
+  #nextBatchAt = 0;
+  /** Only one checkpoint is in flight: leases.ts relies on that. */
+  #isCheckpointing = false;
+  #checkpointedAt = -Infinity;
+  readonly #renewals = new Set<number>();
+  #renewalWaiters: (() => void)[] = [];
+
+  constructor(options: LeaseKeeperOptions, term: number) {
+    this.#options = options;
+    this.term = term;
+    // Before the barrier the state may lack checkpoints, and expiries that are in the log already.
+    options.readBarrier().then(() => this.#begin(), rethrowBugs);
+  }
+
+  async #begin(): Promise<void> {
+    const { clock } = this.#options;
+    const leases = this.#options.leases();
+    const start = (this.#start = { atMs: clock.now(), clockMs: leases.clockMs });
+    for (const [i, lease] of leases.list().entries()) {
+      if (i % SLICE_LEASES === SLICE_LEASES - 1) await clock.sleep(0);
+      if (this.#isClosed) return;
+      if (lease.slot < 0 || this.deadlines.has(lease) || this.ending.has(lease.id)) continue;
+      this.deadlines.set(lease, start.atMs + leases.remainingMs(lease, start.clockMs));
+    }
+    this.#arm();
+  }
+
+  /** Gives a lease its whole TTL from now. */
+  restart(lease: Granted): void {
+    if (this.#start === null || this.ending.has(lease.id)) return;
+    this.deadlines.set(lease, this.#options.clock.now() + lease.ttlMs);
+    this.#arm();
+  }
+
+  renew(leases: readonly Granted[]): Promise<void> {
+    return new Promise((resolve) => {
+      this.#renewalWaiters.push(resolve);
+      for (const lease of leases) {
+        this.#renewals.add(lease.id);
+        this.restart(lease);
+      }
+    });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    if (this.#timer !== undefined) this.#options.clock.clearTimeout(this.#timer);
+    for (const resolve of this.#renewalWaiters.splice(0)) resolve();
+  }
+
+  get #maxIds(): number {
+    return Math.max(1, Math.floor((this.#options.maxEntryBytes ?? Infinity) / BYTES_PER_ID));
+  }
+
+  get #batchAt(): number {
+    return this.#batches < MAX_BATCHES_IN_FLIGHT ? Math.max(this.deadlines.next, this.#nextBatchAt) : Infinity;
+  }
+
+  #checkpointAt(nowMs: number): number {
+    const leases = this.#options.leases();
+    if (this.#start === null || this.#isCheckpointing) return Infinity;
+    if (this.#renewalWaiters.length > 0) return nowMs;
+    if (leases.size === 0) return Infinity;
+    // The version may rise during this term, and nothing else would wake the timer.
+    if (this.#options.clusterVersion() < 2) return Math.max(this.#checkpointedAt, this.#start.atMs) + MAX_CHECKPOINT_MS;
+    if (leases.term < this.term) return nowMs;
+    if (!leases.needsClock) return Infinity;
+    // Young leaders write more often, so that TTLs also run out in a cluster that keeps restarting.
+    const spanMs = Math.min(this.deadlines.next - this.#checkpointedAt, this.#checkpointedAt - this.#start.atMs);
+    return (
+      this.#checkpointedAt + Math.min(Math.max(spanMs * CHECKPOINT_FRACTION, MIN_CHECKPOINT_MS), MAX_CHECKPOINT_MS)
+    );
+  }
+
+  /** One timer, never set back: if it rings too early, it is set again. */
+  #arm(): void {
+    const { clock } = this.#options;
+    const now = clock.now();
+    const at = Math.min(this.#batchAt, this.#checkpointAt(now));
+    if (this.#isClosed || at >= this.#timerAt) return;
+    if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
+    this.#timerAt = at;
+    this.#timer = clock.setTimeout(this.#onTimer, Math.max(0, at - now));
+  }
+
+  readonly #onTimer = (): void => {
+    this.#timer = undefined;
+    this.#timerAt = Infinity;
+    const now = this.#options.clock.now();
+    if (this.#checkpointAt(now) <= now) void this.#checkpoint(now);
+    if (this.#batchAt <= now) void this.#expire(now);
+    this.#arm();
+  };
+
+  async #expire(nowMs: number): Promise<void> {
+    const { clock, clusterVersion, leases, propose } = this.#options;
+    const isBatched = clusterVersion() >= 2;
+    const ids: number[] = [];
+    for (
+      let room = Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds);
+      room > 0 && this.deadlines.next <= nowMs;
+    ) {
+      const lease = this.deadlines.first as Granted;
+      this.deadlines.delete(lease);
+      this.ending.add(lease.id);
+      ids.push(lease.id);
+      room -= Math.max(1, lease.keyCount);
+    }
+    this.#batches++;
+    this.#nextBatchAt = nowMs + BATCH_PAUSE_MS;
+    const ops = isBatched ? [[OpKind.expire, this.term, ids] as const] : ids.map((id) => [OpKind.revoke, id] as const);
+    await Promise.all(ops.map((op) => propose(op).catch(rethrowBugs)));
+    this.#batches--;
+    if (this.#isClosed) return;
+    for (const id of ids) {
+      this.ending.delete(id);
+      // The log was overloaded, or leadership was about to be handed over.
+      const left = leases().get(id);
+      if (left !== undefined) this.deadlines.set(left, clock.now() + RETRY_MS);
+    }
+    this.#arm();
+  }
+
+  async #checkpoint(nowMs: number): Promise<void> {
+    const { clock, clusterVersion, propose } = this.#options;
+    this.#checkpointedAt = nowMs;
+    if (this.#start === null || clusterVersion() < 2) return;
+    const renewed = [...this.#renewals].slice(0, Math.min(MAX_RENEWALS, this.#maxIds));
+    for (const id of renewed) this.#renewals.delete(id);
+    const waiters = this.#renewalWaiters;
+    this.#renewalWaiters = [];
+    this.#isCheckpointing = true;
+    const clockMs = this.#start.clockMs + Math.floor(nowMs - this.#start.atMs);
+    await propose([OpKind.checkpoint, this.term, clockMs, renewed]).catch((error: unknown) => {
+      rethrowBugs(error);
+      return this.#isClosed ? undefined : clock.sleep(RETRY_MS);
+    });
+    this.#isCheckpointing = false;
+    for (const resolve of waiters) resolve();
+    this.#arm();
+  }
+}
+
+/** Lost leadership and overload are expected. */
+function rethrowBugs(error: unknown): void {
+  if (!(error instanceof KvraftError)) throw error;
+}

@@ -1,0 +1,72 @@
+// Permissions for leases. Revoking a lease deletes its keys and a keep-alive keeps them, so both take the right to write all of them.
+//
+// A key that the lease's owner may not write would therefore take the lease away from its owner. So the leader records the owner with
+// each grant, and refuses to attach such a key. Ownership itself gives no right: it only decides which attachments are refused.
+
+import type { Caller } from "../../labrpc/index.js";
+import type { Guard } from "../../service/index.js";
+import { OpKind, QuestionKind, type Question, type TransactionOp, type WriteOp } from "../commands.js";
+import type { KvStore } from "../store/kv-store.js";
+import { prefixEnd } from "../store/ordered-map.js";
+
+/** The permissions of a key/value store. */
+export interface KvGuard extends Guard<WriteOp, Question> {
+  /**
+   * Returns a prefix of `key` under which the named user may write every key, or undefined if the user may not write `key`. Without
+   * this method, leases have no owners, and a keep-alive is checked key by key.
+   */
+  writablePrefix?(user: string, key: string): string | undefined;
+}
+
+/** Adds the rules for leases to a guard that judges keys. `isCurrent`: the store holds all that earlier leaders committed. */
+export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => boolean): Guard<WriteOp, Question> {
+  /** Skip scan: the lease's keys are sorted, so one check covers all that lie under one of the caller's prefixes. */
+  const ofLease = (caller: Caller, id: number): string | null => {
+    const lease = store.leases.get(id);
+    for (let key = lease?.keyFrom(""); key !== undefined;) {
+      const why = guard.command(caller, [OpKind.delete, key]);
+      if (why !== null) return why;
+      const prefix = guard.writablePrefix?.(userOf(caller), key);
+      const next = prefix === undefined ? `${key}\0` : prefixEnd(prefix);
+      key = next === "" ? undefined : lease?.keyFrom(next);
+    }
+    return null;
+  };
+  const ofAttachment = (op: WriteOp | TransactionOp): string | null => {
+    if (op[0] === OpKind.transaction) {
+      return [...op[2], ...op[3]].map(ofAttachment).find((why) => why !== null) ?? null;
+    }
+    const owner = op[0] === OpKind.put && op[3] !== undefined ? store.leases.get(op[3])?.owner : undefined;
+    if (owner === undefined || guard.writablePrefix === undefined) return null;
+    const key = op[1] as string;
+    if (guard.writablePrefix(owner, key) !== undefined) return null;
+    const shown = JSON.stringify(key.slice(0, 100));
+    return `the user that opened this lease may not write ${shown}, and could no longer renew the lease; open another lease for this key`;
+  };
+  return {
+    // A new leader that has not applied a lease yet would take it for one without keys, and allow everything.
+    canJudge: (caller, ops = [], queries = []) =>
+      (guard.canJudge?.(caller, ops, queries) ?? true) &&
+      (isCurrent() || !(ops.some(usesLease) || queries.some((query) => query[0] === QuestionKind.keepLease))),
+    command: (caller, op) =>
+      op[0] === OpKind.revoke ? ofLease(caller, op[1]) : (guard.command(caller, op) ?? ofAttachment(op)),
+    question: (caller, question) =>
+      question[0] === QuestionKind.keepLease ? ofLease(caller, question[1]) : guard.question(caller, question),
+  };
+}
+
+/** Returns the writes with the caller as the owner of each lease that they open. */
+export function withOwners(ops: readonly (WriteOp | null)[], caller: Caller): readonly (WriteOp | null)[] {
+  if (!ops.some((op) => op?.[0] === OpKind.grant)) return ops;
+  return ops.map((op) => (op?.[0] === OpKind.grant ? [op[0], op[1], op[2], userOf(caller)] : op));
+}
+
+function usesLease(op: WriteOp | TransactionOp | null): boolean {
+  if (op?.[0] === OpKind.transaction) return op[2].some(usesLease) || op[3].some(usesLease);
+  return op?.[0] === OpKind.revoke || (op?.[0] === OpKind.put && op[3] !== undefined);
+}
+
+/** Nodes have all rights, like the nameless operator that has their secret. */
+function userOf({ name, role }: Caller): string {
+  return role === "node" ? "" : name;
+}

@@ -1,0 +1,206 @@
+// Tells the waiters of a lock or semaphore when their turn has come, at a constant cost for any length of the wait queue.
+//
+// The leader reads a queue once, when its first waiter subscribes, and then follows it through the fan-out. New keys always have the
+// highest creation revision, so insertion order is queue order.
+
+import { getOrMake } from "../../runtime/index.js";
+import { isInLine, type RevisionRow } from "../commands.js";
+import type { Subscriber } from "../store/fanout.js";
+import type { Item } from "../store/items.js";
+import type { KvStore } from "../store/kv-store.js";
+import { STEP_BYTES, weightOf, type ServerStream, type Subscription } from "./server-stream.js";
+import { EventKind } from "../stream-protocol.js";
+
+/** A queue of up to this many keys is read again for each new first waiter. */
+const MAX_REREAD_KEYS = 32;
+const IDLE_INDEX_MS = 2000;
+
+/** The keys of one wait queue, divided into those that hold a permit and those that wait. */
+class QueueIndex implements Subscriber {
+  readonly prefix: string;
+  readonly permits: number;
+  next = 0;
+  /** By key. A key has several waiters only while the server keeps a stream that its client has replaced. */
+  readonly waiters = new Map<string, LockWaiter[]>();
+  /** Keys that were read and not yet counted as work. */
+  steps = 0;
+  readonly #store: KvStore;
+  readonly #holding = new Set<string>();
+  readonly #waiting = new Set<string>();
+  /** Points at the first waiting key. A new iterator would have to skip the slots of all keys that were deleted before it. */
+  #head: Iterator<string> | undefined;
+
+  constructor(store: KvStore, prefix: string, permits: number) {
+    this.#store = store;
+    this.prefix = prefix;
+    this.permits = permits;
+    this.#load();
+    store.fanout.add(this);
+  }
+
+  get size(): number {
+    return this.#holding.size + this.#waiting.size;
+  }
+
+  holds(key: string): boolean {
+    return this.#holding.has(key);
+  }
+
+  onChanges([revision, ...rows]: RevisionRow): void {
+    for (const row of rows) {
+      const isCreated = row.length > 1 && row[3] === revision;
+      if (!isInLine(this.prefix, row[0]) || (row.length > 1 && !isCreated)) continue;
+      const wasThere = this.#holding.delete(row[0]) || this.#cancel(row[0]);
+      if (wasThere) this.#notify(row[0], false);
+      if (isCreated) this.#waiting.add(row[0]);
+    }
+    this.#admit();
+  }
+
+  onTooLarge(): void {
+    this.#load();
+    for (const key of this.waiters.keys()) if (!this.#waiting.has(key)) this.#notify(key, false);
+  }
+
+  #cancel(key: string): boolean {
+    // An iterator that is not advanced keeps the outgrown tables of its Set in memory.
+    if (this.#waiting.has(key)) this.#head = undefined;
+    return this.#waiting.delete(key);
+  }
+
+  #load(): void {
+    const { queues, shown } = this.#store;
+    const items = queues.keysOf(this.prefix).map((key) => shown.items.get(key) as Item);
+    this.steps += items.length;
+    this.#holding.clear();
+    this.#waiting.clear();
+    this.#head = undefined;
+    for (const { key } of items.sort((a, b) => a.created - b.created)) this.#waiting.add(key);
+    this.next = this.#store.revision + 1;
+    this.#admit();
+  }
+
+  #admit(): void {
+    while (this.#holding.size < this.permits && this.#waiting.size > 0) {
+      const key = (this.#head ??= this.#waiting.values()).next().value as string;
+      this.#waiting.delete(key);
+      this.#holding.add(key);
+      this.#notify(key, true);
+    }
+  }
+
+  #notify(key: string, isAdmitted: boolean): void {
+    for (const waiter of this.waiters.get(key) ?? []) waiter.end(isAdmitted);
+  }
+}
+
+/** The wait queues that have waiters on this server, or had some a moment ago. */
+export class QueueIndexes {
+  readonly #store: KvStore;
+  readonly #indexes = new Map<string, QueueIndex>();
+  /** Indexes without waiters, and since when, oldest first. */
+  readonly #idle = new Map<QueueIndex, number>();
+  #now = 0;
+
+  constructor(store: KvStore) {
+    this.#store = store;
+  }
+
+  get size(): number {
+    return this.#indexes.size;
+  }
+
+  acquire(prefix: string, permits: number): QueueIndex {
+    const index = getOrMake(
+      this.#indexes,
+      nameOf({ prefix, permits }),
+      () => new QueueIndex(this.#store, prefix, permits),
+    );
+    this.#idle.delete(index);
+    return index;
+  }
+
+  /** Call it when an index has lost its last waiter. A long queue is kept for a while, so that the next waiter need not read it. */
+  release(index: QueueIndex): void {
+    if (index.size > MAX_REREAD_KEYS) this.#idle.set(index, this.#now);
+    else this.#drop(index);
+  }
+
+  /** Reads all queues again, after a snapshot has replaced the state. */
+  reload(): void {
+    for (const index of this.#indexes.values()) index.onTooLarge();
+  }
+
+  /** Drops the indexes that have been idle for too long. */
+  expire(now: number): void {
+    this.#now = now;
+    for (const [index, since] of this.#idle) {
+      if (now - since < IDLE_INDEX_MS) break;
+      this.#idle.delete(index);
+      this.#drop(index);
+    }
+  }
+
+  #drop(index: QueueIndex): void {
+    this.#indexes.delete(nameOf(index));
+    this.#store.fanout.delete(index);
+  }
+}
+
+function nameOf({ prefix, permits }: Pick<QueueIndex, "prefix" | "permits">): string {
+  return `${permits} ${prefix}`;
+}
+
+export class LockWaiter implements Subscription {
+  readonly #stream: ServerStream;
+  readonly #indexes: QueueIndexes;
+  readonly #key: string;
+  readonly #permits: number;
+  #index: QueueIndex | undefined;
+  readonly id: number;
+  readonly prefix: string;
+  queuedBytes = 0;
+
+  constructor(stream: ServerStream, indexes: QueueIndexes, id: number, prefix: string, key: string, permits: number) {
+    this.#stream = stream;
+    this.#indexes = indexes;
+    this.id = id;
+    this.prefix = prefix;
+    this.#key = key;
+    this.#permits = permits;
+  }
+
+  get weight(): number {
+    return weightOf(this.#key);
+  }
+
+  catchUp(): number {
+    this.#stream.lagging.delete(this);
+    const { store } = this.#stream.host;
+    const isQueued = isInLine(this.prefix, this.#key) && store.queues.lengthOf(this.prefix) !== undefined;
+    if (!isQueued || store.query(this.#key) === null) {
+      this.end(false);
+      return STEP_BYTES;
+    }
+    const index = (this.#index = this.#indexes.acquire(this.prefix, this.#permits));
+    index.waiters.set(this.#key, [...(index.waiters.get(this.#key) ?? []), this]);
+    if (index.holds(this.#key)) this.end(true);
+    const work = (4 + index.steps) * STEP_BYTES;
+    index.steps = 0;
+    return work;
+  }
+
+  end(isAdmitted: boolean): void {
+    this.#stream.end(this, [this.id, EventKind.turn, isAdmitted]);
+  }
+
+  detach(): void {
+    const index = this.#index;
+    if (index === undefined) return;
+    this.#index = undefined;
+    const others = (index.waiters.get(this.#key) ?? []).filter((waiter) => waiter !== this);
+    if (others.length > 0) index.waiters.set(this.#key, others);
+    else index.waiters.delete(this.#key);
+    if (index.waiters.size === 0) this.#indexes.release(index);
+  }
+}

@@ -1,0 +1,232 @@
+import { type Clock, type TimerHandle } from "../../runtime/index.js";
+import type { Caller } from "../../labrpc/index.js";
+import { NO_LIMITS, ReplicatedService, type ServiceOptions, type StateLimits } from "../../service/index.js";
+import {
+  isQuestion,
+  isWriteOp,
+  QuestionKind,
+  type Answer,
+  type ChangesResult,
+  type Question,
+  type WriteOp,
+  type WriteResult,
+} from "../commands.js";
+import { KvStore } from "../store/kv-store.js";
+import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
+import { LeaseKeeper } from "./lease-expiry.js";
+import { oldFormat } from "../store/old-format.js";
+import { DEFAULT_MAX_REPLY_BYTES } from "../store/reads.js";
+import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
+import { StreamHub, withStreams } from "./stream-hub.js";
+import { HAS_STREAMS, isForStream, isStreamQuery, type StreamQuery } from "../stream-protocol.js";
+
+export const KV_SERVICE = "KVServer";
+
+/** An idle watch gets an answer within twice this time. That must stay below SILENCE_MS in service/client/batcher.ts. */
+const QUIET_MS = 2000;
+
+/** A list that waits for the keys of a revoked lease to be purged starts over at this interval. */
+const PURGE_POLL_MS = 50;
+
+export const DEFAULT_HISTORY_BYTES = 16 << 20;
+/**
+ * The labs allow a snapshot of 500 bytes where `maxRaftState` is 1,000. A small change counts as 260 bytes of history and takes some
+ * 15 in a snapshot, so five times the log's size fits.
+ */
+const SAVED_PER_LOG_BYTE = 5;
+
+type Settings = ServiceOptions<WriteOp, WriteResult, Question, Answer>;
+export type KVServerOptions = Omit<
+  Settings,
+  "name" | "stateMachine" | "isCommand" | "isQuestion" | "old" | "rules" | "maxRules" | "guard"
+> & {
+  readonly guard?: KvGuard | undefined;
+  /** The most watches and lock waiters that this server holds for all clients. Default: 250,000, or one per 4 KiB of a small heap. */
+  readonly maxWatches?: number | undefined;
+};
+
+/** Figures for people and tests. */
+export interface KVServerStatus {
+  readonly keys: number;
+  /** Keys, values, and some memory for each key: what `limits.stateBytes` bounds. */
+  readonly bytes: number;
+  /** Of the changes that are remembered, for watches and for reads at an earlier revision. */
+  readonly historyBytes: number;
+  readonly limits: StateLimits;
+  /** Successful writes since the store began. */
+  readonly revision: number;
+  readonly sessions: number;
+  readonly leases: number;
+  /** Watches and lock waiters that this server holds. */
+  readonly watchers: number;
+  /** Index of the last log entry that is in the store. */
+  readonly lastApplied: number;
+  /** Entries that were proposed here and are not applied yet, and the bytes they have added to the log. */
+  readonly pendingEntries: number;
+  readonly pendingBytes: number;
+}
+
+/** One server of a replicated key/value store. Register `raft.service` and `service` on the same labrpc Server. */
+export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, Answer> {
+  readonly #store: KvStore;
+  readonly #clock: Clock;
+  readonly #keeper: LeaseKeeper;
+  readonly #streams: StreamHub;
+  readonly #hasOwners: boolean;
+  /** The last term in which this server, as the leader, had applied all entries of earlier leaders. */
+  #currentTerm = 0;
+  #quietTimer: TimerHandle | undefined;
+  #workTimer: TimerHandle | undefined;
+  #indexing: Promise<void> | undefined;
+
+  constructor(options: KVServerOptions, store = new KvStore(savedHistoryOf(options), maxReplyBytesOf(options))) {
+    const isCurrent = (): boolean => this.#currentTerm === this.raft.getState().term;
+    const guard = options.guard && withStreams(withLeases(options.guard, store, isCurrent));
+    const isQuery = (query: unknown): boolean => isQuestion(query) || isStreamQuery(query);
+    const checks = { isCommand: isWriteOp, isQuestion: isQuery, guard };
+    const streams = new StreamHub({ ...options, store });
+    const { historyBytes = DEFAULT_HISTORY_BYTES, ...others } = options.limits ?? NO_LIMITS;
+    const limits = { ...others, historyBytes };
+    super({ ...options, ...checks, limits, name: KV_SERVICE, stateMachine: store, old: oldFormat });
+    const { clock } = options.runtime;
+    this.#store = store;
+    this.#clock = clock;
+    this.#streams = streams;
+    this.#hasOwners = options.guard?.writablePrefix !== undefined;
+    this.#keeper = new LeaseKeeper({
+      clock,
+      leases: () => store.leases,
+      maxEntryBytes: maxReplyBytesOf(options),
+      leadingTerm: () => (this.raft.getState().isLeader ? this.raft.getState().term : 0),
+      clusterVersion: () => this.versions.cluster,
+      readBarrier: () => this.read(() => null),
+      propose: (op) => this.commit(op as WriteOp),
+    });
+    store.leases.listener = this.#keeper;
+    this.raft.onStateChange(() => {
+      this.#keeper.look();
+      if (!this.raft.getState().isLeader) this.releaseWatches();
+    });
+    this.#keeper.look();
+    if (guard !== undefined) {
+      this.raft.onStateChange(() => this.#catchUp());
+      this.#catchUp();
+    }
+    store.watchers.onFirst = () => this.#ring();
+    store.onRestore = () => streams.reset();
+    store.onWork = store.fanout.onBacklog = () => this.#work();
+  }
+
+  status(): KVServerStatus {
+    const { size: keys, bytes, historyBytes, revision, leases, watchers } = this.#store;
+    const { entries: pendingEntries, bytes: pendingBytes } = this.pending;
+    const { limits, sessions, lastApplied } = this;
+    const counts = { sessions, leases: leases.size, watchers: watchers.size + this.#streams.size };
+    return { keys, bytes, historyBytes, limits, revision, ...counts, lastApplied, pendingEntries, pendingBytes };
+  }
+
+  /** Answers all waiting watches with "no changes", so that their clients poll again and find the current leader. */
+  releaseWatches(): void {
+    this.#store.watchers.releaseAll(this.#store.revision + 1);
+    this.#streams.closeAll();
+  }
+
+  override kill(): void {
+    super.kill();
+    this.#keeper.close();
+    this.#streams.stop();
+    for (const timer of [this.#quietTimer, this.#workTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
+  }
+
+  protected override answerQuery(query: Question | StreamQuery, caller: Caller | undefined): Answer | Promise<Answer> {
+    if (typeof query === "string") return this.#store.query(query);
+    if (isForStream(query)) return this.#streams.query(query, caller) as Answer | Promise<Answer>;
+    const answer = this.#store.query(query);
+    return isProbe(query) && this.versions.cluster >= 2
+      ? ([...(answer as ChangesResult), HAS_STREAMS] as never)
+      : answer;
+  }
+
+  protected override isHistoricalQuery(query: Question | StreamQuery): boolean {
+    return isForStream(query) ? this.#streams.isHistorical(query) : this.#store.isTimeless(query);
+  }
+
+  protected override annotate(ops: readonly (WriteOp | null)[], caller: Caller): readonly (WriteOp | null)[] {
+    return this.#hasOwners && this.versions.cluster >= 2 ? withOwners(ops, caller) : ops;
+  }
+
+  /** Keep-alives may need an entry in the log first, reads of the past an index, and lists a range without tombstones. */
+  protected override prepare(queries: readonly Question[]): Promise<unknown> | null {
+    if (queries.some((query) => this.#store.isSlowToList(query))) return this.#clock.sleep(PURGE_POLL_MS);
+    let oldest = Infinity;
+    const leases: number[] = [];
+    for (const query of queries) {
+      if (typeof query === "string" || isForStream(query)) continue;
+      // The client learns from this answer whether the cluster version allows streams.
+      if (isProbe(query) && this.versions.rules === 0) return this.beginLog();
+      if (query[0] === QuestionKind.keepLease) leases.push(query[1]);
+      else oldest = Math.min(oldest, (query[0] === QuestionKind.list ? query[6] : query[2]) || Infinity);
+    }
+    const renewing = leases.length === 0 ? null : this.#keeper.logRenewals(leases);
+    const isIndexed = oldest === Infinity || this.#store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;
+    return renewing ?? (isIndexed ? null : (this.#indexing ??= this.#indexHistory()));
+  }
+
+  protected override isUrgent(query: Question): boolean {
+    return typeof query !== "string" && query[0] === QuestionKind.keepLease;
+  }
+
+  #catchUp(): void {
+    const { isLeader, term } = this.raft.getState();
+    // The read fails only if this server stops leading.
+    if (isLeader && term !== this.#currentTerm) this.read(() => (this.#currentTerm = term)).catch(() => {});
+  }
+
+  async #indexHistory(): Promise<void> {
+    do await this.#clock.sleep(0);
+    while (this.#store.history.index(MAX_INDEXED_AT_ONCE));
+    this.#indexing = undefined;
+  }
+
+  /** Does the store's deferred work in slices, between which the node serves. */
+  #work(): void {
+    this.#workTimer ??= this.#clock.setTimeout(() => {
+      this.#workTimer = undefined;
+      if (this.#store.work()) this.#work();
+    }, 0);
+  }
+
+  /** Runs as long as somebody watches. A watcher that has gone without a word is forgotten in the second round. */
+  #ring(): void {
+    this.#quietTimer ??= this.#clock.setTimeout(() => {
+      this.#quietTimer = undefined;
+      this.#store.watchers.turn(this.#store.revision + 1);
+      if (this.#store.watchers.size > 0) this.#ring();
+    }, QUIET_MS);
+  }
+}
+
+/** Whether a query asks for the revision at which a watch begins. */
+function isProbe(query: Exclude<Question, string>): boolean {
+  return query[0] === QuestionKind.changes && query[2] === 0;
+}
+
+/** Returns how much of the history goes into a snapshot: all of it, unless nobody has set its size and the log must be small. */
+function savedHistoryOf({ limits, maxRaftState }: KVServerOptions): number {
+  return limits?.historyBytes === undefined && maxRaftState > 0 ? SAVED_PER_LOG_BYTE * maxRaftState : Infinity;
+}
+
+/** A reply must fit into a frame, as an entry of the log must. */
+function maxReplyBytesOf({ config }: KVServerOptions): number {
+  return Math.min(config?.maxEntryBytes ?? Infinity, DEFAULT_MAX_REPLY_BYTES);
+}
+
+/**
+ * Starts server `me` of a replicated key/value store from what its persister holds. It remembers its last changes for watches,
+ * transactions and lists: `limits.historyBytes` of them. By default it remembers 16 MiB, and a snapshot keeps at most five times
+ * `maxRaftState` of that.
+ * @throws InvalidArgumentError for wrong settings; StateMachineError where the stored snapshot cannot be restored.
+ */
+export function startKVServer(options: KVServerOptions): KVServer {
+  return new KVServer(options);
+}

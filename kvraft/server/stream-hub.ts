@@ -1,0 +1,279 @@
+// The leader's side of all watch streams of a store; see stream-protocol.ts.
+//
+// Queries only change bookkeeping. Catching up, building replies and detaching closed streams happen in `#work`, which yields to the
+// event loop after each slice. One timer answers idle polls and closes the streams that no client polls any more.
+
+import { forkRandom, Queue, TURN, whole, type Random, type Runtime, type TimerHandle } from "../../runtime/index.js";
+import type { Caller } from "../../labrpc/index.js";
+import type { Guard } from "../../service/index.js";
+import { QuestionKind, type Question, type WriteOp } from "../commands.js";
+import type { KvStore } from "../store/kv-store.js";
+import { LockWaiter, QueueIndexes } from "./lock-waiters.js";
+import { pageBytesOf } from "../store/reads.js";
+import { ServerStream, STEP_BYTES, StreamWatch, type StreamHost, type Subscription } from "./server-stream.js";
+import { isForStream, prefixOf, StreamKind } from "../stream-protocol.js";
+import type { PollResult, StreamQuery, SubscribeQuery, SubscribeResult } from "../stream-protocol.js";
+
+const DEFAULT_MAX_WATCHES = 250_000;
+/** A watch takes about 600 bytes, so by default all of them take at most a seventh of the heap. */
+const HEAP_BYTES_PER_WATCH = 4096;
+/** The timer visits every stream. */
+const MAX_STREAMS = 65_536;
+const TICK_MS = 100;
+/** An idle poll is answered within this time, so a client's position is at most this old at a failover. */
+const MIN_HOLD_MS = 400;
+/** With many streams the hold time is a millisecond per stream, up to this bound. It must stay below the client's SILENCE_MS. */
+const MAX_HOLD_MS = 4000;
+/** A stream that is not used for this long is closed. It must outlast a round trip on a congested link. */
+export const STREAM_TIMEOUT_MS = 10_000;
+/** The work of one slice, counted as bytes of events: about ten milliseconds. */
+const SLICE_BYTES = 1 << 20;
+
+type KvGuard = Guard<WriteOp, Question>;
+
+export interface StreamHubOptions {
+  readonly store: KvStore;
+  readonly runtime: Runtime;
+  readonly guard?: KvGuard | undefined;
+  readonly maxWatches?: number | undefined;
+}
+
+interface Poll {
+  readonly resolve: (result: PollResult) => void;
+  readonly caller: Caller | undefined;
+  /** From this time on it is answered even without events. */
+  readonly dueAt: number;
+}
+
+export class StreamHub implements StreamHost {
+  readonly store: KvStore;
+  queuedBytes = 0;
+  readonly #runtime: Runtime;
+  readonly #guard: KvGuard | undefined;
+  readonly #maxWatches: number;
+  readonly #streams = new Map<string, ServerStream>();
+  readonly #polls = new Map<ServerStream, Poll>();
+  readonly #ready = new Set<ServerStream>();
+  /** Closed streams whose subscriptions are not all detached yet. */
+  readonly #closed = new Queue<ServerStream>();
+  readonly #queues: QueueIndexes;
+  /** The weight of all subscriptions, those of closed streams included. */
+  #size = 0;
+  /** The work done since the event loop last had control. */
+  #spent = 0;
+  #isScheduled = false;
+  #isStopped = false;
+  #random: Random | undefined;
+  #tickTimer: TimerHandle | undefined;
+  #workTimer: TimerHandle | undefined;
+
+  /** @throws InvalidArgumentError */
+  constructor({ store, runtime, guard, maxWatches }: StreamHubOptions) {
+    if (maxWatches !== undefined) whole(1)(maxWatches, "maxWatches");
+    const fitting = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
+    this.store = store;
+    this.#runtime = runtime;
+    this.#guard = guard;
+    this.#maxWatches = maxWatches ?? Math.min(DEFAULT_MAX_WATCHES, fitting);
+    this.#queues = new QueueIndexes(store);
+  }
+
+  get size(): number {
+    return this.#size;
+  }
+
+  /** A stream reports only what this server has applied. A lock waiter must not be told that its key is gone before it was applied. */
+  isHistorical(query: StreamQuery): boolean {
+    return query[0] !== StreamKind.awaitTurn || query[4] <= this.store.revision;
+  }
+
+  query(query: StreamQuery, caller: Caller | undefined): SubscribeResult | PollResult | Promise<PollResult> {
+    // One user cannot reach another's stream, even with its token.
+    const key = `${caller?.name ?? ""} ${query[1]}`;
+    const stream = this.#streams.get(key);
+    if (stream !== undefined) stream.usedAt = this.#runtime.clock.now();
+    switch (query[0]) {
+      case StreamKind.poll:
+        return stream?.epoch === query[2] ? this.#poll(stream, query[3], caller) : null;
+      case StreamKind.unsubscribe:
+        if (stream !== undefined) this.#unsubscribe(stream, query[2]);
+        return null;
+      default:
+        return this.#subscribe(key, stream, query);
+    }
+  }
+
+  /** Closes all streams, so that their clients subscribe again at the current leader. */
+  closeAll(): void {
+    for (const stream of this.#streams.values()) this.#close(stream);
+  }
+
+  /** A snapshot has replaced the state, so the streams and the indexes of wait queues have missed changes. */
+  reset(): void {
+    this.closeAll();
+    this.#queues.reload();
+  }
+
+  /** Leaves no timer behind. */
+  stop(): void {
+    this.#isStopped = true;
+    for (const timer of [this.#tickTimer, this.#workTimer]) {
+      if (timer !== undefined) this.#runtime.clock.clearTimeout(timer);
+    }
+  }
+
+  onReady(stream: ServerStream): void {
+    this.#ready.add(stream);
+    this.#schedule();
+  }
+
+  onEnded(stream: ServerStream, subscription: Subscription): void {
+    if (!stream.subscriptions.delete(subscription.id)) return;
+    stream.lagging.delete(subscription);
+    subscription.detach();
+    this.#size -= subscription.weight;
+  }
+
+  #subscribe(key: string, known: ServerStream | undefined, query: SubscribeQuery): SubscribeResult {
+    const id = query[2];
+    if (known?.subscriptions.has(id) === true) return [known.epoch];
+    if (known === undefined && this.#streams.size >= MAX_STREAMS) return [0, MAX_STREAMS];
+    const stream = known ?? new ServerStream(this, key, this.#newEpoch());
+    const subscription =
+      query[0] === StreamKind.watch
+        ? new StreamWatch(stream, id, query[3], query[4])
+        : new LockWaiter(stream, this.#queues, id, prefixOf(query), query[3], query[5]);
+    // A resumed subscription has headroom: newcomers may have taken its place during a failover.
+    const limit = query.at(-1) === true ? 2 * this.#maxWatches : this.#maxWatches;
+    if (this.#size + subscription.weight > limit) return [0, this.#maxWatches];
+    if (known === undefined) this.#open(stream);
+    this.#size += subscription.weight;
+    stream.subscriptions.set(id, subscription);
+    stream.lagging.add(subscription);
+    this.onReady(stream);
+    return [stream.epoch];
+  }
+
+  #newEpoch(): number {
+    return (this.#random ??= forkRandom(this.#runtime.random, "watch streams")).int(1, 2 ** 31 - 1);
+  }
+
+  #open(stream: ServerStream): void {
+    stream.usedAt = this.#runtime.clock.now();
+    this.#streams.set(stream.key, stream);
+    this.#startTicking();
+  }
+
+  #unsubscribe(stream: ServerStream, ids: readonly number[]): void {
+    if (ids.length === 0) this.#close(stream);
+    for (const id of ids) {
+      const subscription = stream.subscriptions.get(id);
+      if (subscription !== undefined) this.onEnded(stream, subscription);
+    }
+  }
+
+  #poll(stream: ServerStream, received: number, caller: Caller | undefined): PollResult | Promise<PollResult> {
+    if (!stream.acknowledge(received)) return [0, []];
+    // A retry replaces the poll that it repeats.
+    this.#polls.get(stream)?.resolve([0, []]);
+    return new Promise((resolve) => {
+      this.#polls.set(stream, { resolve, caller, dueAt: stream.usedAt + this.#holdMs - TICK_MS });
+      if (stream.hasEvents || stream.lagging.size > 0) this.onReady(stream);
+    });
+  }
+
+  get #holdMs(): number {
+    return Math.min(Math.max(this.#streams.size, MIN_HOLD_MS), MAX_HOLD_MS);
+  }
+
+  #close(stream: ServerStream): void {
+    stream.close();
+    this.#streams.delete(stream.key);
+    this.#ready.delete(stream);
+    this.#polls.get(stream)?.resolve(null);
+    this.#polls.delete(stream);
+    this.#closed.push(stream);
+    this.#schedule();
+  }
+
+  #startTicking(): void {
+    if (!this.#isStopped) this.#tickTimer ??= this.#runtime.clock.setTimeout(this.#tick, TICK_MS);
+  }
+
+  readonly #tick = (): void => {
+    this.#tickTimer = undefined;
+    const now = this.#runtime.clock.now();
+    for (const stream of this.#streams.values()) {
+      const poll = this.#polls.get(stream);
+      if (poll === undefined && now - stream.usedAt >= STREAM_TIMEOUT_MS) this.#close(stream);
+      else if (poll !== undefined && now >= poll.dueAt) this.onReady(stream);
+    }
+    this.#queues.expire(now);
+    if (this.#streams.size + this.#queues.size > 0) this.#startTicking();
+  };
+
+  /** The events of entries that are applied together go into one reply. */
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    void TURN.then(this.#work);
+  }
+
+  readonly #work = (): void => {
+    if (this.#isStopped) return;
+    this.#detachClosed();
+    for (const stream of this.#ready) {
+      if (this.#spent >= SLICE_BYTES) break;
+      this.#serve(stream);
+    }
+    this.#isScheduled = this.#spent >= SLICE_BYTES;
+    if (!this.#isScheduled) return;
+    this.#workTimer = this.#runtime.clock.setTimeout(() => {
+      this.#spent = 0;
+      this.#work();
+    }, 0);
+  };
+
+  #detachClosed(): void {
+    for (let stream = this.#closed.at(0); stream !== undefined; stream = this.#closed.at(0)) {
+      for (const subscription of stream.subscriptions.values()) {
+        if (this.#spent >= SLICE_BYTES) return;
+        this.#spent += 2 * STEP_BYTES;
+        this.onEnded(stream, subscription);
+      }
+      this.#closed.shift();
+    }
+  }
+
+  #serve(stream: ServerStream): void {
+    const poll = this.#polls.get(stream);
+    this.#spent += stream.catchUp(SLICE_BYTES - this.#spent);
+    this.#ready.delete(stream);
+    // It continues in the next slice, after the other streams.
+    if (this.#spent >= SLICE_BYTES && stream.lagging.size > 0) this.#ready.add(stream);
+    if (poll === undefined || !(stream.hasEvents || this.#runtime.clock.now() >= poll.dueAt)) return;
+    const { events, next, bytes } = stream.peek(pageBytesOf(this.store.shown.maxReplyBytes), (prefix) =>
+      poll.caller === undefined
+        ? null
+        : (this.#guard?.question(poll.caller, [QuestionKind.changes, prefix, 0]) ?? null),
+    );
+    this.#polls.delete(stream);
+    // Sending a reply costs as much as some ten events.
+    this.#spent += bytes + 10 * STEP_BYTES;
+    stream.usedAt = this.#runtime.clock.now();
+    poll.resolve([next, events]);
+  }
+}
+
+/** A guard sees a subscription as the watch that it stands for. The hub checks each event of a poll when it sends it. */
+export function withStreams(guard: KvGuard): KvGuard {
+  const checkStream = (caller: Caller, query: StreamQuery): string | null =>
+    query[0] === StreamKind.poll || query[0] === StreamKind.unsubscribe
+      ? null
+      : guard.question(caller, [QuestionKind.changes, prefixOf(query), query[4]]);
+  return {
+    ...guard,
+    question: (caller, query: Question | StreamQuery) =>
+      isForStream(query) ? checkStream(caller, query) : guard.question(caller, query),
+  };
+}

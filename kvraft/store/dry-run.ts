@@ -1,0 +1,29 @@
+// Undoing a large deleteRange costs a step for each key. So a transaction with one is tried first without it, and then rolled back.
+//
+// In the dry run each deleteRange deletes only the keys that the transaction names. Its other steps cannot tell the difference, so
+// a refusal of the dry run is one of the transaction. Only the limits of the whole store depend on the other keys: it ignores those.
+
+import { OpKind, type TransactionOp } from "../commands.js";
+import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
+import { boundsOf } from "./reads.js";
+import type { Rules } from "./refusals.js";
+
+/** Returns the steps of the dry run, or null if the transaction needs none or cannot have one. */
+export function dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): TransactionOp[] | null {
+  const isLarge = (op: TransactionOp): boolean =>
+    op[0] === OpKind.deleteRange && keys.items.countIn(...boundsOf([op[1], op[2], op[3]])) > MAX_EAGER_DELETES;
+  // A key's own lease ends with that key, which the transaction need not name.
+  const usesOwnLease = (op: TransactionOp): boolean =>
+    op[0] === OpKind.put && op[3] !== undefined && keys.leaseOf(op[3])?.isOwn === true;
+  if (!ops.some(isLarge) || ops.some(usesOwnLease)) return null;
+  const named = ops.flatMap(([kind, key]) => (kind === OpKind.deleteRange ? [] : key));
+  return ops.flatMap((op): TransactionOp[] => {
+    if (op[0] !== OpKind.deleteRange) return [op];
+    const [from, to] = boundsOf([op[1], op[2], op[3]]);
+    return named.filter((key) => key >= from && (to === "" || key < to)).map((key) => [OpKind.delete, key]);
+  });
+}
+
+export function withoutStoreLimits({ rules, limits }: Rules): Rules {
+  return { rules, limits: { ...limits, stateBytes: Infinity, keys: Infinity } };
+}

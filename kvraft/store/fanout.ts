@@ -1,0 +1,141 @@
+// Hands the changes of each revision to the watches of their keys.
+//
+// A radix tree finds the watched prefixes of a key, so a write costs nothing for watches of other keys. Revisions are dispatched at
+// once until a budget of steps is used up. After that they wait in order, and `work` continues in slices: one deleteRange, or one
+// put with 100,000 watches, must not keep the node's thread.
+
+import { Queue } from "../../runtime/index.js";
+import type { ChangeRow, RevisionRow } from "../commands.js";
+import { PrefixTree } from "./prefix-tree.js";
+import { bytesOfRow, MAX_REVISION_CHANGES } from "./reads.js";
+
+export interface Subscriber {
+  readonly prefix: string;
+  /** The first revision that it wants. */
+  readonly next: number;
+  /** Other subscribers get the same array. `bytes`: its size in a reply. */
+  onChanges(changes: RevisionRow, bytes: number): void;
+  /** The changes of this revision are too large for one reply. */
+  onTooLarge(revision: number): void;
+}
+
+/** The subscribers of one prefix, and what the revision being dispatched has for them. */
+interface Group {
+  readonly subscribers: Set<Subscriber>;
+  changes: [revision: number, ...ChangeRow[]] | null;
+  bytes: number;
+}
+
+interface Published {
+  readonly revision: number;
+  readonly rows: Iterable<ChangeRow>;
+}
+
+/** Keys looked up and subscribers notified in one slice: a few milliseconds. */
+const SLICE_STEPS = 4096;
+
+export class Fanout {
+  /** Called when revisions wait for `work`. Without it everything is dispatched at once. */
+  onBacklog: (() => void) | undefined;
+  /** Keys looked up and subscribers notified so far, for tests and benchmarks. */
+  steps = 0;
+  readonly #maxReplyBytes: number;
+  readonly #groups = new PrefixTree<Group>();
+  readonly #backlog = new Queue<Published>();
+  /** The dispatch of the first revision in the backlog, if it has begun. */
+  #current: Generator<void> | undefined;
+  #sliceEnd = SLICE_STEPS;
+  #size = 0;
+
+  constructor(maxReplyBytes: number) {
+    this.#maxReplyBytes = maxReplyBytes;
+  }
+
+  get size(): number {
+    return this.#size;
+  }
+
+  /** The first revision that has not been dispatched in full, or undefined if there is no backlog. */
+  get firstPending(): number | undefined {
+    return this.#backlog.at(0)?.revision;
+  }
+
+  /** Its `next` must be above the store's revision. */
+  add(subscriber: Subscriber): void {
+    let group = this.#groups.get(subscriber.prefix);
+    if (group === undefined)
+      this.#groups.set(subscriber.prefix, (group = { subscribers: new Set(), changes: null, bytes: 0 }));
+    group.subscribers.add(subscriber);
+    this.#size++;
+  }
+
+  /** Does nothing if it is not subscribed. */
+  delete(subscriber: Subscriber): void {
+    const group = this.#groups.get(subscriber.prefix);
+    if (group?.subscribers.delete(subscriber) !== true) return;
+    this.#size--;
+    if (group.subscribers.size === 0) this.#groups.delete(subscriber.prefix);
+  }
+
+  /** Whether any key with this prefix is watched. */
+  watches(prefix: string): boolean {
+    return this.#groups.overlaps(prefix);
+  }
+
+  /** `rows` may be read later, so they must not depend on the store. */
+  publish(revision: number, rows: Iterable<ChangeRow>): void {
+    this.#backlog.push({ revision, rows });
+    if (this.#backlog.length === 1 && this.#drain()) this.onBacklog?.();
+  }
+
+  /** Dispatches the next slice of the backlog. Returns whether more is left. */
+  work(): boolean {
+    this.#sliceEnd = this.steps + SLICE_STEPS;
+    return this.#drain();
+  }
+
+  #drain(): boolean {
+    for (let first = this.#backlog.at(0); first !== undefined; first = this.#backlog.at(0)) {
+      this.#current ??= this.#dispatch(first);
+      if (this.#current.next().done !== true) return true;
+      this.#current = undefined;
+      this.#backlog.shift();
+    }
+    return false;
+  }
+
+  #isSliceOver(): boolean {
+    return ++this.steps > this.#sliceEnd && this.onBacklog !== undefined;
+  }
+
+  *#dispatch({ revision, rows }: Published): Generator<void> {
+    const touched: Group[] = [];
+    for (const row of rows) {
+      let bytes = -1;
+      this.#groups.forEachPrefixOf(row[0], (group) => {
+        if (bytes < 0) bytes = bytesOfRow(row);
+        if (group.changes === null) touched.push(group);
+        group.changes ??= [revision];
+        group.bytes += bytes;
+        if (!this.#isTooLarge(group)) group.changes.push(row);
+      });
+      if (this.#isSliceOver()) yield;
+    }
+    for (const group of touched) {
+      const { bytes, changes, subscribers } = group;
+      const isTooLarge = this.#isTooLarge(group);
+      group.changes = null;
+      group.bytes = 0;
+      for (const subscriber of subscribers) {
+        if (subscriber.next <= revision && isTooLarge) subscriber.onTooLarge(revision);
+        else if (subscriber.next <= revision) subscriber.onChanges(changes as RevisionRow, bytes);
+        if (this.#isSliceOver()) yield;
+      }
+    }
+  }
+
+  /** The first element of `changes` is the revision. So a group that is too large has stopped growing at one change too many. */
+  #isTooLarge({ bytes, changes }: Group): boolean {
+    return bytes > this.#maxReplyBytes || (changes?.length ?? 0) > MAX_REVISION_CHANGES + 1;
+  }
+}

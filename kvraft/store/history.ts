@@ -1,0 +1,275 @@
+// The recent changes of a store, so that watches can resume and reads can see an earlier revision.
+//
+// The log holds what each key was before a change. What it was afterwards is in the key's next change, or in the store. The log is in
+// the order of revisions, and a second index lists the changes of each key. That index is built only when a read needs it, so plain
+// writes do not pay for it; reads of the last few changes scan the log instead.
+
+import { Tail } from "../../runtime/index.js";
+import { costOf, surchargeOf, type Item } from "./items.js";
+import { OrderedMap, prefixEnd } from "./ordered-map.js";
+
+/** A key as it was just before a revision changed it. A revision has one for each key that it changed. */
+export interface Past {
+  readonly revision: number;
+  readonly key: string;
+  /** Null: it was absent. */
+  readonly before: Item | null;
+  /** For an append, the length of the text before it. `before.value` is then empty. Otherwise -1. */
+  readonly appendedAt: number;
+  /** About the memory that it takes. */
+  readonly bytes: number;
+}
+
+const PAST_BYTES = 100;
+
+export function pastOf(revision: number, key: string, before: Item | null, appendedAt = -1): Past {
+  if (before === null) return { revision, key, before, appendedAt, bytes: PAST_BYTES + 2 * key.length };
+  const valueBytes = appendedAt < 0 ? surchargeOf(before.value, before.bytes) : -before.bytes;
+  return { revision, key, before, appendedAt, bytes: PAST_BYTES + costOf(before) + valueBytes };
+}
+
+/** Looks up what a key is now. */
+export type Lookup = (key: string) => Item | undefined;
+
+/** The positions of one key's changes in the log, ascending. Those before `first` are compacted. */
+interface KeyChanges {
+  readonly key: string;
+  readonly modified: number;
+  readonly positions: number[];
+  first: number;
+}
+
+/** The text at the end of a run of appends, and the position of the change that ends the run. */
+interface WholeText {
+  readonly position: number;
+  readonly value: Item["value"];
+}
+
+/** This many changes are scanned faster than they are indexed. */
+const MAX_SCAN = 128;
+/** The log is scanned if it has at most this many changes for each key that the index would have to visit. */
+const SCAN_PER_KEY = 8;
+/** This many changes of other keys in a row end the first scan. */
+const MAX_GAP = 8;
+const MIN_WINDOW = 32_768;
+/** If one write compacts more changes than this, the index is dropped instead of updated. */
+const MAX_UNINDEXED = 4096;
+/** One write compacts at most this many changes. If the limit was lowered a lot, the following writes do the rest. */
+const MAX_COMPACTED = 65_536;
+
+export class History {
+  readonly #changes = new Tail<Past>(0);
+  #bytes = 0;
+  #index = new OrderedMap<KeyChanges>();
+  /** The index covers the log up to this position. */
+  #indexedTo = 0;
+  /** All changes from this revision on are here. */
+  oldest = 1;
+  /** Log positions and index entries that reads have visited, for tests and benchmarks. */
+  steps = 0;
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Compacts the oldest changes beyond `maxBytes`. */
+  add(past: Past, maxBytes: number): void {
+    this.#changes.set(this.#changes.last + 1, past);
+    this.#bytes += past.bytes;
+    for (let count = 0; this.#bytes > maxBytes && count < MAX_COMPACTED; count++) {
+      if (count === MAX_UNINDEXED) this.#dropIndex();
+      this.#compactFirst();
+    }
+  }
+
+  #compactFirst(): void {
+    const position = this.#changes.base + 1;
+    const { bytes, key, revision } = this.#at(position);
+    this.#bytes -= bytes;
+    this.oldest = revision + 1;
+    this.#changes.drop(position);
+    if (position > this.#indexedTo) return;
+    const entry = this.#index.get(key) as KeyChanges;
+    if (++entry.first === entry.positions.length) this.#index.delete(entry);
+    else if (2 * entry.first >= entry.positions.length) {
+      entry.positions.splice(0, entry.first);
+      entry.first = 0;
+    }
+  }
+
+  /** Compacts everything, in one step. `revision` is the store's newest. */
+  clear(revision: number): void {
+    this.oldest = revision + 1;
+    if (this.#bytes === 0) return;
+    this.#changes.clear(this.#changes.last);
+    this.#bytes = 0;
+    this.#dropIndex();
+  }
+
+  #at(position: number): Past {
+    return this.#changes.at(position) as Past;
+  }
+
+  // ---- the index by key ---------------------------------------------------------------------------------------------------
+
+  #dropIndex(): void {
+    if (this.#index.size > 0) this.#index = new OrderedMap();
+    this.#indexedTo = 0;
+  }
+
+  /** Returns how many changes must be indexed before those from `revision` on can be read. */
+  unindexedFor(revision: number): number {
+    const { base, last } = this.#changes;
+    const unindexed = last - Math.max(base, this.#indexedTo);
+    return revision < this.oldest - 1 || this.#isRecent(this.#positionOf(revision)) ? 0 : unindexed;
+  }
+
+  /** Indexes up to `count` further changes. Returns whether more are left. */
+  index(count = Infinity): boolean {
+    const { base, last } = this.#changes;
+    const first = Math.max(base, this.#indexedTo) + 1;
+    const end = Math.min(last, first + count - 1);
+    for (let position = first; position <= end; position++) {
+      const { key } = this.#at(position);
+      const entry = this.#index.get(key);
+      if (entry === undefined) this.#index.add({ key, modified: 0, positions: [position], first: 0 });
+      else entry.positions.push(position);
+    }
+    this.#indexedTo = end;
+    return end < last;
+  }
+
+  #isRecent(position: number): boolean {
+    return this.#changes.last - position < MAX_SCAN;
+  }
+
+  /** Returns the position of the first change from `revision` on, which may be the one after the last. */
+  #positionOf(revision: number): number {
+    const { base, last } = this.#changes;
+    return bisect(base + 1, last + 1, (position) => this.#at(position).revision >= revision);
+  }
+
+  /** Returns the position of the key's first change from `position` on, or 0 if there is none. */
+  #nextChange(key: string, position: number): number {
+    if (this.#isRecent(position)) {
+      for (let at = position; at <= this.#changes.last; at++, this.steps++) if (this.#at(at).key === key) return at;
+      return 0;
+    }
+    this.index();
+    this.steps++;
+    const entry = this.#index.get(key);
+    return entry === undefined ? 0 : (entry.positions[firstFrom(entry, position)] ?? 0);
+  }
+
+  /** Returns the key as it was before the change at `position`. */
+  #itemBefore(key: string, position: number, now: Lookup, texts?: Map<string, WholeText>): Item | null {
+    let next = this.#nextChange(key, position);
+    if (next === 0) return now(key) ?? null;
+    const { before, appendedAt } = this.#at(next);
+    if (before === null || appendedAt < 0) return before;
+    // The text is a prefix of the next one that is stored whole.
+    let text = texts?.get(key);
+    if (text === undefined || text.position < next) {
+      while (next !== 0 && this.#at(next).appendedAt >= 0) next = this.#nextChange(key, next + 1);
+      text = { position: next || Infinity, value: ((next === 0 ? now(key) : this.#at(next).before) as Item).value };
+      texts?.set(key, text);
+    }
+    return { ...before, value: text.value.slice(0, appendedAt) };
+  }
+
+  // ---- reads: no revision may be compacted --------------------------------------------------------------------------------
+
+  /** Returns a key as it was at `revision`. */
+  itemAt(key: string, revision: number, now: Lookup): Item | null {
+    return this.#itemBefore(key, this.#positionOf(revision + 1), now);
+  }
+
+  /** Yields, in order, at least those keys from `from` on that have changed after `revision`. */
+  *keysChangedAfter(revision: number, from: string): Generator<string> {
+    const position = this.#positionOf(revision + 1);
+    if (this.#isRecent(position)) {
+      const keys = (this.#changes.slice(position, this.#changes.last) as Past[]).map(({ key }) => key);
+      this.steps += keys.length;
+      return yield* [...new Set(keys)].filter((key) => key >= from).sort();
+    }
+    this.index();
+    for (const { key } of this.#index.from(from)) {
+      this.steps++;
+      yield key;
+    }
+  }
+
+  /** Yields the changes from `revision` on to keys with this prefix, oldest first, each with the key's state after it. */
+  *changesFrom(revision: number, prefix: string, now: Lookup): Generator<readonly [Past, after: Item | null]> {
+    // Each run of appends is walked once, and not once for each of its changes.
+    const texts = new Map<string, WholeText>();
+    for (const position of this.#positionsUnder(prefix, this.#positionOf(revision))) {
+      const past = this.#at(position);
+      const current = now(past.key);
+      const after =
+        current?.modified === past.revision ? current : this.#itemBefore(past.key, position + 1, now, texts);
+      // A key that one revision created and deleted again has not changed.
+      if (past.before !== null || after !== null) yield [past, after];
+    }
+  }
+
+  /** Scans the log while it keeps matching. After that it reads the log or the index, whichever has less to visit. */
+  *#positionsUnder(prefix: string, first: number): Generator<number> {
+    const { last } = this.#changes;
+    let at = first;
+    for (let end = first + MAX_GAP; at <= last && at < end; at++, this.steps++) {
+      if (!this.#at(at).key.startsWith(prefix)) continue;
+      end = at + MAX_GAP;
+      yield at;
+    }
+    if (!this.#isRecent(at)) {
+      this.index();
+      const keys = this.#index.countIn(prefix, prefixEnd(prefix));
+      // The reader may stop after a page, so the index is read in windows that double.
+      for (let size = Math.max(keys, MIN_WINDOW); last - at > SCAN_PER_KEY * keys; at += size, size *= 2) {
+        yield* this.#indexedUnder(prefix, at, at + size);
+      }
+    }
+    for (; at <= last; at++, this.steps++) if (this.#at(at).key.startsWith(prefix)) yield at;
+  }
+
+  /** Returns the positions from `first` on and before `end`, in order. */
+  #indexedUnder(prefix: string, first: number, end: number): Float64Array {
+    const found: number[] = [];
+    for (const entry of this.#index.from(prefix)) {
+      if (!entry.key.startsWith(prefix)) break;
+      const [from, to] = [firstFrom(entry, first), firstFrom(entry, end)];
+      for (let i = from; i < to; i++) found.push(entry.positions[i] as number);
+      this.steps += Math.max(1, to - from);
+    }
+    return Float64Array.from(found).sort();
+  }
+
+  /** Copies the newest changes that fit into `maxBytes`, oldest first. They are complete from revision `oldest` on. */
+  newest(maxBytes: number): { readonly oldest: number; readonly changes: readonly Past[] } {
+    const { base, last } = this.#changes;
+    let first = this.#bytes <= maxBytes ? base + 1 : last + 1;
+    for (let bytes = 0; first > base + 1; first--) {
+      bytes += this.#at(first - 1).bytes;
+      if (bytes > maxBytes) break;
+    }
+    const oldest = first === base + 1 ? this.oldest : this.#at(first - 1).revision + 1;
+    return { oldest, changes: this.#changes.slice(first, last) as Past[] };
+  }
+}
+
+/** Returns the index in `positions` of the first one from `position` on. */
+function firstFrom({ first, positions }: KeyChanges, position: number): number {
+  return bisect(first, positions.length, (i) => (positions[i] as number) >= position);
+}
+
+/** Binary search: returns the first number from `low` on and before `high` for which `isReached` is true, or else `high`. */
+function bisect(low: number, high: number, isReached: (at: number) => boolean): number {
+  let [from, to] = [low, high];
+  while (from < to) {
+    const middle = Math.floor((from + to) / 2);
+    if (isReached(middle)) to = middle;
+    else from = middle + 1;
+  }
+  return from;
+}

@@ -1,0 +1,105 @@
+import { InvariantError, utf8Length } from "../../runtime/index.js";
+import { Field, type Condition, type Row, type Value } from "../commands.js";
+
+/** A key with what the store knows about it. */
+export interface Item {
+  readonly key: string;
+  value: Value;
+  /** Of the value, text as UTF-8. */
+  bytes: number;
+  /** One more with every write. No version of a key ever comes back, also not after it was deleted. */
+  version: number;
+  /** The revision that created the key, and the one that last changed it. 0: one of version 0.1, which did not keep them. */
+  readonly created: number;
+  modified: number;
+  /** The lease with which it goes; 0: none. */
+  lease: number;
+}
+
+/** The memory that a key takes beside its own bytes and those of its value, about. Part of every server's count: never change it. */
+export const ITEM_BYTES = 160;
+
+/** From cluster version 2 on, the count adds these estimates. They are part of the format too. */
+export const Surcharge = {
+  /** For the two objects around a byte value. */
+  bytesValue: 200,
+  /** For a key with a lease: the lease itself, or the key's entry in a shared one. */
+  leasedKey: 200,
+  /** For a lease that is not tied to one key. */
+  lease: 400,
+} as const;
+
+/** Copies an item field by field, which V8 does faster than a spread. */
+export function copyOf({ key, value, bytes, version, created, modified, lease }: Item): Item {
+  return { key, value, bytes, version, created, modified, lease };
+}
+
+export function sizeOf(value: Value): number {
+  return typeof value === "string" ? utf8Length(value) : value.length;
+}
+
+/** V8 needs some 60 bytes for each joint of a concatenated string, so shorter ones are flattened after every append. */
+const MIN_ROPE_LENGTH = 4096;
+
+/** Reading a text flattens it. The longer it is, the fewer of its versions are worth the copy. */
+export function flattenSometimes(text: string, version: number): void {
+  const every = text.length < MIN_ROPE_LENGTH ? 1 : 2 ** Math.floor(Math.log2(text.length / 64));
+  if (version % every === 0) utf8Length(text);
+}
+
+export function costOf({ key, bytes }: Item): number {
+  return ITEM_BYTES + utf8Length(key) + bytes;
+}
+
+/** Returns the memory that a key or value takes beyond `bytes`. V8 needs two bytes for every character if one is not Latin-1. */
+export function surchargeOf(value: Value, bytes: number): number {
+  if (typeof value !== "string") return Surcharge.bytesValue;
+  return bytes === value.length ? 0 : Math.max(0, 2 * value.length - bytes);
+}
+
+/**
+ * The revision that readers and comparisons see for a key from format 1, which stored none. It is 1 from cluster version 2 on.
+ * Before that it is 0, which also stands for an absent key.
+ */
+export type UnknownRevision = 0 | 1;
+
+export function rowOf({ key, value, version, created, modified }: Item, unknown: UnknownRevision): Row {
+  return [key, value, version, created || unknown, modified || unknown];
+}
+
+function isSameValue(one: Value, other: Value): boolean {
+  if (typeof one === "string" || typeof other === "string") return one === other;
+  return one.length === other.length && one.every((byte, i) => byte === other[i]);
+}
+
+/** Whether a condition is true of its key; `item`: undefined where that is absent. */
+export function holds(condition: Condition, item: Item | undefined, unknown: UnknownRevision): boolean {
+  const [, field, relation, operand] = condition;
+  if (field === Field.value) {
+    const isSame =
+      item === undefined ? operand === null : operand !== null && isSameValue(item.value, operand as Value);
+    return relation === "=" ? isSame : relation === "!=" && !isSame;
+  }
+  const found = (item === undefined ? [0, 0, 0] : [item.version, item.created || unknown, item.modified || unknown])[
+    field
+  ];
+  if (found === undefined) throw unknownKind("comparison field", field);
+  const wanted = operand as number;
+  switch (relation) {
+    case "=":
+      return found === wanted;
+    case "!=":
+      return found !== wanted;
+    case "<":
+      return found < wanted;
+    case ">":
+      return found > wanted;
+    default:
+      throw unknownKind("comparison", relation);
+  }
+}
+
+/** Stops the server. Skipping what a newer release wrote would let this replica diverge from the others. */
+export function unknownKind(what: string, kind: unknown): InvariantError {
+  return new InvariantError(`unknown kind of ${what}: ${String(kind)}; run the release that the other nodes run`);
+}

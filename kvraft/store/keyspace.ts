@@ -1,0 +1,196 @@
+// The keys of a store, with everything that must change together with them: leases, the lengths of wait queues, and the count of bytes.
+//
+// A large range is deleted lazily. Its blocks leave the ordered map at once, and its items become garbage that `collect` cleans up
+// in slices. Garbage still counts as bytes and still holds its leases, but no result may depend on how much has been collected,
+// because replicas collect at different times. So `hasRoom` and `leaseOf` first collect what would change their answer.
+// The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
+
+import { utf8Length } from "../../runtime/index.js";
+import { isRemoval, type Step } from "./changeset.js";
+import { isInLine, type Value } from "../commands.js";
+import { ItemMap, type VisibleItems } from "./item-map.js";
+import { ITEM_BYTES, Surcharge, surchargeOf, type Item } from "./items.js";
+import { Leases, type Granted } from "./leases.js";
+import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
+import type { SortedList } from "./ordered-map.js";
+
+/** Larger ranges are deleted lazily. */
+export const MAX_EAGER_DELETES = 512;
+
+export class Keyspace {
+  readonly items = new ItemMap((item) => this.#count(item, -1));
+  readonly leases = new Leases();
+  readonly queues = new LockQueues();
+  /** The highest version that a deleted key had. New keys start above it, so a version that a client remembers never comes back. */
+  deletedVersion = 0;
+  /** Keys and values as UTF-8, and `ITEM_BYTES` for each key. */
+  #bytes = 0;
+  /** The extra bytes that cluster version 2 counts. */
+  #surcharge = 0;
+  /** Blocks of deleted items. */
+  #garbage: (readonly Item[])[] = [];
+  readonly #isDeleted = (item: Item): boolean => this.#garbage.length > 0 && this.items.get(item.key) !== item;
+
+  /** Returns the count that `limits.stateBytes` bounds, garbage included. */
+  bytesIn(clusterVersion: number): number {
+    if (clusterVersion < 2) return this.#bytes;
+    return this.#bytes + this.#surcharge + this.leases.sharedCount * Surcharge.lease;
+  }
+
+  /** Whether `bytes` stays within `limit` once all garbage is gone. Collects no more than it takes to find out. */
+  hasRoom(bytes: () => number, limit: number): boolean {
+    while (bytes() > limit) if (!this.collect(1)) return bytes() <= limit;
+    return true;
+  }
+
+  /** Returns a lease, unless it has ended with its last key. */
+  leaseOf(id: number): Granted | undefined {
+    const lease = this.leases.get(id);
+    if (lease?.isOwn !== true || !this.hasGarbage || lease.keyCount === 0) return lease;
+    for (let key = lease.keyFrom(""); key !== undefined; key = lease.keyFrom("")) {
+      if (this.items.get(key)?.lease === id) return lease;
+      this.leases.detach(id, key);
+    }
+    return undefined;
+  }
+
+  add(item: Item): void {
+    this.items.add(item);
+    this.attach(item);
+    this.queues.count(item.key, 1);
+    this.#count(item, 1);
+  }
+
+  attach(item: Item): void {
+    this.leases.attachItem(item, this.#isDeleted);
+  }
+
+  /** Returns the item to read from now on, with its next version: a snapshot may keep the old one. The caller sets its revision. */
+  change(item: Item, value: Value, bytes: number, lease: number): Item {
+    const own = this.items.nextVersion(item);
+    this.#bytes += bytes - own.bytes;
+    this.#surcharge += valueSurcharge(value, bytes, lease) - valueSurcharge(own.value, own.bytes, own.lease);
+    own.value = value;
+    own.bytes = bytes;
+    if (own.lease !== lease) {
+      this.leases.detach(own.lease, own.key);
+      own.lease = lease;
+      this.attach(own);
+    } else if (lease !== 0) this.leases.get(lease)?.update(own);
+    return own;
+  }
+
+  delete(item: Item): void {
+    this.leases.detach(item.lease, item.key);
+    this.queues.count(item.key, -1);
+    this.#count(item, -1);
+    this.items.delete(item);
+  }
+
+  /** Deletes a range that is not empty, in a step per block, and returns its items. `collect` does the rest. */
+  cut(from: string, to: string, clusterVersion: number): VisibleItems {
+    const removed = this.items.cut(from, to);
+    const chunks = removed.all.chunks();
+    this.leases.detachRange(from, to);
+    this.#noteDeleted(removed);
+    this.#garbage = this.#garbage.concat(chunks);
+    // In cluster version 1, rollbacks and snapshots depend on which keys a lease still holds.
+    const isEager = clusterVersion < 2 && this.leases.size > 0;
+    if (isEager && chunks.some((chunk) => chunk.some(({ lease }) => lease !== 0))) this.collect(Infinity);
+    return removed;
+  }
+
+  /** Ends a large lease and deletes its keys, in a step per block, and returns them. `collect` does the rest. */
+  hide(id: number): VisibleItems {
+    const removed = this.items.hide(id, this.leases.take(id)?.list as SortedList<Item>);
+    this.#noteDeleted(removed);
+    return removed;
+  }
+
+  #noteDeleted(removed: VisibleItems): void {
+    this.deletedVersion = Math.max(this.deletedVersion, removed.all.maxVersion);
+    for (const root of QUEUE_ROOTS) {
+      for (const item of removed.from(root)) {
+        if (!item.key.startsWith(root)) break;
+        this.queues.count(item.key, -1);
+      }
+    }
+  }
+
+  /** Undoes the steps of a refused transaction, and brings back the leases that ended with them. */
+  rollBack(steps: readonly Step[], clusterVersion: number): void {
+    if (steps.some(isRemoval)) this.collect(Infinity);
+    // Cluster version 1 loses a key's own lease if the rollback itself detaches the key. Its replicas must all do the same.
+    const revivable = clusterVersion < 2 ? this.leases.ended() : null;
+    const restore = (item: Item): void => {
+      if (revivable?.has(item.lease) !== false) this.leases.revive(item.lease);
+      this.add(item);
+    };
+    for (const step of steps.toReversed()) {
+      if (isRemoval(step)) {
+        for (const item of step.from()) restore(item);
+        continue;
+      }
+      const item = this.items.get(step.key);
+      if (item !== undefined) this.delete(item);
+      if (step.before !== null) restore(step.before);
+    }
+  }
+
+  /** Returns how many keys other than `key`, which exists, are in a wait queue. */
+  othersIn(queue: string, key: string): number {
+    let length = this.queues.lengthOf(queue);
+    if (length === undefined) {
+      length = 0;
+      for (const item of this.items.from(queue)) {
+        if (!item.key.startsWith(queue)) break;
+        if (isInLine(queue, item.key)) length++;
+      }
+    }
+    return length - Number(isInLine(queue, key));
+  }
+
+  get hasGarbage(): boolean {
+    return this.#garbage.length > 0 || this.items.hasHidden;
+  }
+
+  /** Cleans up whole blocks until about `count` items are done. Returns whether garbage is left. */
+  collect(count: number): boolean {
+    for (let left = count; left > 0 && this.hasGarbage;) {
+      const chunk = this.#garbage.pop();
+      left -= chunk?.length ?? this.items.purgeHidden();
+      for (const item of chunk ?? []) {
+        // The key may have been put again with the same lease, and a new lease without keys may have the same id.
+        const isHeld = item.lease !== 0 && this.leases.get(item.lease)?.keyCount !== 0;
+        if (isHeld && this.items.get(item.key)?.lease !== item.lease) this.leases.detach(item.lease, item.key);
+        this.items.purge(item);
+      }
+    }
+    return this.hasGarbage;
+  }
+
+  #count({ key, value, bytes, lease }: Item, sign: number): void {
+    const keyBytes = utf8Length(key);
+    this.#bytes += sign * (ITEM_BYTES + keyBytes + bytes);
+    this.#surcharge += sign * (surchargeOf(key, keyBytes) + valueSurcharge(value, bytes, lease));
+  }
+}
+
+/** Returns by how much a write changes the count of bytes. `item`: undefined if the key is new. */
+export function growthOf(
+  key: string,
+  item: Item | undefined,
+  next: Pick<Item, "value" | "bytes" | "lease">,
+  clusterVersion: number,
+): number {
+  const { value, bytes, lease } = next;
+  const keyBytes = item === undefined ? utf8Length(key) : 0;
+  const growth = item === undefined ? ITEM_BYTES + keyBytes + bytes : bytes - item.bytes;
+  if (clusterVersion < 2) return growth;
+  const other = item === undefined ? surchargeOf(key, keyBytes) : -valueSurcharge(item.value, item.bytes, item.lease);
+  return growth + valueSurcharge(value, bytes, lease) + other;
+}
+
+function valueSurcharge(value: Value, bytes: number, lease: number): number {
+  return surchargeOf(value, bytes) + (lease === 0 ? 0 : Surcharge.leasedKey);
+}

@@ -1,0 +1,328 @@
+import { hashString } from "../../runtime/index.js";
+
+export interface MapItem {
+  readonly key: string;
+  /** When it last changed, in a count that grows with every change of anything in the map. */
+  modified: number;
+  /** Call `replace` after raising it. */
+  readonly version?: number;
+}
+
+/** Some neighbours in the order of keys. */
+interface Block<T> {
+  /** The one map that may change this block. Every other one makes a copy first. */
+  readonly owner: object | null;
+  /** No key in here is smaller, and none in the block before is as large. Has no meaning in the very first block. */
+  readonly first: string;
+  readonly items: T[];
+  /** This many of the first items are in order. New items go to the end, and are put in their places when the block is read. */
+  inOrder: number;
+  /** The highest version of the items, so that deleting a range need not read them. */
+  maxVersion: number;
+}
+
+/** A larger block makes fewer of them to search in, and more to copy at the first write to each after a copy. */
+const MAX_BLOCK = 128;
+/**
+ * A Map of V8 holds no more than 2^24 keys, and stands still to double its size: for a second at some million keys. So keys are spread
+ * over many small ones.
+ */
+export const SHARDS = 256;
+
+/** Items in the order of their keys, compared as JavaScript compares strings. */
+export class SortedItems<T extends MapItem> {
+  protected blocks: Block<T>[];
+  protected count: number;
+
+  constructor(blocks: Block<T>[], count: number) {
+    this.blocks = blocks;
+    this.count = count;
+  }
+
+  get size(): number {
+    return this.count;
+  }
+
+  /** The items whose keys are `key` or larger. The map must not change before the last one was taken; copies never do. */
+  *from(key = ""): Generator<T, void, undefined> {
+    const { blocks } = this;
+    let at = this.blockOf(key);
+    const smaller = placeOf(key, sorted(blocks[at] as Block<T>));
+    for (let i = smaller; at < blocks.length; at++, i = 0) {
+      const items = sorted(blocks[at] as Block<T>);
+      for (; i < items.length; i++) yield items[i] as T;
+    }
+  }
+
+  /** Returns the number of keys from `from` on and before `to`, in a step per block. An empty `to` has no end. */
+  countIn(from: string, to: string): number {
+    if (to !== "" && to <= from) return 0;
+    const [first, start] = this.locate(from);
+    const [last, end] = to === "" ? this.locateEnd() : this.locate(to);
+    let count = end - start;
+    for (let at = first; at < last; at++) count += (this.blocks[at] as Block<T>).items.length;
+    return count;
+  }
+
+  /** Finds an item by binary search. */
+  find(key: string): T | undefined {
+    const items = sorted(this.blocks[this.blockOf(key)] as Block<T>);
+    const item = items[placeOf(key, items)];
+    return item?.key === key ? item : undefined;
+  }
+
+  /** The item with the largest key. */
+  get last(): T | undefined {
+    const block = this.blocks.findLast(({ items }) => items.length > 0);
+    return block && sorted(block).at(-1);
+  }
+
+  /** The highest version of any item, found in a step per block. */
+  get maxVersion(): number {
+    return this.blocks.reduce((max, { maxVersion }) => Math.max(max, maxVersion), 0);
+  }
+
+  /** Returns the lower bound of the block that lies `count` blocks after that of `key`, or "" if there is none. */
+  boundAfter(key: string, count: number): string {
+    return this.blocks[this.blockOf(key) + count]?.first ?? "";
+  }
+
+  /** Returns the items block by block. Those of one block are in any order. */
+  chunks(): (readonly T[])[] {
+    return this.blocks.map(({ items }) => items);
+  }
+
+  /** Returns the block and the position in it of the first key that is not smaller. */
+  protected locate(key: string): [block: number, position: number] {
+    const at = this.blockOf(key);
+    return [at, placeOf(key, sorted(this.blocks[at] as Block<T>))];
+  }
+
+  protected locateEnd(): [block: number, position: number] {
+    const at = this.blocks.length - 1;
+    return [at, sorted(this.blocks[at] as Block<T>).length];
+  }
+
+  /** Where the block is that holds the key, or would hold it. */
+  protected blockOf(key: string): number {
+    const { blocks } = this;
+    let low = 0;
+    for (let high = blocks.length; high - low > 1;) {
+      const middle = (low + high) >>> 1;
+      if ((blocks[middle] as Block<T>).first <= key) low = middle;
+      else high = middle;
+    }
+    return low;
+  }
+}
+
+/** `items` must be in order. */
+function newBlock<T extends MapItem>(owner: object | null, first: string, items: T[]): Block<T> {
+  return { owner, first, items, inOrder: items.length, maxVersion: maxVersionOf(items, Infinity) };
+}
+
+/** `bound`: no version is higher, so the search ends at the first item that has it. */
+function maxVersionOf(items: readonly MapItem[], bound: number): number {
+  let max = 0;
+  for (let i = 0; i < items.length && max < bound; i++) max = Math.max(max, (items[i] as MapItem).version ?? 0);
+  return max;
+}
+
+/** The items of the block, from now on in their order. Copies may share the block, and see the same items. */
+function sorted<T extends MapItem>(block: Block<T>): readonly T[] {
+  const { items } = block;
+  for (; block.inOrder < items.length; block.inOrder++) {
+    const item = items[block.inOrder] as T;
+    const place = placeOf(item.key, items, block.inOrder);
+    for (let at = block.inOrder; at > place; at--) items[at] = items[at - 1] as T;
+    items[place] = item;
+  }
+  return items;
+}
+
+/** Returns how many of the first `count` items, which are in order, have smaller keys. */
+function placeOf(key: string, items: readonly MapItem[], count = items.length): number {
+  let low = 0;
+  for (let high = count; low < high;) {
+    const middle = (low + high) >>> 1;
+    if ((items[middle] as MapItem).key < key) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/**
+ * Sorted items that can change, in copy-on-write blocks. A copy shares all blocks with the list, and the list copies a block before it
+ * changes it. So a copy costs only what is written while it is still being read.
+ */
+export class SortedList<T extends MapItem> extends SortedItems<T> {
+  /** Changes with each copy, for then nothing belongs to this list alone. */
+  #owner: object = {};
+  #ownerOfList: object | null = null;
+
+  constructor() {
+    super([newBlock(null, "", [])], 0);
+  }
+
+  /** Its key must be new. */
+  add(item: T): void {
+    const { key, version = 0 } = item;
+    this.count++;
+    const at = this.blockOf(key);
+    const block = this.#ownBlock(at);
+    const last = block.items.at(-1);
+    if (block.inOrder === block.items.length && (last === undefined || last.key < key)) block.inOrder++;
+    if (version > block.maxVersion) block.maxVersion = version;
+    if (block.items.push(item) > MAX_BLOCK) this.#split(at);
+  }
+
+  /** Puts `next` in the position of `item`, which has the same key and no higher version. They may be the same object. */
+  replace(item: T, next: T): void {
+    const { key, version = 0 } = next;
+    const block = this.#ownBlock(this.blockOf(key));
+    if (next !== item) block.items[block.items.indexOf(item)] = next;
+    if (version > block.maxVersion) block.maxVersion = version;
+  }
+
+  /** Takes out an item of this list. */
+  delete(item: T): void {
+    this.count--;
+    const at = this.blockOf(item.key);
+    const block = this.#ownBlock(at);
+    const { items } = block;
+    const place = items.indexOf(item);
+    if (place < block.inOrder) block.inOrder--;
+    items.splice(place, 1);
+    if ((item.version ?? 0) >= block.maxVersion) block.maxVersion = maxVersionOf(items, block.maxVersion);
+    if (items.length === 0 && this.blocks.length > 1) this.#ownList().splice(at, 1);
+  }
+
+  /** Removes the keys from `from` on and before `to`, in a step per block, and returns them. The range must not be empty. */
+  cut(from: string, to: string): SortedItems<T> {
+    const count = this.countIn(from, to);
+    const [first, start] = this.locate(from);
+    const [last, end] = to === "" ? this.locateEnd() : this.locate(to);
+    const [head, tail] = [this.blocks[first], this.blocks[last]] as [Block<T>, Block<T>];
+    const block = (bound: string, items: T[]): Block<T> => newBlock(this.#owner, bound, items);
+    const removed = this.blocks.slice(first, last + 1);
+    removed[last - first] = block(tail.first, tail.items.slice(0, end));
+    removed[0] = block("", (removed[0] as Block<T>).items.slice(start));
+    const kept = [block(head.first, head.items.slice(0, start)), block(to, tail.items.slice(end))];
+    const list = this.#ownList();
+    list.splice(first, removed.length, ...kept.filter(({ items }) => items.length > 0));
+    if (list.length === 0) list.push(block("", []));
+    this.count -= count;
+    return new SortedItems(removed, count);
+  }
+
+  /** Removes the last block, and returns its items in any order. */
+  pop(): readonly T[] {
+    const list = this.#ownList();
+    const { items } = list.pop() as Block<T>;
+    if (list.length === 0) list.push(newBlock(null, "", []));
+    this.count -= items.length;
+    return items;
+  }
+
+  /** Returns the items of this moment. Later changes of the list do not show in the result. */
+  freeze(): SortedItems<T> {
+    this.#owner = {};
+    return new SortedItems(this.blocks, this.count);
+  }
+
+  #ownList(): Block<T>[] {
+    if (this.#ownerOfList !== this.#owner) this.blocks = this.blocks.slice();
+    this.#ownerOfList = this.#owner;
+    return this.blocks;
+  }
+
+  #ownBlock(at: number): Block<T> {
+    const block = this.blocks[at] as Block<T>;
+    if (block.owner === this.#owner) return block;
+    const { first, items, inOrder, maxVersion } = block;
+    return (this.#ownList()[at] = { owner: this.#owner, first, items: items.slice(), inOrder, maxVersion });
+  }
+
+  /** Keys often come in their order. Then the last block stays full, and the next one begins with the new key. */
+  #split(at: number): void {
+    const block = this.blocks[at] as Block<T>;
+    const items = sorted(block);
+    const middle = at === this.blocks.length - 1 ? MAX_BLOCK : MAX_BLOCK >>> 1;
+    this.#ownList().splice(
+      at,
+      1,
+      newBlock(this.#owner, block.first, items.slice(0, middle)),
+      newBlock(this.#owner, (items[middle] as T).key, items.slice(middle)),
+    );
+  }
+}
+
+/** A sorted list with a hash index: items are found as fast as in a Map. An item is copied before it changes if a copy shows it. */
+export class OrderedMap<T extends MapItem> extends SortedList<T> {
+  readonly #shards: (Map<string, T> | undefined)[] = new Array(SHARDS).fill(undefined);
+  /** Items that changed at this time or before may be shown by a copy. */
+  #copiedAt = -1;
+  /** The number of items that `cut` has removed and that the hash index may still hold. */
+  #stale = 0;
+
+  get(key: string): T | undefined {
+    const item = this.#shards[hashString(key) % SHARDS]?.get(key);
+    if (this.#stale === 0 || item === undefined) return item;
+    return (this.blocks[this.blockOf(key)] as Block<T>).items.includes(item) ? item : undefined;
+  }
+
+  override add(item: T): void {
+    (this.#shards[hashString(item.key) % SHARDS] ??= new Map()).set(item.key, item);
+    super.add(item);
+  }
+
+  /**
+   * Returns an item of this map as one that may be changed: itself, or its successor if a copy shows it. Set `modified` then.
+   * Only `change` may raise its version.
+   */
+  own(item: T, change?: (own: T) => void): T {
+    const own = this.#writable(item);
+    change?.(own);
+    this.replace(item, own);
+    return own;
+  }
+
+  #writable(item: T): T {
+    if (item.modified > this.#copiedAt) return item;
+    const own = { ...item };
+    this.#shards[hashString(item.key) % SHARDS]?.set(item.key, own);
+    return own;
+  }
+
+  override delete(item: T): void {
+    this.#shards[hashString(item.key) % SHARDS]?.delete(item.key);
+    super.delete(item);
+  }
+
+  /** Pass each item of the result to `purge` later: until then they keep their memory, and lookups are slower. */
+  override cut(from: string, to: string): SortedItems<T> {
+    const removed = super.cut(from, to);
+    this.#stale += removed.size;
+    return removed;
+  }
+
+  /** Takes an item that `cut` has returned out of the hash index. */
+  purge(item: T): void {
+    const shard = this.#shards[hashString(item.key) % SHARDS];
+    if (shard?.get(item.key) === item) shard.delete(item.key);
+    this.#stale--;
+  }
+
+  /** What the map holds now, for good. `now`: no item has changed later than that, and all that follows is later. */
+  copy(now: number): SortedItems<T> {
+    this.#copiedAt = now;
+    return this.freeze();
+  }
+}
+
+/** Returns the first string after all that begin with `prefix`, or "" if there is none. */
+export function prefixEnd(prefix: string): string {
+  let end = prefix.length;
+  while (end > 0 && prefix.charCodeAt(end - 1) === 0xffff) end--;
+  return end === 0 ? "" : prefix.slice(0, end - 1) + String.fromCharCode(prefix.charCodeAt(end - 1) + 1);
+}

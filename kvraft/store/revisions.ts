@@ -1,0 +1,43 @@
+// Records a committed revision in the history, and publishes it to the watches.
+
+import type { Changeset } from "./changeset.js";
+import { OpKind, type ChangeRow, type Effect, type SimpleOp, type WriteResult } from "../commands.js";
+import type { Fanout } from "./fanout.js";
+import { pastOf } from "./history.js";
+import { rowOf } from "./items.js";
+import { MAX_REVISION_CHANGES, type Shown } from "./reads.js";
+
+/** No change takes less in the history. */
+const MIN_CHANGE_BYTES = 100;
+
+/** Adds a revision to the history. One that cannot fit, or that no watch could receive, compacts the history in one step. */
+export function record(changes: Changeset, { history, items }: Shown, maxBytes: number): void {
+  const { pasts, revision, size, span } = changes;
+  if (Math.max(size, span) > MAX_REVISION_CHANGES || size * MIN_CHANGE_BYTES > maxBytes) return history.clear(revision);
+  for (const item of changes.removed()) history.add(pastOf(revision, item.key, item), maxBytes);
+  // A key that was created and deleted again has not changed.
+  for (const past of pasts.values()) if (past.before !== null || items.get(past.key)) history.add(past, maxBytes);
+}
+
+/** Returns the result of a simple write, which names the store's revision after it. */
+export function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): WriteResult {
+  if (kind === OpKind.putIf || kind === OpKind.deleteRange) return [revision, effect];
+  return kind === OpKind.delete && effect === 0 ? 0 - revision : revision;
+}
+
+/** Hands a revision to the watches of its keys. */
+export function publish(changes: Changeset, fanout: Fanout, { items, unknown }: Shown): void {
+  if (fanout.size === 0) return;
+  const rows: ChangeRow[] = [];
+  for (const { before, key } of changes.pasts.values()) {
+    const after = items.get(key);
+    if (after !== undefined) rows.push(rowOf(after, unknown));
+    else if (before !== null) rows.push([key]);
+  }
+  const removals = changes.removals.filter(({ prefix }) => fanout.watches(prefix));
+  function* all(): Generator<ChangeRow> {
+    for (const { key } of changes.removed(removals)) yield [key];
+    yield* rows;
+  }
+  fanout.publish(changes.revision, removals.length === 0 ? rows : all());
+}

@@ -1,0 +1,172 @@
+// The client's failure detector. A frozen leader closes no connection, and the attempt timeouts of requests and long polls take
+// seconds to expire. So while the server that a client waits for is silent, the client probes the other servers. Once one of them
+// proves to be the leader, every call that waits elsewhere is sent to it. A probe never takes a call from a leader that is only
+// slow, so it is safe to suspect a server early.
+
+import { Queue, type Clock, type TimerHandle } from "../../runtime/index.js";
+import type { ClientEnd } from "../../labrpc/index.js";
+import { Linked } from "../server/lru-map.js";
+import { NO_SESSION } from "../entries.js";
+import { Status, type Method, type Reply } from "../messages.js";
+import type { Route } from "./route.js";
+
+/** The other servers are probed once requests have waited this long without any success. */
+const SUSPECT_MS = 500;
+/** A server that holds long polls gets a heartbeat when it has been silent for this long. */
+const HEARTBEAT_MS = 500;
+/** The time between two rounds of probes, and the time that a server has to answer a heartbeat. */
+const PROBE_MS = 200;
+/** A probe or heartbeat without a reply counts as lost after this time. */
+const LOST_MS = 1000;
+/** The most calls that are sent to a new leader in one tick of the event loop. */
+export const REDIRECT_SLICE = 256;
+
+/** A call that has been sent to one server and waits for the reply. */
+export abstract class Attempt extends Linked {
+  /** The position of the server's end. */
+  abstract readonly target: number;
+  abstract readonly isLongPoll: boolean;
+  /** Stops waiting, so that the call is sent to the route's target. Does nothing if the attempt has ended. */
+  abstract redirect(): void;
+}
+
+export interface FailoverOptions {
+  readonly clock: Clock;
+  readonly methods: Readonly<Record<keyof typeof Method, string>>;
+}
+
+export class Failover {
+  readonly #clock: Clock;
+  readonly #methods: FailoverOptions["methods"];
+  readonly #ends: readonly ClientEnd[];
+  readonly #route: Route;
+  /** The open attempts, oldest first. They are linked lists, because every request enters and leaves one. */
+  readonly #requests = new Linked();
+  readonly #polls = new Linked();
+  /** Attempts at a former leader that have yet to be redirected. */
+  readonly #stranded = new Queue<Attempt>();
+  /** The end that answered as the leader last. */
+  #leader = 0;
+  /** Whether an attempt has gone to another end since then. */
+  #hasStrayed = false;
+  /** Since when requests have waited without any success. Infinity if none waits. */
+  #stalledAt = Infinity;
+  /** By end: when it last replied, when it got the first heartbeat since then, and when its unanswered probe was sent. */
+  readonly #repliedAt: number[];
+  readonly #heartbeatAt: number[];
+  readonly #probedAt: number[];
+  #timer: TimerHandle | undefined;
+  #redirectTimer: TimerHandle | undefined;
+
+  constructor({ clock, methods }: FailoverOptions, ends: readonly ClientEnd[], route: Route) {
+    this.#clock = clock;
+    this.#methods = methods;
+    this.#ends = ends;
+    this.#route = route;
+    this.#repliedAt = ends.map(() => -Infinity);
+    this.#heartbeatAt = ends.map(() => Infinity);
+    this.#probedAt = ends.map(() => -Infinity);
+  }
+
+  /** Watches an attempt until it is unlinked. */
+  add(attempt: Attempt, nowMs: number): void {
+    if (this.#ends.length === 1) return;
+    attempt.linkBefore(attempt.isLongPoll ? this.#polls : this.#requests);
+    this.#hasStrayed ||= attempt.target !== this.#leader;
+    if (!attempt.isLongPoll && nowMs < this.#stalledAt) this.#stalledAt = nowMs;
+    this.#timer ??= this.#clock.setTimeout(this.#check, SUSPECT_MS);
+  }
+
+  /** Call it with every reply, once the attempt that it answers has been unlinked. */
+  onReply(end: number, reply: Reply, nowMs: number): void {
+    this.#noteAlive(end, nowMs);
+    if (reply[0] === Status.ok && end === this.#route.target) this.#onLeader(end, nowMs);
+  }
+
+  close(): void {
+    for (const timer of [this.#timer, this.#redirectTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
+    this.#timer = this.#redirectTimer = undefined;
+  }
+
+  #noteAlive(end: number, nowMs: number): void {
+    this.#repliedAt[end] = nowMs;
+    this.#heartbeatAt[end] = Infinity;
+  }
+
+  #onLeader(end: number, nowMs: number): void {
+    this.#stalledAt = oldestOf(this.#requests) === undefined ? Infinity : nowMs;
+    if (end === this.#leader && !this.#hasStrayed) return;
+    this.#leader = end;
+    this.#hasStrayed = false;
+    this.#stranded.clear();
+    for (const list of [this.#requests, this.#polls]) {
+      for (let attempt = list.newer; attempt !== list; attempt = attempt.newer) {
+        if ((attempt as Attempt).target !== end) this.#stranded.push(attempt as Attempt);
+      }
+    }
+    this.#redirect();
+  }
+
+  #redirect(): void {
+    for (let left = REDIRECT_SLICE; left > 0; left--) this.#stranded.shift()?.redirect();
+    if (this.#stranded.length === 0) return;
+    this.#redirectTimer ??= this.#clock.setTimeout(() => {
+      this.#redirectTimer = undefined;
+      this.#redirect();
+    }, 0);
+  }
+
+  readonly #check = (): void => {
+    this.#timer = undefined;
+    const nowMs = this.#clock.now();
+    const request = oldestOf(this.#requests);
+    const poll = oldestOf(this.#polls);
+    if (request === undefined) this.#stalledAt = Infinity;
+    if (request === undefined && poll === undefined) return;
+    let leftMs = SUSPECT_MS;
+    if (request !== undefined) leftMs = this.#probeFrom(this.#stalledAt + SUSPECT_MS, request.target, nowMs);
+    if (poll !== undefined) leftMs = Math.min(leftMs, this.#checkHeartbeat(poll.target, nowMs));
+    this.#timer = this.#clock.setTimeout(this.#check, Math.ceil(leftMs));
+  };
+
+  /** A healthy server may hold a long poll for seconds, so only a heartbeat shows its silence. Returns the time to the next check. */
+  #checkHeartbeat(end: number, nowMs: number): number {
+    const quietMs = nowMs - (this.#repliedAt[end] as number);
+    if (quietMs < HEARTBEAT_MS) return HEARTBEAT_MS - quietMs;
+    const sentAt = (this.#heartbeatAt[end] = Math.min(this.#heartbeatAt[end] as number, nowMs));
+    this.#send(end, this.#methods.rules, [], nowMs);
+    return this.#probeFrom(sentAt + PROBE_MS, end, nowMs);
+  }
+
+  /**
+   * Probes all servers but the suspect, once it is `fromMs`. Returns the time to the next check. The probe ends a session that
+   * does not exist: in every release a follower refuses that at once, and only a leader with a majority answers "expired".
+   */
+  #probeFrom(fromMs: number, suspect: number, nowMs: number): number {
+    if (nowMs < fromMs) return fromMs - nowMs;
+    for (const end of this.#ends.keys()) {
+      if (end !== suspect) this.#send(end, this.#methods.endSession, NO_SESSION, nowMs);
+    }
+    return PROBE_MS;
+  }
+
+  #send(end: number, method: string, args: unknown, nowMs: number): void {
+    if (nowMs - (this.#probedAt[end] as number) < LOST_MS) return;
+    this.#probedAt[end] = nowMs;
+    const onReply = (reply: Reply | null): void => {
+      this.#probedAt[end] = -Infinity;
+      if (reply === null) return;
+      const repliedAt = this.#clock.now();
+      this.#noteAlive(end, repliedAt);
+      if (reply[0] !== Status.expired) return;
+      this.#route.follow(end, reply[1]);
+      this.#onLeader(end, repliedAt);
+    };
+    // The calls themselves report errors, when they reach that server.
+    (this.#ends[end] as ClientEnd).call<Reply>(method, args, "urgent").then(onReply, () => {});
+  }
+}
+
+function oldestOf(list: Linked): Attempt | undefined {
+  return list.newer === list ? undefined : (list.newer as Attempt);
+}

@@ -1,0 +1,86 @@
+import { RemoteError } from "../../labrpc/index.js";
+import { decodeAnswer } from "../results.js";
+import { fail, settle, type Call } from "./call.js";
+import { deny, isAnswerTooLarge, isOfOne } from "./command-batcher.js";
+import { hasEnded, Lane, type LaneOptions, type Request } from "./batcher.js";
+import { Status, type Reply } from "../messages.js";
+
+/** Carries questions, which change nothing and need no session. */
+export class QuestionLane extends Lane {
+  protected async attempt(request: Request): Promise<boolean> {
+    // Some have ended, or travel by themselves now.
+    const isHere = (call: Call): boolean => !call.isOver && call.carrier === this;
+    if (!request.calls.every(isHere)) request.calls = request.calls.filter(isHere);
+    if (request.calls.length === 0) return true;
+    const questions = request.calls.map(({ what }) => what);
+    let reply: Reply | null;
+    try {
+      reply = await this.ask(this.options.methods.ask, [questions, false], request.calls);
+    } catch (error) {
+      const { calls } = request;
+      const half = calls.length >> 1;
+      if (half === 0 && isAnswerTooLarge(error)) {
+        (calls[0] as Call).owner.onAlone(calls[0] as Call);
+        return true;
+      }
+      if (half === 0 || !isOfOne(error)) throw error;
+      // One of them may be to blame, and its neighbours must not pay for it.
+      for (const part of [calls.slice(0, half), calls.slice(half)]) {
+        if (!(await this.#askApart({ calls: part, firstSeq: 0 }))) return false;
+      }
+      return true;
+    }
+    if (reply?.[0] === Status.denied) {
+      deny(request.calls, reply[2], false);
+      return hasEnded(request) || this.attempt(request);
+    }
+    if (reply?.[0] !== Status.ok) return false;
+    const [, , answers, open = []] = reply;
+    for (const [i, answer] of answers.entries()) {
+      const call = request.calls[i] as Call;
+      if (open.includes(i)) call.owner.onAlone(call);
+      else settle(call, decodeAnswer(answer));
+    }
+    request.calls = request.calls.slice(answers.length);
+    return request.calls.length === 0 || this.attempt(request);
+  }
+
+  async #askApart(request: Request): Promise<boolean> {
+    try {
+      return await this.attempt(request);
+    } catch (error) {
+      if (!(error instanceof RemoteError)) throw error;
+      for (const call of request.calls) fail(call, error);
+      return true;
+    }
+  }
+}
+
+/** Carries keep-alives and other small queries that must not wait behind a backlog. */
+export class UrgentLane extends QuestionLane {
+  protected override isUrgent = true;
+}
+
+/**
+ * Carries one question at a time, whose answer may take long or be large. A thousand watches are a thousand waiting questions, and
+ * every young garbage collection copies all that they hold. So a waiting question holds no async function and no closure here.
+ */
+export class SoloLane extends Lane {
+  #calls: readonly Call[] = [];
+
+  constructor(options: LaneOptions) {
+    super(options, true);
+  }
+
+  protected attempt({ calls }: Request): Promise<boolean> {
+    this.#calls = calls;
+    return this.ask(this.options.methods.ask, [[calls[0]?.what], true], calls).then(this.#onAnswer);
+  }
+
+  readonly #onAnswer = (reply: Reply | null): boolean => {
+    if (reply?.[0] === Status.ok) settle(this.#calls[0] as Call, decodeAnswer(reply[2][0]));
+    else if (reply?.[0] === Status.denied) deny(this.#calls, reply[2], false);
+    else return false;
+    return true;
+  };
+}

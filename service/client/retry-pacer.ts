@@ -1,0 +1,45 @@
+import { Queue, type Clock, type TimerHandle } from "../../runtime/index.js";
+
+const INTERVAL_MS = 25;
+/** The fewest and the most retries in one interval. */
+const MIN_WINDOW = 8;
+const MAX_WINDOW = 256;
+
+/**
+ * Slow start for the retries of a client's long polls. Thousands fail together when a leader goes, and if each searched for the next
+ * one by itself, they would take all of the client's CPU time. The window doubles after each interval without a failure.
+ */
+export class RetryPacer {
+  readonly #clock: Clock;
+  readonly #waiting = new Queue<() => void>();
+  #window = MIN_WINDOW;
+  /** The retries that may still begin in this interval. */
+  #left = MIN_WINDOW;
+  #timer: TimerHandle | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Reports a failure. Returns null if the retry may begin now, and otherwise a promise that resolves when it may. */
+  admit(): Promise<void> | null {
+    this.#window = MIN_WINDOW;
+    this.#timer ??= this.#clock.setTimeout(this.#nextInterval, INTERVAL_MS);
+    if (this.#left === 0) return new Promise((resolve) => this.#waiting.push(resolve));
+    this.#left--;
+    return null;
+  }
+
+  close(): void {
+    if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
+    this.#timer = undefined;
+  }
+
+  readonly #nextInterval = (): void => {
+    const count = Math.min(this.#window, this.#waiting.length);
+    for (let i = 0; i < count; i++) this.#waiting.shift()?.();
+    this.#left = Math.max(MIN_WINDOW - count, 0);
+    this.#window = Math.min(2 * this.#window, MAX_WINDOW);
+    this.#timer = count === 0 ? undefined : this.#clock.setTimeout(this.#nextInterval, INTERVAL_MS);
+  };
+}

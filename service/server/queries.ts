@@ -1,0 +1,151 @@
+import { TURN, type Runtime } from "../../runtime/index.js";
+import type { Caller } from "../../labrpc/index.js";
+import type { Field } from "../../storage/index.js";
+import { copyAnswer, firstAnswers } from "../results.js";
+import { Status, type Reply } from "../messages.js";
+import { QUERY_WORK, QuerySlices, REPLY_WORK, SLICE_WORK, workOf } from "./query-slices.js";
+
+/** The server that answers. */
+export interface Leader<Q, A> {
+  readonly id: number;
+  readonly runtime: Runtime;
+  /** Whether its state machine may be called: it has not failed, and restores no snapshot. */
+  isReady(): boolean;
+  /** Resolves to null once the state holds every command that was answered before the call, or else to the refusal. */
+  confirm(): Promise<Reply | null>;
+  /** Returns null if the state machine can answer these queries now. Otherwise they start over once the promise resolves. */
+  prepare?(queries: readonly Q[]): Promise<unknown> | null;
+  /** Returns whether a query overtakes those that wait for a slice. */
+  isUrgent?(query: Q): boolean;
+  /** Answers one query, usually from the state machine. */
+  query(query: Q, caller: Caller | undefined): A | Promise<A>;
+  /** See `StateMachine.isTimeless`. */
+  isHistorical(query: Q): boolean;
+  /** Returns null if the caller may send these queries now, and otherwise the refusal. */
+  authorize(queries: readonly Q[], caller: Caller | undefined): Reply | null;
+}
+
+/**
+ * Timeless questions skip the majority for this long after it last confirmed the leader. Their answers are right at any time, but
+ * a leader that is cut off would keep its watchers from the new one for ever.
+ */
+const TRUSTED_MS = 100;
+
+/** Answers the questions of clients from the leader's state machine. */
+export class Questions<Q, A> {
+  readonly #leader: Leader<Q, A>;
+  readonly #slices: QuerySlices;
+  #trustedUntil = -Infinity;
+  /** The questions of one turn share a confirmation. None may join one that has begun: it could miss a write. */
+  readonly #confirmed: () => Promise<Reply | null>;
+  /** Timeless questions wait for the end of the turn too: the transport limits only clients whose requests stay open. */
+  readonly #trusted: () => Promise<Reply | null>;
+  readonly #turnEnded: () => Promise<void>;
+
+  constructor(leader: Leader<Q, A>) {
+    this.#leader = leader;
+    const { runtime } = leader;
+    this.#slices = new QuerySlices(runtime.clock);
+    this.#confirmed = oncePerTurn(runtime, () => this.#confirm());
+    this.#turnEnded = oncePerTurn(runtime, () => TURN);
+    this.#trusted = oncePerTurn(runtime, () =>
+      leader.isReady() && runtime.clock.now() < this.#trustedUntil ? Promise.resolve(null) : this.#confirm(),
+    );
+  }
+
+  /** `isAlone`: there is one question, and its answer may take long. */
+  ask(questions: readonly Q[], isAlone: boolean, caller: Caller | undefined): Promise<Reply> {
+    const isTimeless = this.#leader.isReady() && questions.every(this.#isTimeless);
+    return (isTimeless ? this.#trusted() : this.#confirmed()).then((refusal) => {
+      if (refusal !== null) return refusal;
+      if (this.#slices.isOpen) return this.#answer(questions, isAlone, caller);
+      // A later state is as linearizable as this one, but the caller's permissions may change, and a restore may begin.
+      const later = (): Reply | Promise<Reply> =>
+        this.#leader.authorize(questions, caller) ??
+        (this.#leader.isReady() ? this.#answer(questions, isAlone, caller) : this.ask(questions, isAlone, caller));
+      return this.#slices.defer(later, questions.every(this.#isUrgent));
+    });
+  }
+
+  #answer(questions: readonly Q[], isAlone: boolean, caller: Caller | undefined): Reply | Promise<Reply> {
+    this.#slices.charge(REPLY_WORK + questions.length);
+    const prepared = this.#leader
+      .prepare?.(questions)
+      ?.then(() => this.#leader.authorize(questions, caller) ?? this.ask(questions, isAlone, caller));
+    return prepared ?? (isAlone ? this.#answerOne(questions[0] as Q, caller) : this.#answerAll(questions, caller));
+  }
+
+  async #confirm(): Promise<Reply | null> {
+    const refusal = await this.#leader.confirm();
+    if (refusal === null) this.#trustedUntil = this.#leader.runtime.clock.now() + TRUSTED_MS;
+    return refusal;
+  }
+
+  readonly #isTimeless = (question: Q): boolean => this.#leader.isHistorical(question);
+
+  readonly #isUrgent = (query: Q): boolean => this.#leader.isUrgent?.(query) === true;
+
+  #answerOne(question: Q, caller: Caller | undefined): Reply | Promise<Reply> {
+    // A query that has begun to wait cannot be withdrawn from the state machine, so the budget is checked first.
+    if (caller?.canLongPoll?.() === false) return [Status.retry, this.#leader.id];
+    const answer = this.#leader.query(question, caller);
+    if (!(answer instanceof Promise)) return this.#send(this.#replyOne(answer), workOf(answer));
+    caller?.onRest?.();
+    // The caller may lose its permissions while a long poll waits.
+    return answer.then((late) => this.#leader.authorize([question], caller) ?? this.#replyAfterWriters(late));
+  }
+
+  /** A command can wake many waiting questions. Its own answer goes first, so its client's next command does not wait for them. */
+  readonly #replyAfterWriters = (answer: A): Promise<Reply> => {
+    const reply = this.#replyOne(answer);
+    const work = REPLY_WORK + workOf(answer);
+    const send = (): Reply => this.#send(reply, work);
+    return this.#turnEnded().then(() => (this.#slices.isOpen ? send() : this.#slices.defer(send)));
+  };
+
+  #send(reply: Reply, work: number): Reply {
+    this.#slices.charge(work);
+    return reply;
+  }
+
+  readonly #replyOne = (answer: A): Reply => [Status.ok, this.#leader.id, [copyAnswer(answer)]];
+
+  /** Stops after a slice of work. The client asks again for the rest. */
+  #answerAll(questions: readonly Q[], caller: Caller | undefined): Reply {
+    const open: number[] = [];
+    let work = 0;
+    const answerTo = (question: Q, i: number): Field => {
+      work += QUERY_WORK;
+      try {
+        const answer = this.#leader.query(question, caller);
+        if (answer instanceof Promise) answer.catch(() => {});
+        else {
+          const copy = copyAnswer(answer ?? null);
+          work += workOf(answer);
+          return copy;
+        }
+      } catch {
+        // The client who asked this hears of it when it asks alone.
+      }
+      open.push(i);
+      return null;
+    };
+    const answers = firstAnswers(questions, answerTo, () => work >= SLICE_WORK);
+    this.#slices.charge(work);
+    const { id } = this.#leader;
+    return open.length === 0 ? [Status.ok, id, answers] : [Status.ok, id, answers, open];
+  }
+}
+
+/** Returns a function whose callers share one run of `work`, which begins at the end of their turn. */
+function oncePerTurn<T>({ atTurnEnd }: Runtime, work: () => Promise<T>): () => Promise<T> {
+  if (atTurnEnd === undefined) return work;
+  let next: Promise<T> | null = null;
+  return () =>
+    (next ??= new Promise((resolve, reject) => {
+      atTurnEnd(() => {
+        next = null;
+        work().then(resolve, reject);
+      });
+    }));
+}

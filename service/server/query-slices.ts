@@ -1,0 +1,75 @@
+import { Queue, type Clock } from "../../runtime/index.js";
+
+/** The work of one slice, in the units of `workOf`. It takes some 10 ms, the encoding of the replies included. */
+export const SLICE_WORK = 32_768;
+/** The work of a reply and of a query beside their values. */
+export const REPLY_WORK = 64;
+export const QUERY_WORK = 8;
+const BYTES_PER_UNIT = 256;
+
+/** Estimates the work of making and sending an answer: one unit for each value, and one for each 256 bytes. */
+export function workOf(value: unknown): number {
+  if (typeof value === "string") return 1 + value.length / BYTES_PER_UNIT;
+  if (typeof value !== "object" || value === null) return 1;
+  if (ArrayBuffer.isView(value)) return 1 + value.byteLength / BYTES_PER_UNIT;
+  let work = 1;
+  for (const part of Array.isArray(value) ? value : Object.values(value)) work += workOf(part);
+  return work;
+}
+
+/**
+ * Cooperative scheduling of a leader's replies to queries. One read barrier or one write can release thousands of them. Once a
+ * slice of work is done, the rest waits in order for a later tick of the event loop, so that heartbeats and writes go in between.
+ * Work is counted and not timed, which keeps simulations deterministic.
+ */
+export class QuerySlices {
+  readonly #clock: Clock;
+  readonly #urgent = new Queue<() => void>();
+  readonly #ordinary = new Queue<() => void>();
+  #work = 0;
+  #isScheduled = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Whether work may begin now. Otherwise it must go through `defer`. */
+  get isOpen(): boolean {
+    return this.#work < SLICE_WORK;
+  }
+
+  /** Counts work that has been done. */
+  charge(work: number): void {
+    this.#work += work;
+    // The next slice is scheduled early, so that a steady load never has to wait for it.
+    if (this.#work < SLICE_WORK / 2 || this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#clock.setTimeout(this.#nextSlice, 0);
+  }
+
+  /** Runs `job` in a later slice. Call it only while this one is not open. Urgent jobs go first, but get only half of a slice. */
+  defer<T>(job: () => T | Promise<T>, isUrgent = false): Promise<T> {
+    return new Promise((resolve, reject) => {
+      (isUrgent ? this.#urgent : this.#ordinary).push(() => {
+        try {
+          resolve(job());
+        } catch (error) {
+          reject(error);
+        }
+      });
+    });
+  }
+
+  readonly #nextSlice = (): void => {
+    this.#isScheduled = false;
+    this.#work = 0;
+    while (this.isOpen) {
+      const isUrgent = this.#urgent.length > 0 && (this.#work < SLICE_WORK / 2 || this.#ordinary.length === 0);
+      const job = (isUrgent ? this.#urgent : this.#ordinary).shift();
+      if (job === undefined) return;
+      // A job that answers nothing must count too.
+      this.charge(QUERY_WORK);
+      job();
+    }
+  };
+}

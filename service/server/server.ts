@@ -1,0 +1,438 @@
+import { InvalidArgumentError, isCount, Numbered, type CallOptions, type Clock } from "../../runtime/index.js";
+import { makeService, type Caller, type Service } from "../../labrpc/index.js";
+import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.js";
+import { firstAnswers } from "../results.js";
+import { Bundler } from "./proposal-batcher.js";
+import { needsUniqueIndexes } from "../deprecated.js";
+import { clusterTag, END_SESSION, EntryKind, NO_SESSION, REGISTER } from "../entries.js";
+import { parseFields, parseList, parseRequest } from "../entries.js";
+import type { Check, Entry, Proof, RequestArgs, Slot } from "../entries.js";
+import { OverloadedError } from "../errors.js";
+import { LEAVE, Method, Status, type Reply } from "../messages.js";
+import { maxVersionsOf, type Guard, type ServiceOptions } from "./options.js";
+import { Questions } from "./queries.js";
+import { authorize, refuseTooNew, replyToError } from "./refusals.js";
+import { Rsm } from "./rsm.js";
+import { SessionQueue } from "./session-queue.js";
+import { SESSION_IDLE_MS, Sessions } from "./sessions.js";
+import type { Answers } from "./sessions.js";
+import { NO_LIMITS, writtenLimits } from "../state-machine.js";
+import type { StateLimits, StateMachine } from "../state-machine.js";
+import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader } from "../versions.js";
+import type { Versions } from "../versions.js";
+
+export const DEFAULT_MAX_SESSIONS = 10_000;
+/** A healthy server answers a version poll within this time, or within an election timeout if that is longer. */
+const MIN_POLL_TIMEOUT_MS = 1000;
+/** A server has caught up if its lag is below this, or below an election timeout if that is longer. */
+const MIN_LAG_LIMIT_MS = 1000;
+const ANYTHING: Check = () => true;
+/** The time in the log is at most so much behind the leader's clock, as a part of the time after which sessions are idle. */
+const TIME_PART = 1 / 6;
+
+/** A request on its way through the log. */
+interface UnderWay {
+  readonly token: string;
+  readonly firstSeq: number;
+  readonly count: number;
+  /** Places of commands whose callers have given up. */
+  readonly gaps: number;
+  readonly reply: Promise<Reply>;
+}
+
+/** One server of a replicated service. */
+export class ReplicatedService<C, R, Q, A> {
+  /** Its replicated log, whose own service must be registered beside `service`. */
+  readonly raft: ReplicatedLog;
+  /** What clients and the other servers call. */
+  readonly service: Service;
+  readonly #machine: StateMachine<C, R, Q, A>;
+  readonly #guard: Guard<C, Q> | undefined;
+  readonly #state: Sessions<C, R>;
+  readonly #rsm: Rsm<Entry<C>, Answers>;
+  readonly #newestRules: number;
+  readonly #upgrader: Upgrader;
+  readonly #lagLimitMs: number;
+  readonly #clock: Clock;
+  readonly #limits: StateLimits;
+  readonly #maxSessions: number;
+  readonly #idleMs: number;
+  /** The term in which this server has last written settings into the log, and when. */
+  #settledTerm = 0;
+  #settledAtMs = 0;
+  /** The last time seen in the log, and when that was. */
+  #logTimeMs = 0;
+  #logTimeSeenMs = 0;
+  /** By session. */
+  readonly #underWay = new Numbered<UnderWay>();
+  /** Registrations, by token. */
+  readonly #entering = new Map<string, Promise<Reply>>();
+  readonly #queue: SessionQueue;
+  readonly #bundler: Bundler<C>;
+  /** @internal Whether commands may share a log entry. */
+  readonly isBatching: boolean;
+
+  constructor(options: ServiceOptions<C, R, Q, A>) {
+    const { name, servers, me, stateMachine, readMode = "barrier", maxSessions = DEFAULT_MAX_SESSIONS } = options;
+    const {
+      isCommand = ANYTHING,
+      isQuestion = ANYTHING,
+      guard,
+      rules: newestRules = FIRST_RULES,
+      old,
+      watch,
+    } = options;
+    const { sessionIdleMs: idleMs = SESSION_IDLE_MS, limits = NO_LIMITS, runtime } = options;
+    if (readMode !== "barrier" && readMode !== "log") {
+      throw new InvalidArgumentError(`readMode must be "barrier" or "log", not ${String(readMode)}`);
+    }
+    if (!(isCount(maxSessions) && maxSessions > 0)) {
+      throw new InvalidArgumentError(`maxSessions must be a whole number from 1 on, not ${String(maxSessions)}`);
+    }
+    const max = maxVersionsOf(options);
+    this.#machine = stateMachine;
+    this.#guard = guard;
+    this.#newestRules = stateMachine.followsClusterVersion ? CLUSTER_VERSION : newestRules;
+    this.#clock = runtime.clock;
+    this.#limits = limits;
+    this.#maxSessions = maxSessions;
+    this.#idleMs = idleMs;
+    this.#state = new Sessions<C, R>(stateMachine, { newestRules, idleMs, ...(old && { old }) });
+    // §8: the no-op at the start of a term lets a new leader answer reads, and commit what it inherits, at once.
+    const config = { ...options.config, noopOnElection: true };
+    this.#rsm = new Rsm(watch?.(this.#state) ?? this.#state, { ...options, config });
+    this.raft = this.#rsm.log;
+    const { electionTimeoutMaxMs } = resolveReplicaConfig(config);
+    this.#lagLimitMs = Math.max(electionTimeoutMaxMs, MIN_LAG_LIMIT_MS);
+    const wasEmpty = this.raft.status().lastIndex === 0;
+    this.#upgrader = new Upgrader({
+      clock: runtime.clock,
+      log: this.raft,
+      peers: servers.filter((_, i) => i !== me),
+      method: `${name}.${Method.rules}`,
+      pollTimeoutMs: Math.max(electionTimeoutMaxMs, MIN_POLL_TIMEOUT_MS),
+      max,
+      view: options.clusterView ?? { isNew: () => wasEmpty, reachedVersion: () => FIRST_CLUSTER_VERSION },
+      inForce: () => this.versions,
+      isEmpty: () => this.lastApplied === 0,
+      readBarrier: () => this.#rsm.read(() => null),
+      propose: ({ cluster, rules }) => this.#rsm.submit([EntryKind.rules, ...clusterTag(cluster), rules]),
+    });
+    this.#queue = new SessionQueue(runtime.clock);
+    this.raft.onStateChange(() => this.#queue.callAll());
+    this.isBatching = !needsUniqueIndexes(stateMachine);
+    const ticks = this.isBatching ? runtime : {};
+    this.#bundler = new Bundler(ticks, (entry, onAnswers) => this.#propose(entry, onAnswers), this.#replyTo);
+    const answerer = new Questions<Q, A>({
+      id: this.raft.id,
+      runtime,
+      isReady: () => !this.#rsm.isRestoring && this.#rsm.failure === null,
+      confirm: () => (readMode === "log" ? this.#propose([EntryKind.pass], () => null) : this.#passBarrier()),
+      prepare: (queries) => this.prepare?.(queries) ?? null,
+      query: (query, caller) => this.answerQuery(query, caller),
+      isHistorical: (query) => this.isHistoricalQuery(query),
+      isUrgent: (query) => this.isUrgent?.(query) === true,
+      authorize: (queries, caller) => this.#authorize(queries, caller, false),
+    });
+    this.service = makeService(name, {
+      [Method.register]: (args) => {
+        const [token] = parseFields(args, REGISTER) as [string];
+        return this.#elsewhere() ?? this.#register(token);
+      },
+      [Method.request]: (args, caller) => {
+        const request = parseRequest<C>(args, isCommand);
+        // Only the leader decides: a follower may not have applied the caller's latest permissions.
+        const refusal = this.#elsewhere() ?? this.#authorize(request[3], caller, true);
+        if (refusal !== null) return refusal;
+        const [session, token, firstSeq, sent] = request;
+        const slots = (caller && this.annotate?.(sent, caller)) ?? sent;
+        const submit = (): Promise<Reply> => this.#request([session, token, firstSeq, slots]);
+        return this.#tooNew(slots) === null ? submit() : this.#withVersions(() => this.#tooNew(slots) ?? submit());
+      },
+      [Method.endSession]: async (args) => {
+        const [session, token] = parseFields(args, END_SESSION) as [number, string];
+        // A client's probe for the leader needs no log entry: see failover.ts.
+        if (session === NO_SESSION[0]) return this.#elsewhere() ?? (await this.#passBarrier()) ?? this.#replyTo(null);
+        const reply = await this.#propose([EntryKind.end, session, this.#proofOf(session, token)], this.#replyTo);
+        this.#queue.callNext();
+        return reply;
+      },
+      [Method.ask]: (args, caller) => {
+        const [list, isAlone] = Array.isArray(args) ? (args as unknown[]) : [];
+        const questions = parseList(list, isQuestion) as readonly Q[];
+        const refusal = this.#elsewhere() ?? this.#authorize(questions, caller, false);
+        return refusal ?? answerer.ask(questions, isAlone === true, caller);
+      },
+      [Method.rules]: (args) => {
+        const report = (): Reply => [Status.ok, this.raft.id, this.#upgrader.report()];
+        return Array.isArray(args) && args[0] === true ? this.#withVersions(report) : report();
+      },
+    });
+  }
+
+  /** Clients that are remembered. */
+  get sessions(): number {
+    return this.#state.size;
+  }
+
+  /** Those in the log, which hold for the next command. */
+  get limits(): StateLimits {
+    return this.#state.limits;
+  }
+
+  /** The versions in this server's state. `rules` is 0 before the log's first version entry. */
+  get versions(): Versions {
+    return { cluster: this.#state.clusterVersion, rules: this.#state.rules };
+  }
+
+  /** Whether this server has applied what the leader had committed a moment ago: within a second or an election timeout. */
+  get isCaughtUp(): boolean {
+    return !this.isRestoring && (this.raft.lag?.().ms ?? 0) <= this.#lagLimitMs;
+  }
+
+  /** Stricter than `isCaughtUp`: there is a leader, and this server has applied all that it has reported as committed. */
+  get isCurrent(): boolean {
+    const { isCurrent = true, ms = 0 } = this.raft.lag?.() ?? {};
+    return isCurrent && ms <= this.#lagLimitMs && !this.isRestoring;
+  }
+
+  /** Index of the last log entry that is in the state. */
+  get lastApplied(): number {
+    return this.#rsm.lastApplied;
+  }
+
+  /** Whether the state is still being read from a snapshot. */
+  get isRestoring(): boolean {
+    return this.#rsm.isRestoring;
+  }
+
+  /** Entries that were submitted here and are not applied yet, and their bytes. */
+  get pending(): { readonly entries: number; readonly bytes: number } {
+    return this.#rsm.pending;
+  }
+
+  /** See `Rsm.read`. */
+  read<T>(query: () => T, options?: CallOptions): Promise<T> {
+    return this.#rsm.read(query, options);
+  }
+
+  /** Takes a snapshot now, whatever the size of the log. See `Rsm.snapshot`. */
+  snapshot(): Promise<void> {
+    return this.#rsm.snapshot();
+  }
+
+  /** Puts a command of the server's own into the log, if this server leads. Nobody hears what becomes of it. */
+  protected propose(command: C): void {
+    this.#rsm.submit([EntryKind.plain, command]).catch(() => {});
+  }
+
+  /** @internal The same, but resolves once the command is applied. Rejects as `Rsm.submit` does. */
+  protected commit(command: C): Promise<unknown> {
+    return this.#rsm.submit([EntryKind.plain, command]);
+  }
+
+  /** @internal Called on the leader right before it answers queries. They start over when a returned promise resolves. */
+  protected prepare?(queries: readonly Q[]): Promise<unknown> | null;
+
+  /** @internal A subclass can answer queries from state that is not replicated. */
+  protected answerQuery(query: Q, _caller: Caller | undefined): A | Promise<A> {
+    return this.#machine.query(query);
+  }
+
+  /** @internal */
+  protected isHistoricalQuery(query: Q): boolean {
+    return this.#machine.isTimeless?.(query) === true;
+  }
+
+  /** @internal Returns null if the log has a version entry. Otherwise it tries to write one, and resolves when that is over. */
+  protected beginLog(): Promise<void> | null {
+    return this.#state.rules < FIRST_RULES ? this.#upgrader.begin().catch(() => {}) : null;
+  }
+  /** @internal Returns whether a query overtakes others when the leader has a backlog, as a keep-alive must. */
+  protected isUrgent?(query: Q): boolean;
+
+  /** @internal Called on the leader with a caller's authorized commands. Returns them as they go into the log. */
+  protected annotate?(slots: readonly Slot<C>[], caller: Caller): readonly Slot<C>[];
+
+  /** Stops this server at once; its persister holds what it promised. */
+  kill(): void {
+    this.#rsm.kill();
+  }
+
+  /** Returns null if the caller may send all of these commands or queries, and otherwise the reply that refuses them. */
+  #authorize(list: readonly (Slot<C> | Q)[], caller: Caller | undefined, areCommands: boolean): Reply | null {
+    const guard = this.#guard;
+    return guard === undefined || caller === undefined
+      ? null
+      : authorize(this.raft.id, guard, caller, list, areCommands);
+  }
+
+  // ---- versions -----------------------------------------------------------------------------------------------------------
+
+  /** Returns the reply that refuses the commands which need a higher version than is in force, or null if there are none. */
+  #tooNew(slots: readonly Slot<C>[]): Reply | null {
+    const machine = this.#machine;
+    const rules = Math.max(this.#state.rules, FIRST_RULES);
+    if (machine.minRules === undefined || (machine.followsClusterVersion && rules >= this.#newestRules)) return null;
+    return refuseTooNew(this.raft.id, machine, rules, slots);
+  }
+
+  /** Answers once the state shows the versions that are in force. A new leader may not have applied or written them yet. */
+  async #withVersions(answer: () => Reply | Promise<Reply>): Promise<Reply> {
+    try {
+      await this.#rsm.read(() => null);
+      if (this.#state.rules < FIRST_RULES) await this.#upgrader.begin();
+    } catch (error) {
+      return replyToError(this.raft, error);
+    }
+    return answer();
+  }
+
+  // ---- commands -----------------------------------------------------------------------------------------------------------
+
+  /**
+   * A client that waits longer than it likes asks again. It gets the answer that is on its way, instead of a second entry in
+   * the log: that would only add to what makes the answers late.
+   */
+  #request([session, token, firstSeq, slots]: RequestArgs<C>): Promise<Reply> {
+    const count = slots.length;
+    let gaps = 0;
+    for (const slot of slots) if (slot === null) gaps++;
+    const known = this.#underWay.get(session);
+    const isRepeated = known?.token === token && known.firstSeq === firstSeq && known.count === count;
+    // A gap that is new must go through the log too.
+    if (isRepeated && known.gaps === gaps) return known.reply;
+    const forget = (): void => {
+      if (this.#underWay.get(session) === one) this.#underWay.delete(session);
+    };
+    const entry = [EntryKind.batch, session, this.#proofOf(session, token), firstSeq, slots] as const;
+    const reply = this.#bundler.add(entry).then(
+      (answer) => {
+        forget();
+        return this.#withWish(answer);
+      },
+      (error: unknown) => {
+        forget();
+        throw error;
+      },
+    );
+    const one: UnderWay = { token, firstSeq, count, gaps, reply };
+    this.#underWay.set(session, one);
+    return reply;
+  }
+
+  /** Others may be waiting for a session. */
+  #withWish(reply: Reply): Reply {
+    if (reply[0] !== Status.ok || !this.#queue.takeWish()) return reply;
+    return [reply[0], reply[1], reply[2], LEAVE];
+  }
+
+  /** What the log must say of a token: mostly nothing, which keeps it short. A new leader may not know the session yet. */
+  #proofOf(session: number, token: string): Proof {
+    return this.#state.isOwner(session, token) ? null : token;
+  }
+
+  /**
+   * A request that was applied before goes through the log once more and finds its answers there. To look into the
+   * sessions here instead would be a read of the replicated state, and need a read barrier of its own.
+   *
+   * Uses callbacks instead of async functions, because every write passes here. While too much is under way the entry waits: the
+   * client could only try other servers in vain. `isFirst`: the entry has not waited yet.
+   */
+  #propose<T>(entry: Entry<C>, onAnswers: (answers: Answers) => T, isFirst = true): Promise<T | Reply> {
+    const elsewhere = this.#elsewhere();
+    if (elsewhere !== null) return Promise.resolve(elsewhere);
+    return this.#submit(entry, isFirst).then(onAnswers, (error: unknown) => {
+      if (!(error instanceof OverloadedError)) return replyToError(this.raft, error);
+      return this.#rsm.drained().then(() => this.#propose(entry, onAnswers, false));
+    });
+  }
+
+  readonly #replyTo = (answers: Answers): Reply => {
+    if (answers === null) return [Status.expired, this.raft.id];
+    return [Status.ok, this.raft.id, firstAnswers(answers, (answer) => answer)];
+  };
+
+  /**
+   * The first entry of ours in a log begins the rules by which it must be read; time and limits follow now and then. `isFirst`:
+   * false for an entry that those had left no room for. They must not take its place again.
+   */
+  #submit(entry: Entry<C>, isFirst: boolean): Promise<Answers> {
+    if (this.#state.rules < FIRST_RULES) {
+      // Not together: with Paxos a later entry can be chosen where an earlier one is not.
+      return this.#upgrader.begin().then(() => this.#submit(entry, isFirst));
+    }
+    const now = this.#clock.now();
+    const { term } = this.raft.getState();
+    const isLate = isFirst && now - this.#settledAtMs >= this.#idleMs * TIME_PART;
+    if (term !== this.#settledTerm || isLate) {
+      this.#settledTerm = term;
+      this.#settledAtMs = now;
+      const settings = [EntryKind.settings, Math.floor(this.#logTime()), ...writtenLimits(this.#limits)] as const;
+      this.#rsm.submit(settings).catch(() => {});
+    }
+    return this.#rsm.submit(entry);
+  }
+
+  /** The time that the log would show now. It stands still while there is no leader, and every session gets that time too. */
+  #logTime(): number {
+    const now = this.#clock.now();
+    if (this.#state.timeMs > this.#logTimeMs || this.#logTimeSeenMs === 0) {
+      this.#logTimeMs = this.#state.timeMs;
+      this.#logTimeSeenMs = now;
+    }
+    return this.#logTimeMs + now - this.#logTimeSeenMs;
+  }
+
+  // ---- sessions -----------------------------------------------------------------------------------------------------------
+
+  /** Where all sessions are in use, clients take turns: the first one to come is the first to get a session that ends. */
+  #register(token: string): Promise<Reply> {
+    const known = this.#entering.get(token);
+    if (known !== undefined) return known;
+    const entering = this.#enter(token).finally(() => this.#entering.delete(token));
+    this.#entering.set(token, entering);
+    return entering;
+  }
+
+  async #enter(token: string): Promise<Reply> {
+    let isNext = false;
+    for (;;) {
+      const elsewhere = this.#elsewhere();
+      if (elsewhere !== null) return elsewhere;
+      if ((isNext || this.#queue.isNobodyWaiting) && this.#state.hasRoom(this.#maxSessions, this.#logTime())) {
+        const reply = await this.#propose([EntryKind.open, token, this.#maxSessions], this.#replyTo);
+        // Many sessions may have become idle together.
+        if (this.#state.hasRoom(this.#maxSessions, this.#logTime())) this.#queue.callNext();
+        if (reply[0] === Status.ok) return [reply[0], reply[1], [reply[2][0], this.#idleMs]];
+        // Another one may have been quicker.
+        if (reply[0] !== Status.expired) return reply;
+      }
+      await this.#queue.wait(isNext);
+      isNext = true;
+    }
+  }
+
+  // ---- questions ----------------------------------------------------------------------------------------------------------
+
+  #passBarrier(): Promise<Reply | null> {
+    return this.#rsm.read(() => null).catch((error: unknown) => replyToError(this.raft, error));
+  }
+
+  // ---- refusals -----------------------------------------------------------------------------------------------------------
+
+  /** What most calls to a follower come to, without the cost of an error that says so. */
+  #elsewhere(): Reply | null {
+    const { failure } = this.#rsm;
+    if (failure !== null) return replyToError(this.raft, failure);
+    return this.raft.getState().isLeader ? null : [Status.notLeader, this.raft.id, this.raft.leaderHint()];
+  }
+}
+
+/**
+ * Starts one server of a replicated service from what its persister holds.
+ * @throws InvalidArgumentError for wrong settings; StateMachineError where the stored snapshot cannot be restored.
+ */
+export function startService<C, R, Q, A>(options: ServiceOptions<C, R, Q, A>): ReplicatedService<C, R, Q, A> {
+  return new ReplicatedService(options);
+}

@@ -1,0 +1,84 @@
+import { Queue, type Clock, type TimerHandle } from "../../runtime/index.js";
+
+/** How often the first waiting client checks whether a session has become idle. */
+const LOOK_MS = 250;
+/** The most clients that are woken in one tick of the event loop. */
+export const WAKE_SLICE = 256;
+
+/** The queue of clients that wait for a session while all are in use. It has one timer, however many wait. */
+export class SessionQueue {
+  readonly #clock: Clock;
+  /** Clients that were woken in vain. They stand before all others, the last one first. */
+  readonly #front: (() => void)[] = [];
+  readonly #waiting = new Queue<() => void>();
+  /** Clients that `callAll` has yet to wake. */
+  readonly #called = new Queue<() => void>();
+  /** How many clients should be asked to leave their sessions. */
+  #wanted = 0;
+  #lookTimer: TimerHandle | undefined;
+  #wakeTimer: TimerHandle | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get isNobodyWaiting(): boolean {
+    return this.#length + this.#called.length === 0;
+  }
+
+  get #length(): number {
+    return this.#front.length + this.#waiting.length;
+  }
+
+  /** Resolves when a session has ended, or when it is time to check for an idle one. `isNext` puts the client at the front. */
+  wait(isNext: boolean): Promise<void> {
+    return new Promise((resolve) => {
+      (isNext ? this.#front : this.#waiting).push(resolve);
+      this.#wanted = Math.min(this.#wanted + 1, this.#length);
+      this.#updateTimer();
+    });
+  }
+
+  /** Wakes the first client, because there may be a session for it. */
+  callNext(): void {
+    this.#takeFirst()?.();
+    this.#updateTimer();
+  }
+
+  /** Wakes all clients, because leadership may have changed. */
+  callAll(): void {
+    this.#wanted = 0;
+    while (this.#length > 0) this.#called.push(this.#takeFirst() as () => void);
+    this.#updateTimer();
+    if (this.#wakeTimer === undefined) this.#wakeSlice();
+  }
+
+  /** Returns whether a client should be asked to leave its session: once for each client that waits. */
+  takeWish(): boolean {
+    if (this.#wanted === 0) return false;
+    this.#wanted--;
+    return true;
+  }
+
+  #takeFirst(): (() => void) | undefined {
+    return this.#front.pop() ?? this.#waiting.shift();
+  }
+
+  #updateTimer(): void {
+    if (this.#length > 0) this.#lookTimer ??= this.#clock.setTimeout(this.#look, LOOK_MS);
+    else if (this.#lookTimer !== undefined) {
+      this.#clock.clearTimeout(this.#lookTimer);
+      this.#lookTimer = undefined;
+    }
+  }
+
+  readonly #look = (): void => {
+    this.#lookTimer = undefined;
+    this.callNext();
+  };
+
+  readonly #wakeSlice = (): void => {
+    for (let left = WAKE_SLICE; left > 0; left--) this.#called.shift()?.();
+    this.#wakeTimer = this.#called.length === 0 ? undefined : this.#clock.setTimeout(this.#wakeSlice, 0);
+  };
+}

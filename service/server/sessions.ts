@@ -1,0 +1,344 @@
+import { decode, encode, InvariantError } from "../../runtime/index.js";
+import { bytesOf, keep, type Answer } from "../results.js";
+import { ByUse, Linked } from "./lru-map.js";
+import { restoreInto, snapshotOf } from "../deprecated.js";
+import { clusterTag, EntryKind, splitClusterTag, type Batch, type Entry, type Proof, type Slot } from "../entries.js";
+import { limitsIn, NO_LIMITS, writtenLimits } from "../state-machine.js";
+import type { ApplyContext, Place, Replicated, StateLimits, StateMachine, WrittenLimits } from "../state-machine.js";
+import type { SnapshotParts } from "../snapshot-chunks.js";
+import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } from "../versions.js";
+
+/**
+ * The result of an entry: answers, or the id of a new session. Null if nothing was done, because there is no such session or no
+ * room for a new one. For a bundle, the result of each request.
+ */
+export type Answers = readonly (Answer | Answers)[] | null;
+
+/** One client's memory in the replicated state (dissertation §6.3). */
+class Session extends Linked {
+  readonly id: number;
+  /** Drawn by the client: no other client can guess it and write in its name. */
+  readonly token: string;
+  /** The number of its last applied command. */
+  last: number;
+  /** When it was last used, by the time in the log. */
+  usedAtMs: number;
+  /**
+   * Answers to the numbers up to and including `last`, of the last request that applied something. A client has one request
+   * outstanding and numbers its commands upwards, so it can ask for no older answer.
+   */
+  answers: readonly Answer[] = [];
+
+  constructor(id: number, token: string, last: number, usedAtMs: number) {
+    super();
+    this.id = id;
+    this.token = token;
+    this.last = last;
+    this.usedAtMs = usedAtMs;
+  }
+}
+
+export type SessionRow = readonly [id: number, token: string, last: number, usedAtMs: number, ...answers: Answer[]];
+
+/** How a service reads what version 0.1 wrote, in a format of its own for each kind of service. */
+export interface OldFormat<C> {
+  entry(entry: unknown): Entry<C>;
+  snapshot(snapshot: Uint8Array): { readonly sessions: readonly SessionRow[]; readonly parts: readonly Uint8Array[] };
+}
+
+/** Of state machines of the user's: commands without sessions, and snapshots as the state machine made them. */
+const PLAIN: OldFormat<never> = {
+  entry: (command) => [EntryKind.plain, command as never],
+  snapshot: (part) => ({ sessions: [], parts: [part] }),
+};
+
+export interface SessionsOptions<C> {
+  /** The state machine knows the rules up to these. */
+  readonly newestRules?: number;
+  readonly old?: OldFormat<C>;
+  /** Beyond so many bytes of kept answers, those of the clients that wrote longest ago are forgotten. Numbers do not count. */
+  readonly maxAnswerBytes?: number;
+  /** A session that was not used for so long gives way to a new one. */
+  readonly idleMs?: number;
+}
+
+/** Longer than a client waits before it opens a new session instead of using its old one. */
+export const SESSION_IDLE_MS = 30_000;
+
+const MAX_ANSWER_BYTES = 64 << 20;
+/** A part of a snapshot holds so many sessions. */
+const SESSIONS_IN_PART = 4096;
+/** A part ends early once its sessions have this many answers, so that it is quick to encode. */
+const ANSWERS_IN_PART = 32_768;
+
+/**
+ * Makes each command of each client happen once, whatever the state machine is. Part of the replicated state: it changes
+ * only in apply, from what stands in the log.
+ *
+ * A session's id is the index of the log entry that opened it. Indexes are never used twice, so a late duplicate of a
+ * registration can make a session that nobody uses, but never revive an old one.
+ */
+export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
+  readonly #machine: StateMachine<C, R>;
+  readonly #newestRules: number;
+  readonly #old: OldFormat<C>;
+  readonly #maxAnswerBytes: number;
+  readonly #sessions = new ByUse<Session>();
+  #answerBytes = 0;
+  readonly #idleMs: number;
+  #rules = 0;
+  #clusterVersion = FIRST_CLUSTER_VERSION;
+  #timeMs = 0;
+  #limits = NO_LIMITS;
+
+  constructor(machine: StateMachine<C, R>, options: SessionsOptions<C> = {}) {
+    this.#machine = machine;
+    this.#newestRules = machine.followsClusterVersion ? CLUSTER_VERSION : (options.newestRules ?? FIRST_RULES);
+    this.#old = options.old ?? PLAIN;
+    this.#maxAnswerBytes = options.maxAnswerBytes ?? MAX_ANSWER_BYTES;
+    this.#idleMs = options.idleMs ?? SESSION_IDLE_MS;
+  }
+
+  get hasStableSnapshots(): boolean {
+    return this.#machine.hasStableSnapshots ?? false;
+  }
+
+  get size(): number {
+    return this.#sessions.size;
+  }
+
+  /** Those that hold for the next entry; 0 for the ones of version 0.1. */
+  get rules(): number {
+    return this.#rules;
+  }
+
+  get clusterVersion(): number {
+    return this.#clusterVersion;
+  }
+
+  /** The time in the log: that of the leaders' clocks, one after the other, while the service runs. */
+  get timeMs(): number {
+    return this.#timeMs;
+  }
+
+  get limits(): StateLimits {
+    return this.#limits;
+  }
+
+  /** Whether the session is there and this is its token. No other client ever gets the session, so that stays true. */
+  isOwner(id: number, token: string): boolean {
+    return this.#sessions.get(id)?.token === token;
+  }
+
+  /** Whether a new session would find room among `maxSessions`, at this time in the log. */
+  hasRoom(maxSessions: number, timeMs = this.#timeMs): boolean {
+    if (this.#sessions.size < maxSessions) return true;
+    const { oldest } = this.#sessions;
+    return oldest !== undefined && oldest.usedAtMs + this.#idleMs <= timeMs;
+  }
+
+  apply(written: Entry<C>, { index, term }: Place): Answers {
+    const isOld = this.#rules === 0 && !isRules(written);
+    const entry = isOld ? this.#old.entry(written) : written;
+    const context = { index, term, rules: this.#rules, limits: this.#limits };
+    switch (entry[0]) {
+      case EntryKind.batch:
+        return this.#applyBatch(entry, context);
+      case EntryKind.bundle:
+        return entry[1].map((batch) => this.#applyBatch(batch, context));
+      case EntryKind.open:
+        return this.#open(index, entry[1], entry[2], isOld);
+      case EntryKind.end:
+        return this.#use(entry[1], entry[2]) !== undefined && this.#drop(entry[1]) ? [] : null;
+      case EntryKind.pass:
+        return [];
+      case EntryKind.plain:
+        this.#machine.apply(entry[1], context);
+        return [];
+      case EntryKind.settings: {
+        const [, timeMs, ...limits] = entry;
+        this.#timeMs = Math.max(this.#timeMs, timeMs);
+        this.#limits = limitsIn(limits);
+        return [];
+      }
+      case EntryKind.rules: {
+        const [cluster, [rules]] = splitClusterTag(entry.slice(1)) as [number, [number]];
+        this.#checkVersions({ cluster, rules }, `entry ${index}`);
+        this.#setVersions({ cluster: Math.max(this.#clusterVersion, cluster), rules: Math.max(this.#rules, rules) });
+        return [];
+      }
+      default:
+        // Skipping it would let this server drift away from those that understand it.
+        throw new InvariantError(`entry ${index} holds a command that this version does not know; ${RUN_THE_SAME}`);
+    }
+  }
+
+  /**
+   * A client that is at work keeps its session: to take it away for another's would only make that one the next to go.
+   * Version 0.1 did so.
+   */
+  #open(index: number, token: string, maxSessions: number, isOld: boolean): Answers {
+    if (!isOld) {
+      while (this.#sessions.size >= maxSessions && this.hasRoom(maxSessions)) this.#dropOldest();
+      if (this.#sessions.size >= maxSessions) return null;
+    }
+    this.#sessions.add(index, new Session(index, token, 0, this.#timeMs));
+    if (isOld) this.#makeRoom(maxSessions);
+    return [index];
+  }
+
+  #applyBatch(batch: Batch<C>, context: ApplyContext): Answers {
+    const session = this.#use(batch[1], batch[2]);
+    return session === undefined ? null : this.#applyAll(session, batch[3], batch[4], context);
+  }
+
+  /**
+   * A command whose number the session has seen is not applied again; it gets the answer of the first time. So does a place
+   * left empty: whichever copy of a request comes first decides.
+   */
+  #applyAll(session: Session, firstSeq: number, slots: readonly Slot<C>[], context: ApplyContext): readonly Answer[] {
+    const { last, answers: kept } = session;
+    const answers = slots.map((command, i) => {
+      const seq = firstSeq + i;
+      if (seq <= last) return kept[seq - 1 - last + kept.length] ?? null;
+      return command === null ? null : keep(this.#machine.apply(command, context));
+    });
+    const end = firstSeq + slots.length - 1;
+    if (end > last) {
+      this.#answerBytes += bytesOf(answers) - bytesOf(kept);
+      session.last = end;
+      session.answers = answers;
+      if (this.#answerBytes > this.#maxAnswerBytes) {
+        if (context.rules === 0) this.#makeRoom(Infinity);
+        else this.#forgetAnswers();
+      }
+    }
+    return answers;
+  }
+
+  /** Who asks again for one of them learns that its command was applied, and nothing more. */
+  #forgetAnswers(): void {
+    while (this.#answerBytes > this.#maxAnswerBytes) {
+      const session = this.#sessions.sweep();
+      if (session === undefined) return;
+      this.#answerBytes -= bytesOf(session.answers);
+      session.answers = [];
+    }
+  }
+
+  /** The session, now the most recently used; undefined where it has expired, never was, or belongs to another client. */
+  #use(id: number, token: Proof): Session | undefined {
+    const session = this.#sessions.get(id);
+    if (session === undefined || (token !== null && session.token !== token)) return undefined;
+    session.usedAtMs = this.#timeMs;
+    this.#sessions.use(session);
+    return session;
+  }
+
+  #drop(id: number): boolean {
+    this.#answerBytes -= bytesOf(this.#sessions.get(id)?.answers ?? []);
+    return this.#sessions.delete(id);
+  }
+
+  /** Forgets those that were used longest ago: so did version 0.1. */
+  #makeRoom(maxSessions: number): void {
+    // The last one stays: it has just come, or has just been answered.
+    while (this.#sessions.size > 1) {
+      if (this.#sessions.size <= maxSessions && this.#answerBytes <= this.#maxAnswerBytes) break;
+      this.#dropOldest();
+    }
+  }
+
+  #dropOldest(): void {
+    const { oldest } = this.#sessions;
+    if (oldest !== undefined) this.#drop(oldest.id);
+  }
+
+  /** No generator itself: what it gives is the state of this moment, also where it is asked for later. */
+  snapshot(): Iterable<Uint8Array> {
+    const parts = partsOf(this.#sessions);
+    const head: Head = [this.#rules, parts.length, this.#timeMs, ...writtenLimits(this.#limits)];
+    return allParts(encode([...clusterTag(this.#clusterVersion), ...head]), parts, snapshotOf(this.#machine));
+  }
+
+  restore(parts: SnapshotParts): void | Promise<void> {
+    const first = parts.take();
+    const old = parts.isOld ? this.#old.snapshot(first) : undefined;
+    const [cluster, head] = splitClusterTag(old === undefined ? (decode(first) as unknown[]) : OLD_HEAD);
+    const [rules, sessionParts, timeMs, ...limits] = head as Head;
+    this.#checkVersions({ cluster, rules }, "the snapshot");
+    const rows = [...(old?.sessions ?? [])];
+    for (let i = 0; i < sessionParts; i++) rows.push(...(decode(parts.take()) as SessionRow[]));
+    const adopt = (): void => {
+      this.#setVersions({ cluster, rules });
+      this.#timeMs = timeMs;
+      this.#limits = limitsIn(limits);
+      this.#sessions.clear();
+      this.#answerBytes = 0;
+      for (const [id, token, last, usedAtMs, ...answers] of rows) {
+        const session = new Session(id, token, last, usedAtMs);
+        session.answers = answers;
+        this.#sessions.add(id, session);
+        this.#answerBytes += bytesOf(answers);
+      }
+    };
+    const restoring = restoreInto(this.#machine, old?.parts ?? parts);
+    if (restoring instanceof Promise) return restoring.then(adopt);
+    adopt();
+  }
+
+  #setVersions({ cluster, rules }: Versions): void {
+    this.#clusterVersion = cluster;
+    this.#rules = rules > 0 && this.#machine.followsClusterVersion ? cluster : rules;
+    this.#machine.onRules?.(this.#rules);
+  }
+
+  #checkVersions({ cluster, rules }: Versions, what: string): void {
+    if (cluster > CLUSTER_VERSION) {
+      const known = `this server supports up to ${CLUSTER_VERSION}`;
+      throw new InvariantError(`${what} needs cluster version ${cluster}, and ${known}; ${RUN_THE_SAME}`);
+    }
+    if (rules <= this.#newestRules) return;
+    const known = `this server knows them up to ${this.#newestRules}`;
+    throw new InvariantError(`${what} follows rules ${rules}, and ${known}; ${RUN_THE_SAME}`);
+  }
+}
+
+const RUN_THE_SAME = "run the release that the others run";
+
+/** The first part of a snapshot, after its `ClusterTag`. */
+type Head = [rules: number, sessionParts: number, timeMs: number, ...limits: WrittenLimits];
+const OLD_HEAD: Head = [0, 0, 0, 0, 0, 0];
+
+/** A session at one moment. It shares the list of answers, which is only ever replaced. */
+type SavedSession = readonly [id: number, token: string, last: number, usedAtMs: number, answers: readonly Answer[]];
+
+function partsOf(sessions: Iterable<Session>): SavedSession[][] {
+  const parts: SavedSession[][] = [];
+  let part: SavedSession[] = [];
+  let count = Infinity;
+  for (const { id, token, last, usedAtMs, answers } of sessions) {
+    if (part.length === SESSIONS_IN_PART || count >= ANSWERS_IN_PART) {
+      parts.push((part = []));
+      count = 0;
+    }
+    part.push([id, token, last, usedAtMs, answers]);
+    count += answers.length;
+  }
+  return parts;
+}
+
+function* allParts(
+  head: Uint8Array,
+  parts: readonly SavedSession[][],
+  state: Iterable<Uint8Array>,
+): Iterable<Uint8Array> {
+  yield head;
+  for (const part of parts)
+    yield encode(part.map(([id, token, last, usedAtMs, answers]) => [id, token, last, usedAtMs, ...answers]));
+  yield* state;
+}
+
+function isRules(entry: unknown): boolean {
+  return Array.isArray(entry) && entry[0] === EntryKind.rules;
+}

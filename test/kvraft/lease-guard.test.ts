@@ -1,0 +1,53 @@
+import { expect, test } from "vitest";
+
+import { isWriteOp, touchedByWrite } from "../../kvraft/commands.js";
+import { KvStore, OpKind, QuestionKind, type WriteOp } from "../../kvraft/index.js";
+import { withLeases, withOwners } from "../../kvraft/server/lease-guard.js";
+import type { Caller } from "../../labrpc/index.js";
+import { NO_LIMITS } from "../../service/index.js";
+
+const BY = { rules: 2, limits: NO_LIMITS };
+const RIGHTS: Record<string, string[]> = { a: ["a/", "z/"], b: ["b/"] };
+const [A, B] = ["a", "b"].map((name) => ({ role: "client", name })) as [Caller, Caller];
+const KEEP = [QuestionKind.keepLease, 7] as const;
+
+/** A store in which user "a" has opened lease 7. */
+function scene() {
+  const store = new KvStore();
+  const state = { checks: 0, isCurrent: true };
+  const writablePrefix = (name: string, key: string) => RIGHTS[name]?.find((prefix) => key.startsWith(prefix));
+  const command = ({ name }: Caller, op: WriteOp): string | null => {
+    state.checks++;
+    return touchedByWrite(op).write.find((key) => writablePrefix(name, key) === undefined) ?? null;
+  };
+  const guard = withLeases({ command, question: () => null, writablePrefix }, store, () => state.isCurrent);
+  store.apply(withOwners([[OpKind.grant, 7, 1000]], A)[0]!, BY);
+  return { store, state, guard };
+}
+
+test("a keep-alive takes one check for each prefix, and still finds a single foreign key", () => {
+  const { store, state, guard } = scene();
+  for (let i = 0; i < 1000; i++) store.apply([OpKind.put, `${"az"[i % 2]}/${i}`, "", 7], BY);
+  expect([guard.question(A, KEEP), state.checks]).toEqual([null, 2]);
+  expect(guard.question(B, KEEP)).toBe("a/0");
+  store.apply([OpKind.put, "m", "", 7], BY);
+  expect([guard.question(A, KEEP), guard.command(A, [OpKind.revoke, 7])]).toEqual(["m", "m"]);
+});
+
+test("the owner of a lease survives a renewal and a snapshot, and no client can name one", async () => {
+  const { store, guard } = scene();
+  store.apply([OpKind.checkpoint, 1, 0, [7]] as never, BY);
+  await store.restore(Array.from(store.snapshot(), (part) => new Uint8Array(part)));
+  expect(guard.command(B, [OpKind.put, "b/1", "", 7])).toContain("opened this lease");
+  expect(guard.command(A, [OpKind.put, "a/1", "", 7])).toBeNull();
+  expect(isWriteOp([OpKind.grant, 8, 1000, "a"])).toBe(false);
+});
+
+test("a leader that has not caught up judges nothing that depends on a lease", () => {
+  const { state, guard } = scene();
+  state.isCurrent = false;
+  const attach = [OpKind.put, "b/1", "", 7] as const;
+  const ops: WriteOp[] = [[OpKind.revoke, 7], attach, [OpKind.transaction, [], [], [attach]], [OpKind.put, "b/1", ""]];
+  expect(ops.map((op) => guard.canJudge?.(B, [op]))).toEqual([false, false, false, true]);
+  expect([KEEP, "b/1"].map((query) => guard.canJudge?.(B, [], [query]))).toEqual([false, true]);
+});

@@ -1,0 +1,235 @@
+import { describe, expect, test } from "vitest";
+
+import { KvStore, makeClerk, OpKind, startKVServer, type Clerk, type KVServer } from "../../kvraft/index.js";
+import { LeaseKeeper } from "../../kvraft/server/lease-expiry.js";
+import { Leases } from "../../kvraft/store/leases.js";
+import { Line, type LineStore } from "../../kvraft/client/lock.js";
+import { ServiceCluster } from "../../tools/labs/service-cluster.js";
+import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
+import type { Clock } from "../../runtime/index.js";
+import { Client, NO_LIMITS } from "../../service/index.js";
+import { simulate } from "../../sim/index.js";
+
+const seed = 1;
+
+/** A leader of cluster version 1 whose proposals are never committed. */
+function leaderOf(clock: Clock, leases: () => Leases): { ended: number[]; keeper: LeaseKeeper } {
+  const ended: number[] = [];
+  const propose = (op: readonly unknown[]) => new Promise(() => ended.push(op[1] as number));
+  const state = { leadingTerm: () => 1, clusterVersion: () => 1, readBarrier: async () => {} };
+  const keeper = new LeaseKeeper({ clock, leases, ...state, propose });
+  leases().listener = keeper;
+  keeper.look();
+  return { ended, keeper };
+}
+
+test("a lease whose end stands in the log is not kept up any more, however late that is committed", () =>
+  simulate({ seed }, async ({ clock }) => {
+    const leases = new Leases();
+    const { ended } = leaderOf(clock, () => leases);
+    leases.grant(7, 1000);
+    await clock.sleep(900);
+    expect(leases.keep(7)).toBe(1000);
+    await clock.sleep(900);
+    expect(ended).toEqual([]);
+    await clock.sleep(200);
+    expect(ended).toEqual([7]);
+    expect(leases.keep(7)).toBe(0);
+    await clock.sleep(60_000);
+    expect(ended).toEqual([7]);
+  }));
+
+test("a leader that restores its state after its election ends the leases in it", () =>
+  simulate({ seed }, async ({ clock }) => {
+    let leases = new Leases();
+    const { ended, keeper } = leaderOf(clock, () => leases);
+    const restored = new Leases();
+    restored.grant(8, 1000);
+    restored.listener = keeper;
+    leases = restored;
+    keeper.onReplaced();
+    await clock.sleep(1100);
+    expect(ended).toEqual([8]);
+  }));
+
+test("who hears late that its turn has come asks first whether that is still so", () =>
+  simulate({ seed }, async ({ clock }) => {
+    const ttlMs = 1000;
+    const keys: string[] = [];
+    const store: LineStore = {
+      clock,
+      leases: new Set(),
+      newLease: () => keys.length + 1,
+      join: async (_, key) => {
+        const created = keys.push(key);
+        return { created, ahead: created === 1 ? 1 : 0 };
+      },
+      // The first lease has ended, and its owner hears that late too.
+      keep: async (lease) => {
+        await clock.sleep(lease === 1 ? 2 * ttlMs : 1);
+        return lease === 1 ? 0 : ttlMs;
+      },
+      delete: async () => true,
+      list: async () => ({ entries: [], more: false }),
+      awaitTurn: async () => null,
+      entries: async () => {
+        // An answer that took longer than the lease lasts.
+        if (keys.length === 1) await clock.sleep(ttlMs);
+        const key = keys.at(-1) as string;
+        const created = keys.length;
+        return { entries: [{ key, value: "", version: 1, created, modified: created }], revision: created };
+      },
+      watch: () => {
+        throw new Error("nobody is in front");
+      },
+      unique: () => `${keys.length}`,
+    };
+    const lock = await new Line(store, "locks/job/").enter("", { ttlMs }, true);
+    expect(lock?.token).toBe(2);
+    await lock?.release();
+  }));
+
+describe.each([RAFT, PAXOS])("$name", (engine) => {
+  const story =
+    (tell: (story: LeaseStory) => Promise<void>, maxRaftState = -1) =>
+    () =>
+      simulate({ seed, limitMs: 1e12 }, async (runtime) => {
+        const cluster = new ServiceCluster(runtime, 3, (context) =>
+          startKVServer({ ...context, maxRaftState, runtime, engine: (options) => engine.make(options) }),
+        );
+        const newClerk = () => makeClerk(cluster.clientEnds(), { runtime });
+        const restart = async (): Promise<void> => {
+          cluster.shutdownAll();
+          cluster.startAll();
+          cluster.heal();
+          await cluster.leader();
+        };
+        await tell({ clerk: newClerk(), clock: runtime.clock, cluster, restart });
+      });
+
+  test.each([-1, 300])("a TTL runs out across restarts, and never early (maxRaftState %i)", (maxRaftState) =>
+    story(async ({ clerk, clock, restart }) => {
+      await clerk.put("k", "v", { ttlMs: 20_000 });
+      const putAt = clock.now();
+      while ((await clerk.entry("k")) !== null) {
+        expect(clock.now() - putAt).toBeLessThan(40_000);
+        await clock.sleep(3000);
+        await restart();
+      }
+      expect(clock.now() - putAt).toBeGreaterThan(20_000);
+    }, maxRaftState)(),
+  );
+
+  test(
+    "time without a leader does not count",
+    story(async ({ clerk, clock, cluster, restart }) => {
+      await clerk.put("k", "v", { ttlMs: 10_000 });
+      await clock.sleep(6000);
+      cluster.shutdownAll();
+      await clock.sleep(60_000);
+      await restart();
+      await clock.sleep(3500);
+      expect(await clerk.get("k")).toBe("v");
+      await clock.sleep(2500);
+      expect(await clerk.entry("k")).toBeNull();
+    }),
+  );
+
+  test(
+    "a renewed lease has its whole TTL after every failover, and an abandoned one still runs out",
+    story(async ({ clerk, clock, cluster, restart }) => {
+      const keep = async (): Promise<unknown> => {
+        const leader = cluster.clientEnds()[await cluster.leader()]!;
+        const reply = await leader.call<[0, 0, number[]]>("KVServer.Ask", [[[4, 7]], false]);
+        return reply?.[2][0];
+      };
+      await new Client({ name: "KVServer", servers: cluster.clientEnds(), runtime: cluster.runtime }).submit([
+        7, 7, 10_000,
+      ]);
+      await clerk.put("k", "v", { lease: { id: 7 } });
+      for (let failover = 0; failover < 4; failover++) {
+        await restart();
+        await clock.sleep(9000);
+        expect(await keep()).toBe(10_000);
+      }
+      const renewedAt = clock.now();
+      while ((await clerk.entry("k")) !== null) {
+        expect(clock.now() - renewedAt).toBeLessThan(30_000);
+        await restart();
+        await clock.sleep(3000);
+      }
+      expect(clock.now() - renewedAt).toBeGreaterThan(10_000);
+    }),
+  );
+
+  test(
+    "many equal TTLs expire in a few bounded entries, without an election",
+    story(async ({ clerk, clock, cluster, restart }) => {
+      await Promise.all(Array.from({ length: 20_000 }, (_, i) => clerk.put(`k${i}`, "", { ttlMs: 5000 })));
+      await restart();
+      const leader = cluster.node(await cluster.leader());
+      await clerk.put("stays", "");
+      const before = leader.raft.status();
+      let { keys } = leader.status();
+      for (; keys > 1; { keys } = leader.status()) {
+        await clock.sleep(1);
+        expect(keys - leader.status().keys).toBeLessThanOrEqual(4000);
+      }
+      const after = leader.raft.status();
+      expect(after.term).toBe(before.term);
+      expect(after.lastIndex - before.lastIndex).toBeLessThan(60);
+    }),
+  );
+
+  test(
+    "refused transactions neither end nor extend a TTL",
+    story(async ({ clerk, clock }) => {
+      await clerk.put("bytes", new Uint8Array(1));
+      await clerk.put("k", "v", { ttlMs: 3000 });
+      for (const step of [
+        ["append", "k", "x"],
+        ["delete", "k"],
+      ] as const) {
+        await clock.sleep(1200);
+        await expect(clerk.compare([], [step, ["append", "bytes", "x"]])).rejects.toMatchObject({ code: "NOT_TEXT" });
+        expect(await clerk.get("k")).toBe("v");
+      }
+      await clock.sleep(1000);
+      expect(await clerk.entry("k")).toBeNull();
+    }),
+  );
+});
+
+interface LeaseStory {
+  readonly clerk: Clerk;
+  readonly clock: Clock;
+  readonly cluster: ServiceCluster<KVServer>;
+  readonly restart: () => Promise<void>;
+}
+
+test("entries of an earlier leader that Paxos chooses late neither expire a lease nor advance the clock", () => {
+  const store = new KvStore();
+  const apply = (...op: unknown[]) => store.apply(op as never, { rules: 2, limits: NO_LIMITS });
+  apply(OpKind.putFor, "k", "v", 7, 1000);
+  apply(OpKind.checkpoint, 5, 100, []);
+  apply(OpKind.checkpoint, 4, 9000, []);
+  apply(OpKind.expire, 4, [7]);
+  expect([store.size, store.leases.clockMs]).toEqual([1, 100]);
+  apply(OpKind.expire, 5, [7]);
+  expect(store.size).toBe(0);
+});
+
+test("a batch of expiries fits into the largest entry", () =>
+  simulate({ seed }, async (runtime) => {
+    const config = { maxEntryBytes: 2000 };
+    const cluster = new ServiceCluster(runtime, 1, (context) =>
+      startKVServer({ ...context, maxRaftState: -1, runtime, config }),
+    );
+    const clerk = makeClerk(cluster.clientEnds(), { runtime });
+    for (let i = 0; i < 500; i++) await clerk.put(`k${i}`, "", { ttlMs: 60_000 });
+    cluster.shutdownAll();
+    cluster.startAll();
+    cluster.heal();
+    await runtime.clock.sleep(65_000);
+    expect((await clerk.list("")).entries).toEqual([]);
+  }));

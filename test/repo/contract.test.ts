@@ -1,0 +1,377 @@
+/**
+ * Outside harnesses are written against these names and signatures. Each is stated here once more, as its users see it, so
+ * that a change which would break them does not compile; and each is called, through the doors that users take.
+ */
+import { expect, test } from "vitest";
+
+import * as root from "../../index.js";
+import type { CallOptions, Clock, HistoryEvent, Random, Runtime, TimerHandle } from "../../sim/index.js";
+import { makeClerk, startKVServer, type Clerk, type KVServer } from "../../kvraft/index.js";
+import {
+  makeService,
+  Network,
+  RemoteError,
+  Server,
+  type ClientEnd,
+  type Handler,
+  type Service,
+} from "../../labrpc/index.js";
+import {
+  committedIndex,
+  jointCommittedIndex,
+  jointVoteResult,
+  makeRaft,
+  Persister,
+  voteResult,
+  type ApplyMsg,
+  type Raft,
+  type RaftConfig,
+} from "../../raft/index.js";
+import { checkLinearizable, realRuntime, simulate, SimulationDeadlock } from "../../sim/index.js";
+
+/** Compiles where an `Actual` can be used as a `Promised`. */
+type Keeps<Promised, Actual extends Promised> = Actual;
+
+interface PromisedClock {
+  now(): number;
+  sleep(ms: number, signal?: AbortSignal): Promise<void>;
+  setTimeout(fn: () => void, ms: number): TimerHandle;
+  clearTimeout(handle: TimerHandle): void;
+}
+interface PromisedRandom {
+  next(): number;
+  int(lo: number, hi: number): number;
+}
+interface PromisedEnd {
+  call<Reply = unknown>(method: string, args: unknown): Promise<Reply | null>;
+}
+interface PromisedNetwork {
+  makeEnd(name: string): ClientEnd;
+  deleteEnd(name: string): void;
+  connect(end: string, server: string): void;
+  enable(end: string, on: boolean): void;
+  addServer(name: string, server: Server): void;
+  deleteServer(name: string): void;
+  reliable(on: boolean): void;
+  longDelays(on: boolean): void;
+  longReordering(on: boolean): void;
+  getCount(server: string): number;
+  getTotalCount(): number;
+  getTotalBytes(): number;
+  cleanup(): void;
+}
+interface PromisedServer {
+  addService(service: Service): void;
+  getCount(): number;
+}
+type PromisedApplyMsg =
+  | { type: "command"; index: number; term: number; command: unknown }
+  | { type: "snapshot"; index: number; term: number; snapshot: Uint8Array };
+interface PromisedPersister {
+  raftStateSize(): number;
+  snapshotSize(): number;
+  readSnapshot(): Uint8Array | null;
+  copy(): Persister;
+}
+interface PromisedRaft {
+  start(command: unknown): { index: number; term: number; isLeader: boolean };
+  getState(): { term: number; isLeader: boolean };
+  readonly applyCh: AsyncIterable<ApplyMsg>;
+  snapshot(index: number, snapshot: Uint8Array): void;
+  readonly service: Service;
+  kill(): void;
+}
+interface PromisedKVServer {
+  readonly raft: Raft;
+  readonly service: Service;
+  kill(): void;
+}
+interface PromisedClerk {
+  get(key: string, options?: CallOptions): Promise<string>;
+  put(key: string, value: string | Uint8Array, options?: CallOptions): Promise<void>;
+  append(key: string, value: string, options?: CallOptions): Promise<void>;
+  read(key: string, options?: CallOptions): Promise<{ value: string; version: number } | null>;
+  putIf(key: string, value: string, version: number, options?: CallOptions): Promise<{ ok: boolean; version: number }>;
+  delete(key: string, options?: CallOptions): Promise<boolean>;
+  entry(key: string, options?: CallOptions): Promise<PromisedEntry | null>;
+  list(
+    prefix: string,
+    options?: CallOptions & { limit?: number; after?: string; keysOnly?: boolean; at?: number },
+  ): Promise<{ entries: PromisedEntry[]; revision: number; more: boolean }>;
+  transaction<T>(body: (tx: PromisedTransaction) => T | Promise<T>, options?: CallOptions): Promise<T>;
+  watch(
+    prefix: string,
+    options?: { from?: number; progress?: true; signal?: AbortSignal },
+  ): AsyncIterable<{ revision: number; changes: PromisedChange[] }>;
+  lock(name: string, options?: CallOptions & { ttlMs?: number }): Promise<PromisedLock>;
+  tryLock(name: string, options?: CallOptions & { ttlMs?: number }): Promise<PromisedLock | null>;
+}
+interface PromisedTransaction {
+  get(key: string): Promise<string>;
+  entry(key: string): Promise<PromisedEntry | null>;
+  put(key: string, value: string | Uint8Array): void;
+  delete(key: string): void;
+}
+interface PromisedEntry {
+  key: string;
+  value: string | Uint8Array;
+  version: number;
+  created: number;
+  modified: number;
+}
+type PromisedChange = { type: "put"; entry: PromisedEntry } | { type: "delete"; key: string };
+interface PromisedLock {
+  readonly token: number;
+  readonly signal: AbortSignal;
+  release(): Promise<void>;
+  [Symbol.asyncDispose](): Promise<void>;
+}
+interface Servers {
+  servers: readonly ClientEnd[];
+  me: number;
+  persister: Persister;
+  maxRaftState: number;
+  runtime: Runtime;
+}
+interface Peers {
+  peers: readonly ClientEnd[];
+  me: number;
+  persister: Persister;
+  runtime: Runtime;
+  config?: Partial<RaftConfig>;
+}
+type Voters = ReadonlySet<number> | readonly number[];
+
+export type Types = [
+  Keeps<PromisedClock, Clock>,
+  Keeps<PromisedRandom, Random>,
+  Keeps<{ readonly clock: Clock; readonly random: Random }, Runtime>,
+  Keeps<{ signal?: AbortSignal; timeoutMs?: number }, CallOptions>,
+  Keeps<PromisedEnd, ClientEnd>,
+  Keeps<PromisedNetwork, Network>,
+  Keeps<PromisedServer, Server>,
+  Keeps<PromisedApplyMsg, ApplyMsg>,
+  Keeps<PromisedPersister, Persister>,
+  Keeps<PromisedRaft, Raft>,
+  Keeps<PromisedKVServer, KVServer>,
+  Keeps<PromisedClerk, Clerk>,
+  Keeps<(seed?: number) => Runtime, typeof realRuntime>,
+  Keeps<(options: { seed: number }, main: (runtime: Runtime) => Promise<string>) => Promise<string>, typeof simulate>,
+  Keeps<new (runtime: Runtime) => PromisedNetwork, typeof Network>,
+  Keeps<(name: string, handlers: Record<string, Handler>) => Service, typeof makeService>,
+  Keeps<new () => PromisedPersister, typeof Persister>,
+  Keeps<(options: Peers) => Raft, typeof makeRaft>,
+  Keeps<(options: Servers) => KVServer, typeof startKVServer>,
+  Keeps<(servers: readonly ClientEnd[], options: { runtime: Runtime }) => Clerk, typeof makeClerk>,
+  Keeps<
+    (
+      history: HistoryEvent[],
+      options?: { timeoutMs?: number },
+    ) => { verdict: "linearizable" | "not-linearizable" | "unknown" },
+    typeof checkLinearizable
+  >,
+  Keeps<(voters: Voters, acked: ReadonlyMap<number, number>) => number, typeof committedIndex>,
+  Keeps<
+    (incoming: ReadonlySet<number>, outgoing: ReadonlySet<number>, acked: ReadonlyMap<number, number>) => number,
+    typeof jointCommittedIndex
+  >,
+  Keeps<(voters: Voters, votes: ReadonlyMap<number, boolean>) => "won" | "lost" | "pending", typeof voteResult>,
+  Keeps<
+    (
+      incoming: ReadonlySet<number>,
+      outgoing: ReadonlySet<number>,
+      votes: ReadonlyMap<number, boolean>,
+    ) => "won" | "lost" | "pending",
+    typeof jointVoteResult
+  >,
+];
+
+const IDS = [0, 1, 2];
+
+/** Ends from `from` to every server, made in the way of the labs. */
+function endsOf(network: Network, from: string): ClientEnd[] {
+  return IDS.map((to) => {
+    const name = `${from} to ${to}`;
+    const end = network.makeEnd(name);
+    network.connect(name, `server ${to}`);
+    network.enable(name, true);
+    return end;
+  });
+}
+
+function serve(network: Network, me: number, ...services: Service[]): void {
+  const server = new Server();
+  for (const service of services) server.addService(service);
+  network.addServer(`server ${me}`, server);
+}
+
+test("clock and chance", async () => {
+  const order = await simulate({ seed: 1 }, async ({ clock, random }) => {
+    const rang: string[] = [];
+    clock.setTimeout(() => rang.push("first"), 5);
+    clock.setTimeout(() => rang.push("second"), 5);
+    clock.clearTimeout(clock.setTimeout(() => rang.push("never"), 5));
+    await clock.sleep(10);
+    const reason = new Error("enough");
+    await expect(clock.sleep(10, AbortSignal.abort(reason))).rejects.toBe(reason);
+    expect([random.next() < 1, [2, 3].includes(random.int(2, 3)), clock.now()]).toEqual([true, true, 10]);
+    return rang;
+  });
+  expect(order).toEqual(["first", "second"]);
+  await expect(simulate({ seed: 1 }, () => new Promise(() => {}))).rejects.toBeInstanceOf(SimulationDeadlock);
+  expect(SimulationDeadlock.name).toBe("SimulationDeadlock");
+  expect(realRuntime(7).random.next()).toBe(realRuntime(7).random.next());
+});
+
+test("remote calls", () =>
+  simulate({ seed: 2 }, async (runtime) => {
+    const network = new Network(runtime);
+    const end = network.makeEnd("end");
+    network.connect("end", "echo");
+    network.enable("end", true);
+    expect(await end.call("Echo.say", 1)).toBeNull();
+    const server = new Server();
+    server.addService(
+      makeService("Echo", { say: (args: number) => ({ args }), fail: () => Promise.reject(new Error()) }),
+    );
+    network.addServer("echo", server);
+    expect(await end.call("Echo.say", 1)).toEqual({ args: 1 });
+    await expect(end.call("Echo.sing", 1)).rejects.toMatchObject({
+      code: "UNKNOWN_METHOD",
+      candidates: ["say", "fail"],
+    });
+    await expect(end.call("Echo.fail", 1)).rejects.toBeInstanceOf(RemoteError);
+    expect([network.getCount("echo"), network.getTotalCount(), server.getCount()]).toEqual([2, 4, 2]);
+    expect(network.getTotalBytes()).toBeGreaterThan(4);
+    network.reliable(false);
+    network.longDelays(true);
+    network.longReordering(true);
+    network.deleteServer("echo");
+    expect(await end.call("Echo.say", 1)).toBeNull();
+    network.deleteEnd("end");
+    network.cleanup();
+  }));
+
+test("raft", () =>
+  simulate({ seed: 3 }, async (runtime) => {
+    const network = new Network(runtime);
+    const persisters = IDS.map(() => new Persister());
+    const rafts = persisters.map((persister, me) =>
+      makeRaft({ peers: endsOf(network, `${me}`), me, persister, runtime, config: { heartbeatMs: 50 } }),
+    );
+    for (const [me, raft] of rafts.entries()) serve(network, me, raft.service);
+    expect(rafts[0]?.service.name).toBe("Raft");
+    await runtime.clock.sleep(2000);
+    const [leader] = rafts.filter((raft) => raft.getState().isLeader) as [Raft];
+    const follower = rafts.find((raft) => raft !== leader) as Raft;
+    const { term } = leader.getState();
+    // Indices start at 1, and nothing but commands takes one.
+    expect(leader.start("a")).toEqual({ index: 1, term, isLeader: true });
+    expect(leader.start({ b: 2 })).toEqual({ index: 2, term, isLeader: true });
+    expect(follower.start("c")).toEqual({ index: -1, term, isLeader: false });
+    const seen: ApplyMsg[] = [];
+    for await (const message of leader.applyCh) {
+      seen.push(message);
+      if (message.index < 2) continue;
+      leader.snapshot(2, Uint8Array.of(1, 2, 3));
+      leader.kill();
+    }
+    expect(seen).toEqual([
+      { type: "command", index: 1, term, command: "a" },
+      { type: "command", index: 2, term, command: { b: 2 } },
+    ]);
+    expect(leader.start("d")).toEqual({ index: -1, term, isLeader: false });
+    const persister = (persisters[rafts.indexOf(leader)] as Persister).copy();
+    expect([persister.snapshotSize(), persister.readSnapshot()]).toEqual([3, Uint8Array.of(1, 2, 3)]);
+    expect(persister.raftStateSize()).toBeLessThan(20);
+    expect([new Persister().readSnapshot(), new Persister().snapshotSize()]).toEqual([null, 0]);
+    for (const raft of rafts) raft.kill();
+  }));
+
+test("the quorum functions", () => {
+  const acked = new Map([5, 4].map((index, i) => [i + 1, index]));
+  const votes = new Map([1, 2].map((voter) => [voter, true]));
+  expect(committedIndex([1, 2, 3], acked)).toBe(4);
+  expect(committedIndex(new Set(), new Map())).toBe(Infinity);
+  expect(jointCommittedIndex(new Set([1]), new Set([2]), acked)).toBe(4);
+  expect(voteResult([1, 2, 3], votes)).toBe("won");
+  expect(jointVoteResult(new Set([1]), new Set([2]), new Map([[1, true]]))).toBe("pending");
+});
+
+/** Starts three servers with no other settings than those of the contract. */
+function startStore(runtime: Runtime, maxRaftState: number): { running: KVServer[]; clerk: Clerk } {
+  const network = new Network(runtime);
+  const running = IDS.map((me) => {
+    const servers = endsOf(network, `${me}`);
+    const kv = startKVServer({ servers, me, persister: new Persister(), maxRaftState, runtime });
+    serve(network, me, kv.raft.service, kv.service);
+    return kv;
+  });
+  return { running, clerk: makeClerk(endsOf(network, "clerk"), { runtime }) };
+}
+
+test("the store and its Clerk", () =>
+  simulate({ seed: 4 }, async (runtime) => {
+    const { running, clerk } = startStore(runtime, 1000);
+    expect(running[0]?.service.name).toBe("KVServer");
+    expect([await clerk.get("x"), await clerk.read("x")]).toEqual(["", null]);
+    await clerk.put("x", "a");
+    await clerk.append("x", "b");
+    expect(await clerk.read("x")).toEqual({ value: "ab", version: 2 });
+    expect(await clerk.putIf("x", "c", 1)).toEqual({ ok: false, version: 2 });
+    expect(await clerk.putIf("x", "c", 2)).toEqual({ ok: true, version: 3 });
+    expect(await clerk.putIf("y", "new", 1)).toEqual({ ok: false, version: 0 });
+    expect([await clerk.delete("x"), await clerk.delete("x")]).toEqual([true, false]);
+    for (const kv of running) kv.kill();
+    const late = await clerk.put("x", "late", { timeoutMs: 50 }).catch((error: unknown) => error);
+    expect(late).toMatchObject({ code: "TIMEOUT", maybeApplied: expect.any(Boolean) });
+    const reason = new Error("no time");
+    const ended = await clerk.get("x", { signal: AbortSignal.abort(reason) }).catch((error: unknown) => error);
+    expect(ended).toMatchObject({ code: "ABORTED", maybeApplied: false, cause: reason });
+  }));
+
+test.each([-1, 1000])("lists, transactions, watches and locks, with a maxRaftState of %i", (maxRaftState) =>
+  simulate({ seed: 5 }, async (runtime) => {
+    const { clerk } = startStore(runtime, maxRaftState);
+    await clerk.put("a/1", "old");
+    await clerk.put("a/2", Uint8Array.of(7));
+    await expect(clerk.get("a/2")).rejects.toMatchObject({ code: "NOT_TEXT" });
+    const { revision, more } = await clerk.list("a/", { limit: 1 });
+    expect([revision, more]).toEqual([2, true]);
+    await clerk.transaction(async (tx) => {
+      tx.put("a/1", `${await tx.get("a/1")} and new`);
+      tx.delete("a/2");
+    });
+    const { entries } = await clerk.list("a/", { after: "a/1", at: revision });
+    expect(entries).toEqual([{ key: "a/2", value: Uint8Array.of(7), version: 1, created: 2, modified: 2 }]);
+    const seen: string[] = [];
+    for await (const item of clerk.watch("a/", { from: 1 })) {
+      if (seen.push(item.changes.map(({ type }) => type).join()) === 3) break;
+    }
+    expect(seen).toEqual(["put", "put", "put,delete"]);
+    const first = await clerk.lock("job");
+    expect(await clerk.tryLock("job")).toBeNull();
+    const next = clerk.lock("job", { ttlMs: 1000 });
+    await first.release();
+    expect((await next).token).toBeGreaterThan(first.token);
+  }),
+);
+
+test("histories", () => {
+  const at = { process: 3, key: "x", time: 0 } as const;
+  const swap: HistoryEvent[] = [
+    { ...at, type: "invoke", f: "cas", value: [null, "a"] },
+    { ...at, type: "ok", f: "cas" },
+    { ...at, type: "invoke", f: "get" },
+    { ...at, type: "ok", f: "get", value: "a" },
+  ];
+  expect(checkLinearizable(swap, { timeoutMs: 60_000 }).verdict).toBe("linearizable");
+  expect(checkLinearizable([...swap.slice(0, 3), { ...at, type: "ok", f: "get", value: "b" }]).verdict).toBe(
+    "not-linearizable",
+  );
+});
+
+test("the package's own door has the main names of every room", () => {
+  const names = ["makeRaft", "Persister", "Network", "Server", "makeService", "startKVServer", "makeClerk", "simulate"];
+  expect(Object.keys(root)).toEqual(expect.arrayContaining([...names, "checkLinearizable", "realRuntime"]));
+});

@@ -1,0 +1,46 @@
+import { expect, test } from "vitest";
+
+import { SUITES } from "../../tools/labs/suites/index.js";
+import { bare, readText, ROOT, tableOf } from "../harness/documents.js";
+import { filesOfLabel, LABELS } from "./labels.js";
+import { readFiles } from "./tidy/tree.js";
+
+const SELECTED = /vitest run -t (\w+)/;
+
+test("the table of docs/testing.md names these labels and no others", () => {
+  const rows = tableOf(readText("docs/testing.md"), "command").filter(([command]) => SELECTED.test(command as string));
+  const labels = rows.flatMap(([command, text]) => [
+    (SELECTED.exec(command as string) as RegExpExecArray)[1] as string,
+    ...[...(text as string).matchAll(/`(\w+)`/g)].map(([code]) => bare(code)),
+  ]);
+  expect([...new Set(labels)].toSorted()).toEqual(Object.keys(LABELS).toSorted());
+});
+
+test("every test whose name has a label is in the files of that label", () => {
+  const titles = /\b(?:describe|test)\b[^\n"'`]*\(\s*["'`]([^"'`\n]+)/g;
+  // The suites of the labs get the word Paxos from their harness; the label stands for these alone.
+  const labels = Object.keys(LABELS).filter((label) => label !== "Paxos");
+  const found = new Map(labels.map((label) => [label, 0]));
+  const note = (path: string, title: string): void => {
+    for (const label of labels.filter((each) => title.includes(each))) {
+      found.set(label, (found.get(label) as number) + 1);
+      const files = LABELS[label] as readonly string[];
+      expect(files, `${path} has the test "${title}": name the file in test/repo/labels.ts`).toContain(path);
+    }
+  };
+  for (const [path, text] of Object.entries(readFiles(ROOT))) {
+    if (!path.endsWith(".test.ts") || path === "test/repo/labels.test.ts") continue;
+    for (const [, title = ""] of text.matchAll(titles)) note(path, title);
+    const suite = Object.values(SUITES).find(({ part }) => text.includes(`runSuite(suite${part})`));
+    for (const { title } of suite?.tests ?? []) note(path, title);
+  }
+  expect([...found.values()].every((count) => count > 0)).toBe(true);
+});
+
+test("only a label alone chooses files", () => {
+  expect(filesOfLabel(["run", "-t", "2A"])).toEqual(["test/2a.test.ts"]);
+  expect(filesOfLabel(["run", "--testNamePattern", "2A", "--reporter=verbose"])).toEqual(["test/2a.test.ts"]);
+  for (const args of [["run"], ["run", "-t", "2"], ["run", "-t", "2A|2B"], ["run", "test/2b.test.ts", "-t", "2A"]]) {
+    expect(filesOfLabel(args), args.join(" ")).toBeUndefined();
+  }
+});

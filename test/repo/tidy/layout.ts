@@ -1,0 +1,211 @@
+import { posix } from "node:path";
+
+import type { SourceFile, Tree } from "./tree.js";
+
+/**
+ * The rooms of the house and what each may import: only what lies on floors below it. `raft/core` is a room of its own
+ * inside `raft`, so that the pure core cannot reach the network. Who adds a room adds it here.
+ */
+const ROOMS: Readonly<Record<string, readonly string[]>> = {
+  runtime: [],
+  labrpc: ["runtime"],
+  transport: ["runtime", "labrpc"],
+  storage: ["runtime"],
+  "consensus/core": ["runtime", "storage"],
+  consensus: ["runtime", "labrpc", "storage", "consensus/core"],
+  "raft/core": ["runtime", "consensus/core"],
+  raft: ["runtime", "labrpc", "consensus", "raft/core"],
+  "paxos/core": ["runtime", "storage", "consensus/core"],
+  "paxos/registers": ["runtime", "labrpc", "storage", "consensus"],
+  paxos: ["runtime", "labrpc", "storage", "consensus", "paxos/core", "paxos/registers"],
+  service: ["runtime", "labrpc", "storage", "consensus", "raft"],
+  kvraft: ["runtime", "labrpc", "consensus", "service"],
+  sim: ["runtime", "labrpc", "raft", "service", "kvraft"],
+  "tools/sweep": ["runtime", "labrpc", "consensus", "raft", "paxos", "service", "kvraft", "storage", "sim"],
+  "tools/inspector": ["runtime", "sim", "tools/sweep"],
+  "tools/labs": [
+    "runtime",
+    "labrpc",
+    "storage",
+    "consensus",
+    "raft",
+    "paxos",
+    "kvraft",
+    "sim",
+    "tools/sweep",
+    "tools/inspector",
+  ],
+  "tools/sweep/runner": ["tools/sweep", "tools/sweep/nodes"],
+  server: ["runtime", "labrpc", "transport", "consensus", "raft", "paxos", "service", "kvraft", "storage"],
+  /** The live page that a node serves; it looks like the inspector's. */
+  "tools/dashboard": ["server", "tools/inspector"],
+  /** Whole nodes in virtual time: the one room that sees both the simulation and the server. */
+  "tools/sweep/nodes": ["runtime", "kvraft", "sim", "tools/sweep", "server"],
+  "tools/demo": ["runtime", "sim", "tools/sweep", "tools/inspector"],
+  "tools/cli": [
+    "runtime",
+    "labrpc",
+    "transport",
+    "kvraft",
+    "storage",
+    "sim",
+    "tools/sweep",
+    "tools/sweep/runner",
+    "tools/inspector",
+    "tools/labs",
+    "server",
+  ],
+  /** The package's own door: index.ts at the top. */
+  "": ["runtime", "labrpc", "raft", "paxos", "service", "kvraft", "sim"],
+  get bench() {
+    return Object.keys(ROOMS).filter((room) => room !== "test" && room !== "bench");
+  },
+  get test() {
+    return Object.keys(ROOMS).filter((room) => room !== "test");
+  },
+};
+
+/** Nothing imports these, and they use parts that the package does not publish. */
+const MAY_OPEN_ANY_FILE = new Set(["tools/cli", "tools/dashboard", "test", "bench"]);
+
+export function roomOf(path: string): string | undefined {
+  let folder = posix.dirname(path);
+  while (folder !== "." && !(folder in ROOMS)) folder = posix.dirname(folder);
+  if (folder !== ".") return folder;
+  if (path.includes("/")) return undefined;
+  return path.startsWith("vitest.") ? "test" : "";
+}
+
+/** Each import stays on its floor or goes down, and enters another room through its index.ts. */
+export function floorProblems(tree: Tree): string[] {
+  const problems: string[] = [];
+  for (const file of tree.values()) {
+    const room = roomOf(file.path);
+    if (room === undefined) {
+      problems.push(`${file.path}: is in no known room; add the room to ROOMS in test/repo/tidy/layout.ts`);
+      continue;
+    }
+    for (const { target, line } of file.imports) {
+      if (target === undefined) continue;
+      const other = roomOf(target);
+      if (other === undefined || other === room) continue;
+      const where = `${file.path}:${line}`;
+      if (!(ROOMS[room] as readonly string[]).includes(other)) {
+        problems.push(`${where}: ${nameOf(room)} must not import ${nameOf(other)} (${target})`);
+      } else if (!MAY_OPEN_ANY_FILE.has(room) && posix.basename(target) !== "index.ts") {
+        problems.push(`${where}: import ${nameOf(other)} through ${posix.join(other, "index.ts")}, not ${target}`);
+      }
+    }
+  }
+  return problems;
+}
+
+function nameOf(room: string): string {
+  return room === "" ? "the top folder" : `${room}/`;
+}
+
+/** No file imports itself by any path, types included: such files can only be understood, and loaded, together. */
+export function cycleProblems(tree: Tree): string[] {
+  const problems: string[] = [];
+  const done = new Set<string>();
+  const path: string[] = [];
+  const visit = (file: SourceFile): void => {
+    const start = path.indexOf(file.path);
+    if (start >= 0) {
+      problems.push(`import cycle: ${[...path.slice(start), file.path].join(" -> ")}`);
+      return;
+    }
+    if (done.has(file.path)) return;
+    path.push(file.path);
+    for (const target of targetsOf(file)) visit(tree.get(target) as SourceFile);
+    path.pop();
+    done.add(file.path);
+  };
+  for (const file of tree.values()) visit(file);
+  return problems;
+}
+
+/** Every file is an entry or is imported, over any number of steps, by one. */
+export function reachProblems(tree: Tree, entries: readonly string[]): string[] {
+  const problems: string[] = [];
+  const reached = new Set<string>();
+  const queue: string[] = [];
+  const reach = (path: string): void => {
+    if (!reached.has(path)) queue.push(path);
+    reached.add(path);
+  };
+  for (const entry of entries) {
+    if (tree.has(entry)) reach(entry);
+    else problems.push(`${entry}: is named as an entry, but does not exist`);
+  }
+  for (let path = queue.pop(); path !== undefined; path = queue.pop()) {
+    for (const target of targetsOf(tree.get(path) as SourceFile)) reach(target);
+  }
+  for (const path of tree.keys()) {
+    if (!reached.has(path)) problems.push(`${path}: nothing reaches it; import it or delete it`);
+  }
+  return problems;
+}
+
+function targetsOf(file: SourceFile): Set<string> {
+  const targets = new Set<string>();
+  for (const { target } of file.imports) if (target !== undefined) targets.add(target);
+  return targets;
+}
+
+interface Manifest {
+  readonly files?: readonly string[];
+  readonly exports: Readonly<Record<string, string | { readonly default: string }>>;
+  readonly bin?: Readonly<Record<string, string>>;
+  readonly scripts: Readonly<Record<string, string>>;
+  readonly dependencies?: Readonly<Record<string, string>>;
+  readonly devDependencies?: Readonly<Record<string, string>>;
+}
+
+/** Where Node, npm, vitest and the browser come in: exports, bin, scripts, tests, configuration files, pages, and sources that ship as they are. */
+export function entriesOf(manifest: Manifest, paths: readonly string[]): string[] {
+  const built = [
+    ...Object.values(manifest.exports).map((entry) => (typeof entry === "string" ? entry : entry.default)),
+  ];
+  built.push(...Object.values(manifest.bin ?? {}));
+  for (const script of Object.values(manifest.scripts)) built.push(...(script.match(/[\w./-]+\.[jt]s\b/g) ?? []));
+  const entries = new Set<string>();
+  for (const path of built) {
+    if (/\.[jt]s$/.test(path))
+      entries.add(
+        posix
+          .normalize(path)
+          .replace(/^(dist|build)\//, "")
+          .replace(/\.js$/, ".ts"),
+      );
+  }
+  const shipped = (path: string): boolean => (manifest.files ?? []).some((folder) => path.startsWith(`${folder}/`));
+  for (const path of paths) if (shipped(path)) entries.add(path);
+  for (const path of paths) if (/\.test\.ts$|^[^/]+\.config\.ts$|\/page\/main\.ts$/.test(path)) entries.add(path);
+  return [...entries];
+}
+
+/** Relative imports name an existing file and end in .js; others are Node's, or packages that package.json names. */
+export function specifierProblems(tree: Tree, manifest: Manifest): string[] {
+  const problems: string[] = [];
+  const runtimePackages = Object.keys(manifest.dependencies ?? {});
+  const allPackages = [...runtimePackages, ...Object.keys(manifest.devDependencies ?? {})];
+  for (const file of tree.values()) {
+    const forDevelopment = /^(test|bench)\/|^[^/]+\.config\.ts$/.test(file.path);
+    const packages = forDevelopment ? allPackages : runtimePackages;
+    for (const { specifier, target, line, isUrl } of file.imports) {
+      const where = `${file.path}:${line}`;
+      if (specifier.startsWith(".")) {
+        if (!specifier.endsWith(".js") && !isUrl) problems.push(`${where}: write "${specifier}" with its ending .js`);
+        else if (target === undefined) problems.push(`${where}: there is no file for "${specifier}"`);
+      } else if (!specifier.startsWith("node:") && !packages.some((name) => isIn(specifier, name))) {
+        problems.push(`${where}: "${specifier}" is not among the ${forDevelopment ? "" : "runtime "}dependencies`);
+      }
+    }
+  }
+  return problems;
+}
+
+function isIn(specifier: string, packageName: string): boolean {
+  return specifier === packageName || specifier.startsWith(`${packageName}/`);
+}

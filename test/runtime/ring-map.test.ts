@@ -1,0 +1,79 @@
+import assert from "node:assert/strict";
+
+import { expect, test } from "vitest";
+
+import { Numbered, SeededRandom } from "../../runtime/index.js";
+import { ByUse, Linked } from "../../service/server/lru-map.js";
+
+test("Numbered answers as a Map does, and keeps the order of growing numbers", () => {
+  for (let seed = 1; seed <= 20; seed++) {
+    const random = new SeededRandom(seed);
+    const own = new Numbered<string>();
+    const map = new Map<number, string>();
+    // Some stay for long, so that their places are needed again.
+    const keptRate = seed % 4 === 0 ? 0.3 : 0.01;
+    for (let number = 0; number < 6000; number++) {
+      own.set(number, `${number}`);
+      map.set(number, `${number}`);
+      const done = number - random.int(0, 3000);
+      // `expect` would take far longer than the rest of this loop.
+      assert.equal(own.get(done), map.get(done));
+      assert.equal(own.has(done), map.has(done));
+      if (random.next() < keptRate) continue;
+      own.delete(done);
+      map.delete(done);
+      assert.equal(own.size, map.size);
+    }
+    expect([...own]).toEqual([...map]);
+    const again = [...map.keys()][0] as number;
+    own.set(again, "again");
+    expect([own.get(again), own.size]).toEqual(["again", map.size]);
+    own.clear();
+    expect([own.size, ...own]).toEqual([0]);
+  }
+});
+
+test("values of a Numbered may be deleted while somebody goes through them", () => {
+  const own = new Numbered<number>();
+  for (let number = 0; number < 3000; number++) own.set(number, number);
+  const seen: number[] = [];
+  for (const [number] of own) {
+    own.delete(number);
+    own.delete(number + 1);
+    seen.push(number);
+  }
+  expect(seen).toEqual(Array.from({ length: 1500 }, (_, i) => 2 * i));
+  expect(own.size).toBe(0);
+});
+
+class Value extends Linked {
+  readonly number: number;
+  constructor(number: number) {
+    super();
+    this.number = number;
+  }
+}
+
+test("ByUse has the order of a Map whose values are taken out and put back", () => {
+  const random = new SeededRandom(1);
+  const own = new ByUse<Value>();
+  const map = new Map<number, Value>();
+  for (let step = 0; step < 20_000; step++) {
+    const number = random.int(0, 40);
+    const known = map.get(number);
+    expect(own.get(number)).toBe(known);
+    if (random.next() < 0.2) {
+      expect(own.delete(number)).toBe(map.delete(number));
+    } else {
+      const value = known ?? new Value(number);
+      if (known === undefined) own.add(number, value);
+      else own.use(value);
+      map.delete(number);
+      map.set(number, value);
+    }
+    expect([own.size, own.oldest]).toEqual([map.size, map.values().next().value]);
+    if (step % 100 === 0) expect([...own]).toEqual([...map.values()]);
+  }
+  own.clear();
+  expect([own.size, own.oldest, ...own]).toEqual([0, undefined]);
+});

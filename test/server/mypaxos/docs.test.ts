@@ -1,0 +1,74 @@
+import { spawn } from "node:child_process";
+import { existsSync, readdirSync, writeFileSync } from "node:fs";
+import { once } from "node:events";
+import { dirname, join } from "node:path";
+import { pathToFileURL } from "node:url";
+
+import { expect, test } from "vitest";
+
+import * as server from "../../../server/index.js";
+import { paxosSettings, resolvePaxosConfig } from "../../../server/mypaxos/config.js";
+import { bare, deadLinksIn, documented, readText, ROOT, tableOf, withTable } from "../../harness/documents.js";
+import { freePorts, scratch } from "../../harness/nodes.js";
+import { PROGRAM } from "../../harness/processes.js";
+
+const page = readText("docs/paxos-groups.md");
+const FOLDER = "examples/paxos-groups";
+
+/** The first block of this language. */
+function block(language: string, from = 0): string {
+  const match = new RegExp(`^\`\`\`${language}\\n([\\s\\S]*?)^\`\`\`$`, "m").exec(page.slice(from));
+  return match?.[1] ?? "";
+}
+
+test("the settings are those of the code, with its comments; -u writes them anew", async () => {
+  const rows = documented(paxosSettings, "server/mypaxos/config.ts").map(({ path, standard, meaning }) => [
+    `\`${path}\``,
+    standard,
+    meaning,
+  ]);
+  await expect(withTable(page, "setting", rows)).toMatchFileSnapshot(`${ROOT}docs/paxos-groups.md`);
+});
+
+test("the error codes are those of the classes", () => {
+  const codes = tableOf(page, "code").map(([code]) => bare(code as string));
+  const made = [
+    new server.UnknownGroupError(1, new Error("x")),
+    new server.GroupStoppedError(1, new Error("x")),
+    new server.NoAddressError(),
+    new server.ClientClosedError("x", false),
+    new server.CallbackError("x"),
+  ];
+  expect(codes.slice(0, made.length)).toEqual(made.map(({ code }) => code));
+});
+
+test("links lead somewhere", () => {
+  expect(deadLinksIn(page)).toEqual([]);
+  const links = [...page.matchAll(/\]\(([^#)]+)/g)].map(([, target]) => target as string);
+  expect(links.filter((target) => !existsSync(`${ROOT}docs/${target}`))).toEqual([]);
+});
+
+test("three configurations that differ in myid alone", () => {
+  const texts = [1, 2, 3].map((id) => readText(`${FOLDER}/conf${id}.json`));
+  const [first] = texts as [string, string, string];
+  for (const [i, text] of texts.entries()) expect(text).toBe(first.replace(`"myid": 1`, `"myid": ${i + 1}`));
+  for (const id of [1, 2, 3]) expect(resolvePaxosConfig(`${ROOT}${FOLDER}/conf${id}.json`).myid).toBe(id);
+});
+
+test("the example, as printed, is the file; it prints what is printed", async () => {
+  expect(block("js")).toBe(readText(`${FOLDER}/example.mjs`));
+  // The package under its own name is what was built last; here it is what there is now. And ports that are free.
+  const [folder, ports] = [scratch(), await freePorts(3)];
+  const adapt = (text: string): string =>
+    text
+      .replace(/3333[345]/g, (port) => String(ports[Number(port) - 33_333]))
+      .replace('"kvraft/server"', JSON.stringify(pathToFileURL(join(dirname(PROGRAM), "../server/index.js")).href));
+  for (const name of readdirSync(`${ROOT}${FOLDER}`))
+    writeFileSync(join(folder, name), adapt(readText(`${FOLDER}/${name}`)));
+  const child = spawn(process.execPath, [join(folder, "example.mjs")], { stdio: ["ignore", "pipe", "inherit"] });
+  let printed = "";
+  child.stdout.setEncoding("utf8").on("data", (text: string) => (printed += text));
+  const [code] = (await once(child, "exit")) as [number | null];
+  expect(printed).toBe(block("text"));
+  expect(code).toBe(0);
+});

@@ -1,0 +1,113 @@
+import type { ClientEnd, Service } from "../../../labrpc/index.js";
+import type { ReplicatedLog } from "../../../consensus/index.js";
+import type { CallOptions, Runtime } from "../../../runtime/index.js";
+import { engines } from "../../../server/engines.js";
+import type { EngineName } from "../../../server/settings.js";
+import { CallbackMachine, isCommand } from "../../../server/mypaxos/callback.js";
+import type { Answers, PaxosCallback, PaxosStateMachine } from "../../../server/mypaxos/callback.js";
+import { GroupSender } from "../../../server/mypaxos/sender.js";
+import { startService } from "../../../service/index.js";
+import type { MakeLog } from "../../../service/index.js";
+import { ServiceCluster } from "../../../tools/labs/service-cluster.js";
+
+const GROUP = "Group";
+
+export const ENGINES = Object.entries(engines).map(([name, { make: engine }]) => ({
+  name: name as EngineName,
+  engine,
+}));
+
+export const textOf = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
+export const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text);
+
+/** What a node's callback was called with since the node started, and its answers. */
+export class Journal implements PaxosStateMachine {
+  items: string[] = [];
+  /** Called before an item is written down. */
+  onItem: (item: string) => void = () => {};
+
+  apply(bytes: Uint8Array): unknown {
+    const item = textOf(bytes);
+    this.onItem(item);
+    this.items.push(item);
+    return `${this.items.length}:${item}`;
+  }
+
+  snapshot(): Uint8Array {
+    return bytesOf(JSON.stringify(this.items));
+  }
+
+  restore(snapshot: Uint8Array): void {
+    this.items = JSON.parse(textOf(snapshot)) as string[];
+  }
+}
+
+export interface GroupNode {
+  readonly raft: ReplicatedLog;
+  readonly service: Service;
+  readonly journal: Journal;
+  readonly failures: Error[];
+  kill(): void;
+}
+
+export interface VirtualOptions {
+  readonly servers?: number;
+  /** What the nodes run on their journals: by default the callback alone, without snapshots. */
+  readonly user?: (journal: Journal) => PaxosCallback | PaxosStateMachine;
+  readonly maxRaftState?: number;
+  readonly maxSessions?: number;
+}
+
+/** One group on three nodes of the labs' network, in virtual time. Here nodes do not forward: clients find the leader. */
+export class VirtualGroup extends ServiceCluster<GroupNode> {
+  constructor(runtime: Runtime, engine: MakeLog, options: VirtualOptions = {}) {
+    const { servers: size = 3, user = (journal) => (bytes) => journal.apply(bytes), maxRaftState = -1 } = options;
+    super(runtime, size, (context) => {
+      const journal = new Journal();
+      const failures: Error[] = [];
+      const { maxSessions } = options;
+      const { raft, service } = startService({
+        ...context,
+        ...(maxSessions !== undefined && { maxSessions }),
+        name: GROUP,
+        maxRaftState,
+        runtime,
+        stateMachine: new CallbackMachine(1, user(journal)),
+        isCommand,
+        isQuestion: () => false,
+        onFailure: (error) => void failures.push(error),
+        engine,
+      });
+      return { raft, journal, failures, service, kill: () => raft.kill() };
+    });
+  }
+
+  sender({ bufferSize = 8, flushIntervalMs = 5 } = {}, ends: readonly ClientEnd[] = this.clientEnds()): Sender {
+    return new Sender(
+      new GroupSender({ name: GROUP, servers: ends, runtime: this.runtime }, bufferSize, flushIntervalMs),
+    );
+  }
+
+  /** What each running node's callback was called with. */
+  get journals(): string[][] {
+    return this.nodes.flatMap((node) => (node === undefined ? [] : [node.journal.items]));
+  }
+}
+
+/** A GroupSender that is given texts. */
+export class Sender {
+  readonly client: GroupSender;
+
+  constructor(client: GroupSender) {
+    this.client = client;
+  }
+
+  submit(item: string, limits?: CallOptions): Promise<unknown> {
+    return this.client.submit(bytesOf(item), limits);
+  }
+
+  async submitAll(...items: string[]): Promise<unknown[]> {
+    const answers = (await this.client.submit(items.map(bytesOf))) as Answers;
+    return answers.map((answer) => answer?.[0]);
+  }
+}

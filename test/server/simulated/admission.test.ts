@@ -1,0 +1,61 @@
+import { expect, test } from "vitest";
+
+import { kvOf, nodeStory, withNodes } from "../../harness/node-story.js";
+
+const FAILURES = ["kv", "users"].map((group) => ({ id: 2, group, error: { code: "DATA_LOST" } }));
+
+test("a new cluster, started node by node: two are enough once the third counts as absent, which joins when it comes", () =>
+  withNodes(async (cluster) => {
+    const { clock } = cluster.runtime;
+    const first = await cluster.start(1);
+    const { clerk } = cluster.connect();
+    const write = clerk.put("k", "v");
+    await clock.sleep(60_000);
+    expect(first.status()).toMatchObject({ isAdmitted: false, groups: { kv: { term: 0 } } });
+    const second = await cluster.start(2);
+    const begun = clock.now();
+    await write;
+    expect(clock.now() - begun).toBeGreaterThan(1000);
+    expect(clock.now() - begun).toBeLessThan(4000);
+    const third = await cluster.start(3);
+    await cluster.until(() => kvOf(cluster, 3).store!.revision === 1);
+    expect([first, second, third].map((node) => node.status().isAdmitted)).toEqual([true, true, true]);
+  }));
+
+test(
+  "a node whose directory is gone takes part in nothing, says which node knows it, and remembers that",
+  nodeStory(async (cluster) => {
+    cluster.crash(2, true);
+    const wiped = await cluster.start(2, { dataDir: "/new" });
+    await cluster.until(() => cluster.failures.length > 0);
+    expect(cluster.failures).toMatchObject(FAILURES);
+    expect(wiped.status()).toMatchObject({ isAdmitted: false, groups: { kv: { term: 0, lastIndex: 0 } } });
+    // Also where the nodes that know it are away.
+    for (const id of cluster.ids) cluster.crash(id);
+    cluster.failures.length = 0;
+    await cluster.start(2, { dataDir: "/new" });
+    await cluster.until(() => cluster.failures.length > 0);
+    expect(cluster.failures).toMatchObject(FAILURES);
+  }),
+);
+
+test(
+  "replaceLostData gives such a node a copy of everything, while all others are there",
+  nodeStory(async (cluster, leader, clerk) => {
+    const lost = 1 + (leader % 3);
+    const away = 6 - leader - lost;
+    cluster.crash(lost, true);
+    cluster.crash(away);
+    // Node `away` alone may have what node `lost` had acknowledged.
+    const wiped = await cluster.start(lost, { dataDir: "/new", replaceLostData: true });
+    await cluster.runtime.clock.sleep(60_000);
+    expect(wiped.status()).toMatchObject({ isAdmitted: false, groups: { kv: { term: 0, lastIndex: 0 } } });
+    await cluster.start(away);
+    await cluster.until(() => wiped.status().isAdmitted && kvOf(cluster, lost).store!.revision === 1);
+    // It is a member as before: with one other it makes a majority.
+    cluster.crash(leader);
+    await clerk.append("k", "b");
+    expect(await clerk.get("k")).toBe("ab");
+    expect(cluster.failures).toEqual([]);
+  }),
+);

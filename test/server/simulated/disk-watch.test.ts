@@ -1,0 +1,160 @@
+import { describe, expect, test } from "vitest";
+
+import { watchDisk } from "../../../server/disk-watch.js";
+import { simulate } from "../../../sim/index.js";
+import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
+import { kvOf, listener, nodeStory, withNodes } from "../../harness/node-story.js";
+
+const engines = ["raft", "paxos"] as const;
+const BYTES_PER_MS = 1000;
+
+test("a busy node does not take its disk for a hanging one, whatever it looks at first afterwards", async () => {
+  const { errors, logger } = listener();
+  await withNodes(
+    async (cluster) => {
+      const node = await cluster.start(1);
+      await node.clerk.put("k", "");
+      const { computer } = cluster.machine(1).host;
+      // The watch looks every half second: one of these writes is on its way when it does.
+      for (let pauseMs = 0; pauseMs <= 500; pauseMs += 10) {
+        await cluster.runtime.clock.sleep(pauseMs);
+        const write = node.clerk.put("k", "v");
+        await cluster.runtime.clock.sleep(1);
+        computer?.code(6000 * BYTES_PER_MS);
+        await write;
+      }
+      expect(errors).toEqual([]);
+      // It still notices a disk that does hang.
+      cluster.machine(1).timing.hungUntil = cluster.runtime.clock.now() + 8000;
+      await node.clerk.put("k", "w");
+      expect(errors[0]).toMatch(/the disk hangs; nobody else could lead/);
+    },
+    { nodes: 1, settings: { logger }, disk: { syncMs: [5, 5] }, processor: { bytesPerMs: BYTES_PER_MS } },
+  );
+});
+
+test("only the time in which the watch could look counts, however long a write has waited", () =>
+  simulate({ seed: 1 }, async ({ clock }) => {
+    let hangs = 0;
+    const stats = { syncs: 1, waitingWrites: 1, busyBytes: 0, oldestWaitMs: 60_000 };
+    watchDisk(
+      clock,
+      () => stats,
+      () => hangs++,
+    );
+    await clock.sleep(4000);
+    expect(hangs).toBe(0);
+    await clock.sleep(4000);
+    expect(hangs).toBeGreaterThan(0);
+  }));
+
+describe.each(engines)("a disk that is slow does not hang (%s)", (engine) => {
+  const MB = 1 << 20;
+
+  test.each([true, false])("values that it needs seconds for, written and synced in one operation: %s", async (at) => {
+    const { errors, logger } = listener();
+    await withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const leader = await cluster.leader();
+        const { term } = kvOf(cluster, leader.id);
+        const begun = cluster.runtime.clock.now();
+        // For six election timeouts every disk has nothing else to do.
+        await leader.clerk.put("k", "".padEnd(6 * MB));
+        expect(cluster.runtime.clock.now() - begun).toBeGreaterThan(6000);
+        expect(cluster.ids.map((id) => kvOf(cluster, id).term)).toEqual([term, term, term]);
+        expect(errors).toEqual([]);
+      },
+      { settings: { engine, logger }, disk: { syncMs: [1, 5], bytesPerMs: BYTES_PER_MS, writesSynced: at } },
+    );
+  });
+
+  test("a sync that takes two seconds, on one node or on all", async () => {
+    const { errors, logger } = listener();
+    await withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const leader = await cluster.leader();
+        const { term } = kvOf(cluster, leader.id);
+        for (const slow of [[leader.id], cluster.ids]) {
+          for (const id of slow) cluster.machine(id).timing.hungUntil = cluster.runtime.clock.now() + 2000;
+          await leader.clerk.put("k", "v");
+          await cluster.runtime.clock.sleep(3000);
+        }
+        expect(cluster.ids.map((id) => kvOf(cluster, id).term)).toEqual([term, term, term]);
+        expect(errors).toEqual([]);
+      },
+      { settings: { engine, logger } },
+    );
+  });
+});
+
+describe.each(engines)("leadership (%s)", (engine) => {
+  const troubles: Record<string, (cluster: NodeCluster, id: number) => () => void> = {
+    "a disk that hangs": (cluster, id) => {
+      cluster.machine(id).timing.hungUntil = cluster.runtime.clock.now() + 10_000;
+      return () => {};
+    },
+    "a full disk": (cluster, id) => {
+      const { faults } = cluster.machine(id).disk;
+      faults.capacityBytes = 0;
+      return () => void (faults.capacityBytes = Infinity);
+    },
+  };
+
+  test.each(Object.entries(troubles))("%s: a leader stays where the others could not elect anybody", (_, begin) =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clerk } = cluster.connect();
+        await clerk.put("k", "a");
+        const leader = await cluster.leader();
+        cluster.crash(1 + (leader.id % 3));
+        await cluster.runtime.clock.sleep(2000);
+        const { term } = kvOf(cluster, leader.id);
+        const end = begin(cluster, leader.id);
+        const write = clerk.append("k", "b");
+        await cluster.runtime.clock.sleep(9000);
+        expect(kvOf(cluster, leader.id)).toMatchObject({ role: "leader", term });
+        end();
+        await write;
+        expect(await clerk.get("k")).toBe("ab");
+        expect(kvOf(cluster, leader.id)).toMatchObject({ role: "leader", term });
+      },
+      { settings: { engine } },
+    ),
+  );
+
+  test.each([1, 2])("it is not handed to a dead node, whichever of the two it is: %i", (dead) =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clerk } = cluster.connect();
+        await clerk.put("k", "a");
+        const leader = await cluster.leader();
+        const [gone, heir] = [dead, 3 - dead].map((step) => 1 + ((leader.id - 1 + step) % 3)) as [number, number];
+        cluster.crash(gone);
+        await cluster.runtime.clock.sleep(2000);
+        const begun = cluster.runtime.clock.now();
+        await leader.transferLeadership("kv");
+        await clerk.append("k", "b");
+        expect(cluster.runtime.clock.now() - begun).toBeLessThan(200);
+        expect((await cluster.leader()).id).toBe(heir);
+      },
+      { settings: { engine } },
+    ),
+  );
+});
+
+test(
+  "a node that is closed hands over to one that runs",
+  nodeStory(async (cluster, leader, clerk) => {
+    cluster.crash(1 + (leader % 3));
+    await cluster.runtime.clock.sleep(2000);
+    const begun = cluster.runtime.clock.now();
+    await cluster.node(leader).close();
+    // Nobody else can lead then: the last one has no majority.
+    expect(cluster.runtime.clock.now() - begun).toBeLessThan(1500);
+    await expect(clerk.get("k", { timeoutMs: 1000 })).rejects.toMatchObject({ code: "TIMEOUT" });
+  }),
+);

@@ -1,0 +1,370 @@
+import { describe, expect, test } from "vitest";
+
+import type { Clerk } from "../../../kvraft/index.js";
+import type { NodeCluster, NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
+import { kvOf, listener, withNodes, writeFile } from "../../harness/node-story.js";
+import { SOAK_ENGINES } from "../../harness/soak.js";
+
+const directoryOf = (id: number, group = "kv"): string => `/data/node-${id}/${group}`;
+
+const logsIn = (cluster: NodeCluster, directory: string): string[] =>
+  cluster
+    .machine(Number(/node-(\d+)/.exec(directory)?.[1]))
+    .disk.names(directory)
+    .filter((name) => name.startsWith("wal-"))
+    .toSorted();
+
+/** All that node `id` knows is also on its disk, and the others know it too. */
+async function settled(cluster: NodeCluster, revision: number): Promise<void> {
+  await cluster.until(() => cluster.running.every(({ id }) => kvOf(cluster, id).store?.revision === revision));
+}
+
+/** What is lost: told by the paths to remove. */
+const losses: Record<string, { lose: (cluster: NodeCluster, id: number) => string; isAll: boolean }> = {
+  "the directory of its group": {
+    isAll: true,
+    lose: (cluster, id) => {
+      const [newest] = logsIn(cluster, directoryOf(id)).slice(-1);
+      cluster.machine(id).disk.lose(directoryOf(id));
+      return `${directoryOf(id)}/${newest}`;
+    },
+  },
+  "the whole log": {
+    isAll: false,
+    lose: (cluster, id) => {
+      const paths = logsIn(cluster, directoryOf(id)).map((name) => `${directoryOf(id)}/${name}`);
+      for (const path of paths) cluster.machine(id).disk.lose(path);
+      return paths.at(-1) as string;
+    },
+  },
+  "the newest file of the log": {
+    isAll: false,
+    lose: (cluster, id) => {
+      const names = logsIn(cluster, directoryOf(id));
+      expect(names.length).toBeGreaterThan(1);
+      const path = `${directoryOf(id)}/${names.at(-1)}`;
+      cluster.machine(id).disk.lose(path);
+      return path;
+    },
+  },
+};
+
+const MB = 1 << 20;
+
+/** Logs are long enough for a snapshot and a second file. */
+const LONG: NodeClusterOptions = { settings: { maxRaftState: 13 * MB } };
+
+describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engine) => {
+  test.each(Object.entries(losses))("%s: it does not start, and what was acknowledged is there", (_, { lose, isAll }) =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clerk } = cluster.connect();
+        for (let i = 1; i <= 12; i++) await clerk.put("large", `${i}`.padEnd(MB));
+        await clerk.put("small", "x");
+        await settled(cluster, 13);
+        // Nodes 1 and 2 alone acknowledge a write. Then node 2 loses files, and comes back with node 3.
+        cluster.crash(3);
+        await clerk.put("balance", "1000000");
+        for (const id of [1, 2]) cluster.crash(id);
+        const file = lose(cluster, 2);
+        await cluster.start(3);
+        const remove = isAll ? "" : `remove ${directoryOf(2)} and `;
+        const refused = await cluster.start(2).catch((error: Error) => error);
+        expect(refused).toMatchObject({ code: "DATA_LOST", file });
+        expect((refused as Error).message).toContain(`${file} is missing.`);
+        expect((refused as Error).message).toContain(`${remove}start this node once with --replace-lost-data`);
+        if (isAll) expect((refused as Error).message).not.toContain("remove");
+        // Nothing can be read before node 1 is back, and then it is all there.
+        const read = clerk.get("balance");
+        await cluster.runtime.clock.sleep(5000);
+        expect(kvOf(cluster, 3).leader).toBe(null);
+        await cluster.start(1);
+        expect(await read).toBe("1000000");
+        // Node 2 does as it was told, and counts again: with one other it is a majority.
+        if (!isAll) cluster.machine(2).disk.lose(directoryOf(2));
+        await cluster.start(2, { replaceLostData: true });
+        await cluster.until(() => cluster.node(2).status().isAdmitted);
+        await settled(cluster, 14);
+        cluster.crash(1);
+        await clerk.append("balance", "0");
+        expect(await clerk.get("balance")).toBe("10000000");
+        expect(cluster.failures).toEqual([]);
+      },
+      { settings: { ...LONG.settings, engine } },
+    ),
+  );
+
+  test("one of two groups: it is replaced, and the other one keeps what it has", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const client = cluster.connect();
+        const locks = cluster.connect({ group: "locks" });
+        await Promise.all([client.clerk.put("k", "v"), locks.clerk.put("l", "w")]);
+        const isWhole = (id: number): boolean =>
+          ["kv", "locks"].every((group) => cluster.node(id).status().groups[group]?.store?.revision === 1);
+        await cluster.until(() => cluster.ids.every(isWhole));
+        cluster.crash(2);
+        cluster.machine(2).disk.lose(directoryOf(2, "locks"));
+        await expect(cluster.start(2)).rejects.toMatchObject({ code: "DATA_LOST" });
+        const back = await cluster.start(2, { replaceLostData: true });
+        // The others must forget what it had acknowledged before it votes again.
+        expect(back.status().isAdmitted).toBe(false);
+        expect(back.status().groups["kv"]?.lastIndex).toBeGreaterThan(0);
+        expect(back.status().groups["locks"]?.lastIndex).toBe(0);
+        await cluster.until(() => back.status().isAdmitted && isWhole(2));
+        cluster.crash(1);
+        await Promise.all([client.clerk.append("k", "2"), locks.clerk.append("l", "2")]);
+        expect([await client.clerk.get("k"), await locks.clerk.get("l")]).toEqual(["v2", "w2"]);
+        // It is the same node at its next start.
+        cluster.crash(2);
+        await cluster.start(2);
+        expect(cluster.node(2).status().isAdmitted).toBe(true);
+        expect(cluster.failures).toEqual([]);
+      },
+      { settings: { engine, groups: ["kv", "locks"] } },
+    ));
+
+  test("while clients go on writing, and one node is far away, it gets its copy all the same", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const delayMs = [30, 30] as const;
+        for (const [from, to] of cluster.cluster.waysOf(4)) {
+          const link = cluster.cluster.link(from, to);
+          link.conditions = { ...cluster.cluster.network.conditions, delayMs };
+        }
+        const client = cluster.connect();
+        const load = { isOver: false, writes: 0 };
+        const write = async (clerk: Clerk, key: string): Promise<void> => {
+          for (; !load.isOver; load.writes++) {
+            await clerk.put(key, "v");
+            await cluster.runtime.clock.sleep(5);
+          }
+        };
+        const writers = Array.from({ length: 4 }, (_, i) => write(client.makeClerk(), `k${i}`));
+        await cluster.runtime.clock.sleep(1000);
+        const lost = 1 + ((await cluster.leader()).id % 4);
+        cluster.crash(lost);
+        cluster.machine(lost).disk.lose(directoryOf(lost));
+        const back = await cluster.start(lost, { replaceLostData: true });
+        const begun = cluster.runtime.clock.now();
+        await cluster.until(() => back.status().isAdmitted || cluster.runtime.clock.now() > begun + 20_000);
+        expect(back.status().isAdmitted).toBe(true);
+        const { writes } = load;
+        await cluster.runtime.clock.sleep(1000);
+        expect(load.writes).toBeGreaterThan(writes + 100);
+        load.isOver = true;
+        await Promise.all(writers);
+        const { revision } = kvOf(cluster, (await cluster.leader()).id).store!;
+        await settled(cluster, revision);
+        expect(cluster.failures).toEqual([]);
+      },
+      { nodes: 5, settings: { engine } },
+    ));
+
+  test("two of five at the same time: both get a copy, for a majority still has everything", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clerk } = cluster.connect();
+        await clerk.put("k", "v");
+        await settled(cluster, 1);
+        for (const id of [2, 3]) cluster.crash(id);
+        for (const id of [2, 3]) cluster.machine(id).disk.lose(directoryOf(id));
+        const back = await Promise.all([2, 3].map((id) => cluster.start(id, { replaceLostData: true })));
+        await cluster.runtime.clock.sleep(10_000);
+        expect(back.map((node) => node.status().isAdmitted)).toEqual([true, true]);
+        await settled(cluster, 1);
+        for (const id of [1, 4]) cluster.crash(id);
+        await clerk.append("k", "w");
+        expect(await clerk.get("k")).toBe("vw");
+        expect(cluster.failures).toEqual([]);
+      },
+      { nodes: 5, settings: { engine } },
+    ));
+
+  test("a majority that has lost its files: nobody invents an empty store, and they say why", async () => {
+    const { errors, logger } = listener();
+    await withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clerk } = cluster.connect();
+        await clerk.put("k", "v");
+        await settled(cluster, 1);
+        for (const id of cluster.ids) cluster.crash(id);
+        for (const id of [1, 2]) cluster.machine(id).disk.lose(directoryOf(id));
+        const survivor = await cluster.start(3);
+        for (const id of [1, 2]) await expect(cluster.start(id)).rejects.toMatchObject({ code: "DATA_LOST" });
+        // They want a copy, and nobody can say that it would be whole.
+        const empty = await Promise.all([1, 2].map((id) => cluster.start(id, { replaceLostData: true })));
+        const read = clerk.get("k", { timeoutMs: 60_000 });
+        await expect(read).rejects.toMatchObject({ code: "TIMEOUT" });
+        expect(empty.map((node) => node.status().isAdmitted)).toEqual([false, false]);
+        expect(kvOf(cluster, 3).lastIndex).toBeGreaterThan(1);
+        expect(survivor.leaderOf("kv")).toBe(null);
+      },
+      { settings: { engine, logger } },
+    );
+    expect(errors.filter((text) => text.includes("are no majority, so nobody knows"))).toHaveLength(2);
+  });
+});
+
+test("two histories: each node that is refused can take the other one by doing what its message says", () =>
+  withNodes(async (cluster) => {
+    await cluster.startAll();
+    await cluster.connect().clerk.put("k", "old");
+    await settled(cluster, 1);
+    for (const id of cluster.ids) cluster.crash(id);
+    for (const id of [1, 2]) cluster.machine(id).disk.lose(`/data/node-${id}`);
+    await Promise.all([1, 2].map((id) => cluster.start(id)));
+    const { clerk } = cluster.connect();
+    await clerk.put("k", "new");
+    await cluster.start(3);
+    await cluster.until(() => cluster.failures.length >= 2);
+    for (const { error } of cluster.failures) expect(error).toMatchObject({ code: "DATA_LOST" });
+    const { id, error } = cluster.failures[0]!;
+    const directory = `/data/node-${id}`;
+    expect(error.message).toContain(`remove ${directory} and start this node once with --replace-lost-data`);
+    // The new history it shall be.
+    for (const each of cluster.ids) cluster.crash(each);
+    await Promise.all([1, 2].map((each) => cluster.start(each)));
+    cluster.machine(3).disk.lose("/data/node-3");
+    await cluster.start(3, { replaceLostData: true });
+    await settled(cluster, 1);
+    cluster.crash(1);
+    expect(await clerk.get("k")).toBe("new");
+  }));
+
+describe("the identity of a node", () => {
+  test.each([
+    ["gone", "is gone", (cluster: NodeCluster) => cluster.machine(2).disk.lose("/data/node-2/node.json")],
+    [
+      "damaged",
+      "is damaged",
+      (cluster: NodeCluster) => cluster.machine(2).disk.flipBit("/data/node-2/node.json", 0, 0),
+    ],
+  ])("%s: it does not start, and says what to remove", (_, what, harm) =>
+    withNodes(async (cluster) => {
+      await cluster.startAll();
+      const { clerk } = cluster.connect();
+      await clerk.put("k", "v");
+      await settled(cluster, 1);
+      cluster.crash(2);
+      harm(cluster);
+      const refused = (await cluster.start(2).catch((error: Error) => error)) as Error;
+      expect(refused).toMatchObject({ code: "WRONG_DIRECTORY" });
+      expect(refused.message).toContain(`/data/node-2/node.json`);
+      expect(refused.message).toContain(what);
+      expect(refused.message).toContain("remove /data/node-2 and start this node once with --replace-lost-data");
+      await clerk.put("k", "w");
+      cluster.machine(2).disk.lose("/data/node-2");
+      await cluster.start(2, { replaceLostData: true });
+      await settled(cluster, 2);
+      expect(cluster.failures).toEqual([]);
+    }),
+  );
+});
+
+test("a damaged log that was removed is missed, also where node.json is from a time before it listed logs", () =>
+  withNodes(async (cluster) => {
+    await cluster.startAll();
+    const { clerk } = cluster.connect();
+    await clerk.put("k", "v");
+    await settled(cluster, 1);
+    cluster.crash(2);
+    const { disk } = cluster.machine(2);
+    const path = "/data/node-2/node.json";
+    const { groups, ...old } = JSON.parse(Buffer.from(await disk.mount().read(path)).toString()) as { groups: object };
+    expect(groups).toEqual({ kv: 1, users: 1 });
+    await writeFile(cluster, 2, path, Buffer.from(JSON.stringify(old)));
+    disk.flipBit(`${directoryOf(2)}/wal-0000000000000001.log`, 60, 0);
+    const damaged = (await cluster.start(2).catch((error: Error) => error)) as Error;
+    expect(damaged).toMatchObject({ code: "CORRUPT_LOG" });
+    expect(damaged.message).toContain(`remove ${directoryOf(2)} and start this node once with --replace-lost-data`);
+    disk.lose(directoryOf(2));
+    await expect(cluster.start(2)).rejects.toMatchObject({ code: "DATA_LOST" });
+    await cluster.start(2, { replaceLostData: true });
+    await settled(cluster, 1);
+    expect(cluster.failures).toEqual([]);
+  }));
+
+describe("replaceLostData", () => {
+  test("on a node that lacks nothing it is a mistake, and changes nothing", () =>
+    withNodes(async (cluster) => {
+      await cluster.startAll();
+      const { clerk } = cluster.connect();
+      await clerk.put("k", "v");
+      await settled(cluster, 1);
+      cluster.crash(2);
+      const refused = cluster.start(2, { replaceLostData: true });
+      await expect(refused).rejects.toMatchObject({ code: "CONFIG", field: "replaceLostData" });
+      await expect(refused).rejects.toThrow(/nothing is missing in \/data\/node-2; start this node without it/);
+      // It is as it was, and makes a majority at once.
+      cluster.crash(1);
+      await cluster.start(2);
+      await clerk.append("k", "w");
+      expect(await clerk.get("k")).toBe("vw");
+      expect(cluster.failures).toEqual([]);
+    }));
+
+  test("a node on its own has nobody to copy from", () =>
+    withNodes(
+      async (cluster) => {
+        const refused = (): Promise<unknown> => cluster.start(1, { replaceLostData: true });
+        await expect(refused()).rejects.toMatchObject({ code: "CONFIG", field: "replaceLostData" });
+        expect(cluster.machine(1).disk.names("/data/node-1")).toEqual([]);
+        await cluster.start(1);
+        await cluster.connect().clerk.put("k", "v");
+        cluster.crash(1);
+        await expect(refused()).rejects.toThrow(/there is no other node to copy from; restore/);
+        await cluster.start(1);
+        expect(await cluster.connect().clerk.get("k")).toBe("v");
+      },
+      { nodes: 1 },
+    ));
+
+  test("groups that are lost one after the other, and a start that ends in between", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clerk } = cluster.connect();
+        await clerk.put("k", "v");
+        await settled(cluster, 1);
+        cluster.crash(2);
+        const { disk } = cluster.machine(2);
+        // One group is gone, and of the other the log alone.
+        disk.lose(directoryOf(2, "locks"));
+        await cluster.runtime.clock.sleep(10);
+        for (const name of logsIn(cluster, directoryOf(2))) disk.lose(`${directoryOf(2)}/${name}`);
+        await expect(cluster.start(2, { replaceLostData: true })).resolves.toBeDefined();
+        await cluster.runtime.clock.sleep(1);
+        cluster.crash(2, true);
+        disk.lose(directoryOf(2));
+        await cluster.start(2, { replaceLostData: true });
+        await cluster.until(() => cluster.node(2).status().isAdmitted);
+        await settled(cluster, 1);
+        expect(cluster.failures).toEqual([]);
+      },
+      { settings: { groups: ["kv", "locks"] } },
+    ));
+});
+
+test("a node that waits for others to replace its data is reported once by each that it can ask", async () => {
+  const { errors, logger } = listener();
+  await withNodes(
+    async (cluster) => {
+      await cluster.startAll();
+      await cluster.connect().clerk.put("k", "v");
+      await settled(cluster, 1);
+      for (const id of [1, 2]) cluster.crash(id);
+      cluster.machine(2).disk.lose(directoryOf(2));
+      const back = await cluster.start(2, { replaceLostData: true });
+      await cluster.runtime.clock.sleep(60_000);
+      expect(back.status().isAdmitted).toBe(false);
+      expect(errors).toEqual([expect.stringMatching("node 2 has come with other data than before")]);
+    },
+    { settings: { logger } },
+  );
+});

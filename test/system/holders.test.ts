@@ -1,0 +1,137 @@
+import { execFileSync, fork, type ChildProcess } from "node:child_process";
+import { fileURLToPath } from "node:url";
+
+import { expect, onTestFinished, test } from "vitest";
+
+import { Links } from "../../bench/links.js";
+import { SeededRandom } from "../../runtime/index.js";
+import type { Orders, Use } from "../harness/holder.js";
+import { addresses } from "../harness/nodes.js";
+import { ProcessCluster } from "../harness/process-cluster.js";
+import { until } from "../harness/waiting.js";
+import { soakCount } from "../harness/soak.js";
+
+const ROOT = fileURLToPath(new URL("../../", import.meta.url));
+const SCRIPT = fileURLToPath(new URL("../harness/holder.js", import.meta.url)).replace(ROOT, `${ROOT}build/`);
+
+const PROCESSES = soakCount(10);
+const HOLDERS = 100 * PROCESSES;
+const LOCKS = 20;
+/** What a busy machine may keep a process waiting, and it still has its locks. */
+const TTL_MS = 3000;
+const PERIOD_MS = 1000;
+/** In each, the leader is killed, a process that holds a lock, and one in the midst of a run of the job. */
+const WAVES = 2;
+const LIMIT_MS = 100_000;
+
+/** What all holders use. It knows no clock, only tokens. */
+class Resource {
+  readonly tokens: number[] = [];
+  readonly runs: { readonly dueMs: number; readonly token: number }[] = [];
+  readonly done = new Set<number>();
+  /** The highest token for each lock. */
+  readonly #highest = new Map<string, number>();
+
+  /** Whoever comes with a lower token than somebody before has lost its lock. */
+  isAllowed({ what, name, token, dueMs }: Use): boolean {
+    if (what === "enter") this.tokens.push(token);
+    if (what === "begin") this.runs.push({ dueMs: dueMs as number, token });
+    if (what === "end") this.done.add(dueMs as number);
+    const highest = Math.max(this.#highest.get(name) ?? 0, token);
+    this.#highest.set(name, highest);
+    return token === highest;
+  }
+}
+
+/** Processes in which holders wait for locks. */
+class Crowd {
+  readonly resource = new Resource();
+  /** Holders that have not had their turn. */
+  left = 0;
+  /** To be killed as soon as one does this. */
+  readonly victims = new Set<Use["what"]>();
+  readonly #orders: Omit<Orders, "locks">;
+
+  constructor(orders: Omit<Orders, "locks">) {
+    this.#orders = orders;
+  }
+
+  /** With a holder for each of these locks. */
+  start(locks: readonly string[]): void {
+    const child = fork(SCRIPT, [JSON.stringify({ ...this.#orders, locks })]);
+    onTestFinished(() => void child.kill("SIGKILL"));
+    const waiting = [...locks];
+    this.left += locks.length;
+    const listener = ([id, use]: [number, Use]): void => {
+      const isAllowed = this.resource.isAllowed(use);
+      if (this.victims.delete(use.what)) {
+        child.off("message", listener);
+        child.kill("SIGKILL");
+        // Another one takes up what is left.
+        this.left -= waiting.length;
+        return this.start(waiting);
+      }
+      if (use.what === "leave" || (use.what === "enter" && !isAllowed)) {
+        waiting.splice(waiting.indexOf(use.name), 1);
+        this.left--;
+      }
+      answer(child, id, isAllowed);
+    };
+    child.on("message", listener);
+  }
+}
+
+function answer(child: ChildProcess, id: number, isAllowed: boolean): void {
+  // It may have been killed meanwhile.
+  if (child.connected) child.send([id, isAllowed], () => {});
+}
+
+test(
+  `${HOLDERS} holders in ${PROCESSES} processes, while leaders and holders are killed`,
+  { timeout: LIMIT_MS + 20_000 },
+  async () => {
+    execFileSync(process.execPath, ["scripts/build.mjs", "build", "test/harness/holder.ts"], {
+      cwd: ROOT,
+      stdio: "ignore",
+    });
+    const links = await Links.between(await addresses(3), new SeededRandom(1));
+    onTestFinished(() => links.close());
+    const cluster = new ProcessCluster({ links });
+    await cluster.startAll();
+    const crowd = new Crowd({ nodes: cluster.nodes, ttlMs: TTL_MS, periodMs: PERIOD_MS });
+    const { resource, victims } = crowd;
+    for (let i = 0; i < PROCESSES; i++) {
+      crowd.start(Array.from({ length: HOLDERS / PROCESSES }, (_, lock) => `${lock % LOCKS}`));
+    }
+
+    const story = async (): Promise<void> => {
+      for (let wave = 1; wave <= WAVES; wave++) {
+        const goal = HOLDERS * (1 - wave / (WAVES + 2));
+        await until(LIMIT_MS, "holders come and go", () => crowd.left < goal && resource.runs.length > 0);
+        victims.add("enter").add("begin");
+        await until(LIMIT_MS, "two processes are killed", () => victims.size === 0);
+        const { id } = await cluster.leader();
+        await cluster.kill(id);
+        await cluster.start(id);
+      }
+      await until(LIMIT_MS, "everybody has had a turn", () => crowd.left === 0);
+      const { size } = resource.done;
+      await until(LIMIT_MS, "the job goes on", () => resource.done.size > size + 1);
+    };
+    await Promise.race([story(), cluster.broken]);
+
+    const { tokens, runs, done } = resource;
+    expect(tokens.length).toBeGreaterThanOrEqual(HOLDERS + WAVES);
+    expect(new Set(tokens).size, "no token twice").toBe(tokens.length);
+
+    const periods = [...new Set(runs.map(({ dueMs }) => dueMs))].toSorted((a, b) => a - b);
+    expect(periods, "no period is left out").toEqual(periods.map((_, i) => periods[0]! + i * PERIOD_MS));
+    expect(periods.slice(0, -1).filter((period) => !done.has(period))).toEqual([]);
+    const tokensOf = periods.map((period) => runs.filter(({ dueMs }) => dueMs === period).map(({ token }) => token));
+    expect(tokensOf.filter(({ length }) => length > 1).length, "runs that were repeated").toBeGreaterThanOrEqual(WAVES);
+    for (const each of tokensOf) expect(new Set(each).size, "each under another token").toBe(each.length);
+    const last = tokensOf.map((each) => Math.max(...each));
+    expect(last, "and a higher one").toEqual(last.toSorted((a, b) => a - b));
+    await cluster.stop();
+  },
+);

@@ -1,0 +1,426 @@
+import { describe, expect, test } from "vitest";
+
+import { Chronicle, type Trouble } from "../../tools/demo/event-log.js";
+import { parseOptions, UsageExit, type DemoOptions } from "../../tools/demo/options.js";
+import { runDemo } from "../../tools/demo/run.js";
+import { summarize } from "../../tools/demo/summary.js";
+import { renderFrame, statusLine, type Frame } from "../../tools/demo/view.js";
+import type { ReplicaStatus, Role } from "../../consensus/index.js";
+import { checkLinearizable, type HistoryEvent } from "../../sim/index.js";
+import { drawShow, PASSING_FAULTS, checkPlan, RULES, type Outcome, type ServerView } from "../../tools/sweep/index.js";
+import { FakeOutside } from "../harness/fake-outside.js";
+import { soakCount } from "../harness/soak.js";
+
+const ESC = "\x1b";
+const ANSI = new RegExp(`${ESC}\\[[0-9;?]*[A-Za-z]`, "g");
+
+function server(id: number, role: Role, values: Partial<ReplicaStatus>, reaches: boolean[]): ServerView {
+  const base = {
+    votedFor: null,
+    leader: null,
+    durableIndex: 0,
+    lastTerm: 0,
+    killed: false,
+    isSettled: false,
+    followers: [],
+    members: [],
+  };
+  const log = { term: 12, commitIndex: 0, appliedIndex: 0, lastIncludedIndex: 0, lastIncludedTerm: 0, lastIndex: 0 };
+  return { log: { id, role, ...base, ...log, ...values }, store: null, isPaused: false, reaches };
+}
+
+const down = (reaches: boolean[]): ServerView => ({ log: null, store: null, isPaused: false, reaches });
+
+function chronicleOf(parts: Partial<Chronicle>, waiting = 0): Chronicle {
+  const chronicle = Object.assign(new Chronicle(), parts);
+  for (let id = 0; id < waiting; id++) chronicle.invoked({ atMs: 0, id } as never);
+  return chronicle;
+}
+
+function frameOf(servers: readonly ServerView[], rest: Partial<Frame> = {}): Frame {
+  const texts = ["S0 leads term 12", "partition S0 | S1 S2", "x".repeat(200)];
+  const parts = {
+    troubles: [trouble("partition S0 | S1 S2", 10_000), trouble("loss of 10%", 12_000)],
+    buckets: Array.from({ length: 24 }, (_, i) => i * 10),
+    done: new Map([["get", 1234]]),
+    unknown: 5,
+    elections: [3, 7, 12].map((term) => ({ server: 0, term, atMs: term * 1000 })),
+    happenings: Array.from({ length: 40 }, (_, i) => ({ atMs: i * 300, kind: "fault" as const, text: texts[i % 3]! })),
+  };
+  const setting = { seed: 123_456_789, nowMs: 12_345, seconds: 30, clients: 50 };
+  return { ...setting, servers, chronicle: chronicleOf(parts, 50), ...rest };
+}
+
+function trouble(text: string, fromMs: number): Trouble {
+  return { kind: "partition", text, fromMs, untilMs: null, recoverableMs: fromMs, recoveryMs: null };
+}
+
+const three = [
+  server(0, "leader", { commitIndex: 99_990, appliedIndex: 99_990, lastIndex: 100_000 }, [true, false, false]),
+  server(1, "precandidate", { commitIndex: 99_999, lastIndex: 99_999, lastIncludedIndex: 99_900 }, [false, true, true]),
+  down([true, true, true]),
+];
+
+describe("demo: the live view", () => {
+  const nine = Array.from({ length: 9 }, (_, i) =>
+    server(i, "follower", { lastIndex: 99_999 }, Array<boolean>(9).fill(true)),
+  );
+
+  test.each([
+    [80, 24],
+    [200, 60],
+    [79, 20],
+    [40, 10],
+    [20, 4],
+    [1, 1],
+  ])("fits a terminal of %i x %i", (width, height) => {
+    for (const servers of [three, nine, nine.slice(0, 1)]) {
+      const lines = renderFrame(frameOf(servers), { width, height, color: false });
+      expect(lines.length).toBeLessThanOrEqual(Math.max(1, height - 1));
+      for (const line of lines) expect(line.length).toBeLessThanOrEqual(Math.min(width, 80));
+    }
+  });
+
+  test("shows every server, who reaches whom, the faults and the elections", () => {
+    const lines = renderFrame(frameOf(three), { width: 80, height: 24, color: false });
+    const text = lines.join("\n");
+    expect(lines.find((line) => line.startsWith("S0"))).toMatch(
+      /^S0 {2}leader +12 +99990 +99990 .*▒ +100000 {2}· ✗ -$/,
+    );
+    expect(lines.find((line) => line.startsWith("S1"))).toMatch(/^S1 {2}pre-vote +12 +99999 +0 .*░█+ +99999 {2}✗ · -$/);
+    expect(lines.find((line) => line.startsWith("S2"))).toBe("S2  crashed");
+    expect(text).toContain("12.3 s of 30 s");
+    expect(text).toContain("partition S0 | S1 S2  for 2.3 s");
+    expect(text).toContain("loss of 10%  for 0.3 s");
+    expect(text).toContain("elected S0 for term 12 at 12.0 s, S0 for term 7 at 7.0 s, S0 for term 3 at 3.0 s");
+    expect(text).toContain("1234 done, 50 under way, 5 with an unknown outcome");
+    // The last whole second: columns 22 and 23 of the graph.
+    expect(lines.find((line) => line.startsWith("ops/s"))).toMatch(/ 450$/);
+  });
+
+  test("a server that sleeps is shown as such", () => {
+    const frame = frameOf([{ ...three[0]!, isPaused: true }]);
+    expect(renderFrame(frame, { width: 80, height: 24, color: false }).join("\n")).toMatch(/^S0 {2}asleep +12 /m);
+  });
+
+  test("uses colours only where they are wanted, and they take no room", () => {
+    const canvas = { width: 80, height: 24 };
+    const plain = renderFrame(frameOf(three), { ...canvas, color: false });
+    const colored = renderFrame(frameOf(three), { ...canvas, color: true });
+    expect(plain.join("\n")).not.toMatch(ANSI);
+    expect(colored.join("\n")).toMatch(ANSI);
+    expect(colored.map((line) => line.replaceAll(ANSI, "").trimEnd())).toEqual(plain);
+  });
+
+  test("a cluster without servers up, operations or faults can be shown", () => {
+    const frame = frameOf([down([true])], { chronicle: new Chronicle(), nowMs: 0 });
+    expect(renderFrame(frame, { width: 80, height: 24, color: false }).join("\n")).toContain("faults  none");
+    expect(statusLine(frame)).toBe("   0.00  no leader, 0 ops/s, 0 done");
+  });
+});
+
+describe("demo: options", () => {
+  const parse = (...args: string[]): DemoOptions => parseOptions(args, () => 0.5);
+
+  function refusal(...args: string[]): UsageExit {
+    try {
+      parse(...args);
+    } catch (error) {
+      if (error instanceof UsageExit) return error;
+      throw error;
+    }
+    throw new Error(`${args.join(" ")} was accepted`);
+  }
+
+  test("have defaults; the seed is a new one each time", () => {
+    const numbers = { seed: 5000, servers: 5, clients: 5, seconds: 30 };
+    expect(parse()).toEqual({ ...numbers, faults: PASSING_FAULTS, fast: false, keys: [] });
+  });
+
+  test("are taken over", () => {
+    const args =
+      "--seed 7 --servers 3 --clients 9 --seconds 60 --faults loss,crash,oneway,reorder --fast --history h.jsonl".split(
+        " ",
+      );
+    const wanted = { seed: 7, servers: 3, clients: 9, seconds: 60, fast: true, keys: [] };
+    expect(parse(...args)).toEqual({ ...wanted, faults: ["loss", "delay", "cut", "crash"], history: "h.jsonl" });
+    expect(parse("--faults", "none").faults).toEqual([]);
+    expect(parse("--keys", "c12.34,h14").keys).toEqual([
+      { key: "c", atMs: 12_340 },
+      { key: "h", atMs: 14_000 },
+    ]);
+    expect(parse("--faults", "all").faults).toEqual(PASSING_FAULTS);
+  });
+
+  test.each([
+    ["--seed", "-1"],
+    ["--seed", "1.5"],
+    ["--servers", "0"],
+    ["--servers", "10"],
+    ["--servers", "five"],
+    ["--clients", "0"],
+    ["--seconds", ""],
+    ["--faults", "crash,fire"],
+    ["--faults", ""],
+    ["--keys", "c"],
+    ["--keys", "z1.00"],
+    ["--keys", "c1.01"],
+    ["--nonsense"],
+    ["--history"],
+  ])("that are wrong are named, with exit code 2: %s %s", (option, ...value) => {
+    const { message, exitCode } = refusal(option, ...value);
+    expect(exitCode).toBe(2);
+    expect(message).toContain(option);
+  });
+
+  test("an unknown fault is named beside those that there are", () => {
+    expect(refusal("--faults", "crash,fire").message).toMatch(/Unknown: "fire"\. Known are loss, delay, late,/);
+  });
+
+  test("--help is not an error", () => {
+    const { message, exitCode } = refusal("--help");
+    expect(exitCode).toBe(0);
+    for (const option of ["--seed", "--servers", "--clients", "--seconds", "--faults", "--fast", "--history"]) {
+      expect(message).toContain(option);
+    }
+  });
+});
+
+const fast: DemoOptions = {
+  ...{ seed: 1, servers: 5, clients: 5, seconds: 30, faults: PASSING_FAULTS },
+  ...{ fast: true, keys: [] },
+};
+
+async function play(
+  options: Partial<DemoOptions>,
+  outside = new FakeOutside(false),
+): Promise<FakeOutside & { code: number }> {
+  const code = await runDemo({ ...fast, ...options }, outside);
+  return Object.assign(outside, { code });
+}
+
+describe("demo: a run", () => {
+  test("with --fast: same seed, same output, on a terminal too; another seed, another run", async () => {
+    const seconds = soakCount(30);
+    const first = await play({ seconds });
+    expect(first.code).toBe(0);
+    expect(first.slept).toBe(0);
+    expect(first.printed).not.toMatch(ANSI);
+    expect((await play({ seconds })).printed).toBe(first.printed);
+    expect((await play({ seconds }, new FakeOutside(true))).printed).toBe(first.printed);
+    expect((await play({ seconds, seed: 2 })).printed).not.toBe(first.printed);
+  });
+
+  test("has faults of links, processes and disks, recovers, and sums up", async () => {
+    const { printed } = await play({});
+    expect(printed).toMatch(/^operations +\d{3,} answered/m);
+    expect(printed).toMatch(/^elections +\d+, the last one won by S\d in term \d+$/m);
+    expect(printed).toMatch(/^faults +1\d: [1-9] loss/m);
+    expect(printed).toMatch(/^slowest recovery +\d+\.\d\d s, from .+ at \d+\.\d s$/m);
+    expect(printed).toMatch(/^in the end +5 servers, the same on each: \d keys at revision \d+$/m);
+    expect(printed).toMatch(/^linearizable +yes: \d{3,} operations on 4 keys$/m);
+  });
+
+  test.each(PASSING_FAULTS.map((kind) => [kind]))("--faults %s injects nothing else", async (kind) => {
+    const { printed, code } = await play({ faults: [kind], seconds: 5 });
+    expect(code).toBe(0);
+    expect(printed).toMatch(new RegExp(`^faults +(\\d+): \\1 ${kind}$`, "m"));
+  });
+
+  test("--faults none is a run in peace, and one server is a cluster, too", async () => {
+    const { printed, code } = await play({ faults: [], seconds: 2, servers: 1, clients: 1 });
+    expect(code).toBe(0);
+    expect(printed).toMatch(/^faults +none$/m);
+  });
+
+  test("on a terminal it is drawn in place at the pace of the wall clock, then the terminal is given back", async () => {
+    const { printed, slept, code } = await play({ fast: false, seconds: 5 }, new FakeOutside(true));
+    expect(code).toBe(0);
+    expect(slept).toBeGreaterThanOrEqual(4900);
+    const [view, summary, ...more] = printed.split(`${ESC}[?25h${ESC}[?1049l`);
+    expect(more).toEqual([]);
+    expect(view!.startsWith(`${ESC}[?1049h${ESC}[?25l${ESC}[H`)).toBe(true);
+    expect(view!.split(`${ESC}[H`).length).toBeGreaterThan(50);
+    expect(summary).toMatch(/^\nseed 1: ran for \d/);
+  });
+
+  test("a process that ends in the middle gives the terminal back", async () => {
+    const outside = new FakeOutside(true);
+    const bug = new Error("a bug");
+    let left = "";
+    outside.sleep = () => {
+      outside.restore!();
+      left = outside.printed;
+      return Promise.reject(bug);
+    };
+    await expect(play({ fast: false }, outside)).rejects.toBe(bug);
+    expect(left.endsWith(`${ESC}[?25h${ESC}[?1049l`)).toBe(true);
+    expect(outside.printed).toBe(left);
+  });
+
+  test("where it is not a terminal it prints lines, at the same pace", async () => {
+    const { printed, slept } = await play({ fast: false, seconds: 5 });
+    expect(slept).toBeGreaterThanOrEqual(4900);
+    expect(printed).toBe((await play({ seconds: 5 })).printed);
+  });
+
+  test("Ctrl-C ends it with the summary so far", async () => {
+    for (const isTerminal of [false, true]) {
+      const outside = new FakeOutside(isTerminal);
+      outside.interruptAt = 12_000;
+      const { printed, code } = await play({ fast: false }, outside);
+      expect(code).toBe(0);
+      expect(printed).toContain("seed 1: interrupted after 1");
+      expect(printed).toMatch(/^operations +\d{3,} answered, \d+ with an unknown outcome/m);
+      expect(printed).toMatch(/^linearizable +yes: /m);
+    }
+  });
+
+  test("--history leaves a file of everything that the clients did", async () => {
+    const { files, printed } = await play({ seconds: 3, history: "out.jsonl" });
+    const events = files.get("out.jsonl")!.trimEnd().split("\n");
+    expect(checkLinearizable(events.map((line) => JSON.parse(line) as HistoryEvent)).verdict).toBe("linearizable");
+    expect(events.length).toBeGreaterThan(100);
+    expect(printed).toContain("npx kvraft check out.jsonl");
+  });
+});
+
+describe("demo: a person at the keys", () => {
+  /** A run with these keys, pressed at times of the wall clock. */
+  async function at(keys: FakeOutside["keys"], options: Partial<DemoOptions> = {}): Promise<FakeOutside> {
+    const outside = new FakeOutside(true);
+    outside.keys = keys;
+    const { code } = await play({ fast: false, seconds: 8, faults: [], ...options }, outside);
+    expect(code).toBe(0);
+    expect(outside.isListening).toBe(false);
+    return outside;
+  }
+
+  const summaryOf = ({ printed }: FakeOutside): string => printed.split(`${ESC}[?1049l`).at(-1)!;
+
+  test("crashes the leader, cuts off the next one, heals all and writes; the command in the summary repeats that", async () => {
+    const keys = ["c", "w", "x", "h", "w"].map((key, i) => [1500 + 1000 * i, key] as const);
+    const outside = await at(keys);
+    for (const text of ["crash of S", "your put is answered after", "you: cut S", "you: restart of S", "you: heal S"]) {
+      expect(outside.printed).toContain(text);
+    }
+    const [, command = ""] = /npm start -- (.*)/.exec(summaryOf(outside)) ?? [];
+    expect(command).toMatch(/^--seed 1 --seconds 8 --faults none --keys c1\.\d\d,w2\.\d\d,x3\.\d\d,h4\.\d\d,w5\.\d\d$/);
+    const again = new FakeOutside(false);
+    await runDemo(parseOptions([...command.split(" "), "--fast"], Math.random), again);
+    expect(again.printed.endsWith(summaryOf(outside))).toBe(true);
+  });
+
+  test("pauses the world, and changes its speed", async () => {
+    const plain = await at([[1, "?"]]);
+    const paused = await at([
+      [1000, " "],
+      [6000, " "],
+    ]);
+    expect(paused.printed).toContain("paused");
+    expect(paused.slept - plain.slept).toBeGreaterThan(4900);
+    expect((await at([[1, "+"]])).slept).toBeLessThan(plain.slept * 0.6);
+    expect((await at([[1, "-"]])).slept).toBeGreaterThan(plain.slept * 1.9);
+  });
+
+  test("ends a paused run, and gets the terminal back for as long as it is suspended", async () => {
+    const outside = new FakeOutside(true);
+    outside.keys = [[500, " "]];
+    outside.interruptAt = 3000;
+    expect((await play({ fast: false }, outside)).printed).toContain("seed 1: interrupted after 0.5 s");
+    const suspended = await at([[1000, "\x1a"]]);
+    expect(suspended.suspended).toBe(1);
+    expect(suspended.printed.split(`${ESC}[?1049l`)).toHaveLength(3);
+  });
+});
+
+describe("demo: the verdict", () => {
+  const ending: Outcome = {
+    ...{ seed: 1, ok: true, violation: null, hash: "", events: 0, steps: 0, simulatedMs: 30_000, operations: 3 },
+    ...{ unanswered: 0, coverage: {} },
+  };
+  const chronicle = new Chronicle();
+  const put = (value: string, time: number): HistoryEvent[] => [
+    { process: 0, type: "invoke", f: "put", key: "x", value, time },
+    { process: 0, type: "ok", f: "put", key: "x", time: time + 1 },
+  ];
+  const get = (value: string, time: number): HistoryEvent[] => [
+    { process: 1, type: "invoke", f: "get", key: "x", time },
+    { process: 1, type: "ok", f: "get", key: "x", value, time: time + 1 },
+  ];
+
+  test("is exit code 0 where all is well", () => {
+    const summary = summarize(ending, chronicle, [...put("1", 0), ...put("2", 10), ...get("2", 20)]);
+    expect(summary.exitCode).toBe(0);
+    expect(summary.lines.join("\n")).toMatch(/^linearizable +yes: 3 operations on 1 key$/m);
+  });
+
+  test("is exit code 1 and shows what is wrong where the history is not linearizable", () => {
+    const summary = summarize(ending, chronicle, [...put("1", 0), ...put("2", 10), ...get("1", 20)]);
+    expect(summary.exitCode).toBe(1);
+    expect(summary.lines.join("\n")).toMatch(/^linearizable +NO: 3 operations on 1 key\n\n[^]*x[^]*get/m);
+  });
+
+  test("is exit code 1 where another rule was broken", () => {
+    const violation = { rule: RULES.liveness, message: "client 2 waits", atMs: 40_000, seq: 7 };
+    const summary = summarize({ ...ending, ok: false, violation }, chronicle, put("1", 0));
+    expect(summary.exitCode).toBe(1);
+    expect(summary.lines.join("\n")).toMatch(/^PROBLEM +operations finish .*: client 2 waits$/m);
+  });
+});
+
+describe("demo: recovery", () => {
+  test("counts from the fault, or from the moment that there is a majority again", () => {
+    const chronicle = new Chronicle();
+    let isWhole = true;
+    const reaches = (server: number): boolean[] => [0, 1, 2].map((to) => isWhole || to === server);
+    chronicle.begins({ look: () => [0, 1, 2].map((i) => down(reaches(i))) });
+    for (const server of [0, 1, 2]) chronicle.started({ atMs: 0, server, life: 1 } as never);
+    const answered = (id: number, fromMs: number, atMs: number): void => {
+      chronicle.invoked({ id, atMs: fromMs } as never);
+      chronicle.returned({ id, atMs, end: { type: "ok", f: "get" } } as never);
+    };
+    const fault = { kind: "cut", atMs: 0, forMs: 0, links: [[0, 1]] } as const;
+    const event = { number: 1, servers: [], type: "faultBegan", seq: 1, fault } as const;
+    chronicle.faultBegan({ ...event, atMs: 100 });
+    const [small] = chronicle.troubles;
+    // Begun before the fault: its answer proves nothing.
+    answered(1, 90, 150);
+    expect(small!.recoveryMs).toBeNull();
+    answered(2, 110, 300);
+    expect(small!.recoveryMs).toBe(200);
+    isWhole = false;
+    chronicle.faultBegan({ ...event, atMs: 1000 });
+    answered(3, 1400, 1500);
+    isWhole = true;
+    chronicle.faultEnded({ ...event, type: "faultEnded", atMs: 3000 });
+    answered(4, 1600, 3200);
+    const large = chronicle.troubles[1]!;
+    expect(large.recoveryMs).toBeNull();
+    answered(5, 3100, 3700);
+    expect(large).toMatchObject({ recoverableMs: 3000, recoveryMs: 700 });
+    const outcome = { seed: 1, simulatedMs: 4000, violation: null, ok: true, isStopped: true } as never;
+    expect(summarize(outcome, chronicle, []).lines).toContain(
+      'slowest recovery  0.70 s, from the end of "cut S0→S1" at 3.0 s',
+    );
+  });
+});
+
+describe("plans to watch", () => {
+  test("can be run, have one fault at a time beside the weather, and leave time for calm", () => {
+    const weather = new Set(["loss", "delay", "late", "duplicate"]);
+    for (let seed = 1; seed <= 100; seed++) {
+      const plan = drawShow({ seed, servers: 1 + (seed % 9), clients: 3, chaosMs: 30_000 });
+      expect(checkPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
+      for (const isWeather of [true, false]) {
+        let endMs = 0;
+        for (const { kind, atMs, forMs } of plan.faults) {
+          if (weather.has(kind) !== isWeather) continue;
+          expect(atMs - endMs).toBeGreaterThanOrEqual(900);
+          endMs = atMs + forMs;
+        }
+        expect(endMs).toBeLessThanOrEqual(30_000);
+      }
+    }
+  });
+});

@@ -1,0 +1,41 @@
+import { expect, test } from "vitest";
+
+import { QuestionKind, Refused, type Question } from "../../../kvraft/index.js";
+import { encode } from "../../../runtime/index.js";
+import { describeAnswers, describeQuestions } from "../../../sim/record/describe.js";
+
+const ROW = ["a", "1", 2, 7, 8];
+
+test.each<[question: Question, words: string]>([
+  ["a", "read a"],
+  [[QuestionKind.entry, "a", 0], "read a"],
+  [[QuestionKind.entry, "a", 7], "read a at revision 7"],
+  [[QuestionKind.list, "a/", "", "", 10, false, 7], "list a/* at revision 7"],
+  [[QuestionKind.changes, "a/", 7], "changes to a/* from revision 7 on"],
+  [[QuestionKind.changes, "a/", 0], "changes to a/* from now on"],
+  [[QuestionKind.keepLease, 3], "keep lease 3"],
+])("a recording shows the question %j as “%s”", (question, words) => {
+  expect(describeQuestions([question])).toBe(words);
+});
+
+test.each<[answer: unknown, words: string]>([
+  [8, "revision 8"],
+  [-8, "absent"],
+  [null, "absent"],
+  [["1", 2], '"1" version 2'],
+  [[new Uint8Array(3), 2], '"3 bytes" version 2'],
+  [[8, 1], "1, revision 8"],
+  [[true, 8, [1]], "done, revision 8"],
+  [[false, 8, []], "not done, revision 8"],
+  [[Refused.keys, 2, 1], "refused"],
+  [[8, null], "absent, revision 8"],
+  [[8, ROW], '"1" version 2, revision 8'],
+  [[8, [ROW], true], "a list of 1 and more, revision 8"],
+  [[8, [], false], "a list of 0, revision 8"],
+  [[9, [[8, ROW]]], "changes: 1, next revision 9"],
+  [[9, []], "changes: 0, next revision 9"],
+  [[7], "the oldest revision is 7"],
+])("a recording shows the answer %j as “%s”", (answer, words) => {
+  const isPlain = typeof answer === "number" || answer === null;
+  expect(describeAnswers([isPlain ? answer : encode(answer)])).toBe(words);
+});

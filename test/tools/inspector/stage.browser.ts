@@ -1,0 +1,244 @@
+/// <reference lib="dom" />
+import type { Page } from "playwright-core";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+
+import { inspectorHtml, lessonNames, readLesson, recordPlan, stageHtml } from "../../../tools/inspector/index.js";
+import { drawPlan } from "../../../tools/sweep/index.js";
+import { Chromium } from "./browser.js";
+import { buildPage } from "./bundles.js";
+
+let chromium: Chromium;
+let template: string;
+let html: string;
+
+beforeAll(async () => {
+  chromium = await Chromium.start();
+  template = await buildPage();
+  html = stageHtml({ lessons: Object.fromEntries(lessonNames().map((name) => [name, readLesson(name)])) }, template);
+}, 120_000);
+afterAll(() => chromium?.stop());
+
+const LONG = { timeout: 30_000 };
+const server = (page: Page, words: RegExp): ReturnType<Page["locator"]> => page.getByRole("button", { name: words });
+const narration = (page: Page): Promise<string> => page.locator("#narration").innerText();
+const time = async (page: Page): Promise<number> => Number.parseFloat(await page.locator("#stage-time").innerText());
+
+/** Steps from one thing to the next until the story says this. */
+async function stepTo(page: Page, words: RegExp): Promise<void> {
+  for (let steps = 0; steps < 200; steps++) {
+    if (words.test(await narration(page))) return;
+    const before = await time(page);
+    await page.keyboard.press("ArrowRight");
+    await expect.poll(() => time(page), LONG).toBeGreaterThanOrEqual(before);
+    await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))");
+  }
+  throw new Error(`the story never says ${words}; at last it was "${await narration(page)}"`);
+}
+
+/** At the slowest speed a busy machine cannot play past what the test waits for. */
+async function slowly(page: Page): Promise<void> {
+  for (let i = 0; i < 2; i++) await page.keyboard.press("-");
+}
+
+/** Presses something and picks a line of its menu. */
+async function choose(page: Page, words: RegExp, line: string): Promise<void> {
+  await server(page, words).first().focus();
+  await page.keyboard.press("Enter");
+  await page.getByRole("menuitem", { name: line }).click();
+}
+
+describe("the live picture", () => {
+  test("plays by itself, asks the network for nothing, and stops at the space bar", async () => {
+    const { page, errors, requests } = await chromium.open(html);
+    await server(page, /^S0, follower, term 0/).waitFor(LONG);
+    const began = await time(page);
+    await expect.poll(() => time(page), LONG).toBeGreaterThan(began);
+    await page.keyboard.press("Space");
+    await server(page, /^Play$/).waitFor(LONG);
+    const stopped = await time(page);
+    expect(await time(page)).toBe(stopped);
+    await page.keyboard.press("Home");
+    await stepTo(page, /wins term 1 with 3 of 5 votes/);
+    await server(page, /leader, term 1/).waitFor(LONG);
+    await page.keyboard.press("ArrowLeft");
+    await expect.poll(() => narration(page), LONG).not.toMatch(/wins/);
+    expect(requests).toEqual([]);
+    expect(errors).toEqual([]);
+  });
+
+  test("a leader that is cut off stays one beside the next, and follows it once the links are healed", async () => {
+    const { page, errors } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
+    await server(page, /leader, term 1/).waitFor(LONG);
+    await slowly(page);
+    await choose(page, /leader, term 1/, "Cut off from the others");
+    // The world runs again, and goes on.
+    await server(page, /^Pause$/).waitFor(LONG);
+    await page.keyboard.press("Space");
+    await stepTo(page, /wins term 2/);
+    expect(await server(page, /leader, term 1/).count()).toBe(1);
+    expect(await server(page, /leader, term 2/).count()).toBe(1);
+    await page.keyboard.press("h");
+    await server(page, /^Pause$/).waitFor(LONG);
+    await page.keyboard.press("Space");
+    await stepTo(page, /no longer leads/);
+    expect(await server(page, /^S\d, leader/).count()).toBe(1);
+    expect(errors).toEqual([]);
+  });
+
+  test("a server crashes and starts again; undo takes that back; the address leads to the same scene", async () => {
+    const { page } = await chromium.open(html, "#servers=3&seed=2&ms=2000");
+    await server(page, /^S1, /).waitFor(LONG);
+    await choose(page, /^S1, /, "Crash");
+    await server(page, /^S1, down/).waitFor(LONG);
+    // It stops the picture and writes the address at once.
+    await page.keyboard.press("s");
+    await expect.poll(() => page.evaluate("location.hash"), LONG).toMatch(/do=/);
+    const other = await chromium.open(html, await page.evaluate<string>("location.hash"));
+    await server(other.page, /^S1, down/).waitFor(LONG);
+    // Addresses have tenths of milliseconds, so the last digit on the screen may be rounded the other way.
+    expect(Math.abs((await time(other.page)) - (await time(page)))).toBeLessThan(0.011);
+    await choose(page, /^S1, down/, "Start again");
+    await server(page, /^S1, (follower|leader)/).waitFor(LONG);
+    await page.keyboard.press("u");
+    await server(page, /^S1, down/).waitFor(LONG);
+  });
+
+  test("a person asks for something, and the checker judges the answer", async () => {
+    const { page } = await chromium.open(html, "#servers=3&seed=3&engine=paxos&ms=2000");
+    await server(page, /leader, ballot 1\./).waitFor(LONG);
+    await slowly(page);
+    await page.getByLabel("Value").fill("mine");
+    await page.getByRole("button", { name: "Ask", exact: true }).click();
+    await server(page, /^Pause$/).waitFor(LONG);
+    await page.keyboard.press("ArrowLeft");
+    await stepTo(page, /You have the answer/);
+    await expect.poll(() => page.locator("#stage-stores").innerText(), LONG).toContain("mine");
+    await page.getByRole("button", { name: /all correct/ }).click();
+    await page
+      .locator("#stage-verdict-text")
+      .getByText(/can be put in order/)
+      .waitFor(LONG);
+    await page.keyboard.press("Escape");
+    expect(await page.locator("dialog[open]").count()).toBe(0);
+  });
+
+  test("a message is lost at a click", async () => {
+    const { page } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
+    await server(page, /leader/)
+      .first()
+      .waitFor(LONG);
+    await stepTo(page, /asks to set/);
+    await choose(page, /^Message from c\d to/, "Lose it");
+    await page.locator(".dot.lost").waitFor({ ...LONG, state: "attached" });
+  });
+
+  test("a lesson stops at its moments, asks, and answers", async () => {
+    const { page, errors } = await chromium.open(html, "#lesson=cut-off-leader");
+    for (let i = 0; i < 3; i++) await page.keyboard.press("+");
+    const { steps } = readLesson("cut-off-leader");
+    for (const [i, { answer, caption }] of steps.entries()) {
+      await page.locator("#stage-lesson").getByText(caption).waitFor(LONG);
+      if (answer !== undefined) {
+        expect(await page.getByText(answer).count()).toBe(0);
+        await page.getByRole("button", { name: "Show the answer" }).click();
+        await page.getByText(answer).waitFor(LONG);
+      }
+      await page.getByRole("button", { name: i < steps.length - 1 ? "Continue" : "Finish" }).click();
+    }
+    await page.getByRole("heading", { name: "Lessons" }).waitFor(LONG);
+    expect(errors).toEqual([]);
+  });
+
+  test("a lesson that begins with a question waits for it, with all logs in sight", async () => {
+    const { page } = await chromium.open(html, "#lesson=first-election");
+    await page.getByText("How does the cluster get one?").waitFor(LONG);
+    await server(page, /^Play$/).waitFor(LONG);
+    expect(await time(page)).toBe(0);
+    for (const name of ["figure-8", "two-proposers"]) {
+      const opened = await chromium.open(html, `#lesson=${name}`);
+      for (let i = 0; i < 3; i++) await opened.page.keyboard.press("+");
+      await opened.page.getByRole("button", { name: "Show the answer" }).click();
+      const sizes = await opened.page.evaluate(() => {
+        const { clientHeight, scrollHeight } = document.querySelector("#stage aside") as HTMLElement;
+        return { clientHeight, scrollHeight };
+      });
+      expect(sizes.scrollHeight, name).toBe(sizes.clientHeight);
+    }
+  });
+
+  test("the timeline shows the same event, and leads back", async () => {
+    const { page, errors } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
+    await server(page, /leader/)
+      .first()
+      .waitFor(LONG);
+    await stepTo(page, /is committed/);
+    const at = await time(page);
+    await page.keyboard.press("t");
+    await page.locator("#place").getByText(/event/).waitFor(LONG);
+    expect(Number.parseFloat(await page.locator("#details small").innerText())).toBeCloseTo(at, 2);
+    await page.keyboard.press("p");
+    await expect.poll(() => time(page), LONG).toBe(at);
+    expect(errors).toEqual([]);
+  });
+
+  test("a recorded run plays as well, from the event at its cursor", async () => {
+    const { record } = await recordPlan(drawPlan(3));
+    const { page, errors } = await chromium.open(inspectorHtml(record, template));
+    await page.locator("#place").getByText(/event/).waitFor(LONG);
+    const at = Number.parseFloat(await page.locator("#details small").innerText());
+    await page.keyboard.press("p");
+    await server(page, /^S0, /).waitFor(LONG);
+    expect(await time(page)).toBeCloseTo(at, 1);
+    expect(errors).toEqual([]);
+  });
+
+  test("an address that makes no sense says so, and something is shown all the same", async () => {
+    const { page } = await chromium.open(html, "#lesson=nothing");
+    await page.getByText('this page has no lesson "nothing"').waitFor(LONG);
+    await server(page, /^S0, /).waitFor(LONG);
+  });
+
+  test("nothing sticks out at any size, and no text is tiny", async () => {
+    const { page } = await chromium.open(html, "#servers=5&seed=1&ms=2000");
+    await server(page, /^S0, /).waitFor(LONG);
+    for (const [width, height] of [
+      [1280, 800],
+      [1024, 768],
+      [390, 844],
+    ] as const) {
+      await page.setViewportSize({ width, height });
+      const problems = await page.evaluate(() =>
+        [...document.querySelectorAll<HTMLElement>("#stage :is(button, select, input, th, td, text)")].flatMap(
+          (each) => {
+            const { height: tall, left, right } = each.getBoundingClientRect();
+            if (tall === 0) return [];
+            const size = Number.parseFloat(getComputedStyle(each).fontSize);
+            return left < -1 || right > innerWidth + 1 || size < 12
+              ? [`${each.outerHTML.slice(0, 80)} ${left} ${right} ${size}`]
+              : [];
+          },
+        ),
+      );
+      expect(problems, `${width} x ${height}`).toEqual([]);
+    }
+  });
+});
+
+test("in the inspector a dialog takes all keys, and Escape closes it wherever the focus is", async () => {
+  const { record } = await recordPlan(drawPlan(3));
+  const { page } = await chromium.open(inspectorHtml(record, template));
+  const place = page.locator("#place");
+  await place.getByText(/event/).waitFor(LONG);
+  const before = await place.innerText();
+  for (const key of ["k", "?"]) {
+    await page.keyboard.press(key);
+    await page.locator("dialog[open]").waitFor(LONG);
+    await page.evaluate(() => (document.activeElement as HTMLElement | null)?.blur());
+    await page.keyboard.press("ArrowRight");
+    await page.keyboard.press("Escape");
+    await page.locator("dialog[open]").waitFor({ ...LONG, state: "detached" });
+  }
+  expect(await place.innerText()).toBe(before);
+  await page.keyboard.press("ArrowRight");
+  await expect.poll(() => place.innerText(), LONG).not.toBe(before);
+});

@@ -1,0 +1,50 @@
+import { once } from "node:events";
+import { copyFileSync, mkdtempSync, rmSync } from "node:fs";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+
+import { expect, test } from "vitest";
+
+import { contentOf, servePage } from "../../tools/cli/play.js";
+import { lessonNames } from "../../tools/inspector/index.js";
+import { kvraft } from "../harness/command-line.js";
+
+test("the page has all lessons, the first ones first, and opens the one that is asked for", () => {
+  expect(Object.keys(contentOf().lessons).slice(0, 3)).toEqual(["first-election", "split-vote", "write"]);
+  expect(Object.keys(contentOf().lessons).sort()).toEqual(lessonNames());
+  expect(contentOf().first).toBeUndefined();
+  expect(contentOf("figure-8").first).toBe("figure-8");
+  expect(() => contentOf("figure-9")).toThrow(/did you mean figure-8/);
+});
+
+test("a lesson of one's own is one more", () => {
+  const folder = mkdtempSync(join(tmpdir(), "kvraft-play-"));
+  try {
+    const file = join(folder, "my-lesson.json");
+    copyFileSync("examples/lessons/write.json", file);
+    const { first, lessons } = contentOf(file);
+    expect(first).toBe("my-lesson");
+    expect(lessons["my-lesson"]).toEqual(lessons["write"]);
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+});
+
+test("one page is served, to this machine alone; a port that is taken is an error only for who asked for it", async () => {
+  const server = await servePage("<p>hello", 0);
+  const { address, port } = server.address() as AddressInfo;
+  expect(address).toBe("127.0.0.1");
+  expect(await (await fetch(`http://127.0.0.1:${port}/`)).text()).toBe("<p>hello");
+  expect((await fetch(`http://127.0.0.1:${port}/etc/passwd`)).status).toBe(404);
+  await expect(servePage("", port)).rejects.toMatchObject({ code: "LISTEN_FAILED" });
+  server.closeAllConnections();
+  server.close();
+  await once(server, "close");
+});
+
+test("--check says where the picture of a lesson would stop, or what is wrong", async () => {
+  const good = await kvraft(["play", "first-election", "--check"]);
+  expect(good).toMatchObject({ code: 0, out: expect.stringContaining("** 3. S0 leads term 1") as string });
+  expect(await kvraft(["play", "--check"])).toMatchObject({ code: 2 });
+});

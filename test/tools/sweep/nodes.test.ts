@@ -1,0 +1,42 @@
+import { expect, test } from "vitest";
+
+import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
+import { ENGINE_NAMES, runPlan } from "../../../tools/sweep/index.js";
+import { judgePlan, planOf } from "../../../tools/sweep/runner/index.js";
+import { replayCommand } from "../../../tools/cli/sweep-format.js";
+import { soakCount } from "../../harness/soak.js";
+
+test.each(ENGINE_NAMES)("whole nodes of %s break no rule, and do the same again", async (engine) => {
+  for (let seed = 1; seed <= soakCount(8); seed++) {
+    const plan = planOf(seed, { engine, nodes: true });
+    const { violation, operations } = await judgePlan(plan, { checkDeterminism: true });
+    expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
+    expect(operations).toBeGreaterThan(0);
+  }
+});
+
+test.each(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, and both come back", async (engine) => {
+  const { faults: _, ...plan } = planOf(1, { engine, nodes: true });
+  for (const [one, other] of [
+    ["identity", "everything"],
+    ["directory", "segment"],
+  ] as const) {
+    const refused = new Set<number>();
+    const lost = { kind: "lost", forMs: 100 } as const;
+    const faults = [
+      { ...lost, atMs: 2000, server: 0, what: one },
+      { ...lost, atMs: 2050, server: 1, what: other },
+    ];
+    const core = { servers: [0, 1, 2, 3, 4], others: [] };
+    const { violation } = await runPlan(
+      { ...plan, servers: 5, core, faults },
+      { program: nodeProgram, observers: [{ failed: ({ server }) => void refused.add(server) }] },
+    );
+    expect(violation).toBeNull();
+    expect([...refused].toSorted()).toEqual([0, 1]);
+  }
+});
+
+test("a plan of whole nodes does not run without them", async () => {
+  await expect(runPlan(planOf(1, { engine: "raft", nodes: true }))).rejects.toThrow("needs `program`");
+});

@@ -1,0 +1,83 @@
+import { readFileSync } from "node:fs";
+
+import { describe, expect, test } from "vitest";
+
+import { describePlan } from "../../../tools/cli/sweep-format.js";
+import { recordPlan } from "../../../tools/inspector/index.js";
+import { checkPlan, drawPlan, runPlan, scaleClientCount, type Outcome, type Plan } from "../../../tools/sweep/index.js";
+import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
+
+const WORLDS = [
+  ["expiring", "ttlOutlivedLeader", /\d+ puts with a TTL/],
+  ["queued", "waiterCancelled", /\d+ waiters for/],
+  ["watched", "watchCancelled", /\d+ late watches of \d+ writes/],
+  ["scheduled", "wrongClockRead", /a job on \d machines with \d clock errors/],
+] as const;
+
+/** Shrinks a plan without running it: a candidate fails if `fails` says so. */
+async function shrunk(plan: Plan, fails: (candidate: Plan) => boolean): Promise<Plan> {
+  const violation = { rule: "a rule", message: "", atMs: plan.chaosMs, seq: 1 };
+  const run = async (candidate: Plan): Promise<Outcome> =>
+    ({ violation: fails(candidate) ? violation : null }) as Outcome;
+  return checkPlan((await shrinkPlan(plan, { run }))?.plan);
+}
+
+describe("scale loads", () => {
+  test.each(WORLDS)(
+    "the world %s breaks no rule on either engine, and reaches %s",
+    async (world, mark, description) => {
+      const reached = new Set<string>();
+      for (const [seed, engine] of [[1, "raft"] as const, [2, "paxos"] as const]) {
+        const plan = checkPlan(JSON.parse(JSON.stringify({ ...drawPlan(seed, engine, world), faults: [] })));
+        expect(describePlan(plan)).toMatch(description);
+        const { coverage, violation } = await runPlan(plan);
+        expect(violation).toBeNull();
+        for (const name of Object.keys(coverage)) reached.add(name);
+      }
+      expect(reached).toContain(mark);
+    },
+  );
+
+  test("a few seeds get one, and all others keep the plan that they have without scale loads", () => {
+    let count = 0;
+    for (let seed = 1; seed <= 150; seed++) {
+      const [plan, general] = [drawPlan(seed), drawPlan(seed, "raft", "general")];
+      expect(scaleClientCount(general)).toBe(0);
+      if (scaleClientCount(plan) > 0) count++;
+      else expect(JSON.stringify(plan)).toBe(JSON.stringify(general));
+    }
+    expect(count).toBeGreaterThan(5);
+    expect(count).toBeLessThan(20);
+  });
+
+  test("no seed that once failed gets one", () => {
+    const lines = readFileSync(new URL("failed-seeds.txt", import.meta.url), "utf8");
+    // A seed that failed under a scale load must say so in its line.
+    const seeds = [...lines.matchAll(/^(?:paxos )?(\d+) (.*)/gm)].filter(([, , what]) => !what?.includes("scale load"));
+    expect(seeds.length).toBeGreaterThan(40);
+    expect(seeds.map(([, seed]) => Number(seed)).filter((seed) => scaleClientCount(drawPlan(seed)) > 0)).toEqual([]);
+  });
+
+  test("the inspector shows the clients of a load", async () => {
+    const plan = { ...drawPlan(1, "raft", "watched"), faults: [], chaosMs: 100 };
+    const { outcome, record } = await recordPlan(plan);
+    expect(outcome.violation).toBeNull();
+    expect(record.clients).toBe(plan.clients.length + 3);
+  });
+
+  test("shrinking keeps only the part of a load that the failure needs", async () => {
+    const { queueLoad } = drawPlan(1, "raft", "queued");
+    const { watchLoad } = drawPlan(1, "raft", "watched");
+    const plan = { ...drawPlan(1, "raft", "expiring"), queueLoad, watchLoad } as Plan;
+
+    const burst = await shrunk(plan, ({ expiryLoad }) => expiryLoad?.bursts.some(({ count }) => count >= 2) === true);
+    expect(burst.expiryLoad).toEqual({ bursts: [expect.objectContaining({ count: 2 })] });
+    expect([burst.queueLoad, burst.watchLoad]).toEqual([undefined, undefined]);
+
+    const queue = await shrunk(plan, (candidate) => (candidate.queueLoad?.waiters.length ?? 0) >= 3);
+    expect(queue.queueLoad?.waiters).toHaveLength(3);
+
+    const watch = await shrunk(plan, ({ watchLoad: load }) => !!load?.watches.length && load.writes.length > 0);
+    expect(watch.watchLoad).toMatchObject({ watches: [{}], writes: [{ count: 1 }] });
+  });
+});

@@ -1,0 +1,79 @@
+import { describe, expect, test } from "vitest";
+
+import { drawPlan, runPlan, type EngineName, type Plan } from "../../../tools/sweep/index.js";
+import type { Operation } from "../../../tools/sweep/plan/load.js";
+import { SOAK_ENGINES } from "../../harness/soak.js";
+
+// What bytes, distance and missing files do to a cluster.
+
+const KB = 1024;
+const MBIT = 125;
+
+const operation = (client: number, i: number, more: Partial<Operation>): Operation => ({
+  ...{ kind: "put", key: `k${client}`, value: `${client}.${i};` },
+  ...{ thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: false, ...more },
+});
+
+const times = <T>(count: number, make: (i: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));
+
+/** A world without faults, whose servers have the usual settings. */
+function quiet(engine: EngineName, clients: Plan["clients"]): Plan {
+  const { limits, network, ...plan } = drawPlan(1, engine, "busy");
+  const { bytesPerMs: _, ...links } = network;
+  const { livenessMs, eventsPerSecond } = limits;
+  return { ...plan, network: links, clients, limits: { livenessMs, eventsPerSecond } };
+}
+
+describe.each(SOAK_ENGINES)("%s", (engine) => {
+  test("a value that needs longer than a heartbeat is sent once", async () => {
+    const plan = quiet(engine, [{ operations: times(3, (i) => operation(0, i, { bytes: 64 * KB })) }]);
+    const limits = { ...plan.limits, livenessMs: 10_000, elections: 0, sentPerByte: 3 };
+    const { violation } = await runPlan({ ...plan, network: { ...plan.network, bytesPerMs: MBIT }, limits });
+    expect(violation).toBeNull();
+  });
+
+  test("a follower is not forgotten when a large append overtakes a small one", async () => {
+    const plan = drawPlan(126, engine, "heavy");
+    expect((await runPlan({ ...plan, raft: { ...plan.raft, lossyNetwork: false } })).violation).toBeNull();
+  });
+
+  test.each([1, 2, 3, 4])("more writes than links or disks can carry: seed %i", async (seed) => {
+    expect((await runPlan(drawPlan(seed, engine, "busy"))).violation).toBeNull();
+  });
+
+  test("a few large values on fast links cause no election, and half of what the links carry is acknowledged", async () => {
+    const plan = drawPlan(34, engine, "busy");
+    expect(plan.clients[0]?.operations[0]?.bytes).toBe(4 * KB * KB);
+    expect(plan.limits).toMatchObject({ elections: 0, leastBytesPerMs: 50 * MBIT });
+    expect((await runPlan(plan)).violation).toBeNull();
+  });
+
+  test.each([1, 2])("a far server catches up while clients write: seed %i", async (seed) => {
+    expect((await runPlan(drawPlan(seed, engine, "lagging"))).violation).toBeNull();
+  });
+
+  test("a few clients more than sessions do not starve the others", async () => {
+    const writes = (client: number): Operation[] =>
+      times(8, (i) => operation(client, i, { thinkMs: i % 2 === 0 ? 500 + client : 0 }));
+    const plan = quiet(
+      engine,
+      times(44, (client) => ({ operations: writes(client) })),
+    );
+    const { operations, unanswered, violation } = await runPlan({ ...plan, kv: { ...plan.kv, maxSessions: 40 } });
+    expect(violation).toBeNull();
+    expect(unanswered).toBeLessThan(operations / 10);
+  });
+
+  test.each(["segment", "snapshot", "directory"] as const)("a server that has lost its %s stays down", async (what) => {
+    const plan = quiet(engine, [{ operations: times(60, (i) => operation(0, i, { thinkMs: 50 })) }]);
+    const { violation, coverage } = await runPlan({
+      ...plan,
+      kv: { ...plan.kv, maxRaftState: what === "segment" ? -1 : 400 },
+      storage: { ...plan.storage, segmentBytes: KB },
+      faults: [{ kind: "lost", atMs: 2500, forMs: 200, server: 2, what }],
+      core: { servers: [0, 1], others: [{ server: 2, fate: "cut" }] },
+    });
+    expect(violation).toBeNull();
+    expect(coverage["fault.lost"]).toBe(1);
+  });
+});

@@ -1,0 +1,82 @@
+import { Option, type Command } from "commander";
+
+import { InvalidArgumentError, isFlag, placesOf, readText, setting, yesOrNo } from "../../runtime/index.js";
+import type { Place, Setting, Settings, Settled } from "../../runtime/index.js";
+import { EXIT_CODES_HELP, run, type Outside } from "./outside.js";
+import { bytes } from "./table.js";
+
+/** What the command line gives, not checked yet: a text for each flag, by the place of its setting. */
+export type Texts = Readonly<Record<string, string>>;
+
+export interface CommandSpec {
+  /** Name, perhaps other names for the same, and arguments: "del|rm <key>". */
+  readonly usage: string;
+  readonly description: string;
+  readonly flags: Settings;
+  /** Printed at the end of --help. Default: what the exit codes mean. */
+  readonly footer?: string;
+}
+
+/** Every command has it. */
+const common = { json: setting(yesOrNo, false, "", "print JSON") };
+
+/** Adds a command to the program. `act` returns the exit code; what it throws is reported by `run`. */
+export function addCommand(
+  program: Command,
+  outside: Outside,
+  { usage, description, flags, footer = EXIT_CODES_HELP }: CommandSpec,
+  act: (texts: Texts, args: readonly string[]) => Promise<number>,
+): void {
+  const [names = "", ...words] = usage.split(" ");
+  const [name, ...aliases] = names.split("|");
+  if (outside.called !== undefined && ![name, ...aliases].includes(outside.called)) return;
+  const command = program.command([name, ...words].join(" ")).aliases(aliases);
+  command.description(description).addHelpText("after", footer);
+  const places = placesOf({ ...flags, ...common }).filter((place) => place.setting.help !== "");
+  const options = places.map((place) => [place.path, optionOf(place.flag, place.setting)] as const);
+  for (const [, option] of options) command.addOption(option);
+  const secrets = places.filter((place) => !isFlag(place.setting));
+  command.action(async () => {
+    const given = command.opts<Record<string, string | boolean>>();
+    const texts: Record<string, string> = {};
+    for (const [path, option] of options) {
+      const value = given[option.attributeName()];
+      if (value !== undefined) texts[path] = String(value);
+    }
+    await run(outside, texts["json"] !== undefined, () => {
+      for (const secret of secrets) refuseFlag(secret, texts);
+      return act(texts, command.args);
+    });
+  });
+}
+
+/** For who knows the flag from other programs. It is in no help. */
+function refuseFlag({ path, flag, variable }: Place, texts: Texts): void {
+  if (texts[path] === undefined) return;
+  const instead = `write it into a file that only you can read and give ${flag}-file, or set ${variable}`;
+  throw new InvalidArgumentError(
+    `there is no ${flag}: other users of this machine see the flags of a process; ${instead}`,
+  );
+}
+
+function optionOf(flag: string, { argument, help, standard, words }: Setting<unknown>): Option {
+  if (argument === "") return new Option(flag, help);
+  if (argument === "<secret>") return new Option(`${flag} [secret]`).hideHelp();
+  const value =
+    argument === "<bytes>"
+      ? bytes(standard as number).replace(".0 ", " ")
+      : standard === true
+        ? "yes"
+        : String(standard);
+  const text = standard === undefined ? help : `${help} (default: ${value})`;
+  return new Option(`${flag} ${words ? `<${words.join("|")}>` : argument}`, text);
+}
+
+/** The values of a command's own flags, defaults filled in. @throws InvalidArgumentError naming the flag. */
+export function readFlags<S extends Settings>(flags: S, texts: Texts): Settled<S> {
+  const values = placesOf(flags).map(({ path, flag, setting: each }) => {
+    const text = texts[path];
+    return [path, text === undefined ? each.standard : readText(each, text, flag)];
+  });
+  return Object.fromEntries(values) as Settled<S>;
+}

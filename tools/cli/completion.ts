@@ -1,0 +1,157 @@
+import type { Command } from "commander";
+
+import { InvalidArgumentError } from "../../runtime/index.js";
+import { addCommand } from "./command.js";
+import { Exit, type Outside } from "./outside.js";
+
+/** What may stand behind a flag or as an argument: these words, a file, or a text that nobody can guess. */
+type Values = readonly string[] | "file" | "text";
+
+interface Flag {
+  readonly name: string;
+  readonly help: string;
+  /** Null: it takes none. */
+  readonly values: Values | null;
+}
+
+interface Known {
+  readonly names: readonly string[];
+  readonly help: string;
+  readonly flags: readonly Flag[];
+  readonly values: Values;
+}
+
+const FOOTER = `
+Put one of these lines into the file that your shell reads at its start:
+  ~/.bashrc (bash 4 or newer) source <(kvraft completion bash)
+  ~/.zshrc, after compinit    source <(kvraft completion zsh)
+  ~/.config/fish/config.fish  kvraft completion fish | source`;
+
+/** `kvraft completion`: a script with all commands and flags in it, so that a press of Tab starts no process. */
+export function completionCommand(
+  program: Command,
+  outside: Outside,
+  allCommands: () => Promise<readonly Command[]>,
+): void {
+  const description = "print a script that completes commands and flags: for bash, zsh or fish";
+  const spec = { usage: "completion <shell>", description, flags: {}, footer: FOOTER };
+  addCommand(program, outside, spec, async (_texts, [shell = ""]) => {
+    if (!Object.hasOwn(SCRIPTS, shell)) {
+      throw new InvalidArgumentError(
+        `there is no completion for ${shell}; known are ${Object.keys(SCRIPTS).join(", ")}`,
+      );
+    }
+    outside.out(SCRIPTS[shell as keyof typeof SCRIPTS]((await allCommands()).map(describe)));
+    return Exit.ok;
+  });
+}
+
+function describe(command: Command): Known {
+  const [argument] = command.registeredArguments;
+  return {
+    names: [command.name(), ...command.aliases()],
+    help: command.description(),
+    flags: command.options
+      .filter(({ hidden }) => !hidden)
+      .map(({ long, flags, description }) => {
+        const [, placeholder] = /<(.+)>/.exec(flags) ?? [];
+        return {
+          name: long as string,
+          help: description,
+          values: placeholder === undefined ? null : valuesOf(placeholder),
+        };
+      }),
+    values: command.name() === "completion" ? Object.keys(SCRIPTS) : valuesOf(argument?.name() ?? ""),
+  };
+}
+
+function valuesOf(placeholder: string): Values {
+  if (/file|path|dir|folder/.test(placeholder)) return "file";
+  return placeholder.includes("|") ? placeholder.split("|") : "text";
+}
+
+const SCRIPTS = { bash, zsh, fish };
+
+// ---- bash ---------------------------------------------------------------------------------------------------------------
+
+function bash(commands: readonly Known[]): string {
+  const offer = (values: Values): string => {
+    if (values === "text") return ":";
+    return values === "file" ? "compopt -o default" : `_kvraft_offer "${values.join(" ")}"`;
+  };
+  const cases = commands.map(({ names, flags, values }) => {
+    const own = flags.flatMap((flag) => (flag.values === null ? [] : `      ${flag.name}) ${offer(flag.values)} ;;`));
+    const all = flags.map(({ name }) => name).join(" ");
+    const rest = `      *) if [[ $word == -* ]]; then _kvraft_offer "${all}"; else ${offer(values)}; fi ;;`;
+    return [`    ${names.join("|")}) case $before in`, ...own, rest, "    esac ;;"].join("\n");
+  });
+  return `_kvraft_offer() { mapfile -t COMPREPLY < <(compgen -W "$1" -- "$word"); }
+_kvraft() {
+  local word=\${COMP_WORDS[COMP_CWORD]} before=\${COMP_WORDS[COMP_CWORD - 1]}
+  COMPREPLY=()
+  if ((COMP_CWORD == 1)); then _kvraft_offer "${commands.flatMap(({ names }) => names).join(" ")}"; return; fi
+  case \${COMP_WORDS[1]} in
+${cases.join("\n")}
+  esac
+}
+complete -F _kvraft kvraft
+`;
+}
+
+// ---- zsh ----------------------------------------------------------------------------------------------------------------
+
+/** Within single quotes; the letters that _arguments and _describe take for their own are escaped. */
+const zshText = (text: string): string => text.replace(/[[\]:\\]/g, "\\$&").replaceAll("'", "'\\''");
+
+function zsh(commands: readonly Known[]): string {
+  const offer = (values: Values): string => {
+    if (values === "text") return " ";
+    return values === "file" ? "_files" : `(${values.join(" ")})`;
+  };
+  const names = commands.flatMap((each) => each.names.map((name) => `    '${name}:${zshText(each.help)}'`));
+  const cases = commands.map((each) => {
+    const flags = each.flags.map(({ name, help, values }) => {
+      const value = values === null ? "" : `:value:${offer(values)}`;
+      return `      '${name}[${zshText(help)}]${value}'`;
+    });
+    const rest = `      '*:argument:${offer(each.values)}'`;
+    return [`    ${each.names.join("|")}) _arguments`, ...flags, rest].join(" \\\n") + " ;;";
+  });
+  return `#compdef kvraft
+_kvraft() {
+  local -a commands=(
+${names.join("\n")}
+  )
+  if ((CURRENT == 2)); then _describe command commands; return; fi
+  shift words
+  ((CURRENT--))
+  case $words[1] in
+${cases.join("\n")}
+  esac
+}
+if [[ $funcstack[1] == _kvraft ]]; then _kvraft "$@"; else compdef _kvraft kvraft; fi
+`;
+}
+
+// ---- fish ---------------------------------------------------------------------------------------------------------------
+
+const fishText = (text: string): string => `'${text.replace(/['\\]/g, "\\$&")}'`;
+
+function fish(commands: readonly Known[]): string {
+  const offer = (values: Values | null): string => {
+    if (values === null) return "";
+    if (values === "text") return " -x";
+    return values === "file" ? " -r -F" : ` -x -a ${fishText(values.join(" "))}`;
+  };
+  const lines = ["complete -c kvraft -f"];
+  for (const { names, help, flags, values } of commands) {
+    for (const name of names) lines.push(`complete -c kvraft -n __fish_use_subcommand -a ${name} -d ${fishText(help)}`);
+    const head = `complete -c kvraft -n '__fish_seen_subcommand_from ${names.join(" ")}'`;
+    if (values === "file") lines.push(`${head} -F`);
+    else if (values !== "text") lines.push(`${head} -a ${fishText(values.join(" "))}`);
+    for (const flag of flags) {
+      lines.push(`${head} -l ${flag.name.slice(2)}${offer(flag.values)} -d ${fishText(flag.help)}`);
+    }
+  }
+  return `${lines.join("\n")}\n`;
+}

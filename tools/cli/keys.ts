@@ -1,0 +1,156 @@
+import type { Command } from "commander";
+
+import { setting, whole, yesOrNo } from "../../runtime/index.js";
+import type { Change, Entry } from "../../kvraft/index.js";
+import { addCommand, readFlags, type Texts } from "./command.js";
+import { addActions, clientFlags, withClient, type Answer, type Reached } from "./options.js";
+import { Exit, type Outside } from "./outside.js";
+import { onLeave } from "./signals.js";
+import { table } from "./table.js";
+import { parseTransaction } from "./txn.js";
+import { checkArguments } from "./value.js";
+import { visible } from "./visible.js";
+
+const listFlags = {
+  limit: setting(whole(1), undefined, "<n>", "print at most so many keys"),
+  keysOnly: setting(yesOrNo, false, "", "leave out the values"),
+};
+
+const watchFlags = {
+  from: setting(whole(1), undefined, "<revision>", "begin with this revision (default: with the next change)"),
+};
+
+const TXN_FOOTER = `
+A line compares, or does something. Texts with spaces stand in double quotes, as in JSON.
+  if      value KEY = TEXT, value KEY != TEXT, version|created|modified KEY =|!=|<|> NUMBER, exists KEY, missing KEY
+  then    put KEY TEXT, append KEY TEXT, delete KEY, delete-range PREFIX, get KEY
+  else    the same as "then", where one of the comparisons does not hold
+
+  kvraft txn 'if value stock = 1' 'then put stock 0' 'put sold yes' 'else get stock'
+
+Without arguments the lines come from standard input. The exit code is 1 where "else" was carried out.
+`;
+
+/** list, watch, txn: what concerns several keys. */
+export function keyCommands(program: Command, outside: Outside): void {
+  const add = addActions(program, outside, outside.err);
+  const checked = (args: readonly string[]): Promise<readonly string[]> => {
+    checkArguments(args);
+    return Promise.resolve(args);
+  };
+  const columns = (rows: readonly (readonly string[])[]): string =>
+    outside.isTerminal ? table(rows) : rows.map((row) => row.join("\t")).join("\n");
+
+  const list = async ({ client, limits }: Reached, [prefix = ""]: readonly string[], texts: Texts): Promise<Answer> => {
+    const { limit = Infinity, keysOnly } = readFlags(listFlags, texts);
+    const entries: Entry[] = [];
+    let [revision, more] = [0, true];
+    while (more && entries.length < limit) {
+      const page = await client.clerk.list(prefix, {
+        ...limits,
+        keysOnly,
+        ...(limit < Infinity && { limit: limit - entries.length }),
+        ...(entries.length > 0 && { at: revision, after: (entries.at(-1) as Entry).key }),
+      });
+      entries.push(...page.entries);
+      ({ revision, more } = page);
+    }
+    const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
+    if (entries.length === 0) return { json, text: `no key begins with "${prefix}"`, isNo: true };
+    return { json, text: columns(entries.map((entry) => [oneLine(entry.key), ...(keysOnly ? [] : [textOf(entry)])])) };
+  };
+  add("list|ls [prefix]", "print the keys that begin with this, and their values", list, listFlags, checked);
+
+  addCommand(
+    program,
+    outside,
+    {
+      usage: "watch [prefix]",
+      description: "print each change to keys that begin with this, until Ctrl-C",
+      flags: { ...watchFlags, ...clientFlags },
+    },
+    async (texts, args) => {
+      const [prefix = ""] = await checked(args);
+      const { from } = readFlags(watchFlags, texts);
+      return withClient(texts, outside, (reached) =>
+        watch(reached, prefix, from, texts["json"] !== undefined, outside),
+      );
+    },
+  );
+
+  const transact = async ({ client, limits }: Reached, lines: readonly string[]): Promise<Answer> => {
+    const { comparisons, steps, otherwise } = parseTransaction(lines);
+    const { ok, revision, results } = await client.clerk.compare(comparisons, steps, otherwise, limits);
+    const done = ok ? steps : otherwise;
+    const json = results.map((result) => (typeof result === "object" && result !== null ? jsonOf(result) : result));
+    const read = results.flatMap((result, i) => {
+      const [what, key] = done[i] ?? [];
+      if (what !== "get") return [];
+      return [[oneLine(key), result === null ? "(absent)" : textOf(result as Entry)]];
+    });
+    const head = ok ? `ok, revision ${revision}` : `no: a comparison does not hold at revision ${revision}`;
+    return {
+      json: { ok, revision, results: json },
+      text: [head, ...(read.length > 0 ? [columns(read)] : [])].join("\n"),
+      isNo: !ok,
+    };
+  };
+  addActions(program, outside, outside.out)(
+    "txn [line...]",
+    "compare some keys, then write others, all at once or not at all",
+    transact,
+    {},
+    async (args) => {
+      const lines = args.length > 0 ? args : new TextDecoder().decode(await outside.input()).split("\n");
+      await checked(lines);
+      parseTransaction(lines);
+      return lines;
+    },
+    TXN_FOOTER,
+  );
+}
+
+async function watch(
+  { client }: Reached,
+  prefix: string,
+  from: number | undefined,
+  json: boolean,
+  { out }: Outside,
+): Promise<number> {
+  const stop = new AbortController();
+  const leave = onLeave(() => stop.abort());
+  try {
+    for await (const { revision, changes } of client.clerk.watch(prefix, {
+      signal: stop.signal,
+      ...(from !== undefined && { from }),
+    })) {
+      const lines = json
+        ? [JSON.stringify({ revision, changes: changes.map(changeOf) })]
+        : changes.map((change) => [revision, ...wordsOf(change)].join("\t"));
+      out(visible(`${lines.join("\n")}\n`));
+    }
+  } catch (error) {
+    if (!stop.signal.aborted) throw error;
+  } finally {
+    leave();
+  }
+  return Exit.ok;
+}
+
+const wordsOf = (change: Change): string[] =>
+  change.type === "put" ? ["put", oneLine(change.entry.key), textOf(change.entry)] : ["delete", oneLine(change.key)];
+
+const changeOf = (change: Change): object =>
+  change.type === "put" ? { type: "put", ...jsonOf(change.entry) } : change;
+
+/** Bytes stand under another name, in base64. */
+function jsonOf({ key, value, ...numbers }: Entry, keysOnly = false): object {
+  if (keysOnly) return { key, ...numbers };
+  const shown = typeof value === "string" ? { value } : { base64: Buffer.from(value).toString("base64") };
+  return { key, ...shown, ...numbers };
+}
+
+const textOf = ({ value }: Entry): string => (typeof value === "string" ? oneLine(value) : `(${value.length} bytes)`);
+
+/** Tabs and newlines separate columns and lines here, so those within a text are written as in JSON. */
+const oneLine = (text: string): string => text.replaceAll("\n", "\\n").replaceAll("\t", "\\t");

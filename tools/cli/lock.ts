@@ -1,0 +1,224 @@
+import { spawn, type ChildProcess } from "node:child_process";
+import { constants, hostname } from "node:os";
+import { isatty } from "node:tty";
+
+import type { Command } from "commander";
+
+import { InvalidArgumentError, KvraftError, nonEmpty, setting, TimeoutError, whole } from "../../runtime/index.js";
+import type { Holder, Lock } from "../../kvraft/index.js";
+import { addCommand, readFlags, type Texts } from "./command.js";
+import { clientFlags, withClient, type Reached } from "./options.js";
+import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
+import { checkArguments } from "./value.js";
+import { visible } from "./visible.js";
+
+const MAX_MS = 2 ** 31 - 1;
+const lockFlags = {
+  ttl: setting(
+    whole(1000, MAX_MS, "milliseconds"),
+    15_000,
+    "<ms>",
+    "if this machine dies, others get the lock after this time",
+  ),
+  wait: setting(
+    whole(0, MAX_MS, "milliseconds"),
+    undefined,
+    "<ms>",
+    "give up after this time; 0: do not wait (default: wait for ever)",
+  ),
+};
+const electFlags = {
+  value: setting(nonEmpty, undefined, "<text>", "what others see of the leader (default: this machine's name)"),
+  ...lockFlags,
+};
+
+/** This part of --ttl is left when the lock counts as lost: until then nobody else has it. */
+const LAST_PART = 0.1;
+/** After this time the user hears that the command waits for the lock. */
+const SILENT_MS = 500;
+/** Shells use these too. */
+const NOT_EXECUTABLE = 126;
+const NOT_FOUND = 127;
+const BY_SIGNAL = 128;
+
+const footer = (name: string): string => `
+  kvraft ${name} nightly -- backup.sh --full
+
+Without a command it prints who has the lock. The command finds its fencing token in KVRAFT_TOKEN, and whatever it changes should
+refuse lower ones: a paused kvraft cannot stop it. If the lock is lost or kvraft is killed, the command gets a SIGTERM, and a SIGKILL
+a tenth of --ttl later, before another one begins. The programs that it has started get the same signals, except in a terminal: there,
+a script should start its last program with "exec". Its exit code is passed on; 126 and 127 mean that it could not be started.
+${EXIT_CODES_HELP}`;
+
+/** lock, elect: run a command as long as this process holds a lock. */
+export function lockCommands(program: Command, outside: Outside): void {
+  const add = (name: string, description: string, flags: typeof lockFlags | typeof electFlags): void =>
+    addCommand(
+      program,
+      outside,
+      { usage: `${name} <name> [command...]`, description, flags: { ...flags, ...clientFlags }, footer: footer(name) },
+      (texts, args) => {
+        checkArguments(args);
+        const [lock = "", ...command] = args;
+        if (command[0] === "") throw new InvalidArgumentError('the command is empty; name a program after "--"');
+        return withClient(texts, outside, (reached) =>
+          command.length === 0 ? show(reached, lock, texts, outside) : hold(reached, lock, command, texts, outside),
+        );
+      },
+    );
+  add("lock", "run a command while this process holds a lock: one at a time, on all machines", lockFlags);
+  add("elect", "run a command while this process leads; others see who it is", electFlags);
+}
+
+async function show({ client, limits }: Reached, name: string, texts: Texts, outside: Outside): Promise<number> {
+  const over = AbortSignal.timeout(limits.timeoutMs);
+  let holder: Holder | null = null;
+  try {
+    for await (holder of client.clerk.observe(name, { signal: over })) break;
+  } catch (error) {
+    throw over.aborted ? new TimeoutError(`no answer within ${limits.timeoutMs} ms`, false) : error;
+  }
+  if (texts["json"]) outside.out(visible(`${JSON.stringify(holder)}\n`));
+  else if (holder === null) outside.err(visible(`nobody has the lock "${name}"\n`));
+  else outside.out(visible(`${holder.value || "(a lock without a name)"}, token ${holder.token}\n`));
+  return holder === null ? Exit.no : Exit.ok;
+}
+
+async function hold(
+  { client }: Reached,
+  name: string,
+  command: readonly string[],
+  texts: Texts,
+  outside: Outside,
+): Promise<number> {
+  const { ttl, wait, value = `${hostname()} (process ${process.pid})` } = readFlags(electFlags, texts);
+  const signals = new Signals();
+  const say = (text: string): void => outside.err(`kvraft: ${visible(text)}\n`);
+  const timer = setTimeout(() => say(`waiting for the lock "${name}" ...`), SILENT_MS);
+  const options = { ttlMs: ttl, signal: signals.stop };
+  let lock: Lock | null = null;
+  try {
+    if (wait === 0) lock = await client.clerk.tryLock(name, { ...options, value });
+    else lock = await client.clerk.elect(name, value, { ...options, ...(wait !== undefined && { timeoutMs: wait }) });
+    clearTimeout(timer);
+    if (signals.first === null && lock !== null) return await runUnder(lock, command, ttl * LAST_PART, signals, say);
+  } catch (error) {
+    const isEnd = error instanceof KvraftError && (error.code === "TIMEOUT" || error.code === "ABORTED");
+    if (lock !== null || !isEnd) throw error;
+  } finally {
+    clearTimeout(timer);
+    signals.close();
+    await lock?.release();
+  }
+  if (signals.first !== null) return BY_SIGNAL + constants.signals[signals.first];
+  say(wait === 0 ? `somebody else has the lock "${name}"` : `did not get the lock "${name}" within ${wait} ms`);
+  return Exit.no;
+}
+
+/** A terminal sends its signals to all programs in front of it, and can stop them: the command must be one of them then. */
+const isInTerminal = [0, 1, 2].some((descriptor) => isatty(descriptor));
+/** How often to look whether what a command has started is gone. */
+const LOOK_MS = 20;
+
+/** Resolves to the exit code of the command, once it has ended. */
+function runUnder(
+  lock: Lock,
+  [file = "", ...args]: readonly string[],
+  graceMs: number,
+  signals: Signals,
+  say: (text: string) => void,
+): Promise<number> {
+  const watchdog = startWatchdog(graceMs);
+  return new Promise<number>((resolve, reject) => {
+    // In a process group of its own, signals also reach the programs that it starts.
+    const detached = !isInTerminal && process.platform !== "win32";
+    const env = { ...process.env, KVRAFT_TOKEN: String(lock.token) };
+    const child = spawn(file, args, { stdio: "inherit", detached, env });
+    if (child.pid !== undefined) watchdog?.stdin?.write(`${detached ? -child.pid : child.pid}\n`);
+    /** False: nobody is left. */
+    const kill = (signal: NodeJS.Signals | 0): boolean => {
+      try {
+        return detached ? process.kill(-(child.pid as number), signal) : child.kill(signal);
+      } catch {
+        return false;
+      }
+    };
+    let timer: NodeJS.Timeout | undefined;
+    let isKilled = false;
+    /** Asked to end, it and all that it has started have so long. */
+    const stop = (signal: NodeJS.Signals): void => {
+      kill(signal);
+      timer ??= setTimeout(() => {
+        kill("SIGKILL");
+        isKilled = true;
+      }, graceMs);
+    };
+    const onLost = (): void => {
+      say(`${(lock.signal.reason as Error).message} [LOCK_LOST]`);
+      stop("SIGTERM");
+    };
+    if (lock.signal.aborted) onLost();
+    else lock.signal.addEventListener("abort", onLost);
+    signals.pass = (signal) => void kill(signal);
+    child.once("error", (error: NodeJS.ErrnoException) => {
+      lock.signal.removeEventListener("abort", onLost);
+      if (error.syscall?.startsWith("spawn") !== true) return reject(error);
+      say(`${file} cannot be started (${error.code})`);
+      resolve(error.code === "ENOENT" ? NOT_FOUND : NOT_EXECUTABLE);
+    });
+    child.once("exit", (code, signal) => {
+      lock.signal.removeEventListener("abort", onLost);
+      const ended = code ?? BY_SIGNAL + constants.signals[signal as NodeJS.Signals];
+      const isStopped = lock.signal.aborted || signals.first !== null;
+      // A script may leave programs running on purpose, unless it was told to end.
+      if (isStopped && detached) stop("SIGTERM");
+      const finish = (): void => {
+        if (isStopped && detached && !isKilled && kill(0)) return void setTimeout(finish, LOOK_MS);
+        clearTimeout(timer);
+        // A script must not take what happened for a success under the lock.
+        resolve(ended === 0 && lock.signal.aborted ? Exit.unavailable : ended);
+      };
+      finish();
+    });
+  }).finally(() => watchdog?.kill("SIGKILL"));
+}
+
+/**
+ * Starts a shell that stops the command if this process dies. It reads the id of a process or group, and then waits for our end of the
+ * pipe to close. Returns null on Windows, which ends the children of a Node process by itself.
+ */
+function startWatchdog(graceMs: number): ChildProcess | null {
+  if (process.platform === "win32") return null;
+  const script = `read id || exit; read end; kill -s TERM -- "$id" && { sleep ${graceMs / 1000}; kill -s KILL -- "$id"; }`;
+  const shell = spawn("/bin/sh", ["-c", script], { stdio: ["pipe", "ignore", "ignore"], detached: true });
+  // On a system without a shell the command runs unguarded.
+  for (const part of [shell, shell.stdin]) part?.on("error", () => {});
+  return shell;
+}
+
+/** Signals that ask this process to end: first they end the waiting, later they go to the command. */
+class Signals {
+  first: NodeJS.Signals | null = null;
+  pass: ((signal: NodeJS.Signals) => void) | null = null;
+  readonly #stop = new AbortController();
+  readonly #listener = (signal: NodeJS.Signals): void => {
+    this.first ??= signal;
+    // A terminal has told the command already, as it tells all processes in front of it.
+    if (this.pass === null) this.#stop.abort();
+    else if (signal !== "SIGINT" || !isInTerminal) this.pass(signal);
+  };
+
+  constructor() {
+    for (const signal of SIGNALS) process.on(signal, this.#listener);
+  }
+
+  get stop(): AbortSignal {
+    return this.#stop.signal;
+  }
+
+  close(): void {
+    for (const signal of SIGNALS) process.off(signal, this.#listener);
+  }
+}
+
+const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;

@@ -1,0 +1,138 @@
+import type { Command } from "commander";
+
+import { InvalidArgumentError, readText, realRuntime, setting, whole, yesOrNo } from "../../runtime/index.js";
+import { checkReadiness } from "../../server/readiness.js";
+import { CLUSTER_VERSION, RELEASE, UNREPORTED_RELEASE } from "../../server/release.js";
+import { USERS_GROUP } from "../../server/settings.js";
+import { fullness, NEARLY_FULL, notReady, type GroupStatus, type NodeStatus } from "../../server/status.js";
+import type { Sample } from "../../server/load.js";
+import { readFlags, type Texts } from "./command.js";
+import { addActions, type Answer, type Reached } from "./options.js";
+import type { Outside } from "./outside.js";
+import { bytes, table } from "./table.js";
+import { watch } from "./watch.js";
+
+/** The id that an argument gives, where there is one. */
+const idOf = (text: string | undefined): number | undefined =>
+  text === undefined ? undefined : readText(whole(), text, "[node]");
+
+const statusFlags = {
+  watch: setting(yesOrNo, false, "", "show it once a second, with throughput and latencies, until Ctrl-C"),
+  canStop: setting(whole(), undefined, "<id>", "say whether every group keeps a caught-up majority without this node"),
+};
+
+/** status, transfer, snapshot. */
+export function operateCommands(program: Command, outside: Outside): void {
+  const add = addActions(program, outside, outside.out);
+  const status = async ({ client, group, limits }: Reached, _args: unknown, texts: Texts): Promise<Answer> => {
+    const json = texts["json"] !== undefined;
+    const { watch: isWatching, canStop: node } = readFlags(statusFlags, texts);
+    if (node !== undefined) {
+      if (isWatching) throw new InvalidArgumentError("--can-stop and --watch exclude each other; give one of them");
+      const { canStop, reasons } = await client.canStop(node, limits);
+      const verdict = canStop ? "can be stopped: every group keeps a caught-up majority" : "must not be stopped now:";
+      return {
+        json: { node, canStop, reasons },
+        text: [`node ${node} ${verdict}`, ...reasons].join("\n"),
+        isNo: !canStop,
+      };
+    }
+    if (isWatching) {
+      const last = await watch({ client, group, ...limits, json, tableOf: describe }, outside);
+      return {
+        json: last,
+        text: describe(last),
+        isNo: !last.every(({ status: each }) => each !== null && notReady(each).length === 0),
+      };
+    }
+    const readiness = await checkReadiness(() => client.status(limits), realRuntime().clock);
+    const { samples } = readiness;
+    const problems = samples.flatMap((sample) =>
+      readiness.problemsOf(sample).map((problem) => `node ${sample.id}: ${problem}`),
+    );
+    const lines = describe(samples).split("\n");
+    return { json: samples, text: [...new Set([...lines, ...problems])].join("\n"), isNo: problems.length > 0 };
+  };
+  add("status", "show the state of each node", status, statusFlags);
+  add(
+    "transfer [node]",
+    "hand leadership over, to the node with this id or to the best one",
+    async ({ client, limits }, [node]) => {
+      const leader = await client.transferLeadership(idOf(node), limits);
+      return { json: { leader }, text: `node ${leader} leads` };
+    },
+  );
+  add(
+    "snapshot [node]",
+    "take a snapshot now, on the node with this id or on all",
+    async ({ client, group, limits }, [text]) => {
+      const node = idOf(text);
+      const taken: { node: number; index: number }[] = [];
+      for (const id of node === undefined ? client.nodes : [node]) {
+        const { groups } = await client.snapshot(id, limits);
+        taken.push({ node: id, index: groups[group]?.snapshotIndex ?? 0 });
+      }
+      const lines = taken.map((each) => `node ${each.node} has a snapshot up to entry ${each.index}`);
+      return { json: taken, text: lines.join("\n") };
+    },
+  );
+}
+
+/** What the table of `status` shows of each group, beside where it is. */
+const COLUMNS: readonly (readonly [heading: string, cell: (group: GroupStatus, node: NodeStatus) => string])[] = [
+  ["role", ({ failure, role }) => (failure === null ? role : "failed")],
+  ["term", ({ term }) => String(term)],
+  ["leader", ({ leader }) => String(leader ?? "-")],
+  ["commit", ({ commitIndex }) => String(commitIndex)],
+  ["applied", ({ appliedIndex }) => String(appliedIndex)],
+  ["log", ({ firstIndex: first, lastIndex: last, logBytes }) => `${rangeOf(first, last)}, ${bytes(logBytes)}`],
+  ["snapshot", ({ snapshotIndex: to, snapshotBytes }) => (to === 0 ? "none" : `${to}, ${bytes(snapshotBytes)}`)],
+  ["disk", ({ disk }) => (disk === null ? "memory" : diskText(disk))],
+  ["queue", ({ disk }, { queuedBytes }) => `${bytes(queuedBytes)}, ${disk?.waitingWrites ?? 0} writes`],
+  ["release", (_, { release = UNREPORTED_RELEASE }) => release],
+  ["version", ({ clusterVersion = 1 }) => String(clusterVersion)],
+];
+
+const rangeOf = (first: number, last: number): string => (last < first ? "empty" : `${first}-${last}`);
+
+const diskText = ({ health, logBytes, lastSyncMs }: NonNullable<GroupStatus["disk"]>): string =>
+  `${health}, ${bytes(logBytes)}, sync ${lastSyncMs.toFixed(1)} ms`;
+
+/** What a narrow terminal shows of the table. */
+const NARROW: ReadonlySet<string> = new Set(["node", "group", "role", "term", "commit", "applied", "log"]);
+
+/** `columns`: the width of a terminal that shows no more. */
+export function describe(answers: readonly Sample[], columns = Infinity): string {
+  const rows = [["node", "address", "engine", "group", ...COLUMNS.map(([heading]) => heading)]];
+  const notes: string[] = [];
+  for (const { id, address, status, error } of answers) {
+    if (status === null) {
+      rows.push([String(id), address, "-", "-", "unreachable"]);
+      notes.push(`node ${id}: ${error}`);
+      continue;
+    }
+    if (!status.persistent) notes.push(`node ${id} keeps its data in memory only`);
+    const { clusterVersion = 1, maxClusterVersion = 1, release = UNREPORTED_RELEASE } = status;
+    if (maxClusterVersion < CLUSTER_VERSION && clusterVersion < CLUSTER_VERSION) {
+      const why = release === RELEASE ? "its setting maxClusterVersion" : `its release ${release}`;
+      notes.push(`node ${id} holds the cluster version at ${maxClusterVersion}, because of ${why}`);
+    }
+    if (maxClusterVersion < clusterVersion) {
+      notes.push(
+        `node ${id}: maxClusterVersion ${maxClusterVersion} has no effect, the cluster version is already ${clusterVersion}`,
+      );
+    }
+    for (const [name, group] of Object.entries(status.groups)) {
+      if (name === USERS_GROUP && group.failure === null && group.leader !== null) continue;
+      rows.push([String(id), address, status.engine, name, ...COLUMNS.map(([, cell]) => cell(group, status))]);
+      const full = group.store === null ? 0 : fullness(group.store);
+      if (full >= NEARLY_FULL) notes.push(`node ${id}, group ${name}: the store is ${Math.floor(full * 100)} % full`);
+      if (group.failure !== null) notes.push(`node ${id}: group ${name} has stopped: ${group.failure}`);
+    }
+  }
+  const wide = table(rows);
+  if (wide.split("\n").every(({ length }) => length <= columns)) return [wide, ...notes].join("\n");
+  const [headings = []] = rows;
+  const narrow = rows.map((row) => row.filter((_, i) => NARROW.has(headings[i] as string)));
+  return [table(narrow), ...notes].join("\n");
+}

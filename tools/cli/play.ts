@@ -1,0 +1,119 @@
+import { spawn } from "node:child_process";
+import { createServer, type Server } from "node:http";
+import type { AddressInfo } from "node:net";
+import { basename } from "node:path";
+
+import type { Command } from "commander";
+
+import { lessonNames, readLesson, reportLesson, stageHtml, writeText, type StageContent } from "../inspector/index.js";
+import { InvalidArgumentError, nonEmpty, setting, whole, yesOrNo } from "../../runtime/index.js";
+import { ListenError } from "../../transport/index.js";
+import { addCommand, readFlags } from "./command.js";
+import { Exit, type Outside } from "./outside.js";
+import { onStop } from "./signals.js";
+
+const HOST = "127.0.0.1";
+/** The number of the course at MIT. A link to a moment still works the next day. */
+const PORT = 6824;
+const MAX_PORT = 65_535;
+
+const playFlags = {
+  check: setting(yesOrNo, false, "", "run a lesson and print what happens, and where the picture would stop"),
+  port: setting(whole(0, MAX_PORT), undefined, "<port>", `port on this machine (default: ${PORT}, or a free one)`),
+  noOpen: setting(yesOrNo, false, "", "print the address, and open no browser"),
+  out: setting(
+    nonEmpty,
+    undefined,
+    "<file>",
+    "write the page to a file instead: it works from there, and on any web server",
+  ),
+};
+
+/** `kvraft play`: a simulated cluster in the browser. */
+export function playCommand(program: Command, outside: Outside): void {
+  const description =
+    "watch a cluster in the browser: crash servers, cut links, lose messages, and see what Raft makes of it";
+  const footer = `
+A lesson is one of ${lessonsInOrder().join(", ")};
+or a file of your own.
+
+Examples:
+  kvraft play
+  kvraft play figure-8
+  kvraft play --out index.html`;
+  const usage = "play [lesson]";
+  addCommand(program, outside, { usage, description, flags: playFlags, footer }, async (texts, [lesson]) => {
+    const { check, noOpen, out, port } = readFlags(playFlags, texts);
+    const isJson = texts["json"] !== undefined;
+    if (check) {
+      if (lesson === undefined)
+        throw new InvalidArgumentError("--check needs a lesson: kvraft play my-lesson.json --check");
+      const { text, problem } = await reportLesson(readLesson(lesson));
+      if (!isJson) outside.out(text);
+      if (problem !== null) throw problem;
+      if (isJson) outside.out(`${JSON.stringify({ ok: true })}\n`);
+      return Exit.ok;
+    }
+    const page = stageHtml(contentOf(lesson));
+    if (out !== undefined) {
+      writeText(out, page);
+      outside.out(isJson ? `${JSON.stringify({ file: out })}\n` : `Open ${out} in a browser.\n`);
+      return Exit.ok;
+    }
+    const server = await servePage(page, port);
+    const url = `http://${HOST}:${(server.address() as AddressInfo).port}/`;
+    outside.out(isJson ? `${JSON.stringify({ url })}\n` : `Watch the cluster at ${url}  (Ctrl-C ends this)\n`);
+    if (!noOpen) openBrowser(url, outside);
+    await new Promise<void>((resolve) => onStop(() => resolve()));
+    server.closeAllConnections();
+    server.close();
+    return Exit.ok;
+  });
+}
+
+/** The order in which to take the lessons; others come after them. */
+const COURSE = ["first-election", "split-vote", "write", "cut-off-leader", "figure-8", "snapshot", "lost-reply"];
+
+function lessonsInOrder(): string[] {
+  const names = lessonNames();
+  return [...COURSE.filter((name) => names.includes(name)), ...names.filter((name) => !COURSE.includes(name))];
+}
+
+/** All lessons of the package, and the one that is asked for, which may be a file. */
+export function contentOf(asked?: string): StageContent {
+  const lessons = Object.fromEntries(lessonsInOrder().map((name) => [name, readLesson(name)]));
+  if (asked === undefined) return { lessons };
+  const first = asked in lessons ? asked : basename(asked).replace(/\.json$/, "");
+  return { lessons: { ...lessons, [first]: readLesson(asked) }, first };
+}
+
+/** Serves one page, whatever is asked for. Without a `port` another will do where the usual one is taken. */
+export async function servePage(page: string, port?: number): Promise<Server> {
+  const server = createServer((request, response) => {
+    const isPage = request.method === "GET" && request.url === "/";
+    response.writeHead(isPage ? 200 : 404, { "content-type": "text/html; charset=utf-8", "cache-control": "no-store" });
+    response.end(isPage ? page : "");
+  });
+  const listen = (on: number): Promise<void> =>
+    new Promise((resolve, reject) => {
+      server.once("error", (error) => reject(new ListenError(HOST, on, error)));
+      server.listen(on, HOST, () => resolve());
+    });
+  await listen(port ?? PORT).catch((error: unknown) => (port === undefined ? listen(0) : Promise.reject(error)));
+  return server;
+}
+
+/** Where there is no browser, the address that was printed is enough. */
+function openBrowser(url: string, { environment }: Outside): void {
+  const { platform } = process;
+  if (platform === "linux" && !environment["DISPLAY"] && !environment["WAYLAND_DISPLAY"]) return;
+  const [command, args] =
+    platform === "darwin"
+      ? ["open", [url]]
+      : platform === "win32"
+        ? ["cmd", ["/c", "start", url]]
+        : ["xdg-open", [url]];
+  spawn(command, args, { stdio: "ignore", detached: true })
+    .on("error", () => {})
+    .unref();
+}

@@ -1,0 +1,86 @@
+import type { Command } from "commander";
+
+import { nonEmpty, placesOf, setting } from "../../runtime/index.js";
+import { resolveNode } from "../../server/config.js";
+import { combine, readConfigFile } from "../../server/config-sources.js";
+import type { KvNode } from "../../server/node.js";
+import { nodeSettings, type NodeConfig } from "../../server/settings.js";
+import { startNode } from "../../server/start.js";
+import type { Logger } from "../../transport/index.js";
+import { addCommand, readFlags, type Texts } from "./command.js";
+import { jsonLogger } from "./json-logger.js";
+import { Exit, type Outside } from "./outside.js";
+import { onStop } from "./signals.js";
+
+/** What `serve` tells the process that started it with a channel, once it serves. */
+export interface ReadyMessage {
+  readonly type: "ready";
+  readonly id: number;
+  readonly address: string;
+  readonly http: string | null;
+}
+
+/** Beyond `closeTimeout`: for the disk, and until the process ends as it is. */
+const DISK_MS = 1500;
+const GRACE_MS = 2000;
+
+const ownFlags = {
+  config: setting(
+    nonEmpty,
+    undefined,
+    "<file>",
+    "JSON with comments; KVRAFT_... variables override it, flags override both",
+  ),
+};
+
+export function serveCommand(program: Command, outside: Outside): void {
+  const description = "run one node of a cluster, until SIGTERM or SIGINT";
+  const flags = { ...ownFlags, ...nodeSettings };
+  addCommand(program, outside, { usage: "serve", description, flags }, (texts) => serve(texts, outside));
+}
+
+async function serve(texts: Texts, outside: Outside): Promise<number> {
+  const { environment } = outside;
+  const path = readFlags(ownFlags, texts).config ?? environment["KVRAFT_CONFIG"];
+  const file = path === undefined ? {} : readConfigFile(path);
+  const config = combine(nodeSettings, { file, environment, flags: texts });
+  const { myid, logLevel, closeTimeout } = resolveNode(config);
+  const logger = jsonLogger(logLevel, { node: myid }, outside.err);
+  const known = new Set(["KVRAFT_CONFIG", ...placesOf(nodeSettings).map(({ variable }) => variable)]);
+  for (const variable of Object.keys(environment)) {
+    if (!variable.startsWith("KVRAFT_") || known.has(variable)) continue;
+    logger.warn({ variable }, `${variable} is in the environment, but there is no such setting`);
+  }
+  // It was checked just now: all that must be there is.
+  const node = await startNode({ ...(config as NodeConfig), logger });
+  announce(node, texts["json"] !== undefined, outside);
+  return untilStopped(node, closeTimeout, logger);
+}
+
+function announce(node: KvNode, json: boolean, outside: Outside): void {
+  const { id, address, http } = node.status();
+  const message: ReadyMessage = { type: "ready", id, address, http };
+  const where = http === null ? "" : `, http://${http}`;
+  outside.out(json ? `${JSON.stringify(message)}\n` : `node ${id} listens on ${address}${where}\n`);
+  process.send?.(message);
+}
+
+/** Waits for a signal or a failure, and closes the node. Returns the exit code. */
+async function untilStopped(node: KvNode, closeTimeoutMs: number, logger: Logger): Promise<number> {
+  const failed = await new Promise<boolean>((resolve) => {
+    onStop((why) => {
+      logger.info({ why }, "stopping; a second signal ends the process at once");
+      resolve(false);
+    });
+    // Without one of its groups a node is of little use; a fresh start recovers from what can be recovered from.
+    node.on("error", () => resolve(true));
+  });
+  // Not cleared: it also ends a process in which something was left open. It does not keep one alive.
+  setTimeout(() => {
+    logger.error({ closeTimeoutMs }, "closing takes too long; ending the process");
+    process.exit(Exit.node);
+  }, closeTimeoutMs + GRACE_MS).unref();
+  await node.close({ timeoutMs: closeTimeoutMs, diskTimeoutMs: DISK_MS });
+  if (process.connected) process.disconnect();
+  return failed ? Exit.node : Exit.ok;
+}

@@ -1,0 +1,91 @@
+import type { Command } from "commander";
+
+import { readText, setting, whole, yesOrNo } from "../../runtime/index.js";
+import { MAX_TTL_MS } from "../../kvraft/commands.js";
+import { readFlags, type Texts } from "./command.js";
+import { addActions, type Answer, type Reached } from "./options.js";
+import type { Outside } from "./outside.js";
+import { checkArguments, readValue, valueFlags } from "./value.js";
+
+const casFlags = {
+  byVersion: setting(yesOrNo, false, "", "<expected> is the version of the key; 0: the key must be absent"),
+};
+
+const putFlags = {
+  ttl: setting(whole(1, MAX_TTL_MS, "milliseconds"), undefined, "<ms>", "delete the key after this time"),
+  ...valueFlags,
+};
+
+const deleteFlags = {
+  prefix: setting(yesOrNo, false, "", "delete all keys that begin with <key>"),
+};
+
+/** get, put, append, del, cas. */
+export function storeCommands(program: Command, outside: Outside): void {
+  const add = addActions(program, outside, outside.err);
+  /** `valueAt`: the place of the argument that may come from elsewhere. */
+  const prepare =
+    (valueAt = Infinity) =>
+    async (args: readonly string[], texts: Texts): Promise<readonly string[]> => {
+      checkArguments(args);
+      return valueAt === Infinity ? args : [...args.slice(0, valueAt), await readValue(args[valueAt], texts, outside)];
+    };
+  const put = async (
+    { client, limits }: Reached,
+    [key = "", value = ""]: readonly string[],
+    texts: Texts,
+  ): Promise<Answer> => {
+    const { ttl } = readFlags(putFlags, texts);
+    await client.clerk.put(key, value, { ...limits, ...(ttl !== undefined && { ttlMs: ttl }) });
+    return { json: { key, ok: true }, text: "ok" };
+  };
+  const append = async ({ client, limits }: Reached, [key = "", value = ""]: readonly string[]): Promise<Answer> => {
+    await client.clerk.append(key, value, limits);
+    return { json: { key, ok: true }, text: "ok" };
+  };
+  const get = async ({ client, limits }: Reached, [key = ""]: readonly string[]): Promise<Answer> => {
+    const found = await client.clerk.read(key, limits);
+    if (found === null) return { json: { key, value: null, version: 0 }, text: `no key "${key}"`, isNo: true };
+    return { json: { key, ...found }, text: found.value, isExact: true };
+  };
+  const remove = async ({ client, limits }: Reached, [key = ""]: readonly string[], texts: Texts): Promise<Answer> => {
+    if (readFlags(deleteFlags, texts).prefix) {
+      const deleted = await client.clerk.deleteRange(key, limits);
+      const text = deleted === 0 ? `no key begins with "${key}"` : `deleted ${deleted} key${deleted === 1 ? "" : "s"}`;
+      return { json: { prefix: key, deleted }, text, isNo: deleted === 0 };
+    }
+    const existed = await client.clerk.delete(key, limits);
+    return { json: { key, existed }, text: existed ? "deleted" : `no key "${key}"`, isNo: !existed };
+  };
+  add("get <key>", "print the value of a key; into a file or pipe, byte for byte", get, {}, prepare());
+  add("put|set <key> [value]", 'set a key; the value "-" is read from standard input', put, putFlags, prepare(1));
+  add("append <key> [value]", "add to the end of a value, or create the key", append, valueFlags, prepare(1));
+  add("del|delete|rm <key>", "delete a key", remove, deleteFlags, prepare());
+  const casOwn = { ...casFlags, ...valueFlags };
+  add("cas <key> <expected> [value]", "set a key if it has the expected value", compareAndSet, casOwn, prepare(2));
+}
+
+async function compareAndSet(
+  { client: { clerk }, limits }: Reached,
+  [key = "", expected = "", value = ""]: readonly string[],
+  texts: Texts,
+): Promise<Answer> {
+  if (readFlags(casFlags, texts).byVersion) {
+    const { ok, version } = await clerk.putIf(key, value, readText(whole(), expected, "<expected>"), limits);
+    return {
+      json: { key, ok, version },
+      text: ok ? `ok, version ${version}` : `no: its version is ${version}`,
+      isNo: !ok,
+    };
+  }
+  for (;;) {
+    const found = await clerk.read(key, limits);
+    if (found === null || found.value !== expected) {
+      const text = found === null ? `no: there is no key "${key}"` : `no: the value is ${JSON.stringify(found.value)}`;
+      return { json: { key, ok: false, value: found?.value ?? null, version: found?.version ?? 0 }, text, isNo: true };
+    }
+    const { ok, version } = await clerk.putIf(key, value, found.version, limits);
+    // Written in between, perhaps with the same value: look again.
+    if (ok) return { json: { key, ok, version }, text: `ok, version ${version}` };
+  }
+}

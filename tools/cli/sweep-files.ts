@@ -1,0 +1,90 @@
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+
+import { checkWritable, notWritable, recordPlan, writeInspector, writeText } from "../inspector/index.js";
+import { InvalidArgumentError, KvraftError } from "../../runtime/index.js";
+import { checkPlan, type Outcome, type Plan } from "../sweep/index.js";
+import { planOf, programOf, STUCK, type Drawing } from "../sweep/runner/index.js";
+import { nodeDisk } from "../../storage/index.js";
+import { replayCommand } from "./sweep-format.js";
+
+/**
+ * The plan of a seed, or the one in a file, which says itself what it runs on.
+ * @throws InvalidArgumentError where it is neither
+ */
+export function readPlan(source: string, drawing: Drawing = { engine: "raft" }): Plan {
+  if (/^\d+$/.test(source)) {
+    const seed = Number(source);
+    if (!Number.isSafeInteger(seed)) throw new InvalidArgumentError(`seed ${source} is too large`);
+    return planOf(seed, drawing);
+  }
+  let plan: unknown;
+  try {
+    plan = JSON.parse(readFileSync(source, "utf8"));
+  } catch (cause) {
+    throw new InvalidArgumentError(`${source} is neither a seed nor a file with a plan (${(cause as Error).message})`);
+  }
+  try {
+    return checkPlan(plan);
+  } catch (error) {
+    if (!(error instanceof InvalidArgumentError)) throw error;
+    throw new InvalidArgumentError(`${source} holds no plan: ${error.message}`);
+  }
+}
+
+const SUMMARY = "summary.json";
+
+/**
+ * Makes the folder of a sweep: better before the first seed than after the last one.
+ * @throws InvalidArgumentError where no file can be written in it
+ */
+export async function makeFolder(name: string, dir: string): Promise<void> {
+  try {
+    await nodeDisk.makeDirectory(dir);
+  } catch (error) {
+    throw notWritable(`${name} ${dir}`, error);
+  }
+  checkWritable(name, join(dir, SUMMARY));
+}
+
+/**
+ * Writes the summary of a sweep, and of each failure its plan and a page that shows it; `onPage` is told of each page.
+ * Returns why not all of it could be written, for instance because the disk is full by now, or null: what the sweep has found
+ * is not lost for that.
+ */
+export async function keepResults(
+  dir: string,
+  drawing: Drawing,
+  summary: unknown,
+  failures: readonly Outcome[],
+  onPage: (seed: number, file: string) => void,
+): Promise<KvraftError | null> {
+  try {
+    writeText(join(dir, SUMMARY), `${JSON.stringify(summary, null, 2)}\n`);
+    for (const { seed, violation } of failures) {
+      const plan = planOf(seed, drawing);
+      const { engine, nodes } = drawing;
+      const base = join(dir, `${engine === "raft" ? "" : `${engine}-`}${nodes ? "nodes-" : ""}seed-${seed}`);
+      writePlan(`${base}.json`, plan);
+      // A run that never ends cannot be written down, and one that ended its thread would end this one too.
+      if (violation?.rule === STUCK || violation?.seq === 0) continue;
+      await writePage(`${base}.html`, plan, replayCommand(plan));
+      onPage(seed, `${base}.html`);
+    }
+    return null;
+  } catch (error) {
+    if (!(error instanceof KvraftError)) throw error;
+    return error;
+  }
+}
+
+export function writePlan(file: string, plan: Plan): void {
+  writeText(file, `${JSON.stringify(plan, null, 2)}\n`);
+}
+
+/** Runs the plan once more and writes the inspector's page of it. */
+export async function writePage(file: string, plan: Plan, replay: string): Promise<void> {
+  const program = await programOf(plan);
+  const { record } = await recordPlan(plan, { title: `Seed ${plan.seed}`, replay, program });
+  writeInspector(file, record);
+}

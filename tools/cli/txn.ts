@@ -1,0 +1,89 @@
+import { InvalidArgumentError, nearest } from "../../runtime/index.js";
+import type { Comparison, Step } from "../../kvraft/index.js";
+
+/** What `kvraft txn` was given. */
+export interface Parsed {
+  readonly comparisons: readonly Comparison[];
+  readonly steps: readonly Step[];
+  readonly otherwise: readonly Step[];
+}
+
+const NUMBERS = ["version", "created", "modified"] as const;
+const RELATIONS = ["=", "!=", "<", ">"] as const;
+type Relation = (typeof RELATIONS)[number];
+const QUOTES = "a text of several words stands in double quotes";
+const SECTIONS = ["if", "then", "else"];
+const COMPARISONS = ["value", ...NUMBERS, "exists", "missing"];
+const STEPS = ["put", "append", "delete", "delete-range", "get"];
+
+/**
+ * Lines in sections that begin with "if", "then" and "else", alone on a line or before the first thing in it. What stands before
+ * all of them is done without a condition. @throws InvalidArgumentError naming the line
+ */
+export function parseTransaction(lines: readonly string[]): Parsed {
+  const comparisons: Comparison[] = [];
+  const [steps, otherwise]: [Step[], Step[]] = [[], []];
+  let section = "then";
+  for (const line of lines) {
+    const words = wordsOf(line);
+    if (SECTIONS.includes(words[0] as string)) section = words.shift() as string;
+    if (words.length === 0) continue;
+    if (section === "if") comparisons.push(comparisonOf(words, line));
+    else (section === "then" ? steps : otherwise).push(stepOf(words, line));
+  }
+  if (steps.length + otherwise.length === 0) {
+    throw new InvalidArgumentError("there is nothing to do; give lines like 'put KEY TEXT', or see --help");
+  }
+  return { comparisons, steps, otherwise };
+}
+
+function wordsOf(line: string): string[] {
+  return Array.from(line.matchAll(/"(?:[^"\\]|\\.)*"(?=\s|$)|\S+/g), ([word]) => {
+    if (!word.startsWith('"')) return word;
+    try {
+      return JSON.parse(word) as string;
+    } catch {
+      throw new InvalidArgumentError(`${line}: ${word} is no text in double quotes, as JSON writes it`);
+    }
+  });
+}
+
+function comparisonOf(words: readonly string[], line: string): Comparison {
+  const [field = "", key = "", relation = "", operand = ""] = words;
+  const check = (isRight: boolean, usage: string): void => {
+    if (!isRight) throw new InvalidArgumentError(`${line}: write ${usage}`);
+  };
+  if (field === "exists" || field === "missing") {
+    check(words.length === 2, `${field} KEY`);
+    return [key, "version", field === "exists" ? ">" : "=", 0];
+  }
+  const sign = RELATIONS.find((each) => each === relation);
+  if (field === "value") {
+    const isSign = sign === "=" || sign === "!=";
+    check(words.length === 4 && isSign, `value KEY = TEXT, or !=; ${QUOTES}`);
+    return [key, field, sign as "=" | "!=", operand];
+  }
+  if (STEPS.includes(field)) throw new InvalidArgumentError(`${line}: this is no comparison; write "then" before it`);
+  const number = NUMBERS.find((each) => each === field);
+  if (number === undefined) throw unknown(field, COMPARISONS, line);
+  check(words.length === 4 && sign !== undefined && /^\d+$/.test(operand), `${field} KEY = NUMBER, or !=, <, >`);
+  return [key, number, sign as Relation, Number(operand)];
+}
+
+function stepOf(words: readonly string[], line: string): Step {
+  const [what = "", key, value] = words;
+  if (!STEPS.includes(what)) throw unknown(what, STEPS, line);
+  const takesText = what === "put" || what === "append";
+  if (words.length !== (takesText ? 3 : 2)) {
+    const usage = takesText ? `${what} KEY TEXT; ${QUOTES}` : `${what} ${what === "delete-range" ? "PREFIX" : "KEY"}`;
+    throw new InvalidArgumentError(`${line}: write ${usage}`);
+  }
+  if (what === "put" || what === "append") return [what, key as string, value as string];
+  return [what === "delete-range" ? "deleteRange" : (what as "delete" | "get"), key as string];
+}
+
+function unknown(word: string, known: readonly string[], line: string): Error {
+  const near = nearest(word, known);
+  const hint = near === undefined ? `known are ${known.join(", ")}` : `did you mean ${near}?`;
+  return new InvalidArgumentError(`${line}: there is no "${word}"; ${hint}`);
+}

@@ -1,0 +1,148 @@
+import { byId, el, fill } from "../inspector/page/dom.js";
+import { defineColors, termColor, themeOf } from "../inspector/page/theme.js";
+import { loadBetween, transferCommand, viewOf, type Load, type NodeView, type Sample } from "../../server/load.js";
+import { plot } from "./plot.js";
+
+/** The live page of a cluster: asks the node that serves it, once a second, how all nodes are. */
+
+const EVERY_MS = 1000;
+const POINTS = 120;
+/** A request that hangs must not stop the page. */
+const TIMEOUT_MS = 5000;
+
+interface Moment {
+  readonly reads: Load | null;
+  readonly writes: Load | null;
+  /** By node. */
+  readonly lag: ReadonlyMap<number, number | null>;
+}
+
+let last: { readonly samples: readonly Sample[]; readonly atMs: number } | null = null;
+let moments: Moment[] = [];
+const chosen = byId("group") as HTMLSelectElement;
+const dark = matchMedia("(prefers-color-scheme: dark)");
+
+const count = (value: number): string => Math.round(value).toLocaleString("en-US");
+const ms = (value: number): string => `${value < 10 ? value.toFixed(1) : count(value)} ms`;
+
+function show(samples: readonly Sample[], atMs: number): void {
+  showGroups(samples);
+  const group = chosen.value;
+  const view = viewOf(samples, group);
+  const load = (kind: "reads" | "writes"): Load | null =>
+    last && loadBetween(last.samples, samples, { group, kind, seconds: (atMs - last.atMs) / 1000 });
+  const lag = new Map(view.nodes.map((node) => [node.id, node.lag]));
+  moments = [...moments, { reads: load("reads"), writes: load("writes"), lag }].slice(-POINTS);
+  last = { samples, atMs };
+
+  const alive = samples.filter(({ status }) => status !== null).length;
+  const nodes = alive === samples.length ? `all ${alive} nodes answer` : `${alive} of ${samples.length} nodes answer`;
+  const leads = view.leader === null ? "No node leads" : `Node ${view.leader} leads term ${view.term}`;
+  say(`${leads}; ${nodes}.`, view.leader === null || alive < samples.length);
+  const status = samples.find((sample) => sample.status !== null)?.status;
+  byId("title").textContent = `${status?.clusterId ?? "kvraft"} (${status?.engine ?? "?"})`;
+  document.title = `${leads} · kvraft`;
+  showNodes(view.nodes);
+  showPlots(view.nodes);
+  const command = transferCommand(samples, group);
+  if (byId("transfer").textContent !== command) byId("transfer").textContent = command;
+}
+
+/** Told to a screen reader, so only when it changes. */
+function say(text: string, isBad: boolean): void {
+  const summary = byId("summary");
+  summary.className = isBad ? "bad" : "";
+  if (summary.textContent !== text) summary.textContent = text;
+}
+
+function showGroups(samples: readonly Sample[]): void {
+  const names = [...new Set(samples.flatMap(({ status }) => Object.keys(status?.groups ?? {})))];
+  const known = Array.from(chosen.options, ({ value }) => value);
+  if (names.every((name) => known.includes(name))) return;
+  for (const name of names) if (!known.includes(name)) chosen.append(el("option", { value: name }, name));
+  byId("choice").hidden = chosen.options.length < 2;
+}
+
+const COLUMNS: readonly (readonly [heading: string, className: string, cell: (node: NodeView) => string])[] = [
+  ["Term", "number", ({ group }) => String(group?.term ?? "–")],
+  ["Behind", "number", ({ lag }) => (lag === null ? "–" : count(lag))],
+  ["Applied", "number wide", ({ group }) => (group ? count(group.appliedIndex) : "–")],
+  ["Keys", "number wide", ({ group }) => (group?.store ? count(group.store.keys) : "–")],
+  ["Disk", "wide", ({ group }) => (group ? (group.disk?.health ?? "memory") : "–")],
+  ["Address", "wide", ({ address }) => address],
+];
+
+function showNodes(nodes: readonly NodeView[]): void {
+  const theme = themeOf(dark.matches);
+  const heads = COLUMNS.map(([heading, className]) => el("th", { class: className, scope: "col" }, heading));
+  const rows = nodes.map((node) => {
+    const { id, group, trouble } = node;
+    const name = group === null ? "unreachable" : trouble === null ? group.role : "stopped";
+    const role = el("span", { class: `role ${name === "leader" ? "leader" : ""}` }, name);
+    role.style.color = trouble === null ? termColor(theme, group?.term ?? 0) : theme.bad;
+    const cells = COLUMNS.map(([, className, cell]) => el("td", { class: className }, cell(node)));
+    return el("tr", {}, el("th", { scope: "row" }, `Node ${id}`), el("td", {}, role), ...cells);
+  });
+  const head = el("tr", {}, el("th", { scope: "col" }, "Node"), el("th", { scope: "col" }, "Role"), ...heads);
+  fill(byId("nodes"), el("thead", {}, head), el("tbody", {}, ...rows));
+  const troubles = nodes.filter(({ trouble }) => trouble !== null);
+  fill(byId("troubles"), ...troubles.map(({ id, trouble }) => el("li", {}, `Node ${id}: ${trouble}`)));
+}
+
+function showPlots(nodes: readonly NodeView[]): void {
+  const theme = themeOf(dark.matches);
+  const line = (name: string, color: string, value: (moment: Moment) => number | null | undefined) => {
+    return { name, color, values: moments.map((moment) => value(moment) ?? null) };
+  };
+  const { client: writes, append: reads } = theme;
+  fill(
+    byId("plots"),
+    plot(
+      "Operations a second",
+      [
+        line("writes", writes, (moment) => moment.writes?.perSecond),
+        line("reads", reads, (moment) => moment.reads?.perSecond),
+      ],
+      POINTS,
+      count,
+    ),
+    plot(
+      "Latency, 99th percentile",
+      [line("writes", writes, (moment) => moment.writes?.p99Ms), line("reads", reads, (moment) => moment.reads?.p99Ms)],
+      POINTS,
+      ms,
+    ),
+    plot(
+      "Entries behind",
+      nodes.map(({ id }) => line(`node ${id}`, termColor(theme, id), ({ lag }) => lag.get(id))),
+      POINTS,
+      count,
+    ),
+  );
+}
+
+async function look(): Promise<void> {
+  try {
+    const response = await fetch("cluster", { signal: AbortSignal.timeout(TIMEOUT_MS) });
+    if (!response.ok) throw new Error(await response.text());
+    show((await response.json()) as Sample[], performance.now());
+  } catch {
+    say(`The node at ${location.host} does not answer; trying again.`, true);
+  }
+  setTimeout(() => void look(), EVERY_MS);
+}
+
+async function copy(): Promise<void> {
+  const command = byId("transfer");
+  getSelection()?.selectAllChildren(command);
+  // Elsewhere than on localhost a page may not write there; then the text is selected.
+  await navigator.clipboard?.writeText(command.textContent ?? "").catch(() => {});
+}
+
+defineColors(document.documentElement);
+chosen.addEventListener("change", () => {
+  moments = [];
+  if (last !== null) show(last.samples, performance.now());
+});
+byId("copy").addEventListener("click", () => void copy());
+void look();

@@ -1,0 +1,64 @@
+import type { ServerView, WorldAction } from "../sweep/index.js";
+import { HAND_KEY, leaderOf } from "./event-log.js";
+
+/** What a person can do to the cluster, by key. */
+export const DEEDS = { c: "crash the leader", x: "cut off the leader", h: "heal everything", w: "write" } as const;
+export type Deed = keyof typeof DEEDS;
+
+/** Keys take effect at simulated moments that lie so far apart. */
+export const STEP_MS = 20;
+
+/** A key and the simulated moment at which it was pressed. */
+export interface KeyPress {
+  readonly key: Deed;
+  readonly atMs: number;
+}
+
+export const isDeed = (key: string): key is Deed => Object.hasOwn(DEEDS, key);
+
+/**
+ * Turns keys into actions on the running world. What a key does depends on the world alone, so the same keys at the same
+ * simulated moments make the same run.
+ */
+export class Hand {
+  /** All that had an effect, in order. */
+  readonly pressed: KeyPress[] = [];
+  act: (action: WorldAction) => void = () => {};
+  #writes = 0;
+
+  press({ key, atMs }: KeyPress, servers: readonly ServerView[]): void {
+    const actions = this.#actionsOf(key, servers);
+    if (actions.length === 0) return;
+    this.pressed.push({ key, atMs });
+    for (const action of actions) this.act(action);
+  }
+
+  #actionsOf(key: Deed, servers: readonly ServerView[]): WorldAction[] {
+    const all = [...servers.keys()];
+    if (key === "w") {
+      return [{ type: "operation", client: 0, kind: "put", key: HAND_KEY, value: `write ${++this.#writes}` }];
+    }
+    if (key === "h") {
+      const down = all.filter((server) => servers[server]?.log === null);
+      const links = all.flatMap((from) =>
+        all.filter((to) => !servers[from]?.reaches[to]).map((to) => [from, to] as const),
+      );
+      return [
+        ...down.map((server) => ({ type: "restart", server }) as const),
+        ...(links.length === 0 ? [] : [{ type: "heal", links } as const]),
+      ];
+    }
+    const leader = leaderOf(servers)?.id;
+    if (leader === undefined) return [];
+    if (key === "c") return [{ type: "crash", server: leader, power: true }];
+    const others = all.filter((server) => server !== leader);
+    // One server alone has no links.
+    if (others.length === 0) return [];
+    return [{ type: "cut", links: others.flatMap((other) => [[leader, other] as const, [other, leader] as const]) }];
+  }
+}
+
+/** "c12.34,h14.00": what `--keys` takes. */
+export function formatKeys(pressed: readonly KeyPress[]): string {
+  return pressed.map(({ key, atMs }) => `${key}${(atMs / 1000).toFixed(2)}`).join();
+}

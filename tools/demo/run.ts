@@ -1,0 +1,77 @@
+import { recordPlan } from "../inspector/index.js";
+import { toJsonLines, type HistoryEvent } from "../../sim/index.js";
+import { drawShow, PASSING_FAULTS, runPlan } from "../sweep/index.js";
+import { Chronicle } from "./event-log.js";
+import { Display, type Outside } from "./display.js";
+import { formatKeys, Hand, type KeyPress } from "./key-controls.js";
+import { DEFAULTS, type DemoOptions } from "./options.js";
+import { summarize } from "./summary.js";
+
+/** Plays a plan and prints its summary. Resolves to the exit code: 0, or 1 where a rule was broken. */
+export async function runDemo(options: DemoOptions, outside: Outside): Promise<number> {
+  const { seed, servers, clients, seconds, faults, history: historyFile, inspect } = options;
+  const plan = drawShow({ seed, servers, clients, chaosMs: seconds * 1000, faults });
+  const chronicle = new Chronicle();
+  const hand = new Hand();
+  const display = new Display(options, outside, chronicle, hand);
+  let history: readonly HistoryEvent[] = [];
+  const play = {
+    observers: [chronicle],
+    pace: display,
+    signal: outside.stop,
+    onSteering: (act: Hand["act"]) => {
+      hand.act = act;
+    },
+    onHistory: (events: readonly HistoryEvent[]) => {
+      history = events;
+    },
+  };
+  let page = "";
+  let outcome;
+  try {
+    if (inspect === undefined) outcome = await runPlan(plan, play);
+    else {
+      const recorded = await recordPlan(plan, { title: `Demo, seed ${seed}`, ...play });
+      ({ outcome } = recorded);
+      page = outside.inspectorHtml({ ...recorded.record, replay: replayCommand(options, hand.pressed) });
+    }
+  } finally {
+    display.close();
+  }
+  display.printHappenings();
+  const summary = summarize(outcome, chronicle, history);
+  display.print(["", ...summary.lines]);
+  if (hand.pressed.length > 0) {
+    display.print(["", "the same again, with all that you did:", `  ${replayCommand(options, hand.pressed)}`]);
+  }
+  if (inspect !== undefined) {
+    outside.writeFile(inspect, page);
+    display.print(["", `look into it: open ${inspect} in a browser`]);
+  }
+  if (historyFile !== undefined) {
+    outside.writeFile(historyFile, toJsonLines(history));
+    display.print(["", `check it again: npx kvraft check ${historyFile}`]);
+  }
+  display.print(["", ...NEXT]);
+  return summary.exitCode;
+}
+
+const NEXT = [
+  "Next, try:",
+  "  npm run play                 this cluster as a live picture in the browser",
+  "  npm run play -- figure-8     a lesson: stop, guess, see the answer",
+  "  npx kvraft lab init my-raft  your own Raft, under the tests of MIT's labs",
+  "  npx kvraft cluster           a real cluster of three processes",
+];
+
+/** Names what is not as it would be anyway. */
+function replayCommand(options: DemoOptions, pressed: readonly KeyPress[]): string {
+  const { faults } = options;
+  const numbers = (["servers", "clients", "seconds"] as const).filter((name) => options[name] !== DEFAULTS[name]);
+  return [
+    `npm start -- --seed ${options.seed}`,
+    ...numbers.map((name) => `--${name} ${options[name]}`),
+    ...(faults.length === PASSING_FAULTS.length ? [] : [`--faults ${faults.join() || "none"}`]),
+    ...(pressed.length === 0 ? [] : [`--keys ${formatKeys(pressed)}`]),
+  ].join(" ");
+}

@@ -1,0 +1,89 @@
+import { checkLinearizable, type CheckResult, type HistoryEvent } from "../../sim/index.js";
+import { describeViolation, PASSING_FAULTS, RULES, type Outcome } from "../sweep/index.js";
+import { countDone, type Chronicle, type Trouble } from "./event-log.js";
+import { count, seconds } from "./text.js";
+
+export interface Summary {
+  readonly lines: readonly string[];
+  /** 0, or 1 where a rule was broken. */
+  readonly exitCode: 0 | 1;
+}
+
+const TITLE_WIDTH = 18;
+/** Lists go on in the next line where a terminal of 80 columns ends. */
+const LONG_LINE = /(?=.{62})(.{1,60},) /g;
+
+/** Checks the whole history and puts everything into words. */
+export function summarize(outcome: Outcome, chronicle: Chronicle, history: readonly HistoryEvent[]): Summary {
+  const { seed, simulatedMs, violation, isStopped = false } = outcome;
+  const result = checkLinearizable(history);
+  const lines = [
+    `seed ${seed}: ${isStopped ? "interrupted after" : "ran for"} ${seconds(simulatedMs)} of the cluster's time`,
+    "",
+    ...describeOperations(chronicle),
+    row("elections", describeElections(chronicle)),
+    row("faults", describeFaults(chronicle.troubles)),
+    row("slowest recovery", describeRecovery(chronicle.troubles)),
+    ...(outcome.ok && !isStopped ? [row("in the end", describeAgreement(chronicle))] : []),
+    // The checker itself says below what is wrong with a history.
+    ...(violation === null || violation.rule === RULES.linearizable
+      ? []
+      : [row("PROBLEM", describeViolation(violation))]),
+    ...describeVerdict(result),
+  ];
+  return { lines, exitCode: result.verdict === "linearizable" && violation === null ? 0 : 1 };
+}
+
+function row(title: string, text: string): string {
+  return `${title.padEnd(TITLE_WIDTH)}${text.replaceAll(LONG_LINE, `$1\n${" ".repeat(TITLE_WIDTH)}`)}`;
+}
+
+function describeOperations(chronicle: Chronicle): string[] {
+  const { waiting, unknown, undone } = chronicle;
+  const kinds = [...chronicle.done].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([name, n]) => `${n} ${name}`);
+  const counts = [`${countDone(chronicle)} answered`];
+  if (waiting + unknown > 0) counts.push(`${waiting + unknown} with an unknown outcome`);
+  if (undone > 0) counts.push(`${undone} given up`);
+  const total = row("operations", counts.join(", "));
+  return kinds.length === 0 ? [total] : [total, row("", kinds.join(", "))];
+}
+
+function describeElections(chronicle: Chronicle): string {
+  const last = chronicle.elections.at(-1);
+  if (last === undefined) return "none";
+  return `${chronicle.elections.length}, the last one won by S${last.server} in term ${last.term}`;
+}
+
+function describeFaults(faults: readonly Trouble[]): string {
+  const kinds = PASSING_FAULTS.map((kind) => [kind, faults.filter((fault) => fault.kind === kind).length] as const);
+  const words = kinds.filter(([, n]) => n > 0).map(([kind, n]) => `${n} ${kind}`);
+  return faults.length === 0 ? "none" : `${faults.length}: ${words.join(", ")}`;
+}
+
+/** The run has checked that the others hold the same. */
+function describeAgreement({ servers }: Chronicle): string {
+  const store = servers[0]?.store;
+  return `${count(servers.length, "server")}, the same on each: ${count(store?.keys ?? 0, "key")} at revision ${store?.revision}`;
+}
+
+function describeRecovery(faults: readonly Trouble[]): string {
+  let slowest: Trouble | undefined;
+  for (const fault of faults) {
+    if (fault.recoveryMs !== null && fault.recoveryMs > (slowest?.recoveryMs ?? -1)) slowest = fault;
+  }
+  if (slowest === undefined) return faults.length === 0 ? "nothing to recover from" : "none was seen";
+  const open = faults.filter((fault) => fault.recoveryMs === null).length;
+  const rest = open > 0 ? `; ${count(open, "fault")} not recovered from yet` : "";
+  const { recoveryMs, recoverableMs, fromMs, text } = slowest;
+  const what = recoverableMs > fromMs ? `the end of "${text}"` : `"${text}"`;
+  return `${seconds(recoveryMs as number, 2)}, from ${what} at ${seconds(recoverableMs)}${rest}`;
+}
+
+const ANSWERS = { linearizable: "yes", "not-linearizable": "NO", unknown: "NOT DECIDED" } as const;
+
+/** The verdict in a line; where it is not a yes, what the checker says about it follows. */
+function describeVerdict(result: CheckResult): string[] {
+  const what = `${count(result.operations, "operation")} on ${count(result.keys, "key")}`;
+  const line = row("linearizable", `${ANSWERS[result.verdict]}: ${what}`);
+  return result.verdict === "linearizable" ? [line] : [line, "", ...result.explanation.split("\n")];
+}

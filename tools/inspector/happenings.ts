@@ -1,0 +1,136 @@
+import type { Fault, Operation, Plan } from "../sweep/index.js";
+import { CLIENT, numbersOf, sentence, SERVER, SERVERS, WORD, type Sentence } from "./sentences.js";
+
+/** Adds something to the plan of a lesson, at a time. Returns the reason, in words, where that makes no sense. */
+type Happening = (script: Script, atMs: number) => string | undefined | void;
+
+/** A fault that lasts until the lesson ends it. */
+interface Open {
+  readonly fault: Fault;
+  /** What ends it: a server's name, or "links". */
+  readonly by: string;
+}
+
+/** Gathers what happens in a lesson, as the parts of a plan. */
+export class Script {
+  readonly faults: Fault[] = [];
+  readonly electionTimeouts: { server: number; atMs: number }[] = [];
+  readonly #operations: { client: number; atMs: number; operation: Operation }[] = [];
+  #open: Open[] = [];
+
+  /** Begins a fault that `by` will end. */
+  begin(by: string, fault: Fault): void {
+    this.#open.push({ by, fault });
+  }
+
+  /** False where nothing was there to end. */
+  end(by: string, atMs: number): boolean {
+    const ended = this.#open.filter((open) => open.by === by);
+    for (const { fault } of ended) this.faults.push({ ...fault, forMs: atMs - fault.atMs });
+    this.#open = this.#open.filter((open) => open.by !== by);
+    return ended.length > 0;
+  }
+
+  operate(
+    client: number,
+    atMs: number,
+    given: Pick<Operation, "kind" | "key" | "value" | "timeoutMs">,
+  ): string | undefined {
+    // Pipelined: it begins at its time, whatever became of the one before.
+    const operation = { thinkMs: 0, byAbort: false, pipelined: true, ...given };
+    this.#operations.push({ client, atMs, operation });
+    return this.#repetitionIn(given.key);
+  }
+
+  /** In a value that grows, a letter that is there twice means to the judges of a run that an append was applied twice. */
+  #repetitionIn(key: string): string | undefined {
+    const own = this.#operations.map(({ operation }) => operation).filter((operation) => operation.key === key);
+    if (!own.some(({ kind }) => kind === "append")) return undefined;
+    const letters = own.map(({ value }) => value.replaceAll(/\d/g, "")).join("");
+    const [, repeated] = /(.).*\1/.exec(letters) ?? [];
+    return repeated && `"${repeated}" was written to ${key} before; use each letter once where you append`;
+  }
+
+  /** Ends what is still open when the lesson ends. */
+  finish(endMs: number): void {
+    for (const by of new Set(this.#open.map((open) => open.by))) this.end(by, endMs);
+    this.faults.sort((a, b) => a.atMs - b.atMs);
+  }
+
+  clients(count: number): Plan["clients"] {
+    return Array.from({ length: count }, (_, client) => {
+      let beforeMs = 0;
+      const own = this.#operations.filter((each) => each.client === client);
+      const operations = own.map(({ atMs, operation }) => {
+        const thinkMs = atMs - beforeMs;
+        beforeMs = atMs;
+        return { ...operation, thinkMs };
+      });
+      return { operations };
+    });
+  }
+}
+
+const ACTORS = "([Sc]\\d+(?: [Sc]\\d+)*)";
+const OPERATION_KINDS = { puts: "put", appends: "append", reads: "read", deletes: "delete" } as const;
+
+/** All that can happen in a lesson. */
+export const HAPPENINGS: readonly Sentence<Happening>[] = [
+  sentence("S0 times out", `${SERVER} times out`, (server) => (script, atMs) => {
+    script.electionTimeouts.push({ server: numberOf(server), atMs });
+  }),
+  sentence("S0 crashes", `${SERVERS} crash(?:es)?`, (servers) => (script, atMs) => {
+    for (const server of numbersOf(servers)) {
+      script.begin(`S${server}`, { kind: "crash", atMs, forMs: 0, servers: [server], power: false });
+    }
+  }),
+  sentence("S0 restarts", `${SERVERS} restarts?`, (servers) => (script, atMs) => {
+    const up = numbersOf(servers).find((server) => !script.end(`S${server}`, atMs));
+    return up === undefined ? undefined : `S${up} is not down`;
+  }),
+  sentence("S0 is cut off from S1 S2", `${ACTORS} (?:is|are) cut off from ${ACTORS}`, (one, other) => {
+    const sides = [one, other].map((side) => side.split(" "));
+    const groups = sides.map((side) => side.filter((name) => name.startsWith("S")).map(numberOf));
+    return (script, atMs) => {
+      const clients: number[] = [];
+      for (const [i, side] of sides.entries()) {
+        for (const name of side) if (name.startsWith("c")) clients[numberOf(name)] = i;
+      }
+      const fault = { kind: "partition", atMs, forMs: 0, groups, clients: Array.from(clients, (side) => side ?? -1) };
+      script.begin("links", fault as Fault);
+    };
+  }),
+  sentence("S0 no longer hears S1", `${SERVERS} no longer hears? ${SERVERS}`, (to, from) => (script, atMs) => {
+    const links = numbersOf(from).flatMap((a) => numbersOf(to).map((b) => [a, b] as const));
+    script.begin("links", { kind: "cut", atMs, forMs: 0, links });
+  }),
+  sentence(
+    "the network heals",
+    "the network heals",
+    () => (script, atMs) => (script.end("links", atMs) ? undefined : "no link is cut"),
+  ),
+  sentence("S0 takes a snapshot", `${SERVER} takes a snapshot`, (server) => (script, atMs) => {
+    script.faults.push({ kind: "snapshot", atMs, forMs: 0, server: numberOf(server) });
+  }),
+  sentence("the leader hands over to S1", `the leader hands over to ${SERVER}`, (server) => (script, atMs) => {
+    script.faults.push({ kind: "transfer", atMs, forMs: 0, server: numberOf(server) });
+  }),
+  ...(
+    [
+      ["c0 puts x 1", "puts", ` ${WORD}`],
+      ["c0 appends x b", "appends", ` ${WORD}`],
+      ["c0 reads x", "reads", "()"],
+      ["c0 deletes x", "deletes", "()"],
+    ] as const
+  ).map(([form, verb, value]) =>
+    // Then it gives up. By default it waits for ever.
+    sentence(form, `${CLIENT} ${verb} ${WORD}${value}(?:, waiting (\\d+) ms)?`, (client, key, text, timeout) => {
+      const operation = { kind: OPERATION_KINDS[verb], key, value: text, timeoutMs: Number(timeout ?? 0) };
+      return (script: Script, atMs: number) => script.operate(numberOf(client), atMs, operation);
+    }),
+  ),
+];
+
+function numberOf(name: string): number {
+  return Number(name.slice(1));
+}

@@ -1,0 +1,108 @@
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+
+import { InvalidArgumentError, nearest } from "../../runtime/index.js";
+import { EventKind, type RunRecord } from "../../sim/index.js";
+import { checkLesson, findMoments, planOfLesson, type Lesson, type Moments } from "./lesson.js";
+import { Run } from "./page/run.js";
+import { eventText } from "./page/format.js";
+import { recordPlan } from "./recording.js";
+
+const ENDING = ".json";
+
+/** The lessons that come with the package lie at its top, beside the sources or above the built files. */
+function shippedLessons(): string {
+  const places = ["../../examples/lessons/", "../../../examples/lessons/"].map((path) =>
+    fileURLToPath(new URL(path, import.meta.url)),
+  );
+  return places.find((path) => existsSync(path)) ?? (places[0] as string);
+}
+
+/** The names of the lessons that come with the package. */
+export function lessonNames(): string[] {
+  const files = readdirSync(shippedLessons()).filter((file) => file.endsWith(ENDING));
+  return files.map((file) => file.slice(0, -ENDING.length)).sort();
+}
+
+/**
+ * Reads a lesson that comes with the package, by its name, or any other by its file.
+ * @throws InvalidArgumentError where there is none, or with what is wrong in it
+ */
+export function readLesson(nameOrFile: string): Lesson {
+  const names = lessonNames();
+  const isName = names.includes(nameOrFile);
+  if (!isName && !existsSync(nameOrFile)) {
+    const near = nearest(nameOrFile, names);
+    const hint = near === undefined ? `the lessons are ${names.join(", ")}` : `did you mean ${near}?`;
+    throw new InvalidArgumentError(`there is no lesson or file "${nameOrFile}"; ${hint}`);
+  }
+  const file = isName ? `${shippedLessons()}${nameOrFile}${ENDING}` : nameOrFile;
+  try {
+    return checkLesson(JSON.parse(readFileSync(file, "utf8")));
+  } catch (error) {
+    throw new InvalidArgumentError(`${file}: ${(error as Error).message}`);
+  }
+}
+
+/** A lesson that was run. */
+export interface Rehearsal {
+  readonly record: RunRecord;
+  readonly run: Run;
+  /** The event of each of its steps. */
+  readonly moments: readonly number[];
+}
+
+/**
+ * Runs a lesson and finds its moments.
+ * @throws InvalidArgumentError where a moment never comes, or the run broke a rule
+ */
+export async function rehearse(lesson: Lesson): Promise<Rehearsal> {
+  const { record, run, moments } = await runLesson(lesson);
+  if (!record.outcome.ok) throw brokenRule(record.outcome.text);
+  if (moments.problem !== null) throw moments.problem;
+  return { record, run, moments: moments.events };
+}
+
+async function runLesson(lesson: Lesson): Promise<{ record: RunRecord; run: Run; moments: Moments }> {
+  const { record } = await recordPlan(planOfLesson(lesson), { title: lesson.title });
+  const run = new Run(record);
+  return { record, run, moments: findMoments(lesson, run) };
+}
+
+function brokenRule(text: string): Error {
+  return new InvalidArgumentError(`the run of this lesson fails: ${text}`);
+}
+
+/** What happened in a run of a lesson, for the person who writes it. */
+export interface LessonReport {
+  readonly text: string;
+  /** Null where every step is reached. */
+  readonly problem: Error | null;
+}
+
+/** What one needs to see to choose times and moments. Messages would be too many. */
+const TOLD: ReadonlySet<number> = new Set([
+  ...[EventKind.start, EventKind.crash, EventKind.snapshot, EventKind.restore],
+  ...[EventKind.invoke, EventKind.return, EventKind.faultBegin, EventKind.faultEnd],
+]);
+
+/** Runs a lesson and lists, in order of time, what happens and where the picture stops. */
+export async function reportLesson(lesson: Lesson): Promise<LessonReport> {
+  const { record, run, moments } = await runLesson(lesson);
+  const { events, problem } = moments;
+  const { election, commit } = run.marks;
+  const told = new Set([...election, ...commit]);
+  const lines = [lesson.title];
+  for (let event = 0; event < run.length; event++) {
+    const kind = run.kind[event] as number;
+    // From then on the servers only come to rest.
+    if (kind === EventKind.phase && eventText(run, event).includes("liveness")) break;
+    const at = `${String(Math.round(run.timeAt(event))).padStart(6)} ms  `;
+    if (TOLD.has(kind) || told.has(event)) lines.push(at + eventText(run, event));
+    const number = events.indexOf(event);
+    const step = lesson.steps[number];
+    if (step) lines.push(`${at}** ${number + 1}. ${step.when}`);
+  }
+  const { ok, text } = record.outcome;
+  return { text: `${lines.join("\n")}\n`, problem: ok ? problem : brokenRule(text) };
+}

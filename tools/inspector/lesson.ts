@@ -1,0 +1,226 @@
+import {
+  allOf,
+  InvalidArgumentError,
+  listOf,
+  mustBe,
+  nonEmpty,
+  oneOf,
+  whole,
+  type Check,
+} from "../../runtime/index.js";
+import { quietConditions } from "../../sim/index.js";
+import { checkPlan, ENGINE_NAMES, type Plan } from "../sweep/index.js";
+import { HAPPENINGS, Script } from "./happenings.js";
+import { MOMENTS, type Moment } from "./moments.js";
+import type { Run } from "./page/run.js";
+import { States } from "./page/state.js";
+import { checkNames, readSentence, type Cast } from "./sentences.js";
+
+/** One stop of a lesson. */
+export interface Step {
+  /**
+   * The moment at which the picture stops: a sentence of `MOMENTS`, or of what happens in this lesson, or several of them
+   * joined by " and ".
+   */
+  readonly when: string;
+  /** What the picture shows now. */
+  readonly caption: string;
+  /** Asked before the picture moves on, which then shows the answer. */
+  readonly question?: string;
+  readonly answer?: string;
+}
+
+/** A time in ms, and a sentence of `HAPPENINGS`. */
+export type Happening = readonly [atMs: number, what: string];
+
+/** A small cluster, what happens to it, and where to stop and ask. Written by hand, as JSON; see docs/lessons.md. */
+export interface Lesson {
+  readonly title: string;
+  /** One sentence for the list of lessons. */
+  readonly summary: string;
+  /** Default "raft". */
+  readonly engine?: "raft" | "paxos";
+  readonly servers: number;
+  /** By name of a server: each message to it or from it takes so many ms longer. */
+  readonly far?: Readonly<Record<string, number>>;
+  /** Settings of the engine, beside those of `QUIET`. */
+  readonly settings?: Plan["raft"];
+  readonly happens: readonly Happening[];
+  readonly steps: readonly Step[];
+}
+
+/** All messages take this long. */
+const DELAY_MS = 40;
+/** The run goes on for so long after the last thing that happens. */
+const CALM_MS = 3000;
+/** No lesson takes longer. */
+const MOST_MS = 50_000;
+const MOST_SERVERS = 7;
+
+/**
+ * The protocol as the paper has it, without the shipped defaults that add messages (pre-vote) or end a leadership early
+ * (check-quorum). Heartbeats are rare enough to see everything else between them.
+ */
+const QUIET: Plan["raft"] = {
+  heartbeatMs: 250,
+  electionTimeoutMinMs: 500,
+  electionTimeoutMaxMs: 2000,
+  preVote: false,
+  checkQuorum: false,
+};
+
+const happening: Check<Happening> = (value, field) => {
+  if (!Array.isArray(value) || value.length !== 2) throw mustBe(field, 'a pair like [500, "S0 times out"]', value);
+  return [whole(0, MOST_MS, "ms")(value[0], `${field}[0]`), nonEmpty(value[1], `${field}[1]`)];
+};
+
+const distances: Check<Readonly<Record<string, number>>> = (value, field) => {
+  if (typeof value !== "object" || value === null) throw mustBe(field, 'an object like { "S2": 60 }', value);
+  for (const [name, delayMs] of Object.entries(value)) {
+    if (!/^S\d+$/.test(name)) throw new InvalidArgumentError(`${field}: "${name}" is no server, like "S2"`, field);
+    whole(1, 1000, "ms")(delayMs, `${field}.${name}`);
+  }
+  return value as Readonly<Record<string, number>>;
+};
+
+const settings: Check<Plan["raft"]> = (value, field) => {
+  if (typeof value !== "object" || value === null) throw mustBe(field, "an object with settings of the engine", value);
+  return value;
+};
+
+const step = allOf({ when: nonEmpty, caption: nonEmpty }, { question: nonEmpty, answer: nonEmpty });
+
+const fields = allOf(
+  {
+    title: nonEmpty,
+    summary: nonEmpty,
+    servers: whole(1, MOST_SERVERS),
+    happens: listOf(happening, "pairs"),
+    steps: listOf(step, "steps"),
+  },
+  { engine: oneOf(ENGINE_NAMES), far: distances, settings },
+);
+
+/** Returns a lesson that can be run. @throws InvalidArgumentError that names the field and says how to fix it */
+export function checkLesson(value: unknown): Lesson {
+  if (typeof value !== "object" || value === null) throw new InvalidArgumentError("a lesson is a JSON object");
+  const lesson: Lesson = fields(value, "");
+  if (lesson.steps.length === 0) throw new InvalidArgumentError("steps is empty; a lesson needs one at least", "steps");
+  for (const [i, { answer, question }] of lesson.steps.entries()) {
+    if ((question === undefined) === (answer === undefined)) continue;
+    const [given, missing] = question === undefined ? ["answer", "question"] : ["question", "answer"];
+    throw new InvalidArgumentError(`steps[${i}] has "${given}" but no "${missing}"; give both, or neither`);
+  }
+  planOfLesson(lesson);
+  momentsIn(lesson);
+  return lesson;
+}
+
+/** The plan that shows the lesson. @throws InvalidArgumentError */
+export function planOfLesson(lesson: Lesson): Plan {
+  const { engine = "raft", far = {}, happens, servers } = lesson;
+  const cast = castOf(lesson);
+  const script = new Script();
+  let lastMs = 0;
+  for (const [i, [atMs, what]] of happens.entries()) {
+    const field = `happens[${i}]`;
+    if (atMs < lastMs) throw new InvalidArgumentError(`${field} is at ${atMs} ms; put it before that at ${lastMs} ms`);
+    lastMs = atMs;
+    const problem = readSentence(HAPPENINGS, what, field, cast)(script, atMs);
+    if (problem !== undefined) throw new InvalidArgumentError(`${field}: "${what}" at ${atMs} ms, but ${problem}`);
+  }
+  for (const name of Object.keys(far)) checkNames(name, "far", cast);
+  const chaosMs = lastMs + CALM_MS;
+  script.finish(chaosMs);
+  return checkPlan({
+    seed: 1,
+    ...(engine !== "raft" && { engine }),
+    servers,
+    raft: { ...QUIET, ...lesson.settings },
+    kv: { maxRaftState: -1, maxSessions: 100, readMode: "barrier", sessionIdleMs: 10 * MOST_MS },
+    storage: { segmentBytes: 1 << 16, recordBytes: 1 << 20, diskFullRetryMs: 50 },
+    disk: { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0], blockBytes: 4096 },
+    network: { ...quietConditions, delayMs: [DELAY_MS, DELAY_MS], noticeMs: [5 * DELAY_MS, 5 * DELAY_MS] },
+    far: Object.entries(far).map(([name, delayMs]) => ({ server: Number(name.slice(1)), delayMs })),
+    clients: script.clients(cast.clients),
+    faults: script.faults,
+    electionTimeouts: script.electionTimeouts,
+    chaosMs,
+    core: { servers: Array.from({ length: servers }, (_, server) => server), others: [] },
+    limits: { livenessMs: 10_000, eventsPerSecond: 20_000 },
+    interventions: [],
+  });
+}
+
+/** Clients are those that something is said of. */
+function castOf({ happens, servers }: Lesson): Cast {
+  const named = happens.flatMap(([, what]) => [...what.matchAll(/\bc(\d+)\b/g)].map(([, number]) => Number(number)));
+  return { servers, clients: Math.max(-1, ...named) + 1 };
+}
+
+interface Part {
+  readonly text: string;
+  readonly isNow: Moment;
+}
+
+/** The moment of each step, as the parts that must all hold. */
+function momentsIn(lesson: Lesson): Part[][] {
+  const cast = castOf(lesson);
+  return lesson.steps.map(({ when }, i) => {
+    const read = (text: string): Part => {
+      const times = lesson.happens.filter(([, what]) => what === text).map(([atMs]) => atMs);
+      if (times.length > 0) return { text, isNow: ({ event, run }) => times.includes(run.timeAt(event)) };
+      return { text, isNow: readSentence(MOMENTS, text, `steps[${i}].when`, cast) };
+    };
+    return when.split(" and ").map(read);
+  });
+}
+
+/** How far a run of a lesson comes. */
+export interface Moments {
+  /** The event of each step, up to the first whose moment never comes. */
+  readonly events: readonly number[];
+  /** Null where all have come. */
+  readonly problem: Error | null;
+}
+
+/** Finds the event of each step in a run: its moment is the first one after that of the step before. */
+export function findMoments(lesson: Lesson, run: Run): Moments {
+  const states = new States(run);
+  const events: number[] = [];
+  let event = -1;
+  for (const [i, parts] of momentsIn(lesson).entries()) {
+    const before = event;
+    const held = new Set<Part>();
+    const isMoment = (at: number): boolean => {
+      const scene = { run, event: at, servers: states.at(at) };
+      const now = parts.filter(({ isNow }) => isNow(scene));
+      for (const part of now) held.add(part);
+      return now.length === parts.length;
+    };
+    do event++;
+    while (event < run.length && !isMoment(event));
+    if (event >= run.length)
+      return { events, problem: neverComes(i, parts, held, before < 0 ? 0 : run.timeAt(before)) };
+    // With all that follows at once: the messages that a new candidate sends, for instance.
+    while (event + 1 < run.length && run.timeAt(event + 1) === run.timeAt(event) && isMoment(event + 1)) event++;
+    events.push(event);
+  }
+  return { events, problem: null };
+}
+
+/** The event of each step in a run of the lesson. @throws InvalidArgumentError where a moment never comes */
+export function momentsOf(lesson: Lesson, run: Run): readonly number[] {
+  const { events, problem } = findMoments(lesson, run);
+  if (problem !== null) throw problem;
+  return events;
+}
+
+function neverComes(number: number, parts: readonly Part[], held: ReadonlySet<Part>, afterMs: number): Error {
+  const field = `steps[${number}].when`;
+  const missing = parts.find((part) => !held.has(part));
+  const text = missing?.text ?? parts.map((part) => part.text).join(" and ");
+  const why = missing === undefined ? "never holds all at one time" : "never comes";
+  const where = number === 0 ? "" : ` after ${Math.round(afterMs)} ms, the moment of the step before`;
+  return new InvalidArgumentError(`${field}: "${text}" ${why}${where}; change it, or what happens`, field);
+}

@@ -1,0 +1,299 @@
+import { EventKind, MESSAGE_FIELDS, MESSAGE_KINDS, ROLES, type StepData } from "../../../sim/index.js";
+import type { Message, Operation, Run } from "./run.js";
+
+export function actorName(actor: number): string {
+  return actor >= 0 ? `S${actor}` : `c${-1 - actor}`;
+}
+
+/** "12.345" seconds. */
+export function seconds(ms: number, digits = 3): string {
+  return (ms / 1000).toFixed(digits);
+}
+
+export function roleName(role: number): string {
+  const name = ROLES[role] ?? "";
+  return name === "precandidate" ? "pre-candidate" : name;
+}
+
+/** How messages are told apart by colour. */
+export type MessageClass = "vote" | "append" | "heartbeat" | "snapshot" | "client";
+export const MESSAGE_CLASSES: readonly MessageClass[] = ["vote", "append", "heartbeat", "snapshot", "client"];
+
+export function classOf(run: Run, message: Message): MessageClass {
+  const name = MESSAGE_KINDS[message.kind] ?? "other";
+  if (name.startsWith("other")) return classOfOther(run, message);
+  if (/^(RequestVote|TimeoutNow|Prepare|TakeOver)/.test(name)) return "vote";
+  if (name.startsWith("InstallSnapshot")) return "snapshot";
+  // What was chosen travels by itself, or as a part of a snapshot.
+  if (name.startsWith("Learn")) return fieldOf(message, "bytes") === undefined ? "append" : "snapshot";
+  if (!isReplication(name)) return "client";
+  const request = message.request === null ? message : (run.messages[message.request] as Message);
+  return entriesOf(request).length > 0 ? "append" : "heartbeat";
+}
+
+/** Of a protocol that the page does not know: by the labs' names of methods. An append without entries holds an empty list. */
+function classOfOther(run: Run, message: Message): MessageClass {
+  const request = message.request === null ? message : (run.messages[message.request] as Message);
+  const method = run.text(fieldOf(request, "method") as number);
+  if (/vote/i.test(method)) return "vote";
+  if (/snapshot/i.test(method)) return "snapshot";
+  if (!/append|heartbeat/i.test(method)) return "client";
+  return /\[\]|^\{[^[]*$/.test(run.text(fieldOf(request, "content") as number)) ? "heartbeat" : "append";
+}
+
+function isReplication(name: string): boolean {
+  return name.startsWith("AppendEntries") || name.startsWith("Accept");
+}
+
+/** Whether it is a leader's message to one of the others, whose answers show that they still follow it. */
+export function isRound(message: Message): boolean {
+  return message.request === null && isReplication(MESSAGE_KINDS[message.kind] ?? "other");
+}
+
+/** Numbers of the entries that an AppendEntries or an Accept carries. */
+export function entriesOf(message: Message): readonly number[] {
+  return (fieldOf(message, "entries") as readonly number[] | undefined) ?? [];
+}
+
+export function fieldOf(message: Message, name: string): unknown {
+  const at = fieldsOf(message).indexOf(name);
+  return at < 0 ? undefined : message.content[at];
+}
+
+function fieldsOf(message: Message): readonly string[] {
+  return MESSAGE_FIELDS[MESSAGE_KINDS[message.kind] ?? "other"];
+}
+
+export function messageName(run: Run, message: Message): string {
+  const name = MESSAGE_KINDS[message.kind] ?? "message";
+  // "Raft.RequestVote" without the service.
+  if (name.startsWith("other"))
+    return name.replace("other", run.text(fieldOf(message, "method") as number).replace(/^.*\./, ""));
+  if (classOf(run, message) === "heartbeat") return name.replace(/AppendEntries|Accept/, "heartbeat");
+  const request = run.messages[message.request ?? message.number] as Message;
+  if (fieldOf(request, "preVote") === true) return name.replace("RequestVote", "pre-vote");
+  if (fieldOf(request, "probe") === true) return name.replace("Prepare", "probe");
+  return name;
+}
+
+/** Multi-Paxos has ballots where Raft has terms: so many times the round, plus the number of the proposer. No run has so many terms. */
+const ROUND = 100_000;
+
+/** "3", or "3.1" for the third round of S1. */
+export function termNumber(term: number): string {
+  return term < ROUND ? String(term) : `${Math.floor(term / ROUND)}.${term % ROUND}`;
+}
+
+/** A message in a few words, for lists and tooltips. */
+export function messageGist(run: Run, message: Message): string {
+  const name = messageName(run, message);
+  const field = (key: string): string => String(fieldOf(message, key));
+  const ballot = termNumber(Number(fieldOf(message, "ballot") ?? 0));
+  const text = (key: string): string => run.text(fieldOf(message, key) as number);
+  const entries = carriedBy(message);
+  const count = entries.length;
+  const carried = rangeText(entries[0]?.index ?? 0, count);
+  switch (MESSAGE_KINDS[message.kind]) {
+    case "RequestVote":
+      return `${name} term ${field("term")}, log ends ${field("lastLogIndex")}·t${field("lastLogTerm")}`;
+    case "RequestVote reply":
+      return `${name}: ${field("granted") === "true" ? "granted" : "refused"}, term ${field("term")}`;
+    case "AppendEntries":
+      return `${name}${carried} term ${field("term")}, commit ${field("leaderCommit")}`;
+    case "AppendEntries reply": {
+      const success = fieldOf(message, "hintIndex") === undefined;
+      return success ? `${name}: matches to ${field("index")}` : `${name}: no match at ${field("index")}`;
+    }
+    case "InstallSnapshot":
+      return `${name} to ${field("lastIncludedIndex")}, ${field("bytes")} bytes`;
+    case "Prepare":
+      return `${name} ballot ${ballot}, from instance ${field("from")}`;
+    case "Prepare reply": {
+      if (fieldOf(message, "granted") !== true) return `${name}: refused, ballot ${ballot}`;
+      const votes = count === 0 ? "" : `, with ${count} vote${count === 1 ? "" : "s"}`;
+      const more = fieldOf(message, "next") === 0 ? "" : " and more";
+      return `${name}: granted${votes}${more}, ballot ${ballot}`;
+    }
+    case "Accept":
+      return `${name}${carried} ballot ${ballot}, commit ${field("commitIndex")}`;
+    case "Accept reply": {
+      const request = run.messages[message.request ?? message.number] as Message;
+      if (fieldOf(message, "ballot") !== fieldOf(request, "ballot")) {
+        return `${name}: refused, ballot ${ballot}`;
+      }
+      const what = rangeText(firstOf(message), Number(field("count")));
+      return what === "" ? `${name}: ballot ${ballot}` : `${name}: votes for${what}`;
+    }
+    case "Learn":
+      return `${name} from ${field("from")}`;
+    case "Learn reply":
+      if (fieldOf(message, "bytes") !== undefined) {
+        return `${name}: snapshot to ${field("lastIncludedIndex")}, ${field("bytes")} bytes`;
+      }
+      return `${name}:${carried || " nothing"}, commit ${field("commitIndex")}`;
+    case "Request":
+    case "Ask":
+      return text("operations");
+    case "Request reply":
+    case "Ask reply":
+    case "Register reply":
+    case "EndSession reply":
+    case "Rules reply":
+      return replyGist(name, Number(field("status")), text("results"));
+    case "other":
+    case "other reply":
+      return `${name} ${text("content")}`;
+    default:
+      return name;
+  }
+}
+
+/** The index of the first entry that a message carries or answers for. */
+function firstOf(message: Message): number {
+  const first = fieldOf(message, "first");
+  return first === undefined ? Number(fieldOf(message, "prevLogIndex")) + 1 : Number(first);
+}
+
+/** " 7–9", with its space; empty where there are none. */
+function rangeText(first: number, count: number): string {
+  if (count === 0) return "";
+  return count === 1 ? ` ${first}` : ` ${first}–${first + count - 1}`;
+}
+
+interface Carried {
+  readonly index: number;
+  /** Its number. */
+  readonly entry: number;
+  /** Words for the ballot of a vote; empty for an entry. */
+  readonly ballot: string;
+}
+
+/** The entries, or votes for entries, that a message carries. */
+function carriedBy(message: Message): readonly Carried[] {
+  const votes = fieldOf(message, "votes") as readonly number[] | undefined;
+  if (votes === undefined) {
+    const first = firstOf(message);
+    return entriesOf(message).map((entry, i) => ({ index: first + i, entry, ballot: "" }));
+  }
+  return Array.from({ length: votes.length / 3 }, (_, i) => {
+    const [index, ballot, entry] = votes.slice(i * 3) as [number, number, number];
+    return { index, entry, ballot: ` in ballot ${termNumber(ballot)}` };
+  });
+}
+
+function replyGist(name: string, status: number, results: string): string {
+  if (status === 0) return `${name}: ${results || "done"}`;
+  const words = ["", "not the leader", "session expired", "try again", "stopped"][status] ?? "unknown";
+  return `${name}: ${words}${results === "" ? "" : `, ${results}`}`;
+}
+
+/** Name and value of each part of a message. */
+export function messageParts(run: Run, message: Message): readonly (readonly [name: string, value: string])[] {
+  return fieldsOf(message).flatMap((name, i) => {
+    const value = message.content[i];
+    if (value === undefined) return [];
+    if (name === "entries" || name === "votes") {
+      const lines = carriedBy(message).map(({ index, entry, ballot }) => {
+        return `${index}·t${termNumber(run.entryTerm(entry))}${ballot} ${run.entryText(entry)}`;
+      });
+      return [[name, lines.join("\n") || "none"] as const];
+    }
+    const isText = name === "operations" || name === "results" || name === "content" || name === "method";
+    return [[name, isText ? run.text(value as number) : String(value)] as const];
+  });
+}
+
+export function fateOf(run: Run, message: Message): string {
+  if (message.ends.length === 0) return "still under way when the run ended";
+  const words = message.ends.map((event) => {
+    const at = `at ${seconds(run.timeAt(event))} s`;
+    const after = run.timeAt(event) - run.timeAt(message.sent);
+    if (run.kind[event] === EventKind.deliver) return `delivered ${at}, after ${after.toFixed(1)} ms`;
+    return `lost ${at}: ${run.text(run.data[event] as number)}`;
+  });
+  return words.join("; ");
+}
+
+export function operationGist(operation: Operation): string {
+  const { f, key, argument, outcome, answer } = operation;
+  const call = `${f} ${key}${argument === "" ? "" : ` ${argument}`}`;
+  if (outcome === "ok") return answer === "" ? call : `${call} → ${answer}`;
+  return `${call} → ${outcome === "open" ? "no answer" : outcome === "fail" ? "did not happen" : "unknown"}`;
+}
+
+/** An event in one line. */
+export function eventText(run: Run, event: number): string {
+  const who = actorName(run.a[event] as number);
+  const data = run.data[event];
+  const message = run.messageOf(event);
+  const operation = run.operationOf(event);
+  const path = message ? `${actorName(message.from)} → ${actorName(message.to)}` : "";
+  switch (run.kind[event]) {
+    case EventKind.send:
+      return `${path}  ${message ? messageGist(run, message) : ""}`;
+    case EventKind.deliver:
+      return `${path}  received: ${message ? messageGist(run, message) : ""}`;
+    case EventKind.drop:
+      return `${path}  lost (${run.text(data as number)}): ${message ? messageGist(run, message) : ""}`;
+    case EventKind.duplicate:
+      return `${path}  duplicated: ${message ? messageGist(run, message) : ""}`;
+    case EventKind.start:
+      return `${who}  starts, term ${termNumber(run.step(event).t ?? 0)}, log to ${logEnd(run.step(event))}`;
+    case EventKind.crash:
+      return `${who}  crashes: ${run.text(data as number)}`;
+    case EventKind.pause:
+      return `${who}  is paused`;
+    case EventKind.resume:
+      return `${who}  wakes`;
+    case EventKind.note:
+      return `${(run.a[event] as number) < 0 ? "" : `${who}  `}${run.text(data as number)}`;
+    case EventKind.step:
+      return `${who}  ${stepText(run.step(event), run)}`;
+    case EventKind.apply:
+      return `${who}  applies ${run.b[event]}: ${run.text((data as number[])[1] as number)}`;
+    case EventKind.snapshot:
+      return `${who}  snapshot up to ${run.b[event]}`;
+    case EventKind.restore:
+      return `${who}  restores its store from the snapshot up to ${run.b[event]}`;
+    case EventKind.invoke:
+      return `${who}  calls ${operation ? operationGist({ ...operation, outcome: "ok", answer: "" }) : ""}`;
+    case EventKind.return:
+      return `${operation ? actorName(operation.client) : ""}  returns ${operation ? operationGist(operation) : ""}`;
+    case EventKind.faultBegin:
+      return `fault: ${run.text((data as number[])[1] as number)}`;
+    case EventKind.faultEnd:
+      return `fault over: ${run.text(data as number)}`;
+    case EventKind.phase:
+      return `— ${run.text(data as number)} —`;
+    case EventKind.violation:
+      return `VIOLATION ${(data as number[]).map((id) => run.text(id)).join(": ")}`;
+    default:
+      return "";
+  }
+}
+
+function logEnd(step: StepData): number {
+  return (step.s ?? 0) + (step.e?.length ?? 0);
+}
+
+function stepText(step: StepData, run: Run): string {
+  const words: string[] = [];
+  const { r, t, v, l, c, g, f, e = [], s, d } = step;
+  if (r !== undefined) words.push(r === 3 ? "becomes LEADER" : `becomes ${roleName(r)}`);
+  if (t !== undefined) words.push(`term ${termNumber(t)}`);
+  if (v !== undefined && v >= 0) words.push(`votes for S${v}`);
+  if (g !== undefined && g.length > 0) words.push(`has votes of ${g.map((id) => `S${id}`).join(" ")}`);
+  if (l !== undefined) words.push(l < 0 ? "knows no leader" : `follows S${l}`);
+  if (s !== undefined) words.push(`log begins after ${s}`);
+  if (f !== undefined) words.push(appendText(run, f, e));
+  if (c !== undefined) words.push(`commit ${c}`);
+  if (d !== undefined) words.push(`durable to ${d}`);
+  return words.join(", ");
+}
+
+function appendText(run: Run, first: number, entries: readonly number[]): string {
+  if (entries.length === 0) return `cuts its log from ${first}`;
+  const [entry] = entries as [number];
+  if (entries.length === 1) return `stores ${first}·t${termNumber(run.entryTerm(entry))} ${run.entryText(entry)}`;
+  return `stores ${first}–${first + entries.length - 1}`;
+}

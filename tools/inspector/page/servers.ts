@@ -1,0 +1,60 @@
+import { el, fill } from "./dom.js";
+import type { Run } from "./run.js";
+import type { ServerState, Stored } from "./state.js";
+import { termColor, type Theme } from "./theme.js";
+import { roleName, termNumber } from "./format.js";
+
+/** What the table beside the matrix of logs says of each server. */
+const COLUMNS: readonly (readonly [name: string, title: string, text: (state: ServerState) => string])[] = [
+  ["role", "Role in its term", ({ isUp, isPaused, role }) => (isUp ? (isPaused ? "paused" : roleName(role)) : "down")],
+  ["term", "Current term", ({ term }) => termNumber(term)],
+  ["vote", "Whom it voted for in this term", ({ votedFor }) => (votedFor < 0 ? "–" : `S${votedFor}`)],
+  ["votes", "Who voted for this candidate", ({ votes }) => votes.map((id) => `S${id}`).join(" ")],
+  ["commit", "Highest index that it knows to be committed", ({ isUp, commit }) => (isUp ? String(commit) : "")],
+  ["applied", "Highest index in its store", ({ isUp, applied }) => (isUp ? String(applied) : "")],
+  ["durable", "Highest index on its disk", ({ durable }) => String(durable)],
+];
+
+export function showFigures(table: HTMLElement, states: readonly ServerState[], theme: Theme): void {
+  const head = COLUMNS.map(([name, title]) => el("th", { title }, name));
+  const rows = states.map((state, server) => {
+    const cells = COLUMNS.map(([name, , text]) => {
+      return el("td", name === "term" ? { style: `color:${termColor(theme, state.term)}` } : {}, text(state));
+    });
+    return rowOf(server, state, cells);
+  });
+  fill(table, el("thead", {}, el("tr", {}, el("th"), ...head)), el("tbody", {}, ...rows));
+}
+
+function rowOf(server: number, { isUp }: ServerState, cells: readonly HTMLElement[]): HTMLElement {
+  return el("tr", isUp ? {} : { class: "is-down" }, el("th", {}, `S${server}`), ...cells);
+}
+
+/** Values longer than this show their end, where appends are. */
+const MOST_CHARACTERS = 26;
+
+/** The store of each server: rows are servers, columns keys. What lags behind the newest version stands out. */
+export function showStores(table: HTMLElement, run: Run, states: readonly ServerState[]): void {
+  const keys = new Map<number, number>();
+  for (const state of states) {
+    if (!state.isUp) continue;
+    for (const [key, { version }] of state.store) keys.set(key, Math.max(keys.get(key) ?? 0, version));
+  }
+  const sorted = [...keys].toSorted(([a], [b]) => (run.text(a) < run.text(b) ? -1 : 1));
+  const shown = sorted.slice(0, 40);
+  const head = el("tr", {}, el("th"), ...shown.map(([key]) => el("th", {}, run.text(key))));
+  const rows = states.map((state, server) => {
+    const cells = shown.map(([key, newest]) => storeCell(state.isUp ? state.store.get(key) : undefined, newest));
+    return rowOf(server, state, cells);
+  });
+  if (shown.length === 0) fill(table, el("caption", {}, "No server holds a key yet."));
+  else fill(table, el("thead", {}, head), el("tbody", {}, ...rows));
+}
+
+function storeCell(stored: Stored | undefined, newest: number): HTMLElement {
+  if (stored === undefined) return el("td", {}, "–");
+  const { value, version } = stored;
+  const text = value.length <= MOST_CHARACTERS ? value : `…${value.slice(-MOST_CHARACTERS)}`;
+  const attributes = { class: version < newest ? "behind" : "", title: `version ${version}: ${value}` };
+  return el("td", attributes, text === "" ? "“”" : text, el("sub", {}, String(version)));
+}

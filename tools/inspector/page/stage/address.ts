@@ -1,0 +1,71 @@
+import { ENGINE_NAMES, type EngineName, type Intervention } from "../../../sweep/index.js";
+import type { Lesson } from "../../lesson.js";
+import { FIRST_SOURCE, type Source } from "./source.js";
+
+/** A scene as an address has it: all that is needed to see the same. */
+export interface Scene {
+  readonly source: Source;
+  readonly interventions: readonly Intervention[];
+  /** Null: wherever it begins to be interesting. */
+  readonly ms: number | null;
+}
+
+export type Lessons = Readonly<Record<string, Lesson>>;
+
+/** Texts for an address: of JSON it would have to write every second letter as three. */
+const pack = (value: unknown): string =>
+  btoa(String.fromCodePoint(...new TextEncoder().encode(JSON.stringify(value)))).replace(/=+$/, "");
+const unpack = (text: string): unknown =>
+  JSON.parse(new TextDecoder().decode(Uint8Array.from(atob(text), (letter) => letter.codePointAt(0) ?? 0)));
+
+/** `#engine=raft&servers=5&seed=1&ms=3200&do=...`; empty where the source is in no address. */
+export function addressOf({ interventions, ms, source }: Scene): string {
+  if (source.type === "plan") return "";
+  const { type, ...world } = source;
+  const parts = new URLSearchParams(
+    type === "lesson"
+      ? { lesson: source.name }
+      : Object.entries(world).map(([name, value]) => [name, String(value)] as [string, string]),
+  );
+  if (ms !== null) parts.set("ms", String(Math.round(ms * 10) / 10));
+  if (interventions.length > 0) parts.set("do", pack(interventions.map(({ action, seq }) => [seq, action])));
+  return `#${parts}`;
+}
+
+/** Reads an address; what it leaves out is as it is at first. @throws Error where it makes no sense */
+export function readAddress(hash: string, lessons: Lessons): Scene {
+  const parts = new URLSearchParams(hash.replace(/^#/, ""));
+  const number = (name: string, otherwise: number): number => {
+    const value = Number(parts.get(name) ?? otherwise);
+    if (Number.isFinite(value)) return value;
+    throw new Error(`${name} in the address must be a number`);
+  };
+  const done = (parts.has("do") ? unpack(parts.get("do") as string) : []) as [number, Intervention["action"]][];
+  const ms = parts.has("ms") ? number("ms", 0) : null;
+  return {
+    source: sourceOf(parts, number, lessons),
+    interventions: done.map(([seq, action]) => ({ seq, action })),
+    ms,
+  };
+}
+
+function sourceOf(
+  parts: URLSearchParams,
+  number: (name: string, otherwise: number) => number,
+  lessons: Lessons,
+): Source {
+  const name = parts.get("lesson");
+  if (name !== null) {
+    const lesson = lessons[name];
+    if (lesson === undefined) throw new Error(`this page has no lesson "${name}"`);
+    return { type: "lesson", name, lesson };
+  }
+  const engine = (parts.get("engine") ?? FIRST_SOURCE.engine) as EngineName;
+  if (!ENGINE_NAMES.includes(engine)) throw new Error(`the engine is one of ${ENGINE_NAMES.join(", ")}`);
+  return {
+    type: "endless",
+    engine,
+    servers: number("servers", FIRST_SOURCE.servers),
+    seed: number("seed", FIRST_SOURCE.seed),
+  };
+}

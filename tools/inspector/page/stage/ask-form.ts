@@ -1,0 +1,30 @@
+import type { Action } from "../../../sweep/index.js";
+import { byId } from "../dom.js";
+
+type Ask = Extract<Action, { type: "operation" }>;
+
+/**
+ * Listens to the form with which a person asks the cluster for something. `clients`: how many the world has; the last one
+ * is this person.
+ */
+export function listenToAsks(ask: (ask: Ask) => void, clients: () => number): void {
+  const form = byId("stage-ask") as HTMLFormElement;
+  const field = (name: string): Element => form.elements.namedItem(name) as Element;
+  const kind = field("kind") as HTMLSelectElement;
+  const key = field("key") as HTMLInputElement;
+  const value = field("value") as HTMLInputElement;
+  const change = (): void => {
+    const isWrite = kind.value !== "get";
+    value.hidden = !isWrite;
+    value.required = isWrite;
+  };
+  kind.addEventListener("change", change);
+  change();
+  form.addEventListener("submit", (event) => {
+    event.preventDefault();
+    const client = clients() - 1;
+    if (client < 0) return;
+    const what = { type: "operation", client, kind: kind.value as Ask["kind"], key: key.value } as const;
+    ask(value.hidden ? what : { ...what, value: value.value });
+  });
+}

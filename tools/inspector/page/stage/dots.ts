@@ -1,0 +1,79 @@
+import { firstPlace } from "../lower-bound.js";
+import type { Message } from "../run.js";
+import { actorName, classOf, messageGist } from "../format.js";
+import { messageLabel, SHAPES } from "./labels.js";
+import type { Places } from "./places.js";
+import { pressable, set, svg } from "./svg.js";
+import type { Moment } from "./recording.js";
+
+/** A lost message comes half of the way, in the time that others take for it. */
+const LOST_AFTER_MS = 20;
+/** Its cross stays for so long of the person's time. */
+const CROSS_MS = 700;
+/** At high speeds there would be too many of them. */
+const MOST_CROSS_MS = 150;
+
+/** So near to a server there are too many messages to read what they say. */
+const CROWDED = 0.17;
+
+/** The messages under way. */
+export class Dots {
+  readonly group = svg("g", { class: "dots" });
+  readonly #press: (message: Message, at: Element) => void;
+  readonly #shown = new Map<Message, SVGGElement>();
+
+  constructor(press: (message: Message, at: Element) => void) {
+    this.#press = press;
+  }
+
+  show({ ms, speed, take }: Moment, places: Places): void {
+    const { run } = take.loaded;
+    const { messages } = run;
+    const crossMs = Math.min(CROSS_MS * speed, MOST_CROSS_MS);
+    const sentAt = (place: number): number => run.timeAt(messages[place]!.sent);
+    const first = firstPlace(messages.length, (place) => sentAt(place) >= ms - take.longestMs - crossMs);
+    const seen = new Set<Message>();
+    for (let place = first; place < messages.length && sentAt(place) <= ms; place++) {
+      const message = messages[place] as Message;
+      const sinceMs = ms - sentAt(place);
+      const end = message.ends[0];
+      const tookMs = end === undefined ? take.longestMs : run.timeAt(end) - sentAt(place);
+      const isGone = message.isLost && sinceMs > tookMs / 2 + LOST_AFTER_MS;
+      if (sinceMs > (message.isLost ? tookMs / 2 + LOST_AFTER_MS + crossMs : tookMs)) continue;
+      const part = message.isLost
+        ? Math.min(0.5, sinceMs / (tookMs + 2 * LOST_AFTER_MS))
+        : sinceMs / Math.max(tookMs, 1e-3);
+      const { x, y } = places.between(message.from, message.to, part);
+      const dot = this.#shown.get(message) ?? this.#make(message, take);
+      seen.add(message);
+      dot.setAttribute("transform", `translate(${x.toFixed(1)} ${y.toFixed(1)}) scale(${places.scale})`);
+      dot.classList.toggle("lost", isGone);
+      dot.classList.toggle("crowded", part < CROWDED || part > 1 - CROWDED);
+    }
+    for (const [message, dot] of this.#shown) {
+      if (seen.has(message)) continue;
+      dot.remove();
+      this.#shown.delete(message);
+    }
+  }
+
+  #make(message: Message, take: Moment["take"]): SVGGElement {
+    const { run } = take.loaded;
+    const name = classOf(run, message);
+    const kind = `dot ${name} ${message.request === null ? "request" : "reply"}`;
+    const dot = svg(
+      "g",
+      { class: kind },
+      svg("circle", { class: "hit", r: 18 }),
+      svg("path", { class: "shape", d: SHAPES[name] }),
+      svg("path", { class: "cross", d: "M-11 -11L11 11M11 -11L-11 11" }),
+      svg("text", { x: 15, y: 5 }, messageLabel(run, message)),
+    );
+    const path = `${actorName(message.from)} to ${actorName(message.to)}`;
+    set(dot, { "aria-label": `Message from ${path}: ${messageGist(run, message)}` });
+    pressable(dot, () => this.#press(message, dot));
+    this.#shown.set(message, dot);
+    this.group.append(dot);
+    return dot;
+  }
+}

@@ -1,0 +1,63 @@
+import { MESSAGE_KINDS } from "../../../../sim/index.js";
+import type { Message, Run } from "../run.js";
+import { classOf, entriesOf, fieldOf, type MessageClass } from "../format.js";
+
+/** What the service itself writes into the log. */
+const OWN_ENTRIES: readonly (readonly [begin: string, label: string])[] = [
+  ["open", "join"],
+  ["end", "leave"],
+  ["reads", "no-op"],
+  ["rules", "setup"],
+  ["time", "setup"],
+];
+
+/** An entry of the log in a few letters: "x=4". `isOwn`: it is the service's, and changes nothing that clients see. */
+export function entryLabel(text: string): { readonly label: string; readonly isOwn: boolean } {
+  const [, kind, key, value = ""] = /^(put|append|delete) (\S+)(?: "(.*?)")?/.exec(text) ?? [];
+  if (kind === "delete") return { label: `−${key}`, isOwn: false };
+  if (kind !== undefined) return { label: `${key}${kind === "put" ? "=" : "+"}${value}`, isOwn: false };
+  const label = OWN_ENTRIES.find(([begin]) => text.startsWith(begin))?.[1] ?? "no-op";
+  return { label, isOwn: true };
+}
+
+/** A message in a word or two, which travels with it. Heartbeats say nothing. */
+export function messageLabel(run: Run, message: Message): string {
+  const kind = MESSAGE_KINDS[message.kind] ?? "other";
+  const name = classOf(run, message);
+  if (name === "heartbeat") return "";
+  const isReply = message.request !== null;
+  if (name === "vote") return isReply ? (fieldOf(message, "granted") === true ? "yes" : "no") : "vote?";
+  if (name === "append") {
+    if (isReply) return fieldOf(message, "hintIndex") === undefined ? "stored" : "no match";
+    const entries = entriesOf(message).map((entry) => entryLabel(run.entryText(entry)));
+    const last = entries.findLast(({ isOwn }) => !isOwn) ?? entries.at(-1);
+    return `${last?.label ?? ""}${entries.length > 1 ? " …" : ""}`;
+  }
+  if (name === "snapshot") return "snapshot";
+  if (!isReply) {
+    const text = run.text((fieldOf(message, "operations") as number | undefined) ?? -1);
+    const asked = /^read (\S+?);?(?= |$)/.exec(text)?.[1];
+    return asked === undefined ? (text === "" ? "join" : entryLabel(text).label) : `${asked}?`;
+  }
+  const status = Number(fieldOf(message, "status") ?? 0);
+  if (status !== 0) return "not me";
+  const found = /^"(.*)" version/.exec(run.text((fieldOf(message, "results") as number | undefined) ?? -1))?.[1];
+  return kind.startsWith("Ask") && found !== undefined ? found : "done";
+}
+
+/** The shape of each kind of message, around 0 0. */
+export const SHAPES: Readonly<Record<MessageClass, string>> = {
+  vote: "M0 -10L10 0L0 10L-10 0Z",
+  append: "M-8 -8H8V8H-8Z",
+  heartbeat: "M-5 0A5 5 0 1 0 5 0A5 5 0 1 0 -5 0Z",
+  snapshot: "M-11 -11H11V11H-11ZM-5 -11V11M5 -11V11",
+  client: "M-9 0A9 9 0 1 0 9 0A9 9 0 1 0 -9 0Z",
+};
+
+export const CLASS_NAMES: Readonly<Record<MessageClass, string>> = {
+  vote: "vote",
+  append: "new entries",
+  heartbeat: "heartbeat",
+  snapshot: "snapshot",
+  client: "client",
+};

@@ -1,0 +1,22 @@
+import { el, fill } from "../dom.js";
+import { MESSAGE_CLASSES } from "../format.js";
+import { CLASS_NAMES, SHAPES } from "./labels.js";
+import { svg } from "./svg.js";
+
+const SIGN = { viewBox: "-13 -13 26 26", width: 20, height: 20, "aria-hidden": "true" };
+
+/** Names the dots. */
+export function showLegend(box: HTMLElement): void {
+  const shape = (name: string, d: string): SVGElement =>
+    svg("g", { class: `dot ${name}` }, svg("path", { class: "shape", d }));
+  const items = MESSAGE_CLASSES.map((name) => {
+    return el("span", {}, svg("svg", SIGN, shape(`${name} request`, SHAPES[name])), CLASS_NAMES[name]);
+  });
+  const reply = svg("svg", SIGN, shape("client reply", SHAPES.client));
+  const lost = svg(
+    "svg",
+    SIGN,
+    svg("g", { class: "dot lost" }, svg("path", { class: "cross", d: "M-9 -9L9 9M9 -9L-9 9" })),
+  );
+  fill(box, ...items, el("span", {}, reply, "hollow: an answer"), el("span", {}, lost, "lost"));
+}

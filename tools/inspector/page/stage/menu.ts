@@ -1,0 +1,133 @@
+import type { Action, Link } from "../../../sweep/index.js";
+import { byId, el, fill } from "../dom.js";
+import type { Message } from "../run.js";
+import { actorName, messageGist } from "../format.js";
+import type { Target } from "./picture.js";
+import type { Moment } from "./recording.js";
+
+/** One line of a menu: what it says and does. */
+interface Choice {
+  readonly text: string;
+  readonly actions: readonly Action[];
+}
+
+/** Carries out what a person has chosen; `message`: for whom the action is meant. */
+export type Choose = (actions: readonly Action[], message: Message | null) => void;
+
+const SLOW_MS = 120;
+const LATE_MS = 150;
+const ROOM = 12;
+
+/** The menu that opens beside whatever was pressed. Escape and a click elsewhere close it. */
+export class Menu {
+  readonly #box = byId("stage-menu");
+  readonly #choose: Choose;
+
+  constructor(choose: Choose) {
+    this.#choose = choose;
+    this.#box.addEventListener("keydown", (event) => {
+      const by = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+      if (by === undefined) return;
+      event.preventDefault();
+      event.stopPropagation();
+      const buttons = [...this.#box.querySelectorAll("button")];
+      const at = buttons.indexOf(document.activeElement as HTMLButtonElement);
+      buttons[(at + by + buttons.length) % buttons.length]?.focus();
+    });
+  }
+
+  get isOpen(): boolean {
+    return this.#box.matches(":popover-open");
+  }
+
+  open(target: Target, at: Element, moment: Moment): void {
+    const [title, choices] = contentOf(target, moment);
+    const message = target.type === "message" ? target.message : null;
+    const buttons = choices.map(({ actions, text }) =>
+      el("button", { role: "menuitem", click: () => this.#done(actions, message) }, text),
+    );
+    fill(this.#box, el("p", {}, title), ...buttons);
+    const place = at.getBoundingClientRect();
+    this.#box.showPopover();
+    const { height, width } = this.#box.getBoundingClientRect();
+    const right = place.right + ROOM;
+    const left = right + width > innerWidth ? Math.max(ROOM, place.left - width - ROOM) : right;
+    const top = Math.max(ROOM, Math.min(innerHeight - height - ROOM, place.top + place.height / 2 - height / 2));
+    this.#box.style.left = `${target.type === "link" ? place.left + place.width / 2 : left}px`;
+    this.#box.style.top = `${top}px`;
+    buttons[0]?.focus();
+  }
+
+  #done(actions: readonly Action[], message: Message | null): void {
+    this.#box.hidePopover();
+    this.#choose(actions, message);
+  }
+}
+
+function contentOf(target: Target, moment: Moment): [title: string, choices: readonly Choice[]] {
+  switch (target.type) {
+    case "server":
+      return [`S${target.server}`, serverChoices(target.server, moment)];
+    case "link":
+      return [`S${target.link[0]} and S${target.link[1]}`, linkChoices(target.link, moment)];
+    case "message": {
+      const { run } = moment.take.loaded;
+      const { message } = target;
+      const title = `${actorName(message.from)} → ${actorName(message.to)}: ${messageGist(run, message)}`;
+      return message.isLost ? [`${title}. It is lost.`, []] : [title, messageChoices(message)];
+    }
+  }
+}
+
+/** All ways between a server and the others. */
+function linksAt(server: number, servers: number): Link[] {
+  const others = Array.from({ length: servers }, (_, other) => other).filter((other) => other !== server);
+  return others.flatMap((other): Link[] => [
+    [server, other],
+    [other, server],
+  ]);
+}
+
+function serverChoices(server: number, { event, ms, take }: Moment): Choice[] {
+  const { plan, watch } = take;
+  const links = linksAt(server, plan.servers);
+  const isUp = take.loaded.states.at(event)[server]?.isUp === true;
+  const isIsolated = links.every(([from, to]) => !watch.reaches(from, to, ms));
+  const slow = (byMs: number): readonly Action[] => [{ type: "slow", server, byMs }];
+  return [
+    isUp
+      ? { text: "Crash", actions: [{ type: "crash", server, power: false }] }
+      : { text: "Start again", actions: [{ type: "restart", server }] },
+    isIsolated
+      ? { text: "Reconnect", actions: [{ type: "heal", links }] }
+      : { text: "Cut off from the others", actions: [{ type: "cut", links }] },
+    watch.isSlow(server, ms)
+      ? { text: "Usual speed", actions: slow(0) }
+      : { text: "Slow down", actions: slow(SLOW_MS) },
+  ];
+}
+
+function linkChoices([a, b]: readonly [number, number], { ms, take: { watch } }: Moment): Choice[] {
+  const ways: readonly Link[] = [
+    [a, b],
+    [b, a],
+  ];
+  const works = ways.map(([from, to]) => watch.reaches(from, to, ms));
+  const cut = (links: readonly Link[]): readonly Action[] => [{ type: "cut", links }];
+  return [
+    ...(works.every(Boolean) ? [{ text: "Cut both ways", actions: cut(ways) }] : []),
+    ...(works.every(Boolean) ? [] : [{ text: "Heal", actions: [{ type: "heal", links: ways }] as const }]),
+    ...ways
+      .filter((_, i) => works[i])
+      .map((way) => ({ text: `Cut from S${way[0]} to S${way[1]}`, actions: cut([way]) })),
+  ];
+}
+
+function messageChoices(message: Message): Choice[] {
+  const choices: Choice[] = [
+    { text: "Lose it", actions: [{ type: "drop" }] },
+    { text: "Delay it", actions: [{ type: "delay", byMs: LATE_MS }] },
+  ];
+  if (message.request === null) choices.push({ text: "Deliver it twice", actions: [{ type: "duplicate", byMs: 30 }] });
+  return choices;
+}

@@ -1,0 +1,83 @@
+import type { Plan } from "../../../sweep/index.js";
+import { byId, el, fill } from "../dom.js";
+import type { Run } from "../run.js";
+import type { ServerState } from "../state.js";
+import { termPaint } from "../theme.js";
+import { entryLabel } from "./labels.js";
+import type { Moment } from "./recording.js";
+import { termSign, termText } from "./terms.js";
+
+const NAME_WIDTH = 46;
+const CELL_WIDTH = 54;
+
+/** Few servers get more room. */
+const ROW_HEIGHTS: Readonly<Record<number, number>> = { 1: 56, 2: 56, 3: 56, 4: 50, 5: 48 };
+
+/** The logs and the stores of all servers, beside the picture. */
+export class Panel {
+  readonly #logs = byId("stage-logs");
+  readonly #stores = byId("stage-stores");
+  #shown = "";
+
+  show({ event, take }: Moment): void {
+    const { run, states } = take.loaded;
+    const servers = states.at(event);
+    const columns = Math.max(3, Math.floor((this.#logs.clientWidth - NAME_WIDTH) / CELL_WIDTH));
+    const shown = JSON.stringify([
+      columns,
+      servers.map((s) => [s.isUp, s.term, s.commit, s.snapshotIndex, s.log.slice(-columns), s.applied, s.lastIndex]),
+    ]);
+    if (shown === this.#shown) return;
+    this.#shown = shown;
+    const last = Math.max(columns, ...servers.map(({ lastIndex }) => lastIndex));
+    const indices = Array.from({ length: columns }, (_, i) => last - columns + 1 + i);
+    this.#logs.style.setProperty("--row", `${ROW_HEIGHTS[servers.length] ?? 40}px`);
+    this.#logs.classList.toggle("many", servers.length > 3);
+    fill(
+      this.#logs,
+      el("tr", {}, el("th", {}), ...indices.map((index) => el("th", { scope: "col" }, String(index)))),
+      ...servers.map((server, id) => rowOf(run, server, id, indices, take.plan)),
+    );
+    this.#showStores(run, servers);
+  }
+
+  #showStores(run: Run, servers: readonly ServerState[]): void {
+    const names = new Map<string, number>();
+    for (const { store } of servers) for (const key of store.keys()) names.set(run.text(key), key);
+    const keys = [...names].sort(([a], [b]) => (a < b ? -1 : 1)).slice(-4);
+    const newest = Math.max(0, ...servers.map(({ applied }) => applied));
+    const cell = ({ applied, isUp, store }: ServerState, key: number): HTMLElement =>
+      el("td", { class: isUp && applied === newest ? "" : "behind" }, isUp ? (store.get(key)?.value ?? "–") : "");
+    fill(
+      this.#stores,
+      el("tr", {}, el("th", {}), ...servers.map((_, id) => el("th", { scope: "col" }, `S${id}`))),
+      ...keys.map(([name, key]) =>
+        el("tr", {}, el("th", { scope: "row" }, name), ...servers.map((server) => cell(server, key))),
+      ),
+      keys.length === 0
+        ? el("tr", {}, el("td", { class: "behind nothing", colspan: "9" }, "Nothing is stored yet."))
+        : null,
+    );
+  }
+}
+
+function rowOf(run: Run, server: ServerState, id: number, indices: readonly number[], plan: Plan): HTMLElement {
+  const cells = indices.map((index) => {
+    if (index < 1 || index > server.lastIndex) return el("td", {});
+    if (index <= server.snapshotIndex)
+      return el("td", {}, el("i", { class: "entry snapshot", title: "in the snapshot" }));
+    const entry = server.log[index - server.snapshotIndex - 1] as number;
+    const [term, text, isCommitted] = [run.entryTerm(entry), run.entryText(entry), index <= server.commit];
+    const state = isCommitted ? "committed" : "not committed";
+    const attributes = {
+      class: `entry ${isCommitted ? "committed" : "open"}`,
+      style: `--paint: ${termPaint(term)}`,
+      title: `${termText(plan, term)}, ${state}: ${text}`,
+    };
+    const { isOwn, label } = entryLabel(text);
+    const hidden = el("span", { class: "hidden" }, `, ${state}`);
+    const name = el(isOwn ? "span" : "b", { class: "label" }, label);
+    return el("td", {}, el("i", attributes, name, el("span", {}, termSign(plan, term)), hidden));
+  });
+  return el("tr", { class: server.isUp ? "" : "down" }, el("th", { scope: "row" }, `S${id}`), ...cells);
+}

@@ -1,0 +1,232 @@
+import { byId } from "../dom.js";
+import type { Message } from "../run.js";
+import type { ServerState } from "../state.js";
+import { termPaint } from "../theme.js";
+import { roleName } from "../format.js";
+import { Dots } from "./dots.js";
+import { clientBox, Places } from "./places.js";
+import { clientName } from "./story.js";
+import { pressable, set, svg, write } from "./svg.js";
+import type { Moment, Take } from "./recording.js";
+import { termSign, termText } from "./terms.js";
+
+/** What a person points at. */
+export type Target =
+  | { readonly type: "server"; readonly server: number }
+  | { readonly type: "link"; readonly link: readonly [number, number] }
+  | { readonly type: "message"; readonly message: Message };
+
+const CROWN = "M-20 0L-24 -20L-11 -10L0 -25L11 -10L24 -20L20 0Z";
+const LEADER = 3;
+/** An answer stays beside its client for so long. */
+const ANSWER_MS = 500;
+
+interface ServerFigure {
+  readonly group: SVGGElement;
+  readonly timer: SVGCircleElement;
+  readonly body: SVGCircleElement;
+  readonly crown: SVGPathElement;
+  readonly name: SVGTextElement;
+  readonly term: SVGTextElement;
+  readonly role: SVGTextElement;
+}
+
+interface LinkFigure {
+  readonly link: readonly [number, number];
+  readonly group: SVGGElement;
+}
+
+interface ClientFigure {
+  readonly asks: SVGTextElement;
+  readonly group: SVGGElement;
+}
+
+/** The ring of servers with all that moves between them. */
+export class Picture {
+  readonly #svg = byId("picture");
+  readonly #press: (target: Target, at: Element) => void;
+  readonly #dots: Dots;
+  #places = new Places(1, 1, 1, 0);
+  #servers: readonly ServerFigure[] = [];
+  #links: readonly LinkFigure[] = [];
+  #clients: readonly ClientFigure[] = [];
+  #madeFor = "";
+
+  constructor(press: (target: Target, at: Element) => void) {
+    this.#press = press;
+    this.#dots = new Dots((message, at) => press({ type: "message", message }, at));
+  }
+
+  show(moment: Moment): void {
+    const { take, event, ms } = moment;
+    const { clientWidth: width, clientHeight: height } = this.#svg;
+    const { clients, servers } = take.plan;
+    const shape = `${width} ${height} ${servers} ${clients.length}`;
+    if (shape !== this.#madeFor) {
+      this.#madeFor = shape;
+      this.#places = new Places(width, height, servers, clients.length);
+      this.#make(take);
+    }
+    const states = take.loaded.states.at(event);
+    for (const [i, figure] of this.#servers.entries()) this.#server(figure, i, states[i] as ServerState, moment);
+    for (const { group, link } of this.#links) this.#link(group, link, take, ms);
+    for (const [i, figure] of this.#clients.entries()) this.#client(figure, i, moment);
+    this.#dots.show(moment, this.#places);
+  }
+
+  #make({ plan }: Take): void {
+    const places = this.#places;
+    set(this.#svg, { viewBox: `0 0 ${places.width} ${places.height}` });
+    const links = plan.servers;
+    this.#links = Array.from({ length: links }, (_, a) => a).flatMap((a) =>
+      Array.from({ length: links - a - 1 }, (_, i) => this.#makeLink([a, a + i + 1])),
+    );
+    this.#servers = places.servers.map((_, server) => this.#makeServer(server));
+    this.#clients = places.clients.map((_, client) => this.#makeClient(client, clientName(plan, client)));
+    this.#svg.replaceChildren(
+      ...this.#links.map(({ group }) => group),
+      ...this.#clients.map(({ group }) => group),
+      ...this.#servers.map(({ group }) => group),
+      this.#dots.group,
+    );
+  }
+
+  // ---- servers --------------------------------------------------------------------------------------------------------
+
+  #makeServer(server: number): ServerFigure {
+    const { radius, servers } = this.#places;
+    const { x, y } = servers[server]!;
+    const timer = svg("circle", { class: "timer", r: radius + 9, pathLength: 100, transform: "rotate(-90)" });
+    const body = svg("circle", { class: "body", r: radius });
+    const crown = svg("path", {
+      class: "crown",
+      d: CROWN,
+      transform: `translate(0 ${-radius - 2}) scale(${radius / 48})`,
+    });
+    const name = svg("text", { class: "name", y: -radius * 0.17, style: fontSize(radius * 0.7) }, `S${server}`);
+    const term = svg("text", { class: "term", y: radius * 0.45 });
+    const role = svg("text", { class: "role", y: radius + 30 });
+    const group = svg(
+      "g",
+      { class: "server", transform: `translate(${x} ${y})` },
+      timer,
+      body,
+      crown,
+      name,
+      term,
+      role,
+    );
+    pressable(group, () => this.#press({ type: "server", server }, group));
+    return { group, timer, body, crown, name, term, role };
+  }
+
+  #server(figure: ServerFigure, server: number, state: ServerState, { ms, take }: Moment): void {
+    const { isPaused, isUp, role, term } = state;
+    const isSlow = take.watch.isSlow(server, ms);
+    const kind = !isUp ? "down" : isPaused ? "asleep" : roleName(role);
+    const votes = role > 0 && role < LEADER && isUp ? `: ${state.votes.length} of ${take.plan.servers} votes` : "";
+    const label = `${kind}${votes}${isSlow && isUp ? ", slow" : ""}`;
+    set(figure.group, {
+      class: `server ${kind}`,
+      style: `--paint: ${isUp ? termPaint(term) : "var(--dim)"}`,
+      "aria-label": `S${server}, ${label}, ${termText(take.plan, term)}`,
+    });
+    const { isNarrow, radius } = this.#places;
+    const text = termText(take.plan, term);
+    // Ballots would be too wide to be read from afar.
+    const time = isNarrow || text.length > "term 99".length ? termSign(take.plan, term) : text;
+    write(figure.term, time);
+    // It must fit into the circle.
+    set(figure.term, { style: fontSize(Math.min(radius * 0.4, (radius * 2.7) / time.length)) });
+    write(figure.role, label);
+    const timeout = isUp && !isPaused && role !== LEADER ? take.watch.timeoutAt(server, ms) : undefined;
+    const longest = take.plan.raft.electionTimeoutMaxMs ?? 1000;
+    const left = timeout === undefined ? 0 : Math.max(0, Math.min(1, (timeout.toMs - ms) / longest));
+    set(figure.timer, { "stroke-dasharray": `${(left * 100).toFixed(1)} 200`, opacity: left > 0 ? 1 : 0 });
+  }
+
+  // ---- links ----------------------------------------------------------------------------------------------------------
+
+  #makeLink(link: readonly [number, number]): LinkFigure {
+    const [a, b] = link.map((server) => this.#places.servers[server]!) as [
+      { x: number; y: number },
+      { x: number; y: number },
+    ];
+    const line = { x1: a.x, y1: a.y, x2: b.x, y2: b.y };
+    const middle = `translate(${(a.x + b.x) / 2} ${(a.y + b.y) / 2})`;
+    const { scale } = this.#places;
+    const along = (Math.atan2(b.y - a.y, b.x - a.x) * 180) / Math.PI;
+    const group = svg(
+      "g",
+      {},
+      svg("line", { class: "hit", ...line }),
+      svg("line", { class: "wire", ...line }),
+      svg("path", { class: "gap", d: "M-5 -13V13M5 -13V13", transform: `${middle} rotate(${along}) scale(${scale})` }),
+      // They point to the side that hears nothing.
+      svg("path", {
+        class: "arrow there",
+        d: "M18 -9L32 0L18 9",
+        transform: `${middle} rotate(${along}) scale(${scale})`,
+      }),
+      svg("path", {
+        class: "arrow back",
+        d: "M18 -9L32 0L18 9",
+        transform: `${middle} rotate(${along + 180}) scale(${scale})`,
+      }),
+    );
+    pressable(group, () => this.#press({ type: "link", link }, group));
+    return { link, group };
+  }
+
+  #link(group: SVGGElement, [a, b]: readonly [number, number], { watch }: Take, ms: number): void {
+    const [there, back] = [watch.reaches(a, b, ms), watch.reaches(b, a, ms)];
+    const kind = there && back ? "" : there ? "cut back" : back ? "cut there" : "cut both";
+    const words =
+      there && back ? "" : there ? `, S${b} cannot reach S${a}` : back ? `, S${a} cannot reach S${b}` : ", cut";
+    set(group, { class: `link ${kind}`, "aria-label": `Link between S${a} and S${b}${words}` });
+  }
+
+  // ---- clients --------------------------------------------------------------------------------------------------------
+
+  #makeClient(client: number, name: string): ClientFigure {
+    const { width, height } = clientBox;
+    const { x, y } = this.#places.clients[client]!;
+    const asks = svg("text", { class: "asks", y: 15 });
+    const box = svg("rect", { x: -width / 2, y: -height / 2, width, height, rx: 12 });
+    const group = svg(
+      "g",
+      { transform: `translate(${x} ${y})` },
+      box,
+      svg("text", { class: "who", y: -9 }, name),
+      asks,
+    );
+    return { group, asks };
+  }
+
+  #client({ asks, group }: ClientFigure, client: number, { ms, speed, take }: Moment): void {
+    const { run } = take.loaded;
+    const stays = Math.max(ANSWER_MS * Math.min(1, speed * 4), 60);
+    const operation = run.operations.findLast((each) => each.client === -1 - client && run.timeAt(each.invoked) <= ms);
+    const returned = operation?.returned ?? null;
+    const endedMs = returned === null ? Infinity : run.timeAt(returned);
+    const isOpen = operation !== undefined && endedMs > ms;
+    const isFresh = operation !== undefined && !isOpen && ms - endedMs < stays;
+    const isPerson = client === take.plan.clients.length - 1;
+    set(group, {
+      class: `client ${isOpen ? "waits" : isFresh ? (operation.outcome === "ok" ? "has" : "has unsure") : ""} ${isPerson ? "person" : ""}`,
+    });
+    if (operation === undefined || !(isOpen || isFresh)) return write(asks, "");
+    const { answer, argument, f, key, outcome } = operation;
+    const value = argument.replace(/^"(.*)"$/, "$1");
+    const isRead = f === "get" || f === "read";
+    const call = isRead ? key : f === "delete" ? `delete ${key}` : `${key}${f === "append" ? "+" : "="}${value}`;
+    const found = answer.replace(/^"(.*)"$/, "$1");
+    write(
+      asks,
+      shorten(isOpen ? `${call} ?` : outcome !== "ok" ? `${call} ✕` : isRead ? `${key} is ${found}` : `${call} ✓`),
+    );
+  }
+}
+
+const fontSize = (px: number): string => `font-size: ${px.toFixed(1)}px`;
+const shorten = (text: string): string => (text.length > 13 ? `${text.slice(0, 12)}…` : text);

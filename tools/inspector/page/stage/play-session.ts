@@ -1,0 +1,109 @@
+import type { Action, Intervention } from "../../../sweep/index.js";
+import { planOf, type Source } from "./source.js";
+import { Take } from "./recording.js";
+
+/** The first recording of an endless world is short, so that the picture is there at once. */
+const FIRST_MS = 20_000;
+/** A longer one is made once so little is left of it, and for a person who watches at some speed so many seconds. */
+const LEFT_MS = 5000;
+const LEFT_SECONDS = 10;
+
+/**
+ * The world on the stage: a source, what people have done to it, and the recording of both. Whatever changes, the whole is
+ * run again from its beginning, which takes less than a second and is the same up to the change.
+ */
+export class Show {
+  source: Source;
+  take: Take | null = null;
+  interventions: readonly Intervention[] = [];
+  /** Called with each new recording. */
+  readonly #onTake: (take: Take) => void;
+  readonly #earlier: (readonly Intervention[])[] = [];
+  #lengthMs = FIRST_MS;
+  /** Counts the recordings: only the last one that was asked for is shown. */
+  #asked = 0;
+  #isExtending = false;
+
+  constructor(source: Source, onTake: (take: Take) => void) {
+    this.source = source;
+    this.#onTake = onTake;
+  }
+
+  /** @throws InvalidArgumentError where that is no world that can be run */
+  async open(source: Source, interventions: readonly Intervention[] = [], untilMs = 0): Promise<void> {
+    planOf(source, FIRST_MS, interventions);
+    this.source = source;
+    this.#lengthMs = Math.max(FIRST_MS, untilMs + 2 * LEFT_MS);
+    this.#earlier.length = 0;
+    await this.#record(interventions);
+  }
+
+  /** Does this right after an event. Whatever people had done later has not happened then. */
+  async act(event: number, actions: readonly Action[]): Promise<void> {
+    const seq = this.take?.loaded.run.seq[event] ?? 0;
+    const before = this.interventions.filter((each) => each.seq <= seq);
+    await this.#change([...before, ...actions.map((action) => ({ seq, action }))]);
+  }
+
+  /** Changes the fate of a message that is under way at an event. */
+  async divert(event: number, sent: number, action: Action): Promise<void> {
+    const seqs = this.take?.loaded.run.seq;
+    const [now, seq] = [seqs?.[event] ?? 0, seqs?.[sent] ?? 0];
+    // That the network drops or doubles a message counts as an event: what was done since comes one later.
+    const shift = action.type === "delay" ? 0 : 1;
+    const before = this.interventions
+      .filter((each) => each.seq <= now && each.seq !== seq)
+      .map((each) => (each.seq > seq ? { ...each, seq: each.seq + shift } : each));
+    await this.#change([...before, { seq, action }]);
+  }
+
+  get canUndo(): boolean {
+    return this.#earlier.length > 0;
+  }
+
+  async undo(): Promise<void> {
+    const before = this.#earlier.pop();
+    if (before !== undefined) await this.#record(before);
+  }
+
+  /** Makes a world that goes on longer, in good time for who watches it at this speed. */
+  async keepGoing(ms: number, speed: number): Promise<void> {
+    const left = this.#lengthMs - ms;
+    if (this.source.type !== "endless" || this.#isExtending) return;
+    if (left > LEFT_MS + LEFT_SECONDS * 1000 * speed) return;
+    this.#isExtending = true;
+    this.#lengthMs *= 2;
+    try {
+      await this.#record(this.interventions);
+    } finally {
+      this.#isExtending = false;
+    }
+  }
+
+  async #change(interventions: readonly Intervention[]): Promise<void> {
+    const before = this.interventions;
+    await this.#record(interventions);
+    this.#earlier.push(before);
+  }
+
+  async #record(interventions: readonly Intervention[]): Promise<void> {
+    const asked = ++this.#asked;
+    const plan = planOf(this.source, this.#lengthMs, interventions);
+    this.interventions = interventions;
+    const take = await Take.record(plan, titleOf(this.source));
+    if (asked !== this.#asked) return;
+    this.take = take;
+    this.#onTake(take);
+  }
+}
+
+function titleOf(source: Source): string {
+  switch (source.type) {
+    case "endless":
+      return `${source.engine === "raft" ? "Raft" : "Multi-Paxos"}, ${source.servers} servers, seed ${source.seed}`;
+    case "lesson":
+      return source.lesson.title;
+    case "plan":
+      return `Seed ${source.plan.seed}`;
+  }
+}

@@ -1,0 +1,91 @@
+import type { Take } from "./recording.js";
+
+export const SPEEDS = [0.02, 0.05, 0.1, 0.25, 1, 4] as const;
+const FIRST_SPEED = 2;
+/** A tab that was in the background does not jump ahead. */
+const LONGEST_FRAME_MS = 100;
+/** Who wants no motion sees one happening after the other, each for so long. */
+const STILL_MS = 2500;
+
+export function speedText(speed: number): string {
+  if (speed === 1) return "real time";
+  return speed < 1 ? `${Math.round(1 / speed)}× slower` : `${speed}× faster`;
+}
+
+/** A place at which the picture stops by itself. */
+export interface Stop {
+  readonly ms: number;
+  readonly event: number;
+}
+
+/** Moves through a recording: plays it, steps, and jumps. */
+export class Player {
+  ms = 0;
+  /** Where it was stopped at one event among several of the same moment. */
+  #event: number | null = null;
+  isPlaying = false;
+  #speed = FIRST_SPEED;
+  #last = 0;
+  #stillMs = 0;
+  readonly #stillness = matchMedia("(prefers-reduced-motion: reduce)");
+  /** The next place to stop at; null: none. */
+  nextStop: () => Stop | null = () => null;
+  onStop: () => void = () => {};
+
+  get speed(): number {
+    return SPEEDS[this.#speed] as number;
+  }
+
+  get isStill(): boolean {
+    return this.#stillness.matches;
+  }
+
+  eventIn(take: Take): number {
+    return this.#event ?? take.loaded.run.eventAt(this.ms);
+  }
+
+  goTo(ms: number, event: number | null = null): void {
+    this.ms = Math.max(0, ms);
+    this.#event = event;
+  }
+
+  /** The recording has changed: its events have other places. */
+  forgetEvent(): void {
+    this.#event = null;
+  }
+
+  changeSpeed(by: number): void {
+    this.#speed = Math.max(0, Math.min(SPEEDS.length - 1, this.#speed + by));
+  }
+
+  /** To the next thing that deserves a sentence, or back to the one before. False where there is none. */
+  step(take: Take, direction: 1 | -1): boolean {
+    const now = this.eventIn(take);
+    const { story } = take;
+    const to = direction > 0 ? story.find(({ event }) => event > now) : story.findLast(({ event }) => event < now);
+    if (to === undefined) return false;
+    this.goTo(to.ms, to.event);
+    return true;
+  }
+
+  /** Moves on by a frame. */
+  frame(take: Take, nowMs: number): void {
+    const sinceMs = Math.min(LONGEST_FRAME_MS, nowMs - this.#last);
+    this.#last = nowMs;
+    if (!this.isPlaying) return;
+    const stop = this.nextStop();
+    const before = this.ms;
+    if (this.isStill) {
+      this.#stillMs += sinceMs;
+      if (this.#stillMs < STILL_MS) return;
+      this.#stillMs = 0;
+      if (!this.step(take, 1)) this.isPlaying = false;
+    } else {
+      this.goTo(Math.min(take.plan.chaosMs, this.ms + sinceMs * this.speed));
+    }
+    if (stop === null || stop.ms < before || this.ms < stop.ms) return;
+    this.goTo(stop.ms, stop.event);
+    this.isPlaying = false;
+    this.onStop();
+  }
+}

@@ -1,0 +1,92 @@
+import { checkLinearizable, type HistoryEvent } from "../../../../sim/index.js";
+import type { Outcome, Plan } from "../../../sweep/index.js";
+import { recordPlan } from "../../recording.js";
+import { load } from "../app.js";
+import type { Loaded } from "../scene.js";
+import { storyOf, type Happening } from "./story.js";
+import { Watch } from "./watch.js";
+
+/** The simulation lets the page draw whenever so much virtual time has passed. */
+const BREATH_MS = 1500;
+/** The checker gives up on a question that is as hard as this; no history of people at a page is. */
+const MOST_NODES = 200_000;
+
+export interface Verdict {
+  readonly isGood: boolean;
+  readonly short: string;
+  readonly long: string;
+}
+
+/** The moment that is shown. */
+export interface Moment {
+  readonly take: Take;
+  readonly ms: number;
+  /** The last that has happened. */
+  readonly event: number;
+  /** Simulated milliseconds for each of the person's. */
+  readonly speed: number;
+}
+
+/** One recording of a plan, with all that the stage shows of it. */
+export class Take {
+  readonly plan: Plan;
+  readonly loaded: Loaded;
+  readonly watch: Watch;
+  readonly outcome: Outcome;
+  /** What is worth a sentence, in order of time. */
+  readonly story: readonly Happening[];
+  /** The longest time that a message was under way. */
+  readonly longestMs: number;
+  readonly #history: readonly HistoryEvent[];
+  #judged = { events: -1, verdict: null as Verdict | null };
+
+  private constructor(plan: Plan, loaded: Loaded, watch: Watch, outcome: Outcome, history: readonly HistoryEvent[]) {
+    this.plan = plan;
+    this.loaded = loaded;
+    this.watch = watch;
+    this.outcome = outcome;
+    this.#history = history;
+    const { run } = loaded;
+    this.story = storyOf(run, plan);
+    const ends = run.messages.map(({ ends: [end], sent }) =>
+      end === undefined ? 0 : run.timeAt(end) - run.timeAt(sent),
+    );
+    this.longestMs = ends.reduce((most, ms) => Math.max(most, ms), 100);
+  }
+
+  /** Runs the plan in the page. */
+  static async record(plan: Plan, title: string): Promise<Take> {
+    const watch = new Watch(plan.servers);
+    let history: readonly HistoryEvent[] = [];
+    const { record, outcome } = await recordPlan(plan, {
+      title,
+      observers: [watch],
+      onHistory: (events) => (history = events),
+      pace: { everyMs: BREATH_MS, pause: () => new Promise((resolve) => void setTimeout(resolve, 0)) },
+    });
+    return new Take(plan, load(record), watch, outcome, history);
+  }
+
+  /** What the checker says of everything that clients have seen by now. */
+  verdictAt(ms: number): Verdict {
+    const { violation } = this.outcome;
+    if (violation !== null && violation.atMs <= ms) {
+      return { isGood: false, short: "A rule is broken", long: `${violation.rule}: ${violation.message}` };
+    }
+    const past = this.#history.filter(({ time }) => time <= ms * 1e6);
+    if (past.length === this.#judged.events && this.#judged.verdict !== null) return this.#judged.verdict;
+    const verdict = judge(past);
+    this.#judged = { events: past.length, verdict };
+    return verdict;
+  }
+}
+
+function judge(past: readonly HistoryEvent[]): Verdict {
+  const answers = past.filter(({ type }) => type === "ok").length;
+  const { explanation, verdict } = checkLinearizable([...past], { maxNodes: MOST_NODES });
+  const count = answers === 1 ? "1 answer" : `${answers} answers`;
+  if (verdict === "not-linearizable") return { isGood: false, short: "Wrong answer", long: explanation };
+  const short =
+    verdict === "unknown" ? `${count}, not judged` : answers === 0 ? "No answers yet" : `${count}, all correct`;
+  return { isGood: true, short, long: explanation };
+}

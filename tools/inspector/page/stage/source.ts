@@ -1,0 +1,88 @@
+import { forkRandom, SeededRandom } from "../../../../runtime/index.js";
+import { quietConditions } from "../../../../sim/index.js";
+import { checkPlan, type EngineName, type Intervention, type Operation, type Plan } from "../../../sweep/index.js";
+import { planOfLesson, type Lesson } from "../../lesson.js";
+
+/** A world that goes on for as long as people watch it. */
+export interface Endless {
+  readonly type: "endless";
+  readonly engine: EngineName;
+  readonly servers: number;
+  readonly seed: number;
+}
+
+/** What the stage shows: a world of its own, a lesson, or the plan of a run that was recorded elsewhere. */
+export type Source =
+  | Endless
+  | { readonly type: "lesson"; readonly name: string; readonly lesson: Lesson }
+  | { readonly type: "plan"; readonly plan: Plan };
+
+export const FIRST_SOURCE: Endless = { type: "endless", engine: "raft", servers: 5, seed: 1 };
+export const SIZES = [3, 5, 7] as const;
+
+const CLIENTS = 2;
+const KEYS = ["x", "y"] as const;
+const PAUSE_MS = [500, 1500] as const;
+/** Longer than anybody watches. */
+const NEVER_MS = 1e8;
+
+/**
+ * The protocol as the papers have it. Timeouts are short beside the time under way, so that an election fits into a few
+ * seconds when a message can be read.
+ */
+const SETTINGS: Plan["raft"] = {
+  heartbeatMs: 200,
+  electionTimeoutMinMs: 600,
+  electionTimeoutMaxMs: 1200,
+  preVote: false,
+  checkQuorum: false,
+};
+
+/** The plan that shows a source for so long. A longer one begins with the same events. */
+export function planOf(source: Source, forMs: number, interventions: readonly Intervention[]): Plan {
+  const plan =
+    source.type === "endless"
+      ? endlessPlan(source, forMs)
+      : source.type === "lesson"
+        ? planOfLesson(source.lesson)
+        : source.plan;
+  return checkPlan({ ...plan, clients: withPerson(plan.clients), interventions });
+}
+
+/** The last client belongs to the person who watches: it does only what it is told. */
+function withPerson(clients: Plan["clients"]): Plan["clients"] {
+  return clients.at(-1)?.operations.length === 0 ? clients : [...clients, { operations: [] }];
+}
+
+function endlessPlan({ engine, seed, servers }: Endless, chaosMs: number): Plan {
+  return {
+    seed,
+    ...(engine !== "raft" && { engine }),
+    servers,
+    raft: SETTINGS,
+    kv: { maxRaftState: -1, maxSessions: 100, readMode: "barrier", sessionIdleMs: NEVER_MS },
+    storage: { segmentBytes: 1 << 20, recordBytes: 1 << 20, diskFullRetryMs: 50 },
+    disk: { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0], blockBytes: 4096 },
+    network: { ...quietConditions, delayMs: [32, 48], noticeMs: [200, 250] },
+    clients: Array.from({ length: CLIENTS }, (_, client) => ({
+      operations: operationsOf(seed, client, chaosMs),
+      untilMs: chaosMs,
+    })),
+    faults: [],
+    chaosMs,
+    core: { servers: Array.from({ length: servers }, (_, server) => server), others: [] },
+    limits: { livenessMs: 15_000, eventsPerSecond: 20_000 },
+    interventions: [],
+  };
+}
+
+/** Writes count up, so that everybody sees at once which is newer. */
+function operationsOf(seed: number, client: number, forMs: number): Operation[] {
+  const random = forkRandom(new SeededRandom(seed), `client ${client}`);
+  const patience = { timeoutMs: 0, byAbort: false, pipelined: false };
+  return Array.from({ length: Math.ceil(forMs / PAUSE_MS[0]) }, (_, i) => {
+    const [thinkMs, key, draw] = [random.int(...PAUSE_MS), random.int(0, KEYS.length - 1), random.next()];
+    const value = String(i * CLIENTS + client + 1);
+    return { kind: draw < 0.7 ? "put" : "get", key: KEYS[key] as string, value, thinkMs, ...patience };
+  });
+}

@@ -1,0 +1,363 @@
+import type { Action, Link, Plan } from "../../../sweep/index.js";
+import { button, byId, el, fill } from "../dom.js";
+import { action, listenToKeys } from "../keys.js";
+import type { Message } from "../run.js";
+import type { Loaded } from "../scene.js";
+import { say } from "../toast.js";
+import { addressOf, readAddress, type Lessons, type Scene } from "./address.js";
+import { listenToAsks } from "./ask-form.js";
+import { Guide } from "./guide.js";
+import { showLegend } from "./legend.js";
+import { Menu } from "./menu.js";
+import { Panel } from "./panel.js";
+import { Picture } from "./picture.js";
+import { Player, speedText } from "./player.js";
+import { Show } from "./play-session.js";
+import { FIRST_SOURCE, SIZES, type Endless, type Source } from "./source.js";
+import type { Moment, Take } from "./recording.js";
+
+/** A picture that opens by itself begins so long before something happens. */
+const BEFORE_MS = 150;
+/** A sentence stays for at least so long, unless somebody steps. */
+const READING_MS = 900;
+const ADDRESS_MS = 250;
+
+/** The live picture: a world that people watch, stop, and change. */
+export class Stage {
+  readonly #root = byId("stage");
+  readonly #lessons: Lessons;
+  readonly #player = new Player();
+  readonly #show: Show;
+  readonly #picture: Picture;
+  readonly #panel = new Panel();
+  readonly #menu: Menu;
+  readonly #scrubber = byId("stage-scrubber") as HTMLInputElement;
+  readonly #narration = byId("narration");
+  readonly #help = byId("stage-help") as HTMLDialogElement;
+  readonly #list = byId("stage-lessons") as HTMLDialogElement;
+  #guide: Guide | null = null;
+  #isDue = true;
+  #spokenAt = 0;
+  #address = "";
+  #addressTimer = 0;
+
+  /** `toTimeline` shows the same moment in the other view. */
+  constructor(lessons: Lessons, toTimeline: (take: Take, event: number) => void) {
+    this.#lessons = lessons;
+    this.#show = new Show(FIRST_SOURCE, () => {
+      this.#player.forgetEvent();
+      this.#isDue = true;
+    });
+    this.#menu = new Menu((actions, message) => void this.#act(actions, message));
+    this.#picture = new Picture((target, at) => {
+      const moment = this.#moment();
+      if (moment === null) return;
+      this.#pause();
+      this.#menu.open(target, at, moment);
+    });
+    listenToAsks(
+      (ask) => void this.#act([ask], null),
+      () => this.#show.take?.plan.clients.length ?? 0,
+    );
+    this.#player.nextStop = () => this.#guide?.nextStop ?? null;
+    this.#player.onStop = () => this.#guide?.arrive();
+    this.#listen(() => {
+      const moment = this.#moment();
+      if (moment === null) return;
+      this.#pause();
+      toTimeline(moment.take, moment.event);
+    });
+    showLegend(byId("stage-legend"));
+    requestAnimationFrame(this.#frame);
+  }
+
+  // ---- scenes ---------------------------------------------------------------------------------------------------------
+
+  /** Opens what an address says; where that makes no sense, the first world. */
+  async openAddress(hash: string): Promise<void> {
+    if (hash === this.#address && hash !== "") return;
+    try {
+      await this.open(readAddress(hash, this.#lessons));
+    } catch (error) {
+      say(`This address cannot be shown: ${(error as Error).message}`);
+      await this.open({ source: FIRST_SOURCE, interventions: [], ms: null });
+    }
+  }
+
+  async open({ interventions, ms, source }: Scene): Promise<void> {
+    this.#leaveLesson();
+    this.#player.isPlaying = false;
+    await this.#show.open(source, interventions, ms ?? 0);
+    const take = this.#show.take as Take;
+    const first = take.story.find(({ text }) => text.includes("asks for votes"))?.ms ?? 0;
+    this.#player.goTo(ms ?? (source.type === "endless" ? first - BEFORE_MS : 0));
+    if (source.type === "lesson" && interventions.length === 0) this.#teach(source.lesson, take);
+    this.#showSource(source);
+    // A link to a moment shows that moment, and a lesson may begin with a question.
+    if (ms === null && this.#guide?.isThere !== true) this.#play();
+    this.#changed();
+  }
+
+  /** Shows an event of a run: its own, which goes on from there, or any other that has a plan. */
+  async showEvent(loaded: Loaded, plan: Plan, event: number): Promise<void> {
+    const ms = loaded.run.timeAt(event);
+    if (loaded !== this.#show.take?.loaded) {
+      const { interventions } = plan;
+      return this.open({ source: { type: "plan", plan }, interventions, ms });
+    }
+    this.#player.goTo(ms, event);
+    this.#moved();
+  }
+
+  #teach(lesson: Extract<Source, { type: "lesson" }>["lesson"], take: Take): void {
+    const end = (): void => {
+      this.#leaveLesson();
+      this.#openLessons();
+    };
+    this.#guide = new Guide(lesson, take, () => this.#play(), end);
+    this.#guide.follow(this.#player.ms);
+  }
+
+  #leaveLesson(): void {
+    this.#guide?.leave();
+    this.#guide = null;
+  }
+
+  #openWorld(change: Partial<Endless>): void {
+    const { source } = this.#show;
+    const world = source.type === "endless" ? source : FIRST_SOURCE;
+    void this.open({ source: { ...world, ...change }, interventions: [], ms: null });
+  }
+
+  #showSource(source: Source): void {
+    const { engine = "raft", servers } = (this.#show.take as Take).plan;
+    (byId("stage-engine") as HTMLSelectElement).value = engine;
+    const size = byId("stage-size") as HTMLSelectElement;
+    const sizes = [...new Set([...SIZES, servers])].sort((a, b) => a - b);
+    fill(size, ...sizes.map((count) => el("option", { value: String(count) }, `${count} servers`)));
+    size.value = String(servers);
+    document.title = `${source.type === "lesson" ? source.lesson.title : engine === "raft" ? "Raft" : "Multi-Paxos"} · kvraft`;
+  }
+
+  // ---- what people do -------------------------------------------------------------------------------------------------
+
+  async #act(actions: readonly Action[], message: Message | null): Promise<void> {
+    const moment = this.#moment();
+    if (moment === null || actions.length === 0) return;
+    try {
+      if (message === null) await this.#show.act(moment.event, actions);
+      else await this.#show.divert(moment.event, message.sent, actions[0] as Action);
+      // It is no longer the run that the lesson explains.
+      this.#leaveLesson();
+      this.#play();
+    } catch (error) {
+      say(`That cannot be done: ${(error as Error).message}`);
+    }
+  }
+
+  #healAll(): void {
+    const moment = this.#moment();
+    if (moment === null) return;
+    const { ms, take } = moment;
+    const servers = Array.from({ length: take.plan.servers }, (_, server) => server);
+    const states = take.loaded.states.at(moment.event);
+    const links = servers.flatMap((from) => servers.map((to): Link => [from, to]));
+    const cut = links.filter(([from, to]) => !take.watch.reaches(from, to, ms));
+    const actions: Action[] = cut.length > 0 ? [{ type: "heal", links: cut }] : [];
+    for (const server of servers) {
+      if (states[server]?.isUp !== true) actions.push({ type: "restart", server });
+      if (take.watch.isSlow(server, ms)) actions.push({ type: "slow", server, byMs: 0 });
+    }
+    if (actions.length === 0) say("All is well already.");
+    void this.#act(actions, null);
+  }
+
+  #listen(toTimeline: () => void): void {
+    const step = (direction: 1 | -1) => (): void => this.#step(direction);
+    const speed = (by: number) => (): void => {
+      this.#player.changeSpeed(by);
+      this.#isDue = true;
+    };
+    listenToKeys(this.#root, byId("stage-keys"), [
+      [
+        action("Space", "play or pause", () => (this.#player.isPlaying ? this.#pause() : this.#play())),
+        action("ArrowRight", "next thing that happens", step(1)),
+        action("ArrowLeft", "back to the one before", step(-1)),
+        action("Home", "back to the start", () => this.#goTo(0)),
+        action("+ =", "faster", speed(1)),
+        action("-", "slower", speed(-1)),
+      ],
+      [
+        action("h", "heal all links, start all servers", () => this.#healAll()),
+        action("u", "undo what you did last", () => void this.#undo()),
+        action("n", "another world, with other chances", () => this.#openWorld({ seed: this.#nextSeed() })),
+        action("l", "lessons", () => this.#openLessons()),
+        action("s", "copy a link to this very moment", () => void this.#share()),
+        action("v", "why the answers are correct", () => this.#explain()),
+        action("t", "the same moment on the timeline", toTimeline),
+        action("?", "this page", () => this.#help.showModal()),
+      ],
+    ]);
+    const engine = byId("stage-engine") as HTMLSelectElement;
+    engine.addEventListener("change", () => this.#openWorld({ engine: engine.value as Endless["engine"] }));
+    const size = byId("stage-size") as HTMLSelectElement;
+    size.addEventListener("change", () => this.#openWorld({ servers: Number(size.value) }));
+    this.#scrubber.addEventListener("input", () => this.#goTo(Number(this.#scrubber.value)));
+    new ResizeObserver(() => (this.#isDue = true)).observe(this.#root);
+  }
+
+  #nextSeed(): number {
+    const { source } = this.#show;
+    return source.type === "endless" ? source.seed + 1 : FIRST_SOURCE.seed;
+  }
+
+  async #undo(): Promise<void> {
+    if (this.#show.canUndo) await this.#show.undo();
+    else say("You have done nothing yet.");
+  }
+
+  async #share(): Promise<void> {
+    this.#pause();
+    this.#writeAddress();
+    if (this.#address === "") return say("This run is in no address; send the file.");
+    try {
+      await navigator.clipboard.writeText(location.href);
+      say("The link is in the clipboard.");
+    } catch {
+      say("Copy the address of this page: it leads here.");
+    }
+  }
+
+  #explain(): void {
+    const moment = this.#moment();
+    if (moment === null) return;
+    const { long, short } = moment.take.verdictAt(moment.ms);
+    const dialog = byId("stage-verdict-text") as HTMLDialogElement;
+    const how =
+      "Everything that clients have asked and been told so far was judged: an order must exist in which one single " +
+      "server would have given the same answers (linearizability).";
+    fill(
+      dialog,
+      el("h2", {}, short),
+      el("p", {}, how),
+      el("pre", {}, long),
+      button("Close", () => dialog.close()),
+    );
+    dialog.showModal();
+  }
+
+  #openLessons(): void {
+    const lessons = Object.entries(this.#lessons);
+    const open = (name: string) => (): void => {
+      this.#list.close();
+      const lesson = this.#lessons[name];
+      if (lesson) void this.open({ source: { type: "lesson", name, lesson }, interventions: [], ms: null });
+    };
+    const items = lessons.map(([name, { summary, title }]) =>
+      el("li", {}, el("button", { click: open(name) }, el("b", {}, title), el("span", {}, summary))),
+    );
+    fill(
+      this.#list,
+      el("h2", {}, "Lessons"),
+      items.length === 0 ? el("p", {}, "This page was made without lessons.") : el("ol", {}, ...items),
+      button("Close", () => this.#list.close()),
+    );
+    this.#pause();
+    this.#list.showModal();
+  }
+
+  // ---- time -----------------------------------------------------------------------------------------------------------
+
+  #play(): void {
+    this.#player.isPlaying = true;
+    this.#isDue = true;
+  }
+
+  #pause(): void {
+    this.#player.isPlaying = false;
+    this.#changed();
+  }
+
+  #step(direction: 1 | -1): void {
+    const { take } = this.#show;
+    if (take === null) return;
+    if (!this.#player.step(take, direction)) say(direction > 0 ? "Nothing more happens." : "This is the start.");
+    this.#moved();
+  }
+
+  #goTo(ms: number): void {
+    this.#player.goTo(ms);
+    this.#moved();
+  }
+
+  /** Somebody went to another moment. */
+  #moved(): void {
+    this.#pause();
+    this.#guide?.follow(this.#player.ms);
+    this.#spokenAt = 0;
+  }
+
+  #changed(): void {
+    this.#isDue = true;
+    clearTimeout(this.#addressTimer);
+    this.#addressTimer = window.setTimeout(() => this.#writeAddress(), ADDRESS_MS);
+  }
+
+  #writeAddress(): void {
+    if (this.#root.hidden || this.#player.isPlaying) return;
+    const { interventions, source } = this.#show;
+    this.#address = addressOf({ source, interventions, ms: this.#player.ms });
+    if (this.#address !== "") history.replaceState(null, "", this.#address);
+  }
+
+  #moment(): Moment | null {
+    const { take } = this.#show;
+    const { ms, speed } = this.#player;
+    return take && { take, ms, speed, event: this.#player.eventIn(take) };
+  }
+
+  readonly #frame = (nowMs: number): void => {
+    requestAnimationFrame(this.#frame);
+    const { take } = this.#show;
+    if (take === null || this.#root.hidden) return;
+    const { isPlaying } = this.#player;
+    this.#player.frame(take, nowMs);
+    if (!isPlaying && !this.#isDue) return;
+    this.#isDue = false;
+    if (isPlaying && !this.#player.isPlaying) this.#changed();
+    void this.#show.keepGoing(this.#player.ms, this.#player.speed);
+    this.#draw(this.#moment() as Moment, nowMs);
+  };
+
+  #draw(moment: Moment, nowMs: number): void {
+    const { ms, speed, take } = moment;
+    const { isPlaying } = this.#player;
+    this.#picture.show(moment);
+    this.#panel.show(moment);
+    this.#tell(moment, nowMs);
+    this.#scrubber.max = String(Math.ceil(take.plan.chaosMs));
+    this.#scrubber.value = String(ms);
+    this.#scrubber.setAttribute("aria-valuetext", `${(ms / 1000).toFixed(2)} seconds`);
+    byId("stage-time").textContent = `${(ms / 1000).toFixed(2)} s`;
+    byId("stage-speed").textContent = speedText(speed);
+    const play = byId("stage-play");
+    play.textContent = isPlaying ? "❚❚" : "▶";
+    play.setAttribute("aria-label", isPlaying ? "Pause" : "Play");
+    const { isGood, short } = take.verdictAt(ms);
+    const verdict = byId("stage-verdict");
+    verdict.className = isGood ? "good" : "broken";
+    const text = `${isGood ? "✓" : "✕"} ${short}`;
+    if (verdict.textContent !== text) verdict.textContent = text;
+  }
+
+  /** The sentence of the moment. Too many in a second could not be read: then only elections and faults have one. */
+  #tell({ event, speed, take }: Moment, nowMs: number): void {
+    const isFast = this.#player.isPlaying && speed >= 0.25;
+    const told = take.story.findLast((each) => each.event <= event && (!isFast || each.isBig));
+    const text = told?.text ?? "";
+    if (text === this.#narration.textContent) return;
+    if (this.#player.isPlaying && nowMs - this.#spokenAt < READING_MS) return;
+    this.#spokenAt = nowMs;
+    this.#narration.textContent = text;
+  }
+}

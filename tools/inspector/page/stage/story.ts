@@ -1,0 +1,219 @@
+import { EventKind, type StepData } from "../../../../sim/index.js";
+import { isOfWorld, type Plan, type WorldAction } from "../../../sweep/index.js";
+import type { Run } from "../run.js";
+import { termText } from "./terms.js";
+
+/** Something that deserves a sentence, and a stop for whoever goes from one to the next. */
+export interface Happening {
+  readonly event: number;
+  readonly ms: number;
+  readonly text: string;
+  /** About who leads, and what fails: told even where there is no time for all the rest. */
+  readonly isBig: boolean;
+}
+
+const SMALL: ReadonlySet<number> = new Set([EventKind.invoke, EventKind.return]);
+
+const CANDIDATE = 2;
+const LEADER = 3;
+
+/** What a server was when the story last came by. */
+interface Known {
+  role: number;
+  term: number;
+  votes: number;
+  lastIndex: number;
+  isUp: boolean;
+}
+
+export function clientName(plan: Plan, client: number): string {
+  return client === plan.clients.length - 1 ? "you" : `client ${client}`;
+}
+
+/** Tells a run in sentences. */
+export function storyOf(run: Run, plan: Plan): Happening[] {
+  return new Teller(run, plan).tell();
+}
+
+class Teller {
+  readonly #run: Run;
+  readonly #plan: Plan;
+  readonly #servers: readonly Known[];
+  readonly #story: Happening[] = [];
+  readonly #actions: WorldAction[];
+  #committed = 0;
+
+  constructor(run: Run, plan: Plan) {
+    this.#run = run;
+    this.#plan = plan;
+    const byHand = plan.interventions.filter(isOfWorld).sort((a, b) => a.seq - b.seq);
+    this.#actions = byHand.map(({ action }) => action);
+    this.#servers = Array.from({ length: plan.servers }, () => {
+      return { role: 0, term: 0, votes: 0, lastIndex: 0, isUp: false };
+    });
+  }
+
+  tell(): Happening[] {
+    const run = this.#run;
+    for (let event = 0; event < run.length; event++) {
+      const text = this.#sentence(event);
+      if (text === null) continue;
+      const isBig = !SMALL.has(run.kind[event] as number) && !/^Entry|votes for/.test(text);
+      const happening = { event, ms: run.timeAt(event), text, isBig };
+      // Servers that start together are one thing.
+      const last = this.#story.at(-1);
+      if (last?.text === text && last.ms === happening.ms) this.#story.pop();
+      this.#story.push(happening);
+    }
+    return this.#story;
+  }
+
+  #sentence(event: number): string | null {
+    const run = this.#run;
+    const number = run.a[event] as number;
+    const data = run.data[event];
+    switch (run.kind[event]) {
+      case EventKind.start:
+        return this.#start(number, run.step(event), run.timeAt(event));
+      case EventKind.crash:
+        (this.#servers[number] as Known).isUp = false;
+        return `S${number} crashes. Only what is on its disk remains.`;
+      case EventKind.pause:
+        return `S${number} falls asleep.`;
+      case EventKind.resume:
+        return `S${number} wakes up, and knows nothing of what it missed.`;
+      case EventKind.step:
+        return this.#step(number, run.step(event));
+      case EventKind.snapshot:
+        return `S${number} puts entries 1 to ${run.b[event]} into a snapshot, and drops them from its log.`;
+      case EventKind.restore:
+        return run.timeAt(event) === 0 ? null : `S${number} takes over a snapshot of entries 1 to ${run.b[event]}.`;
+      case EventKind.invoke:
+      case EventKind.return:
+        return this.#operation(event);
+      case EventKind.faultBegin:
+        return this.#fault(run.text((data as number[])[1] as number), true);
+      case EventKind.faultEnd:
+        return this.#fault(run.text(data as number), false);
+      case EventKind.note:
+        return run.text(data as number).startsWith("by hand") ? this.#byHand() : null;
+      case EventKind.violation:
+        return `A rule is broken: ${(data as number[]).map((id) => run.text(id)).join(", ")}.`;
+      default:
+        return null;
+    }
+  }
+
+  #fault(text: string, begins: boolean): string | null {
+    const sides = /^partition (.*)/.exec(text)?.[1]?.replaceAll(" | ", " and ");
+    // A crash, and what ends it, have sentences of their own.
+    if (text.startsWith("crash")) return null;
+    if (sides === undefined) return plainFault(text, begins);
+    return begins
+      ? `The network splits into ${sides.replace(/(S\d+) (?=S)/g, "$1, ")}.`
+      : "The network is whole again.";
+  }
+
+  /** The next of the interventions: their notes come in the same order. */
+  #byHand(): string | null {
+    const action = this.#actions.shift();
+    switch (action?.type) {
+      case "cut":
+      case "heal": {
+        const { links, type } = action;
+        const [from, to] = links[0] ?? [0, 0];
+        const isCut = type === "cut";
+        if (links.length === 1) return `S${from} ${isCut ? "can no longer" : "can again"} reach S${to}.`;
+        if (links.length === 2) return `The link between S${from} and S${to} ${isCut ? "breaks" : "works again"}.`;
+        return isCut ? `S${from} is cut off from all others.` : "The links work again.";
+      }
+      case "slow":
+        return `S${action.server} ${action.byMs > 0 ? "becomes slow: its messages take longer" : "has its usual speed again"}.`;
+      default:
+        // Crashes, starts and operations have sentences of their own.
+        return null;
+    }
+  }
+
+  #start(number: number, step: StepData, ms: number): string {
+    const known = this.#servers[number] as Known;
+    Object.assign(known, {
+      isUp: true,
+      role: 0,
+      term: step.t ?? 0,
+      votes: 0,
+      lastIndex: (step.s ?? 0) + (step.e?.length ?? 0),
+    });
+    if (ms < 1) return `${this.#servers.length} servers start. Nobody leads yet.`;
+    return `S${number} starts again, with ${termText(this.#plan, known.term)} and the log from its disk.`;
+  }
+
+  #step(number: number, step: StepData): string | null {
+    const known = this.#servers[number] as Known;
+    const { role: was } = known;
+    if (step.t !== undefined) known.term = step.t;
+    if (step.g !== undefined) known.votes = step.g.length;
+    if (step.r !== undefined) known.role = step.r;
+    const inTerm = termText(this.#plan, known.term);
+    const cut = this.#log(known, number, step);
+    if (known.role !== was) {
+      const { length } = this.#servers;
+      if (known.role === LEADER) return `S${number} wins ${inTerm} with ${known.votes} of ${length} votes.`;
+      if (known.role === CANDIDATE) return `S${number} hears from no leader. It asks for votes in ${inTerm}.`;
+      if (was === LEADER) return `S${number} hears of ${inTerm}, and no longer leads.`;
+    }
+    if (step.v !== undefined && step.v >= 0 && step.v !== number)
+      return `S${number} votes for S${step.v} in ${inTerm}.`;
+    if (cut !== null) return cut;
+    if (step.c === undefined || step.c <= this.#committed) return null;
+    this.#committed = step.c;
+    return `Entry ${step.c} is committed: a majority has it on disk.`;
+  }
+
+  /** A sentence where entries give way to others. */
+  #log(known: Known, number: number, { e = [], f, s }: StepData): string | null {
+    if (s !== undefined) known.lastIndex = Math.max(known.lastIndex, s);
+    if (f === undefined) return null;
+    const { lastIndex } = known;
+    known.lastIndex = f + e.length - 1;
+    return f <= lastIndex ? `S${number} replaces its entries from ${f} on with the leader's.` : null;
+  }
+
+  #operation(event: number): string | null {
+    const operation = this.#run.operationOf(event);
+    if (operation === null) return null;
+    const { answer, argument, client, f, key, outcome } = operation;
+    const number = -1 - client;
+    // One more reads every key in the end.
+    if (number >= this.#plan.clients.length) return null;
+    const name = clientName(this.#plan, number);
+    const [who, has, asks] = name === "you" ? ["You", "have", "ask"] : [sentence(name, ""), "has", "asks"];
+    const isRead = f === "get" || f === "read";
+    const value = argument.replace(/^"(.*)"$/, "$1");
+    const write = f === "append" ? `to append ${value} to ${key}` : `to set ${key} to ${value}`;
+    const what = isRead ? `for ${key}` : f === "delete" ? `to delete ${key}` : write;
+    if (this.#run.kind[event] === EventKind.invoke) return `${who} ${asks} ${what}.`;
+    if (outcome !== "ok") return `${who} ${has} no answer, and cannot know whether it happened.`;
+    return isRead
+      ? `${who} ${has} the answer: ${key} is ${answer.replaceAll('"', "")}.`
+      : `${who} ${has} the answer: it is done.`;
+  }
+}
+
+/** What lessons use beside crashes and partitions. */
+function plainFault(text: string, begins: boolean): string | null {
+  const cut = /^cut (.*)/.exec(text)?.[1];
+  if (cut !== undefined) {
+    const links = cut.split(" ").map((link) => link.replace("→", " to "));
+    return begins
+      ? `Messages from ${links.join(" and ")} are lost.`
+      : `Messages from ${links.join(" and ")} arrive again.`;
+  }
+  // The snapshot has a sentence of its own.
+  if (text.startsWith("snapshot")) return null;
+  return sentence(begins ? text : `${text} is over`);
+}
+
+function sentence(text: string, end = "."): string {
+  return text.charAt(0).toUpperCase() + text.slice(1) + end;
+}

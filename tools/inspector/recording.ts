@@ -1,0 +1,173 @@
+import {
+  clientActor,
+  findIllegal,
+  MessageRecorder,
+  RunRecorder,
+  type HistoryEvent,
+  type RunRecord,
+} from "../../sim/index.js";
+import {
+  describeAction,
+  describeFault,
+  describeViolation,
+  HISTORY_NAMES,
+  logChanges,
+  runPlan,
+  type RunOptions,
+  scaleClientCount,
+  storedLog,
+  type Outcome,
+  type Intervention,
+  type Plan,
+  type WorldEventOf,
+  type WorldObserver,
+} from "../sweep/index.js";
+
+const WRITES: ReadonlySet<string> = new Set(["put", "append", "putIf", "putFor", "transaction"]);
+
+export interface RecordPlanOptions extends RunOptions {
+  readonly title?: string;
+  /** The command that replays the run. */
+  readonly replay?: string;
+}
+
+/** A run of a plan, with its record. */
+export interface RecordedRun {
+  readonly record: RunRecord;
+  readonly outcome: Outcome;
+}
+
+/** Runs a plan and writes down all of it. The run is the same as without. */
+export async function recordPlan(plan: Plan, options: RecordPlanOptions = {}): Promise<RecordedRun> {
+  const recorder = new PlanRecorder(plan, options);
+  let history: readonly HistoryEvent[] = [];
+  const outcome = await runPlan(plan, {
+    ...options,
+    observers: [...recorder.observers, ...(options.observers ?? [])],
+    onHistory: (events) => {
+      history = events;
+      options.onHistory?.(events);
+    },
+  });
+  return { record: recorder.finish(outcome, history), outcome };
+}
+
+/** Carries what an observer of a world sees over into a record. */
+class PlanRecorder {
+  readonly observers: readonly WorldObserver[];
+  readonly #recorder: RunRecorder;
+  /** The record's numbers of operations, by the world's. */
+  readonly #operations = new Map<number, number>();
+  readonly #title: string;
+  readonly #plan: Plan;
+  /** What people have done while the run went on. */
+  readonly #added: Intervention[] = [];
+
+  constructor(plan: Plan, options: RecordPlanOptions) {
+    this.#plan = plan;
+    this.#title = options.title ?? `Seed ${plan.seed}`;
+    this.#recorder = new RunRecorder({
+      ...{ title: this.#title, seed: plan.seed, servers: plan.servers },
+      // One more reads every key in the end.
+      clients:
+        plan.clients.length + 1 + (plan.workers?.length ?? 0) + (plan.watchers?.length ?? 0) + scaleClientCount(plan),
+      ...(options.replay !== undefined && { replay: options.replay }),
+    });
+    // Called first: what the others write down happens at the time of the event, under its number.
+    const clock: WorldObserver = { any: ({ atMs, seq }) => this.#recorder.at(atMs, seq) };
+    this.observers = [clock, this.#network(), this.#servers(), this.#clients(), this.#world()];
+  }
+
+  finish(outcome: Outcome, history: readonly HistoryEvent[]): RunRecord {
+    const { violation, isStopped } = outcome;
+    if (violation && this.#recorder.length === 0) this.#recorder.violation(violation.rule, violation.message);
+    const allIsWell = isStopped
+      ? "no rule was broken until it was stopped"
+      : "all rules held, and the history is linearizable";
+    const text = violation ? describeViolation(violation) : allIsWell;
+    return this.#recorder.finish({
+      outcome: { ok: outcome.ok, text },
+      illegal: violation ? findIllegal(history, [...this.#operations.values()]) : null,
+      hash: outcome.hash,
+      plan: { ...this.#plan, interventions: [...this.#plan.interventions, ...this.#added] },
+    });
+  }
+
+  #network(): WorldObserver {
+    const messages = new MessageRecorder(this.#recorder);
+    return {
+      sent: ({ message }) => messages.sent(message),
+      delivered: ({ message }) => messages.delivered(message),
+      dropped: ({ message, why }) => messages.dropped(message, why),
+      duplicated: ({ message }) => messages.duplicated(message),
+    };
+  }
+
+  #servers(): WorldObserver {
+    const recorder = this.#recorder;
+    return {
+      started: ({ server, stored }) => recorder.start(server, storedLog(stored)),
+      crashed: ({ server, why, power }) => recorder.crash(server, power ? `${why}, power lost` : why),
+      paused: ({ server }) => recorder.pause(server),
+      resumed: ({ server }) => recorder.resume(server),
+      clockChanged: ({ server, rate, jumpMs }) =>
+        recorder.note(server, jumpMs === 0 ? `its clock goes at ${rate}` : `its clock jumps by ${jumpMs} ms`),
+      failed: ({ server, error }) => recorder.note(server, error.message),
+      diskHealth: ({ server, health }) => recorder.note(server, `its disk is ${health}`),
+      stepped: (event) => {
+        const { log } = event.state;
+        this.#step(event, (index) => log.entryAt(index));
+      },
+      paxosStepped: (event) => {
+        const { log } = event.state;
+        this.#step(event, (index) => log.voteAt(index)?.entry);
+      },
+      applied: ({ server, index, term, entry }) => recorder.apply(server, index, term, entry),
+      snapshotTaken: ({ server, index }) => recorder.snapshot(server, index),
+      snapshotRestored: ({ server, index, bytes }) => recorder.restore(server, index, bytes),
+    };
+  }
+
+  #step(
+    { server, input, effects, state }: WorldEventOf<"stepped"> | WorldEventOf<"paxosStepped">,
+    entryAt: Parameters<typeof logChanges>[2],
+  ): void {
+    const { role, term, votedFor, leader, commitIndex, durableIndex, log } = state;
+    const votes = [...state.votes].filter(([, granted]) => granted).map(([id]) => id);
+    const figures = { role, term, votedFor, leader, commitIndex, durableIndex, votes };
+    this.#recorder.step(server, figures, logChanges(effects, log.lastIndex, entryAt), input.type);
+  }
+
+  #clients(): WorldObserver {
+    const recorder = this.#recorder;
+    return {
+      invoked: ({ id, client, process, operation }) => {
+        const { kind, key, value } = operation;
+        const argument = WRITES.has(kind) ? value : undefined;
+        this.#operations.set(id, recorder.invoke(clientActor(client), process, HISTORY_NAMES[kind], key, argument));
+      },
+      returned: ({ id, end }) => {
+        const operation = this.#operations.get(id);
+        if (operation !== undefined && end.type !== "invoke") recorder.return(operation, end.type, end.value);
+      },
+    };
+  }
+
+  #world(): WorldObserver {
+    const recorder = this.#recorder;
+    return {
+      faultBegan: ({ number, fault, servers }) => {
+        recorder.faultBegins(number, fault.kind, describeFault(fault, servers), servers);
+      },
+      faultEnded: ({ number, fault }) => recorder.faultEnds(number, describeFault(fault, [])),
+      intervened: ({ intervention }) => {
+        if (!this.#plan.interventions.includes(intervention)) this.#added.push(intervention);
+        const { action } = intervention;
+        const server = "server" in action ? action.server : null;
+        recorder.note(server, `by hand: ${describeAction(action)}`);
+      },
+      phase: ({ phase }) => recorder.phase(phase),
+      violation: ({ violation }) => recorder.violation(violation.rule, violation.message),
+    };
+  }
+}

@@ -1,0 +1,67 @@
+import { InvalidArgumentError, nearest } from "../../runtime/index.js";
+
+/** A sentence that a lesson may contain. Each `S0`, `c0`, number or word of the form stands for any other. */
+export interface Sentence<T> {
+  /** An example, for errors and the documentation. */
+  readonly form: string;
+  readonly pattern: RegExp;
+  /** `parts`: the groups of the pattern. */
+  readonly read: (...parts: string[]) => T;
+}
+
+/** How many servers and clients a lesson has. */
+export interface Cast {
+  readonly servers: number;
+  readonly clients: number;
+}
+
+/** One or more servers, as a part of a pattern. */
+export const SERVERS = "(S\\d+(?: S\\d+)*)";
+export const SERVER = "(S\\d+)";
+export const CLIENT = "(c\\d+)";
+/** A key or a value. */
+export const WORD = "([A-Za-z0-9]+)";
+
+export function sentence<T>(form: string, pattern: string, read: Sentence<T>["read"]): Sentence<T> {
+  return { form, pattern: new RegExp(`^${pattern}$`), read };
+}
+
+/** "S0 S2" as numbers; clients as well. */
+export function numbersOf(names: string): number[] {
+  return names.split(" ").map((name) => Number(name.slice(1)));
+}
+
+/**
+ * Reads a sentence by the first form that it has.
+ * @throws InvalidArgumentError that names the field, and the form that was probably meant
+ */
+export function readSentence<T>(forms: readonly Sentence<T>[], text: string, field: string, cast: Cast): T {
+  for (const { pattern, read } of forms) {
+    const found = pattern.exec(text);
+    if (found === null) continue;
+    checkNames(text, field, cast);
+    return read(...found.slice(1));
+  }
+  const near = nearest(
+    text,
+    forms.map(({ form }) => form),
+  );
+  const hint = near === undefined ? `the sentences it can be are ${quoted(forms)}` : `did you mean "${near}"?`;
+  throw new InvalidArgumentError(`${field}: "${text}" is not understood; ${hint}`, field);
+}
+
+/** @throws InvalidArgumentError where the text names a server or client that does not exist */
+export function checkNames(text: string, field: string, { clients, servers }: Cast): void {
+  for (const [name, kind, number] of text.matchAll(/\b([Sc])(\d+)\b/g)) {
+    const count = kind === "S" ? servers : clients;
+    if (Number(number) < count) continue;
+    const what = kind === "S" ? "servers" : "clients";
+    const all = count === 1 ? `only ${kind}0` : `${kind}0 to ${kind}${count - 1}`;
+    const why = count === 0 ? `nothing that happens names any ${what}` : `the ${what} of this lesson are ${all}`;
+    throw new InvalidArgumentError(`${field}: there is no ${name}; ${why}`, field);
+  }
+}
+
+function quoted(forms: readonly Sentence<unknown>[]): string {
+  return forms.map(({ form }) => `"${form}"`).join(", ");
+}

@@ -1,0 +1,155 @@
+import type { ApplyMsg } from "../../consensus/index.js";
+import type { CallObserver, ObservedCall, RemoteError } from "../../labrpc/index.js";
+import type { Clock } from "../../runtime/index.js";
+import type { Raft } from "./contract.js";
+
+/** What a journal sees of a cluster. */
+export interface Watched {
+  readonly nodes: readonly ({ readonly raft: Raft } | undefined)[];
+  /** Servers reach those with the same number. */
+  side(server: number): number;
+}
+
+/** A server as it was seen last. */
+export interface Sight {
+  /** The life that was seen; null while the server is down. */
+  raft: Raft | null;
+  side: number;
+  term: number;
+  isLeader: boolean;
+  /** The highest index applied in this life. */
+  applied: number;
+}
+
+type Seen =
+  | { readonly type: "sent"; readonly call: ObservedCall }
+  | { readonly type: "arrived"; readonly call: ObservedCall }
+  | { readonly type: "answered"; readonly call: ObservedCall }
+  | { readonly type: "replied"; readonly call: ObservedCall; readonly reply: Uint8Array | RemoteError }
+  | { readonly type: "lost"; readonly call: ObservedCall; readonly why: string }
+  | { readonly type: "started"; readonly server: number }
+  | { readonly type: "crashed"; readonly server: number }
+  | { readonly type: "sides"; readonly sides: readonly number[] }
+  | { readonly type: "state"; readonly server: number; readonly term: number; readonly isLeader: boolean }
+  | { readonly type: "applied"; readonly server: number; readonly msg: ApplyMsg }
+  | {
+      readonly type: "invoked";
+      readonly client: number;
+      readonly f: string;
+      readonly key: string;
+      readonly value: string;
+    }
+  | { readonly type: "returned"; readonly invoked: Fact; readonly value: string };
+
+export type Fact = Seen & { readonly at: number };
+
+/**
+ * What happened in a run, as far as it can be seen from outside: calls, states, commands applied. It keeps what there is
+ * and describes nothing, so a run that passes loses no time by it.
+ */
+export class Journal implements CallObserver {
+  readonly facts: Fact[] = [];
+  readonly servers: Sight[];
+  /** A server that leads has been given a command. */
+  hasCommands = false;
+  readonly #clock: Clock;
+  readonly #cluster: Watched;
+
+  constructor(clock: Clock, cluster: Watched, size: number) {
+    this.#clock = clock;
+    this.#cluster = cluster;
+    this.servers = Array.from({ length: size }, () => ({
+      ...{ raft: null, side: 0, term: 0, isLeader: false, applied: 0 },
+    }));
+  }
+
+  get now(): number {
+    return this.#clock.now();
+  }
+
+  #note(seen: Seen): Fact {
+    const fact = { ...seen, at: this.#clock.now() };
+    this.facts.push(fact);
+    return fact;
+  }
+
+  /** Notes what has changed since the last look. */
+  look(): void {
+    for (const [server, sight] of this.servers.entries()) this.#lookAt(server, sight);
+    const sides = this.servers.map((_, server) => this.#cluster.side(server));
+    if (sides.every((side, server) => side === this.servers[server]!.side)) return;
+    for (const [server, side] of sides.entries()) this.servers[server]!.side = side;
+    this.#note({ type: "sides", sides });
+  }
+
+  #lookAt(server: number, sight: Sight): void {
+    const raft = this.#cluster.nodes[server]?.raft ?? null;
+    if (raft !== sight.raft) {
+      if (sight.raft !== null) this.#note({ type: "crashed", server });
+      if (raft !== null) this.#note({ type: "started", server });
+      Object.assign(sight, { raft, term: 0, isLeader: false, applied: 0 });
+    }
+    const state = raft === null ? sight : stateOf(raft, sight);
+    if (state.term === sight.term && state.isLeader === sight.isLeader) return;
+    sight.term = state.term;
+    sight.isLeader = state.isLeader;
+    this.#note({ type: "state", server, term: state.term, isLeader: state.isLeader });
+  }
+
+  sent(call: ObservedCall): void {
+    this.look();
+    this.#note({ type: "sent", call });
+  }
+
+  arrived(call: ObservedCall): void {
+    this.look();
+    this.#note({ type: "arrived", call });
+  }
+
+  replied(call: ObservedCall, reply: Uint8Array | RemoteError): void {
+    this.look();
+    this.#note({ type: "replied", call, reply });
+  }
+
+  answered(call: ObservedCall): void {
+    this.#note({ type: "answered", call });
+  }
+
+  lost(call: ObservedCall, why: string): void {
+    this.#note({ type: "lost", call, why });
+  }
+
+  applied(server: number, msg: ApplyMsg): void {
+    this.look();
+    this.servers[server]!.applied = msg.index;
+    this.#note({ type: "applied", server, msg });
+  }
+
+  invoked(client: number, f: string, key: string, value: string): Fact {
+    return this.#note({ type: "invoked", client, f, key, value });
+  }
+
+  returned(invoked: Fact, value: string): void {
+    this.#note({ type: "returned", invoked, value });
+  }
+}
+
+/** Of a Raft under construction, getState() may still throw: the test will find out. */
+function stateOf(raft: Raft, before: Sight): { term: number; isLeader: boolean } {
+  try {
+    return raft.getState();
+  } catch {
+    return before;
+  }
+}
+
+/** Servers and clients by the names that a cluster gives to their ends: "0>2#17", "c0>2#18". */
+export function pathOf(call: ObservedCall): { from: number; to: number; isClient: boolean } {
+  const [, client = "", from, to] = /^(c?)(\d+)>(\d+)/.exec(call.end.name) as RegExpExecArray;
+  return { from: Number(from), to: Number(to), isClient: client !== "" };
+}
+
+/** "RequestVote" of "Raft.RequestVote". */
+export function nameOf(call: ObservedCall): string {
+  return call.method.slice(call.method.lastIndexOf(".") + 1);
+}

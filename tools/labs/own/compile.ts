@@ -1,0 +1,112 @@
+import { readFileSync, statSync } from "node:fs";
+import { createRequire } from "node:module";
+import { dirname, join, relative, resolve } from "node:path";
+
+import { errorOf, InvalidArgumentError } from "../../../runtime/index.js";
+import type { CompiledFile, Program } from "./program.js";
+
+/** A file cannot be read as TypeScript; the message gives the lines. Code `SYNTAX`. */
+export class CompileError extends errorOf("SYNTAX") {}
+
+/** What is used of the package "typescript", which students have and others need not. */
+interface Compiler {
+  readonly ModuleKind: { readonly CommonJS: number };
+  readonly ScriptTarget: { readonly ES2023: number };
+  transpileModule(
+    text: string,
+    options: { fileName: string; reportDiagnostics: boolean; compilerOptions: Readonly<Record<string, unknown>> },
+  ): { readonly outputText: string; readonly sourceMapText?: string; readonly diagnostics?: readonly Diagnostic[] };
+  flattenDiagnosticMessageText(text: unknown, newLine: string): string;
+}
+
+interface Diagnostic {
+  readonly file?: { getLineAndCharacterOfPosition(at: number): { line: number; character: number } };
+  readonly start?: number;
+  readonly messageText: unknown;
+}
+
+/** Since version 7 the compiler can no longer be called from JavaScript; the second package keeps version 6 for that. */
+const COMPILERS = ["typescript", "@typescript/typescript6"];
+
+const compiled = new Map<string, { readonly text: string; readonly file: CompiledFile }>();
+
+/**
+ * Turns a file, and all that it imports from beside it, into JavaScript. Types are not checked: that takes longer than
+ * the tests, and editors do it. What has not changed since the last call is not compiled again.
+ * @throws CompileError, InvalidArgumentError where a file or the compiler is missing.
+ */
+export function compileProgram(entry: string): Program {
+  const ts = findCompiler(entry);
+  const files: Record<string, CompiledFile> = {};
+  const queue = [entry];
+  for (let path = queue.pop(); path !== undefined; path = queue.pop()) {
+    if (path in files) continue;
+    const text = readFileSync(path, "utf8");
+    const known = compiled.get(path);
+    const file = known?.text === text ? known.file : compileFile(ts, path, text);
+    compiled.set(path, { text, file });
+    files[path] = file;
+    for (const target of Object.values(file.imports)) if (target !== null) queue.push(target);
+  }
+  return { entry, files };
+}
+
+/** The project's own compiler, or the one that is installed beside this package. */
+function findCompiler(entry: string): Compiler {
+  let isTooNew = false;
+  for (const from of [entry, import.meta.url]) {
+    for (const name of COMPILERS) {
+      try {
+        const ts = createRequire(from)(name) as Partial<Compiler>;
+        if (ts.transpileModule !== undefined) return ts as Compiler;
+        isTooNew = true;
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code !== "MODULE_NOT_FOUND") throw error;
+      }
+    }
+  }
+  const file = basenameOf(entry);
+  throw new InvalidArgumentError(
+    isTooNew
+      ? `${file} cannot be run with TypeScript 7; install version 6 beside it: npm install --save-dev @typescript/typescript6`
+      : `TypeScript is needed to run ${file}; install it with: npm install --save-dev typescript@6`,
+  );
+}
+
+function compileFile(ts: Compiler, path: string, text: string): CompiledFile {
+  const { outputText, sourceMapText, diagnostics } = ts.transpileModule(text, {
+    fileName: path,
+    reportDiagnostics: true,
+    compilerOptions: {
+      module: ts.ModuleKind.CommonJS,
+      target: ts.ScriptTarget.ES2023,
+      esModuleInterop: true,
+      removeComments: true,
+      sourceMap: true,
+    },
+  });
+  const problems = (diagnostics ?? []).map(({ file, start, messageText }) => {
+    const place = file && start !== undefined ? file.getLineAndCharacterOfPosition(start) : { line: 0, character: 0 };
+    const message = ts.flattenDiagnosticMessageText(messageText, " ");
+    return `${basenameOf(path)}:${place.line + 1}:${place.character + 1}  ${message}`;
+  });
+  if (problems.length > 0) throw new CompileError(problems.join("\n"));
+  const specifiers = [...outputText.matchAll(/\brequire\("([^"]+)"\)/g)].map(([, name]) => name as string);
+  const imports = Object.fromEntries(specifiers.map((name) => [name, findImport(path, name)]));
+  return { code: outputText, map: sourceMapText ?? "", imports };
+}
+
+/** "./raft.js" is raft.ts, as for the compiler; null for a package. */
+function findImport(from: string, specifier: string): string | null {
+  if (!specifier.startsWith(".")) return null;
+  const path = resolve(dirname(from), specifier);
+  const candidates = [path.replace(/\.js$/, ".ts"), path, `${path}.ts`, join(path, "index.ts")];
+  const found = candidates.find((each) => statSync(each, { throwIfNoEntry: false })?.isFile());
+  if (found !== undefined) return found;
+  throw new CompileError(`${basenameOf(from)} imports "${specifier}", but there is no such file`);
+}
+
+/** As a person in this folder calls the file. */
+export function basenameOf(path: string): string {
+  return relative(process.cwd(), path) || path;
+}

@@ -1,0 +1,255 @@
+import type { Network } from "../../labrpc/index.js";
+import type { ApplyMsg } from "../../consensus/index.js";
+import { CommitRecord, encodeSnapshot, type Value } from "./commit-record.js";
+import type { Raft } from "./contract.js";
+import { type Lab, LabError, type Meter } from "./lab.js";
+import { ServiceCluster, type Node, type NodeContext } from "./service-cluster.js";
+
+/** In snapshot mode each server takes a snapshot at indices 9, 19, 29 ... */
+export const SNAPSHOT_INTERVAL = 10;
+
+export interface RaftClusterOptions {
+  servers: number;
+  /** Requests and replies get lost. Default: a reliable network. */
+  unreliable?: boolean;
+  /** Take snapshots while applying, and start from the persisted one. Default: no snapshots at all. */
+  snapshots?: boolean;
+}
+
+const NOT_LEADING = { index: -1, term: 0, isLeader: false } as const;
+
+/**
+ * The labs' cluster of bare Raft servers, or of another engine, each under a test service that checks every message applied. All servers run
+ * and are connected at first; calls to servers that are down or cut off take up to 7 s, so that a server which waits
+ * for its peers one after the other stalls.
+ */
+export class RaftCluster implements Meter {
+  readonly servers: number;
+  readonly #lab: Lab;
+  readonly #snapshots: boolean;
+  readonly #record: CommitRecord;
+  readonly #appliers: Promise<void>[] = [];
+  readonly #cluster: ServiceCluster<Node>;
+
+  constructor(lab: Lab, options: RaftClusterOptions) {
+    this.servers = options.servers;
+    this.#lab = lab;
+    this.#snapshots = options.snapshots ?? false;
+    this.#record = new CommitRecord(this.servers, lab.subject);
+    this.#cluster = new ServiceCluster(lab.runtime, this.servers, (context) => this.#startNode(context));
+    this.net.reliable(!options.unreliable);
+    this.net.longDelays(true);
+    lab.addMeter(this);
+    lab.watch(this.#cluster, this.servers);
+  }
+
+  get net(): Network {
+    return this.#cluster.network;
+  }
+
+  /** The numbers of the servers. */
+  get all(): number[] {
+    return this.#cluster.all;
+  }
+
+  // ---- servers and links
+
+  /** (Re)starts server i from what it left on disk. Does not connect it. */
+  start1(i: number): void {
+    this.crash1(i);
+    this.#cluster.start(i);
+  }
+
+  #startNode({ servers: peers, me, persister }: NodeContext): Node {
+    // The service loads its snapshot before Raft exists: what Raft then delivers must continue right after it.
+    this.#check(this.#record.begin(me, this.#snapshots ? persister.readSnapshot() : null));
+    const onFailure = (error: Error): void => this.#lab.fail(error);
+    const raft = this.#lab.subject.make({ peers, me, persister, runtime: this.#lab.runtime, onFailure });
+    this.#appliers.push(this.#lab.spawn(() => this.#apply(me, raft)));
+    return { raft, kill: () => raft.kill() };
+  }
+
+  /** Kills server i; its disk stays. */
+  crash1(i: number): void {
+    this.disconnect(i);
+    this.#cluster.shutdown(i);
+  }
+
+  isRunning(i: number): boolean {
+    return this.#cluster.nodes[i] !== undefined;
+  }
+
+  /** The Raft of a running server. */
+  raft(i: number): Raft {
+    return this.#cluster.node(i).raft;
+  }
+
+  /** Links server i with every server that is connected. */
+  connect(i: number): void {
+    this.#cluster.connect(i, true);
+  }
+
+  disconnect(i: number): void {
+    this.#cluster.connect(i, false);
+  }
+
+  isConnected(i: number): boolean {
+    return this.#cluster.isConnected(i);
+  }
+
+  // ---- the test service
+
+  async #apply(i: number, raft: Raft): Promise<void> {
+    for await (const msg of raft.applyCh) {
+      if (this.#cluster.nodes[i]?.raft === raft) this.#lab.journal?.applied(i, msg);
+      if (this.#cluster.nodes[i]?.raft === raft) this.#check(this.#applied(i, raft, msg));
+      // One message may be on its way while its server is killed; it still must not contradict anybody.
+      else if (msg.type === "command") this.#check(this.#record.agrees(i, msg));
+    }
+  }
+
+  #applied(i: number, raft: Raft, msg: ApplyMsg): string | null {
+    if (msg.type === "snapshot") {
+      return this.#snapshots ? this.#record.snapshot(i, msg) : `server ${i}: nobody ever took a snapshot`;
+    }
+    const wrong = this.#record.command(i, msg);
+    if (!wrong && this.#snapshots && (msg.index + 1) % SNAPSHOT_INTERVAL === 0) {
+      raft.snapshot(msg.index, encodeSnapshot(msg.index, this.#record.prefix(msg.index)));
+    }
+    return wrong;
+  }
+
+  /** A wrong apply ends the run: going on would hide the corruption that follows. */
+  #check(wrong: string | null): void {
+    if (!wrong) return;
+    const isDifferent = /differs|holds/.test(wrong);
+    this.#lab.fail(new LabError(`apply error: ${wrong}`, isDifferent ? "sameLogs" : "inOrder"));
+  }
+
+  // ---- what the tests ask
+
+  /** The number of the leader: there must be one within about five seconds, and one only in its term. */
+  async checkOneLeader(): Promise<number> {
+    for (let round = 0; round < 10; round++) {
+      await this.#lab.sleep(450 + this.#lab.random.int(0, 99));
+      const leaders = new Map<number, number>();
+      for (const i of this.all) {
+        if (!this.isConnected(i)) continue;
+        const { term, isLeader } = this.raft(i).getState();
+        if (!isLeader) continue;
+        if (leaders.has(term))
+          throw new LabError(`term ${term} has two leaders: ${leaders.get(term)} and ${i}`, "oneLeader");
+        leaders.set(term, i);
+      }
+      if (leaders.size > 0) return leaders.get(Math.max(...leaders.keys()))!;
+    }
+    throw new LabError("expected one leader, got none in 5 s", "elects");
+  }
+
+  /** The term on which all connected servers agree. */
+  checkTerms(): number {
+    const terms = new Set(this.all.filter((i) => this.isConnected(i)).map((i) => this.raft(i).getState().term));
+    if (terms.size !== 1) throw new LabError(`servers disagree on the term: ${[...terms].join(", ")}`, "sharesTerm");
+    return [...terms][0]!;
+  }
+
+  /** No connected server takes itself for the leader. */
+  checkNoLeader(): void {
+    const leader = this.all.find((i) => this.isConnected(i) && this.raft(i).getState().isLeader);
+    if (leader !== undefined)
+      throw new LabError(`expected no leader, but server ${leader} claims to be one`, "needsMajority");
+  }
+
+  /** How many servers have ever applied `index`, and the command there. */
+  nCommitted(index: number): { count: number; command: Value | undefined } {
+    return { count: this.#record.count(index), command: this.#record.at(index) };
+  }
+
+  /** Proposes to server i; one that is down accepts nothing. */
+  start(i: number, command: Value): { index: number; term: number; isLeader: boolean } {
+    const started = this.#cluster.nodes[i]?.raft.start(command) ?? NOT_LEADING;
+    if (started.isLeader && this.#lab.journal) this.#lab.journal.hasCommands = true;
+    return started;
+  }
+
+  /**
+   * Waits until at least `count` servers have applied `index`, about 25 s at most, and returns the command there; null
+   * where a server has left `startTerm` meanwhile.
+   */
+  async wait(index: number, count: number, startTerm: number | null = null): Promise<Value | null> {
+    let pause = 10;
+    for (let poll = 0; poll < 30; poll++) {
+      if (this.#record.count(index) >= count) break;
+      await this.#lab.sleep(pause);
+      if (pause < 1000) pause *= 2;
+      if (startTerm === null) continue;
+      if (this.#cluster.nodes.some((node) => (node?.raft.getState().term ?? 0) > startTerm)) return null;
+    }
+    const committed = this.nCommitted(index);
+    if (committed.count < count || committed.command === undefined) {
+      throw new LabError(`only ${committed.count} servers decided index ${index}; wanted ${count}`, "agrees");
+    }
+    return committed.command;
+  }
+
+  /**
+   * Reaches agreement on `command` among at least `expected` servers within 10 s and returns its index. With `retry` it
+   * is proposed again where a proposal leads nowhere, so it may be committed more than once.
+   */
+  async one(command: Value, expected: number, retry: boolean): Promise<number> {
+    const { clock } = this.#lab;
+    const deadline = clock.now() + 10_000;
+    let next = 0;
+    while (clock.now() < deadline) {
+      let index = -1;
+      for (let tried = 0; tried < this.servers && index === -1; tried++) {
+        next = (next + 1) % this.servers;
+        if (!this.isConnected(next)) continue;
+        const started = this.start(next, command);
+        if (started.isLeader) index = started.index;
+      }
+      if (index === -1) {
+        await this.#lab.sleep(50);
+        continue;
+      }
+      const until = clock.now() + 2000;
+      while (clock.now() < until) {
+        const committed = this.nCommitted(index);
+        if (committed.count >= expected && committed.command === command) return index;
+        await this.#lab.sleep(20);
+      }
+      if (!retry) break;
+    }
+    throw new LabError(
+      `one(${String(command).slice(0, 20)}) failed to reach agreement of ${expected} servers`,
+      "agrees",
+    );
+  }
+
+  // ---- figures
+
+  /** Requests that reached a handler of the present incarnation of server i. */
+  rpcCount(i: number): number {
+    return this.net.getCount(`server-${i}`);
+  }
+
+  operations(): number {
+    return this.#record.maxIndex;
+  }
+
+  /** Bytes that server i has persisted, without its snapshot. */
+  stateSize(i: number): number {
+    return this.#cluster.persisters[i]!.raftStateSize();
+  }
+
+  /** The largest persisted Raft state, in bytes, without the snapshot. */
+  logSize(): number {
+    return this.#cluster.logSize();
+  }
+
+  async shutdown(): Promise<void> {
+    for (const node of this.#cluster.nodes) node?.kill();
+    this.net.cleanup();
+    await Promise.all(this.#appliers);
+  }
+}

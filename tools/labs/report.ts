@@ -1,0 +1,108 @@
+import { readFileSync } from "node:fs";
+
+import { type ObservedCall } from "../../labrpc/index.js";
+import { decode } from "../../runtime/index.js";
+import { describeData } from "../../sim/index.js";
+import { cluesOf } from "./hints.js";
+import { nameOf, pathOf, type Fact, type Journal, type Sight } from "./journal.js";
+import { LabError } from "./lab.js";
+import type { Place } from "./own/evaluate.js";
+import { PROMISES } from "./promises.js";
+import { replyOf } from "./recording.js";
+
+/** Messages that a report lists: the last ones that differ. */
+const MOST_MESSAGES = 8;
+/** How far it looks back for them. */
+const RECENT_CALLS = 200;
+const LONGEST_ARGS = 70;
+const LONGEST_REPLY = 40;
+
+/** What went wrong, in one sentence. */
+export function messageOf(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  if (error instanceof LabError) return error.message;
+  const isNamed = error.name === "Error" || "code" in error;
+  return isNamed ? error.message : `${error.name}: ${error.message}`;
+}
+
+/** A failed run, for whoever wrote the code: the broken promise, the place, the servers, the messages, and clues. */
+export function explain(error: unknown, places: readonly Place[], journal: Journal | null): string[] {
+  const broken = error instanceof LabError ? error.broken : undefined;
+  const lines = broken === undefined ? [] : ["", `  Promise broken: ${PROMISES[broken]}`];
+  lines.push(...describePlaces(places));
+  // An exception says by itself what is wrong.
+  if (journal === null || places.length > 0) return lines;
+  const clues = cluesOf(journal);
+  if (clues.length > 0) lines.push("", "  Look here first:", ...clues.map((clue) => `    - ${clue}`));
+  lines.push("", `  The servers after ${seconds(journal.now)} s:`);
+  lines.push(...journal.servers.map((sight, server) => `    S${server}  ${describeServer(sight, journal)}`));
+  const messages = lastMessages(journal.facts);
+  if (messages.length > 0)
+    lines.push("", "  The last messages, and their answers:", ...messages.map((line) => `    ${line}`));
+  return lines;
+}
+
+const seconds = (ms: number): string => (ms / 1000).toFixed(3);
+
+function describePlaces(places: readonly Place[]): string[] {
+  const [first, ...others] = places;
+  if (first === undefined) return [];
+  const source = readFileSync(first.path, "utf8").split("\n");
+  const from = Math.max(0, first.line - 3);
+  const excerpt = source.slice(from, first.line + 1).map((text, i) => {
+    const line = from + i + 1;
+    return `  ${line === first.line ? ">" : " "} ${String(line).padStart(4)} | ${text}`;
+  });
+  const callers = others
+    .slice(0, 4)
+    .map(({ path, line, name }) => `      called by ${name || "a function"} (${path}:${line})`);
+  return [
+    "",
+    `  ${first.path}:${first.line}:${first.column}  ${first.name && `in ${first.name}`}`,
+    ...excerpt,
+    ...callers,
+  ];
+}
+
+function describeServer(sight: Sight, { servers }: Journal): string {
+  if (sight.raft === null) return "is down";
+  const role = sight.isLeader ? `leads term ${sight.term}` : `is in term ${sight.term} and does not lead`;
+  const applied = sight.applied === 0 ? "has applied nothing" : `has applied everything up to index ${sight.applied}`;
+  const near = servers.flatMap((other, i) => (other !== sight && other.side === sight.side ? [`S${i}`] : []));
+  if (near.length === servers.length - 1) return `${role}; ${applied}`;
+  return `${role}; ${applied}; ${near.length === 0 ? "cut off from all others" : `reaches only ${near.join(" ")}`}`;
+}
+
+interface Line {
+  readonly last: number;
+  count: number;
+}
+
+/** The latest calls with what became of them; those that say the same are one line. */
+function lastMessages(facts: readonly Fact[]): string[] {
+  const ends = new Map<ObservedCall, string>();
+  const sent: { readonly call: ObservedCall; readonly at: number }[] = [];
+  for (let i = facts.length - 1; i >= 0 && sent.length < RECENT_CALLS; i--) {
+    const fact = facts[i] as Fact;
+    if (fact.type === "replied" && !ends.has(fact.call)) {
+      ends.set(fact.call, describeData(replyOf(fact.reply), LONGEST_REPLY));
+    } else if (fact.type === "lost") ends.set(fact.call, `lost: ${fact.why}`);
+    else if (fact.type === "sent") sent.push(fact);
+  }
+  const lines = new Map<string, Line>();
+  // A store fails in front of its clerks, whose few requests would drown in the servers' messages.
+  const isClient = ({ call }: { call: ObservedCall }): boolean => pathOf(call).isClient;
+  for (const { call, at } of [...sent.filter(isClient), ...sent.filter((each) => !isClient(each))]) {
+    const { from, to } = pathOf(call);
+    const args = describeData(decode(call.request), LONGEST_ARGS);
+    const end = ends.get(call) ?? "no answer yet";
+    const text = `${isClient({ call }) ? "c" : "S"}${from} → S${to}  ${nameOf(call)} ${args}  ⇒ ${end}`;
+    const line = lines.get(text);
+    if (line) line.count++;
+    else if (lines.size < MOST_MESSAGES) lines.set(text, { last: at, count: 1 });
+  }
+  const inOrder = [...lines].toReversed().toSorted(([, a], [, b]) => a.last - b.last);
+  return inOrder.map(([text, { last, count }]) => {
+    return `${seconds(last).padStart(7)} s  ${text}${count > 1 ? `  (${count} times)` : ""}`;
+  });
+}

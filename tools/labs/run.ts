@@ -1,0 +1,101 @@
+import { realRuntime, type Runtime } from "../../runtime/index.js";
+import { simulate, type Pace } from "../../sim/index.js";
+import { type Figures, Lab, LabError, LIMIT_MS } from "./lab.js";
+import type { Subject } from "./subjects.js";
+import type { LabTest } from "./test.js";
+
+// Within a simulation the globals throw; this is the real one.
+const realSetTimeout = setTimeout;
+
+export interface RunOptions {
+  readonly seed: number;
+  /** `virtual`: in a simulated world, minutes in seconds. `real`: on the wall clock. */
+  readonly time: "virtual" | "real";
+  /** Real time that the run may take. */
+  readonly realLimitMs: number;
+  /** Called with the lab before the test begins; its journal will tell what happened. */
+  readonly onLab?: (lab: Lab) => void;
+}
+
+export interface Outcome {
+  /** As the labs print a passed test, with what the test had to remark. */
+  readonly lines: readonly string[];
+  readonly figures: readonly Figures[];
+}
+
+/**
+ * Between two pauses nothing else in the process gets its turn: neither a watchdog that is to be told that all is well, nor
+ * Node's report of errors that nobody caught.
+ */
+const BREATHE: Pace = { everyMs: 50, pause: async () => {} };
+
+/**
+ * Runs a test once, and makes sure that it ends in real time too, as long as other code gets its turn.
+ * @throws what went wrong first: a LabError, or what the subject threw
+ */
+export async function runTest(test: LabTest, subject: Subject, options: RunOptions): Promise<Outcome> {
+  const { seed, time, realLimitMs, onLab } = options;
+  let lab: Lab | undefined;
+  const guard = realSetTimeout(
+    () => lab?.fail(new LabError(`ran for more than ${realLimitMs / 1000} s of real time: it runs in circles`)),
+    realLimitMs,
+  );
+  const main = (runtime: Runtime): Promise<void> => {
+    lab = new Lab(runtime, test.title, subject, onLab !== undefined);
+    onLab?.(lab);
+    return runBody(lab, test.body);
+  };
+  try {
+    await (time === "virtual" ? simulate({ seed, ...(onLab && { pace: BREATHE }) }, main) : main(realRuntime(seed)));
+  } finally {
+    clearTimeout(guard);
+  }
+  for (const check of lab!.afterwards) check();
+  return { lines: [...headed(lab!), ...lab!.remarks.map((line) => `  ${line}`)], figures: lab!.figures };
+}
+
+async function runBody(lab: Lab, body: LabTest["body"]): Promise<void> {
+  const limit = lab.clock.setTimeout(
+    () => lab.fail(new LabError(`the test took longer than ${LIMIT_MS / 1000} s of the run's time`)),
+    LIMIT_MS,
+  );
+  try {
+    await Promise.race([lab.failure, body(lab)]);
+    if (lab.figures.length === 0) lab.endStage();
+  } finally {
+    lab.clock.clearTimeout(limit);
+    // A world that is simulated vanishes with its test; on the wall clock a failed test must not disturb the next.
+    await Promise.race([lab.failure, lab.finish()]);
+  }
+}
+
+function headed(lab: Lab): string[] {
+  return lab.figures.flatMap((figures) => [`Test: ${figures.title} ...`, passedLine(figures)]);
+}
+
+/** The labs' line of a passed test: seconds, servers, RPCs, bytes, operations. */
+export function passedLine(figures: Omit<Figures, "title">): string {
+  const { seconds, servers, rpcs, bytes, operations } = figures;
+  return (
+    `  ... Passed --  ${seconds.toFixed(1).padStart(5)}  ${servers} ${String(Math.round(rpcs)).padStart(6)} ` +
+    `${String(Math.round(bytes)).padStart(9)} ${String(Math.round(operations)).padStart(6)}`
+  );
+}
+
+/** The same for several seeds: a mean of each figure. */
+export function summary(title: string, outcomes: readonly Outcome[], realMs: number): string[] {
+  const all = outcomes.flatMap((outcome) => outcome.figures);
+  const perSeed = (pick: (figures: Figures) => number): number =>
+    all.reduce((total, figures) => total + pick(figures), 0) / outcomes.length;
+  const mean = {
+    seconds: perSeed((figures) => figures.seconds),
+    servers: Math.max(...all.map((figures) => figures.servers)),
+    rpcs: perSeed((figures) => figures.rpcs),
+    bytes: perSeed((figures) => figures.bytes),
+    operations: perSeed((figures) => figures.operations),
+  };
+  return [
+    `Test: ${title} ... ${outcomes.length} seeds in ${(realMs / 1000).toFixed(1)} s; on average`,
+    passedLine(mean),
+  ];
+}

@@ -1,0 +1,70 @@
+import type { LogOptions, ReplicatedLog } from "../../consensus/index.js";
+import { makeClerk, startKVServer } from "../../kvraft/index.js";
+import { makePaxos } from "../../paxos/index.js";
+import { makeRaft } from "../../raft/index.js";
+import type { Persister } from "../../storage/index.js";
+import type { Clerk, ClerkOptions, KVServer, KVServerOptions, Raft, RaftOptions } from "./contract.js";
+
+/** What the suites hand to a server beside the labs' own. Only the engines that ship use it. */
+interface Extras {
+  readonly persister: Persister;
+  /** Told once of a server that has stopped by itself. */
+  readonly onFailure: (error: Error) => void;
+}
+
+/** An implementation under the suites. */
+export interface Subject {
+  readonly name: string;
+  /** A new leader may put a no-op into an index that nothing can have been chosen for: services are not told of it. */
+  readonly fillsHoles: boolean;
+  /** Elections and commits follow Raft's own rules, which some tests play through step by step. */
+  readonly isRaft: boolean;
+  readonly sizes: Sizes;
+  make(options: RaftOptions & Extras): Raft;
+  startKVServer(options: KVServerOptions & Extras): KVServer;
+  makeClerk(servers: KVServerOptions["servers"], options: ClerkOptions): Clerk;
+}
+
+/** How much a server may keep. */
+export interface Sizes {
+  /** Bytes of persisted Raft state in 2D, with a snapshot every ten entries. */
+  readonly logBytes: number;
+  /** In 3B the log may take this many times maxRaftState. */
+  readonly logMargin: number;
+}
+
+/** The labs' own limits, made for an encoding that spells out the names of fields. */
+export const LAB_SIZES: Sizes = { logBytes: 2000, logMargin: 8 };
+
+/**
+ * The engines that ship write an entry of one random integer in 14 bytes. A log may hold up to nine entries that no
+ * snapshot covers yet, a batch of fourteen, and one or two of `one()`: 25 x 14 = 350 bytes. In half of the tests of 3B a
+ * log that is never trimmed would stay below the labs' limit (5,000 to 7,000 bytes where 8,000 are allowed). A server that
+ * trims keeps to maxRaftState, but for what it cannot commit while it is cut off: once more as much.
+ */
+const TIGHT_SIZES: Sizes = { logBytes: 500, logMargin: 2 };
+
+/** A consensus engine that ships, under the store that ships. */
+export interface LabEngine extends Subject {
+  readonly name: "Raft" | "Paxos";
+  make(options: LogOptions): ReplicatedLog;
+}
+
+function engineOf(name: LabEngine["name"], make: LabEngine["make"]): LabEngine {
+  const isRaft = name === "Raft";
+  return {
+    ...{ name, isRaft, fillsHoles: !isRaft, sizes: TIGHT_SIZES, make, makeClerk },
+    startKVServer: (options) => startKVServer({ ...options, engine: make }),
+  };
+}
+
+export const RAFT = engineOf("Raft", makeRaft);
+
+export const PAXOS = engineOf("Paxos", makePaxos);
+
+export const ENGINES: readonly LabEngine[] = [RAFT, PAXOS];
+
+/** The labs' own title where Raft runs; Paxos stands beside the part: "basic agreement (2B, Paxos)". */
+export function titleFor(subject: Subject, title: string): string {
+  return subject.isRaft ? title : title.replaceAll(/\((\d[A-D])\)/g, `($1, ${subject.name})`);
+}

@@ -1,0 +1,90 @@
+import { allOf, InvalidArgumentError, mustBe, oneOf, whole, yesOrNo, type Check } from "../../../runtime/index.js";
+import { arrows } from "../plan/faults.js";
+import { kinds, links, ms, server, text, type Of } from "../plan/shape.js";
+
+const handKind = oneOf(["get", "read", "put", "append", "putIf", "delete"]);
+
+/** `get` answers "" for a key that is absent, so nobody writes that. */
+const someText: Check<string> = (value, field) => {
+  const found = text(value, field);
+  if (found !== "") return found;
+  throw new InvalidArgumentError(`${field} must not be empty; to remove a key, delete it`, field);
+};
+
+/**
+ * Everything a person can do to a running world. `forMs` is how long it lasts; without it a crash lasts until a `restart`,
+ * a cut until a `heal`, and slowness until `byMs` is 0, but none outlasts the chaos of the plan.
+ */
+const action = kinds(
+  "type",
+  {
+    // To a message, by the `seq` of its `sent` event.
+    drop: {},
+    delay: { byMs: ms },
+    duplicate: { byMs: ms },
+    // To the world, right after the event `seq`.
+    crash: { server, power: yesOrNo },
+    /** Starts a server that is down. */
+    restart: { server },
+    cut: { links },
+    /** These links work again, whatever has cut them. */
+    heal: { links },
+    /** All messages from and to this server take so much longer, those of clients too. */
+    slow: { server, byMs: ms },
+    slowLinks: { links, byMs: ms },
+    /** This client of the plan asks for something, beside what the plan has it do. */
+    operation: { client: whole(), kind: handKind, key: text },
+  },
+  {
+    crash: { forMs: ms },
+    cut: { forMs: ms },
+    slow: { forMs: ms },
+    slowLinks: { forMs: ms },
+    operation: { value: someText },
+  },
+);
+export type Action = Of<typeof action>;
+
+/** What can be done to the world at any moment. */
+export type WorldAction = Exclude<Action, { type: "drop" | "delay" | "duplicate" }>;
+
+/** An action and its moment: the `seq` of an event of this very run. */
+export const intervention = allOf({ seq: whole(), action });
+export type Intervention = Of<typeof intervention>;
+export type WorldIntervention = Intervention & { readonly action: WorldAction };
+
+/** Checks what the single fields of an operation cannot tell. */
+export function checkOperation(
+  { client, kind, value }: Extract<Action, { type: "operation" }>,
+  field: string,
+  clients: number,
+): void {
+  whole(0, clients - 1)(client, `${field}.client`);
+  const isWrite = kind === "put" || kind === "append" || kind === "putIf";
+  if (isWrite && value === undefined) throw mustBe(`${field}.value`, `the text to ${kind}`, value);
+}
+
+export function isOfWorld(one: Intervention): one is WorldIntervention {
+  const { type } = one.action;
+  return type !== "drop" && type !== "delay" && type !== "duplicate";
+}
+
+/** In a few words, as faults are described. */
+export function describeAction(one: WorldAction): string {
+  switch (one.type) {
+    case "crash":
+      return `crash of S${one.server}${one.power ? ", power lost" : ""}`;
+    case "restart":
+      return `restart of S${one.server}`;
+    case "cut":
+      return `cut ${arrows(one.links)}`;
+    case "heal":
+      return `heal ${arrows(one.links)}`;
+    case "slow":
+      return one.byMs === 0 ? `S${one.server} at its usual speed` : `S${one.server} slow by ${one.byMs} ms`;
+    case "slowLinks":
+      return one.byMs === 0 ? `${arrows(one.links)} at usual speed` : `${arrows(one.links)} slow by ${one.byMs} ms`;
+    case "operation":
+      return `client ${one.client}: ${one.kind} ${one.key}${one.value === undefined ? "" : ` ${one.value}`}`;
+  }
+}

@@ -1,0 +1,52 @@
+import { makePaxos } from "../../../paxos/index.js";
+import { makeRaft } from "../../../raft/index.js";
+import type {
+  LogOptions,
+  Message,
+  ReplicatedLog,
+  ReplicaObserver,
+  ReplicaState,
+  RequestMessage,
+} from "../../../consensus/index.js";
+import type { Coverage } from "../coverage/coverage.js";
+import { MARKS, PAXOS_MARKS } from "../marks.js";
+import type { WorldObserver } from "./observer.js";
+import { Oracle } from "../invariants/oracle.js";
+import { PaxosCoverage } from "../coverage/paxos-coverage.js";
+import { PaxosOracle } from "../invariants/paxos-oracle.js";
+import { RaftCoverage } from "../coverage/raft-coverage.js";
+import type { Rule } from "../invariant-list.js";
+import type { EngineName, Plan } from "../plan/plan.js";
+
+/** Makes an observer of a log that tells of its steps under these types of events. */
+export type Watch = <Q extends RequestMessage, A extends Message, S extends ReplicaState & { readonly term: number }>(
+  stepped: "stepped" | "paxosStepped",
+  released: "released" | "paxosReleased",
+) => ReplicaObserver<Q, A, S>;
+
+/** What an engine brings to the swarm; all else is the same for each. */
+export interface SwarmEngine {
+  makeLog(options: LogOptions, watch: Watch): ReplicatedLog;
+  makeOracle(servers: number, fail: (rule: Rule, message: string) => void): WorldObserver;
+  /** Counts what is rare in this engine, and in any. */
+  makeCoverage(plan: Plan): Coverage;
+  /** All marks that a run of it can reach, in words. */
+  readonly marks: Readonly<Record<string, string>>;
+}
+
+export const ENGINES: Readonly<Record<EngineName, SwarmEngine>> = {
+  raft: {
+    makeLog: (options, watch) => makeRaft({ ...options, observer: watch("stepped", "released") }),
+    makeOracle: (servers, fail) => new Oracle(servers, fail),
+    makeCoverage: (plan) => new RaftCoverage(plan),
+    marks: MARKS,
+  },
+  paxos: {
+    makeLog: (options, watch) => makePaxos({ ...options, observer: watch("paxosStepped", "paxosReleased") }),
+    makeOracle: (servers, fail) => new PaxosOracle(servers, fail),
+    makeCoverage: (plan) => new PaxosCoverage(plan),
+    marks: PAXOS_MARKS,
+  },
+};
+
+export const engineOf = ({ engine = "raft" }: Plan): SwarmEngine => ENGINES[engine];

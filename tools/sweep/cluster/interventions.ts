@@ -1,0 +1,153 @@
+import type { Clock } from "../../../runtime/index.js";
+import type { Cluster, Diversion, Link as NetLink } from "../../../sim/index.js";
+import { isOfWorld, type Action, type WorldAction, type WorldIntervention } from "./actions.js";
+import type { Hub } from "./hub.js";
+import type { KvMachine } from "./machine.js";
+import type { Operation } from "../plan/load.js";
+import type { Plan } from "../plan/plan.js";
+import type { Link } from "../plan/shape.js";
+
+/** The parts of a world that a person can reach. */
+interface Reach {
+  readonly plan: Plan;
+  readonly clock: Clock;
+  readonly hub: Hub;
+  readonly cluster: Cluster<KvMachine>;
+}
+
+interface Slowness {
+  readonly byMs: number;
+}
+
+/** Carries out what people do to a running world: the interventions of its plan, and those that come while it runs. */
+export class Interventions {
+  /** What becomes of single messages, by their number. */
+  readonly diversions = new Map<number, Diversion>();
+  /** The clients of the run listen here. */
+  onOperation: (client: number, operation: Operation) => void = () => {};
+  readonly #world: Reach;
+  /** The last action that cut a link, or slowed it down: the end of an earlier one changes nothing. */
+  readonly #cuts = new Map<NetLink, object>();
+  readonly #slow = new Map<NetLink, Slowness>();
+  #isOver = false;
+
+  constructor(world: Reach) {
+    this.#world = world;
+    for (const intervention of world.plan.interventions) {
+      if (isOfWorld(intervention)) this.#await(intervention);
+      else this.diversions.set(intervention.seq, diversionOf(intervention.action as MessageAction));
+    }
+  }
+
+  /** Carries out an action right after the next event. Returns what the plan needs to repeat that. */
+  add(action: WorldAction): WorldIntervention {
+    const intervention = { seq: this.#world.hub.seq + 1, action };
+    this.#await(intervention);
+    return intervention;
+  }
+
+  /** The chaos is over: links have their usual speed, and nothing begins any more that has no end. */
+  stop(): void {
+    this.#isOver = true;
+    for (const link of [...this.#slow.keys()]) this.#setSpeed(link, null);
+  }
+
+  #await(intervention: WorldIntervention): void {
+    const { clock, hub } = this.#world;
+    // Not in the midst of what is going on, but before anything else.
+    hub.addAlarm(intervention.seq, () => void clock.setTimeout(() => this.#act(intervention), 0));
+  }
+
+  #act(intervention: WorldIntervention): void {
+    const { action } = intervention;
+    if (this.#isOver && !("forMs" in action || action.type === "operation")) return;
+    this.#carryOut(action);
+    this.#world.hub.emit("intervened", { intervention });
+  }
+
+  #carryOut(action: WorldAction): void {
+    const { cluster } = this.#world;
+    switch (action.type) {
+      case "crash":
+        return this.#crash(action);
+      case "restart":
+        return cluster.machine(action.server).start();
+      case "cut":
+        return this.#cut(this.#linksOf(action.links), action.forMs);
+      case "heal":
+        for (const link of this.#linksOf(action.links)) link.healAll();
+        return;
+      case "slow":
+        return this.#slowDown(this.#linksAt(action.server), action);
+      case "slowLinks":
+        return this.#slowDown(this.#linksOf(action.links), action);
+      case "operation": {
+        const { client, kind, key, value = "" } = action;
+        const patience = { thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: true };
+        return this.onOperation(client, { kind, key, value, ...patience });
+      }
+    }
+  }
+
+  #crash({ forMs, power, server }: Extract<Action, { type: "crash" }>): void {
+    const machine = this.#world.cluster.machine(server);
+    machine.crash(power, "intervention");
+    const { life } = machine;
+    this.#after(forMs, () => {
+      if (machine.life === life) machine.start();
+    });
+  }
+
+  #cut(links: readonly NetLink[], forMs: number | undefined): void {
+    const cut = {};
+    for (const link of links) {
+      link.isBlocked = true;
+      this.#cuts.set(link, cut);
+    }
+    this.#after(forMs, () => {
+      for (const link of links) if (this.#cuts.get(link) === cut) link.isBlocked = false;
+    });
+  }
+
+  #slowDown(links: readonly NetLink[], { byMs, forMs }: Slowness & { readonly forMs?: number }): void {
+    const slowness = { byMs };
+    for (const link of links) this.#setSpeed(link, slowness);
+    this.#after(forMs, () => {
+      for (const link of links) if (this.#slow.get(link) === slowness) this.#setSpeed(link, null);
+    });
+  }
+
+  #setSpeed(link: NetLink, slowness: Slowness | null): void {
+    link.distanceMs += (slowness?.byMs ?? 0) - (this.#slow.get(link)?.byMs ?? 0);
+    if (slowness === null) this.#slow.delete(link);
+    else this.#slow.set(link, slowness);
+  }
+
+  #linksOf(links: readonly Link[]): NetLink[] {
+    return links.map(([from, to]) => this.#world.cluster.link(from, to));
+  }
+
+  /** Between a server and everybody else. */
+  #linksAt(server: number): NetLink[] {
+    const { cluster, plan } = this.#world;
+    const toClients = plan.clients.flatMap((_, client) => cluster.clientLinks(client, server));
+    return [...this.#linksOf(cluster.waysOf(server)), ...toClients];
+  }
+
+  #after(ms: number | undefined, end: () => void): void {
+    if (ms !== undefined) this.#world.clock.setTimeout(end, ms);
+  }
+}
+
+type MessageAction = Exclude<Action, WorldAction>;
+
+function diversionOf(action: MessageAction): Diversion {
+  switch (action.type) {
+    case "drop":
+      return { drop: true };
+    case "delay":
+      return { delayMs: action.byMs };
+    case "duplicate":
+      return { duplicateMs: action.byMs };
+  }
+}

@@ -1,0 +1,372 @@
+import { concatBytes } from "../../../runtime/index.js";
+import { startKVServer, type KVServer, type WriteOp } from "../../../kvraft/index.js";
+import { batchesIn, joinParts, NO_LIMITS, type Answers, type Replicated } from "../../../service/index.js";
+import { resolveReplicaConfig, type ReplicaState } from "../../../consensus/index.js";
+import { openStorage, withWrite, type DurableStorage, type Storage } from "../../../storage/index.js";
+import { Machine, type KvEntry, type LinkNetwork, type Process, type SimRuntime } from "../../../sim/index.js";
+import { engineOf, type Watch } from "./engine.js";
+import { hashBytes } from "../hash.js";
+import type { Hub } from "./hub.js";
+import type { CoreState } from "./observer.js";
+import type { LostPart } from "../plan/faults.js";
+import type { Plan } from "../plan/plan.js";
+import type { Program, ProgramWatch } from "./program.js";
+import { slowly, SlowParts, Taking } from "./slow-chunks.js";
+import { maxClusterVersionAt } from "../plan/upgrades.js";
+
+/** A whole-state hash is taken at every so many entries: often enough to compare servers, seldom enough to be cheap. */
+const HASH_EVERY = 32;
+const RESTART_MS = 100;
+const DIRECTORY = "/data";
+/** How storage refuses to open where a part of it is missing. */
+const LOSS_CODES = ["DATA_LOST", "CORRUPT_LOG", "WRONG_DIRECTORY"];
+/** How a node says what brings it back, and what to remove before that. */
+const CURE = /(?:remove (\S+) and )?start this node once with --replace-lost-data/;
+/** How it says that nothing is missing any more. */
+const CURED = /start this node without it/;
+
+export interface MachineContext {
+  readonly runtime: SimRuntime;
+  readonly plan: Plan;
+  readonly hub: Hub;
+  readonly network: LinkNetwork;
+  /** Null: the store's server alone. */
+  readonly program: Program | null;
+  /** The code that ships has thrown what it must never throw. */
+  readonly onError: (server: number, error: Error) => void;
+  /** A server has made its core. */
+  readonly onCore: (server: number, state: CoreState) => void;
+}
+
+/** A machine that runs a server of the key/value store, and tells the hub what happens to it. */
+export class KvMachine extends Machine {
+  /** It must not be started any more. */
+  isRetired = false;
+  /** Remembers outside of the data directory how far the log has come, as a node does in the file with its identity. */
+  readonly #witness = {
+    newest: 0,
+    note: async (newest: number): Promise<void> => void (this.#witness.newest = newest),
+  };
+  /** A part of its files was removed. */
+  hasLostFiles = false;
+  /** That has happened since it was started last. */
+  #isStruck = false;
+  /** The next start puts a copy in place of what was lost. */
+  #replacesLost = false;
+  /** The highest cluster version that the running server supports. */
+  maxClusterVersion = 1;
+  kv: KVServer | null = null;
+  storage: DurableStorage | null = null;
+  #service: Replicated<KvEntry, Answers> | null = null;
+  readonly #context: MachineContext;
+
+  constructor(number: number, context: MachineContext) {
+    const { servers, disk, processor } = context.plan;
+    super(number, { ...context, servers, disk, processor });
+    this.#context = context;
+  }
+
+  /** It may take part, and holds what it has acknowledged, on its disk if it is down. */
+  get isWhole(): boolean {
+    return !this.isRetired && !this.#isStruck && this.#context.program?.isLetIn(this.number) !== false;
+  }
+
+  /** The whole state of the service. */
+  stateBytes(): Uint8Array {
+    return this.#service === null ? new Uint8Array(0) : concatBytes(joinParts(this.#service.snapshot()));
+  }
+
+  override start(): void {
+    if (!this.isRetired) super.start();
+  }
+
+  protected override run(process: Process): void {
+    const { plan, program, runtime } = this.#context;
+    this.#isStruck = false;
+    this.maxClusterVersion = maxClusterVersionAt(plan, this.number, runtime.clock.now());
+    void (program === null ? this.#recover(process) : this.#runProgram(process, program));
+  }
+
+  async #runProgram(process: Process, program: Program): Promise<void> {
+    const { plan, hub } = this.#context;
+    const { life } = process;
+    const { number: server } = this;
+    const failed = (error: Error): void => this.#onFailure(life, error);
+    try {
+      const watch: ProgramWatch = {
+        failed,
+        storage: (inner, durable) => {
+          if (this.life !== life) return inner;
+          this.storage = durable;
+          const tornBytes = durable?.recovery.cut?.bytes ?? 0;
+          hub.emit("started", { server, life, stored: inner.load(), tornBytes });
+          return this.#watchStorage(process, inner);
+        },
+        state: (state) => this.#watchService(process, state as never) as never,
+        engine: () => (options) => {
+          const config = { ...options.config, ...plan.raft };
+          return engineOf(plan).makeLog({ ...options, config }, this.#watchLog(life));
+        },
+        begun: (kv) => {
+          if (this.life === life) this.kv = kv;
+        },
+      };
+      const replacesLost = this.#replacesLost;
+      this.#replacesLost = false;
+      await program.start(process, watch, replacesLost, this.maxClusterVersion);
+    } catch (error) {
+      failed(error as Error);
+    }
+  }
+
+  async #recover(process: Process): Promise<void> {
+    const { plan, hub } = this.#context;
+    const { life, disk } = process;
+    try {
+      const storage = await openStorage({
+        dir: DIRECTORY,
+        disk,
+        runtime: process,
+        witness: this.#witness,
+        onHealth: ({ state }) => {
+          if (this.life === life) hub.emit("diskHealth", { server: this.number, health: state });
+        },
+        ...plan.storage,
+      });
+      if (this.life !== life) return;
+      this.storage = storage;
+      const stored = storage.load();
+      const tornBytes = storage.recovery.cut?.bytes ?? 0;
+      hub.emit("started", { server: this.number, life, stored, tornBytes });
+      if (this.life === life) this.#serve(process, storage);
+    } catch (error) {
+      this.#onFailure(life, error as Error);
+    }
+  }
+
+  #serve(process: Process, storage: DurableStorage): void {
+    const { plan } = this.#context;
+    const { life } = process;
+    const { limits = [], historyBytes = 0, maxReplyBytes, ...settings } = plan.kv;
+    const own = limits[this.number] ?? NO_LIMITS;
+    const kv = startKVServer({
+      servers: process.servers,
+      me: this.number,
+      persister: this.#watchStorage(process, storage),
+      runtime: process,
+      // The server derives its bound on replies from this setting. The log must not get it, or it would refuse bursts of writes.
+      config: { ...plan.raft, ...(maxReplyBytes !== undefined && { maxEntryBytes: maxReplyBytes }) },
+      maxClusterVersion: this.maxClusterVersion,
+      engine: (options) => {
+        const { maxEntryBytes = Number.MAX_SAFE_INTEGER } = plan.raft;
+        return engineOf(plan).makeLog(
+          { ...options, config: { ...options.config, maxEntryBytes } },
+          this.#watchLog(life),
+        );
+      },
+      watch: (state) => this.#watchService(process, state),
+      onFailure: (error) => this.#onFailure(life, error),
+      // Clients that are gone must give way within the time that the others have.
+      sessionIdleMs: plan.chaosMs / 4,
+      ...settings,
+      limits: { ...own, historyBytes },
+    });
+    this.kv = kv;
+    process.serve(kv.service, kv.raft.service);
+  }
+
+  override crash(power: boolean, why = "fault"): void {
+    if (!this.isOn) return;
+    const { life } = this;
+    this.kv = null;
+    this.storage = null;
+    super.crash(power);
+    this.#context.hub.emit("crashed", { server: this.number, life, power, why });
+  }
+
+  override pause(): void {
+    const wasPaused = this.isPaused;
+    super.pause();
+    if (this.isPaused && !wasPaused) this.#context.hub.emit("paused", { server: this.number });
+  }
+
+  override resume(): void {
+    const wasPaused = this.isPaused;
+    super.resume();
+    if (wasPaused && !this.isPaused) this.#context.hub.emit("resumed", { server: this.number });
+  }
+
+  /** Its clock jumps ahead by as much as the longest election timeout: one that is running ends at once. */
+  endElectionTimeout(): void {
+    const { electionTimeoutMaxMs } = resolveReplicaConfig(this.#context.plan.raft);
+    if (this.kv?.raft.getState().isLeader === false) this.clock.change(this.clock.rate, electionTimeoutMaxMs);
+  }
+
+  /** A failed or full disk ends the server, which its supervisor starts again. Anything else must not happen. */
+  #onFailure(life: number, error: Error): void {
+    if (this.life !== life) return;
+    const { hub, onError, program } = this.#context;
+    const codes = [error, error.cause].map((one) => (one as { code?: string } | undefined)?.code);
+    const isLoss = this.hasLostFiles && LOSS_CODES.some((code) => codes.includes(code));
+    const isCured = this.hasLostFiles && CURED.test(error.message);
+    const isDisk = codes.includes("DISK_FAILED") || codes.includes("DISK_FULL");
+    const cure = isLoss && program !== null ? CURE.exec(error.message) : null;
+    if (!isDisk && !isCured && (program === null ? !isLoss : cure === null)) return onError(this.number, error);
+    hub.emit("failed", { server: this.number, error });
+    if (this.life !== life) return;
+    this.crash(false, isDisk ? "disk" : "lost files");
+    if (isLoss && program === null) {
+      this.isRetired = true;
+      return;
+    }
+    if (cure !== null) {
+      if (cure[1] !== undefined) this.disk.lose(cure[1]);
+      this.#replacesLost = true;
+    }
+    this.#startSoon();
+  }
+
+  #startSoon(): void {
+    const { runtime } = this.#context;
+    const ended = this.life;
+    runtime.clock.setTimeout(() => {
+      if (this.life === ended) this.start();
+    }, RESTART_MS);
+  }
+
+  // ---- files --------------------------------------------------------------------------------------------------------------
+
+  get #directory(): string {
+    return this.#context.program?.pathsOf(this.number).directory ?? DIRECTORY;
+  }
+
+  /** The names of the snapshots on its disk. */
+  get snapshotFiles(): readonly string[] {
+    return this.disk.names(this.#directory).filter((name) => name.startsWith("snapshot-"));
+  }
+
+  /** Somebody removes files for good; the program is not running. */
+  loseFiles(what: LostPart): void {
+    const paths = this.#pathsOf(what);
+    for (const path of paths) this.disk.lose(path);
+    if (paths.length > 0) this.hasLostFiles = this.#isStruck = true;
+  }
+
+  #pathsOf(what: LostPart): string[] {
+    if (what !== "segment" && what !== "snapshot") {
+      return [this.#context.program?.pathsOf(this.number)[what] ?? DIRECTORY];
+    }
+    const segments = this.disk.names(this.#directory).filter((name) => name.startsWith("wal-"));
+    const names = what === "segment" ? segments.sort().slice(-1) : this.snapshotFiles;
+    return names.map((name) => `${this.#directory}/${name}`);
+  }
+
+  // ---- watching -----------------------------------------------------------------------------------------------------------
+
+  #watchLog(life: number): Watch {
+    const { hub, onCore, runtime } = this.#context;
+    const { number: server } = this;
+    const { clock } = runtime;
+    return (steps, releases) => {
+      const stepped = hub.listeners(steps);
+      const released = hub.listeners(releases);
+      return {
+        begins: (state) => {
+          if (this.life === life) onCore(server, state as unknown as CoreState);
+        },
+        stepped: (input, effects, state: ReplicaState) => {
+          if (this.life !== life) return;
+          const seq = hub.next();
+          runtime.note(state.term * 4096 + state.commitIndex);
+          if (stepped.length === 0) return;
+          const event = { type: steps, seq, atMs: clock.now(), server, input, effects, state };
+          for (const listener of stepped) listener(event as never);
+        },
+        released: (effect, state: ReplicaState) => {
+          if (this.life !== life) return;
+          const seq = hub.next();
+          if (released.length === 0) return;
+          const event = { type: releases, seq, atMs: clock.now(), server, effect, state };
+          for (const listener of released) listener(event as never);
+        },
+      };
+    };
+  }
+
+  #watchStorage({ clock, life }: Process, storage: Storage): Storage {
+    const { hub, plan } = this.#context;
+    const { number: server } = this;
+    const { snapshotPartMs = 0 } = plan.kv;
+    const watched = withWrite(storage, (write, done) => {
+      if (this.life !== life) return;
+      hub.emit("writing", { server, write });
+      if (this.life !== life) return;
+      storage.write(write, (error) => {
+        if (this.life !== life) return;
+        if (error === null) hub.emit("durable", { server, write });
+        // Whoever heard of it may have ended this life: then nobody is told any more.
+        if (this.life === life) done(error);
+      });
+    });
+    const take = storage.take?.bind(storage);
+    if (take === undefined || snapshotPartMs === 0) return watched;
+    return { ...watched, take: (index, pieces) => take(index, slowly(pieces, clock, snapshotPartMs)) };
+  }
+
+  #watchService(process: Process, state: Replicated<KvEntry, Answers>): Replicated<KvEntry, Answers> {
+    const { hub, plan, runtime } = this.#context;
+    const { number: server, processor } = this;
+    const { life } = process;
+    this.#service = state;
+    let index = this.storage?.load().snapshot?.index ?? 0;
+    /** The snapshot that is being taken. */
+    let taking: Taking | null = null;
+    const entryMs = plan.processor?.entryMs ?? 0;
+    const { snapshotPartMs = 0 } = plan.kv;
+    return {
+      apply: (entry, place) => {
+        taking?.beforeChange();
+        const answers = state.apply(entry, place);
+        if (entryMs > 0) this.#work(entryMs, entry);
+        if (this.life !== life) return answers;
+        ({ index } = place);
+        runtime.note(index);
+        hub.emit("applied", { server, index, term: place.term, entry, answers });
+        if (index % HASH_EVERY === 0) hub.emit("stateHash", { server, index, hash: hashBytes(this.stateBytes()) });
+        return answers;
+      },
+      snapshot: () => {
+        const at = index;
+        const begun = new Taking(state, processor, (bytes, isWhole) => {
+          if (taking === begun) taking = null;
+          if (this.life === life) hub.emit("snapshotTaken", { server, index: at, bytes, isWhole });
+        });
+        taking = begun;
+        return begun;
+      },
+      get hasStableSnapshots() {
+        return state.hasStableSnapshots ?? false;
+      },
+      ...(snapshotPartMs > 0 && { pieceBytes: 1 }),
+      restore: (parts, at) => {
+        taking?.beforeChange();
+        index = at;
+        const bytes = concatBytes(joinParts(parts));
+        if (this.life === life) hub.emit("snapshotRestored", { server, index, bytes });
+        return state.restore(new SlowParts(bytes, process, processor, snapshotPartMs), at);
+      },
+    };
+  }
+
+  #work(entryMs: number, entry: KvEntry): void {
+    let length = 0;
+    for (const batch of batchesIn<WriteOp>(entry))
+      for (const slot of batch[4]) length += slot === null ? 0 : lengthOf(slot);
+    this.processor?.work(entryMs);
+    this.processor?.code(length);
+  }
+}
+
+/** Of the text or bytes that a write brings. */
+const lengthOf = ([, , value]: WriteOp): number =>
+  typeof value === "object" || typeof value === "string" ? value.length : 0;

@@ -1,0 +1,189 @@
+import type { Clock } from "../../../runtime/index.js";
+import { Cluster, LinkNetwork, type LinkConditions, type NetMessage, type SimRuntime } from "../../../sim/index.js";
+import { Hub } from "./hub.js";
+import { KvMachine } from "./machine.js";
+import type { CoreState, ServerView, WorldObserver, WorldView } from "./observer.js";
+import { RULES, type Rule } from "../invariant-list.js";
+import type { Violation } from "../outcome.js";
+import { Interventions } from "./interventions.js";
+import type { CorePlan, Plan } from "../plan/plan.js";
+import type { Program } from "./program.js";
+
+const SECOND_MS = 1000;
+/** Servers that gather are looked at so often. */
+const LOOK_MS = 20;
+
+/** The simulated cluster of one run: servers, network, and the first rule that was broken. */
+export class World implements WorldView {
+  readonly plan: Plan;
+  readonly runtime: SimRuntime;
+  readonly hub: Hub;
+  readonly cluster: Cluster<KvMachine>;
+  readonly interventions: Interventions;
+  /** What its machines run; null: the store's server alone. */
+  readonly program: Program | null;
+  violation: Violation | null = null;
+  /** Resolves when a rule was broken: the run is over. */
+  readonly broken: Promise<void>;
+  #break: () => void = () => {};
+  #secondEndsAt = SECOND_MS;
+  #secondBeganWith = 0;
+
+  constructor(plan: Plan, runtime: SimRuntime, observers: readonly WorldObserver[], program: Program | null = null) {
+    this.program = program;
+    this.plan = plan;
+    this.runtime = runtime;
+    this.broken = new Promise((resolve) => {
+      this.#break = resolve;
+    });
+    this.hub = new Hub(runtime.clock);
+    for (const observer of observers) this.hub.add(observer);
+    const network = this.#makeNetwork();
+    const context = {
+      ...{ runtime, plan, hub: this.hub, network, program },
+      onError: (server: number, error: Error) => this.failBy(`server ${server}`, error),
+      onCore: (server: number, state: CoreState) => {
+        for (const observer of observers) observer.coreBegins?.(server, state, this.clock.now());
+      },
+    };
+    this.cluster = new Cluster(network, plan.servers, (server) => new KvMachine(server, context));
+    this.#placeFarServers();
+    this.interventions = new Interventions(this);
+    for (const observer of observers) observer.begins?.(this);
+  }
+
+  get clock(): Clock {
+    return this.runtime.clock;
+  }
+
+  /** The first broken rule ends the run. */
+  fail(rule: Rule, message: string): void {
+    if (this.violation !== null) return;
+    this.violation = { rule: RULES[rule], message, atMs: this.clock.now(), seq: this.hub.seq };
+    this.hub.emit("violation", { violation: this.violation });
+    this.#break();
+  }
+
+  /** An error came out of the code that ships. */
+  failBy(where: string, error: unknown): void {
+    const chain: string[] = [];
+    for (let one = error; one instanceof Error && chain.length < 3; one = one.cause) chain.push(one.message);
+    const isInvariant = (error as { code?: string }).code === "INVARIANT";
+    this.fail(isInvariant ? "invariant" : "error", `${where}: ${chain.join(", caused by: ") || String(error)}`);
+  }
+
+  /** The server that leads the latest term, as the servers themselves believe. */
+  leader(): KvMachine | null {
+    let best: KvMachine | null = null;
+    let bestTerm = -1;
+    for (const machine of this.cluster.machines) {
+      const state = machine.kv?.raft.getState();
+      if (state?.isLeader && state.term > bestTerm) {
+        best = machine;
+        bestTerm = state.term;
+      }
+    }
+    return best;
+  }
+
+  look(): ServerView[] {
+    const { machines } = this.cluster;
+    return machines.map(({ kv, isPaused, number }) => ({
+      log: kv?.raft.status() ?? null,
+      store: kv?.status() ?? null,
+      isPaused,
+      reaches: machines.map((to) => to.number === number || !this.cluster.link(number, to.number).isCut),
+    }));
+  }
+
+  /** Before some of them are gone for good, all servers see each other until each may take part. */
+  async gather(): Promise<void> {
+    const { cluster, program } = this;
+    if (program === null) return;
+    cluster.network.healAll();
+    while (!cluster.machines.every((machine) => machine.isRetired || program.isLetIn(machine.number))) {
+      for (const machine of cluster.machines) machine.start();
+      await this.clock.sleep(LOOK_MS);
+    }
+  }
+
+  /** After the chaos: a majority without faults for good, and each of the others in its fate for good. */
+  settle({ servers, others }: CorePlan): void {
+    const calm: LinkConditions = { ...this.plan.network, loss: 0, late: 0, slow: 0, duplicate: 0 };
+    const { cluster } = this;
+    this.interventions.stop();
+    cluster.network.conditions = calm;
+    cluster.network.healAll();
+    for (const server of servers) {
+      cluster.machine(server).timing.isCalm = true;
+      cluster.machine(server).start();
+    }
+    for (const { server, fate } of others) {
+      const machine = cluster.machine(server);
+      if (fate === "dead") {
+        machine.crash(false, "fate");
+        machine.isRetired = true;
+        continue;
+      }
+      machine.start();
+      cluster.cut(cluster.waysOf(server).filter(([from]) => fate !== (from === server ? "deaf" : "mute")));
+    }
+  }
+
+  #placeFarServers(): void {
+    const { cluster, plan } = this;
+    for (const { server, delayMs, bytesPerMs = Infinity } of plan.far ?? []) {
+      const links = cluster.waysOf(server).map(([from, to]) => cluster.link(from, to));
+      // The last client reads every key in the end.
+      for (let client = 0; client <= plan.clients.length; client++) links.push(...cluster.clientLinks(client, server));
+      for (const link of links) {
+        link.distanceMs += delayMs;
+        link.mostBytesPerMs = Math.min(link.mostBytesPerMs, bytesPerMs);
+      }
+    }
+  }
+
+  #makeNetwork(): LinkNetwork {
+    const { hub } = this;
+    const sent = hub.listeners("sent");
+    const delivered = hub.listeners("delivered");
+    return new LinkNetwork(this.runtime, {
+      conditions: this.plan.network,
+      observer: {
+        nextId: () => hub.next(),
+        sent: (message) => {
+          this.#countEvents();
+          for (const listener of sent) listener({ type: "sent", seq: message.id, atMs: message.sentAtMs, message });
+          const { diversions } = this.interventions;
+          return diversions.size === 0 ? undefined : diversions.get(message.id);
+        },
+        delivered: (message) => {
+          const seq = hub.next();
+          if (delivered.length === 0) return;
+          const event = { type: "delivered", seq, atMs: this.clock.now(), message } as const;
+          for (const listener of delivered) listener(event);
+        },
+        dropped: (message, why) => hub.emit("dropped", { message, why }),
+        duplicated: (message) => hub.emit("duplicated", { message }),
+        failed: (message, error) => this.#onHandlerError(message, error),
+      },
+    });
+  }
+
+  /** A handler may refuse while its server ends; any other error is a programming error or a broken protocol. */
+  #onHandlerError(message: NetMessage, error: Error): void {
+    const cause = error.cause as { code?: string } | undefined;
+    if (cause?.code !== "KILLED") this.failBy(`${message.to}, asked by ${message.from}`, error);
+  }
+
+  /** A storm shows as far more events in a simulated second than any healthy run has. */
+  #countEvents(): void {
+    if (this.clock.now() >= this.#secondEndsAt) {
+      this.#secondEndsAt = Math.floor(this.clock.now() / SECOND_MS + 1) * SECOND_MS;
+      this.#secondBeganWith = this.hub.seq;
+    } else if (this.hub.seq - this.#secondBeganWith > this.plan.limits.eventsPerSecond) {
+      const { eventsPerSecond } = this.plan.limits;
+      this.fail("storm", `more than ${eventsPerSecond} events within the simulated second to ${this.#secondEndsAt} ms`);
+    }
+  }
+}

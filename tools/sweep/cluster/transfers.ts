@@ -1,0 +1,43 @@
+import type { Entry } from "../../../kvraft/index.js";
+import type { TrueStore } from "../invariants/model-store.js";
+
+interface Transfer {
+  /** It leaves its number under a key of its worker's own. */
+  readonly key: string;
+  readonly id: string;
+  /** What its last try has read. */
+  readonly seen: Map<string, Entry | null>;
+  /** What its client was told in the end. Open: nothing, or that it may have happened. */
+  fate: "done" | "not done" | "open";
+}
+
+/** All transactions of a run. Each must have happened as often as its client was told, on what it had read. */
+export class Transfers {
+  readonly #all: Transfer[] = [];
+
+  begin(key: string): Transfer {
+    const transfer: Transfer = { key, id: `t${this.#all.length}`, seen: new Map(), fate: "open" };
+    this.#all.push(transfer);
+    return transfer;
+  }
+
+  /** Returns what is wrong. */
+  check(store: TrueStore): string | null {
+    for (const { fate, id, key, seen } of this.#all) {
+      const places = store.revisions.filter(({ after }) => after.get(key)?.value === id);
+      const [place] = places;
+      if (places.length > 1) return `transfer ${id} has happened ${places.length} times`;
+      if (fate !== "open" && (place !== undefined) !== (fate === "done")) {
+        return `the client of transfer ${id} was told that it is ${fate}, and it is ${place ? "done" : "not done"}`;
+      }
+      if (place === undefined) continue;
+      const then = new Map(store.at(place.revision - 1, "").map((entry) => [entry.key, entry]));
+      for (const [account, entry] of seen) {
+        const [read, written] = [entry?.modified ?? 0, then.get(account)?.modified ?? 0];
+        if (read === written) continue;
+        return `transfer ${id} has read ${account} of revision ${read}, and replaced that of revision ${written}`;
+      }
+    }
+    return null;
+  }
+}

@@ -1,0 +1,61 @@
+import { minClusterVersion, type WriteOp } from "../../../kvraft/index.js";
+import { batchesIn, CLUSTER_VERSION, EntryKind } from "../../../service/index.js";
+import type { WorldEventOf, WorldObserver } from "./observer.js";
+import type { World } from "./simulated-cluster.js";
+
+/** Restarts each server at the time of its upgrade, and checks that the log never holds an entry that a server could not apply. */
+export class Upgrades implements WorldObserver {
+  readonly #world: World;
+  /** The servers that have not been started with the newest version yet. */
+  readonly #pinned: Set<number>;
+  /** An upgraded server had an empty log, so it may have begun a new cluster at the newest version. */
+  #mayBeNew = false;
+  #version = 1;
+  #lastApplied = 0;
+
+  constructor(world: World) {
+    const { clock, cluster, hub, plan } = world;
+    this.#world = world;
+    this.#pinned = new Set(cluster.machines.map(({ number }) => number));
+    hub.add(this);
+    for (const { server, atMs } of plan.upgrades ?? []) {
+      const machine = cluster.machine(server);
+      clock.setTimeout(() => {
+        if (!machine.isOn) return;
+        machine.crash(false, "upgrade");
+        machine.start();
+      }, atMs);
+    }
+  }
+
+  /** False while every server is healed and upgraded, but the cluster version has not risen yet. */
+  get isDone(): boolean {
+    const { cluster, plan } = this.#world;
+    if (plan.core.others.length > 0 || this.#pinned.size > 0) return true;
+    return cluster.machines.every(({ kv }) => kv?.versions.cluster === CLUSTER_VERSION);
+  }
+
+  started({ server, stored }: WorldEventOf<"started">): void {
+    if (this.#world.cluster.machine(server).maxClusterVersion < CLUSTER_VERSION) return;
+    this.#pinned.delete(server);
+    this.#mayBeNew ||= stored.snapshot === null && stored.rows.length === 0;
+  }
+
+  applied({ index, entry }: WorldEventOf<"applied">): void {
+    if (index <= this.#lastApplied) return;
+    this.#lastApplied = index;
+    if (entry[0] === EntryKind.rules && entry.length === 4) {
+      this.#version = entry[2];
+      const [pinned] = this.#mayBeNew ? [] : this.#pinned;
+      if (pinned !== undefined)
+        this.#fail(`entry ${index} begins version ${entry[2]}, but server ${pinned} supports only 1`);
+    }
+    const writes = entry[0] === EntryKind.plain ? [entry[1]] : batchesIn<WriteOp>(entry).flatMap((batch) => batch[4]);
+    const needed = Math.max(...writes.map((write) => (write === null ? 1 : minClusterVersion(write))));
+    if (needed > this.#version) this.#fail(`entry ${index} needs version ${needed}, but ${this.#version} is in force`);
+  }
+
+  #fail(message: string): void {
+    this.#world.fail("clusterVersion", message);
+  }
+}

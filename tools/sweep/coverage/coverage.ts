@@ -1,0 +1,210 @@
+import { EntryKind, type Answers, type Batch } from "../../../service/index.js";
+import type { Mark, PaxosMark } from "../marks.js";
+import type { WorldEventOf, WorldObserver } from "../cluster/observer.js";
+import type { Plan } from "../plan/plan.js";
+
+const LARGE = 64 << 10;
+
+/** What coverage remembers of one server. */
+interface Seen {
+  isOn: boolean;
+  role: string;
+  term: number;
+  /** The last term in which this life has led. */
+  led: number;
+  writesUnderWay: number;
+  entriesUnderWay: number;
+  snapshotIndex: number;
+}
+
+const newSeen = (): Seen => ({
+  ...{ isOn: false, role: "follower", term: 0, led: 0, writesUnderWay: 0, entriesUnderWay: 0, snapshotIndex: 0 },
+});
+
+type Input = { readonly type: string };
+type Effect = { readonly type: string; readonly reads?: readonly number[]; readonly ok?: boolean };
+
+/** Counts the faults that struck, and the rare states that a run on any engine reaches. */
+export class Coverage implements WorldObserver {
+  protected readonly majority: number;
+  readonly #counts = new Map<string, number>();
+  readonly #seen: Seen[];
+  readonly #evictable: boolean;
+  /** The store has limits, and an operation may fail for them. */
+  readonly #mayRefuse: boolean;
+  #down: number;
+  /** The last entry that opened a session, and how many did. */
+  #lastRegistered = 0;
+  #registered = 0;
+  /** By session and number of the first write: the entry that brought it first. */
+  readonly #requests = new Map<number, number>();
+  readonly #repeated = new Set<number>();
+  /** How often a server became leader. */
+  elections = 0;
+  /** How often one did at its leader's request. */
+  handOvers = 0;
+
+  constructor({ servers, kv }: Plan) {
+    this.#seen = Array.from({ length: servers }, newSeen);
+    this.majority = (servers >>> 1) + 1;
+    this.#down = servers;
+    this.#evictable = kv.maxSessions < 100;
+    this.#mayRefuse = kv.limits !== undefined;
+  }
+
+  /** `fault.<kind>` for each fault class that struck, and the marks of `MARKS`. */
+  counts(): Readonly<Record<string, number>> {
+    return Object.fromEntries([...this.#counts].sort(([a], [b]) => (a < b ? -1 : 1)));
+  }
+
+  mark(mark: Mark | PaxosMark): void {
+    this.#counts.set(mark, (this.#counts.get(mark) ?? 0) + 1);
+  }
+
+  // ---- the world ----------------------------------------------------------------------------------------------------------
+
+  faultBegan({ fault }: WorldEventOf<"faultBegan">): void {
+    const kind = fault.kind === "hook" ? `fault.hook.${fault.hook}` : `fault.${fault.kind}`;
+    this.#counts.set(kind, (this.#counts.get(kind) ?? 0) + 1);
+  }
+
+  started({ server, stored, tornBytes }: WorldEventOf<"started">): void {
+    const before = this.#at(server);
+    const lastIndex = (stored.snapshot?.index ?? 0) + stored.rows.length;
+    if (tornBytes > 0) this.mark("tornTail");
+    if (stored.snapshot !== null) this.mark("recoveredSnapshot");
+    if ((stored.snapshot?.index ?? 0) < before.snapshotIndex) this.mark("snapshotNotKept");
+    if (before.writesUnderWay > 0) this.mark(lastIndex < before.entriesUnderWay ? "lostUnsynced" : "keptUnsynced");
+    this.#seen[server] = { ...newSeen(), isOn: true, term: (stored.head?.[0] as number | undefined) ?? 0 };
+    this.#down--;
+  }
+
+  crashed({ server, why }: WorldEventOf<"crashed">): void {
+    const seen = this.#at(server);
+    if (why === "disk") this.mark("diskFailed");
+    if (!seen.isOn) return;
+    seen.isOn = false;
+    seen.role = "follower";
+    this.#down++;
+    const up = this.#seen.length - this.#down;
+    if (up === 0) this.mark("allDown");
+    if (up < this.majority) this.mark("noMajorityUp");
+  }
+
+  paused({ server }: WorldEventOf<"paused">): void {
+    if (this.#at(server).role === "leader") this.mark("leaderPaused");
+  }
+
+  diskHealth({ health }: WorldEventOf<"diskHealth">): void {
+    if (health === "full") this.mark("diskFullWait");
+  }
+
+  writing({ server, write }: WorldEventOf<"writing">): void {
+    const seen = this.#at(server);
+    seen.writesUnderWay++;
+    if (write.rows.length > 0) seen.entriesUnderWay = write.firstIndex + write.rows.length - 1;
+  }
+
+  durable({ server, write }: WorldEventOf<"durable">): void {
+    const seen = this.#at(server);
+    seen.writesUnderWay--;
+    if (write.snapshot !== null) seen.snapshotIndex = write.snapshot.index;
+  }
+
+  invoked({ operation }: WorldEventOf<"invoked">): void {
+    if ((operation.bytes ?? 0) >= LARGE) this.mark("largeValue");
+  }
+
+  returned({ end }: WorldEventOf<"returned">): void {
+    if (end.type === "info") this.mark("gaveUp");
+    else if (end.type === "fail" && !this.#mayRefuse) this.mark("gaveUpUnsent");
+  }
+
+  reached({ mark }: WorldEventOf<"reached">): void {
+    this.mark(mark);
+  }
+
+  // ---- the service --------------------------------------------------------------------------------------------------------
+
+  applied({ index, entry, answers }: WorldEventOf<"applied">): void {
+    if (entry[0] === EntryKind.open) this.#opened(index, entry[2]);
+    if (entry[0] === EntryKind.end) this.mark("sessionEnded");
+    if (entry[0] === EntryKind.batch) this.#requested(index, entry, answers);
+    if (entry[0] !== EntryKind.bundle) return;
+    for (const [i, batch] of entry[1].entries()) this.#requested(index, batch, answers?.[i] as Answers);
+  }
+
+  #requested(index: number, entry: Batch<unknown>, answers: Answers): void {
+    if (answers === null) return this.mark("sessionExpired");
+    // All other answers of the store are numbers.
+    if (answers.some((answer) => answer instanceof Uint8Array)) this.mark("refused");
+    const [, session, , firstSeq] = entry;
+    const key = session * 8192 + firstSeq;
+    const first = this.#requests.get(key);
+    if (first === undefined) this.#requests.set(key, index);
+    else if (first !== index && !this.#repeated.has(index)) {
+      this.#repeated.add(index);
+      this.mark("duplicateSuppressed");
+    }
+  }
+
+  #opened(index: number, maxSessions: number): void {
+    if (!this.#evictable || index <= this.#lastRegistered) return;
+    this.#lastRegistered = index;
+    this.#registered++;
+    if (this.#registered > maxSessions) this.mark("sessionEvicted");
+  }
+
+  // ---- engines ------------------------------------------------------------------------------------------------------------
+
+  /** Whether somebody has stood for election in a term that has no leader yet. */
+  get isElecting(): boolean {
+    const highest = Math.max(...this.#seen.map(({ term }) => term));
+    return highest > 0 && !this.#seen.some(({ role, term }) => role === "leader" && term === highest);
+  }
+
+  protected seenOf(server: number): Readonly<Seen> {
+    return this.#at(server);
+  }
+
+  /** Whether another server that is up has this role. */
+  protected hasOther(server: number, role: string): boolean {
+    return this.#seen.some((other, i) => i !== server && other.isOn && other.role === role);
+  }
+
+  /** Marks what a new role or term of a server means in any engine; returns what they were. */
+  protected roleMarks(server: number, role: string, term: number, input: Input): Readonly<Seen> {
+    const seen = this.#at(server);
+    const before = { ...seen };
+    if (role === "leader" && before.role !== "leader") {
+      this.elections++;
+      if (seen.led > 0) this.mark("reelected");
+      if (this.hasOther(server, "leader")) this.mark("twoLeaders");
+      seen.led = term;
+    }
+    if (before.role === "leader" && role !== "leader" && term === before.term && input.type === "tick") {
+      this.mark("checkQuorumStepDown");
+    }
+    seen.role = role;
+    seen.term = term;
+    return before;
+  }
+
+  /** Marks what became of reads and of a handover. */
+  protected effectMarks(effects: readonly Effect[], input: Input, leaseReads: boolean): void {
+    for (const { type, reads = [], ok = false } of effects) {
+      if (type === "readLost") this.mark("readLost");
+      else if (type === "transfer") {
+        this.mark(ok ? "transferDone" : "transferFailed");
+        if (ok) this.handOvers++;
+      } else if (type === "readReady") {
+        if (input.type === "flush" && leaseReads) this.mark("readByLease");
+        if (reads.length > 1) this.mark("readBatch");
+      }
+    }
+  }
+
+  #at(server: number): Seen {
+    return this.#seen[server] as Seen;
+  }
+}

@@ -1,0 +1,162 @@
+import { concatBytes } from "../../../runtime/index.js";
+import type { Answers } from "../../../service/index.js";
+import { EntryType, snapshotOf, type Snapshot } from "../../../consensus/index.js";
+import type { StoredState } from "../../../storage/index.js";
+import { DurableState } from "./durable.js";
+import { hashBytes } from "../hash.js";
+import type { WorldEventOf, WorldObserver } from "../cluster/observer.js";
+import type { Rule } from "../invariant-list.js";
+
+type Effect = { readonly type: string; readonly index?: number };
+
+/** What an index of the log holds for good. */
+export interface CommittedEntry {
+  readonly term: number;
+  readonly type: number;
+}
+
+/**
+ * The rules that hold for the logs of all engines. Counts on what is durable on each server, also on those that are down,
+ * and checks what must hold above any replicated log: the services apply what is committed, each entry once and in order,
+ * come to equal states, and get whole snapshots.
+ */
+export abstract class LogOracle implements WorldObserver {
+  /** The highest index that any server has committed. */
+  maxCommitted = 0;
+  protected readonly fail: (rule: Rule, message: string) => void;
+  protected readonly disks: readonly DurableState[];
+  protected readonly majority: number;
+  /** By index: hashes of the states that services have handed out there. It is one where nothing is broken. */
+  protected readonly snapshots = new Map<number, Set<number>>();
+  /** By server: what its present life has applied. */
+  readonly #applied: number[];
+  readonly #results: (number | undefined)[] = [];
+  readonly #stateHashes = new Map<number, number>();
+
+  constructor(servers: number, fail: (rule: Rule, message: string) => void) {
+    this.fail = fail;
+    this.majority = (servers >>> 1) + 1;
+    this.disks = Array.from({ length: servers }, () => new DurableState());
+    this.#applied = this.disks.map(() => 0);
+  }
+
+  /** What an index holds for good; undefined where nothing is committed. */
+  protected abstract committedAt(index: number): CommittedEntry | undefined;
+
+  protected disk(server: number): DurableState {
+    return this.disks[server] as DurableState;
+  }
+
+  /** A life begins with what was stored; returns the snapshot in it. `grows`: the rule for terms. */
+  protected recover(server: number, stored: StoredState, grows: Rule): Snapshot | null {
+    const disk = this.disk(server);
+    const before = disk.term;
+    const problem = disk.recover(stored);
+    if (problem !== null) this.fail("recovery", `server ${server} restarts with ${problem}`);
+    if (disk.term < before) this.fail(grows, `server ${server} restarts in ${disk.term} instead of ${before}`);
+    return stored.snapshot && snapshotOf(stored.snapshot);
+  }
+
+  /** A term, or a ballot, must be durable before a message of it leaves. */
+  protected checkSaid(server: number, type: string, term: number): void {
+    const durable = this.disk(server).term;
+    if (term > durable) this.fail("saidDurable", `server ${server} sends ${type} of ${term}; durable is ${durable}`);
+  }
+
+  /** The commit index has changed: it grows, and the driver is told so. False where it does not. */
+  protected checkCommitGrows(server: number, before: number, index: number, effects: readonly Effect[]): boolean {
+    if (index < before || !effects.some((effect) => effect.type === "commit" && effect.index === index)) {
+      this.fail("commitGrows", `server ${server}: from ${before} to ${index}`);
+    }
+    return index > before;
+  }
+
+  /** Servers that miss files stay down in simulations: all others have what they acknowledged. */
+  protected checkAlarms(server: number, effects: readonly Effect[]): void {
+    if (effects.some(({ type }) => type === "amnesia")) {
+      this.fail("falseAlarm", `server ${server} says that a follower lacks what it had acknowledged`);
+    }
+  }
+
+  // ---- the service --------------------------------------------------------------------------------------------------------
+
+  protected beginService(server: number, snapshot: Snapshot | null): void {
+    this.#applied[server] = snapshot?.index ?? 0;
+    if (snapshot !== null) this.#checkSnapshot(server, snapshot);
+  }
+
+  applied({ server, index, term, answers }: WorldEventOf<"applied">): void {
+    const committed = this.committedAt(index);
+    if (committed?.term !== term) {
+      const what = committed === undefined ? "is not committed" : `is of term ${committed.term} elsewhere`;
+      this.fail("stateMachineSafety", `server ${server} applies (${index}, term ${term}), which ${what}`);
+    }
+    this.#checkNext(server, this.#applied[server] as number, index);
+    this.#applied[server] = index;
+    const hash = hashAnswers(answers);
+    const known = this.#results[index];
+    if (known === undefined) this.#results[index] = hash;
+    else if (known !== hash) this.fail("stateEqual", `entry ${index} has another result on server ${server}`);
+  }
+
+  /** Only entries without a command are passed over. */
+  #checkNext(server: number, before: number, index: number): void {
+    if (index <= before) {
+      return this.fail("appliedGrows", `server ${server} applies entry ${index} after entry ${before}`);
+    }
+    for (let skipped = before + 1; skipped < index; skipped++) {
+      if (this.committedAt(skipped)?.type === EntryType.command) {
+        return this.fail("appliedGrows", `server ${server} applies entry ${index} after ${before}, without ${skipped}`);
+      }
+    }
+  }
+
+  snapshotTaken({ server, index, bytes, isWhole }: WorldEventOf<"snapshotTaken">): void {
+    const hash = hashBytes(bytes);
+    const known = this.snapshots.get(index) ?? new Set();
+    this.snapshots.set(index, known.add(hash));
+    if (known.size > 1) this.fail("stateEqual", `server ${server} has another state at ${index} than others`);
+    if (!isWhole) this.fail("snapshotWhole", `later writes got into the snapshot of server ${server} at ${index}`);
+    if (index > (this.#applied[server] as number)) {
+      this.fail("snapshotWhole", `server ${server} takes a snapshot at ${index}, which it has not applied`);
+    }
+  }
+
+  snapshotRestored({ server, index, bytes }: WorldEventOf<"snapshotRestored">): void {
+    const before = this.#applied[server] as number;
+    if (index < before) {
+      this.fail("appliedGrows", `server ${server} goes back from entry ${before} to a snapshot at ${index}`);
+    }
+    this.#applied[server] = index;
+    if (!this.snapshots.get(index)?.has(hashBytes(bytes))) {
+      this.fail("snapshotWhole", `server ${server} restores ${bytes.length} bytes at ${index} that nobody put there`);
+    }
+  }
+
+  #checkSnapshot(server: number, { index, term, data }: Snapshot): void {
+    if (this.committedAt(index)?.term !== term) {
+      this.fail(
+        "snapshotWhole",
+        `server ${server} has stored a snapshot up to (${index}, term ${term}), never committed`,
+      );
+    } else if (!this.snapshots.get(index)?.has(hashBytes(concatBytes(data.parts)))) {
+      this.fail("snapshotWhole", `server ${server} has stored a snapshot at ${index} that nobody made`);
+    }
+  }
+
+  stateHash({ server, index, hash }: WorldEventOf<"stateHash">): void {
+    const known = this.#stateHashes.get(index) ?? hash;
+    this.#stateHashes.set(index, known);
+    if (known !== hash) this.fail("stateEqual", `server ${server} has another state at ${index} than others`);
+  }
+}
+
+/** Cheap, and different where servers answer differently. */
+function hashAnswers(answers: Answers): number {
+  let hash = answers === null ? 1 : 2;
+  for (const answer of answers ?? []) {
+    const part = typeof answer === "number" ? answer : answer instanceof Uint8Array ? -1 : hashAnswers(answer);
+    hash = (Math.imul(hash, 31) + part) | 0;
+  }
+  return hash;
+}

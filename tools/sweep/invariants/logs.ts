@@ -1,0 +1,39 @@
+import { entryOf, EntryType, snapshotOf, makeEntry, type Entry } from "../../../consensus/index.js";
+import type { PaxosEffect } from "../../../paxos/index.js";
+import type { RaftEffect } from "../../../raft/index.js";
+import type { Row, StoredState } from "../../../storage/index.js";
+import type { LogChange, StoredLog } from "../../../sim/index.js";
+
+// Stored states as logs, for recorders and tests that show logs. An acceptor may have no vote in an instance: a no-op of nobody.
+
+const HOLE = makeEntry(0, EntryType.noop, new Uint8Array(0));
+
+/** In Paxos the ballot of the vote stands in front of the entry. */
+const entryIn = (row: Row | undefined): Entry => (row === undefined ? HOLE : entryOf(row.slice(-3)));
+
+export function storedLog({ head, snapshot, rows }: StoredState): StoredLog {
+  return {
+    term: (head?.[0] as number | undefined) ?? 0,
+    votedFor: (head?.[1] as number | null | undefined) ?? null,
+    snapshot: snapshot && snapshotOf(snapshot),
+    entries: rows.map(entryIn),
+  };
+}
+
+/** What a step has changed: each change brings the log from its first index on. */
+export function logChanges(
+  effects: readonly (RaftEffect | PaxosEffect)[],
+  lastIndex: number,
+  entryAt: (index: number) => Entry | undefined,
+): LogChange[] {
+  const changes: LogChange[] = [];
+  for (const effect of effects) {
+    if (effect.type !== "persist" || (effect.snapshot === null && effect.firstIndex === 0)) continue;
+    const { snapshot, isForeign, firstIndex: first } = effect;
+    const firstIndex = snapshot !== null && isForeign ? snapshot.index + 1 : first;
+    const entries: Entry[] = [];
+    for (let i = firstIndex; i > 0 && i <= lastIndex; i++) entries.push(entryAt(i) ?? HOLE);
+    changes.push({ snapshot: snapshot && snapshotOf(snapshot), discardLog: isForeign, firstIndex, entries });
+  }
+  return changes;
+}

@@ -1,0 +1,243 @@
+import type { ApplyContext, StateMachine } from "../../../service/index.js";
+import { OpKind, Refused } from "../../../kvraft/index.js";
+import type { Condition, Entry, Refusal, Row, SimpleOp, TransactionOp } from "../../../kvraft/index.js";
+import type { LeaderOp, Value, WriteOp, WriteResult } from "../../../kvraft/index.js";
+
+/** A key at one revision. Nobody changes one. */
+interface Known extends Entry {
+  readonly lease: number;
+}
+
+interface Lease {
+  readonly ttlMs: number;
+  readonly isOwn: boolean;
+}
+
+/** What one revision has changed: each key once, as it was before and as it is after; null: absent. */
+export interface Revision {
+  readonly revision: number;
+  readonly before: ReadonlyMap<string, Known | null>;
+  readonly after: ReadonlyMap<string, Known | null>;
+}
+
+/** What a transaction may have to take back. */
+interface Copy {
+  readonly items: readonly (readonly [string, Known])[];
+  readonly leases: readonly (readonly [number, Lease])[];
+  readonly deletedVersion: number;
+}
+
+type Draft = { before: Map<string, Known | null>; after: Map<string, Known | null> };
+
+/**
+ * The store as its documentation has it, written down as plainly as possible: the truth that clients must have seen. It remembers
+ * every revision, knows no limits of sizes, and shares no code with the store that ships.
+ */
+export class TrueStore implements StateMachine<WriteOp, WriteResult> {
+  readonly followsClusterVersion = true;
+  readonly items = new Map<string, Known>();
+  readonly leases = new Map<number, Lease>();
+  /** revisions[i] is revision i + 1. */
+  readonly revisions: Revision[] = [];
+  /** The store need not remember what was before this revision: nobody had told it to. */
+  rememberedFrom = 1;
+  #deletedVersion = 0;
+  #leaseTerm = 0;
+  #draft: Draft = { before: new Map(), after: new Map() };
+
+  get revision(): number {
+    return this.revisions.length;
+  }
+
+  /** The first revision after `revision` that has changed a key with this prefix. */
+  next(prefix: string, revision: number): Revision | undefined {
+    for (let i = revision; i < this.revision; i++) {
+      const one = this.revisions[i] as Revision;
+      if (changesOf(one, prefix).length > 0) return one;
+    }
+    return undefined;
+  }
+
+  /** All keys with this prefix as they were then, in their order. */
+  at(revision: number, prefix: string): Entry[] {
+    const items = new Map<string, Known | null>(this.items);
+    for (const { before } of this.revisions.slice(revision).toReversed()) {
+      for (const [key, item] of before) items.set(key, item);
+    }
+    const found = [...items.values()].filter((item): item is Known => item !== null && item.key.startsWith(prefix));
+    return found.toSorted((a, b) => (a.key < b.key ? -1 : 1));
+  }
+
+  apply(written: WriteOp, { limits }: Pick<ApplyContext, "limits">): WriteResult {
+    const op = written as WriteOp | LeaderOp;
+    if (op[0] === OpKind.checkpoint) {
+      this.#leaseTerm = Math.max(this.#leaseTerm, op[1]);
+      return this.revision;
+    }
+    if (op[0] === OpKind.expire) {
+      if (op[1] >= this.#leaseTerm) for (const lease of op[2]) this.apply([OpKind.revoke, lease], { limits });
+      return this.revision;
+    }
+    this.#draft = { before: new Map(), after: new Map() };
+    const result = this.#apply(op);
+    if (this.#draft.before.size > 0) this.revisions.push({ revision: this.revision + 1, ...this.#draft });
+    if ((limits.historyBytes ?? 0) === 0) this.rememberedFrom = this.revision + 1;
+    return typeof result === "number" ? this.#answerTo(op, result) : result;
+  }
+
+  /** Names the revision that the write made, or found; the effect only where nothing else tells it. */
+  #answerTo(op: WriteOp, effect: number): WriteResult {
+    switch (op[0]) {
+      case OpKind.grant:
+      case OpKind.revoke:
+        return effect;
+      case OpKind.putIf:
+      case OpKind.deleteRange:
+        return [this.revision, effect];
+      case OpKind.delete:
+        return effect === 0 ? 0 - this.revision : this.revision;
+      case OpKind.putFor:
+        return op[5] === undefined ? this.revision : [this.revision, this.#othersIn(op[5], op[1])];
+      default:
+        return this.revision;
+    }
+  }
+
+  /** How many keys but this one stand in a line: behind its name theirs have no "/", and do not begin with ".". */
+  #othersIn(line: string, key: string): number {
+    const inLine = [...this.items.keys()].filter(
+      (one) => one.startsWith(line) && !/^\.|\//.test(one.slice(line.length)),
+    );
+    return inLine.filter((one) => one !== key).length;
+  }
+
+  query(): never {
+    throw new Error("nobody asks the truth through its log");
+  }
+
+  snapshot(): never {
+    throw new Error("the truth is never cut short");
+  }
+
+  restore(): never {
+    throw new Error("the truth has one beginning");
+  }
+
+  #apply(op: WriteOp): WriteResult {
+    switch (op[0]) {
+      case OpKind.transaction:
+        return this.#transact(op[1], op[2], op[3]);
+      case OpKind.grant:
+        return this.#grant(op[1], op[2], false) ? 1 : 0;
+      case OpKind.revoke: {
+        if (!this.leases.delete(op[1])) return 0;
+        for (const { key, lease } of this.items.values()) if (lease === op[1]) this.#set(key, null);
+        return 1;
+      }
+      case OpKind.putFor:
+        return this.#grant(op[3], op[4], true) ? this.#put(op[1], op[2], op[3]) : [Refused.lease, 0, 0];
+      default:
+        return this.#write(op);
+    }
+  }
+
+  #grant(lease: number, ttlMs: number, isOwn: boolean): boolean {
+    if (this.leases.has(lease)) return false;
+    this.leases.set(lease, { ttlMs, isOwn });
+    return true;
+  }
+
+  #write(op: SimpleOp): number | Refusal {
+    const item = this.items.get(op[1]);
+    switch (op[0]) {
+      case OpKind.put:
+        return op[3] !== undefined && !this.leases.has(op[3]) ? [Refused.lease, 0, 0] : this.#put(op[1], op[2], op[3]);
+      case OpKind.append:
+        if (item === undefined) return this.#put(op[1], op[2]);
+        if (typeof item.value !== "string") return [Refused.notText, 0, 0];
+        return this.#put(op[1], item.value + op[2], item.lease);
+      case OpKind.putIf:
+        return (item?.version ?? 0) === op[3] ? this.#put(op[1], op[2]) : 0 - (item?.version ?? 0);
+      case OpKind.delete:
+        if (item !== undefined) this.#set(op[1], null);
+        return item?.version ?? 0;
+      case OpKind.deleteRange: {
+        const [, prefix, from, to] = op;
+        const isMeant = (key: string): boolean => key.startsWith(prefix) && key >= from && (to === "" || key < to);
+        const keys = [...this.items.keys()].filter(isMeant);
+        for (const key of keys) this.#set(key, null);
+        return keys.length;
+      }
+    }
+  }
+
+  #put(key: string, value: Value, lease = 0): number {
+    const item = this.items.get(key);
+    const modified = this.revision + 1;
+    const version = (item?.version ?? this.#deletedVersion) + 1;
+    this.#set(key, { key, value, version, created: item?.created ?? modified, modified, lease });
+    return version;
+  }
+
+  /** Every change goes through here. A lease that was made for one key ends with its last key. */
+  #set(key: string, item: Known | null): void {
+    const old = this.items.get(key);
+    if (!this.#draft.before.has(key)) this.#draft.before.set(key, old ?? null);
+    this.#draft.after.set(key, item);
+    if (item === null) {
+      this.items.delete(key);
+      this.#deletedVersion = Math.max(this.#deletedVersion, old?.version ?? 0);
+    } else this.items.set(key, item);
+    if (old !== undefined && old.lease !== item?.lease && this.leases.get(old.lease)?.isOwn === true) {
+      if (![...this.items.values()].some(({ lease }) => lease === old.lease)) this.leases.delete(old.lease);
+    }
+  }
+
+  #transact(
+    conditions: readonly Condition[],
+    then: readonly TransactionOp[],
+    otherwise: readonly TransactionOp[],
+  ): WriteResult {
+    const copy = { items: [...this.items], leases: [...this.leases], deletedVersion: this.#deletedVersion };
+    const isTrue = conditions.every((condition) => this.#holds(condition));
+    const results: (number | Row | null)[] = [];
+    for (const op of isTrue ? then : otherwise) {
+      const result = op[0] === OpKind.get ? rowOf(this.items.get(op[1])) : this.#write(op);
+      if (Array.isArray(result) && result.length === 3) {
+        this.#takeBack(copy);
+        return result;
+      }
+      results.push(result as number | Row | null);
+    }
+    return [isTrue, this.revision + (this.#draft.before.size > 0 ? 1 : 0), results];
+  }
+
+  #takeBack({ items, leases, deletedVersion }: Copy): void {
+    this.items.clear();
+    for (const [key, item] of items) this.items.set(key, item);
+    this.leases.clear();
+    for (const [id, lease] of leases) this.leases.set(id, lease);
+    this.#deletedVersion = deletedVersion;
+    this.#draft = { before: new Map(), after: new Map() };
+  }
+
+  #holds([key, field, relation, operand]: Condition): boolean {
+    const item = this.items.get(key);
+    const found = [item?.version ?? 0, item?.created ?? 0, item?.modified ?? 0, item?.value ?? null][field] ?? null;
+    const order = field === 3 ? (isEqual(found, operand) ? 0 : NaN) : Math.sign((found as number) - Number(operand));
+    return relation === "=" ? order === 0 : relation === "!=" ? order !== 0 : order === (relation === "<" ? -1 : 1);
+  }
+}
+
+/** What somebody who watches this prefix hears of a revision. Null: the key was deleted. */
+export function changesOf({ before, after }: Revision, prefix: string): (readonly [key: string, item: Entry | null])[] {
+  return [...after].filter(([key, item]) => key.startsWith(prefix) && !(item === null && before.get(key) === null));
+}
+
+function rowOf(item: Known | undefined): Row | null {
+  return item === undefined ? null : [item.key, item.value, item.version, item.created, item.modified];
+}
+
+function isEqual(one: unknown, other: unknown): boolean {
+  return String(one) === String(other) && typeof one === typeof other;
+}

@@ -1,0 +1,320 @@
+import { entryOf, EntryType, type Entry } from "../../../consensus/index.js";
+import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/index.js";
+import { equalBytes } from "../hash.js";
+import { LogOracle, type CommittedEntry } from "./log-oracle.js";
+import type { WorldEventOf } from "../cluster/observer.js";
+import type { Rule } from "../invariant-list.js";
+
+interface KnownEntry {
+  readonly term: number;
+  readonly type: number;
+  readonly data: Uint8Array;
+  /** Of the entry before it; undefined until it is known. */
+  previousTerm: number | undefined;
+}
+
+interface Committed extends CommittedEntry {
+  /** The term of the leader that committed it first. */
+  readonly inTerm: number;
+}
+
+/** What is remembered of one server's present life. */
+interface Life {
+  term: number;
+  commitIndex: number;
+  /** The term in which it leads; 0 while it does not. */
+  leads: number;
+  lastIndex: number;
+  state: RaftState | null;
+}
+
+const newLife = (): Life => ({ term: 0, commitIndex: 0, leads: 0, lastIndex: 0, state: null });
+
+/**
+ * Checks after each event what must hold between all servers, counted on what is durable, also on those that are down:
+ * figure 3 of the paper, and that votes, acknowledgements and commitment rest on disks and not on beliefs. The independent
+ * source of the rules is the TLA+ specification of Raft. Each check looks only at what the event has changed.
+ */
+export class Oracle extends LogOracle {
+  readonly #lives: Life[];
+  readonly #leaders = new Map<number, number>();
+  /** By term * 16 + voter: to whom a vote has gone out. */
+  readonly #votes = new Map<number, number>();
+  /** By server: whom it answers, for votes that were granted and have not left yet. */
+  readonly #askers: readonly Map<number, number>[];
+  readonly #entries: KnownEntry[][] = [];
+  protected readonly committed: Committed[] = [];
+
+  constructor(servers: number, fail: (rule: Rule, message: string) => void) {
+    super(servers, fail);
+    this.#lives = this.disks.map(newLife);
+    this.#askers = this.disks.map(() => new Map());
+  }
+
+  protected override committedAt(index: number): Committed | undefined {
+    return this.committed[index - 1];
+  }
+
+  // ---- lives --------------------------------------------------------------------------------------------------------------
+
+  started({ server, stored }: WorldEventOf<"started">): void {
+    const snapshot = this.recover(server, stored, "termsGrow");
+    const life = newLife();
+    const base = snapshot?.index ?? 0;
+    life.term = this.disk(server).term;
+    life.commitIndex = base;
+    life.lastIndex = base + stored.rows.length;
+    this.#lives[server] = life;
+    this.#askers[server]?.clear();
+    this.#checkEntries(server, base + 1, stored.rows.map(entryOf), snapshot?.term);
+    this.beginService(server, snapshot);
+  }
+
+  // ---- disks --------------------------------------------------------------------------------------------------------------
+
+  writing({ server, write }: WorldEventOf<"writing">): void {
+    this.disk(server).pending.push(write);
+    const { firstIndex } = write;
+    if (firstIndex === 0) return;
+    const entries = write.rows.map(entryOf);
+    const { state } = this.#life(server);
+    this.#checkEntries(server, firstIndex, entries, state?.log.termAt(firstIndex - 1));
+    if (state !== null) this.#checkOverwrite(server, firstIndex, entries, state);
+  }
+
+  /** Written over by a leader that has not heard of it: not even to memory may it get. */
+  #checkOverwrite(server: number, firstIndex: number, entries: readonly Entry[], state: RaftState): void {
+    const end = Math.min(entries.length, this.maxCommitted + 1 - firstIndex);
+    for (let i = 0; i < end; i++) {
+      const { term, inTerm } = this.committed[firstIndex - 1 + i] as Committed;
+      const own = (entries[i] as Entry).term;
+      // A server of an earlier term may still be told what its leader of that term thinks.
+      if (own !== term && inTerm <= state.term) {
+        this.fail(
+          "leaderCompleteness",
+          `server ${server} writes (${firstIndex + i}, term ${own}) over the committed entry of term ${term}`,
+        );
+      }
+    }
+  }
+
+  durable({ server, write }: WorldEventOf<"durable">): void {
+    const durable = this.disk(server);
+    const cutTo = Math.min(durable.lastIndex, this.maxCommitted);
+    const held: number[] = [];
+    for (let index = write.firstIndex || Infinity; index <= cutTo; index++) {
+      if (durable.termAt(index) === (this.committed[index - 1] as Committed).term) held.push(index);
+    }
+    if (!durable.acknowledge(write)) {
+      this.fail("diskOrder", `server ${server}: a write became durable before an earlier one`);
+    }
+    for (const index of held) {
+      const { term, inTerm } = this.committed[index - 1] as Committed;
+      // In an earlier term than that of the commit this server was none of the majority: its leader of then may cut.
+      if (durable.termAt(index) !== term && inTerm <= durable.term) {
+        this.fail(
+          "committedDurable",
+          `server ${server} cuts the committed entry (${index}, term ${term}) off its disk`,
+        );
+        return;
+      }
+    }
+  }
+
+  /** Log Matching: an index and a term name one entry, and one history before it. */
+  #checkEntries(server: number, firstIndex: number, entries: readonly Entry[], before: number | undefined): void {
+    let previousTerm = before;
+    for (let i = 0; i < entries.length; i++) {
+      const { term, type, data } = entries[i] as Entry;
+      const index = firstIndex + i;
+      const known = this.#known(index, term);
+      if (known === undefined) {
+        (this.#entries[index] ??= []).push({ term, type, data, previousTerm });
+      } else {
+        if (known.type !== type || !equalBytes(known.data, data)) {
+          this.fail("logMatching", `server ${server} has another entry (${index}, term ${term}) than others`);
+        }
+        known.previousTerm ??= previousTerm;
+        if (previousTerm !== undefined && known.previousTerm !== previousTerm) {
+          const was = known.previousTerm;
+          this.fail("logMatching", `(${index}, term ${term}) follows term ${was}, on server ${server} ${previousTerm}`);
+        }
+      }
+      previousTerm = term;
+    }
+  }
+
+  #known(index: number, term: number): KnownEntry | undefined {
+    const list = this.#entries[index];
+    if (list !== undefined) for (const entry of list) if (entry.term === term) return entry;
+    return undefined;
+  }
+
+  // ---- steps --------------------------------------------------------------------------------------------------------------
+
+  stepped({ server, input, effects, state }: WorldEventOf<"stepped">): void {
+    const life = this.#life(server);
+    life.state = state;
+    const { term, commitIndex, log } = state;
+    if (term < life.term) this.fail("termsGrow", `server ${server} goes from term ${life.term} to ${term}`);
+    life.term = term;
+    if (input.type === "request" && input.message.type === "requestVote" && !input.message.preVote) {
+      this.#noteAsker(server, input.request, input.message.candidate, effects);
+    }
+    if (state.role === "leader") this.#checkLeader(server, life, state, input.type === "reply" ? input.from : -1);
+    else life.leads = 0;
+    this.checkAlarms(server, effects);
+    const { lastIndex } = log;
+    life.lastIndex = lastIndex;
+    if (input.type === "persisted") this.#checkDurableIndex(server, state);
+    if (commitIndex !== life.commitIndex) this.#checkCommit(server, life, state, effects);
+  }
+
+  #noteAsker(server: number, request: number, candidate: number, effects: readonly RaftEffect[]): void {
+    for (const effect of effects) {
+      if (effect.type !== "reply" || effect.request !== request) continue;
+      if (effect.message.type === "requestVoteReply" && effect.message.granted) {
+        this.#askers[server]?.set(request, candidate);
+      }
+    }
+  }
+
+  #checkLeader(server: number, life: Life, state: RaftState, from: number): void {
+    const { term, log } = state;
+    if (life.leads !== term) this.#checkNewLeader(server, state);
+    else if (log.lastIndex < life.lastIndex) this.fail("leaderAppendOnly", `leader ${server} shortened its log`);
+    life.leads = term;
+    if (from < 0) return;
+    const { matchIndex = 0, nextIndex = 1 } = state.progressOf(from) ?? {};
+    if (matchIndex >= nextIndex) {
+      this.fail("matchDurable", `leader ${server} sends from ${nextIndex} on what server ${from} has to ${matchIndex}`);
+    }
+    // Only until the follower hears of a later leader, which may cut off what it held.
+    if (matchIndex === 0 || matchIndex < log.lastIncludedIndex || this.disk(from).term > term) return;
+    if (!this.disk(from).holds(matchIndex, log.termAt(matchIndex) ?? -1)) {
+      this.fail("matchDurable", `leader ${server} of term ${term} counts on server ${from} up to ${matchIndex}`);
+    }
+  }
+
+  #checkNewLeader(server: number, state: RaftState): void {
+    const { term, log } = state;
+    const other = this.#leaders.get(term) ?? server;
+    if (other !== server) this.fail("electionSafety", `servers ${other} and ${server} both lead term ${term}`);
+    this.#leaders.set(term, server);
+    let votes = 0;
+    for (const [voter, { head }] of this.disks.entries()) {
+      const isOwn = voter === server && head?.[0] === term && head[1] === server;
+      if (isOwn || this.#votes.get(term * 16 + voter) === server) votes++;
+    }
+    if (votes < this.majority) {
+      this.fail("electorate", `server ${server} leads term ${term} with ${votes} durable votes`);
+    }
+    let index = this.maxCommitted;
+    while (index > 0 && (this.committed[index - 1] as Committed).inTerm >= term) index--;
+    if (index > log.lastIncludedIndex && log.termAt(index) !== (this.committed[index - 1] as Committed).term) {
+      this.fail("leaderCompleteness", `leader ${server} of term ${term} lacks the committed entry ${index}`);
+    }
+  }
+
+  /** A server counts itself only for what is on its disk. */
+  #checkDurableIndex(server: number, { durableIndex, log }: RaftState): void {
+    if (durableIndex <= log.lastIncludedIndex) return;
+    if (!this.disk(server).holds(durableIndex, log.termAt(durableIndex) ?? -1)) {
+      this.fail("matchDurable", `server ${server} takes its entries up to ${durableIndex} for durable`);
+    }
+  }
+
+  #checkCommit(server: number, life: Life, state: RaftState, effects: readonly RaftEffect[]): void {
+    const { term, commitIndex, log, role } = state;
+    const before = life.commitIndex;
+    life.commitIndex = commitIndex;
+    if (!this.checkCommitGrows(server, before, commitIndex, effects)) return;
+    if (commitIndex > log.lastIndex) {
+      return this.fail("committedDurable", `server ${server} commits ${commitIndex}; its log ends at ${log.lastIndex}`);
+    }
+    if (commitIndex > this.maxCommitted) {
+      const own = log.termAt(commitIndex);
+      if (role !== "leader") {
+        return this.fail("leadersCommit", `server ${server} commits ${commitIndex}, which no leader has committed`);
+      }
+      if (own !== term) {
+        this.fail("currentTermCommit", `leader ${server} of term ${term} commits (${commitIndex}, term ${own})`);
+      }
+      this.#checkQuorum(server, commitIndex, own ?? -1);
+    }
+    for (let index = Math.max(before + 1, log.lastIncludedIndex); index <= commitIndex; index++) {
+      const own = log.termAt(index);
+      if (index === 0 || own === undefined) continue;
+      const known = this.committed[index - 1];
+      if (known === undefined) {
+        const type = this.#known(index, own)?.type ?? EntryType.command;
+        this.committed[index - 1] = { term: own, type, inTerm: term };
+      } else if (known.term !== own) {
+        this.fail("stateMachineSafety", `server ${server} commits (${index}, term ${own}), others term ${known.term}`);
+      }
+    }
+    this.maxCommitted = Math.max(this.maxCommitted, commitIndex);
+  }
+
+  #checkQuorum(server: number, index: number, term: number): void {
+    let holders = 0;
+    for (const durable of this.disks) if (durable.holds(index, term)) holders++;
+    if (holders < this.majority) {
+      this.fail("committedDurable", `leader ${server} commits (${index}, term ${term}), durable on ${holders} servers`);
+    }
+  }
+
+  // ---- what is said -------------------------------------------------------------------------------------------------------
+
+  released({ server, effect, state }: WorldEventOf<"released">): void {
+    // Requests and replies apart: V8 knows by heart where a field is in up to four kinds of objects, but not in eight.
+    if (effect.type === "send") this.#checkRequest(server, effect.message);
+    else if (effect.type === "reply") this.#checkReply(server, effect.request, effect.message, state);
+  }
+
+  #checkRequest(server: number, message: RaftRequest): void {
+    const { type, term } = message;
+    if (type === "requestVote" && message.preVote) return;
+    this.checkSaid(server, type, term);
+    if (type === "requestVote") this.#vote(server, term, server);
+  }
+
+  #checkReply(server: number, request: number, message: RaftReply, state: RaftState): void {
+    const { type, term } = message;
+    this.checkSaid(server, type, term);
+    if (type === "requestVoteReply" && message.granted && !message.preVote) {
+      const candidate = this.#askers[server]?.get(request);
+      this.#askers[server]?.delete(request);
+      if (candidate !== undefined) this.#vote(server, message.requestTerm, candidate);
+    } else if (type === "appendEntriesReply" && message.success && term === this.disk(server).term) {
+      this.#checkAcknowledged(server, message.index, state);
+    }
+  }
+
+  #vote(voter: number, term: number, candidate: number): void {
+    const key = term * 16 + voter;
+    const earlier = this.#votes.get(key) ?? candidate;
+    this.#votes.set(key, candidate);
+    if (earlier !== candidate) {
+      this.fail("oneVote", `server ${voter} votes for ${earlier} and for ${candidate} in term ${term}`);
+    }
+    const { head, term: durableTerm } = this.disk(voter);
+    if (durableTerm > term || (durableTerm === term && head?.[1] === candidate)) return;
+    this.fail(
+      "saidDurable",
+      `server ${voter} votes for ${candidate} in term ${term}; durable are term and vote ${String(head)}`,
+    );
+  }
+
+  #checkAcknowledged(server: number, index: number, { log, term }: RaftState): void {
+    // What a later leader has replaced since was there when it counted.
+    if (index <= log.lastIncludedIndex || term !== this.disk(server).term) return;
+    if (!this.disk(server).holds(index, log.termAt(index) ?? -1)) {
+      this.fail("saidDurable", `server ${server} acknowledges entries up to ${index} that are not durable`);
+    }
+  }
+
+  #life(server: number): Life {
+    return this.#lives[server] as Life;
+  }
+}

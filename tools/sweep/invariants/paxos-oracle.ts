@@ -1,0 +1,321 @@
+import type { Entry } from "../../../consensus/index.js";
+import { proposerOf, votesIn, type InstanceVote, type PaxosEffect, type PaxosReply } from "../../../paxos/index.js";
+import type { PaxosRequest, PaxosState, Vote } from "../../../paxos/index.js";
+import { bits, equalBytes } from "../hash.js";
+import { LogOracle } from "./log-oracle.js";
+import type { WorldEventOf } from "../cluster/observer.js";
+import type { Rule } from "../invariant-list.js";
+
+/** What was proposed for one instance in one ballot, and who has ever had a durable vote for it, a bit each. */
+interface Proposal {
+  readonly entry: Entry;
+  voters: number;
+}
+
+/** What is remembered of one server's present life. */
+interface Life {
+  readonly number: number;
+  term: number;
+  commitIndex: number;
+  /** The ballot in which it leads; 0 while it does not. */
+  leads: number;
+}
+
+/**
+ * Checks after each event what must hold between all acceptors, counted on what is durable, also on those that are down:
+ * "Paxos Made Simple" §2, and that promises, votes and learned values rest on disks and not on beliefs. A value is chosen
+ * once a majority has ever had durable votes for it in one ballot, whatever they voted later. Each check looks only at what
+ * the event has changed.
+ */
+export class PaxosOracle extends LogOracle {
+  readonly #lives: Life[];
+  /** By instance, then by ballot. */
+  readonly #proposals: Map<number, Proposal>[] = [];
+  /** By instance: the value, and the lowest ballot in which it was chosen. */
+  readonly chosen: (Vote | undefined)[] = [];
+  /** By ballot: who has ever promised it durably, a bit each. */
+  readonly #promises = new Map<number, number>();
+  /** By ballot: the life of the server that has proposed in it. */
+  readonly #users = new Map<number, string>();
+  /** By server: requests in which it has voted, and whose answers have not left yet. */
+  readonly #accepted: readonly Set<number>[];
+
+  constructor(servers: number, fail: (rule: Rule, message: string) => void) {
+    super(servers, fail);
+    this.#lives = this.disks.map(() => ({ number: 0, term: 0, commitIndex: 0, leads: 0 }));
+    this.#accepted = this.disks.map(() => new Set());
+  }
+
+  protected override committedAt(instance: number): Entry | undefined {
+    return this.chosen[instance]?.entry;
+  }
+
+  // ---- lives and disks ----------------------------------------------------------------------------------------------------
+
+  started({ server, life, stored }: WorldEventOf<"started">): void {
+    const snapshot = this.recover(server, stored, "promisesGrow");
+    const { head, term } = this.disk(server);
+    const first = (snapshot?.index ?? 0) + 1;
+    const chosen = Math.max(first - 1, (head?.[2] as number | undefined) ?? 0);
+    this.#lives[server] = { number: life, term, commitIndex: chosen, leads: 0 };
+    this.#accepted[server]?.clear();
+    this.#promise(server, term);
+    const votes = votesIn(first, stored.rows);
+    for (const vote of votes) this.#vote(server, vote);
+    for (let i = first; i <= chosen; i++) {
+      this.#checkChosen(server, i, votes.find(({ instance }) => instance === i)?.entry, "restarts with");
+    }
+    this.beginService(server, snapshot);
+  }
+
+  writing({ server, write }: WorldEventOf<"writing">): void {
+    this.disk(server).pending.push(write);
+    for (const vote of votesIn(write.firstIndex, write.rows)) this.#propose(vote, `server ${server} votes for`);
+  }
+
+  durable({ server, write }: WorldEventOf<"durable">): void {
+    const disk = this.disk(server);
+    const promised = disk.term;
+    const votes = votesIn(write.firstIndex, write.rows);
+    for (const { ballot, instance } of votes) {
+      const before = disk.termAt(instance) ?? 0;
+      if (instance <= disk.base || before <= ballot) continue;
+      this.fail("votesStay", `server ${server} replaces its vote of ballot ${before} by one of ballot ${ballot}`);
+    }
+    if (!disk.acknowledge(write)) {
+      return this.fail("diskOrder", `server ${server}: a write became durable before an earlier one`);
+    }
+    if (disk.term < promised) {
+      this.fail("promisesGrow", `server ${server} goes from promise ${promised} to ${disk.term}`);
+    }
+    this.#promise(server, disk.term);
+    for (const vote of votes) {
+      const { ballot, entry, instance } = vote;
+      if (ballot > disk.term) this.fail("promiseKept", `server ${server} votes in ${ballot}, promised is ${disk.term}`);
+      // A learner writes down what is chosen, in whatever ballot.
+      if (ballot < promised && !isSame(this.chosen[instance]?.entry, entry)) {
+        this.fail(
+          "promiseKept",
+          `server ${server} votes in ballot ${ballot} of instance ${instance}, promised is ${promised}`,
+        );
+      }
+      this.#vote(server, vote);
+    }
+  }
+
+  #promise(server: number, ballot: number): void {
+    this.#promises.set(ballot, (this.#promises.get(ballot) ?? 0) | (1 << server));
+  }
+
+  /** P2c: below a chosen value's ballot anything may have been proposed; above it, nothing else. */
+  #propose({ ballot, entry, instance }: InstanceVote, who: string): Proposal {
+    const proposals = (this.#proposals[instance] ??= new Map());
+    let proposal = proposals.get(ballot);
+    if (proposal === undefined) {
+      proposal = { entry, voters: 0 };
+      proposals.set(ballot, proposal);
+    } else if (!isSame(proposal.entry, entry)) {
+      this.fail("oneProposal", `${who} another value in ballot ${ballot} of instance ${instance} than others know`);
+    }
+    const chosen = this.chosen[instance];
+    if (chosen !== undefined && chosen.ballot <= ballot && !isSame(chosen.entry, entry)) {
+      this.fail(
+        "chosenProposed",
+        `${who} another value in ballot ${ballot} of instance ${instance} than was chosen in ballot ${chosen.ballot}`,
+      );
+    }
+    return proposal;
+  }
+
+  #vote(server: number, vote: InstanceVote): void {
+    const { ballot, entry, instance } = vote;
+    const proposal = this.#propose(vote, `server ${server} has voted for`);
+    proposal.voters |= 1 << server;
+    if (bits(proposal.voters) < this.majority) return;
+    const known = this.chosen[instance];
+    if (known !== undefined && !isSame(known.entry, entry)) {
+      return this.fail(
+        "oneValue",
+        `instance ${instance}: author ${known.entry.term}'s value was chosen in ballot ${known.ballot}, ` +
+          `author ${entry.term}'s in ballot ${ballot}`,
+      );
+    }
+    if (known !== undefined && known.ballot <= ballot) return;
+    this.chosen[instance] = { ballot, entry };
+    for (const [other, { entry: value }] of this.#proposals[instance] as Map<number, Proposal>) {
+      if (other > ballot && !isSame(value, entry)) {
+        this.fail(
+          "chosenProposed",
+          `instance ${instance}: ballot ${other} has another value than ballot ${ballot}, in which one is chosen`,
+        );
+      }
+    }
+  }
+
+  #hasVoted(server: number, instance: number, ballot: number): boolean {
+    const voters = this.#proposals[instance]?.get(ballot)?.voters ?? 0;
+    return (voters & (1 << server)) !== 0;
+  }
+
+  // ---- steps --------------------------------------------------------------------------------------------------------------
+
+  paxosStepped({ server, input, effects, state }: WorldEventOf<"paxosStepped">): void {
+    const life = this.#life(server);
+    const { term, commitIndex, role } = state;
+    if (term < life.term) this.fail("promisesGrow", `server ${server} goes from promise ${life.term} to ${term}`);
+    life.term = term;
+    this.checkAlarms(server, effects);
+    if (input.type === "request") this.#checkAnswers(server, input.request, input.message, effects);
+    if (role !== "leader") life.leads = 0;
+    else if (life.leads !== term) {
+      life.leads = term;
+      this.#checkNewLeader(server, state);
+    }
+    if (commitIndex !== life.commitIndex) this.#checkCommit(server, life, state, effects);
+  }
+
+  #checkAnswers(server: number, request: number, message: PaxosRequest, effects: readonly PaxosEffect[]): void {
+    if (message.type !== "accept" && message.type !== "prepare") return;
+    for (const effect of effects) {
+      if (effect.type !== "reply" || effect.request !== request) continue;
+      const answer = effect.message;
+      if (answer.type === "acceptReply" && message.type === "accept" && answer.ballot === message.ballot) {
+        this.#accepted[server]?.add(request);
+      } else if (answer.type === "prepareReply" && message.type === "prepare" && answer.granted && !answer.probe) {
+        this.#checkVotesTold(server, message.ballot, message.from, answer);
+      }
+    }
+  }
+
+  /** Phase 1b: all votes in lower ballots, beyond what the acceptor knows to be chosen. */
+  #checkVotesTold(
+    server: number,
+    ballot: number,
+    from: number,
+    { commitIndex, next, votes }: PaxosReply & { type: "prepareReply" },
+  ): void {
+    const told = new Map(votes.map((vote) => [vote.instance, vote.ballot]));
+    const disk = this.disk(server);
+    const end = next === 0 ? disk.lastIndex + 1 : next;
+    for (let instance = Math.max(from, commitIndex + 1); instance < end; instance++) {
+      const voted = disk.termAt(instance) ?? 0;
+      if (voted < ballot && (told.get(instance) ?? 0) < voted) {
+        this.fail(
+          "votesTold",
+          `server ${server} promises ballot ${ballot} without its vote of ballot ${voted} in instance ${instance}`,
+        );
+      }
+    }
+  }
+
+  #checkNewLeader(server: number, state: PaxosState): void {
+    const { chosenBefore, commitIndex, log, term } = state;
+    this.#use(server, term);
+    const promises = bits(this.#promises.get(term) ?? 0);
+    if (promises < this.majority) {
+      this.fail("promisedQuorum", `server ${server} leads in ballot ${term} with ${promises} durable promises`);
+    }
+    for (let i = commitIndex + 1; i <= chosenBefore; i++) {
+      if (this.chosen[i] === undefined) {
+        this.fail("committedChosen", `leader ${server} of ballot ${term} takes instance ${i} for chosen`);
+      }
+    }
+    for (let i = Math.max(commitIndex, chosenBefore) + 1; i < this.chosen.length; i++) {
+      const chosen = this.chosen[i];
+      if (chosen === undefined || chosen.ballot >= term || isSame(log.voteAt(i)?.entry, chosen.entry)) continue;
+      this.fail("chosenProposed", `leader ${server} of ballot ${term} lacks the value chosen in instance ${i}`);
+    }
+  }
+
+  /** Ballots are made of the proposer's id, so only that may use them; and after a restart it must not use one again. */
+  #use(server: number, ballot: number): void {
+    const owner = proposerOf(ballot);
+    const user = `server ${server} in its life ${this.#life(server).number}`;
+    const known = this.#users.get(ballot) ?? user;
+    this.#users.set(ballot, known);
+    if (owner !== server) this.fail("ballotOwner", `server ${server} proposes in ballot ${ballot}, server ${owner}'s`);
+    if (known !== user) this.fail("ballotOwner", `${user} uses ballot ${ballot} of ${known}`);
+  }
+
+  #checkCommit(server: number, life: Life, { commitIndex, log }: PaxosState, effects: readonly PaxosEffect[]): void {
+    const before = life.commitIndex;
+    life.commitIndex = commitIndex;
+    if (!this.checkCommitGrows(server, before, commitIndex, effects)) return;
+    this.maxCommitted = Math.max(this.maxCommitted, commitIndex);
+    for (let index = before + 1; index <= commitIndex; index++) {
+      if (index > log.lastIncludedIndex) this.#checkChosen(server, index, log.entryAt(index), "commits");
+    }
+    if (this.chosen[commitIndex] === undefined) {
+      this.fail("committedChosen", `server ${server} commits instance ${commitIndex}, where nothing is chosen`);
+    }
+  }
+
+  #checkChosen(server: number, instance: number, own: Entry | undefined, does: string): void {
+    const chosen = this.chosen[instance]?.entry;
+    if (chosen !== undefined && isSame(own, chosen)) return;
+    const what = chosen === undefined ? "nothing is chosen" : `author ${chosen.term}'s is chosen`;
+    this.fail(
+      "committedChosen",
+      `server ${server} ${does} author ${own?.term ?? 0}'s value in instance ${instance}, where ${what}`,
+    );
+  }
+
+  // ---- what is said -------------------------------------------------------------------------------------------------------
+
+  paxosReleased({ server, effect }: WorldEventOf<"paxosReleased">): void {
+    if (effect.type === "send") this.#checkRequest(server, effect.message);
+    else if (effect.type === "reply") this.#checkReply(server, effect.request, effect.message);
+  }
+
+  #checkRequest(server: number, message: PaxosRequest): void {
+    const { type } = message;
+    if (type === "prepare" && message.probe) return;
+    if (type !== "prepare" && type !== "accept") return;
+    const { ballot } = message;
+    this.checkSaid(server, type, ballot);
+    this.#use(server, ballot);
+    if (type === "prepare") return;
+    this.#checkTold(server, message.commitIndex);
+    for (const [i, entry] of message.entries.entries()) {
+      this.#propose({ ballot, entry, instance: message.first + i }, `leader ${server} proposes`);
+    }
+  }
+
+  /** Up to here everything is chosen: nobody may say so of more. */
+  #checkTold(server: number, commitIndex: number): void {
+    if (commitIndex <= this.maxCommitted) return;
+    this.fail("committedChosen", `server ${server} tells of ${commitIndex}, committed is ${this.maxCommitted}`);
+  }
+
+  #checkReply(server: number, request: number, message: PaxosReply): void {
+    if (message.type === "learnReply") {
+      for (const { entry, instance } of message.chosen) {
+        if (isSame(this.chosen[instance]?.entry, entry)) continue;
+        this.fail("committedChosen", `server ${server} tells of a value in instance ${instance} that is not chosen`);
+      }
+      return;
+    }
+    const isPromise = message.type === "prepareReply" && message.granted && !message.probe;
+    this.checkSaid(server, message.type, Math.max(message.ballot, isPromise ? message.requestBallot : 0));
+    if ("commitIndex" in message) this.#checkTold(server, message.commitIndex);
+    if (message.type !== "acceptReply" || this.#accepted[server]?.delete(request) !== true) return;
+    for (let i = message.first; i < message.first + message.count; i++) {
+      // A server that knows what is chosen need not vote for it once more.
+      if (this.chosen[i] !== undefined || this.#hasVoted(server, i, message.ballot)) continue;
+      this.fail(
+        "saidDurable",
+        `server ${server} answers to have voted in ballot ${message.ballot} of instance ${i}; that is not durable`,
+      );
+    }
+  }
+
+  #life(server: number): Life {
+    return this.#lives[server] as Life;
+  }
+}
+
+/** The author's ballot names the command among those of an instance; its bytes prove it. */
+function isSame(a: Entry | undefined, b: Entry): boolean {
+  if (a === b) return true;
+  return a !== undefined && a.term === b.term && a.type === b.type && equalBytes(a.data, b.data);
+}

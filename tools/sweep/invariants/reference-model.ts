@@ -1,0 +1,84 @@
+import { EntryKind, Sessions, type Answer, type Answers } from "../../../service/index.js";
+import { OpKind, type LeaderOp, type WriteOp, type WriteResult } from "../../../kvraft/index.js";
+import { equalBytes } from "../hash.js";
+import type { WorldEventOf, WorldObserver } from "../cluster/observer.js";
+import type { Plan } from "../plan/plan.js";
+import type { Rule } from "../invariant-list.js";
+import { TrueStore } from "./model-store.js";
+
+/** Clocks differ by no more than this where nothing is wrong with them, and leases allow for it. */
+const SPEEDS = 0.04;
+
+/** Follows the log with a store of its own, and so knows what has happened, and when, and what should have. */
+export class Truth implements WorldObserver {
+  readonly store = new TrueStore();
+  readonly #sessions: Sessions<WriteOp, WriteResult>;
+  readonly #fail: (rule: Rule, message: string) => void;
+  /** The last entry that any server has applied. */
+  #lastApplied = 0;
+  /** By lease. */
+  readonly #grants = new Map<number, { readonly atMs: number; readonly ttlMs: number }>();
+  /** By term: when a server began to lead in it. */
+  readonly #terms = new Map<number, number>();
+  /** Servers whose clocks run too fast, and when the last one did so or jumped ahead. */
+  readonly #fast = new Set<number>();
+  #fastUntilMs = -Infinity;
+
+  constructor({ chaosMs, kv }: Plan, fail: (rule: Rule, message: string) => void) {
+    this.#sessions = new Sessions(this.store, { idleMs: kv.sessionIdleMs ?? chaosMs / 4 });
+    this.#fail = fail;
+  }
+
+  /** Whether time may have passed faster for some server than for the world since then. */
+  wasFastSince(atMs: number): boolean {
+    return this.#fast.size > 0 || this.#fastUntilMs >= atMs;
+  }
+
+  clockChanged({ server, rate, jumpMs, atMs }: WorldEventOf<"clockChanged">): void {
+    if (this.#fast.delete(server) || jumpMs > 0) this.#fastUntilMs = atMs;
+    if (rate > 1 + SPEEDS) this.#fast.add(server);
+  }
+
+  stepped({ state, atMs }: WorldEventOf<"stepped">): void {
+    if (state.role === "leader" && !this.#terms.has(state.term)) this.#terms.set(state.term, atMs);
+  }
+
+  applied({ index, term, entry, answers, atMs, server }: WorldEventOf<"applied">): void {
+    if (index <= this.#lastApplied) return;
+    this.#lastApplied = index;
+    const op = entry[0] === EntryKind.plain ? (entry[1] as WriteOp | LeaderOp) : undefined;
+    const due = op?.[0] === OpKind.expire ? op[2] : op?.[0] === OpKind.revoke ? [op[1]] : [];
+    const ending = due.filter((lease) => this.store.leases.has(lease));
+    const own = this.#sessions.apply(entry, { index, term });
+    if (!isSame(own, answers)) {
+      this.#fail("storeTruth", `server ${server} answers entry ${index} with ${show(answers)}, and not ${show(own)}`);
+    }
+    for (const [lease, { ttlMs }] of this.store.leases) {
+      if (!this.#grants.has(lease)) this.#grants.set(lease, { atMs, ttlMs });
+    }
+    // From cluster version 2 on, a new leader continues each TTL instead of restarting it.
+    const ledSince = op?.[0] === OpKind.expire ? 0 : (this.#terms.get(term) ?? 0);
+    for (const lease of ending) if (!this.store.leases.has(lease)) this.#checkEnd(lease, ledSince, atMs);
+  }
+
+  /** The leader has ended a lease, whose TTL counts from its grant or from `ledSince`, whichever is later. */
+  #checkEnd(lease: number, ledSince: number, atMs: number): void {
+    const grant = this.#grants.get(lease);
+    if (grant === undefined) return;
+    const since = Math.max(grant.atMs, ledSince);
+    if (atMs - since >= grant.ttlMs * (1 - SPEEDS) || this.wasFastSince(since)) return;
+    const keys = [...(this.store.revisions.at(-1)?.after.keys() ?? [])].join(", ");
+    this.#fail("leaseTime", `${keys} had ${grant.ttlMs} ms to live, and went after ${Math.floor(atMs - since)} ms`);
+  }
+}
+
+function isSame(own: Answer | Answers, given: unknown): boolean {
+  if (own instanceof Uint8Array) return given instanceof Uint8Array && equalBytes(own, given);
+  if (own === null || typeof own === "number") return own === given;
+  return Array.isArray(given) && own.every((answer, i) => isSame(answer, given[i]));
+}
+
+function show(answers: Answer | Answers): string {
+  if (answers === null || typeof answers === "number") return String(answers ?? "nothing");
+  return answers instanceof Uint8Array ? "…" : `[${answers.map(show).join(", ")}]`;
+}

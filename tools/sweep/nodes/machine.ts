@@ -1,0 +1,68 @@
+import { startNode, type KvNode, type NodeAddress, type NodeOptions } from "../../../server/index.js";
+import { Machine, type Process } from "../../../sim/index.js";
+import { SECRET } from "./addresses.js";
+
+/** What a node is told beside what its machine gives it. */
+export type NodeSettings = Partial<Omit<NodeOptions, "nodes" | "myid" | "secret" | "runtime" | "disk" | "sockets">>;
+
+/** A group that stopped by itself. */
+export interface NodeFailure {
+  readonly id: number;
+  readonly group: string;
+  readonly error: Error;
+}
+
+/** The parts of a cluster that its machines share. */
+export interface NodeRoom extends Omit<ConstructorParameters<typeof Machine>[1], "servers"> {
+  readonly addresses: readonly NodeAddress[];
+  readonly failures: NodeFailure[];
+}
+
+/** A machine that runs a node: the very function that starts a real one, on a simulated clock, disk and network. */
+export class NodeMachine extends Machine {
+  readonly id: number;
+  /** From the next start on. */
+  settings: NodeSettings;
+  /** The node of this life, once it has started. */
+  node: KvNode | null = null;
+  readonly #room: NodeRoom;
+  #starting: Promise<KvNode> | null = null;
+
+  constructor(number: number, room: NodeRoom, settings: NodeSettings) {
+    super(number, { ...room, servers: room.addresses.length });
+    this.#room = room;
+    this.id = (room.addresses[number] as NodeAddress).id;
+    this.settings = settings;
+  }
+
+  /** Starts the machine, and waits for its node. @throws what `startNode` throws; the machine is off then */
+  async startNode(): Promise<KvNode> {
+    this.start();
+    const { life } = this;
+    try {
+      return await (this.#starting as Promise<KvNode>);
+    } catch (error) {
+      if (this.life === life) this.crash(false);
+      throw error;
+    }
+  }
+
+  protected override run(process: Process): void {
+    this.#starting = this.#run(process);
+  }
+
+  async #run(process: Process): Promise<KvNode> {
+    const { addresses: nodes, failures } = this.#room;
+    const { disk, sockets } = process;
+    const own = { nodes, myid: this.id, secret: SECRET, runtime: process, disk, sockets };
+    const node = await startNode({ dataDir: "/data", ...this.settings, ...own });
+    node.on("error", (error, group) => void failures.push({ id: this.id, group, error }));
+    this.node = node;
+    return node;
+  }
+
+  override crash(power: boolean): void {
+    this.node = null;
+    super.crash(power);
+  }
+}

@@ -1,0 +1,51 @@
+import { connect, startNode, type KvNode, type NodeOptions } from "../../../server/index.js";
+import { socketsOf } from "../../../sim/index.js";
+import type { Plan, Program } from "../index.js";
+import { addressesOf, SECRET } from "./addresses.js";
+
+const GROUP = "kv";
+const DATA_DIR = "/data";
+/** Nodes take no snapshot of smaller logs, and no smaller limit of their state. */
+const LEAST_STATE_BYTES = 1000;
+
+type Limits = NonNullable<Plan["kv"]["limits"]>[number];
+
+/** Runs the plans of the swarm on whole nodes, over simulated TCP. Nodes have the numbers of their machines as ids. */
+export function nodeProgram({ servers, kv, raft, engine = "raft" }: Plan): Program {
+  const nodes = addressesOf(servers, 0);
+  const { electionTimeoutMinMs: timeout = 500, heartbeatMs: learningInterval = timeout / 5 } = raft;
+  const maxRaftState = kv.maxRaftState < 0 ? -1 : Math.max(kv.maxRaftState, LEAST_STATE_BYTES);
+  const settings = { nodes, secret: SECRET, dataDir: DATA_DIR, groups: [GROUP], engine, timeout, learningInterval };
+  const running = new Map<number, KvNode>();
+  return {
+    start: async (process, watch, replaceLostData, maxClusterVersion) => {
+      const { me: myid, disk, sockets } = process;
+      running.delete(myid);
+      const world = {
+        runtime: process,
+        disk,
+        sockets,
+        watch: (group: string) => (group === GROUP ? watch : undefined),
+      };
+      const limits = { ...limitsOf(kv.limits?.[myid]), maxHistoryBytes: kv.historyBytes ?? 0, maxClusterVersion };
+      const node = await startNode({ ...settings, ...limits, maxRaftState, myid, replaceLostData, ...world });
+      node.on("error", (error) => watch.failed(error));
+      running.set(myid, node);
+    },
+    pathsOf: (server) => {
+      const everything = `${DATA_DIR}/node-${server}`;
+      return { everything, directory: `${everything}/${GROUP}`, identity: `${everything}/node.json` };
+    },
+    isLetIn: (server) => running.get(server)?.status().isAdmitted === true,
+    makeClerks: (host, runtime) => {
+      const client = connect({ nodes, secret: SECRET, group: GROUP, runtime, sockets: socketsOf(host) });
+      return { make: () => client.makeClerk(), close: () => client.close() };
+    },
+  };
+}
+
+function limitsOf(limits: Limits | undefined): Pick<NodeOptions, "maxValueBytes" | "maxStateBytes" | "maxKeys"> {
+  if (limits === undefined) return {};
+  const { keys: maxKeys, stateBytes, valueBytes: maxValueBytes } = limits;
+  return { maxKeys, maxStateBytes: Math.max(stateBytes, LEAST_STATE_BYTES), maxValueBytes };
+}

@@ -1,0 +1,137 @@
+import type { Coverage } from "../coverage/coverage.js";
+import type { WorldEventOf, WorldObserver } from "../cluster/observer.js";
+import type { Limits, Plan } from "./plan.js";
+import type { Operation } from "./load.js";
+import type { Rule } from "../invariant-list.js";
+
+interface Invoked {
+  readonly operation: Operation;
+  readonly atMs: number;
+}
+
+/** What carries the entries of the log. Snapshots travel apart. */
+const CARRIES_ENTRIES = new Set(["Raft.AppendEntries", "Paxos.Accept"]);
+
+/** A call that finds no leader asks every server at least this often. */
+const SEARCH_MS = 100;
+
+/** Counts messages, and bytes of entries by the server that gets them. */
+class Traffic implements WorldObserver {
+  messages = 0;
+  readonly received = new Map<string, number>();
+
+  sent({ message }: WorldEventOf<"sent">): void {
+    this.messages++;
+    const { bytes, leg, method, to } = message;
+    if (leg === "request" && CARRIES_ENTRIES.has(method)) {
+      this.received.set(to, (this.received.get(to) ?? 0) + bytes.length);
+    }
+  }
+}
+
+/** Adds up what a run has cost its servers and its clients, and compares it with the limits of the plan. */
+export class Budget implements WorldObserver {
+  readonly #plan: Plan;
+  readonly #limits: Limits;
+  readonly #coverage: Coverage;
+  readonly #fail: (rule: Rule, message: string) => void;
+  readonly #invoked = new Map<number, Invoked>();
+  #answers = 0;
+  #firstAnswerMs = Infinity;
+  /** The time that calls have waited before the first answer, added up. */
+  #searchedMs = 0;
+  #slowestMs = 0;
+  #writtenBytes = 0;
+  /** Until the end of the chaos. */
+  #writtenUnderLoad = 0;
+  #healedAtMs = Infinity;
+  /** Since when somebody has waited for the first answer after that. */
+  #waitsSinceMs = Infinity;
+  #hasHealed = false;
+  /** When the first operation was answered. */
+  #firstElections = 0;
+  readonly #traffic = new Traffic();
+
+  constructor(plan: Plan, coverage: Coverage, fail: (rule: Rule, message: string) => void) {
+    this.#plan = plan;
+    this.#coverage = coverage;
+    this.#limits = plan.limits;
+    this.#fail = fail;
+  }
+
+  /** Traffic is not counted where nobody asks: there are a thousand messages in a second. */
+  get observers(): readonly WorldObserver[] {
+    const { messagesPerOperation, sentPerByte } = this.#limits;
+    return messagesPerOperation === undefined && sentPerByte === undefined ? [this] : [this, this.#traffic];
+  }
+
+  phase({ atMs, phase }: WorldEventOf<"phase">): void {
+    if (phase !== "liveness") return;
+    this.#healedAtMs = atMs;
+    this.#writtenUnderLoad = this.#writtenBytes;
+    if (this.#invoked.size > 0) this.#waitsSinceMs = atMs;
+  }
+
+  invoked({ atMs, id, operation }: WorldEventOf<"invoked">): void {
+    this.#invoked.set(id, { operation, atMs });
+    if (atMs >= this.#healedAtMs && !this.#hasHealed) this.#waitsSinceMs = Math.min(this.#waitsSinceMs, atMs);
+  }
+
+  returned({ atMs, end, id }: WorldEventOf<"returned">): void {
+    const { operation, atMs: invokedAtMs } = this.#invoked.get(id) as Invoked;
+    this.#invoked.delete(id);
+    if (end.type !== "ok") return;
+    if (this.#answers++ === 0) {
+      this.#firstAnswerMs = atMs;
+      // A leader may answer while a successor, or a rival from the first election, already has a higher term.
+      this.#firstElections = this.#electionsWon + (this.#coverage.isElecting ? 1 : 0);
+    }
+    this.#searchedMs += Math.max(0, this.#firstAnswerMs - invokedAtMs);
+    // A transaction asks several times, and all over again where it has met another write.
+    const tookMs = operation.kind === "transaction" ? 0 : atMs - Math.max(invokedAtMs, this.#firstAnswerMs);
+    this.#slowestMs = Math.max(this.#slowestMs, tookMs);
+    if (end.f === "put" || end.f === "append") this.#writtenBytes += operation.bytes ?? operation.value.length;
+    if (atMs >= this.#healedAtMs && !this.#hasHealed) this.#onAnswer(atMs);
+  }
+
+  /** Of servers that nobody had handed leadership to. */
+  get #electionsWon(): number {
+    return this.#coverage.elections - this.#coverage.handOvers;
+  }
+
+  #onAnswer(atMs: number): void {
+    const { firstAnswerMs = Infinity } = this.#limits;
+    const tookMs = atMs - this.#waitsSinceMs;
+    if (tookMs > firstAnswerMs) this.#fail("firstAnswer", `it came after ${Math.round(tookMs)} ms`);
+    this.#hasHealed = true;
+  }
+
+  /** At the end. */
+  judge(nowMs: number): void {
+    const limits = this.#limits;
+    const { raft, servers } = this.#plan;
+    const elections = this.#electionsWon - this.#firstElections;
+    if (elections > (limits.elections ?? Infinity)) {
+      this.#fail("elections", `${elections} more leaders were elected, where ${limits.elections} would do`);
+    }
+    if (this.#slowestMs > (limits.slowestMs ?? Infinity)) {
+      this.#fail("slowest", `one took ${Math.round(this.#slowestMs)} ms`);
+    }
+    const heartbeats = (2 * (servers - 1) * nowMs) / (raft.heartbeatMs ?? Infinity);
+    // Like heartbeats, these grow with time and not with the operations.
+    const searches = (2 * servers * this.#searchedMs) / SEARCH_MS;
+    const messages = (this.#traffic.messages - heartbeats - searches) / Math.max(1, this.#answers);
+    if (messages > (limits.messagesPerOperation ?? Infinity)) {
+      this.#fail("messages", `${messages.toFixed(1)} messages were sent for each of ${this.#answers} operations`);
+    }
+    for (const [server, bytes] of this.#traffic.received) {
+      const times = bytes / this.#writtenBytes;
+      if (limits.sentPerByte === undefined || times < limits.sentPerByte) continue;
+      this.#fail("sentTwice", `${server} was sent ${times.toFixed(1)} bytes for each of ${this.#writtenBytes}`);
+    }
+    const speed = this.#writtenUnderLoad / Math.max(1, this.#healedAtMs - this.#firstAnswerMs);
+    if (speed < (limits.leastBytesPerMs ?? 0)) {
+      this.#fail("throughput", `${speed.toFixed(1)} bytes were acknowledged in a millisecond`);
+    }
+  }
+}

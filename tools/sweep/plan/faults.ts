@@ -1,0 +1,397 @@
+import { forkRandom, listOf, number, oneOf, whole, yesOrNo } from "../../../runtime/index.js";
+import type { Check, Checked, Checks, Random } from "../../../runtime/index.js";
+import { chance, pick, shuffled } from "./random.js";
+import { MOST_CLIENTS } from "./load.js";
+import { kinds, links, MOST_MS, ms, range, rate, server, type Link, type Of, type Range } from "./shape.js";
+
+/** What the drawing of a fault knows of the run. */
+export interface FaultRoom {
+  readonly servers: number;
+  readonly chaosMs: number;
+  /** Then clocks stay within what a lease allows. */
+  readonly leaseReads: boolean;
+  /** Servers without which the cluster must get along in the end. */
+  readonly spare: readonly number[];
+}
+
+/** Each fault begins at `atMs`, counted from the start of the run, and is taken back `forMs` later. */
+const timed = { atMs: ms, forMs: ms };
+export type Times = Readonly<Checked<typeof timed>>;
+
+interface FaultClass<F extends Checks> {
+  /** The fields of such a fault, beside its kind. */
+  readonly fields: F & typeof timed;
+  /** At most so many in a run. */
+  readonly most: number;
+  readonly forMs: Range;
+  /** In half of the seeds each begins where the one before ends: the next leader is struck as the last comes back. */
+  readonly isChained: boolean;
+  /** May choose another length than `when` has. */
+  readonly draw: (random: Random, room: FaultRoom, when: Times) => Checked<F> & Partial<Times>;
+  /** The fault in a few words; `whom`: the servers it struck, where the plan left that open. */
+  readonly words: (fault: Checked<F>, whom: string) => string;
+}
+
+/** Declares a kind of fault: the type of its fields, their check, how a seed draws them, and what to call it. */
+function declare<F extends Checks>(
+  fields: F,
+  limits: { readonly most: number; readonly forMs: Range; readonly isChained?: true },
+  draw: FaultClass<F>["draw"],
+  words: FaultClass<F>["words"],
+): FaultClass<F> {
+  return { fields: { ...timed, ...fields }, isChained: false, ...limits, draw, words };
+}
+
+// ---- parts of the drawing -------------------------------------------------------------------------------------------------
+
+const anyServer = (random: Random, { servers }: FaultRoom): number => random.int(0, servers - 1);
+
+function minority(random: Random, { servers }: FaultRoom, least: number): number[] {
+  return shuffled(random, servers).slice(0, random.int(least, Math.max(least, servers >> 1)));
+}
+
+function drawGroups(random: Random, { servers }: FaultRoom): number[][] {
+  const count = chance(random, 0.8) ? 2 : 3;
+  const groups: number[][] = Array.from({ length: count }, () => []);
+  for (const one of shuffled(random, servers)) groups[random.int(0, count - 1)]?.push(one);
+  return groups.filter((group) => group.length > 0);
+}
+
+/** Half of the time all clients reach all servers; otherwise most of them are on one side. */
+function drawSides(random: Random, groups: number): number[] {
+  if (chance(random, 0.5)) return [];
+  return Array.from({ length: MOST_CLIENTS }, () => random.int(chance(random, 0.3) ? -1 : 0, groups - 1));
+}
+
+/** Some directions, or both of some links. */
+function drawLinks(random: Random, { servers }: FaultRoom): Link[] {
+  const drawn: Link[] = [];
+  const share = pick(random, [0.15, 0.3, 0.5]);
+  const isBothWays = chance(random, 0.5);
+  for (let from = 0; from < servers; from++) {
+    for (let to = isBothWays ? from + 1 : 0; to < servers; to++) {
+      if (from === to || !chance(random, share)) continue;
+      drawn.push([from, to]);
+      if (isBothWays) drawn.push([to, from]);
+    }
+  }
+  return drawn;
+}
+
+/** Mostly a few; now and then all of them. */
+function drawVictims(random: Random, room: FaultRoom): number[] {
+  const draw = random.next();
+  if (draw < 0.25) return shuffled(random, room.servers);
+  if (draw < 0.45) return shuffled(random, room.servers).slice(0, (room.servers >> 1) + 1);
+  return minority(random, room, 1);
+}
+
+const upTo = (min: number, max: number): Range => [min, max];
+
+/** For faults of one server that have nothing else to draw. */
+const ofOne = (random: Random, room: FaultRoom): { readonly server: number } => ({ server: anyServer(random, room) });
+
+// ---- the parts of the words -----------------------------------------------------------------------------------------------
+
+const names = (servers: readonly number[]): string =>
+  [...servers]
+    .sort((a, b) => a - b)
+    .map((one) => `S${one}`)
+    .join(" ");
+
+const clientsOf = (sides: readonly number[], group: number): string =>
+  sides.flatMap((side, client) => (side === group ? [`c${client}`] : [])).join(" ");
+
+/** "S0→S1" for one direction, "S0↔S1" for both. */
+export function arrows(cut: readonly Link[]): string {
+  const isCut = (from: number, to: number): boolean => cut.some((link) => link[0] === from && link[1] === to);
+  const once = cut.filter(([from, to]) => from < to || !isCut(to, from));
+  return once.map(([from, to]) => `S${from}${isCut(to, from) ? "↔" : "→"}S${to}`).join(" ");
+}
+
+const percent = (share: number): string => `${Math.round(share * 100)}%`;
+const powerLost = (power: boolean): string => (power ? ", power lost" : "");
+
+// ---- the table ------------------------------------------------------------------------------------------------------------
+
+/** The places where a crash hook strikes. */
+const hookName = oneOf([
+  /** The reply that grants a vote, or promises a ballot, has just left. */
+  "voteGranted",
+  /** A server has just become leader. */
+  "leaderElected",
+  /** A write has just become durable; the replies that waited for it have not left. */
+  "beforeReply",
+  /** New entries have reached exactly `count` followers (acceptors); copies under way to others are lost. */
+  "appendReached",
+  /** A snapshot was handed to the storage; `count` disk operations later. */
+  "snapshot",
+  /** A segment or group is on its way to the disk; `count` disk operations later. */
+  "write",
+]);
+export type HookName = Of<typeof hookName>;
+
+const HOOKS: readonly HookName[] = [
+  ...(["voteGranted", "voteGranted", "leaderElected", "beforeReply", "beforeReply"] as const),
+  ...(["appendReached", "appendReached", "snapshot", "write"] as const),
+];
+
+/** Only whole nodes have an identity, and directories around that of the log: other servers lose that instead. */
+const LOST_PARTS = ["segment", "snapshot", "directory", "identity", "everything"] as const;
+const lostPart = oneOf(LOST_PARTS);
+export type LostPart = Of<typeof lostPart>;
+
+const LOST_WORDS: Readonly<Record<LostPart, string>> = {
+  segment: "its newest segment",
+  snapshot: "its snapshot",
+  directory: "the directory of its log",
+  identity: "the file with its identity",
+  everything: "all its files",
+};
+
+const serverOrAny: Check<number | null> = (value, field) => (value === null ? null : server(value, field));
+
+/** All kinds of faults. */
+export const FAULTS = {
+  // The weather: the conditions of all links get worse by these.
+  loss: declare(
+    { rate },
+    { most: 2, forMs: [200, 2000] },
+    (r) => ({ rate: pick(r, [0.1, 0.3]) }),
+    (fault) => `loss of ${percent(fault.rate)}`,
+  ),
+  delay: declare(
+    { rate, ms: range },
+    { most: 2, forMs: [200, 2000] },
+    (r) => ({ rate: pick(r, [0.2, 0.6]), ms: upTo(5, pick(r, [50, 200])) }),
+    (fault) => `${percent(fault.rate)} of messages late by ${fault.ms.join("–")} ms`,
+  ),
+  /** So late that other terms have come: seconds. */
+  late: declare(
+    { rate, ms: range },
+    { most: 2, forMs: [300, 2500] },
+    (r) => ({ rate: pick(r, [0.02, 0.1]), ms: upTo(200, pick(r, [800, 2500])) }),
+    (fault) => `${percent(fault.rate)} of messages late by ${fault.ms.join("–")} ms`,
+  ),
+  duplicate: declare(
+    { rate, ms: range },
+    { most: 2, forMs: [200, 2000] },
+    (r) => ({ rate: pick(r, [0.1, 0.5]), ms: upTo(0, pick(r, [20, 300, 1500])) }),
+    (fault) => `${percent(fault.rate)} of messages twice`,
+  ),
+
+  // Links.
+  partition: declare(
+    {
+      /** Servers of different groups do not hear each other. */
+      groups: listOf(listOf(server, "servers"), "groups"),
+      /** The group that each client is with, by its number: it reaches no other. -1 or no number: it reaches all. */
+      clients: listOf(whole(-1), "groups"),
+    },
+    { most: 3, forMs: [200, 2000] },
+    (r, room) => {
+      const groups = drawGroups(r, room);
+      return { groups, clients: drawSides(r, groups.length) };
+    },
+    ({ clients, groups }) => `partition ${groups.map((group, i) => names(group) || clientsOf(clients, i)).join(" | ")}`,
+  ),
+  /** Single directions are cut: partial and one-way partitions. */
+  cut: declare(
+    { links },
+    { most: 2, forMs: [200, 2000] },
+    (r, room) => ({ links: drawLinks(r, room) }),
+    (fault) => `cut ${arrows(fault.links)}`,
+  ),
+  isolateLeader: declare(
+    {
+      /** The present leader is cut off from the other servers: both directions, what it sends, or what it hears. */
+      way: oneOf(["both", "out", "in"]),
+      /** These clients do not reach it either. */
+      clients: listOf(whole(), "clients"),
+    },
+    { most: 4, forMs: [200, 2500], isChained: true },
+    (r, _, when) => {
+      const way = pick(r, ["both", "both", "both", "out", "in"] as const);
+      const clients = shuffled(r, MOST_CLIENTS).slice(0, pick(r, [0, 2, 3, 4]));
+      // Often only until the next one has just been elected: then the two logs have about the same length.
+      return { way, clients, forMs: Math.round(when.forMs * pick(r, [0.25, 1])) };
+    },
+    ({ way }, whom) => `leader${whom} ${{ both: "cut off", out: "cut off, unheard", in: "cut off, deaf" }[way]}`,
+  ),
+  flap: declare(
+    {
+      /** The directions are cut and healed in turn. */
+      links,
+      /** Without a pause between them they would leave no time for anything else. */
+      periodMs: number(1, MOST_MS),
+    },
+    { most: 1, forMs: [300, 2000] },
+    (r, room) => ({ links: drawLinks(r, room), periodMs: r.int(10, 300) }),
+    (fault) => `flapping ${arrows(fault.links)}`,
+  ),
+
+  // Processes. `power`: the machine loses its power, and all that was not synced is in danger.
+  crash: declare(
+    { servers: listOf(server, "servers"), power: yesOrNo },
+    { most: 3, forMs: [0, 800] },
+    (r, room) => ({ servers: drawVictims(r, room), power: chance(r, 0.6) }),
+    ({ servers, power }) => `crash of ${names(servers)}${powerLost(power)}`,
+  ),
+  crashLeader: declare(
+    { power: yesOrNo },
+    { most: 4, forMs: [0, 800], isChained: true },
+    (r) => ({ power: chance(r, 0.6) }),
+    ({ power }, whom) => `crash of leader${whom}${powerLost(power)}`,
+  ),
+  /** The process sleeps: its timers, messages and disk completions wait for it. */
+  pause: declare({ server }, { most: 2, forMs: [50, 1500] }, ofOne, (fault) => `pause of S${fault.server}`),
+  pauseLeader: declare(
+    {},
+    { most: 2, forMs: [50, 1500] },
+    () => ({}),
+    (_, whom) => `pause of leader${whom}`,
+  ),
+  clockRate: declare(
+    { server, rate: number(0.01, 100) },
+    { most: 2, forMs: [500, 4000] },
+    (r, room) => {
+      const drawn = room.leaseReads ? 0.97 + r.next() * 0.06 : pick(r, [0.5, 0.9, 1.1, 2, 4]);
+      return { rate: drawn, server: anyServer(r, room) };
+    },
+    (fault) => `clock of S${fault.server} at ${percent(fault.rate)}`,
+  ),
+  /** Back: time stands still for this server until it has caught up. */
+  clockJump: declare(
+    { server, byMs: number(-MOST_MS, MOST_MS) },
+    { most: 2, forMs: [0, 0] },
+    (r, room) => {
+      const byMs = room.leaseReads ? 0 : pick(r, [-2000, -300, 100, 500, 3000, 60_000]);
+      return { byMs, server: anyServer(r, room) };
+    },
+    (fault) => `clock of S${fault.server} jumps by ${fault.byMs} ms`,
+  ),
+
+  // Disks.
+  diskSlow: declare(
+    { server, factor: number(0, 1e6) },
+    { most: 2, forMs: [200, 2000] },
+    (r, room) => ({ server: anyServer(r, room), factor: pick(r, [5, 20, 100]) }),
+    (fault) => `disk of S${fault.server} ${fault.factor} times as slow`,
+  ),
+  diskHung: declare({ server }, { most: 1, forMs: [100, 1500] }, ofOne, (fault) => `disk of S${fault.server} hangs`),
+  diskFull: declare({ server }, { most: 1, forMs: [100, 1500] }, ofOne, (fault) => `disk of S${fault.server} is full`),
+  syncFails: declare(
+    { server, rate },
+    { most: 1, forMs: [50, 1000] },
+    (r, room) => ({ server: anyServer(r, room), rate: pick(r, [0.05, 0.3]) }),
+    (fault) => `${percent(fault.rate)} of the syncs of S${fault.server} fail`,
+  ),
+  writeFails: declare(
+    { server, rate },
+    { most: 1, forMs: [50, 1000] },
+    (r, room) => ({ server: anyServer(r, room), rate: pick(r, [0.05, 0.3]) }),
+    (fault) => `${percent(fault.rate)} of the writes of S${fault.server} fail`,
+  ),
+  shortWrites: declare(
+    { server, rate },
+    { most: 1, forMs: [200, 2000] },
+    (r, room) => ({ server: anyServer(r, room), rate: pick(r, [0.1, 0.5]) }),
+    (fault) => `${percent(fault.rate)} of the writes of S${fault.server} end early`,
+  ),
+
+  /** From `atMs` on, the server that reaches the place for the `nth` time crashes; it starts again after `forMs`. */
+  hook: declare(
+    { hook: hookName, nth: whole(1), /** Null: any. */ server: serverOrAny, count: whole(), power: yesOrNo },
+    { most: 5, forMs: [0, 500] },
+    (r, room, when) => {
+      const hook = pick(r, HOOKS);
+      const count =
+        hook === "appendReached" ? r.int(1, Math.max(1, room.servers - 1)) : r.int(0, hook === "snapshot" ? 8 : 2);
+      return {
+        ...{ hook, count },
+        // Mostly it is back at once, while all that it was part of is still going on.
+        forMs: pick(r, [3, 30, when.forMs]),
+        nth: r.int(1, hook === "beforeReply" || hook === "write" ? 20 : 2),
+        server: chance(r, 0.3) ? anyServer(r, room) : null,
+        power: chance(r, 0.7),
+      };
+    },
+    ({ hook }, whom) => `crash of${whom} at ${hook}`,
+  ),
+
+  /**
+   * While the server is down somebody removes a part of its files for good. It must notice, and not start again; a whole node
+   * comes back by what its message says.
+   */
+  lost: declare(
+    { server, what: lostPart },
+    { most: 2, forMs: [50, 800] },
+    (r, room) => ({ server: pick(r, room.spare), what: pick(r, LOST_PARTS) }),
+    (fault) => `S${fault.server} loses ${LOST_WORDS[fault.what]}`,
+  ),
+
+  // An operator's work: hands leadership to a server (null: to the best one), ends it, takes a snapshot.
+  transfer: declare(
+    { server: serverOrAny },
+    { most: 2, forMs: [0, 0] },
+    (r, room) => ({ server: chance(r, 0.3) ? null : anyServer(r, room), forMs: pick(r, [0, 0, 30]) }),
+    (fault) => `leadership goes to ${fault.server === null ? "another server" : `S${fault.server}`}`,
+  ),
+  stepDown: declare(
+    {},
+    { most: 2, forMs: [0, 0] },
+    () => ({}),
+    (_, whom) => `leader${whom} steps down`,
+  ),
+  snapshot: declare({ server }, { most: 2, forMs: [0, 0] }, ofOne, (fault) => `snapshot on S${fault.server}`),
+};
+
+export type FaultKind = keyof typeof FAULTS;
+export const FAULT_KINDS = Object.keys(FAULTS) as readonly FaultKind[];
+/** Those from which every server comes back. */
+export const PASSING_FAULTS = FAULT_KINDS.filter((kind) => kind !== "lost");
+
+type FieldsOf = { readonly [K in FaultKind]: (typeof FAULTS)[K]["fields"] };
+export const fault = kinds(
+  "kind",
+  Object.fromEntries(FAULT_KINDS.map((kind) => [kind, FAULTS[kind].fields])) as FieldsOf,
+);
+export type Fault = Of<typeof fault>;
+
+/** Draws a fault of this kind. */
+export function drawFault(kind: FaultKind, random: Random, room: FaultRoom, when: Times): Fault {
+  // The spreads come last, here and elsewhere: V8 (of Node 20) gives every object that begins with one, and then gets
+  // new fields, a hidden class of its own. That makes each read of such a field slow.
+  return { kind, ...when, ...FAULTS[kind].draw(random, room, when) } as Fault;
+}
+
+export function describeFault(one: Fault, struck: readonly number[]): string {
+  const words = FAULTS[one.kind].words as (fault: Fault, whom: string) => string;
+  return words(one, struck.length > 0 ? ` ${names(struck)}` : "");
+}
+
+/** Each is off in about half of the seeds. */
+const CLASS_RATE = 0.5;
+
+/** Faults in order of time. Each kind draws from a stream of its own. */
+export function drawFaults(random: Random, room: FaultRoom): Fault[] {
+  const faults: Fault[] = [];
+  for (const kind of FAULT_KINDS) {
+    // A server that has lost files stays down, so there must be one to spare.
+    if (kind === "lost" && room.spare.length === 0) continue;
+    const { most, forMs, isChained } = FAULTS[kind];
+    const stream = forkRandom(random, kind);
+    if (!chance(stream, CLASS_RATE)) continue;
+    const count = stream.int(1, most);
+    const follows = isChained && chance(stream, 0.5);
+    let nextMs = 0;
+    for (let i = 0; i < count; i++) {
+      const drawnMs = stream.int(100, room.chaosMs - 100);
+      const atMs = follows && i > 0 ? nextMs : drawnMs;
+      const drawn = drawFault(kind, stream, room, { atMs, forMs: stream.int(forMs[0], forMs[1]) });
+      nextMs = atMs + drawn.forMs;
+      faults.push(drawn);
+    }
+  }
+  return faults.sort((a, b) => a.atMs - b.atMs);
+}

@@ -1,0 +1,183 @@
+import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
+import { chance, pick, shuffled } from "./random.js";
+import { drawFaults } from "./faults.js";
+import { drawClients, MOST_CLIENTS, withRevisedKinds } from "./load.js";
+import type { CorePlan, DiskPlan, EngineName, Fate, Plan } from "./plan.js";
+import { isScaleWorld, withScaleLoad } from "./scale-scenarios.js";
+import type { Range } from "./shape.js";
+import { withUpgrades } from "./upgrades.js";
+import { drawWorld, livenessMs, roomOf, type WorldName } from "./scenarios.js";
+
+/** The shipped code takes half of it. */
+const FIRST_ANSWER_MS = 4000;
+/** How long a client may wait for one server after a few failures: each failure doubles its patience. */
+const LOST_PATIENCE_MS = 4000;
+/** A snapshot in chunks of a few bytes takes about so long. */
+const LEARN_MS = 4000;
+/** Election timeouts that differ by less than this are about as close as a question for a vote and its answer. */
+const CLOSE_MS = 100;
+
+/**
+ * Everything that `seed` decides, the same for each engine, but for a limit. `world`: of this kind, whichever the seed would draw.
+ * "general" leaves the kind to the seed, but adds no scale load.
+ */
+export function drawPlan(seed: number, name: EngineName = "raft", world?: WorldName | "general"): Plan {
+  const root = new SeededRandom(seed);
+  const revised = drawRevisions(forkRandom(root, "revisions"), drawKind(root, drawOrdinary(root, seed), world));
+  const plan = withUpgrades(root, revised);
+  if (name === "raft") return plan;
+  const { limits, raft } = plan;
+  if (limits.firstAnswerMs === undefined || raft.preVote === true) return { ...plan, engine: name };
+  // Without asking first, a server can lead that has to learn a snapshot before it can answer anybody.
+  return { ...plan, engine: name, limits: { ...limits, firstAnswerMs: limits.firstAnswerMs + LEARN_MS } };
+}
+
+function drawKind(root: Random, ordinary: Plan, world: WorldName | "general" | undefined): Plan {
+  if (isScaleWorld(world)) return withScaleLoad(root, ordinary, world);
+  const plan = drawWorld(forkRandom(root, "world"), ordinary, world === "general" ? undefined : world);
+  return plan === ordinary && world === undefined ? withScaleLoad(root, plan) : plan;
+}
+
+/** In every other world the clients hear of revisions. Where the load is the matter, it stays as it is. */
+function drawRevisions(random: Random, plan: Plan): Plan {
+  if (chance(random, 0.5)) return plan;
+  const { lagMs, leastBytesPerMs } = plan.limits;
+  const isMeasured = (lagMs ?? leastBytesPerMs) !== undefined;
+  const clients = isMeasured ? plan.clients : withRevisedKinds(random, plan.clients);
+  return { ...plan, clients, hasRevisions: true };
+}
+
+/** Faults of all kinds, and a load that leaves time for them. Each part is drawn from a stream of its own. */
+function drawOrdinary(root: Random, seed: number): Plan {
+  const shape = forkRandom(root, "shape");
+  // Mostly three: nearly every mistake shows there, and a run of seven takes as long as two of three.
+  const servers = pick(shape, [3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 7]);
+  const chaosMs = shape.int(2000, 6400);
+  const raft = drawRaft(forkRandom(root, "raft"));
+  const clients = drawClients(forkRandom(root, "load"), chaosMs);
+  const kv = drawKv(forkRandom(root, "kv"));
+  const core = drawCore(forkRandom(root, "core"), servers, raft.checkQuorum && raft.preVote);
+  return {
+    seed,
+    servers,
+    raft,
+    kv,
+    storage: drawStorage(forkRandom(root, "storage")),
+    disk: drawDisk(forkRandom(root, "disk")),
+    network: drawNetwork(forkRandom(root, "network")),
+    clients,
+    faults: drawFaults(forkRandom(root, "faults"), roomOf({ servers, chaosMs, raft, core })),
+    chaosMs,
+    core,
+    limits: {
+      livenessMs: livenessMs(clients, { kv, raft }),
+      eventsPerSecond: 20_000 + 5000 * servers,
+      // Where sessions are few, clients wait for one another.
+      ...(kv.maxSessions > MOST_CLIENTS && { firstAnswerMs: firstAnswerMs(raft, core) }),
+    },
+    interventions: [],
+  };
+}
+
+/**
+ * A leader that is heard but hears nobody blocks elections until it steps down. It checks once per election timeout whether it has
+ * heard a majority. Leaders that never check can hold up clients until those lose patience. And where every vote is needed, two
+ * candidates at a time are one too many: with timeouts close together that happens again and again.
+ */
+function firstAnswerMs(
+  { electionTimeoutMinMs, electionTimeoutMaxMs, checkQuorum }: ReturnType<typeof drawRaft>,
+  { servers, others }: CorePlan,
+): number {
+  const isEachNeeded = servers.length === others.length + 1;
+  const collisionsMs = isEachNeeded && electionTimeoutMaxMs - electionTimeoutMinMs < CLOSE_MS ? FIRST_ANSWER_MS : 0;
+  // Some elections fail, and the next one comes an election timeout later.
+  const enough = Math.max(FIRST_ANSWER_MS, 4 * electionTimeoutMaxMs) + collisionsMs;
+  if (!checkQuorum) return enough + (others.some(({ fate }) => fate !== "dead") ? LOST_PATIENCE_MS : 0);
+  return enough + (others.some(({ fate }) => fate === "deaf") ? 2 * electionTimeoutMaxMs : 0);
+}
+
+function drawRaft(random: Random) {
+  const heartbeatMs = random.int(70, 150);
+  const electionTimeoutMinMs = heartbeatMs * random.int(2, 4);
+  // Close together, elections collide more often.
+  const spread = pick(random, [0.3, 1, 1, 2]);
+  return {
+    heartbeatMs,
+    electionTimeoutMinMs,
+    electionTimeoutMaxMs: Math.round(electionTimeoutMinMs * (1 + spread)),
+    preVote: chance(random, 0.7),
+    checkQuorum: chance(random, 0.7),
+    leaseReads: chance(random, 0.2),
+    maxInflightMessages: pick(random, [1, 2, 4, 64]),
+    maxInflightBytes: pick(random, [300, 2000, 1 << 20]),
+    maxAppendBytes: pick(random, [60, 300, 2000, 256 << 10]),
+    snapshotChunkBytes: pick(random, [16, 48, 64 << 10]),
+    // The simulated network tells of every loss, sooner or later.
+    lossyNetwork: chance(random, 0.5),
+    restMs: pick(random, [0, 20, 60]),
+  };
+}
+
+function drawKv(random: Random): Plan["kv"] {
+  return {
+    maxRaftState: pick(random, [-1, 200, 400, 800, 2000]),
+    maxSessions: chance(random, 0.15) ? 3 : 10_000,
+    readMode: chance(random, 0.2) ? "log" : "barrier",
+    ...(chance(random, 0.1) && { maxPendingBytes: random.int(1, 300) }),
+    ...(chance(random, 0.4) && { snapshotPartMs: pick(random, [1, 10, 50]) }),
+  };
+}
+
+function drawStorage(random: Random): Plan["storage"] {
+  return {
+    segmentBytes: pick(random, [1024, 2048, 8192]),
+    recordBytes: pick(random, [60, 200, 1 << 20]),
+    diskFullRetryMs: random.int(20, 100),
+  };
+}
+
+function drawDisk(random: Random): DiskPlan {
+  const syncMs: Range = pick<Range>(random, [
+    [0.1, 0.5],
+    [0.5, 3],
+    [1, 20],
+    [0, 0],
+  ]);
+  const isSlowAtTimes = chance(random, 0.5);
+  return {
+    writeMs: chance(random, 0.2) ? [0, 2] : [0, 0],
+    syncMs,
+    slowRate: isSlowAtTimes ? pick(random, [0.01, 0.1]) : 0,
+    slowMs: isSlowAtTimes ? [10, pick(random, [50, 300])] : [0, 0],
+    blockBytes: pick(random, [64, 512, 4096]),
+    writesSynced: chance(random, 0.3),
+  };
+}
+
+function drawNetwork(random: Random): Plan["network"] {
+  const minMs = pick(random, [0.2, 1, 5]);
+  const noticeMs = random.int(10, 300);
+  return {
+    delayMs: [minMs, minMs * pick(random, [2, 5, 10])],
+    loss: chance(random, 0.3) ? pick(random, [0.01, 0.05]) : 0,
+    slow: chance(random, 0.5) ? pick(random, [0.02, 0.2]) : 0,
+    slowMs: [10, pick(random, [50, 200])],
+    late: 0,
+    lateMs: [0, 0],
+    duplicate: chance(random, 0.3) ? pick(random, [0.02, 0.1]) : 0,
+    duplicateMs: [0, pick(random, [5, 100])],
+    noticeMs: [noticeMs, noticeMs * 2],
+  };
+}
+
+function drawCore(random: Random, servers: number, mayBeDeaf: boolean): CorePlan {
+  const order = shuffled(random, servers);
+  const size = random.int((servers >>> 1) + 1, servers);
+  const others = order.slice(size).map((left) => {
+    // One that is heard but hears nobody holds the others up for ever: as leader where it does not look whether it has a
+    // majority (§6.2), as candidate where it does not ask before it raises the term (§9.6).
+    const drawn = pick<Fate>(random, mayBeDeaf ? ["dead", "cut", "mute", "deaf"] : ["dead", "cut", "mute"]);
+    return { server: left, fate: drawn };
+  });
+  return { servers: order.slice(0, size).sort((a, b) => a - b), others };
+}

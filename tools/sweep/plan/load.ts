@@ -1,0 +1,190 @@
+import { allOf, forkRandom, listOf, oneOf, whole, yesOrNo, type Random } from "../../../runtime/index.js";
+import type { HistoryFunction } from "../../../sim/index.js";
+import { chance, pick } from "./random.js";
+import { ms, text, type Of } from "./shape.js";
+
+/** More than a server accepts. */
+const MOST_BYTES = 1 << 26;
+
+/**
+ * renew: forget this Clerk, with all it may still be doing, and go on with a new one (a client that came back). close: the
+ * same, but the Clerk ends its session first, once it has done all that was asked of it.
+ */
+const plainKinds = ["get", "read", "put", "append", "putIf", "delete", "renew", "close"] as const;
+
+/**
+ * These occur only where answers name their revisions. putFor writes a key that expires. list and deleteRange cover the keys that
+ * begin with `key`. A transaction writes to another key, and deletes this one if it is there.
+ */
+export const REVISED_KINDS = ["putFor", "list", "deleteRange", "transaction"] as const;
+const operationKind = oneOf([...plainKinds, ...REVISED_KINDS]);
+export type OperationKind = Of<typeof operationKind>;
+
+/** What a history calls them. Nobody writes down the last two. */
+export const HISTORY_NAMES: Readonly<Record<OperationKind, HistoryFunction>> = {
+  ...{ get: "get", read: "read", put: "put", append: "append", putIf: "putif", delete: "delete" },
+  ...{ putFor: "putfor", list: "list", deleteRange: "deleterange", transaction: "txn" },
+  ...{ renew: "read", close: "read" },
+};
+
+const operation = allOf(
+  {
+    kind: operationKind,
+    key: text,
+    /** For put, append and putIf; unique in the plan. putIf takes the version this client has seen last. */
+    value: text,
+    /** Pause before the operation. */
+    thinkMs: ms,
+    /** The client gives up after so long. 0: never. */
+    timeoutMs: ms,
+    /** Gives up by an AbortSignal rather than `timeoutMs` of the call. */
+    byAbort: yesOrNo,
+    /** Starts the next operation without waiting for this one. */
+    pipelined: yesOrNo,
+  },
+  {
+    /** The value is padded to this length. */
+    bytes: whole(1, MOST_BYTES),
+    /** For putFor. */
+    ttlMs: whole(1, 1e6),
+    /** For transaction: the key that it writes. */
+    to: text,
+    /** A list or deleteRange stops before this key. */
+    before: text,
+  },
+);
+export type Operation = Of<typeof operation>;
+
+/** What one client does, one operation after the other. */
+export const clientPlan = allOf(
+  { operations: listOf(operation, "operations") },
+  {
+    /** It begins no operation after this time. Default: it carries out all. */
+    untilMs: ms,
+  },
+);
+export type ClientPlan = Of<typeof clientPlan>;
+
+/** Ends the texts that clients write, so that the parts of a value can be told apart. */
+export const MARK = ";";
+
+/** Texts of a single byte, for the first writes of a plan; no digit and no mark is among them. */
+const SHORTEST = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+
+export const MOST_CLIENTS = 5;
+
+/** Weights of the kinds of operations. */
+type Mix = Readonly<Partial<Record<OperationKind, number>>>;
+
+export const MIXES: readonly Mix[] = [
+  { get: 3, append: 3, put: 1, read: 1, putIf: 1, delete: 0.3 },
+  { append: 4, get: 4 },
+  { putIf: 3, read: 3, delete: 1 },
+  { get: 6, put: 2 },
+];
+
+/** It stays with a leader that nobody else hears any more: reads are all that such a one could answer. */
+const READER: Mix = { get: 1 };
+
+/**
+ * The clients' operations: together about as many as make a run worthwhile, spread over the chaos. `lives`: so many times as
+ * much, on more keys, for a key with many writes whose fate is open is hard to judge.
+ */
+export function drawClients(random: Random, chaosMs: number, lives = 1): ClientPlan[] {
+  const clients = random.int(2, MOST_CLIENTS);
+  const keys = random.int(1, 4) * lives;
+  const heavy = lives > 1 ? lives : random.next() < 0.02 ? 5 : 1;
+  const each = Math.ceil((random.int(10, 32) * heavy) / clients);
+  const mix = MIXES[random.int(0, MIXES.length - 1)] as Mix;
+  const gaveUpRate = random.next() < 0.5 ? 0.1 : 0;
+  const renewRate = random.next() < 0.5 ? 0.05 : 0;
+  const pipelinedRate = random.next() < 0.3 ? 0.4 : 0;
+  const readerRate = random.next() < 0.5 ? 0.5 : 0;
+  const hasShortest = random.next() < 0.05;
+  const settings = { chaosMs, keys, each, mix, gaveUpRate, renewRate, pipelinedRate, readerRate, hasShortest };
+  return Array.from({ length: clients }, (_, c) => drawClient(forkRandom(random, `client ${c}`), c, settings));
+}
+
+/** How a client draws its operations. */
+export interface LoadSettings {
+  readonly chaosMs: number;
+  readonly keys: number;
+  readonly each: number;
+  readonly mix: Mix;
+  readonly gaveUpRate: number;
+  readonly renewRate: number;
+  readonly pipelinedRate: number;
+  readonly readerRate: number;
+  /** The first values take one byte each. */
+  readonly hasShortest?: boolean;
+}
+
+export function drawClient(random: Random, client: number, settings: LoadSettings): ClientPlan {
+  const { chaosMs, keys, each, gaveUpRate, renewRate, pipelinedRate, readerRate, hasShortest } = settings;
+  const mix = random.next() < readerRate ? READER : settings.mix;
+  const paceMs = (chaosMs * 0.9) / each;
+  const operations: Operation[] = [];
+  for (let i = 0; i < each; i++) {
+    // As many draws for each, whatever comes of them.
+    const [kindDraw, key, thinkDraw, gaveUpDraw, renewDraw, pipelinedDraw, limitMs] = [
+      random.next(),
+      random.int(0, keys - 1),
+      random.next(),
+      random.next(),
+      random.next(),
+      random.next(),
+      random.int(1, 600),
+    ];
+    const drawn: Operation = {
+      kind: kindOf(mix, kindDraw),
+      key: `k${key}`,
+      value: (hasShortest ? SHORTEST[i * MOST_CLIENTS + client] : undefined) ?? `${client}.${i}${MARK}`,
+      // Bursts and pauses, on the average the pace.
+      thinkMs: Math.round(paceMs * (thinkDraw < 0.5 ? thinkDraw * 0.4 : thinkDraw * 2.4) * 10) / 10,
+      timeoutMs: gaveUpDraw < gaveUpRate ? limitMs : 0,
+      byAbort: gaveUpDraw < gaveUpRate / 3,
+      pipelined: pipelinedDraw < pipelinedRate || renewDraw < renewRate,
+    };
+    operations.push(drawn);
+    if (renewDraw < renewRate) {
+      const kind = limitMs % 3 === 0 ? "close" : "renew";
+      operations.push({ ...drawn, kind, thinkMs: limitMs % 30, timeoutMs: 0, byAbort: false });
+    }
+  }
+  return { operations };
+}
+
+function kindOf(mix: Mix, draw: number): OperationKind {
+  const weights = Object.entries(mix) as [OperationKind, number][];
+  let left = draw * weights.reduce((sum, [, weight]) => sum + weight, 0);
+  for (const [kind, weight] of weights) {
+    left -= weight;
+    if (left < 0) return kind;
+  }
+  return "get";
+}
+
+/** Some of the operations become others that concern several keys, or time. Reads stay reads. */
+export function withRevisedKinds(random: Random, clients: readonly ClientPlan[]): ClientPlan[] {
+  const keys = [...new Set(clients.flatMap(({ operations }) => operations.map(({ key }) => key)))];
+  const revise = (drawn: Operation): Operation => {
+    // As many draws for each, whatever comes of them.
+    const [luck, to, isWhole, ttlMs] = [random.next(), pick(random, keys), chance(random, 0.5), random.int(20, 1500)];
+    const { bytes: _, ...small } = drawn;
+    const range = { ...small, key: "k", ...(!isWhole && { before: to }) };
+    switch (drawn.kind) {
+      case "get":
+      case "read":
+        return luck < 0.15 ? { ...range, kind: "list" } : drawn;
+      case "put":
+      case "append":
+      case "putIf":
+        if (luck < 0.15) return { ...drawn, kind: "transaction", to };
+        if (luck < 0.25) return { ...drawn, kind: "putFor", ttlMs };
+        return luck < 0.28 ? { ...range, kind: "deleteRange" } : drawn;
+      default:
+        return drawn;
+    }
+  };
+  return clients.map((client) => ({ ...client, operations: client.operations.map(revise) }));
+}

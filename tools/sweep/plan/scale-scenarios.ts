@@ -1,0 +1,142 @@
+import { forkRandom, type Random } from "../../../runtime/index.js";
+import { chance, pick } from "./random.js";
+import {
+  MIN_LEADER_MS,
+  type Burst,
+  type ClockError,
+  type LateWatchPlan,
+  type WaiterPlan,
+  type WritesPlan,
+} from "./scale.js";
+import type { Plan } from "./plan.js";
+
+const KB = 1024;
+
+/** The fraction of the ordinary plans that get a scale load. */
+const SHARE = 0.16;
+
+/** Each adds one load to an ordinary plan. */
+const SCALE_WORLDS = {
+  expiring: addExpiryLoad,
+  queued: addQueueLoad,
+  watched: addWatchLoad,
+  scheduled: addJobLoad,
+} satisfies Readonly<Record<string, (random: Random, plan: Plan) => Plan>>;
+
+export type ScaleWorldName = keyof typeof SCALE_WORLDS;
+
+export function isScaleWorld(name: string | undefined): name is ScaleWorldName {
+  return name !== undefined && Object.hasOwn(SCALE_WORLDS, name);
+}
+
+/** Adds the named load to an ordinary plan. Without a name, most plans stay as they are. */
+export function withScaleLoad(root: Random, plan: Plan, name?: ScaleWorldName): Plan {
+  const random = forkRandom(root, "scale loads");
+  const names = Object.keys(SCALE_WORLDS) as ScaleWorldName[];
+  const chosen = name ?? names[Math.floor((random.next() / SHARE) * names.length)];
+  return chosen === undefined ? plan : SCALE_WORLDS[chosen](forkRandom(random, chosen), withCapacity(plan));
+}
+
+/** Lifts the tiny limits of an ordinary plan, under which hundreds of keys would take minutes to replicate. */
+function withCapacity(plan: Plan): Plan {
+  const { clients, faults, kv, limits, raft } = plan;
+  return {
+    ...plan,
+    raft: { ...raft, maxAppendBytes: 64 * KB, maxInflightBytes: 1024 * KB, snapshotChunkBytes: 4 * KB },
+    kv: {
+      maxRaftState: kv.maxRaftState < 0 ? -1 : 2 * KB + 2 * kv.maxRaftState,
+      maxSessions: 10_000,
+      readMode: kv.readMode,
+      historyBytes: 4 * KB,
+    },
+    storage: { ...plan.storage, segmentBytes: 8 * KB, recordBytes: 1024 * KB },
+    clients: clients.slice(0, 1),
+    // A leader whose clock runs fast may end any lease early, which would excuse the defects that these loads look for.
+    faults: faults.filter(({ kind }) => kind !== "clockRate" && kind !== "clockJump"),
+    limits: { livenessMs: limits.livenessMs + 30_000, eventsPerSecond: limits.eventsPerSecond },
+  };
+}
+
+function addExpiryLoad(random: Random, plan: Plan): Plan {
+  const { chaosMs } = plan;
+  // Bursts overlap, so some keys get a new TTL before the old one has run out.
+  const burst = (atMs: number, ttlMs: number): Burst => ({
+    atMs,
+    first: random.int(0, 100),
+    count: random.int(20, 80),
+    ttlMs,
+  });
+  const bursts = Array.from({ length: random.int(1, 2) }, () => burst(random.int(0, chaosMs), random.int(50, 2500)));
+  const leaderMs = random.int(MIN_LEADER_MS, 1000);
+  // These are judged after healing: a TTL that no single leader outlasts, and a short one that must not wait behind it.
+  bursts.push(burst(chaosMs, random.int(2 * leaderMs, 3 * leaderMs)));
+  if (chance(random, 0.5)) bursts.push(burst(chaosMs, random.int(50, 300)));
+  return {
+    ...plan,
+    // One entry expires 25 to 50 keys, so that a burst needs several.
+    kv: { ...plan.kv, maxReplyBytes: random.int(300, 600) },
+    expiryLoad: { bursts, ...(chance(random, 0.6) && { leaderMs }) },
+  };
+}
+
+function addQueueLoad(random: Random, plan: Plan): Plan {
+  const startMs = random.int(0, plan.chaosMs >> 1);
+  const cancelRate = pick(random, [0, 0.2, 0.5]);
+  const waiters = Array.from({ length: random.int(12, 32) }, (): WaiterPlan => {
+    const cancel = { afterMs: random.int(1, 1500), by: pick(random, ["abort", "timeout"] as const) };
+    const times = { atMs: startMs + pick(random, [0, random.int(0, 1000)]), holdMs: pick(random, [0, 20, 200]) };
+    return { ...times, ...(chance(random, cancelRate) && { cancel }) };
+  });
+  const permits = pick(random, [1, 1, 2, 5]);
+  return { ...plan, queueLoad: { permits, ttlMs: random.int(1500, 4000), clerks: random.int(1, 3), waiters } };
+}
+
+/** Some of these begin with others, so that one change concerns watches of several prefixes. */
+const WRITTEN_PREFIXES = ["a/", "a/b/", "ab/", "c/"];
+const WATCHED_PREFIXES = ["", "a", "a/0", "a/b/1", "c/0", "quiet/", ...WRITTEN_PREFIXES];
+const WRITE_KINDS = ["put", "put", "put", "append", "append", "delete", "deleteRange", "compare"] as const;
+
+function addWatchLoad(random: Random, plan: Plan): Plan {
+  const { chaosMs } = plan;
+  // The history uses its index only for reads that are more than 128 changes behind, so most runs write more than that.
+  const writes = Array.from({ length: random.int(12, 20) }, (): WritesPlan => {
+    const kind = pick(random, WRITE_KINDS);
+    const count = kind === "deleteRange" ? 1 : random.int(1, kind === "put" || kind === "append" ? 40 : 8);
+    const prefix = pick(random, WRITTEN_PREFIXES);
+    return { atMs: random.int(0, chaosMs), kind, prefix, keys: random.int(1, 6), count };
+  });
+  const watches = Array.from({ length: random.int(10, 24) }, (): LateWatchPlan => {
+    const cancel = { afterMs: random.int(0, 1500), by: pick(random, ["abort", "return"] as const) };
+    return {
+      atMs: random.int(0, chaosMs + 2000),
+      prefix: pick(random, WATCHED_PREFIXES),
+      behind: pick(random, [0, random.int(1, 30), random.int(130, 200)]),
+      listsFirst: chance(random, 0.5),
+      hearsProgress: chance(random, 0.3),
+      paceMs: pick(random, [0, 0, 5, 200]),
+      ...(chance(random, 0.3) && { cancel }),
+    };
+  });
+  const historyBytes = pick(random, [8, 40, 1000]) * KB;
+  // Small replies make a watch catch up in several pages. The largest revision still fits into one.
+  const replies = chance(random, 0.5) && { maxReplyBytes: 8 * KB };
+  return { ...plan, kv: { ...plan.kv, historyBytes, ...replies }, watchLoad: { writes, watches } };
+}
+
+const HOUR_MS = 3_600_000;
+
+function addJobLoad(random: Random, plan: Plan): Plan {
+  const { chaosMs } = plan;
+  const periodMs = random.int(200, 600);
+  const clockErrors = Array.from({ length: random.int(1, 2) }, (): ClockError => {
+    const sizeMs = pick(random, [random.int(1, 4 * periodMs), HOUR_MS, 30 * 24 * HOUR_MS]);
+    const atMs = pick(random, [0, random.int(0, chaosMs), random.int(0, chaosMs)]);
+    return { atMs, forMs: random.int(1500, 6000), byMs: chance(random, 0.7) ? sizeMs : -sizeMs };
+  });
+  // The runner with the wrong clock mostly joins first, so that it holds the job.
+  const runners = Array.from({ length: random.int(2, 3) }, (_, i) => ({
+    atMs: i === 0 && chance(random, 0.7) ? 0 : random.int(0, 1500),
+  }));
+  const times = { periodMs, offsetMs: random.int(0, periodMs), ttlMs: random.int(500, 2000) };
+  return { ...plan, jobLoad: { ...times, runners, clockErrors } };
+}

@@ -1,0 +1,136 @@
+// Small versions of the loads that are hard on a store at scale: many equal TTLs, a long lock queue, many late watches, and a
+// periodic job beside a wrong wall clock. This file has their part of the plan's format, and scale-worlds.ts generates them.
+
+import { allOf, listOf, number, oneOf, whole, yesOrNo } from "../../../runtime/index.js";
+import { ms, text, type Of } from "./shape.js";
+
+/** The keys of TTL bursts and of watched writes begin with these. */
+export const EXPIRING = "ttl/";
+export const WATCHED = "w/";
+
+/** A leader that serves this long has written checkpoints for more than half of the time. */
+export const MIN_LEADER_MS = 800;
+
+const count = whole(1, 10_000);
+const ttlMs = whole(1, 1e6);
+/** A lease that its owner renews lasts at least 100 ms. */
+const renewedTtlMs = whole(100, 1e6);
+const clerks = whole(1, 100);
+
+/** Puts the keys numbered from `first` on, all at once and with the same TTL. */
+const burst = allOf({ atMs: ms, first: whole(), count, ttlMs });
+export type Burst = Of<typeof burst>;
+
+const expiryLoad = allOf(
+  { bursts: listOf(burst, "bursts") },
+  {
+    /** After healing, each leader is restarted once it has served this long, until the keys have expired. Default: no restarts. */
+    leaderMs: whole(MIN_LEADER_MS, 1e6),
+  },
+);
+export type ExpiryPlan = Of<typeof expiryLoad>;
+
+const waiter = allOf(
+  { atMs: ms, holdMs: ms },
+  {
+    /** It stops waiting after this time. Default: never. */
+    cancel: allOf({ afterMs: whole(1, 1e6), by: oneOf(["abort", "timeout"]) }),
+  },
+);
+export type WaiterPlan = Of<typeof waiter>;
+
+/** One lock, or a semaphore if it has several permits. The waiters are spread evenly over the clerks. */
+const queueLoad = allOf({ permits: whole(1, 100), ttlMs: renewedTtlMs, clerks, waiters: listOf(waiter, "waiters") });
+export type QueuePlan = Of<typeof queueLoad>;
+
+/** Makes `count` changes at once, going round the first `keys` keys of a prefix. `compare` makes them in one revision. */
+const writes = allOf({
+  atMs: ms,
+  kind: oneOf(["put", "append", "delete", "deleteRange", "compare"]),
+  prefix: text,
+  keys: count,
+  count,
+});
+export type WritesPlan = Of<typeof writes>;
+
+const lateWatch = allOf(
+  {
+    atMs: ms,
+    prefix: text,
+    /** It begins this many revisions in the past. */
+    behind: whole(),
+    /** It first lists its keys as they were at that revision. */
+    listsFirst: yesOrNo,
+    hearsProgress: yesOrNo,
+    /** The time that its reader takes for each item. */
+    paceMs: ms,
+  },
+  {
+    /** It is cancelled after this time, by its signal or by the `return` of its iterator. Default: at the end of the run. */
+    cancel: allOf({ afterMs: ms, by: oneOf(["abort", "return"]) }),
+  },
+);
+export type LateWatchPlan = Of<typeof lateWatch>;
+
+/** One clerk writes, and another has all the watches. Their prefixes are relative to `WATCHED`. */
+const watchLoad = allOf({ writes: listOf(writes, "writes"), watches: listOf(lateWatch, "watches") });
+export type WatchLoadPlan = Of<typeof watchLoad>;
+
+/** The wall clock of the first runner is ahead by `byMs` for a while, or behind if that is negative. */
+const clockError = allOf({ atMs: ms, forMs: ms, byMs: number(-1e12, 1e12) });
+export type ClockError = Of<typeof clockError>;
+
+/** One `every` job. Each runner has its own machine, and joins at `atMs`. */
+const jobLoad = allOf({
+  periodMs: whole(1, 1e4),
+  offsetMs: whole(),
+  ttlMs: renewedTtlMs,
+  runners: listOf(allOf({ atMs: ms }), "runners"),
+  clockErrors: listOf(clockError, "clock errors"),
+});
+export type JobPlan = Of<typeof jobLoad>;
+
+/** The optional fields of a plan. If one is absent, the run has no such load. */
+export const scaleLoads = { expiryLoad, queueLoad, watchLoad, jobLoad };
+type ScaleLoads = { readonly [K in keyof typeof scaleLoads]?: Of<(typeof scaleLoads)[K]> };
+
+/** Returns the number of client machines that the scale loads of a plan run on. */
+export function scaleClientCount({
+  expiryLoad: expiry,
+  jobLoad: job,
+  queueLoad: queue,
+  watchLoad: watch,
+}: ScaleLoads): number {
+  return (expiry ? 1 : 0) + (queue?.clerks ?? 0) + (watch ? 2 : 0) + (job?.runners.length ?? 0);
+}
+
+/** Whether any client runs beside those whose operations are in the history. */
+export function hasCoordination(
+  plan: ScaleLoads & { readonly workers?: unknown; readonly watchers?: unknown },
+): boolean {
+  return (plan.workers ?? plan.watchers) !== undefined || scaleClientCount(plan) > 0;
+}
+
+/** Returns a short description of each scale load. */
+export function describeScaleLoads({
+  expiryLoad: expiry,
+  jobLoad: job,
+  queueLoad: queue,
+  watchLoad: watch,
+}: ScaleLoads): string[] {
+  return [
+    expiry && `${countOf(expiry.bursts)} puts with a TTL${expiry.leaderMs === undefined ? "" : ", leaders restart"}`,
+    queue && `${queue.waiters.length} waiters for ${queue.permits === 1 ? "a lock" : `${queue.permits} permits`}`,
+    watch && `${watch.watches.length} late watches of ${countOf(watch.writes)} writes`,
+    job && `a job on ${job.runners.length} machines with ${job.clockErrors.length} clock errors`,
+  ].filter((description) => description !== undefined);
+}
+
+/** Returns about how many writes the scale loads of a plan make. */
+export function scaleWriteCount({ expiryLoad: expiry, queueLoad: queue, watchLoad: watch }: ScaleLoads): number {
+  return countOf(expiry?.bursts ?? []) + 2 * (queue?.waiters.length ?? 0) + countOf(watch?.writes ?? []);
+}
+
+function countOf(bursts: readonly { readonly count: number }[]): number {
+  return bursts.reduce((sum, one) => sum + one.count, 0);
+}

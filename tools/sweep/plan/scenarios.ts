@@ -1,0 +1,284 @@
+import { forkRandom, type Random } from "../../../runtime/index.js";
+import { defaultReplicaConfig } from "../../../consensus/index.js";
+import { chance, pick, shuffled } from "./random.js";
+import { drawFaults, type Fault, type FaultRoom } from "./faults.js";
+import { drawClient, drawClients, MARK, MIXES, type ClientPlan, type Operation } from "./load.js";
+import { drawWatchers, drawWorkers } from "./workers.js";
+import type { Plan } from "./plan.js";
+import type { ScaleWorldName } from "./scale-scenarios.js";
+import { addWeight } from "./stress.js";
+
+interface WorldKind {
+  /** Of all seeds; what is left over stays ordinary. */
+  readonly share: number;
+  readonly make: (random: Random, plan: Plan) => Plan;
+}
+
+const KB = 1024;
+
+/** The kinds of worlds that a seed may draw instead of an ordinary one, each made from that. */
+export const WORLDS = {
+  long: { share: 0.1, make: makeLong },
+  calm: { share: 0.15, make: makeCalm },
+  heavy: { share: 0.12, make: addWeight },
+  crowded: { share: 0.005, make: makeCrowded },
+  busy: { share: 0.018, make: makeBusy },
+  lagging: { share: 0.01, make: makeLagging },
+  full: { share: 0.05, make: makeFull },
+  coordinated: { share: 0.12, make: makeCoordinated },
+  silent: { share: 0.005, make: makeSilent },
+  restoring: { share: 0.005, make: makeRestoring },
+} satisfies Readonly<Record<string, WorldKind>>;
+
+type GeneralWorldName = keyof typeof WORLDS;
+export type WorldName = GeneralWorldName | ScaleWorldName;
+
+/** Makes another world of an ordinary one, of this kind or of the one that chance gives. */
+export function drawWorld(random: Random, plan: Plan, name = drawName(random)): Plan {
+  return name === null ? plan : WORLDS[name].make(forkRandom(random, name), plan);
+}
+
+function drawName(random: Random): GeneralWorldName | null {
+  let left = random.next();
+  const names = Object.keys(WORLDS) as GeneralWorldName[];
+  return names.find((name) => (left -= WORLDS[name].share) < 0) ?? null;
+}
+
+/**
+ * The operations of a client run one after the other, and each may take a while. Where sessions, room or windows are small, they
+ * also wait for those of the other clients. Clients that make room for a new one leave their sessions behind for a while.
+ */
+export function livenessMs(clients: readonly ClientPlan[], { kv, raft }: Pick<Plan, "kv" | "raft">): number {
+  const isTakingTurns =
+    kv.maxSessions <= clients.length || kv.maxPendingBytes !== undefined || raft.maxInflightMessages === 1;
+  const counts = clients.map(({ operations }) => operations.length);
+  return 10_000 + 200 * (isTakingTurns ? counts.reduce((sum, count) => sum + count, 0) : Math.max(...counts));
+}
+
+export function roomOf({
+  chaosMs,
+  core,
+  raft,
+  servers,
+}: Pick<Plan, "chaosMs" | "core" | "raft" | "servers">): FaultRoom {
+  return { servers, chaosMs, leaseReads: raft.leaseReads ?? false, spare: core.others.map(({ server }) => server) };
+}
+
+const everybody = (servers: number): Plan["core"] => ({
+  servers: Array.from({ length: servers }, (_, server) => server),
+  others: [],
+});
+
+/** Faults and load of several lives, one after the other. */
+function makeLong(random: Random, plan: Plan): Plan {
+  const lives = random.int(4, 8);
+  const chaosMs = plan.chaosMs * lives;
+  const clients = drawClients(forkRandom(random, "load"), chaosMs, lives);
+  const faults: Fault[] = [...plan.faults];
+  for (let life = 1; life < lives; life++) {
+    const more = drawFaults(forkRandom(random, "faults"), roomOf(plan));
+    faults.push(...more.map((fault) => ({ ...fault, atMs: fault.atMs + life * plan.chaosMs })));
+  }
+  return {
+    ...plan,
+    ...{ chaosMs, clients, faults },
+    // Clients that are gone must give way as soon as in a single life: where sessions are few, others wait for that.
+    kv: { ...plan.kv, sessionIdleMs: plan.chaosMs / 4 },
+    limits: { ...plan.limits, livenessMs: livenessMs(clients, plan) },
+  };
+}
+
+/** Nothing goes wrong, and leadership is handed over up to twice: so everything must be quick, and nothing in vain. */
+function makeCalm(random: Random, plan: Plan): Plan {
+  const chaosMs = random.int(4000, 5000);
+  const { disk, kv, limits, network, servers } = plan;
+  const patient = ({ kind }: Operation): boolean => kind !== "renew";
+  const handOvers = Array.from({ length: random.int(0, 2) }, (_, i): Fault => {
+    return { kind: "transfer", atMs: 2500 + 700 * i, forMs: 0, server: random.int(0, servers - 1) };
+  });
+  return {
+    ...plan,
+    chaosMs,
+    // No client has to give way, and none needs a new session in the middle.
+    kv: { ...kv, maxSessions: 10_000, sessionIdleMs: 4 * chaosMs },
+    disk: { ...disk, slowRate: 0 },
+    network: { ...network, loss: 0, slow: 0, duplicate: 0 },
+    clients: plan.clients.map(({ operations }) => ({
+      operations: operations.filter(patient).map((operation) => ({ ...operation, timeoutMs: 0 })),
+    })),
+    faults: handOvers,
+    core: everybody(servers),
+    limits: {
+      ...{ ...limits, elections: 0, messagesPerOperation: 11 * servers },
+      // Where hardly anything may wait to be applied, the writes of all clients go one after the other.
+      slowestMs: kv.maxPendingBytes === undefined ? 700 : 1000,
+    },
+  };
+}
+
+/** Hundreds of clients, at times more than the servers remember. */
+function makeCrowded(random: Random, plan: Plan): Plan {
+  const count = random.int(100, 300);
+  const settings = {
+    ...{ chaosMs: plan.chaosMs, keys: Math.ceil(count / 4), each: 2, mix: pick(random, MIXES) },
+    ...{ gaveUpRate: 0, renewRate: 0, pipelinedRate: 0, readerRate: 0 },
+  };
+  const load = forkRandom(random, "load");
+  const calm = withoutFaults(plan);
+  const { limits, raft } = calm;
+  const { maxPendingBytes } = plan.kv;
+  const maxSessions = pick(random, [count >> 1, 10_000]);
+  const isCalm = chance(random, 0.5);
+  return {
+    ...(isCalm ? calm : plan),
+    raft: { ...raft, lossyNetwork: false },
+    kv: {
+      ...{ ...plan.kv, maxRaftState: pick(random, [-1, 20 * KB]), maxSessions },
+      // That some wait for room is enough: with hundreds it would take minutes if all did.
+      ...(maxPendingBytes !== undefined && { maxPendingBytes: maxPendingBytes * count }),
+    },
+    limits: {
+      ...{ ...limits, livenessMs: limits.livenessMs + 50 * count, eventsPerSecond: 100_000 },
+      ...(isCalm && { elections: 0 }),
+    },
+    clients: Array.from({ length: count }, (_, client) =>
+      drawClient(forkRandom(load, `client ${client}`), client, settings),
+    ),
+  };
+}
+
+/** The store has room for less than clients write, and each server has another idea of how much less. */
+function makeFull(random: Random, plan: Plan): Plan {
+  const limits = Array.from({ length: plan.servers }, () => ({
+    ...{ valueBytes: random.int(10, 60), stateBytes: random.int(200, 700), keys: random.int(1, 3) },
+  }));
+  return { ...plan, kv: { ...plan.kv, limits } };
+}
+
+/** Some clients hold locks, watch, and write several keys as one, beside a few of the others. */
+function makeCoordinated(random: Random, plan: Plan): Plan {
+  const { chaosMs, clients, faults, kv, limits } = plan;
+  // Where a leader's clock runs too fast, leases end too soon, and little can be said of locks.
+  const hasClocks = chance(random, 0.3);
+  return {
+    ...plan,
+    // Nobody keeps up a short lease where one entry at a time may wait to be applied.
+    kv: {
+      ...{ ...kv, maxSessions: 10_000, maxPendingBytes: 1000 * KB },
+      historyBytes: pick(random, [500, 3000, 1000 * KB]),
+    },
+    clients: clients.slice(0, 2),
+    workers: drawWorkers(forkRandom(random, "workers"), chaosMs),
+    watchers: drawWatchers(forkRandom(random, "watchers"), chaosMs),
+    faults: faults.filter(({ kind }) => hasClocks || (kind !== "clockRate" && kind !== "clockJump")),
+    // Both of the others may be at a server that does not answer when the first worker gets its answer.
+    limits: { livenessMs: limits.livenessMs + 30_000, eventsPerSecond: limits.eventsPerSecond },
+  };
+}
+
+/** Lost messages are reported only after the run, so each sender must notice by itself. */
+function makeSilent(_: Random, plan: Plan): Plan {
+  const { chaosMs, kv, limits, network, raft } = plan;
+  // A client finds a dead server only by waiting, twice as long each time.
+  const healingMs = limits.livenessMs + 120_000;
+  const noticeMs = 2 * (chaosMs + healingMs);
+  return {
+    ...plan,
+    raft: { ...raft, lossyNetwork: true },
+    kv: { ...kv, maxSessions: 10_000 },
+    network: { ...network, noticeMs: [noticeMs, noticeMs] },
+    limits: { livenessMs: healingMs, eventsPerSecond: limits.eventsPerSecond },
+  };
+}
+
+/** All servers restart at once, and one of them leads before it has restored its snapshot. */
+function makeRestoring(random: Random, plan: Plan): Plan {
+  const calm = withoutFaults(plan);
+  const { chaosMs, core, limits } = calm;
+  const snapshotAtMs = random.int(1000, chaosMs >> 1);
+  const snapshots = core.servers.map((server): Fault => ({ kind: "snapshot", atMs: snapshotAtMs, forMs: 0, server }));
+  const loadMs = 3 * chaosMs;
+  const clients = drawClients(forkRandom(random, "load"), loadMs);
+  return {
+    ...calm,
+    chaosMs: loadMs,
+    clients,
+    kv: { ...calm.kv, snapshotPartMs: random.int(100, 400) },
+    faults: [...snapshots, { kind: "crash", atMs: 2 * chaosMs, forMs: 50, servers: core.servers, power: false }],
+    limits: { livenessMs: livenessMs(clients, calm), eventsPerSecond: limits.eventsPerSecond },
+  };
+}
+
+/** What all worlds without faults have in common whose load is the matter. */
+function withoutFaults(plan: Plan): Plan {
+  const { disk, network, servers } = plan;
+  const { heartbeatMs, electionTimeoutMaxMs, electionTimeoutMinMs } = defaultReplicaConfig;
+  // Not the rest: the store's servers, and nodes, have their own idea of that.
+  const { maxAppendBytes, maxInflightBytes, maxInflightMessages, snapshotChunkBytes } = defaultReplicaConfig;
+  const windows = { maxAppendBytes, maxInflightBytes, maxInflightMessages, snapshotChunkBytes };
+  return {
+    ...plan,
+    raft: { ...plan.raft, ...windows, heartbeatMs, electionTimeoutMinMs, electionTimeoutMaxMs, lossyNetwork: false },
+    kv: { maxRaftState: -1, maxSessions: 10_000, readMode: "barrier" },
+    storage: { segmentBytes: 1024 * KB, recordBytes: 1024 * KB, diskFullRetryMs: 50 },
+    disk: { ...disk, syncMs: [0.1, 1], slowRate: 0 },
+    // Messages keep their order, as on a connection: none is sent again because a later one was faster.
+    network: { ...network, delayMs: [1, 1], loss: 0, slow: 0, duplicate: 0, noticeMs: [50, 100] },
+    faults: [],
+    core: everybody(servers),
+  };
+}
+
+const put = (client: number, i: number, key: string, bytes: number): Operation => ({
+  ...{ kind: "put", key, value: `${client}.${i}${MARK}`, bytes },
+  ...{ thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: false },
+});
+
+/** More writes than the links, or the disks, can carry: many on slow ones, or a few large ones on fast ones. */
+function makeBusy(random: Random, plan: Plan): Plan {
+  // More servers would copy more than such a run is worth.
+  const isLarge = chance(forkRandom(random, "large"), 0.1) && plan.servers === 3;
+  const chaosMs = random.int(4000, 6000);
+  const bytesPerMs = pick(random, isLarge ? [3125, 12_500] : [250, 500]);
+  const isDisk = random.next() < 0.3;
+  const bytes = isLarge ? (bytesPerMs / 3125) * 1024 * KB : pick(random, [16, 32]) * KB;
+  const count = isLarge ? 4 : pick(random, [4, 16, 32]);
+  const each = Math.ceil((1.5 * chaosMs * bytesPerMs) / bytes / count);
+  const calm = withoutFaults(plan);
+  return {
+    ...calm,
+    chaosMs,
+    // What is under way when the time is over does not count: that must be little.
+    raft: { ...calm.raft, maxInflightBytes: 4 * bytes, maxAppendBytes: bytes },
+    ...(isDisk ? { disk: { ...calm.disk, bytesPerMs } } : { network: { ...calm.network, bytesPerMs } }),
+    clients: Array.from({ length: count }, (_, client) => ({
+      operations: Array.from({ length: each }, (_each, i) => put(client, i, `k${client}`, bytes)),
+      untilMs: chaosMs,
+    })),
+    limits: {
+      livenessMs: 60_000,
+      eventsPerSecond: plan.limits.eventsPerSecond,
+      ...{ elections: 0, sentPerByte: 3, leastBytesPerMs: bytesPerMs / 2 },
+    },
+  };
+}
+
+/** A far follower comes back to a large state, and clients go on writing. */
+function makeLagging(random: Random, plan: Plan): Plan {
+  const chaosMs = 14_000;
+  const calm = withoutFaults(plan);
+  const [server] = shuffled(random, plan.servers) as [number];
+  const filling = Array.from({ length: 100 }, (_, i) => put(0, i, `k${i}`, 2 * KB));
+  const writing = Array.from({ length: 250 }, (_, i) => ({ ...put(1, i, `k${i % 100}`, KB), thinkMs: 45 }));
+  return {
+    ...calm,
+    chaosMs,
+    // The transfer lasts longer than it takes until the next snapshot.
+    raft: { ...calm.raft, snapshotChunkBytes: KB, maxInflightMessages: 8 },
+    kv: { ...calm.kv, maxRaftState: 32 * KB },
+    far: [{ server, delayMs: random.int(25, 100) }],
+    faults: [{ kind: "crash", atMs: 50, forMs: 4000, servers: [server], power: false }],
+    clients: [{ operations: filling }, { operations: writing, untilMs: chaosMs }],
+    limits: { livenessMs: 30_000, eventsPerSecond: plan.limits.eventsPerSecond, lagMs: 2000 },
+  };
+}

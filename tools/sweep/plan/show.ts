@@ -1,0 +1,108 @@
+import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
+import { defaultReplicaConfig } from "../../../consensus/index.js";
+import { quietConditions } from "../../../sim/index.js";
+import { drawFault, PASSING_FAULTS, FAULTS, type Fault, type FaultKind, type FaultRoom } from "./faults.js";
+import { drawClient, MIXES } from "./load.js";
+import type { EngineName, Plan } from "./plan.js";
+import { shuffled } from "./random.js";
+
+export interface ShowOptions {
+  readonly seed: number;
+  /** Default "raft". */
+  readonly engine?: EngineName;
+  readonly servers: number;
+  readonly clients: number;
+  /** Faults strike for so long; a short time follows in which all must recover. */
+  readonly chaosMs: number;
+  /** Default: all kinds. */
+  readonly faults?: readonly FaultKind[];
+}
+
+/** Time to see how it is without faults. */
+const FIRST_CALM_MS = 1500;
+const CALM_MS = [900, 1800] as const;
+const FAULT_MS = [2000, 4000] as const;
+/** A fault that would be over sooner is left out. */
+const LEAST_FAULT_MS = 1000;
+/** Operations a second of all clients together, if each were answered at once. */
+const LOAD = 100;
+
+const WEATHER: readonly FaultKind[] = ["loss", "delay", "late", "duplicate"];
+const LINKS: readonly FaultKind[] = ["partition", "isolateLeader", "cut", "flap"];
+const PROCESSES: readonly FaultKind[] = ["crashLeader", "crash", "pauseLeader", "pause", "hook"];
+const OTHERS = PASSING_FAULTS.filter((kind) => ![...WEATHER, ...LINKS, ...PROCESSES].includes(kind));
+
+/**
+ * A plan for people who watch: steady load, and one fault at a time with calm in between, beside the weather of the
+ * network. All servers are healed in the end.
+ */
+export function drawShow(options: ShowOptions): Plan {
+  const { seed, servers, chaosMs, faults = PASSING_FAULTS, engine = "raft" } = options;
+  const root = new SeededRandom(seed);
+  const room = { servers, chaosMs, leaseReads: false, spare: [] };
+  const random = forkRandom(root, "faults");
+  const queue = (kinds: readonly FaultKind[]): FaultKind[] => {
+    const wanted = kinds.filter((kind) => faults.includes(kind));
+    return shuffled(random, wanted.length).map((i) => wanted[i] as FaultKind);
+  };
+  const weather = queue(WEATHER);
+  // One server alone has no links.
+  const links = queue(servers === 1 ? [] : LINKS);
+  const processes = queue(PROCESSES);
+  const load = forkRandom(root, "load");
+  const each = Math.ceil((chaosMs * LOAD) / 1000 / options.clients);
+  const settings = {
+    ...{ chaosMs, keys: 4, each, mix: MIXES[0]!, gaveUpRate: 0.1 },
+    ...{ renewRate: 0, pipelinedRate: 0, readerRate: 0 },
+  };
+  return {
+    seed,
+    ...(engine !== "raft" && { engine }),
+    servers,
+    raft: defaultReplicaConfig,
+    // Small, so that logs are cut and lagging servers need snapshots within the half minute that people watch.
+    kv: { maxRaftState: 3000, maxSessions: 10_000, readMode: "barrier" },
+    storage: { segmentBytes: 1 << 16, recordBytes: 1 << 20, diskFullRetryMs: 50 },
+    disk: { writeMs: [0, 0], syncMs: [0.5, 3], slowRate: 0.01, slowMs: [10, 50], blockBytes: 4096 },
+    network: { ...quietConditions, delayMs: [0.5, 5] },
+    clients: Array.from({ length: options.clients }, (_, client) => ({
+      ...drawClient(forkRandom(load, `client ${client}`), client, settings),
+      untilMs: chaosMs,
+    })),
+    faults: [
+      ...drawActs(random, [links, processes, links, processes, queue(OTHERS)], room),
+      ...drawActs(random, [weather], room),
+    ].sort((a, b) => a.atMs - b.atMs),
+    chaosMs,
+    core: { servers: Array.from({ length: servers }, (_, i) => i), others: [] },
+    limits: { livenessMs: 15_000, eventsPerSecond: 20_000 + 5000 * servers },
+    interventions: [],
+  };
+}
+
+/** Faults one after the other, from each queue in turn; each kind goes back to the end of its queue. */
+function drawActs(random: Random, queues: readonly FaultKind[][], room: FaultRoom): Fault[] {
+  const filled = queues.filter((queue) => queue.length > 0);
+  const faults: Fault[] = [];
+  let atMs = FIRST_CALM_MS;
+  for (let turn = 0; filled.length > 0; turn++) {
+    atMs += random.int(...CALM_MS);
+    if (atMs + LEAST_FAULT_MS > room.chaosMs) break;
+    const queue = filled[turn % filled.length] as FaultKind[];
+    const kind = queue.shift() as FaultKind;
+    queue.push(kind);
+    const forMs = Math.min(random.int(...FAULT_MS), room.chaosMs - atMs);
+    const isMomentary = FAULTS[kind].forMs[1] === 0;
+    const when = { atMs, forMs: isMomentary ? 0 : forMs };
+    let fault = drawFault(kind, random, room, when);
+    while (!hasEffect(fault)) fault = drawFault(kind, random, room, when);
+    faults.push({ ...fault, ...when });
+    atMs += when.forMs;
+  }
+  return faults;
+}
+
+/** A sweep may also draw a partition into one group, or no link to cut. */
+function hasEffect(fault: Fault): boolean {
+  return "groups" in fault ? fault.groups.length > 1 : !("links" in fault) || fault.links.length > 0;
+}

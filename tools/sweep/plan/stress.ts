@@ -1,0 +1,108 @@
+import { forkRandom, type Random } from "../../../runtime/index.js";
+import { chance, pick } from "./random.js";
+import { MARK, type ClientPlan, type Operation } from "./load.js";
+import type { Plan } from "./plan.js";
+
+const KB = 1024;
+const MB = KB * KB;
+const LARGEST = 8 * MB;
+
+/** Bytes that a link carries in a millisecond at one Mbit/s. */
+const MBIT = 125;
+
+/** All padding of a run together: a few runs carry the largest values, and pay for it. */
+const TOTALS = [...Array<number>(20).fill(64 * KB), ...Array<number>(10).fill(256 * KB), MB, 2 * MB, 16 * MB];
+
+/** Time that the slowest link, or disk, needs for all values of a run. */
+const MOST_MS = 2000;
+
+/** Gives bytes, links, disks and processors their weight: large values, slow links, far servers. */
+export function addWeight(random: Random, plan: Plan): Plan {
+  const total = pick(random, TOTALS);
+  const linkSpeed = drawSpeed(forkRandom(random, "links"), total, [1, 10, 100]);
+  const diskSpeed = drawSpeed(forkRandom(random, "disks"), total, [100, 800]);
+  const delayMs = chance(random, 0.4) ? random.int(25, 100) : 0;
+  const isEveryoneFar = chance(random, 0.3);
+  const { disk, limits, network } = plan;
+  const sizes = drawSizes(random, plan, total, delayMs > 0 ? 32 : 256);
+  const [minMs, maxMs] = network.delayMs;
+  const processor = { bytesPerMs: pick(random, [50, 200]) * KB, entryMs: pick(random, [0.01, 0.1]) };
+  // To take the largest value in, and to hand it on.
+  const busyMs = total < MB ? 0 : Math.ceil((4 * Math.min(total, LARGEST)) / processor.bytesPerMs);
+  return {
+    ...plan,
+    ...sizes,
+    raft: stretch(sizes.raft, 4 * delayMs + busyMs),
+    clients: drawBytes(forkRandom(random, "values"), plan.clients, total),
+    disk: { ...disk, ...(diskSpeed < Infinity && { bytesPerMs: diskSpeed }) },
+    network: {
+      ...network,
+      ...(linkSpeed < Infinity && { bytesPerMs: linkSpeed }),
+      ...(isEveryoneFar && { delayMs: [minMs + delayMs, maxMs + delayMs] }),
+    },
+    ...(delayMs > 0 && !isEveryoneFar && { far: [{ server: random.int(0, plan.servers - 1), delayMs }] }),
+    processor,
+    // Where messages take long, healing does too, and nobody can say when the first answer is due. An operation may need a new
+    // session, and each of the two goes there and back twice.
+    limits: {
+      livenessMs:
+        limits.livenessMs + 20_000 + 8 * delayMs * Math.max(...plan.clients.map((one) => one.operations.length)),
+      eventsPerSecond: limits.eventsPerSecond,
+    },
+  };
+}
+
+/** Elections last longer than a few round trips and what keeps a leader busy, and heartbeats do not pile up. */
+function stretch(raft: Plan["raft"], byMs: number): Plan["raft"] {
+  const { electionTimeoutMinMs = 0, electionTimeoutMaxMs = 0 } = raft;
+  return {
+    ...raft,
+    electionTimeoutMinMs: electionTimeoutMinMs + byMs,
+    electionTimeoutMaxMs: electionTimeoutMaxMs + 2 * byMs,
+  };
+}
+
+function drawSpeed(random: Random, total: number, mbits: readonly number[]): number {
+  return chance(random, 0.5) ? Infinity : Math.max(pick(random, mbits) * MBIT, Math.ceil(total / MOST_MS));
+}
+
+/** Windows, chunks and logs that go with values of this size; those of small runs would cut them into thousands of pieces. */
+function drawSizes(
+  random: Random,
+  { kv, raft, storage }: Plan,
+  total: number,
+  mostChunks: number,
+): Pick<Plan, "kv" | "raft" | "storage"> {
+  const maxRaftState = pick(random, [-1, Math.ceil(total / 4), total]);
+  return {
+    kv: { ...kv, maxRaftState, ...(chance(random, 0.3) && { maxPendingBytes: Math.ceil(total / 4) }) },
+    raft: {
+      ...raft,
+      // Who has heard that others are willing may wait for their large promises.
+      preVote: true,
+      // What is slow is not lost.
+      lossyNetwork: false,
+      maxInflightBytes: pick(random, [64 * KB, MB]),
+      maxAppendBytes: pick(random, [4 * KB, 256 * KB]),
+      snapshotChunkBytes: Math.max(pick(random, [4 * KB, 64 * KB]), Math.ceil(total / mostChunks)),
+    },
+    storage: { ...storage, segmentBytes: pick(random, [16 * KB, MB]), recordBytes: MB },
+  };
+}
+
+/** Mostly small, sometimes large; the runs with room for it have one of the largest. Values that grow by large texts would be read again and again: those are put instead. */
+function drawBytes(random: Random, clients: readonly ClientPlan[], total: number): ClientPlan[] {
+  let left = total;
+  let hasLargest = total <= LARGEST;
+  const draw = (operation: Operation): Operation => {
+    const [luck, extent] = [random.next(), random.next()];
+    if (luck < 0.6 || !operation.value.endsWith(MARK)) return operation;
+    const drawn = hasLargest ? 16 * (LARGEST / 16) ** extent : (LARGEST * (1 + extent)) / 2;
+    const bytes = Math.min(left, Math.round(drawn));
+    if (bytes < 16 || !["put", "append", "putIf"].includes(operation.kind)) return operation;
+    hasLargest = true;
+    left -= bytes;
+    return { ...operation, bytes, ...(bytes > 64 * KB && operation.kind === "append" && { kind: "put" }) };
+  };
+  return clients.map((client) => ({ ...client, operations: client.operations.map(draw) }));
+}

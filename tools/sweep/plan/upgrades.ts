@@ -1,0 +1,25 @@
+import { forkRandom, type Random } from "../../../runtime/index.js";
+import { CLUSTER_VERSION } from "../../../service/index.js";
+import { chance } from "./random.js";
+import type { Plan } from "./plan.js";
+
+const RECOVERY_LIMITS = ["livenessMs", "eventsPerSecond", "firstAnswerMs"];
+
+/** Adds a rolling upgrade to a third of the plans. The other plans run the newest cluster version from the start. */
+export function withUpgrades(root: Random, plan: Plan): Plan {
+  const random = forkRandom(root, "upgrades");
+  // Plans that measure elections, latency or throughput leave no room for restarts.
+  const isMeasured = Object.keys(plan.limits).some((limit) => !RECOVERY_LIMITS.includes(limit));
+  if (isMeasured || !chance(random, 1 / 3)) return { ...plan, upgrades: [] };
+  const lastMs = Math.floor(plan.chaosMs * 0.8);
+  return {
+    ...plan,
+    upgrades: Array.from({ length: plan.servers }, (_, server) => ({ server, atMs: random.int(0, lastMs) })),
+  };
+}
+
+/** Returns the highest cluster version that a server supports if it starts at this time. */
+export function maxClusterVersionAt({ upgrades }: Plan, server: number, nowMs: number): number {
+  const isPinned = upgrades?.some((upgrade) => upgrade.server === server && nowMs < upgrade.atMs) ?? true;
+  return isPinned ? 1 : CLUSTER_VERSION;
+}

@@ -1,0 +1,104 @@
+import { allOf, listOf, number, oneOf, whole, yesOrNo, type Random } from "../../../runtime/index.js";
+import { chance, pick } from "./random.js";
+import { kinds, ms, text, type Of } from "./shape.js";
+
+const ttlMs = whole(1, 1e6);
+
+/** What befalls the process of a worker, so long after an errand has begun. It dies, sleeps, or no server hears it. */
+const trouble = allOf({ kind: oneOf(["dies", "sleeps", "cutOff"]), afterMs: ms, forMs: ms });
+export type Trouble = Of<typeof trouble>;
+
+/** Each begins after a pause, and is given up after a time; 0: never. */
+const every = { thinkMs: ms, timeoutMs: ms };
+const may = { trouble };
+
+const errand = kinds(
+  "kind",
+  {
+    /** Holds one of so many places for a while, and uses what the lock protects. `isPatient`: waits for its turn. */
+    lock: { ...every, name: text, places: whole(1, 100), ttlMs, holdMs: ms, isPatient: yesOrNo },
+    /** Moves money, in a transaction that also counts. */
+    transfer: { ...every, from: text, to: text },
+    /** Reads all keys with this prefix at one revision, so many at a time; 0: as many as fit. */
+    list: { ...every, prefix: text, limit: whole() },
+    /** Puts a key that goes by itself after this time; 0: it stays. */
+    expire: { ...every, key: text, ttlMs: whole(0, 1e6) },
+    /** Puts keys that are there as long as it keeps their lease up. */
+    attach: { ...every, keys: listOf(text, "keys"), ttlMs, holdMs: ms },
+  },
+  { lock: may, transfer: may, list: may, expire: may, attach: may },
+);
+export type Errand = Of<typeof errand>;
+
+/** A client that does one errand after the other; `rate`: how fast its clock runs. */
+export const worker = allOf({ rate: number(0.1, 10), errands: listOf(errand, "errands") });
+export type WorkerPlan = Of<typeof worker>;
+
+/** A client that watches until the end of the run. */
+export const watcher = allOf({
+  prefix: text,
+  /** From the first revision on. Otherwise from now on. */
+  isFromStart: yesOrNo,
+  hearsProgress: yesOrNo,
+  /** It takes so long over each item. */
+  paceMs: ms,
+  /** It stops after a while, and goes on later where it was. `dies`: its process does. */
+  breaks: listOf(allOf({ afterMs: ms, awayMs: ms, dies: yesOrNo }), "breaks"),
+});
+export type WatcherPlan = Of<typeof watcher>;
+
+/** Begins the keys of accounts, and those that go by themselves. */
+export const ACCOUNTS = "account/";
+export const PASSING = "passing/";
+/** Begins keys that only one worker writes. */
+const OWN = "own/";
+
+export function drawWorkers(random: Random, chaosMs: number): WorkerPlan[] {
+  const count = random.int(2, 4);
+  const each = random.int(3, 7);
+  const paceMs = (chaosMs * 0.8) / each;
+  const names = random.int(1, 2);
+  const places = pick(random, [1, 1, 1, 2]);
+  const locks = pick(random, [0.3, 0.6, 0.9]);
+  const drawErrand = (who: number): Errand => {
+    const thinkMs = random.int(0, Math.round(paceMs));
+    const timeoutMs = chance(random, 0.15) ? random.int(1, 1500) : 0;
+    const kind = pick(random, ["dies", "sleeps", "cutOff"] as const);
+    const struck = { trouble: { kind, afterMs: random.int(0, 400), forMs: random.int(100, 3000) } };
+    const common = { thinkMs, timeoutMs, ...(chance(random, 0.25) && struck) };
+    if (chance(random, locks)) {
+      const name = `l${random.int(1, names)}`;
+      const times = { ttlMs: random.int(300, 1500), holdMs: random.int(0, 600) };
+      return { kind: "lock", ...common, name, places, ...times, isPatient: places > 1 || chance(random, 0.85) };
+    }
+    const draw = random.next();
+    const account = (): string => `${ACCOUNTS}${random.int(0, 3)}`;
+    if (draw < 0.5) return { kind: "transfer", ...common, from: account(), to: account() };
+    if (draw < 0.8) {
+      const which = random.int(0, 2);
+      const forMs = chance(random, 0.3) ? 0 : random.int(50, 1500);
+      if (draw < 0.7) return { kind: "expire", ...common, key: `${PASSING}${which}`, ttlMs: forMs };
+      const keys = Array.from({ length: which + 1 }, (_, i) => `${OWN}${who}/${i}`);
+      return { kind: "attach", ...common, keys, ttlMs: 300 + forMs, holdMs: forMs };
+    }
+    return { kind: "list", ...common, prefix: pick(random, ["", ACCOUNTS, "k"]), limit: random.int(0, 3) };
+  };
+  return Array.from({ length: count }, (_, who) => ({
+    rate: 0.97 + random.int(0, 6) / 100,
+    errands: Array.from({ length: each }, () => drawErrand(who)),
+  }));
+}
+
+export function drawWatchers(random: Random, chaosMs: number): WatcherPlan[] {
+  return Array.from({ length: random.int(1, 3) }, () => ({
+    prefix: pick(random, ["", "k", "k0", ACCOUNTS, PASSING, "locks/"]),
+    isFromStart: chance(random, 0.5),
+    hearsProgress: chance(random, 0.6),
+    paceMs: pick(random, [0, 0, 5, 100]),
+    breaks: Array.from({ length: random.int(0, 3) }, () => ({
+      afterMs: random.int(0, Math.round(chaosMs / 2)),
+      awayMs: random.int(0, 800),
+      dies: chance(random, 0.5),
+    })),
+  }));
+}

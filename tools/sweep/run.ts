@@ -1,0 +1,290 @@
+import { STREAM_TIMEOUT_MS } from "../../kvraft/index.js";
+import { InvalidArgumentError } from "../../runtime/index.js";
+import {
+  checkLinearizable,
+  simulate,
+  SimulationDeadlock,
+  SimulationTimeout,
+  type Pace,
+  type SimRuntime,
+} from "../../sim/index.js";
+import type { Intervention, WorldAction } from "./cluster/actions.js";
+import { Budget } from "./plan/budget.js";
+import { Coordination } from "./workload/coordination.js";
+import type { Coverage } from "./coverage/coverage.js";
+import { drawPlan } from "./plan/generate.js";
+import { engineOf } from "./cluster/engine.js";
+import { Load } from "./workload/load.js";
+import { Nemesis } from "./cluster/nemesis.js";
+import type { WorldObserver } from "./cluster/observer.js";
+import type { Plan } from "./plan/plan.js";
+import { hasCoordination } from "./plan/scale.js";
+import { leftOver } from "./invariants/left-over.js";
+import { hashBytes } from "./hash.js";
+import type { HistoryEvent } from "../../sim/index.js";
+import type { Outcome, Violation } from "./outcome.js";
+import type { MakeProgram, Program } from "./cluster/program.js";
+import { RULES } from "./invariant-list.js";
+import { Upgrades } from "./cluster/upgrades.js";
+import { World } from "./cluster/simulated-cluster.js";
+
+export interface RunOptions {
+  /** They watch the run; it is the same without them. */
+  readonly observers?: readonly WorldObserver[];
+  /** false: only the black-box judges look, and the invariants inside the product. Default true. */
+  readonly oracles?: boolean;
+  /** Needed by plans with `nodes`, and used by no other. */
+  readonly program?: MakeProgram | undefined;
+  /** Holds the run up now and then, so that a person can follow it. */
+  readonly pace?: Pace;
+  /**
+   * Called once, with what a person needs to act on the running world. An action takes place right after the next event.
+   * The intervention that `act` returns makes the plan repeat it: with all of them in it, the run is the same again.
+   */
+  readonly onSteering?: (act: (action: WorldAction) => Intervention) => void;
+  /** Ends the run at the next pause of its `pace`; it is not judged then. */
+  readonly signal?: AbortSignal;
+  /** Gets the history of all clients when the run is over, however it ended. */
+  readonly onHistory?: (history: readonly HistoryEvent[]) => void;
+}
+
+/** What ends a run by its signal. */
+const STOPPED = new Error("the run was ended by its signal");
+
+/** The settling servers are looked at so often. */
+const LOOK_MS = 20;
+/** Messages of the chaos arrive as late as this, and set something off. */
+const LEFT_OVER_MS = 5000;
+
+/** Draws the plan of `seed` and runs it; on Raft. */
+export function runSeed(seed: number, options?: RunOptions): Promise<Outcome> {
+  return runPlan(drawPlan(seed), options);
+}
+
+/**
+ * Runs a plan: chaos, then the liveness phase, then the judges. Never rejects for what a run does; a broken rule is in the
+ * outcome. Equal plans give equal outcomes, hash included, however many runs there are at once.
+ */
+export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Outcome> {
+  const run = new Run(plan, options);
+  const { pace, signal } = options;
+  let report = { traceHash: "", events: 0, virtualMs: 0 };
+  /** Whoever watches may fail, too: that is no violation. */
+  let watcherError: unknown = null;
+  const pause = async (virtualMs: number): Promise<void> => {
+    try {
+      await pace?.pause(virtualMs);
+      if (signal?.aborted) throw STOPPED;
+    } catch (error) {
+      watcherError = error;
+      throw error;
+    }
+  };
+  try {
+    await simulate(
+      {
+        seed: plan.seed,
+        ...(pace && { pace: { everyMs: pace.everyMs, pause } }),
+        limitMs: plan.chaosMs + 3 * plan.limits.livenessMs,
+        onEnd: (end) => {
+          report = end;
+        },
+      },
+      (runtime) => run.main(runtime),
+    );
+  } catch (error) {
+    if (watcherError === null) run.onError(error, report.virtualMs);
+    else if (watcherError !== STOPPED) throw error;
+  }
+  options.onHistory?.(run.history());
+  return { ...run.outcome(report), ...(watcherError === STOPPED && { isStopped: true }) };
+}
+
+class Run {
+  readonly #plan: Plan;
+  readonly #options: RunOptions;
+  readonly #coverage: Coverage;
+  readonly #budget: Budget;
+  #world: World | null = null;
+  #load: Load | null = null;
+  #coordination: Coordination | null = null;
+  #upgrades: Upgrades | null = null;
+  #violation: Violation | null = null;
+
+  constructor(plan: Plan, options: RunOptions) {
+    this.#plan = plan;
+    this.#options = options;
+    this.#coverage = engineOf(plan).makeCoverage(plan);
+    this.#budget = new Budget(plan, this.#coverage, (rule, message) => this.#world?.fail(rule, message));
+  }
+
+  history(): readonly HistoryEvent[] {
+    return this.#load?.end() ?? [];
+  }
+
+  async main(runtime: SimRuntime): Promise<void> {
+    const { observers = [], oracles = true } = this.#options;
+    const engine = engineOf(this.#plan);
+    const oracle = engine.makeOracle(this.#plan.servers, (rule, message) => {
+      // It counts on what each disk has ever held. Where a node was replaced, what clients see is judged alone.
+      const isReplaced = this.#plan.nodes === true && this.#world?.cluster.machines.some((one) => one.hasLostFiles);
+      if (!isReplaced) this.#world?.fail(rule, message);
+    });
+    const watching = [...(oracles ? [oracle] : []), ...[...this.#budget.observers, this.#coverage, ...observers]];
+    const world = new World(this.#plan, runtime, watching, this.#program());
+    this.#world = world;
+    this.#upgrades = new Upgrades(world);
+    const load = new Load(world);
+    this.#load = load;
+    if (hasCoordination(this.#plan)) this.#coordination = new Coordination(world, load.hurried);
+    this.#options.onSteering?.((action) => world.interventions.add(action));
+    await Promise.race([world.broken, this.#phases(world, load)]);
+    if (world.violation === null) this.#judge(world, load);
+    world.hub.emit("phase", { phase: "over" });
+  }
+
+  #program(): Program | null {
+    if (this.#plan.nodes !== true) return null;
+    const { program } = this.#options;
+    if (program === undefined)
+      throw new InvalidArgumentError("a plan with whole nodes needs `program`: see tools/sweep/nodes");
+    return program(this.#plan);
+  }
+
+  async #phases(world: World, load: Load): Promise<void> {
+    const { clock, hub, plan } = world;
+    const nemesis = new Nemesis(world);
+    hub.emit("phase", { phase: "chaos" });
+    for (const machine of world.cluster.machines) machine.start();
+    nemesis.start();
+    const working = Promise.all([load.run(), this.#coordination?.run()]);
+    await this.#chaos(world);
+    nemesis.stop();
+    // What the clients have yet to do shows that the cluster serves; between two of these there is nothing left to find.
+    load.hurry();
+    hub.emit("phase", { phase: "liveness" });
+    await world.gather();
+    world.settle(plan.core);
+    const bound = clock.setTimeout(() => this.#tooLate(world, load), plan.limits.livenessMs);
+    await working;
+    for (const done of load.byHand) await done;
+    hub.emit("phase", { phase: "reading" });
+    await load.readAll();
+    await this.#coordination?.finish();
+    hub.emit("phase", { phase: "settling" });
+    while (!this.#isSettled(world)) await clock.sleep(LOOK_MS);
+    clock.clearTimeout(bound);
+    await this.#checkLeftOver(world);
+  }
+
+  async #chaos(world: World): Promise<void> {
+    const { clock, plan } = world;
+    const { chaosMs, core, limits } = plan;
+    const { lagMs = 0 } = limits;
+    await clock.sleep(chaosMs - lagMs);
+    if (lagMs === 0) return;
+    const commitIndex = world.leader()?.kv?.raft.status().commitIndex ?? 0;
+    await clock.sleep(lagMs);
+    for (const server of core.servers) {
+      const { appliedIndex = 0 } = world.cluster.machine(server).kv?.raft.status() ?? {};
+      if (appliedIndex >= commitIndex) continue;
+      world.fail("lag", `server ${server} is at ${appliedIndex}; ${commitIndex} was committed ${lagMs} ms ago`);
+    }
+  }
+
+  async #checkLeftOver(world: World): Promise<void> {
+    const { clock, cluster, plan } = world;
+    const machines = plan.core.servers.map((server) => cluster.machine(server));
+    // The leader learns only by a timeout that a client with a watch stream has crashed.
+    const streamsEndAt = clock.now() + STREAM_TIMEOUT_MS;
+    while (clock.now() < streamsEndAt && machines.some(({ kv }) => kv?.status().watchers)) await clock.sleep(LOOK_MS);
+    for (let covered = -1, until = 0; ;) {
+      // Slow snapshots may follow one another, and each leaves its predecessor to be removed.
+      const before = covered;
+      covered = machines.reduce((sum, { kv }) => sum + (kv?.raft.status().lastIncludedIndex ?? 0), 0);
+      if (covered > before) until = clock.now() + LEFT_OVER_MS;
+      const left = leftOver(machines, plan);
+      // A late message may have added to the log again.
+      if (left === null && this.#isSettled(world)) return;
+      if (clock.now() >= until) return world.fail("nothingLeft", left ?? "the log still grows");
+      await clock.sleep(LOOK_MS);
+    }
+  }
+
+  #tooLate(world: World, load: Load): void {
+    const { livenessMs } = this.#plan.limits;
+    const [waiting] = load.open.values();
+    const missing = this.#coordination?.missing ?? null;
+    if (waiting === undefined && missing !== null) {
+      return world.fail("liveness", `${livenessMs} ms after healing, ${missing}`);
+    }
+    if (waiting === undefined && this.#upgrades?.isDone === false) {
+      return world.fail(
+        "convergence",
+        `${livenessMs} ms after healing, not all servers are at the newest cluster version`,
+      );
+    }
+    if (waiting === undefined) {
+      const core = this.#plan.core.servers.map((i) => world.cluster.machine(i).kv?.raft.status());
+      const figures = core.map((status) => `${status?.id}: ${status?.appliedIndex} of ${status?.commitIndex}`);
+      return world.fail(
+        "convergence",
+        `${livenessMs} ms after healing, applied and committed are ${figures.join(", ")}`,
+      );
+    }
+    const { kind, key } = waiting.operation;
+    const more = load.open.size > 1 ? `, and ${load.open.size - 1} more` : "";
+    world.fail("liveness", `${livenessMs} ms after healing, client ${waiting.client} waits for ${kind} ${key}${more}`);
+  }
+
+  /** The healed servers all run, and have applied all that any of them has committed. */
+  #isSettled(world: World): boolean {
+    const servers = this.#plan.core.servers.map((i) => world.cluster.machine(i).kv);
+    if (servers.some((kv) => kv?.isRestoring) || this.#upgrades?.isDone === false) return false;
+    const statuses = servers.map((kv) => kv?.raft.status());
+    const commitIndex = statuses[0]?.commitIndex;
+    return statuses.every((status) => status?.appliedIndex === commitIndex && status?.commitIndex === commitIndex);
+  }
+
+  #judge(world: World, load: Load): void {
+    this.#budget.judge(world.clock.now());
+    if (world.violation !== null) return;
+    const hashes = this.#plan.core.servers.map((i) => hashBytes(world.cluster.machine(i).stateBytes()));
+    if (new Set(hashes).size > 1) return world.fail("stateEqual", "healed servers end in different states");
+    // One history in a hundred thousand takes a minute.
+    const { verdict, explanation } = checkLinearizable(load.history.events, {
+      maxNodes: 1e8,
+      othersDelete: this.#coordination !== null,
+    });
+    if (verdict === "not-linearizable") world.fail("linearizable", explanation);
+    else if (verdict === "unknown") world.fail("undecided", explanation);
+  }
+
+  /** `simulate` has rejected: the world stood still, or an error came out where nobody expected one. */
+  onError(error: unknown, atMs: number): void {
+    const world = this.#world;
+    if (world === null) throw error;
+    if (world.violation !== null) return;
+    const isHang = error instanceof SimulationDeadlock || error instanceof SimulationTimeout;
+    const message = error instanceof Error ? error.message : String(error);
+    const isInvariant = (error as { code?: string }).code === "INVARIANT";
+    const rule = RULES[isHang ? "hang" : isInvariant ? "invariant" : "error"];
+    this.#violation = { rule, message, atMs, seq: world.hub.seq };
+  }
+
+  outcome(report: { traceHash: string; events: number; virtualMs: number }): Outcome {
+    const violation = this.#world?.violation ?? this.#violation;
+    return {
+      seed: this.#plan.seed,
+      ok: violation === null,
+      violation,
+      hash: report.traceHash,
+      events: this.#world?.hub.seq ?? 0,
+      steps: report.events,
+      simulatedMs: report.virtualMs,
+      operations: this.#load?.operations ?? 0,
+      unanswered: this.#load?.unanswered ?? 0,
+      coverage: this.#coverage.counts(),
+    };
+  }
+}

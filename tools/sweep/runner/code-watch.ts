@@ -1,0 +1,38 @@
+import { Session, type Profiler } from "node:inspector";
+
+/** By file of the product, for each character of the compiled text: 1 where it ran. */
+export type RunCode = Readonly<Record<string, Uint8Array>>;
+
+/** The rooms that run inside a simulated server or client. */
+const PRODUCT = /^(raft|paxos|consensus|service|kvraft|storage)\//;
+const ROOT = new URL("../../../", import.meta.url).href;
+
+// Watching begins when this file is loaded: whatever is loaded after it is watched from its first line.
+const session = new Session();
+session.connect();
+session.post("Profiler.enable");
+session.post("Profiler.startPreciseCoverage", { callCount: true, detailed: true });
+
+/** What has run in this thread since this file was loaded. */
+export function takeRunCode(): RunCode {
+  let scripts: readonly Profiler.ScriptCoverage[] = [];
+  session.post("Profiler.takePreciseCoverage", (error, taken) => {
+    if (error !== null) throw error;
+    scripts = taken.result;
+  });
+  const code: Record<string, Uint8Array> = {};
+  for (const { functions, url } of scripts) {
+    const file = url.startsWith(ROOT) ? url.slice(ROOT.length) : "";
+    if (PRODUCT.test(file)) code[file] = paint(functions.flatMap(({ ranges }) => ranges));
+  }
+  return code;
+}
+
+/** Inner ranges know better than those around them. */
+function paint(ranges: readonly Profiler.CoverageRange[]): Uint8Array {
+  const sizeOf = ({ endOffset, startOffset }: Profiler.CoverageRange): number => endOffset - startOffset;
+  const inward = ranges.toSorted((a, b) => sizeOf(b) - sizeOf(a));
+  const ran = new Uint8Array(inward[0]?.endOffset ?? 0);
+  for (const { count, endOffset, startOffset } of inward) ran.fill(count > 0 ? 1 : 0, startOffset, endOffset);
+  return ran;
+}

@@ -1,0 +1,58 @@
+import { drawPlan, runPlan, type EngineName, type MakeProgram, type Outcome, type Plan } from "../index.js";
+
+/** Which plans are drawn from seeds. */
+export interface Drawing {
+  readonly engine: EngineName;
+  /** Those of whole nodes. */
+  readonly nodes?: boolean | undefined;
+}
+
+/** A node takes a disk for a hanging one that needs longer than an election timeout for what is written at once. */
+const LEAST_BYTES_PER_MS = 4 << 10;
+
+export function planOf(seed: number, { engine, nodes }: Drawing): Plan {
+  const plan = drawPlan(seed, engine);
+  if (!nodes) return plan;
+  const { bytesPerMs = Infinity } = plan.disk;
+  const disk = { ...plan.disk, bytesPerMs: Math.max(bytesPerMs, LEAST_BYTES_PER_MS) };
+  // Nodes rely on TCP, which loses nothing without saying so.
+  return { ...plan, nodes, disk, raft: { ...plan.raft, lossyNetwork: false } };
+}
+
+/** What `runPlan` needs for this plan. Whole nodes are loaded only where they run. */
+export async function programOf({ nodes }: Plan): Promise<MakeProgram | undefined> {
+  return nodes === true ? (await import("../nodes/index.js")).nodeProgram : undefined;
+}
+
+/** Which runs, and how. */
+export interface JudgeOptions extends Drawing {
+  /** Runs each plan twice, the second time unobserved, and compares the hashes. */
+  readonly checkDeterminism: boolean;
+}
+
+/** What a thread is given to do. */
+export interface Assignment extends JudgeOptions {
+  readonly seeds: readonly number[];
+}
+
+/** What a run that differs from itself breaks. */
+export const DETERMINISM = "equal plans, equal runs";
+
+export function judgeSeed(seed: number, options: JudgeOptions): Promise<Outcome> {
+  return judgePlan(planOf(seed, options), options);
+}
+
+export async function judgePlan(
+  plan: Plan,
+  { checkDeterminism }: Pick<JudgeOptions, "checkDeterminism">,
+): Promise<Outcome> {
+  const program = await programOf(plan);
+  const outcome = await runPlan(plan, { program });
+  // A run ends where a rule breaks: without its oracles it would go on.
+  if (!checkDeterminism || outcome.violation !== null) return outcome;
+  const again = await runPlan(plan, { program, oracles: false });
+  if (again.hash === outcome.hash && again.events === outcome.events) return outcome;
+  const message = `${outcome.events} events with hash ${outcome.hash}, then ${again.events} with ${again.hash}`;
+  const violation = { rule: DETERMINISM, message, atMs: outcome.simulatedMs, seq: outcome.events };
+  return { ...outcome, ok: false, violation };
+}

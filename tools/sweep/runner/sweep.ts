@@ -1,0 +1,62 @@
+import { ENGINES, type Outcome } from "../index.js";
+import type { JudgeOptions } from "./judge.js";
+import { runSeeds } from "./pool.js";
+import { Tally } from "./tally.js";
+import { CodeTally, type Unreached } from "./unreached.js";
+
+export interface SweepOptions extends JudgeOptions {
+  readonly seeds: Iterator<number>;
+  /** How many there are. */
+  readonly count: number;
+  /** Threads. 1: this one. */
+  readonly workers: number;
+  /** A run that takes longer on the wall clock than this is stuck, and counts as a failure. */
+  readonly stuckMs: number;
+  /** No more seeds are begun after so many seconds. */
+  readonly seconds: number;
+  /** No more seeds are begun after so many failures. */
+  readonly maxFailures: number;
+  readonly signal: AbortSignal;
+  /** Watches which code of the product runs. Takes about twice as long. */
+  readonly watchesCode: boolean;
+  /** Called after every run. */
+  readonly onRun: (tally: Tally, outcome: Outcome) => void;
+}
+
+export interface Swept {
+  readonly tally: Tally;
+  readonly seconds: number;
+  /** Seeds a second from the middle of the sweep on: by then V8 has compiled what runs. 0: it did not get so far. */
+  readonly warmRate: number;
+  /** Functions and branches of the product that no seed has entered; null where nobody watched. */
+  readonly unreached: readonly Unreached[] | null;
+}
+
+/** Runs and judges the seeds. */
+export async function sweep(options: SweepOptions): Promise<Swept> {
+  const { engine, count, maxFailures, onRun, seeds, signal } = options;
+  const tally = new Tally(ENGINES[engine].marks);
+  const code = options.watchesCode ? new CodeTally(engine) : null;
+  const enough = new AbortController();
+  const timer = options.seconds < Infinity ? setTimeout(() => enough.abort(), options.seconds * 1000) : undefined;
+  const begun = performance.now();
+  let middle: { seeds: number; at: number } | undefined;
+  try {
+    await runSeeds(seeds, {
+      ...options,
+      signal: AbortSignal.any([signal, enough.signal]),
+      onCode: code === null ? undefined : (ran) => code.add(ran),
+      onOutcome: (outcome) => {
+        tally.add(outcome);
+        if (tally.seeds * 2 >= count) middle ??= { seeds: tally.seeds, at: performance.now() };
+        if (tally.failures.length >= maxFailures) enough.abort();
+        onRun(tally, outcome);
+      },
+    });
+  } finally {
+    clearTimeout(timer);
+  }
+  const ended = performance.now();
+  const warmRate = middle === undefined ? 0 : (1000 * (tally.seeds - middle.seeds)) / (ended - middle.at);
+  return { tally, seconds: (ended - begun) / 1000, warmRate, unreached: code?.unreached ?? null };
+}

@@ -1,0 +1,103 @@
+import { MARK, type ClientPlan, type Operation } from "./plan/load.js";
+import type { Rule } from "./invariant-list.js";
+
+/** Stands between the text of a value and its padding. */
+const PAD = "~";
+const LAST_DIGIT = "9".charCodeAt(0);
+
+/** `text` repeated up to this length. A function of the operation, so padding can be checked and need not be kept. */
+function padded(text: string, length: number): string {
+  if (length <= text.length) return text;
+  const unit = text + PAD;
+  return unit.repeat(Math.ceil(length / unit.length)).slice(0, length);
+}
+
+const hasMark = ({ value }: Operation): boolean => value.endsWith(MARK);
+const textOf = (operation: Operation): string => (hasMark(operation) ? operation.value.slice(0, -1) : operation.value);
+
+/** The value that an operation writes. */
+export function valueOf(operation: Operation): string {
+  const { bytes, value } = operation;
+  return bytes === undefined || !hasMark(operation) ? value : padded(textOf(operation), bytes - 1) + MARK;
+}
+
+interface Written {
+  readonly operation: Operation;
+  /** The Clerk that wrote it, and where it stands among the operations of its client. */
+  readonly clerk: string;
+  readonly place: number;
+}
+
+type Fail = (rule: Rule, message: string) => void;
+
+/** Knows what the clients of a plan write, and checks what they read: every value is made of texts of the plan. */
+export class Values {
+  readonly #written = new Map<string, Written>();
+
+  constructor(clients: readonly ClientPlan[]) {
+    for (const [client, { operations }] of clients.entries()) {
+      let clerks = 0;
+      for (const [place, operation] of operations.entries()) {
+        if (operation.kind === "renew" || operation.kind === "close") clerks++;
+        else this.#written.set(textOf(operation), { operation, clerk: `${client}.${clerks}`, place });
+      }
+    }
+  }
+
+  /** A value without its padding. */
+  plain(value: string, fail: Fail): string {
+    return value.includes(PAD) ? this.#withoutPadding(value, fail) : value;
+  }
+
+  /** The texts in a value, without their padding. `fail` is told of what is wrong with them. */
+  read(value: string, fail: Fail): string {
+    const text = this.plain(value, fail);
+    const seen = new Set<string>();
+    const last = new Map<string, number>();
+    const note = (each: string): void => {
+      if (seen.has(each)) fail("exactlyOnce", `"${text}": "${each}" is in it twice`);
+      seen.add(each);
+      const written = this.#written.get(each);
+      if (written === undefined) return;
+      const { clerk, place } = written;
+      if ((last.get(clerk) ?? -1) > place)
+        fail("clerkOrder", `"${text}": "${each}" comes after what was written later`);
+      last.set(clerk, place);
+    };
+    for (const part of text.split(MARK)) {
+      // A word that one operation wrote, in a plan made by hand.
+      if (part !== "" && this.#written.has(part)) {
+        note(part);
+        continue;
+      }
+      const letters = lettersOf(part);
+      for (const letter of letters) note(letter);
+      if (part.length > letters.length) note(part.slice(letters.length));
+    }
+    return text;
+  }
+
+  #withoutPadding(value: string, fail: Fail): string {
+    const texts = value.split(MARK).map((part) => {
+      const letters = lettersOf(part);
+      const rest = part.slice(letters.length);
+      const at = rest.indexOf(PAD);
+      if (at < 0) return part;
+      const text = rest.slice(0, at);
+      const operation = this.#written.get(text)?.operation;
+      if (operation === undefined || padded(text, (operation.bytes ?? 0) - 1) !== rest) {
+        fail("valueWhole", `${rest.length} bytes that begin with "${rest.slice(0, 20)}" are not what was written`);
+        return part;
+      }
+      return letters + text;
+    });
+    return texts.join(MARK);
+  }
+}
+
+/** Texts of one letter have no mark, and stand before the next one that has. */
+function lettersOf(part: string): string {
+  let count = 0;
+  while (part.charCodeAt(count) > LAST_DIGIT) count++;
+  return part.slice(0, count);
+}

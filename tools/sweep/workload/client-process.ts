@@ -1,0 +1,89 @@
+import { forkRandom, type Clock, type Random, type Runtime } from "../../../runtime/index.js";
+import { makeClerk, type Clerk } from "../../../kvraft/index.js";
+import { MachineClock, type Host } from "../../../sim/index.js";
+import type { World } from "../cluster/simulated-cluster.js";
+
+/** Where a client's program runs: it dies and comes back, sleeps, is cut off, and has a clock of its own speed. */
+export class ClientProcess {
+  readonly #world: World;
+  readonly #number: number;
+  readonly #host: Host;
+  readonly #random: Random;
+  readonly #machineClock: MachineClock;
+  readonly #wallClock: Pick<Runtime, "timeOfDay"> | undefined;
+  clock: Clock;
+  clerk: Clerk;
+  /** Resolves when this life is over. */
+  ended: Promise<void> = Promise.resolve();
+  #end: () => void = () => {};
+  life = 0;
+  isAsleep = false;
+  /** When it last woke up. */
+  wokeAtMs = -Infinity;
+  /** What waits for it to wake: timers that came due, and messages. */
+  #waiting: (() => void)[] = [];
+
+  /** `rate`: of its clock, where 1 is that of the world. `timeOfDay`: its wall clock, if it has one. */
+  constructor(world: World, number: number, rate: number, timeOfDay?: () => number) {
+    this.#wallClock = timeOfDay && { timeOfDay };
+    this.#world = world;
+    this.#number = number;
+    this.#host = world.cluster.client(number);
+    this.#random = forkRandom(world.runtime.random, `client ${number}`);
+    this.#machineClock = new MachineClock(world.clock, (act) => (this.isAsleep ? this.#hold(act) : act()));
+    this.#machineClock.change(rate, 0);
+    [this.clock, this.clerk] = this.#begin();
+  }
+
+  readonly #hold = (act: () => void): void => void this.#waiting.push(act);
+
+  #begin(): [Clock, Clerk] {
+    this.ended = new Promise((resolve) => {
+      this.#end = resolve;
+    });
+    this.life++;
+    const clock = this.#machineClock.beginLife();
+    const runtime = { clock, random: forkRandom(this.#random, `life ${this.life}`), ...this.#wallClock };
+    const { cluster, program } = this.#world;
+    const ends = (): Clerk => makeClerk(cluster.clientEnds(this.#number), { runtime });
+    return [clock, program?.makeClerks(this.#host, runtime).make() ?? ends()];
+  }
+
+  /** The process is killed, and another one takes its place. Nothing that the old one had under way goes on. */
+  die(): void {
+    this.#host.crash();
+    this.#wake();
+    this.#end();
+    [this.clock, this.clerk] = this.#begin();
+  }
+
+  /** Its timers and messages wait for it. */
+  sleep(ms: number): void {
+    if (this.isAsleep) return;
+    this.isAsleep = true;
+    this.#host.gate = this.#hold;
+    const { life } = this;
+    this.#world.clock.setTimeout(() => {
+      if (this.life !== life) return;
+      const waiting = this.#wake();
+      for (const act of waiting) this.#world.clock.setTimeout(() => void (this.life === life && act()), 0);
+    }, ms);
+  }
+
+  #wake(): readonly (() => void)[] {
+    if (this.isAsleep) this.wokeAtMs = this.#world.clock.now();
+    this.isAsleep = false;
+    this.#host.gate = null;
+    return this.#waiting.splice(0);
+  }
+
+  /** No server hears it, and it hears none. */
+  cutOff(ms: number): void {
+    const { clock, cluster } = this.#world;
+    const links = cluster.machines.flatMap(({ number }) => cluster.clientLinks(this.#number, number));
+    for (const link of links) link.cut();
+    clock.setTimeout(() => {
+      for (const link of links) link.heal();
+    }, ms);
+  }
+}

@@ -1,0 +1,134 @@
+import type { Clock } from "../../../runtime/index.js";
+import { ITEM_BYTES, type Entry } from "../../../kvraft/index.js";
+import { ClientProcess } from "./client-process.js";
+import { ExpiryLoad } from "./expiry-load.js";
+import { JobLoad } from "./job-load.js";
+import type { Mark } from "../marks.js";
+import type { Party } from "./context.js";
+import { QueueLoad } from "./queue-load.js";
+import { Resource } from "./resource.js";
+import type { Rule } from "../invariant-list.js";
+import type { ScaleLoad } from "./scale-load.js";
+import { Transfers } from "../cluster/transfers.js";
+import type { TrueStore } from "../invariants/model-store.js";
+import { Truth } from "../invariants/reference-model.js";
+import { WatchLoad } from "./watch-load.js";
+import { describe, Watching } from "./watching.js";
+import { Worker } from "./worker.js";
+import type { World } from "../cluster/simulated-cluster.js";
+
+const LOOK_MS = 20;
+
+/** The clients that hold locks, watch, and write several keys as one; and what they must have seen. */
+export class Coordination implements Party {
+  readonly clock: Clock;
+  readonly truth: Truth;
+  readonly transfers = new Transfers();
+  readonly hurried: Promise<void>;
+  readonly #world: World;
+  readonly #resources = new Map<string, Resource>();
+  readonly #workers: readonly Worker[];
+  readonly #watchers: readonly Watching[];
+  readonly #loads: ScaleLoad[] = [];
+  #isCalm = false;
+
+  constructor(world: World, hurried: Promise<void>) {
+    const { clients, expiryLoad, jobLoad, queueLoad, watchLoad, workers = [], watchers = [] } = world.plan;
+    this.#world = world;
+    this.clock = world.clock;
+    this.truth = new Truth(world.plan, this.fail);
+    world.hub.add(this.truth);
+    this.hurried = hurried.then(() => void (this.#isCalm = true));
+    // Those of the load come first, and the one that reads every key in the end.
+    let host = clients.length + 1;
+    this.#workers = workers.map((plan, i) => new Worker(this, i, plan, new ClientProcess(world, host++, plan.rate)));
+    const process = (): ClientProcess => new ClientProcess(world, host++, 1);
+    this.#watchers = watchers.map((plan, i) => new Watching(this, `watcher ${i}`, plan, process()));
+    if (expiryLoad) this.#loads.push(new ExpiryLoad(this, world, expiryLoad, process()));
+    if (queueLoad) this.#loads.push(new QueueLoad(this, queueLoad, Array.from({ length: queueLoad.clerks }, process)));
+    if (watchLoad) this.#loads.push(new WatchLoad(this, watchLoad, process(), process()));
+    if (jobLoad) this.#loads.push(new JobLoad(this, jobLoad, (wall) => new ClientProcess(world, host++, 1, wall)));
+  }
+
+  readonly fail = (rule: Rule, message: string): void => this.#world.fail(rule, message);
+  readonly isCalm = (): boolean => this.#isCalm;
+
+  failBy(who: string, error: unknown): void {
+    this.#world.failBy(who, error);
+  }
+
+  mark(mark: Mark): void {
+    this.#world.hub.emit("reached", { mark });
+  }
+
+  resource(name: string, places: number): Resource {
+    let resource = this.#resources.get(name);
+    if (resource === undefined) {
+      this.#resources.set(name, (resource = new Resource(name, places, this.truth, this.fail)));
+    }
+    return resource;
+  }
+
+  /** Resolves when all workers have done their errands. Watchers go on until `finish`. */
+  async run(): Promise<void> {
+    for (const watcher of this.#watchers) void watcher.run();
+    await Promise.all([...this.#workers, ...this.#loads].map((one) => one.run()));
+  }
+
+  /** What is still to come; null: nothing. */
+  get missing(): string | null {
+    for (const { missing } of this.#loads) if (missing !== null) return missing;
+    const passing = [...this.truth.store.items.values()].find(({ lease }) => lease !== 0);
+    if (passing !== undefined) return `${passing.key} has a time to live, and is still there`;
+    return this.#watchers.map(({ missing }) => missing).find((missing) => missing !== null) ?? null;
+  }
+
+  /** Nobody writes any more: waits until leases have ended and watchers have heard it, and judges what several keys show. */
+  async finish(): Promise<void> {
+    for (const load of this.#loads) await load.finish?.();
+    while (this.missing !== null) await this.clock.sleep(LOOK_MS);
+    for (const one of [...this.#watchers, ...this.#loads]) one.stop?.();
+    const problem = this.transfers.check(this.truth.store);
+    if (problem !== null) this.fail("transactions", problem);
+  }
+
+  checkList(prefix: string, found: { before: number; revision: number; entries: readonly Entry[] }): void {
+    const { store } = this.truth;
+    const { before, revision, entries } = found;
+    if (revision < before || revision > store.revision) {
+      return this.fail("lists", `a list shows revision ${revision}, asked for after ${before} of ${store.revision}`);
+    }
+    const expected = store.at(revision, prefix).map((entry) => describe(entry.key, entry));
+    const own = entries.map((entry) => describe(entry.key, entry));
+    const at = expected.findIndex((entry, i) => entry !== own[i]);
+    if (at < 0 && own.length === expected.length) return;
+    const place = at < 0 ? expected.length : at;
+    this.fail("lists", `"${prefix}" at ${revision} shows ${own[place] ?? "nothing"} in place of ${expected[place]}`);
+  }
+
+  checkCompacted(who: string, from: number, oldest: number): void {
+    const { store } = this.truth;
+    const { historyBytes = 0 } = this.#world.plan.kv;
+    const said = `${who} asks for revision ${from}, and is told that the oldest is ${oldest}`;
+    if (oldest <= from || oldest > store.revision + 1) return this.fail("watchOldest", said);
+    const bytes = bytesSince(store, oldest - 1);
+    if (oldest > store.rememberedFrom && bytes <= historyBytes) {
+      this.fail(
+        "watchOldest",
+        `${said}; all from ${oldest - 1} on takes ${bytes} bytes, and ${historyBytes} are allowed`,
+      );
+    }
+  }
+}
+
+/** What it takes to remember all changes from this revision on. */
+function bytesSince({ revisions }: TrueStore, revision: number): number {
+  let bytes = 0;
+  for (const one of revisions.slice(revision - 1)) {
+    for (const [key, before] of one.before) {
+      // All texts are short and of one byte for each letter.
+      bytes += 100 + (before === null ? 2 * key.length : ITEM_BYTES + key.length + before.value.length);
+    }
+  }
+  return bytes;
+}

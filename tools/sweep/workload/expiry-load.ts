@@ -1,0 +1,146 @@
+// Puts bursts of keys with equal TTLs, and checks how they expire. Truth already checks that no key expires early.
+//
+// Under faults nothing bounds how late a key may expire. So the restarts that must not prolong a TTL take place after healing,
+// when the time for which each leader serves is known.
+
+import { OpKind, type LeaderOp, type WriteOp } from "../../../kvraft/index.js";
+import { EntryKind } from "../../../service/index.js";
+import type { ClientProcess } from "./client-process.js";
+import type { KvMachine } from "../cluster/machine.js";
+import type { WorldEventOf, WorldObserver } from "../cluster/observer.js";
+import type { Party } from "./context.js";
+import { EXPIRING, MIN_LEADER_MS, type Burst, type ExpiryPlan } from "../plan/scale.js";
+import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
+import type { World } from "../cluster/simulated-cluster.js";
+
+const POLL_MS = 20;
+/** The encoded size of a lease id, for all but a few small ones. */
+const ID_BYTES = 9;
+/** A batch that holds fewer leases than this, or than fill half an entry, must have taken all that were due. */
+const FULL_BATCH = 100;
+
+/** The expiry entries of one leader. */
+interface Term {
+  readonly leases: Set<number>;
+  /** The distinct deadlines of those leases. */
+  readonly deadlines: Set<string>;
+  partialBatches: number;
+}
+
+export class ExpiryLoad implements ScaleLoad, WorldObserver {
+  readonly #all: Party;
+  readonly #world: World;
+  readonly #plan: ExpiryPlan;
+  readonly #process: ClientProcess;
+  /** Names the deadline of each lease. Leases that one entry grants with the same TTL fall due together. */
+  readonly #deadlines = new Map<number, string>();
+  readonly #terms = new Map<number, Term>();
+  #lastApplied = 0;
+  #lastRevision = 0;
+  #openBursts = 0;
+
+  constructor(all: Party, world: World, plan: ExpiryPlan, process: ClientProcess) {
+    this.#all = all;
+    this.#world = world;
+    this.#plan = plan;
+    this.#process = process;
+    world.hub.add(this);
+  }
+
+  get missing(): string | null {
+    return this.#openBursts > 0 ? `${this.#openBursts} bursts of puts with a TTL have not finished` : null;
+  }
+
+  async run(): Promise<void> {
+    await Promise.all(this.#plan.bursts.map((burst) => this.#put(burst)));
+  }
+
+  async #put({ atMs, count, first, ttlMs }: Burst): Promise<void> {
+    this.#openBursts++;
+    await sleepInChaos(this.#all, atMs);
+    const { clerk } = this.#process;
+    const puts = Array.from({ length: count }, (_, i) => clerk.put(`${EXPIRING}${first + i}`, "", { ttlMs }));
+    await Promise.all(puts).catch((error: unknown) => this.#all.failBy("a put with a TTL", error));
+    this.#openBursts--;
+  }
+
+  /** Waits for the keys to expire, and restarts the leaders if the plan says so. Half of the time that they serve must count. */
+  async finish(): Promise<void> {
+    const { leaderMs } = this.#plan;
+    const spanMs = leaderMs ?? MIN_LEADER_MS;
+    for (let spans = 0; this.#shortestTtlMs() < Infinity;) {
+      const leader = await this.#servingLeader(spanMs);
+      const ttlMs = this.#shortestTtlMs();
+      if (leader === null || ttlMs === Infinity) continue;
+      // The first span does not count: its leader may only get to write down when the TTLs began.
+      if ((spans++ * spanMs) / 2 > ttlMs) {
+        const served = `leaders have served ${spans} times for ${spanMs} ms`;
+        return this.#all.fail("ttlEnds", `a key with a TTL of ${ttlMs} ms is still there after ${served}`);
+      }
+      if (leaderMs === undefined) continue;
+      this.#all.mark("ttlOutlivedLeader");
+      leader.crash(false, "restart");
+      leader.start();
+    }
+  }
+
+  /** Returns the leader if it serves for all of the next `ms`, at a cluster version that continues TTLs. */
+  async #servingLeader(ms: number): Promise<KvMachine | null> {
+    const { clock, cluster, plan } = this.#world;
+    const leader = this.#world.leader();
+    const term = leader?.kv?.raft.getState().term;
+    const isHealed = leader !== null && plan.core.servers.some((server) => cluster.machine(server) === leader);
+    const isServing = (): boolean => {
+      const kv = leader?.kv;
+      if (!isHealed || !kv || kv.isRestoring || kv.versions.cluster < 2) return false;
+      const { isLeader, term: now } = kv.raft.getState();
+      return isLeader && now === term && kv.raft.status().isSettled;
+    };
+    const wasServing = isServing();
+    await clock.sleep(wasServing ? ms : POLL_MS);
+    return wasServing && isServing() ? leader : null;
+  }
+
+  /** Returns the shortest TTL of this load's remaining keys, or Infinity if all have expired. */
+  #shortestTtlMs(): number {
+    const leases = [...this.#all.truth.store.leases].filter(([id]) => this.#deadlines.has(id));
+    return Math.min(...leases.map(([, { ttlMs }]) => ttlMs));
+  }
+
+  /** Truth has seen the entry already. */
+  applied({ index, entry }: WorldEventOf<"applied">): void {
+    if (index <= this.#lastApplied) return;
+    this.#lastApplied = index;
+    const { leases, revision, revisions } = this.#all.truth.store;
+    for (const { after } of revisions.slice(this.#lastRevision)) {
+      for (const [key, item] of after) {
+        if (item === null || !key.startsWith(EXPIRING)) continue;
+        this.#deadlines.set(item.lease, `${index} ${leases.get(item.lease)?.ttlMs}`);
+      }
+    }
+    this.#lastRevision = revision;
+    const op = entry[0] === EntryKind.plain ? (entry[1] as WriteOp | LeaderOp) : undefined;
+    if (op?.[0] === OpKind.expire) this.#checkBatch(index, op[1], op[2]);
+  }
+
+  #checkBatch(index: number, termNumber: number, ids: readonly number[]): void {
+    const fail = (message: string): void => this.#all.fail("expiryEntries", `entry ${index} ${message}`);
+    const { kv, nodes } = this.#world.plan;
+    const maxBytes = (nodes === true ? undefined : kv.maxReplyBytes) ?? Infinity;
+    if (ids.length * ID_BYTES > maxBytes) fail(`expires ${ids.length} leases, which exceed ${maxBytes} bytes`);
+    const own = ids.filter((id) => this.#deadlines.has(id));
+    if (own.length === 0) return;
+    const term = this.#terms.get(termNumber) ?? { leases: new Set(), deadlines: new Set(), partialBatches: 0 };
+    this.#terms.set(termNumber, term);
+    for (const id of own) {
+      if (term.leases.has(id)) fail(`expires lease ${id}, which the leader of term ${termNumber} has expired before`);
+      term.leases.add(id);
+      term.deadlines.add(this.#deadlines.get(id) as string);
+    }
+    if (ids.length < Math.min(FULL_BATCH, maxBytes / ID_BYTES / 2)) term.partialBatches++;
+    // A leader that is handing over refuses a batch, which gives its leases a second deadline.
+    if (term.partialBatches > 2 * term.deadlines.size) {
+      fail(`is partial batch ${term.partialBatches} of term ${termNumber}, for ${term.deadlines.size} deadlines`);
+    }
+  }
+}

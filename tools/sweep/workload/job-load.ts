@@ -1,0 +1,99 @@
+// Runs one periodic job on several client machines, of which the first has a wrong wall clock at times.
+//
+// Every run is compared with the true time. A job is at-least-once, so a runner that takes over may repeat the latest period.
+
+import type { Repeated, Run } from "../../../kvraft/index.js";
+import type { ClientProcess } from "./client-process.js";
+import type { Party } from "./context.js";
+import type { JobPlan } from "../plan/scale.js";
+import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
+
+/** The true time of day at the start of a run. */
+const START_MS = Date.UTC(2030, 0, 1);
+const POLL_MS = 20;
+/** A period that is further than this from the life of the job can only come from a wrong clock. */
+const TOLERANCE_MS = 60_000;
+
+export class JobLoad implements ScaleLoad {
+  readonly #all: Party;
+  readonly #plan: JobPlan;
+  readonly #processes: readonly ClientProcess[];
+  readonly #jobs: Repeated[] = [];
+  /** The token of each period's latest run. */
+  readonly #tokens = new Map<number, number>();
+  #latestDueMs = -Infinity;
+  /** The true time at which a period last ran for the first time. */
+  #progressedAtMs = -Infinity;
+  /** The number of runs whose periods only a wrong clock explains. */
+  #falseRuns = 0;
+  #missing: string | null = null;
+
+  /** `makeProcess` returns a client machine whose wall clock is the given function. */
+  constructor(all: Party, plan: JobPlan, makeProcess: (timeOfDay: () => number) => ClientProcess) {
+    this.#all = all;
+    this.#plan = plan;
+    this.#processes = plan.runners.map((_, i) => makeProcess(() => this.#trueMs + (i === 0 ? this.#errorMs : 0)));
+  }
+
+  get missing(): string | null {
+    return this.#missing;
+  }
+
+  get #trueMs(): number {
+    return START_MS + Math.floor(this.#all.clock.now());
+  }
+
+  /** Like every fault, a clock error ends at healing. */
+  get #errorMs(): number {
+    const nowMs = this.#all.clock.now();
+    const error = this.#plan.clockErrors.find(({ atMs, forMs }) => nowMs >= atMs && nowMs < atMs + forMs);
+    if (error === undefined || this.#all.isCalm()) return 0;
+    this.#all.mark("wrongClockRead");
+    return error.byMs;
+  }
+
+  async run(): Promise<void> {
+    const { offsetMs, periodMs, runners, ttlMs } = this.#plan;
+    await Promise.all(
+      runners.map(async ({ atMs }, i) => {
+        await sleepInChaos(this.#all, atMs);
+        const { clerk } = this.#processes[i] as ClientProcess;
+        const onError = (error: unknown): void => this.#onError(i, error);
+        this.#jobs.push(clerk.every("job", periodMs, (run) => this.#check(i, run), { offsetMs, ttlMs, onError }));
+      }),
+    );
+  }
+
+  /** Waits until the job runs a new period well after healing, then closes it. The liveness bound limits both. */
+  async finish(): Promise<void> {
+    const untilMs = this.#trueMs + 6 * this.#plan.periodMs;
+    this.#missing = "the job has not run a new period";
+    while (this.#jobs.length > 0 && this.#progressedAtMs < untilMs) await this.#all.clock.sleep(POLL_MS);
+    this.#missing = "the job has not closed";
+    await Promise.all(this.#jobs.map((job) => job.close()));
+    this.#missing = null;
+  }
+
+  #onError(runner: number, error: unknown): void {
+    const isSkewReport = (error as { code?: string }).code === "CLOCK_SKEW" && this.#plan.clockErrors.length > 0;
+    if (!isSkewReport) this.#all.failBy(`job runner ${runner}`, error);
+  }
+
+  #check(runner: number, { dueMs, token }: Run): void {
+    const nowMs = this.#trueMs;
+    const said = `runner ${runner} runs the period at ${dueMs - START_MS} ms`;
+    const isFalse = dueMs > nowMs + TOLERANCE_MS || dueMs < START_MS - TOLERANCE_MS;
+    const earlier = this.#tokens.get(dueMs);
+    this.#tokens.set(dueMs, token);
+    if (earlier === undefined) this.#progressedAtMs = nowMs;
+    if (earlier !== undefined && (token <= earlier || (!isFalse && dueMs < this.#latestDueMs))) {
+      this.#all.fail("jobOnce", `${said} with token ${token}, which token ${earlier} has finished`);
+    }
+    if (!isFalse) return void (this.#latestDueMs = Math.max(this.#latestDueMs, dueMs));
+    // A runner cannot always know that its clock is wrong. It may then run such periods, but only at the job's usual pace.
+    const periods = Math.ceil((nowMs - START_MS) / this.#plan.periodMs);
+    if (++this.#falseRuns > periods + 1) {
+      this.#all.fail("jobBurst", `${said}: ${this.#falseRuns} runs far from the true time within ${periods} periods`);
+    }
+  }
+}

@@ -1,0 +1,373 @@
+import { AbortError, forkRandom, hashString, TimeoutError, type Clock, type Random } from "../../../runtime/index.js";
+import { EntryKind } from "../../../service/index.js";
+import { Clerks, SessionExpiredError, StoreFullError, ValueTooLargeError } from "../../../kvraft/index.js";
+import type { Clerk, Transaction } from "../../../kvraft/index.js";
+import { HistoryRecorder, MachineClock, type Host } from "../../../sim/index.js";
+import type { HistoryEvent, HistoryStep, HistoryToken, HistoryValue } from "../../../sim/index.js";
+import { HISTORY_NAMES, type ClientPlan, type Operation } from "../plan/load.js";
+import { hasCoordination } from "../plan/scale.js";
+import { ACCOUNTS, PASSING } from "../plan/workers.js";
+import type { ClerkMaker } from "../cluster/program.js";
+import type { Rule } from "../invariant-list.js";
+import { valueOf, Values } from "../values.js";
+import type { World } from "../cluster/simulated-cluster.js";
+
+/** What the clients of a run have seen: the history that decides in the end. */
+export class Load {
+  readonly world: World;
+  readonly history: HistoryRecorder;
+  readonly clients: readonly Client[];
+  readonly values: Values;
+  operations = 0;
+  unanswered = 0;
+  /** From then on no client pauses before its next operation. */
+  readonly hurried: Promise<void>;
+  hurry: () => void = () => {};
+  #processes = 0;
+  /** The last entry that opened a session, and how many did. */
+  #lastOpened = 0;
+  #opened = 0;
+  #allowsLocks = false;
+  /** What people have asked of the clients; each resolves when it is done. */
+  readonly byHand: Promise<void>[] = [];
+  readonly #keysByHand = new Set<string>();
+  /** Operations that were invoked and have not ended, for reports. */
+  readonly open = new Map<number, Open>();
+
+  constructor(world: World) {
+    this.world = world;
+    this.hurried = new Promise((resolve) => {
+      this.hurry = resolve;
+    });
+    this.history = new HistoryRecorder(world.clock);
+    this.values = new Values(world.plan.clients);
+    world.hub.add({
+      applied: ({ entry, index }) => {
+        if (entry[0] !== EntryKind.open || index <= this.#lastOpened) return;
+        this.#lastOpened = index;
+        this.#opened++;
+      },
+    });
+    if (world.plan.hasRevisions === true && hasCoordination(world.plan)) {
+      for (const prefix of OTHERS) this.history.invoke(this.nextProcess(), "others", prefix);
+    }
+    this.clients = world.plan.clients.map((plan, number) => new Client(this, number, plan));
+    world.interventions.onOperation = (client, operation) => {
+      this.#keysByHand.add(operation.key);
+      this.byHand.push((this.clients[client] as Client).operate(operation));
+    };
+  }
+
+  /** Resolves when all clients have done what they had to do. */
+  async run(): Promise<void> {
+    await Promise.all(this.clients.map((client) => client.run()));
+  }
+
+  /** The plan knows what its clients write to a key, and in which order; what people write may be anything. */
+  isByHand(key: string): boolean {
+    return this.#keysByHand.has(key);
+  }
+
+  /** A client of its own that reads every key once. */
+  async readAll(): Promise<void> {
+    const planned = this.world.plan.clients.flatMap(({ operations }) => operations.flatMap(keysOf));
+    const keys = new Set([...planned, ...this.#keysByHand]);
+    const operations = [...keys].map((key): Operation => ({ key, ...READ }));
+    await new Client(this, this.clients.length, { operations }).run();
+  }
+
+  /** Whether so many sessions were opened that some had to go. */
+  get wasFull(): boolean {
+    return this.#opened > this.world.plan.kv.maxSessions;
+  }
+
+  /** The run is over, however it ended: of what is still under way the history says what it may have done. */
+  end(): readonly HistoryEvent[] {
+    for (const { token, steps = [] } of this.open.values()) if (token.f === "txn") this.history.info(token, steps);
+    this.open.clear();
+    return this.history.events;
+  }
+
+  /** A transaction that has lost may join a wait queue, whose revisions no operation of the history claims. */
+  allowLocks(): void {
+    if (!this.#allowsLocks) this.history.invoke(this.nextProcess(), "others", "locks/");
+    this.#allowsLocks = true;
+  }
+
+  nextProcess(): number {
+    return this.#processes++;
+  }
+}
+
+/** What workers write below these is judged apart. */
+const OTHERS = ["locks/", ACCOUNTS, PASSING];
+
+/** That it may leave a value under. */
+const keysOf = ({ kind, key, to }: Operation): string[] =>
+  kind === "list" || kind === "deleteRange" ? [] : [to ?? key];
+
+const READ = { kind: "read", value: "", thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: true } as const;
+
+/** Clients of one program. */
+const CLERKS = 2;
+
+interface Open {
+  readonly id: number;
+  readonly client: number;
+  readonly process: number;
+  readonly token: HistoryToken;
+  readonly operation: Operation;
+  readonly atMs: number;
+  isEnded: boolean;
+  /** Of the store, which the answer stands for. */
+  revision?: number;
+  /** What a transaction has done, or tries to do. */
+  steps?: readonly HistoryStep[];
+}
+
+/** One client: goes through its operations, and writes down what it saw. */
+class Client {
+  readonly #load: Load;
+  readonly #number: number;
+  readonly #plan: ClientPlan;
+  readonly #host: Host;
+  readonly #random: Random;
+  readonly #machineClock: MachineClock;
+  #clock: Clock;
+  #maker!: ClerkMaker;
+  /** Each has the keys that fall to it, so that writes to a key keep their order. */
+  #clerks: readonly Clerk[] = [];
+  #process: number;
+  /** The newest version it has seen of each key. */
+  readonly #versions = new Map<string, number>();
+  #opens: Open[] = [];
+  #pipelined: Promise<void>[] = [];
+
+  constructor(load: Load, number: number, plan: ClientPlan) {
+    const { world } = load;
+    this.#load = load;
+    this.#number = number;
+    this.#plan = plan;
+    this.#host = world.cluster.client(number);
+    this.#random = forkRandom(world.runtime.random, `client ${number}`);
+    this.#machineClock = new MachineClock(world.clock, (act) => act());
+    this.#process = load.nextProcess();
+    this.#clock = this.#machineClock.beginLife();
+    this.#makeClerks();
+  }
+
+  #makeClerks(): void {
+    const { cluster, program } = this.#load.world;
+    const runtime = { clock: this.#clock, random: forkRandom(this.#random, "clerk") };
+    const sharing = (): ClerkMaker => new Clerks(cluster.clientEnds(this.#number), { runtime });
+    this.#maker = program?.makeClerks(this.#host, runtime) ?? sharing();
+    this.#clerks = Array.from({ length: CLERKS }, () => this.#maker.make());
+  }
+
+  #clerkOf({ key, to = key }: Operation): Clerk {
+    return this.#clerks[hashString(to) % CLERKS] as Clerk;
+  }
+
+  async run(): Promise<void> {
+    const load = this.#load;
+    const { clock } = load.world;
+    const { operations, untilMs = Infinity } = this.#plan;
+    for (const operation of operations) {
+      if (operation.thinkMs > 0) await Promise.race([load.hurried, clock.sleep(operation.thinkMs)]);
+      if (clock.now() > untilMs) break;
+      if (operation.kind === "renew") {
+        this.#renew();
+        continue;
+      }
+      if (operation.kind === "close") {
+        await this.#close();
+        continue;
+      }
+      const done = this.operate(operation);
+      if (operation.pipelined) this.#pipelined.push(done);
+      else await done;
+    }
+    await Promise.all(this.#pipelined);
+  }
+
+  /** This client is gone; what it still had under way may happen or not. Another takes its place. */
+  #renew(): void {
+    this.#host.crash();
+    this.#clock = this.#machineClock.beginLife();
+    for (const open of this.#opens) if (!open.isEnded) this.#end(open, "info");
+    this.#opens = [];
+    this.#pipelined = [];
+    this.#process = this.#load.nextProcess();
+    this.#makeClerks();
+  }
+
+  /** Another client takes the place of this one, which has ended all that was asked of it, and its session. */
+  async #close(): Promise<void> {
+    for (const clerk of this.#clerks) {
+      await clerk.close();
+      const error = await clerk.put("", "").catch((reason: { code?: string }) => reason);
+      if (error?.code !== "CLOSED") this.#load.world.fail("errorFate", `a closed client answers ${String(error)}`);
+    }
+    await this.#maker.close();
+    this.#makeClerks();
+  }
+
+  async operate(operation: Operation): Promise<void> {
+    const load = this.#load;
+    const { key, pipelined } = operation;
+    // A process of the history has one operation at a time.
+    const process = pipelined ? load.nextProcess() : this.#process;
+    const version = this.#versions.get(key) ?? 0;
+    const f = HISTORY_NAMES[operation.kind];
+    const token = load.history.invoke(process, f, f === "txn" ? "" : key, inputOf(operation, version));
+    const atMs = load.world.clock.now();
+    const open: Open = {
+      ...{ id: ++load.operations, client: this.#number, process, token, operation, atMs, isEnded: false },
+    };
+    load.open.set(open.id, open);
+    this.#opens.push(open);
+    load.world.hub.emit("invoked", { id: open.id, client: this.#number, process, operation });
+    const clock = this.#clock;
+    try {
+      const result = await this.#call(open, version, clock);
+      if (!open.isEnded) this.#end(open, "ok", result);
+    } catch (error) {
+      if (!open.isEnded) this.#onError(open, error);
+    }
+  }
+
+  async #call(open: Open, version: number, clock: Clock): Promise<HistoryValue | undefined> {
+    const { operation } = open;
+    const { kind, key, timeoutMs, byAbort, before = "", ttlMs = 0 } = operation;
+    const clerk = this.#clerkOf(operation);
+    const limits = timeoutMs === 0 ? undefined : byAbort ? { signal: abortAfter(clock, timeoutMs) } : { timeoutMs };
+    const onRevision = (revision: number): void => void (open.revision = revision);
+    const options = this.#load.world.plan.hasRevisions === true ? { ...limits, onRevision } : limits;
+    switch (kind) {
+      case "get":
+        // No client writes an empty text: "" means that there is no such key.
+        return this.#check(key, await clerk.get(key, options)) || null;
+      case "read": {
+        const found = await clerk.read(key, options);
+        this.#versions.set(key, found?.version ?? 0);
+        return found && { value: this.#check(key, found.value), version: found.version };
+      }
+      case "put":
+        await clerk.put(key, valueOf(operation), options);
+        return undefined;
+      case "append":
+        await clerk.append(key, valueOf(operation), options);
+        return undefined;
+      case "putIf": {
+        const result = await clerk.putIf(key, valueOf(operation), version, options);
+        this.#versions.set(key, result.version);
+        return result;
+      }
+      case "delete":
+        return clerk.delete(key, options);
+      case "putFor":
+        await clerk.put(key, valueOf(operation), { ...options, ttlMs });
+        return undefined;
+      case "deleteRange":
+        return clerk.deleteRange(key, { ...options, before });
+      case "list": {
+        const { entries, more, revision } = await clerk.list(key, { ...limits, before });
+        onRevision(revision);
+        const found = entries.map((one) => [one.key, this.#check(one.key, one.value as string), one.version] as const);
+        return { entries: found, more };
+      }
+      case "transaction":
+        return clerk.transaction((tx) => this.#move(tx, open), options);
+      case "renew":
+      case "close":
+        return undefined;
+    }
+  }
+
+  /** The body of a transaction: what it may have done is known before it is asked for. */
+  async #move(tx: Transaction, open: Open): Promise<readonly HistoryStep[]> {
+    const { key, value, to = key } = open.operation;
+    if (open.steps !== undefined) this.#load.allowLocks();
+    open.steps = [];
+    const read = async (one: string): Promise<HistoryStep> => ["r", one, this.#check(one, await tx.get(one)) || null];
+    const reads = [await read(key), ...(to === key ? [] : [await read(to)])];
+    const isMove = to !== key && reads[0]?.[2] !== null;
+    tx.put(to, valueOf(open.operation));
+    if (isMove) tx.delete(key);
+    open.steps = [...reads, ["w", to, value], ...(isMove ? [["w", key, null] as const] : [])];
+    return open.steps;
+  }
+
+  /** What the history gets of a value: its texts without their padding. */
+  #check(key: string, value: string): string {
+    const { values, world } = this.#load;
+    if (this.#load.isByHand(key)) return values.plain(value, () => {});
+    return values.read(value, (rule, message) => {
+      world.fail(rule, `client ${this.#number} reads ${key} = ${message}`);
+    });
+  }
+
+  #onError(open: Open, error: unknown): void {
+    const { world, wasFull } = this.#load;
+    if (world.plan.kv.limits !== undefined && isRefusal(error)) {
+      if (error.maybeApplied) world.fail("errorFate", `client ${this.#number}: a refused write may have happened`);
+      return this.#end(open, "fail");
+    }
+    const isLimit = error instanceof TimeoutError || error instanceof AbortError;
+    if (!isLimit && !(error instanceof SessionExpiredError)) return world.failBy(`client ${this.#number}`, error);
+    const problem = isLimit ? limitProblem(open.operation, world.clock.now() - open.atMs, error.maybeApplied) : null;
+    if (problem !== null) world.fail("errorFate", `client ${this.#number}: ${problem}`);
+    const rule = brokenByExpiry(error, wasFull);
+    if (rule !== null) world.fail(rule, `client ${this.#number}: no more than maxSessions were ever opened`);
+    this.#end(open, error.maybeApplied ? "info" : "fail");
+  }
+
+  #end(open: Open, type: "ok" | "info" | "fail", result?: HistoryValue): void {
+    const load = this.#load;
+    open.isEnded = true;
+    load.open.delete(open.id);
+    if (type === "ok") load.history.ok(open.token, result, open.revision);
+    else {
+      load.unanswered++;
+      if (type === "fail") load.history.fail(open.token);
+      else load.history.info(open.token, open.token.f === "txn" ? (open.steps ?? []) : undefined);
+    }
+    const end = load.history.events.at(-1)!;
+    load.world.hub.emit("returned", { id: open.id, client: this.#number, process: open.process, end });
+  }
+}
+
+/** What a history writes down of a question beside its key. `version`: the one that a putIf names. */
+function inputOf({ kind, value, ttlMs = 0, before }: Operation, version: number): HistoryValue | undefined {
+  if (kind === "putIf") return { value, version };
+  if (kind === "putFor") return { value, ttlMs };
+  return kind === "put" || kind === "append" ? value : before === undefined ? undefined : { before };
+}
+
+/** The store had no room for what it should have written. */
+function isRefusal(error: unknown): error is StoreFullError | ValueTooLargeError {
+  return error instanceof StoreFullError || error instanceof ValueTooLargeError;
+}
+
+/** A session may expire only where others took its place. */
+export function brokenByExpiry(error: Error, wasFull: boolean): Rule | null {
+  return error instanceof SessionExpiredError && !wasFull ? "sessionRoom" : null;
+}
+
+/**
+ * Checks an error which says that a limit ended this operation; returns the problem, or null. Whether a write that "certainly did
+ * not happen" did happen shows when the history is judged.
+ */
+export function limitProblem(operation: Operation, tookMs: number, maybeApplied: boolean): string | null {
+  const { kind, timeoutMs } = operation;
+  const isRead = kind === "get" || kind === "read" || kind === "list";
+  if (timeoutMs > 0 && Math.abs(tookMs - timeoutMs) < 1 && !(isRead && maybeApplied)) return null;
+  const fate = maybeApplied ? "may have happened" : "has not happened";
+  return `${kind} with a limit of ${timeoutMs} ms ended after ${tookMs} ms; it ${fate}`;
+}
+
+function abortAfter(clock: Clock, ms: number): AbortSignal {
+  const controller = new AbortController();
+  clock.setTimeout(() => controller.abort(), ms);
+  return controller.signal;
+}

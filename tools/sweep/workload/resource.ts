@@ -1,0 +1,99 @@
+import type { Lock } from "../../../kvraft/index.js";
+import type { ClientProcess } from "./client-process.js";
+import type { Truth } from "../invariants/reference-model.js";
+import type { Rule } from "../invariant-list.js";
+
+interface Holder {
+  readonly lock: Lock;
+  readonly process: ClientProcess;
+  readonly life: number;
+  /** Since when what happened to clocks may matter. */
+  readonly sinceMs: number;
+}
+
+/**
+ * What a lock protects, outside of the store: it refuses tokens below the highest that it has seen, and writes down every holder.
+ * A lock tells its holder by `signal` before another one gets in. Who sleeps hears that late, and the resource has to refuse.
+ */
+export class Resource {
+  readonly #prefix: string;
+  readonly #places: number;
+  readonly #truth: Truth;
+  readonly #fail: (rule: Rule, message: string) => void;
+  readonly #tokens = new Set<number>();
+  #highest = 0;
+  #holders: Holder[] = [];
+
+  constructor(name: string, places: number, truth: Truth, fail: (rule: Rule, message: string) => void) {
+    this.#prefix = `locks/${name}/`;
+    this.#places = places;
+    this.#truth = truth;
+    this.#fail = fail;
+  }
+
+  /** Somebody was told that it holds the lock. `sinceMs`: earlier by the time of its lease, which was kept up after that. */
+  enter(lock: Lock, process: ClientProcess, sinceMs: number): void {
+    const { token } = lock;
+    if (this.#tokens.has(token)) this.#fail("lockTokens", `${this.#prefix} gives token ${token} out again`);
+    this.#tokens.add(token);
+    this.#checkTurn(token);
+    if (lock.signal.aborted) this.#fail("lockHolders", `${this.#prefix} ${token} was lost before it was handed out`);
+    this.#holders = this.#holders.filter((holder) => isHolding(holder));
+    const others = this.#holders.filter((holder) => !this.#isExcused(holder));
+    if (others.length >= this.#places) {
+      const tokens = others.map((holder) => holder.lock.token).join(", ");
+      this.#fail("lockHolders", `${this.#prefix} is given to ${token}, and nobody has told ${tokens}`);
+    }
+    this.#holders.push({ lock, process, life: process.life, sinceMs });
+  }
+
+  /** First come, first served: fewer than there are places may stand before the one who gets in. */
+  #checkTurn(token: number): void {
+    const { items, revisions } = this.#truth.store;
+    const key = [...(revisions[token - 1]?.after.values() ?? [])].find((item) => item?.created === token)?.key;
+    if (key?.startsWith(this.#prefix) !== true) {
+      return this.#fail("lockTokens", `${this.#prefix} gives out token ${token}, which nobody stood in line for`);
+    }
+    const before = [...items.values()].filter((item) => item.key.startsWith(this.#prefix) && item.created < token);
+    if (before.length < this.#places) return;
+    this.#fail(
+      "lockTurn",
+      `${this.#prefix} goes to ${token} before ${before.map(({ created }) => created).join(", ")}`,
+    );
+  }
+
+  /** The holder works with what is protected. False: it is too late. */
+  use(lock: Lock): boolean {
+    const { token } = lock;
+    const holder = this.#holders.find((one) => one.lock === lock);
+    if (token >= this.#highest || this.#places > 1) {
+      this.#highest = Math.max(this.#highest, token);
+      return true;
+    }
+    if (!lock.signal.aborted && holder !== undefined && !this.#isExcused(holder)) {
+      this.#fail(
+        "lockHolders",
+        `${this.#prefix} ${token} is refused, for ${this.#highest} came, and nobody has told it`,
+      );
+    }
+    return false;
+  }
+
+  leave(lock: Lock): void {
+    this.#holders = this.#holders.filter((holder) => holder.lock !== lock);
+  }
+
+  #isExcused({ process, sinceMs }: Holder): boolean {
+    return mayNotKnow(process, this.#truth, sinceMs);
+  }
+}
+
+/**
+ * Whether a lease that was given after `sinceMs` may have ended before its owner could know: who sleeps or has just woken hears
+ * nothing, and no lease allows for a leader's clock that runs too fast.
+ */
+export function mayNotKnow(process: ClientProcess, truth: Truth, sinceMs: number): boolean {
+  return process.isAsleep || process.wokeAtMs >= sinceMs || truth.wasFastSince(sinceMs);
+}
+
+const isHolding = ({ lock, process, life }: Holder): boolean => process.life === life && !lock.signal.aborted;

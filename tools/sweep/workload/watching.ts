@@ -1,0 +1,137 @@
+import { AbortError, type Clock } from "../../../runtime/index.js";
+import { CompactedError, type Changes, type Entry } from "../../../kvraft/index.js";
+import type { ClientProcess } from "./client-process.js";
+import type { Party } from "./context.js";
+import type { WatcherPlan } from "../plan/workers.js";
+import { changesOf } from "../invariants/model-store.js";
+
+/**
+ * A client that watches, and is judged by the six promises of etcd's API: each change once, in order, without a gap, all of a
+ * revision together, from any revision on, and news of progress that never runs ahead.
+ */
+export class Watching {
+  readonly #all: Party;
+  readonly #name: string;
+  readonly #plan: WatcherPlan;
+  readonly #process: ClientProcess;
+  #over = new AbortController();
+  #isOver = false;
+  #iterator: AsyncIterator<Changes> | undefined;
+  /** Up to this revision it has heard all; -1: it began with what came next, and has heard nothing yet. */
+  #told: number;
+  /** That of the store when it began. */
+  #begunAt = 0;
+
+  /** `after`: it begins with the revision after this one, whatever the plan says. */
+  constructor(all: Party, name: string, plan: WatcherPlan, process: ClientProcess, after?: number) {
+    this.#all = all;
+    this.#name = name;
+    this.#plan = plan;
+    this.#process = process;
+    this.#told = after ?? (plan.isFromStart ? 0 : -1);
+  }
+
+  async run(): Promise<void> {
+    const { clock } = this.#all;
+    for (const { afterMs, awayMs, dies } of this.#plan.breaks) {
+      if (this.#isOver) return;
+      const watching = this.#watch();
+      await Promise.race([clock.sleep(afterMs), this.#all.hurried]);
+      if (this.#all.isCalm()) {
+        await watching;
+        break;
+      }
+      if (dies) this.#process.die();
+      else {
+        this.#over.abort();
+        await watching;
+      }
+      await clock.sleep(awayMs);
+    }
+    while (!this.#isOver) await this.#watch();
+  }
+
+  /** Ends it as soon as it has heard all that has happened. Returns what it has not heard of; null once it has. */
+  get missing(): string | null {
+    const { prefix } = this.#plan;
+    const next = this.#told < 0 ? undefined : this.#all.truth.store.next(prefix, this.#told);
+    return next === undefined ? null : `${this.#name} of "${prefix}" waits for revision ${next.revision}`;
+  }
+
+  stop(by: "abort" | "return" = "abort"): void {
+    this.#isOver = true;
+    if (by === "abort") this.#over.abort();
+    else this.#iterator?.return?.().catch((error: unknown) => this.#all.failBy(this.#name, error));
+  }
+
+  async #watch(): Promise<void> {
+    const { prefix, hearsProgress, paceMs } = this.#plan;
+    const { clerk, clock, life } = this.#process;
+    this.#over = new AbortController();
+    const { signal } = this.#over;
+    const from = this.#told + 1;
+    if (from === 0) this.#begunAt = this.#all.truth.store.revision;
+    else if (from > 1) this.#all.mark("watchResumed");
+    const options = { signal, ...(from > 0 && { from }), ...(hearsProgress && { progress: true }) };
+    try {
+      const iterator = (this.#iterator = clerk.watch(prefix, options)[Symbol.asyncIterator]());
+      for await (const item of { [Symbol.asyncIterator]: () => iterator }) {
+        if (this.#process.life !== life) return;
+        this.#check(item);
+        if (paceMs > 0 && !this.#all.isCalm()) await this.#pause(clock, paceMs);
+      }
+    } catch (error) {
+      if (error instanceof CompactedError) return this.#onCompacted(error.oldest);
+      if (!(error instanceof AbortError && signal.aborted)) this.#all.failBy(this.#name, error);
+    }
+  }
+
+  #pause(clock: Clock, ms: number): Promise<unknown> {
+    return Promise.race([clock.sleep(ms), this.#all.hurried]);
+  }
+
+  /** It has lost what was before `oldest`, and goes on there. */
+  #onCompacted(oldest: number): void {
+    this.#all.mark("watchCompacted");
+    this.#all.checkCompacted(this.#name, Math.max(this.#told, 0) + 1, oldest);
+    this.#told = oldest - 1;
+  }
+
+  #check({ revision, changes }: Changes): void {
+    const { store } = this.#all.truth;
+    const { prefix } = this.#plan;
+    const fail = (message: string): void =>
+      this.#all.fail(
+        "watchWhole",
+        `${this.#name} of "${prefix}", which knows all up to ${this.#told}, hears ${message}`,
+      );
+    if (revision > store.revision) return fail(`of revision ${revision}, and the store is at ${store.revision}`);
+    const told = this.#told < 0 ? Math.min(this.#begunAt, revision) : this.#told;
+    if (changes.length === 0) {
+      if (!this.#plan.hearsProgress) return fail(`of revision ${revision}, which it did not ask for`);
+      if (revision < told) return fail(`once more that nothing has happened up to ${revision}`);
+      const passed = this.#told < 0 ? undefined : store.next(prefix, told);
+      if (passed !== undefined && passed.revision <= revision) {
+        return fail(`that nothing has happened up to ${revision}, and not of ${passed.revision}`);
+      }
+    } else {
+      // Where it began with the next change, which one that is depends on when the store heard of it.
+      const next = store.next(prefix, this.#told < 0 ? Math.max(told, revision - 1) : told);
+      if (next?.revision !== revision) return fail(`of revision ${revision}, and ${next?.revision ?? "none"} is next`);
+      const expected = changesOf(next, prefix).map(([key, item]) => describe(key, item));
+      const found = changes.map((one) =>
+        one.type === "put" ? describe(one.entry.key, one.entry) : describe(one.key, null),
+      );
+      if (expected.toSorted().join() !== found.toSorted().join()) {
+        return fail(`that revision ${revision} was ${found.join(" and ")}, not ${expected.join(" and ")}`);
+      }
+    }
+    this.#told = revision;
+  }
+}
+
+/** All that a client hears of a key. */
+export function describe(key: string, item: Entry | null): string {
+  if (item === null) return `${key} deleted`;
+  return `${key} = ${JSON.stringify(item.value)} (${item.version}, ${item.created}, ${item.modified})`;
+}

@@ -1,0 +1,188 @@
+import { AbortError, TimeoutError } from "../../../runtime/index.js";
+import { CompactedError, LeaseEndedError, type Entry, type Lock, type Transaction } from "../../../kvraft/index.js";
+import type { ClientProcess } from "./client-process.js";
+import type { Party } from "./context.js";
+import { ACCOUNTS, type Errand, type WorkerPlan } from "../plan/workers.js";
+import { mayNotKnow } from "./resource.js";
+
+type Of<K extends Errand["kind"]> = Extract<Errand, { kind: K }>;
+
+/** What an account has before anybody has written to it. */
+const FIRST_BALANCE = 100;
+export const COUNTER = `${ACCOUNTS}transfers`;
+/** Who moves money leaves the number of the transfer here. */
+export const TRANSFERS = `${ACCOUNTS}by/`;
+
+/** A client that holds locks, moves money, and puts keys that go by themselves. */
+export class Worker {
+  readonly #all: Party;
+  readonly #number: number;
+  readonly #plan: WorkerPlan;
+  readonly #process: ClientProcess;
+
+  constructor(all: Party, number: number, plan: WorkerPlan, process: ClientProcess) {
+    this.#all = all;
+    this.#number = number;
+    this.#plan = plan;
+    this.#process = process;
+  }
+
+  async run(): Promise<void> {
+    const { clock, hurried } = this.#all;
+    for (const errand of this.#plan.errands) {
+      if (errand.thinkMs > 0) await Promise.race([hurried, clock.sleep(errand.thinkMs)]);
+      this.#befall(errand);
+      const { ended } = this.#process;
+      const done = this.#carryOut(errand).catch((error: unknown) => {
+        if (!isLimit(error, errand)) this.#all.failBy(`worker ${this.#number}, ${errand.kind}`, error);
+      });
+      // What a dead process had under way never ends.
+      await Promise.race([done, ended]);
+    }
+  }
+
+  #befall({ trouble }: Errand): void {
+    const { clock, isCalm } = this.#all;
+    if (trouble === undefined || isCalm()) return;
+    const process = this.#process;
+    const { life } = process;
+    clock.setTimeout(() => {
+      if (process.life !== life || isCalm()) return;
+      if (trouble.kind === "dies") process.die();
+      else if (trouble.kind === "sleeps") process.sleep(trouble.forMs);
+      else process.cutOff(trouble.forMs);
+    }, trouble.afterMs);
+  }
+
+  #carryOut(errand: Errand): Promise<void> {
+    switch (errand.kind) {
+      case "lock":
+        return this.#lock(errand);
+      case "transfer":
+        return this.#transfer(errand);
+      case "list":
+        return this.#list(errand);
+      case "expire":
+        return this.#process.clerk.put(errand.key, `${this.#number}`, {
+          ...limitOf(errand),
+          ...(errand.ttlMs > 0 && { ttlMs: errand.ttlMs }),
+        });
+      case "attach":
+        return this.#attach(errand);
+    }
+  }
+
+  // ---- locks --------------------------------------------------------------------------------------------------------------
+
+  async #lock(errand: Of<"lock">): Promise<void> {
+    const { name, places, ttlMs, holdMs, isPatient } = errand;
+    const { clerk, clock } = this.#process;
+    const options = { ...limitOf(errand), ttlMs };
+    const lock = isPatient
+      ? await (places > 1 ? clerk.semaphore(name, places, options) : clerk.lock(name, options))
+      : await clerk.tryLock(name, options);
+    if (lock === null) return this.#all.mark("lockTaken");
+    const resource = this.#all.resource(name, places);
+    resource.enter(lock, this.#process, this.#all.clock.now() - ttlMs);
+    for (let i = 0; i < 3 && this.#use(lock, resource); i++) await clock.sleep(holdMs / 2);
+    resource.leave(lock);
+    await lock.release();
+  }
+
+  #use(lock: Lock, resource: { use(lock: Lock): boolean }): boolean {
+    if (lock.signal.aborted) this.#all.mark("lockLost");
+    // It does not look at its signal: that is what the token is for.
+    if (resource.use(lock)) return !lock.signal.aborted;
+    this.#all.mark("lockRefused");
+    return false;
+  }
+
+  /** Puts keys with a lease. They must exist until the lease says that it may end. */
+  async #attach(errand: Of<"attach">): Promise<void> {
+    const { keys, ttlMs, holdMs } = errand;
+    const { truth } = this.#all;
+    const { clerk, clock } = this.#process;
+    const lease = await clerk.lease({ ...limitOf(errand), ttlMs });
+    const sinceMs = this.#all.clock.now() - ttlMs;
+    const check = (missing: string | undefined): void => {
+      if (missing === undefined || lease.signal.aborted || mayNotKnow(this.#process, truth, sinceMs)) return;
+      this.#all.fail("leaseTime", `${missing} has gone, and worker ${this.#number} was not told`);
+    };
+    try {
+      for (const key of keys) {
+        await clerk.put(key, `${this.#number}`, { ...limitOf(errand), lease });
+        check(truth.store.items.has(key) ? undefined : key);
+      }
+      for (let i = 0; i < 3 && !lease.signal.aborted; i++) {
+        await clock.sleep(holdMs / 2);
+        check(keys.find((key) => !truth.store.items.has(key)));
+      }
+    } catch (error) {
+      if (!(error instanceof LeaseEndedError)) throw error;
+      check(keys[0]);
+    } finally {
+      await lease.release();
+    }
+  }
+
+  // ---- several keys -------------------------------------------------------------------------------------------------------
+
+  async #transfer(errand: Of<"transfer">): Promise<void> {
+    const { clerk } = this.#process;
+    const key = `${TRANSFERS}${this.#number}`;
+    const transfer = this.#all.transfers.begin(key);
+    let tries = 0;
+    const body = async (tx: Transaction): Promise<void> => {
+      if (++tries === 2) this.#all.mark("transactionRetried");
+      transfer.seen.clear();
+      const read = async (account: string, first: number): Promise<number> => {
+        const entry = await tx.entry(account);
+        transfer.seen.set(account, entry);
+        return entry === null ? first : Number(entry.value);
+      };
+      const counter = await read(COUNTER, 0);
+      const [from, to] = [await read(errand.from, FIRST_BALANCE), await read(errand.to, FIRST_BALANCE)];
+      if (errand.from !== errand.to) {
+        tx.put(errand.from, String(from - 1));
+        tx.put(errand.to, String(to + 1));
+      }
+      tx.put(COUNTER, String(counter + 1));
+      tx.put(key, transfer.id);
+    };
+    try {
+      await clerk.transaction(body, limitOf(errand));
+      transfer.fate = "done";
+    } catch (error) {
+      transfer.fate = (error as { maybeApplied?: boolean }).maybeApplied === false ? "not done" : "open";
+      throw error;
+    }
+  }
+
+  /** By pages, which must all show the same revision. */
+  async #list(errand: Of<"list">): Promise<void> {
+    const { prefix, limit } = errand;
+    const { clerk } = this.#process;
+    const { store } = this.#all.truth;
+    const before = store.revision;
+    const entries: Entry[] = [];
+    let page = await clerk.list(prefix, { ...limitOf(errand), limit });
+    const { revision } = page;
+    entries.push(...page.entries);
+    while (page.more) {
+      const after = (entries.at(-1) as Entry).key;
+      try {
+        page = await clerk.list(prefix, { ...limitOf(errand), limit, after, at: revision });
+      } catch (error) {
+        if (!(error instanceof CompactedError)) throw error;
+        return this.#all.checkCompacted(`worker ${this.#number}`, revision + 1, error.oldest);
+      }
+      entries.push(...page.entries);
+    }
+    this.#all.checkList(prefix, { before, revision, entries });
+  }
+}
+
+const limitOf = ({ timeoutMs }: Errand): { timeoutMs?: number } => (timeoutMs === 0 ? {} : { timeoutMs });
+
+const isLimit = (error: unknown, { timeoutMs }: Errand): boolean =>
+  timeoutMs > 0 && (error instanceof TimeoutError || error instanceof AbortError);
