@@ -20,10 +20,14 @@ export type { ApplyMsg, Raft, RaftConfig } from "./raft/index.js";
 export { makePaxos, makePaxosKV, startAcceptor } from "./paxos/index.js";
 export type { PaxosKV } from "./paxos/index.js";
 export { makeClerk, startKVServer } from "./kvraft/index.js";
-export type { Change, Changes, Clerk, Entry, Holder, KVServer, Lease, Lock, Repeated, Run } from "./kvraft/index.js";
+export type { Change, Changes, Clerk, Entry, Holder, KVServer, Lease, Lock, Job, JobRun } from "./kvraft/index.js";
 export type { Transaction } from "./kvraft/index.js";
 export { startRsm, type Rsm } from "./kvraft/index.js";
 export { Client, startService } from "./service/index.js";
 export type { StateMachine } from "./service/index.js";
 export { checkLinearizable, HistoryRecorder, simulate, SimulationDeadlock } from "./sim/index.js";
 export type { HistoryEvent } from "./sim/index.js";
+/** @deprecated Use `Job`. */
+export type { Job as Repeated } from "./kvraft/index.js";
+/** @deprecated Use `JobRun`. */
+export type { JobRun as Run } from "./kvraft/index.js";

@@ -15,7 +15,7 @@ import {
   type ReplicaState,
   type RequestMessage,
 } from "../consensus/index.js";
-import { Bulk, SeededRandom } from "../runtime/index.js";
+import { SnapshotBlob, SeededRandom } from "../runtime/index.js";
 import { compileGo, hasEtcd, PACKAGES } from "./etcd/cluster.js";
 import { percentile } from "./figures.js";
 
@@ -129,7 +129,7 @@ function run(
     // Keep the logs short, as a service with snapshots would.
     if (leader.state.commitIndex - compacted > 50_000) {
       for (const [id, core] of trio.cores.entries()) {
-        core.compact(trio.clock, core.state.commitIndex, new Bulk([command]));
+        core.compact(trio.clock, core.state.commitIndex, new SnapshotBlob([command]));
         trio.drain(id);
       }
       compacted = leader.state.commitIndex;

@@ -117,7 +117,7 @@ const ROWS: Readonly<Record<string, (engine: MakeLog) => Promise<string>>> = {
     overSeeds(engine, async (cluster, clerk) => {
       const leader = await cluster.leader();
       const lagging = (leader + 1) % SERVERS;
-      cluster.cluster.cut(cluster.cluster.waysOf(lagging));
+      cluster.cluster.cut(cluster.cluster.linksOf(lagging));
       const puts = Array.from({ length: 1000 }, () => clerk.put("k", "v"));
       await Promise.all(puts);
       cluster.cluster.network.healAll();

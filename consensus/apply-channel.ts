@@ -1,4 +1,4 @@
-import { assert, concatBytes, decode, KvraftError, TURN, type Runtime } from "../runtime/index.js";
+import { assert, concatBytes, decode, KvraftError, MICROTASK, type Runtime } from "../runtime/index.js";
 import { EntryType, type CommittedEntries, type Snapshot } from "./core/index.js";
 import type { ApplyMessages, ApplyMsg } from "./types.js";
 
@@ -101,7 +101,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   wakeLast(): void {
     const { atTurnEnd } = this.#runtime;
     if (atTurnEnd === undefined) return this.wake();
-    if (!this.#isPausing) atTurnEnd(() => void TURN.then(this.#resume));
+    if (!this.#isPausing) atTurnEnd(() => void MICROTASK.then(this.#resume));
     this.#isPausing = true;
   }
 

@@ -1,5 +1,5 @@
 import {
-  Bulk,
+  SnapshotBlob,
   concatBytes,
   BytePool,
   encodeBriefly,
@@ -8,7 +8,7 @@ import {
   InvalidArgumentError,
   InvariantError,
   isCount,
-  TURN,
+  MICROTASK,
   type CallOptions,
   type Runtime,
   type TimerHandle,
@@ -77,7 +77,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   readonly #transfers: TransferCalls;
   readonly #forgetReporter: (() => void) | undefined;
   readonly #onFailure: ((error: Error) => void) | undefined;
-  readonly #onAmnesia: ReplicaOptions<Q, A, S>["onAmnesia"];
+  readonly #onFollowerDataLoss: ReplicaOptions<Q, A, S>["onFollowerDataLoss"];
   readonly #observer: ReplicaObserver<Q, A, S> | undefined;
 
   constructor(engine: Engine<Q, A, S>, options: ReplicaOptions<Q, A, S>) {
@@ -92,7 +92,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#runtime = runtime;
     this.#storage = options.persister;
     this.#onFailure = options.onFailure;
-    this.#onAmnesia = options.onAmnesia;
+    this.#onFollowerDataLoss = options.onFollowerDataLoss ?? options.onAmnesia;
     this.#observer = options.observer;
     const coreOptions = {
       me,
@@ -181,7 +181,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     if (!Array.isArray(parts) || !parts.every((part) => part instanceof Uint8Array)) {
       throw new InvalidArgumentError("a snapshot must be a Uint8Array, or a list of them");
     }
-    this.#compact(index, new Bulk(parts));
+    this.#compact(index, new SnapshotBlob(parts));
   }
 
   async saveSnapshot(index: number, pieces: AsyncIterable<Uint8Array>): Promise<void> {
@@ -202,7 +202,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     }
   }
 
-  #compact(index: number, data: Bulk): void {
+  #compact(index: number, data: SnapshotBlob): void {
     if (this.#core.compact(this.#now(), index, data)) this.#run();
     data.release();
   }
@@ -332,7 +332,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
         this.#transfers.end(effect.ok);
         break;
       case "amnesia":
-        this.#onAmnesia?.(effect.server, effect.index);
+        this.#onFollowerDataLoss?.(effect.server, effect.index);
         break;
     }
   }
@@ -375,7 +375,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
     if (this.#runtime.atTurnEnd !== undefined) this.#runtime.atTurnEnd(this.#flush);
-    else void TURN.then(this.#flush);
+    else void MICROTASK.then(this.#flush);
   }
 
   readonly #flush = (): void => {
@@ -416,8 +416,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 }
 
-async function collect(pieces: AsyncIterable<Uint8Array>): Promise<Bulk> {
+async function collect(pieces: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
   const parts: Uint8Array[] = [];
   for await (const piece of pieces) parts.push(concatBytes([piece]));
-  return new Bulk(parts);
+  return new SnapshotBlob(parts);
 }

@@ -40,6 +40,8 @@ export interface LogOptions {
    */
   readonly onFailure?: (error: Error) => void;
   /** Called where a follower lacks entries, up to `index`, that it had acknowledged: its data were lost. */
+  readonly onFollowerDataLoss?: (server: number, index: number) => void;
+  /** @deprecated Use `onFollowerDataLoss`. */
   readonly onAmnesia?: (server: number, index: number) => void;
 }
 

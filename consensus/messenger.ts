@@ -1,4 +1,4 @@
-import { assert, InvalidArgumentError, Numbered } from "../runtime/index.js";
+import { assert, InvalidArgumentError, RingMap } from "../runtime/index.js";
 import { makeService, type Caller, type ClientEnd, type Service } from "../labrpc/index.js";
 import type { Message, ReplicaEvent, ReplicaState, RequestMessage, Slice } from "./core/index.js";
 import type { Engine } from "./engine.js";
@@ -18,7 +18,7 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   readonly #peers: ReadonlyMap<number, ClientEnd>;
   readonly #step: (event: ReplicaEvent<Q, A>) => void;
   /** By number. Most requests are answered within their own step: see `#current`. */
-  readonly #open = new Numbered<OpenRequest>();
+  readonly #open = new RingMap<OpenRequest>();
   /** The full name of each method, built once: a new string takes longer to look up. */
   readonly #fullNames: ReadonlyMap<string, string>;
   #requests = 0;

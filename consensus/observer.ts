@@ -1,4 +1,4 @@
-import type { Bulk } from "../runtime/index.js";
+import type { SnapshotBlob } from "../runtime/index.js";
 import type {
   LeaderCommit,
   Message,
@@ -99,7 +99,7 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     this.#observe({ type: "flush" }, () => this.#core.flush(now));
   }
 
-  compact(now: number, index: number, data: Bulk): boolean {
+  compact(now: number, index: number, data: SnapshotBlob): boolean {
     return this.#observe({ type: "compact", index }, () => this.#core.compact(now, index, data));
   }
 

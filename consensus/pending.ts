@@ -1,4 +1,4 @@
-import { Numbered, refusal, watchLimits, type CallOptions, type Clock } from "../runtime/index.js";
+import { RingMap, refusal, watchDeadline, type CallOptions, type Clock } from "../runtime/index.js";
 
 interface Waiter<T> {
   resolve(value: T): void;
@@ -10,7 +10,7 @@ export class Pending<T> {
   readonly #clock: Clock;
   readonly #what: string;
   readonly #goesOn: boolean;
-  readonly #calls = new Numbered<Waiter<T>>();
+  readonly #calls = new RingMap<Waiter<T>>();
   #count = 0;
 
   /** `goesOn`: what a call has set off goes on after its limits have ended the call, and may still happen. */
@@ -30,7 +30,7 @@ export class Pending<T> {
     const refused = refusal(this.#what, options);
     if (refused !== undefined) return { id, promise: Promise.reject(refused) };
     const promise = new Promise<T>((resolve, reject) => {
-      const release = watchLimits(this.#clock, this.#what, options, (error) => this.reject(id, error(this.#goesOn)));
+      const release = watchDeadline(this.#clock, this.#what, options, (error) => this.reject(id, error(this.#goesOn)));
       this.#calls.set(id, release === undefined ? { resolve, reject } : limited(resolve, reject, release));
     });
     return { id, promise };

@@ -1,4 +1,4 @@
-import type { Bulk, CallOptions } from "../runtime/index.js";
+import type { SnapshotBlob, CallOptions } from "../runtime/index.js";
 import type { Service } from "../labrpc/index.js";
 import type { ServerStatus } from "./core/index.js";
 
@@ -6,7 +6,7 @@ import type { ServerStatus } from "./core/index.js";
 export type ApplyMsg =
   | { type: "command"; index: number; term: number; command: unknown }
   /** `snapshot` makes a copy in one piece; `data` are the same bytes without one, until the next message is asked for. */
-  | { type: "snapshot"; index: number; term: number; snapshot: Uint8Array; data?: Bulk };
+  | { type: "snapshot"; index: number; term: number; snapshot: Uint8Array; data?: SnapshotBlob };
 
 /** In order; each is handed out once. Asking for the next one says that the one before is done with. */
 export interface ApplyMessages extends AsyncIterable<ApplyMsg> {

@@ -5,7 +5,7 @@ import { isCount, isWellFormed } from "../runtime/index.js";
 
 /** The kinds of writes; the first element of their tuples. */
 export const OpKind = {
-  /** @deprecated Use `QuestionKind`. Only logs of 0.1.0 (39510c9) hold this kind, and it is not a write. */
+  /** @deprecated Use `QueryKind`. Only logs of 0.1.0 (39510c9) hold this kind, and it is not a write. */
   read: 0,
   put: 1,
   append: 2,
@@ -87,7 +87,11 @@ export const Refused = {
 export type Refusal = readonly [why: (typeof Refused)[keyof typeof Refused], wanted: number, limit: number];
 
 /** Of a transaction: whether its conditions held, the revision that it made or read at, and the results of its operations. */
-export type TransactionResult = readonly [isTrue: boolean, revision: number, results: readonly (number | Row | null)[]];
+export type TransactionResult = readonly [
+  isTrue: boolean,
+  revision: number,
+  results: readonly (number | KeyValue | null)[],
+];
 
 /**
  * The result of an operation within a transaction. put, append: the new version. delete: the version that was deleted, 0 where there was
@@ -103,38 +107,45 @@ export type Effect = number;
 export type WriteResult = number | readonly [revision: number, effect: Effect] | Refusal | TransactionResult;
 
 /** A key and what is known about it. */
-export type Row = readonly [key: string, value: Value | null, version: number, created: number, modified: number];
+export type KeyValue = readonly [key: string, value: Value | null, version: number, created: number, modified: number];
 
 // ---- questions --------------------------------------------------------------------------------------------------------------
 
 /** The numbers from 5 to 8 belong to watch streams; see stream-protocol.ts. */
-export const QuestionKind = { entry: 1, list: 2, changes: 3, keepLease: 4 } as const;
+export const QueryKind = {
+  entry: 1,
+  list: 2,
+  changes: 3,
+  renewLease: 4,
+  /** @deprecated Use `renewLease`. */
+  keepLease: 4,
+} as const;
 
 /**
  * A key alone asks for value and version. `at`: the revision to read at, 0 for the newest. Changes wait until there are some to
  * keys with this prefix, from that revision on.
  */
-export type Question =
+export type Query =
   | string
-  | readonly [kind: typeof QuestionKind.entry, key: string, at: number]
-  | readonly [kind: typeof QuestionKind.list, ...span: Span, limit: number, keysOnly: boolean, at: number]
+  | readonly [kind: typeof QueryKind.entry, key: string, at: number]
+  | readonly [kind: typeof QueryKind.list, ...span: Span, limit: number, keysOnly: boolean, at: number]
   /** From 0 on: from now on. */
-  | readonly [kind: typeof QuestionKind.changes, prefix: string, from: number]
+  | readonly [kind: typeof QueryKind.changes, prefix: string, from: number]
   /** Gives a lease its whole time again, and returns that; 0: it has ended. The state stays as it is. */
-  | readonly [kind: typeof QuestionKind.keepLease, lease: number];
+  | readonly [kind: typeof QueryKind.renewLease, lease: number];
 
 export type ReadResult = readonly [value: Value, version: number] | null;
-export type EntryResult = readonly [revision: number, row: Row | null];
+export type EntryResult = readonly [revision: number, row: KeyValue | null];
 /** `revision`: the one that was read. */
-export type ListResult = readonly [revision: number, rows: readonly Row[], hasMore: boolean];
+export type ListResult = readonly [revision: number, rows: readonly KeyValue[], hasMore: boolean];
 /** One change to a key; [key] alone: it was deleted. */
-export type ChangeRow = Row | readonly [key: string];
+export type ChangeRow = KeyValue | readonly [key: string];
 export type RevisionRow = readonly [revision: number, ...changes: ChangeRow[]];
 /** `next`: the revision to ask for next. */
 export type ChangesResult = readonly [next: number, changes: readonly RevisionRow[]];
 /** The store does not remember that far. */
 export type Compacted = readonly [oldest: number];
-export type Answer = number | ReadResult | EntryResult | ListResult | ChangesResult | Compacted;
+export type QueryResult = number | ReadResult | EntryResult | ListResult | ChangesResult | Compacted;
 
 // ---- checks -------------------------------------------------------------------------------------------------------------------
 
@@ -223,16 +234,16 @@ const isPositive = (value: unknown): boolean => isCount(value) && value > 0;
 export const isTtl = (value: unknown): boolean => isPositive(value) && (value as number) <= MAX_TTL_MS;
 const isValue = (value: unknown): boolean => value instanceof Uint8Array || isText(value);
 
-export function isQuestion(question: unknown): boolean {
+export function isQuery(question: unknown): boolean {
   if (!Array.isArray(question)) return typeof question === "string";
   const [kind, key, ...rest] = question as unknown[];
-  if (kind === QuestionKind.keepLease) return rest.length === 0 && isCount(key);
+  if (kind === QueryKind.renewLease) return rest.length === 0 && isCount(key);
   if (typeof key !== "string") return false;
   switch (kind) {
-    case QuestionKind.entry:
-    case QuestionKind.changes:
+    case QueryKind.entry:
+    case QueryKind.changes:
       return rest.length === 1 && isCount(rest[0]);
-    case QuestionKind.list: {
+    case QueryKind.list: {
       const [from, to, limit, keysOnly, at] = rest;
       const isSpan = typeof from === "string" && typeof to === "string";
       return rest.length === 5 && isSpan && isCount(limit) && typeof keysOnly === "boolean" && isCount(at);
@@ -253,8 +264,8 @@ export interface Touched {
   readonly write: readonly string[];
 }
 
-export function touchedByQuestion(question: Question): Touched {
-  if (typeof question !== "string" && question[0] === QuestionKind.keepLease) return { read: [], write: [] };
+export function touchedByQuery(question: Query): Touched {
+  if (typeof question !== "string" && question[0] === QueryKind.renewLease) return { read: [], write: [] };
   return { read: [typeof question === "string" ? question : question[1]], write: [] };
 }
 
@@ -286,6 +297,6 @@ export const JOBS = "every/";
  * Whether a key stands in this line: the line of "jobs/" knows nothing of those in the line of "jobs/nightly/", nor of keys like
  * "jobs/.last", which hold something else.
  */
-export function isInLine(line: string, key: string): boolean {
+export function isInQueue(line: string, key: string): boolean {
   return key.startsWith(line) && !key.includes("/", line.length) && key[line.length] !== ".";
 }

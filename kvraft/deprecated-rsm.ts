@@ -1,10 +1,17 @@
 // `startRsm` and `makeRsm` of 0.1.0 (39510c9), on top of the `Rsm` class. They keep that release's stored format: each entry is
 // one bare command, and a snapshot is exactly the bytes that the state machine returned.
 
-import { Bulk, InvalidArgumentError, refusal, untilLimit, type CallOptions, type Runtime } from "../runtime/index.js";
+import {
+  SnapshotBlob,
+  InvalidArgumentError,
+  refusal,
+  withDeadline,
+  type CallOptions,
+  type Runtime,
+} from "../runtime/index.js";
 import type { ReplicatedLog as FullLog, Storage } from "../consensus/index.js";
 import { Rsm as RsmCore } from "../service/index.js";
-import type { OnePieceStateMachine, Place, Replicated, ServerOptions } from "../service/index.js";
+import type { OnePieceStateMachine, LogPosition, Replicated, ServerOptions } from "../service/index.js";
 
 /** @deprecated Use `startService` and `Client` of "kvraft/service", or `GroupClient` on a node. */
 export interface Rsm<C, R> {
@@ -96,7 +103,7 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
     if (options === undefined) return this.#core.submit(command);
     const refused = this.#core.failure ?? refusal("submit", options);
     if (refused !== undefined) return Promise.reject(refused);
-    return untilLimit(this.#runtime.clock, "submit", options, this.#core.submit(command));
+    return withDeadline(this.#runtime.clock, "submit", options, this.#core.submit(command));
   }
 
   read<T>(query: () => T, options?: CallOptions): Promise<T> {
@@ -112,7 +119,7 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
     this.#core.kill();
   }
 
-  #apply(command: C, position: Place): R {
+  #apply(command: C, position: LogPosition): R {
     const result = this.#machine.apply(command, position);
     const bytes = this.log.stateSize();
     this.#baseBytes = Math.min(this.#baseBytes, bytes);
@@ -149,7 +156,7 @@ export function startRsm<C, R>(options: StartRsmOptions<C, R>): { rsm: Rsm<C, R>
  */
 export function makeRsm<C, R>({ log, snapshot, ...options }: RsmOptions<C, R>): Rsm<C, R> {
   // The log exists already, so the core needs no peers, and only the snapshot from its storage.
-  const stored = snapshot && { index: 0, about: [], data: new Bulk([snapshot]) };
+  const stored = snapshot && { index: 0, about: [], data: new SnapshotBlob([snapshot]) };
   const persister: Pick<Storage, "load"> = { load: () => ({ head: null, rows: [], snapshot: stored }) };
   const running = { servers: [], me: 0, persister: persister as SnapshotStorage, engine: () => log as FullLog };
   try {

@@ -9,7 +9,7 @@ export type { ReplicatedLog, Rsm, RsmOptions, SnapshotStorage, StartRsmOptions }
 /** @deprecated Use `StateMachine` of "kvraft/service", whose snapshots are lists of parts. */
 export type StateMachine<C, R> = service.OnePieceStateMachine<C, R>;
 /** @deprecated Use `ApplyContext` of "kvraft/service". */
-export type ApplyContext = service.Place;
+export type ApplyContext = service.LogPosition;
 
 /** @deprecated Import it from "kvraft/service". */
 export const LeadershipLostError = service.LeadershipLostError;
@@ -40,13 +40,31 @@ export type Command =
   | readonly [kind: typeof CommandKind.end, session: number]
   | readonly [kind: typeof CommandKind.request, session: number, firstSeq: number, slots: readonly Slot[]]
   | readonly [kind: typeof CommandKind.read, ops: readonly ReadOp[]];
-/** @deprecated Use `Question`. */
+/** @deprecated Use `Query`. */
 export type ReadOp = readonly [kind: typeof OpKind.read, key: string];
-/** @deprecated Use `WriteOp` or `Question`. */
+/** @deprecated Use `WriteOp` or `Query`. */
 export type Op = ReadOp | WriteOp;
 /** @deprecated Use `Slot<WriteOp>` of "kvraft/service". */
 export type Slot = Op | null;
 /** @deprecated Use `ReadResult` or `WriteResult`. */
 export type OpResult = ReadResult | WriteResult;
-/** @deprecated Use `Answers` of "kvraft/service". */
+/** @deprecated Use `Results` of "kvraft/service". */
 export type Results = readonly OpResult[] | null;
+/** @deprecated Use `QueryKind`. */
+export { QueryKind as QuestionKind } from "./commands.js";
+/** @deprecated Use `touchedByQuery`. */
+export { touchedByQuery as touchedByQuestion } from "./commands.js";
+/** @deprecated Use `QueryResult`. */
+export type { QueryResult as Answer } from "./commands.js";
+/** @deprecated Use `Query`. */
+export type { Query as Question } from "./commands.js";
+/** @deprecated Use `KeyValue`. */
+export type { KeyValue as Row } from "./commands.js";
+/** @deprecated Use `TxnResult`. */
+export type { TxnResult as Outcome } from "./client/transaction.js";
+/** @deprecated Use `TxnOp`. */
+export type { TxnOp as Step } from "./client/transaction.js";
+/** @deprecated Use `Job`. */
+export type { Job as Repeated } from "./client/every.js";
+/** @deprecated Use `JobRun`. */
+export type { JobRun as Run } from "./client/every.js";

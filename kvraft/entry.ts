@@ -1,4 +1,4 @@
-import type { ChangeRow, RevisionRow, Row, Value } from "./commands.js";
+import type { ChangeRow, RevisionRow, KeyValue, Value } from "./commands.js";
 
 /** A key and what is known about it. */
 export interface Entry {
@@ -21,9 +21,9 @@ export interface Changes {
   readonly changes: Change[];
 }
 
-export function entryOf(row: Row): Entry;
-export function entryOf(row: Row | null): Entry | null;
-export function entryOf(row: Row | null): Entry | null {
+export function entryOf(row: KeyValue): Entry;
+export function entryOf(row: KeyValue | null): Entry | null;
+export function entryOf(row: KeyValue | null): Entry | null {
   if (row === null) return null;
   const [key, value, version, created, modified] = row;
   return { key, value: value ?? "", version, created, modified };

@@ -5,19 +5,19 @@ export {
   isWriteOp,
   minClusterVersion,
   OpKind,
-  QuestionKind,
+  QueryKind,
   Refused,
-  touchedByQuestion,
+  touchedByQuery,
   touchedByWrite,
 } from "./commands.js";
 export type {
-  Answer,
+  QueryResult,
   Condition,
   LeaderOp,
-  Question,
+  Query,
   ReadResult,
   Refusal,
-  Row,
+  KeyValue,
   SimpleOp,
   Touched,
   TransactionOp,
@@ -40,7 +40,7 @@ export type { Change, Changes, Entry } from "./entry.js";
 export { ITEM_BYTES } from "./store/items.js";
 export { ClockSkewError } from "./client/job-clock.js";
 export { KvStore } from "./store/kv-store.js";
-export type { EveryOptions, Repeated, Run } from "./client/every.js";
+export type { EveryOptions, Job, JobRun } from "./client/every.js";
 export type { KvGuard } from "./server/lease-guard.js";
 export type { Lease, LeaseOptions } from "./client/lease.js";
 export type { Lock, LockOptions } from "./client/lock.js";
@@ -55,7 +55,7 @@ export {
 } from "./server/server.js";
 /** @internal */
 export { STREAM_TIMEOUT_MS } from "./server/stream-hub.js";
-export type { Comparison, LeaseId, Outcome, Step, Transaction } from "./client/transaction.js";
+export type { Comparison, LeaseId, TxnResult, TxnOp, Transaction } from "./client/transaction.js";
 export type { WatchOptions } from "./client/watch.js";
 export { ClosedError, SessionExpiredError, StateMachineError, StoppedError, VersionError } from "../service/index.js";
 export type { MakeLog, ReadMode, Waiting } from "../service/index.js";

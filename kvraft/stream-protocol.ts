@@ -8,7 +8,7 @@
 import { isCount } from "../runtime/index.js";
 import type { RevisionRow } from "./commands.js";
 
-/** These continue the numbers of `QuestionKind`. */
+/** These continue the numbers of `QueryKind`. */
 export const StreamKind = { watch: 5, awaitTurn: 6, poll: 7, unsubscribe: 8 } as const;
 
 /** `isResumed`: a leader has accepted this subscription before. */

@@ -33,6 +33,8 @@ export interface Caller {
    * A handler calls it when its answer waits for something that may never happen, so that the request takes no room from others
    * that are worked on.
    */
+  readonly onParked?: () => void;
+  /** @deprecated Use `onParked`. */
   readonly onRest?: () => void;
   /** Returns false if the caller's budget for long polls is used up. The handler should then refuse instead of waiting. */
   readonly canLongPoll?: () => boolean;

@@ -51,7 +51,7 @@ const boundsOf = (least: number, most: number): string =>
   most === Number.MAX_SAFE_INTEGER ? `, ${least} or more` : ` from ${least} to ${most}`;
 
 /** A whole number; `unit`: of what, for the error. */
-export function whole(least = 0, most = Number.MAX_SAFE_INTEGER, unit = ""): Check<number> {
+export function integer(least = 0, most = Number.MAX_SAFE_INTEGER, unit = ""): Check<number> {
   const expected = `a whole number${unit && ` of ${unit}`}${boundsOf(least, most)}`;
   const check = (value: unknown, field: string): number => {
     if (Number.isSafeInteger(value) && (value as number) >= least && (value as number) <= most) return value as number;
@@ -77,9 +77,9 @@ export function number(least: number, most: number): Check<number> {
   };
 }
 
-export const portNumber = whole(0, 65_535);
+export const portNumber = integer(0, 65_535);
 
-export const yesOrNo: Check<boolean> = Object.assign(
+export const boolean: Check<boolean> = Object.assign(
   (value: unknown, field: string): boolean => {
     if (typeof value === "boolean") return value;
     throw mustBe(field, "true or false", value);

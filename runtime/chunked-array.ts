@@ -7,7 +7,7 @@ const PIECE = 1024;
  * The end of a log: values by index, behind those that were dropped. They lie in pieces, so that a change moves one piece at
  * most, however long the log is. There may be holes.
  */
-export class Tail<T> {
+export class ChunkedArray<T> {
   /** Values up to here were dropped. */
   base: number;
   /** The highest index with a value; `base` where there is none. */

@@ -1,4 +1,4 @@
-import { AbortError, InvalidArgumentError, KvraftError, TimeoutError, type Heard } from "./errors.js";
+import { AbortError, InvalidArgumentError, KvraftError, TimeoutError, type LastReply } from "./errors.js";
 import type { CallOptions, Clock } from "./types.js";
 
 /** All that must happen when a signal is aborted. */
@@ -30,7 +30,7 @@ export function onAbort(signal: AbortSignal, act: () => void): () => void {
 }
 
 /** Makes the error of a call that met its limit, once the call says whether it may have happened, and whom it asked. */
-export type LimitError = (maybeApplied: boolean, heard?: readonly Heard[]) => TimeoutError | AbortError;
+export type LimitError = (maybeApplied: boolean, heard?: readonly LastReply[]) => TimeoutError | AbortError;
 
 function timedOut(what: string, timeoutMs: number): LimitError {
   return (maybeApplied, heard) =>
@@ -56,7 +56,7 @@ export function refusal(what: string, options: CallOptions): Error | undefined {
  * Watches the limits of a call that has begun, and calls `onLimit` at most once, when the first of them is met.
  * Returns what must be called when the call ends otherwise, or undefined where there is nothing to watch.
  */
-export function watchLimits(
+export function watchDeadline(
   clock: Clock,
   what: string,
   options: CallOptions,
@@ -90,7 +90,7 @@ export function watchLimits(
  * that was met. By default that says that the operation may have happened; whoever knows better, or has a better message,
  * gives another one.
  */
-export function untilLimit<T>(
+export function withDeadline<T>(
   clock: Clock,
   what: string,
   options: CallOptions,
@@ -101,7 +101,7 @@ export function untilLimit<T>(
   return new Promise((resolve, reject) => {
     const onLimit = (limit: LimitError): void => reject(errorOf(limit));
     if (signal?.aborted) onLimit(aborted(what, signal));
-    const release = signal?.aborted ? undefined : watchLimits(clock, what, options, onLimit);
+    const release = signal?.aborted ? undefined : watchDeadline(clock, what, options, onLimit);
     void promise.then(resolve, reject).finally(release);
   });
 }
@@ -129,7 +129,7 @@ async function withSignal<T>(
 ): Promise<T> {
   const over = new AbortController();
   let limit: LimitError | undefined;
-  const release = watchLimits(clock, what, options, (error) => {
+  const release = watchDeadline(clock, what, options, (error) => {
     limit = error;
     over.abort();
   });

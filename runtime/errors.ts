@@ -25,24 +25,26 @@ export function errorOf(code: string): PlainError {
 }
 
 /** What one server said last, in words, or why it said nothing. */
-export interface Heard {
+export interface LastReply {
   readonly server: string;
   readonly said: string;
 }
 
-export function describeHeard(heard: readonly Heard[]): string {
-  return heard.map(({ server, said }) => `${server}: ${said}`).join("; ");
+export function describeLastReplies(lastReplies: readonly LastReply[]): string {
+  return lastReplies.map(({ server, said }) => `${server}: ${said}`).join("; ");
 }
 
 /** A call's `timeoutMs` passed. Code `TIMEOUT`. The message says what is known of the reason. */
 export class TimeoutError extends KvraftError {
   /** The servers that were asked, and what each said last; empty where none was. */
-  readonly heard: readonly Heard[];
+  readonly lastReplies: readonly LastReply[];
+  /** @deprecated Use `lastReplies`. */
+  readonly heard: readonly LastReply[];
 
-  constructor(message: string, maybeApplied: boolean, heard: readonly Heard[] = []) {
-    super("TIMEOUT", heard.length === 0 ? message : `${message}. ${describeHeard(heard)}`);
+  constructor(message: string, maybeApplied: boolean, lastReplies: readonly LastReply[] = []) {
+    super("TIMEOUT", lastReplies.length === 0 ? message : `${message}. ${describeLastReplies(lastReplies)}`);
     this.maybeApplied = maybeApplied;
-    this.heard = heard;
+    this.lastReplies = this.heard = lastReplies;
   }
 }
 

@@ -1,4 +1,4 @@
-export { Bulk, type BulkFile } from "./snapshot-blob.js";
+export { SnapshotBlob, type BlobFile } from "./snapshot-blob.js";
 export { BytePool, bytesIn, concatBytes, utf8Length } from "./bytes.js";
 export { DirectoryLockedError } from "./disk.js";
 export type { Disk, DiskFile, DiskLock } from "./disk.js";
@@ -7,22 +7,22 @@ export type { CallOptions, Clock, Random, Runtime, TimerHandle } from "./types.j
 export {
   AbortError,
   assert,
-  describeHeard,
+  describeLastReplies,
   errorOf,
   InvalidArgumentError,
   InvariantError,
   KvraftError,
   TimeoutError,
-  type Heard,
+  type LastReply,
 } from "./errors.js";
-export { closeWithin, onAbort, refusal, untilLimit, watchLimits, within, type LimitError } from "./deadlines.js";
+export { closeWithin, onAbort, refusal, withDeadline, watchDeadline, within, type LimitError } from "./deadlines.js";
 export { getOrMake } from "./maps.js";
-export { Numbered } from "./ring-map.js";
+export { RingMap } from "./ring-map.js";
 export { Backoff } from "./backoff.js";
 export { forkRandom, hashString, randomBytes, SeededRandom } from "./random.js";
 export { Queue } from "./queue.js";
-export { Tail } from "./chunked-array.js";
-export { TURN } from "./microtask.js";
+export { ChunkedArray } from "./chunked-array.js";
+export { MICROTASK } from "./microtask.js";
 export { formatTimeOfDay, realRuntime, sleepOn } from "./real.js";
 export { encode, encodeBriefly, EncodeError, isWellFormed } from "./codec.js";
 export { decode, DecodeError, valuesDecoded } from "./decode.js";
@@ -40,18 +40,18 @@ export {
   positive,
   readText,
   someOf,
-  whole,
-  yesOrNo,
+  integer,
+  boolean,
 } from "./checks.js";
 export type { Check, Checked, Checks } from "./checks.js";
 export {
   flagOf,
   isFlag,
-  placesOf,
+  sourcesOf,
   setting,
-  settle,
+  resolveSettings,
   type Setting,
   type Settings,
-  type Place,
-  type Settled,
+  type SettingSource,
+  type Resolved,
 } from "./settings.js";

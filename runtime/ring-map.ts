@@ -6,7 +6,7 @@ const NOBODY = -(2 ** 30);
  * A map for short-lived values whose numbers mostly grow, such as calls by their id. A built-in Map allocates a new table every few
  * hundred changes, and the old tables keep deleted values alive until the next full garbage collection.
  */
-export class Numbered<V> {
+export class RingMap<V> {
   /** Each value lies at its distance from `#base`, modulo RECENT. */
   readonly #numbers: number[] = [];
   readonly #recent: (V | undefined)[] = [];

@@ -2,7 +2,7 @@ import { bytesIn, concatBytes } from "./bytes.js";
 import { assert } from "./errors.js";
 
 /** Where bytes are that are not in memory. */
-export interface BulkFile {
+export interface BlobFile {
   /** False once it was closed: nothing can be read any more. */
   readonly isOpen: boolean;
   read(offset: number, length: number): Promise<Uint8Array>;
@@ -12,12 +12,12 @@ export interface BulkFile {
  * Bytes that may be too many to hold twice, such as a snapshot: in memory, in a file, or in both for a while. They never
  * change.
  */
-export class Bulk {
+export class SnapshotBlob {
   readonly length: number;
   #parts: readonly Uint8Array[] | null;
   /** Where each part begins. */
   #starts: readonly number[] = [];
-  #file: BulkFile | null = null;
+  #file: BlobFile | null = null;
   #isReleased = false;
 
   /** `parts` are one stream, whose boundaries mean nothing; null: the bytes are in a file, see `movedTo`. */
@@ -26,8 +26,8 @@ export class Bulk {
     this.#parts = parts;
   }
 
-  static inFile(file: BulkFile, length: number): Bulk {
-    const bulk = new Bulk(null, length);
+  static inFile(file: BlobFile, length: number): SnapshotBlob {
+    const bulk = new SnapshotBlob(null, length);
     bulk.movedTo(file);
     return bulk;
   }
@@ -60,11 +60,11 @@ export class Bulk {
   read(offset: number, length: number): Uint8Array | Promise<Uint8Array> {
     const found = this.at(offset, length);
     if (found !== null) return found;
-    return (this.#file as BulkFile).read(offset, Math.min(length, this.length - offset));
+    return (this.#file as BlobFile).read(offset, Math.min(length, this.length - offset));
   }
 
   /** A file has them too. */
-  movedTo(file: BulkFile): void {
+  movedTo(file: BlobFile): void {
     this.#file = file;
     if (this.#isReleased) this.#parts = null;
   }

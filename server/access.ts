@@ -1,9 +1,9 @@
 import { errorOf, KvraftError, type Clock } from "../runtime/index.js";
 import type { Caller } from "../labrpc/index.js";
-import { touchedByQuestion, touchedByWrite, type KvGuard, type Touched } from "../kvraft/index.js";
+import { touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../kvraft/index.js";
 import { NotPermittedError } from "../service/index.js";
-import { SparingLogger, type Logger } from "../transport/index.js";
-import type { UserBook } from "./users.js";
+import { RateLimitedLogger, type Logger } from "../transport/index.js";
+import type { UserStore } from "./users.js";
 
 /** Too many operators' commands wait on this node, or it has not caught up with the users. Code `BUSY`. */
 export class BusyError extends errorOf("BUSY") {}
@@ -22,25 +22,25 @@ export class Access {
   readonly guard: KvGuard = {
     canJudge: (caller) => !isUser(caller) || this.#users.isCurrent(),
     command: (caller, op) => this.#denial(caller, op, touchedByWrite),
-    question: (caller, question) => this.#denial(caller, question, touchedByQuestion),
+    question: (caller, question) => this.#denial(caller, question, touchedByQuery),
     writablePrefix: (name, key) =>
       name === "" ? "" : this.#users.find(name)?.write.find((each) => key.startsWith(each)),
   };
-  readonly #users: UserBook;
+  readonly #users: UserStore;
   readonly #clock: Clock;
   readonly #logger: Logger;
   /** Anybody can cause those. */
-  readonly #denials: SparingLogger;
+  readonly #denials: RateLimitedLogger;
   /** Ends with the last command that has come. */
   #last: Promise<void> = Promise.resolve();
   #restUntilMs = 0;
   #waiting = 0;
 
-  constructor(users: UserBook, clock: Clock, logger: Logger) {
+  constructor(users: UserStore, clock: Clock, logger: Logger) {
     this.#users = users;
     this.#clock = clock;
     this.#logger = logger;
-    this.#denials = new SparingLogger(logger, clock);
+    this.#denials = new RateLimitedLogger(logger, clock);
   }
 
   /** Leaves no timer behind. */

@@ -2,7 +2,7 @@ import { InvalidArgumentError, KvraftError } from "../runtime/index.js";
 import { makeService, type Service } from "../labrpc/index.js";
 import { NotLeaderError } from "../raft/index.js";
 import type { Access } from "./access.js";
-import type { Acquaintance } from "./identity.js";
+import type { KnownPeer } from "./identity.js";
 import type { NodeStatus } from "./status.js";
 import { describeChange, isUserCommand, type UserCommand, type UserRecord } from "./users.js";
 
@@ -34,7 +34,7 @@ export interface MeetReply {
   /** Of the data directory of the node that answers. */
   readonly incarnation: string;
   /** What it knows now of the one that asked. */
-  readonly known: Acquaintance;
+  readonly known: KnownPeer;
   /** Whether the one that answers has been told that its own data are lost. */
   readonly isRefused: boolean;
 }

@@ -32,7 +32,7 @@ type Sealed = readonly [from: string | null, to: string | null, args: unknown];
  * they have now: each message says both. A connection would not do as proof, for it says little about when its other end
  * began to live. What does not pass is as good as lost; with PreVote a node that is not heard changes nothing.
  */
-export class Gate {
+export class AdmissionFilter {
   readonly #identity: Identity;
 
   constructor(identity: Identity) {
@@ -146,7 +146,7 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
   if (identity.witness !== null && !replace) throw new DataLostError(identity.directory, identity.witness, false);
   const members = new Members([options.myid, ...peers.map(({ id }) => id)], options.myid);
   const kept = ifSpace(options);
-  const floors = new Map<string, Floor>();
+  const floors = new Map<string, CatchUpTarget>();
   const absentFrom = clock.now() + ABSENT_MS;
   const told = new Set<string>();
   while (!signal.aborted) {
@@ -214,7 +214,7 @@ export async function introduce(options: AdmissionOptions): Promise<void> {
 }
 
 /** Up to where a group was committed when its present leader was first seen to be settled. */
-interface Floor {
+interface CatchUpTarget {
   readonly term: number;
   readonly index: number;
 }
@@ -234,7 +234,7 @@ interface Floor {
 async function mayReplace(
   options: AdmissionOptions,
   statuses: readonly (NodeStatus | null)[],
-  floors: Map<string, Floor>,
+  floors: Map<string, CatchUpTarget>,
 ): Promise<boolean> {
   const whole = statuses.filter((status) => status?.isAdmitted !== false);
   const names = Object.keys(whole[0]?.groups ?? {});
@@ -246,7 +246,7 @@ async function isComplete(
   { myid, transfer }: AdmissionOptions,
   name: string,
   whole: readonly (NodeStatus | null)[],
-  floors: Map<string, Floor>,
+  floors: Map<string, CatchUpTarget>,
 ): Promise<boolean> {
   const groups = whole.map((status) => status?.groups[name]);
   const at = groups.findIndex((group) => group?.role === "leader");

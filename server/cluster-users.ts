@@ -3,7 +3,7 @@ import type { AdminReply } from "./admin.js";
 import { USERS_GROUP } from "./settings.js";
 import type { NodeStatus } from "./status.js";
 import { isUserCommand, removeUser, setUser, type UserRecord } from "./users.js";
-import { drawUserSecret, type Secret } from "../transport/index.js";
+import { randomUserSecret, type Secret } from "../transport/index.js";
 
 export interface UserSettings {
   /** An operator may also hand over leadership, take snapshots and change users. A new user is a "client" by default. */
@@ -62,7 +62,7 @@ export class ClusterUsers {
     const known = (await this.list({ timeoutMs })).find((user) => user.name === name);
     const { role = known?.role ?? "client", read = known?.read ?? [], write = known?.write ?? [] } = settings;
     const isDrawn = own !== undefined && name !== "default" && (settings.newSecret === true || !known?.verifier);
-    const drawn = isDrawn ? drawUserSecret(runtime, name, own) : null;
+    const drawn = isDrawn ? randomUserSecret(runtime, name, own) : null;
     const command = setUser({ name, role, read, write, verifier: drawn?.verifier ?? known?.verifier ?? null });
     if (!isUserCommand(command)) {
       throw new InvalidArgumentError(

@@ -3,7 +3,7 @@ import { dirname, resolve } from "node:path";
 
 import { parse, printParseErrorCode, visit, type ParseError } from "jsonc-parser";
 
-import { mustBe, placesOf, readText, someOf, type Settings } from "../runtime/index.js";
+import { mustBe, sourcesOf, readText, someOf, type Settings } from "../runtime/index.js";
 import { ConfigError, configured } from "./config-error.js";
 import { clusterSettings, nodeSettings, type NodeConfig } from "./settings.js";
 
@@ -67,7 +67,7 @@ function refuseTwice(path: string, content: string): void {
 /** Paths in a file start from its folder. */
 function fromFile(values: Record<string, unknown>, folder: string): RawConfig {
   const result = { ...values };
-  for (const { path: place, setting } of placesOf(nodeSettings)) {
+  for (const { path: place, setting } of sourcesOf(nodeSettings)) {
     const value = valueAt(result, place);
     if (setting.argument === "<path>" && typeof value === "string" && value !== "")
       put(result, place, resolve(folder, value));
@@ -101,7 +101,7 @@ export function combine(
   const { file = {}, environment = {}, flags = {} } = sources;
   const config: Record<string, unknown> = configured(() => someOf(nodeSettings)(file, ""));
   for (const source of ["variable", "flag"] as const) {
-    for (const { path: place, setting, ...names } of placesOf(settings)) {
+    for (const { path: place, setting, ...names } of sourcesOf(settings)) {
       const text = source === "flag" ? flags[place] : environment[names.variable] || undefined;
       if (text === undefined || setting.help === "") continue;
       // A secret of one source replaces that of another, however each is given.

@@ -2,14 +2,14 @@ import { readFileSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { createSecureContext } from "node:tls";
 
-import { mustBe, settle, type Settled } from "../runtime/index.js";
+import { mustBe, resolveSettings, type Resolved } from "../runtime/index.js";
 import { ConfigError, configured } from "./config-error.js";
 import { clusterSettings, nodeSettings, type ClusterConfig, type NodeAddress } from "./settings.js";
 
 const LOOPBACK = /^(localhost|::1|127(\.\d{1,3}){3})$/;
 
-type GivenCluster = Settled<typeof clusterSettings>;
-type GivenNode = Settled<typeof nodeSettings>;
+type GivenCluster = Resolved<typeof clusterSettings>;
+type GivenNode = Resolved<typeof nodeSettings>;
 
 /** Everything settled: defaults filled in, files read, rules between settings checked. */
 export interface ResolvedCluster extends Readonly<Pick<GivenCluster, "clusterId" | "secret">> {
@@ -35,7 +35,7 @@ export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, 
 
 /** @throws ConfigError naming the field. */
 export function resolveCluster(values: object): ResolvedCluster {
-  return configured(() => completed(settle(clusterSettings, values)));
+  return configured(() => completed(resolveSettings(clusterSettings, values)));
 }
 
 function completed({ nodes, clusterId, secret, secretFile, tls }: GivenCluster): ResolvedCluster {
@@ -51,7 +51,7 @@ function completed({ nodes, clusterId, secret, secretFile, tls }: GivenCluster):
 /** @throws ConfigError naming the field. */
 export function resolveNode(values: object): ResolvedNode {
   return configured(() => {
-    const { httpHost, httpPort, bind, ...config } = settle(nodeSettings, values);
+    const { httpHost, httpPort, bind, ...config } = resolveSettings(nodeSettings, values);
     const { myid, timeout, learningInterval = Math.max(1, Math.floor(timeout / 5)), dataDir } = config;
     const cluster = completed(config);
     const address = cluster.nodes.find(({ id }) => id === myid);

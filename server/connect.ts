@@ -1,4 +1,4 @@
-import { errorOf, KvraftError, number, realRuntime, TimeoutError, untilLimit } from "../runtime/index.js";
+import { errorOf, KvraftError, number, realRuntime, TimeoutError, withDeadline } from "../runtime/index.js";
 import type { CallOptions, Runtime, Sockets } from "../runtime/index.js";
 import { Clerks, type Clerk } from "../kvraft/index.js";
 import { WAITING_MS, type Waiting } from "../service/index.js";
@@ -103,7 +103,8 @@ export class KvClient implements AsyncDisposable {
       }),
     );
     const { clock } = this.#runtime;
-    const report = (): void => this.#onWaiting({ waitedMs: WAITING_MS, reason: this.whyNot(), heard: [] });
+    const report = (): void =>
+      this.#onWaiting({ waitedMs: WAITING_MS, reason: this.whyNot(), lastReplies: [], heard: [] });
     const timer = clock.setTimeout(report, WAITING_MS);
     try {
       await Promise.any(attempts);
@@ -153,7 +154,7 @@ export class KvClient implements AsyncDisposable {
   async canStop(node: number, { signal, timeoutMs = DEFAULT_TIMEOUT_MS }: CallOptions = {}): Promise<StopVerdict> {
     const { clock } = this.#runtime;
     const readiness = checkReadiness(() => this.status({ timeoutMs }), clock);
-    return judgeStop(await untilLimit(clock, "canStop", signal ? { signal } : {}, readiness), node);
+    return judgeStop(await withDeadline(clock, "canStop", signal ? { signal } : {}, readiness), node);
   }
 
   /**
@@ -257,7 +258,7 @@ export class KvClient implements AsyncDisposable {
     await end.ready({ timeoutMs: Math.min(timeoutMs, CONNECT_MS) });
     const answer = groupEnd(end, NODE_GROUP).call<AdminReply>(`${NODE_SERVICE}.${method}`, args);
     const late = (): Error => new TimeoutError(`no answer within ${timeoutMs} ms`, method !== "Status");
-    const reply = await untilLimit(this.#runtime.clock, method, { timeoutMs }, answer, late);
+    const reply = await withDeadline(this.#runtime.clock, method, { timeoutMs }, answer, late);
     if (reply === null) throw new UnavailableError(end.state().error?.message ?? "the node gave no answer");
     return reply;
   }

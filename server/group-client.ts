@@ -1,4 +1,4 @@
-import { refusal, untilLimit, type CallOptions, type Clock } from "../runtime/index.js";
+import { refusal, withDeadline, type CallOptions, type Clock } from "../runtime/index.js";
 import { NotLeaderError } from "../raft/index.js";
 import { Client, StoppedError, type ClientOptions, type ReplicatedService } from "../service/index.js";
 import type { Group } from "./group.js";
@@ -32,7 +32,7 @@ export class GroupClient<C, R, Q = never, A = unknown> extends Client<C, R, Q, A
     const refused = refusal("read", options);
     if (refused !== undefined) return Promise.reject(refused);
     const over = new AbortController();
-    return untilLimit(this.#clock, "read", options, this.#readOnceLed(query, over.signal), (limit) => {
+    return withDeadline(this.#clock, "read", options, this.#readOnceLed(query, over.signal), (limit) => {
       over.abort();
       return limit(false, [
         { server: "this node", said: this.#group.leader === null ? "knows no leader" : "no answer" },

@@ -1,10 +1,10 @@
 import { join } from "node:path";
 
-import { KvraftError, untilLimit, type Disk, type Runtime, type TimerHandle } from "../runtime/index.js";
+import { KvraftError, withDeadline, type Disk, type Runtime, type TimerHandle } from "../runtime/index.js";
 import { makeService, Server, type ClientEnd, type Handler, type Service } from "../labrpc/index.js";
 import { Members } from "../consensus/index.js";
 import { Persister, type Raft, type RaftConfig, type StorageWrite } from "../raft/index.js";
-import { startKVServer, type KVServer, type Question, type WriteOp } from "../kvraft/index.js";
+import { startKVServer, type KVServer, type Query, type WriteOp } from "../kvraft/index.js";
 import { startService } from "../service/index.js";
 import type {
   ClusterView,
@@ -16,7 +16,7 @@ import type {
   StateMachine,
 } from "../service/index.js";
 import { AnswerCounter, timedHandler } from "./answer-counter.js";
-import type { Gate } from "./admission.js";
+import type { AdmissionFilter } from "./admission.js";
 import { watchDisk } from "./disk-watch.js";
 import type { Engine } from "./engines.js";
 import { forwarding } from "./forward.js";
@@ -52,7 +52,7 @@ const NETWORK: Partial<RaftConfig> = { lossyNetwork: false, maxInflightBytes: 4 
 const MESSAGE_BYTES = 1024;
 
 /** How often to look whether anybody is left to take over leadership. */
-const HEIRS_POLL_MS = 20;
+const TRANSFER_POLL_MS = 20;
 
 /** A state machine of the user's. */
 // eslint-disable-next-line typescript/no-explicit-any -- each group has its own types, which only its user knows
@@ -63,7 +63,10 @@ type AnyService = ReplicatedService<unknown, unknown, unknown, unknown>;
 type AnyOptions = ServiceOptions<any, any, any, any>;
 
 /** How a group with a state machine of the user's differs from others. */
-export interface GroupSettings extends Pick<AnyOptions, "isCommand" | "isQuestion" | "old" | "rules" | "maxRules"> {
+export interface GroupSettings extends Pick<
+  AnyOptions,
+  "isCommand" | "isQuery" | "isQuestion" | "old" | "rules" | "maxRules"
+> {
   /** In place of the node's. */
   readonly maxRaftState?: number;
   /** Clients in other processes may call the group, through any node. Default: only the nodes may. */
@@ -101,14 +104,14 @@ export interface GroupOptions {
   /** Absent: the key/value store. */
   readonly stateMachine: AnyStateMachine | undefined;
   /** Of a key/value group: what its callers may do. */
-  readonly guard?: Guard<WriteOp, Question> | undefined;
+  readonly guard?: Guard<WriteOp, Query> | undefined;
   /** Of a group with the user's own state machine. */
   readonly settings?: GroupSettings | undefined;
   readonly observer: GroupObserver | undefined;
   /** In place of what measures for `observer`. */
   readonly watcher: GroupWatcher | undefined;
   /** Between this node's Raft and the others. */
-  readonly gate: Gate;
+  readonly gate: AdmissionFilter;
   readonly logger: Logger;
   readonly listener: GroupListener;
 }
@@ -207,7 +210,7 @@ export class Group {
       engine: watch?.engine?.(makeLog) ?? makeLog,
       config: { ...NETWORK, keptLogBytes, maxEntryBytes: options.maxFrameBytes - MESSAGE_BYTES, ...options.config },
       onFailure: (error: Error) => this.#onFailure(error),
-      onAmnesia: (server: number, index: number) => this.#onAmnesia(server, index),
+      onFollowerDataLoss: (server: number, index: number) => this.#onFollowerDataLoss(server, index),
       ...(watch && { watch: <E, R>(state: Replicated<E, R>) => watch.state(state) }),
     };
     if (stateMachine === undefined) {
@@ -318,19 +321,19 @@ export class Group {
   }
 
   /**
-   * Hands leadership over before the end, so that the others need no election. `hasHeirs`: somebody could take it.
+   * Hands leadership over before the end, so that the others need no election. `hasTransferTarget`: somebody could take it.
    * Nothing comes of it within `timeoutMs`: then there is an election.
    */
-  async handOver(timeoutMs: number, hasHeirs: () => boolean): Promise<void> {
-    if (!this.isLeader || timeoutMs <= 0 || !hasHeirs()) return;
+  async handOver(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
+    if (!this.isLeader || timeoutMs <= 0 || !hasTransferTarget()) return;
     const { clock } = this.#options.runtime;
     const alone = new AbortController();
     let timer: TimerHandle;
     const look = (): void => {
-      if (hasHeirs()) timer = clock.setTimeout(look, HEIRS_POLL_MS);
+      if (hasTransferTarget()) timer = clock.setTimeout(look, TRANSFER_POLL_MS);
       else alone.abort();
     };
-    timer = clock.setTimeout(look, HEIRS_POLL_MS);
+    timer = clock.setTimeout(look, TRANSFER_POLL_MS);
     try {
       await this.raft.transferLeadership(undefined, { timeoutMs, signal: alone.signal });
     } catch (error) {
@@ -347,7 +350,7 @@ export class Group {
     this.service.kill();
     if (this.#durable === null) return;
     const late = (): Error => new CloseTimeoutError(this.#options.dir as string, diskTimeoutMs);
-    await untilLimit(clock, "close", { timeoutMs: diskTimeoutMs }, this.#durable.close(), late);
+    await withDeadline(clock, "close", { timeoutMs: diskTimeoutMs }, this.#durable.close(), late);
   }
 
   #onStateChange(): void {
@@ -364,7 +367,7 @@ export class Group {
   }
 
   /** Within a term nobody drops what it has acknowledged. It gets what it lacks, but may have voted twice. */
-  #onAmnesia(server: number, index: number): void {
+  #onFollowerDataLoss(server: number, index: number): void {
     const what = `node ${server} has lost entries that it had acknowledged, up to ${index}; check its disk`;
     this.#options.logger.error({ group: this.name, node: server, index }, what);
   }

@@ -4,7 +4,7 @@ import { isIP, type AddressInfo } from "node:net";
 
 import type { Sample } from "./load.js";
 import { notHealthy, notReady, type NodeStatus } from "./status.js";
-import { ListenError, Lobby } from "../transport/index.js";
+import { ListenError, HandshakeLimiter } from "../transport/index.js";
 
 export interface HttpOptions {
   readonly host: string;
@@ -46,7 +46,7 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   // A probe that never finishes its request must not stay for ever, nor may many of them use up the open files of the node.
   server.requestTimeout = 10_000;
   server.headersTimeout = 5000;
-  const lobby = new Lobby(MAX_CONNECTIONS);
+  const lobby = new HandshakeLimiter(MAX_CONNECTIONS);
   server.on("connection", (socket) => void lobby.enter(socket));
   await new Promise<void>((resolve, reject) => {
     // Later errors concern single connections that could not be accepted.

@@ -9,7 +9,7 @@ import { Directory, DiskFailedError, DiskFullError, isDiskFull, type LogWitness 
 export class WrongDirectoryError extends errorOf("WRONG_DIRECTORY") {}
 
 /** What a node remembers of another one. */
-export interface Acquaintance {
+export interface KnownPeer {
   /** Of that node's data directory. */
   readonly incarnation: string;
   /** Whether the one who remembers was not admitted itself when they met: see admission.ts. */
@@ -28,7 +28,7 @@ interface Content {
   readonly incarnation: string;
   /** Whether this node may take part in elections. */
   readonly admitted: boolean;
-  readonly peers: Readonly<Record<string, Acquaintance>>;
+  readonly peers: Readonly<Record<string, KnownPeer>>;
   /** The node that knew this one with other data when it asked to be admitted. */
   readonly witness?: number;
   /** The number of the newest file in the log of each group that has begun: what is listed and gone was lost. */
@@ -185,12 +185,12 @@ export class Identity {
    * Remembers node `id`, durably, unless it is known already; `replace` forgets what was known. Returns what is known now.
    * @throws as `admit`
    */
-  meet(id: number, incarnation: string, replace: boolean): Promise<Acquaintance> {
+  meet(id: number, incarnation: string, replace: boolean): Promise<KnownPeer> {
     return this.#change(async () => {
       const { peers, admitted } = this.#content;
       const known = peers[id];
       if (known !== undefined && (!replace || known.incarnation === incarnation)) return known;
-      const met: Acquaintance = { incarnation, metFresh: !admitted || !this.isKept };
+      const met: KnownPeer = { incarnation, metFresh: !admitted || !this.isKept };
       await this.#save({ ...this.#content, peers: { ...peers, [id]: met } });
       return met;
     });

@@ -1,13 +1,13 @@
 import { EventEmitter } from "node:events";
 
-import { InvalidArgumentError, KvraftError, realRuntime, untilLimit } from "../runtime/index.js";
+import { InvalidArgumentError, KvraftError, realRuntime, withDeadline } from "../runtime/index.js";
 import type { CallOptions, Disk, Runtime, Sockets } from "../runtime/index.js";
 import { Server } from "../labrpc/index.js";
 import { Members } from "../consensus/index.js";
 import type { Clerk } from "../kvraft/index.js";
 import { CLUSTER_VERSION } from "../service/index.js";
 import { makeNodeService, makePeerService } from "./admin.js";
-import { Gate } from "./admission.js";
+import { AdmissionFilter } from "./admission.js";
 import { Access } from "./access.js";
 import { clusterViewOf } from "./cluster-view.js";
 import type { ResolvedNode } from "./config.js";
@@ -28,7 +28,7 @@ import { RELEASE } from "./release.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "./settings.js";
 import { logLimitsOf, stateLimitsOf } from "./state-limits.js";
 import type { NodeStatus } from "./status.js";
-import { UserBook, type UserCommand, type UserRecord } from "./users.js";
+import { UserStore, type UserCommand, type UserRecord } from "./users.js";
 import { nodeDisk } from "../storage/index.js";
 import { listen, Memory, resolveLimits, silentLogger } from "../transport/index.js";
 import type { Logger, TransportLimits, TransportServer } from "../transport/index.js";
@@ -47,7 +47,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   /** Of the groups that are no key/value stores. */
   readonly #stateMachines: Readonly<Record<string, AnyStateMachine>>;
   /** Null where nobody proves who it is. */
-  readonly #users: UserBook | null;
+  readonly #users: UserStore | null;
   readonly #access: Access;
   readonly #runtime: Runtime;
   readonly #sockets: Sockets | undefined;
@@ -85,7 +85,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     this.#disk = options.disk ?? nodeDisk;
     this.#startedAt = this.#runtime.clock.now();
     const isCurrent = (): boolean => this.#groups.get(USERS_GROUP)?.service.isCurrent === true;
-    const users = new UserBook((name) => this.#onUserChange(name), isCurrent);
+    const users = new UserStore((name) => this.#onUserChange(name), isCurrent);
     this.#users = config.secret === undefined && config.tls === undefined ? null : users;
     this.#stateMachines = { ...(options.stateMachines as object), ...(this.#users && { [USERS_GROUP]: users }) };
     this.#access = new Access(users, this.#runtime.clock, this.#logger);
@@ -202,7 +202,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   /** @internal For operators; see `KvClient.users`. */
   async users(): Promise<readonly UserRecord[]> {
-    return this.rsm<UserCommand, boolean, null, readonly UserRecord[]>(this.#groupOfUsers).ask(null, LIMIT);
+    return this.rsm<UserCommand, boolean, null, readonly UserRecord[]>(this.#groupOfUsers).query(null, LIMIT);
   }
 
   /** @internal */
@@ -241,7 +241,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       const names = [...config.groups, ...Object.keys(this.#stateMachines)];
       // Where a log is damaged, it is better to say that.
       const vain = config.replaceLostData ? await identity.replaceLost(names, this.#runtime) : null;
-      const gate = new Gate(identity);
+      const gate = new AdmissionFilter(identity);
       // All of them are waited for, also where one fails: what has opened must be closed again.
       const opened = await Promise.allSettled(names.map((group) => this.#open(group, gate)));
       for (const each of opened) if (each.status === "fulfilled") this.#groups.set(each.value.name, each.value);
@@ -291,7 +291,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return { runtime, sockets, logger, limits: this.#limits, memory: this.#memory };
   }
 
-  #open(group: string, gate: Gate): Promise<Group> {
+  #open(group: string, gate: AdmissionFilter): Promise<Group> {
     const { groupSettings = {} } = this.#options;
     const { nodes, myid, timeout, learningInterval, engine, maxRaftState, maxPendingBytes, maxSessions } = this.#config;
     const { dataDir, enableDataPersistence } = this.#config;
@@ -439,7 +439,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   #closeIdentity(identity: Identity, timeoutMs: number): Promise<void> {
     const late = (): Error => new CloseTimeoutError(identity.directory, timeoutMs);
-    return untilLimit(this.#runtime.clock, "close", { timeoutMs }, identity.close(), late);
+    return withDeadline(this.#runtime.clock, "close", { timeoutMs }, identity.close(), late);
   }
 }
 

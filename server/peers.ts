@@ -1,4 +1,4 @@
-import { untilLimit, type Clock } from "../runtime/index.js";
+import { withDeadline, type Clock } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/index.js";
 import type { ResolvedNode } from "./config.js";
 import { groupEnd } from "./group-routes.js";
@@ -57,7 +57,7 @@ export class Peers {
   ask<R>(id: number, method: string, args: unknown): Promise<R | null> {
     const { end } = this.#peers.find((peer) => peer.id === id) as Peer;
     const reply = groupEnd(end, NODE_GROUP).call<R>(method, args);
-    return untilLimit(this.#clock, method, { timeoutMs: ASK_MS }, reply).catch(() => null);
+    return withDeadline(this.#clock, method, { timeoutMs: ASK_MS }, reply).catch(() => null);
   }
 
   /** Why this node can talk to nobody: see `refusalOf`. */

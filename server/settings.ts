@@ -12,8 +12,8 @@ import {
   portNumber,
   setting,
   someOf,
-  whole,
-  yesOrNo,
+  integer,
+  boolean,
 } from "../runtime/index.js";
 import type { Check, Checked, Settings } from "../runtime/index.js";
 import { DEFAULT_MAX_PENDING_BYTES, DEFAULT_MAX_SESSIONS } from "../service/index.js";
@@ -51,7 +51,7 @@ export const nameCheck: Check<string> = (value, field) => {
   throw mustBe(field, `a name of 1 to ${MAX_NAME_LENGTH} letters, digits, ".", "_" and "-"`, value);
 };
 
-const milliseconds = (least: number): Check<number> => whole(least, MAX_TIMEOUT_MS, "milliseconds");
+const milliseconds = (least: number): Check<number> => integer(least, MAX_TIMEOUT_MS, "milliseconds");
 
 /** A member of the cluster. Other nodes and clients reach it at this host and port. */
 export interface NodeAddress {
@@ -60,7 +60,7 @@ export interface NodeAddress {
   readonly port: number;
 }
 
-export const nodeId = whole(0, MAX_SERVER_ID);
+export const nodeId = integer(0, MAX_SERVER_ID);
 const address: Check<NodeAddress> = allOf({ id: nodeId, host: nonEmpty, port: portNumber });
 const addressList = listOf(address, "{id, host, port}");
 
@@ -95,7 +95,7 @@ const secrets = allOf({ peer: nonEmpty, client: nonEmpty });
 const secret: Check<string | ReturnType<typeof secrets>> = (value, field) =>
   typeof value === "object" ? secrets(value, field) : nonEmpty(value, field);
 
-const stateBytes = whole(MIN_STATE_BYTES, Number.MAX_SAFE_INTEGER, "bytes");
+const stateBytes = integer(MIN_STATE_BYTES, Number.MAX_SAFE_INTEGER, "bytes");
 const neverOrBytes: Check<number> = Object.assign(
   (value: unknown, field: string): number => {
     if (value === -1 || (Number.isSafeInteger(value) && (value as number) >= MIN_STATE_BYTES)) return value as number;
@@ -182,7 +182,7 @@ export const nodeSettings = {
    * Listen beyond loopback without secret and TLS: everyone who can connect can read, write, and take part as a node. Without
    * this setting that is an error.
    */
-  allowUnauthenticated: setting(yesOrNo, false, "", "accept everyone on addresses that other machines can reach"),
+  allowUnauthenticated: setting(boolean, false, "", "accept everyone on addresses that other machines can reach"),
   /**
    * A follower that hears nothing from a leader for `timeout` to twice as long stands for election. 20 to 60000. Longer than
    * the longest pause of process, disk or network; the time without service after a crash grows with it.
@@ -206,12 +206,12 @@ export const nodeSettings = {
    * `false` keeps everything in memory: a node that ends forgets its data and its vote, and the cluster can lose acknowledged
    * writes. For experiments.
    */
-  enableDataPersistence: setting(yesOrNo, true, "<yes|no>", "no: keep everything in memory"),
+  enableDataPersistence: setting(boolean, true, "<yes|no>", "no: keep everything in memory"),
   /**
    * Once, at the first start after data were lost and what is left of them was removed: this node gets a copy of everything.
    * Where nothing is missing, that is an error. See [lost data](#a-node-has-lost-its-data).
    */
-  replaceLostData: setting(yesOrNo, false, "", "this node has lost its data: copy everything from the others"),
+  replaceLostData: setting(boolean, false, "", "this node has lost its data: copy everything from the others"),
   /**
    * The consensus algorithm under all groups, `raft` or `paxos` (Multi-Paxos). The same on all nodes, which refuse each other
    * otherwise, and for as long as the data exist.
@@ -234,17 +234,17 @@ export const nodeSettings = {
     "delay writes above this many uncommitted bytes",
   ),
   /** How many clients can write at a time; further ones take turns with them. */
-  maxSessions: setting(whole(1, 10_000_000), DEFAULT_MAX_SESSIONS, "<count>", "clients that can write at a time"),
+  maxSessions: setting(integer(1, 10_000_000), DEFAULT_MAX_SESSIONS, "<count>", "clients that can write at a time"),
   /**
    * The most watches and lock waiters that a group's leader holds for all clients; further ones fail with `TOO_MANY_WATCHES`.
    * Default: 250,000, or one per 4 KiB of a smaller heap.
    */
-  maxWatches: setting(whole(1, 10_000_000), undefined, "<count>", "most watches and lock waiters in a group"),
+  maxWatches: setting(integer(1, 10_000_000), undefined, "<count>", "most watches and lock waiters in a group"),
   /**
    * The largest value, in bytes as UTF-8, up to 15 MiB. The limits of the leader count, for all nodes; a write beyond one fails
    * and changes nothing, and deletes still work.
    */
-  maxValueBytes: setting(whole(1, 15 * MIB, "bytes"), 8 * MIB, "<bytes>", "largest value"),
+  maxValueBytes: setting(integer(1, 15 * MIB, "bytes"), 8 * MIB, "<bytes>", "largest value"),
   /**
    * The most that a group may hold, by [its count](#limits) of memory. Default: an equal share of a third of the heap, see
    * `--max-old-space-size` of Node.js.
@@ -256,13 +256,13 @@ export const nodeSettings = {
     "most that a group may hold (default: its share of a third of the heap)",
   ),
   /** The most keys that a group may have. Default: as many as `maxStateBytes` allows. */
-  maxKeys: setting(whole(1), undefined, "<count>", "most keys of a group"),
+  maxKeys: setting(integer(1), undefined, "<count>", "most keys of a group"),
   /**
    * How much of its last changes a group remembers, in bytes: for watches that resume, and for lists and transactions that see one
    * revision. 0: nothing.
    */
   maxHistoryBytes: setting(
-    whole(0),
+    integer(0),
     DEFAULT_HISTORY_BYTES,
     "<bytes>",
     "last changes to remember, for watches that resume",
@@ -271,7 +271,7 @@ export const nodeSettings = {
    * Holds the cluster version at this value or below, so that nodes can go back to an older release. One node with it is enough.
    * See [upgrades](upgrades.md). Default: no hold.
    */
-  maxClusterVersion: setting(whole(1), undefined, "<version>", "keep the cluster version from rising above this"),
+  maxClusterVersion: setting(integer(1), undefined, "<version>", "keep the cluster version from rising above this"),
   /** The port of the HTTP server for health, status and metrics; 0: any free one. Default: no such server. */
   httpPort: setting(portNumber, undefined, "<port>", "HTTP server for health, status, metrics (default: none)"),
   /**
@@ -296,6 +296,6 @@ export type NodeConfig = Given<typeof nodeSettings, "nodes" | "myid">;
 
 /** How a client of callback groups puts items together. */
 export const sendSettings = {
-  sendBufferSize: setting(whole(1), 8),
+  sendBufferSize: setting(integer(1), 8),
   flushIntervalMs: setting(number(0, 60_000), 5),
 };

@@ -46,7 +46,7 @@ const EVERYBODY: UserRecord = { name: DEFAULT_USER, role: "client", verifier: nu
  * The users of a cluster, replicated like everything else: a change counts on each node once that has applied it. It holds no
  * secrets, only what recognizes them.
  */
-export class UserBook implements StateMachine<UserCommand, boolean, null>, Users {
+export class UserStore implements StateMachine<UserCommand, boolean, null>, Users {
   readonly #onChange: (name: string) => void;
   /** Whether this replica has applied every change that it knows of. After a restart it has not, until the log is replayed. */
   readonly isCurrent: () => boolean;

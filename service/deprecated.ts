@@ -5,14 +5,14 @@
 // move to the current shape and keep its data.
 
 import { InvalidArgumentError } from "../runtime/index.js";
-import type { Place, StateMachine } from "./state-machine.js";
+import type { LogPosition, StateMachine } from "./state-machine.js";
 
 /**
  * A state machine whose snapshot is a single byte string.
  * @deprecated Use `StateMachine` of "kvraft/service": return `[bytes]` from `snapshot`, take `[bytes]` in `restore`, and add `query`.
  */
 export interface OnePieceStateMachine<C, R> {
-  apply(command: C, context: Place): R;
+  apply(command: C, context: LogPosition): R;
   /** Returns the whole state, synchronously. */
   snapshot(): Uint8Array;
   /** Replaces the whole state. */

@@ -82,7 +82,7 @@ const TOKEN_LENGTH = Math.ceil((TOKEN_BYTES * 4) / 3);
  * What a client must show to write in a session: 16 bytes that nobody can guess. As a text, because each request carries it:
  * MessagePack takes three times as long for bytes, and texts compare without help.
  */
-export function drawToken(runtime: Runtime): string {
+export function randomToken(runtime: Runtime): string {
   // Browsers, which run the simulation too, have no Buffer that could do this.
   return btoa(String.fromCharCode(...randomBytes(runtime, TOKEN_BYTES))).slice(0, TOKEN_LENGTH);
 }

@@ -7,7 +7,7 @@ import type { Field } from "../storage/index.js";
  * An answer as a session keeps it: a number as it is, anything else as the bytes of `encode`. null: a command of this number was
  * applied or given up, but its answer is not known any more.
  */
-export type Answer = number | Uint8Array | null;
+export type Result = number | Uint8Array | null;
 
 /** Deeper lists are encoded, which also detects those that contain themselves. */
 const MAX_COPIED_DEPTH = 5;
@@ -21,7 +21,7 @@ const LONG_TEXT = 1024;
  * Returns as many answers as fit into a reply, but always one, and computes at most one more. It stops early once `isEnough` returns
  * true. The client asks again for the rest.
  */
-export function firstAnswers<T>(
+export function firstResults<T>(
   asked: readonly T[],
   answerTo: (one: T, place: number) => Field,
   isEnough?: () => boolean,
@@ -48,7 +48,7 @@ function mostBytesOf(value: Field): number {
 }
 
 /** Copies the answer to a question. Lists of numbers and texts stay lists, so they are encoded only once. @throws EncodeError */
-export function copyAnswer(answer: unknown): Field {
+export function copyResult(answer: unknown): Field {
   const copy = copyPlain(answer, 0);
   return copy === undefined ? encodeAnswer(answer) : copy;
 }
@@ -71,12 +71,12 @@ function encodeAnswer(answer: unknown): number | Uint8Array {
   return typeof answer === "number" ? answer : new Uint8Array(encodeBriefly(answer, "the answer"));
 }
 
-export function decodeAnswer(answer: unknown): unknown {
+export function decodeResult(answer: unknown): unknown {
   return answer instanceof Uint8Array ? decode(answer) : answer;
 }
 
 /** Copies the answer to a command; null if it cannot be carried. */
-export function keep(answer: unknown): Answer {
+export function keep(answer: unknown): Result {
   try {
     return encodeAnswer(answer);
   } catch (error) {
@@ -85,7 +85,7 @@ export function keep(answer: unknown): Answer {
   }
 }
 
-export function bytesOf(answers: readonly Answer[]): number {
+export function bytesOf(answers: readonly Result[]): number {
   let bytes = 0;
   for (const answer of answers) if (answer instanceof Uint8Array) bytes += answer.length;
   return bytes;

@@ -1,4 +1,4 @@
-import { Bulk, concatBytes, InvalidArgumentError, InvariantError, type Runtime } from "../runtime/index.js";
+import { SnapshotBlob, concatBytes, InvalidArgumentError, InvariantError, type Runtime } from "../runtime/index.js";
 
 /** Begins every snapshot that holds parts. No MessagePack begins with its first byte, nor did any snapshot of version 0.1. */
 const MARK = Uint8Array.of(0xc1, 0x6b, 0x76, 0x72);
@@ -19,7 +19,7 @@ const SLICE_MS = 5;
 const FEW_BYTES = 1 << 20;
 
 /** The parts of a snapshot as one stream of bytes, each behind its length. Each is copied once, to its own size. */
-export function joinParts(parts: Iterable<Uint8Array>): Uint8Array[] {
+export function joinChunks(parts: Iterable<Uint8Array>): Uint8Array[] {
   const stream: Uint8Array[] = [MARK];
   for (const part of checkParts(parts)) stream.push(uint32(part.length), concatBytes([part]));
   stream.push(uint32(END));
@@ -30,7 +30,7 @@ export function joinParts(parts: Iterable<Uint8Array>): Uint8Array[] {
  * The same stream, made in slices that hold up nothing else: `parts` must give what they would have given at once. Each piece is
  * valid until the next one is asked for.
  */
-export async function* streamParts(
+export async function* streamChunks(
   parts: Iterable<Uint8Array>,
   { atTurnEnd, clock }: Pick<Runtime, "atTurnEnd" | "clock">,
   pieceBytes = PIECE_BYTES,
@@ -102,8 +102,8 @@ function notParts(found: unknown): InvalidArgumentError {
  * The parts that a state machine once gave, each a copy that it may keep and change. `for` gives them all at once,
  * `for await` lets everything else have its turn in between. A new loop continues after the last part that was taken.
  */
-export class SnapshotParts implements IterableIterator<Uint8Array, undefined>, AsyncIterable<Uint8Array> {
-  readonly #data: Bulk;
+export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, AsyncIterable<Uint8Array> {
+  readonly #data: SnapshotBlob;
   readonly #runtime: Pick<Runtime, "atTurnEnd" | "clock"> | undefined;
   #at = 0;
   #isOver = false;
@@ -111,7 +111,7 @@ export class SnapshotParts implements IterableIterator<Uint8Array, undefined>, A
   /** Version 0.1 wrote it: as one part, without a mark. */
   readonly isOld: boolean;
 
-  constructor(data: Bulk, runtime?: Pick<Runtime, "atTurnEnd" | "clock">) {
+  constructor(data: SnapshotBlob, runtime?: Pick<Runtime, "atTurnEnd" | "clock">) {
     this.#data = data;
     this.#runtime = runtime;
     this.#sliceBegan = runtime?.clock.now() ?? 0;
@@ -173,7 +173,7 @@ export class SnapshotParts implements IterableIterator<Uint8Array, undefined>, A
   }
 }
 
-/** The parts that `joinParts` was given, wherever the stream was cut since. */
-export function splitParts(stream: readonly Uint8Array[]): Uint8Array[] {
-  return [...new SnapshotParts(new Bulk(stream))];
+/** The parts that `joinChunks` was given, wherever the stream was cut since. */
+export function splitChunks(stream: readonly Uint8Array[]): Uint8Array[] {
+  return [...new SnapshotChunks(new SnapshotBlob(stream))];
 }

@@ -1,7 +1,7 @@
-import type { SnapshotParts } from "./snapshot-chunks.js";
+import type { SnapshotChunks } from "./snapshot-chunks.js";
 
 /** Where in the log an entry stands: the same on every server. */
-export interface Place {
+export interface LogPosition {
   readonly index: number;
   readonly term: number;
 }
@@ -35,7 +35,7 @@ export function limitsIn([valueBytes, stateBytes, keys, historyBytes = 0]: Writt
   return { valueBytes: read(valueBytes), stateBytes: read(stateBytes), keys: read(keys), historyBytes };
 }
 
-export interface ApplyContext extends Place {
+export interface ApplyContext extends LogPosition {
   /**
    * The rules by which the command must be applied. A service whose `apply` changes its meaning raises its `rules`; the log
    * tells every server from which entry on they hold, so that a server that replays older entries comes to the same state.
@@ -61,7 +61,9 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    * Returns whether the answer is right even if other servers have applied later commands, as for a question about the past. The
    * leader then answers without asking a majority. Default: false.
    */
-  isTimeless?(question: Q): boolean;
+  isHistorical?(question: Q): boolean;
+  /** @deprecated Use `isHistorical`. */
+  isTimeless?(query: Q): boolean;
   /**
    * Returns the lowest state machine version (`rules`) that can apply a command. While a lower one is in force, the call fails
    * with a VersionError and the command does not enter the log. Undefined, the default, stands for any version.
@@ -87,11 +89,11 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
 
 /** What a log keeps equal on every server: a state machine, or one with the sessions of its clients around it. */
 export interface Replicated<E, R> {
-  apply(entry: E, place: Place): R;
+  apply(entry: E, place: LogPosition): R;
   snapshot(): Iterable<Uint8Array>;
   readonly hasStableSnapshots?: boolean;
   /** Stable snapshots go to the disk in pieces of at least this size. Default: 256 KB. */
   readonly pieceBytes?: number;
   /** `index`: of the last entry in it. */
-  restore(parts: SnapshotParts, index: number): void | Promise<void>;
+  restore(parts: SnapshotChunks, index: number): void | Promise<void>;
 }

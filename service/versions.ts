@@ -4,7 +4,7 @@
 // takes effect with a release, but with a version entry in the log. The leader polls all servers, and proposes that entry once
 // each of them supports the version. A new cluster has nothing to stay compatible with, and does not wait for absent servers.
 
-import { isCount, KvraftError, untilLimit, type Clock, type TimerHandle } from "../runtime/index.js";
+import { isCount, KvraftError, withDeadline, type Clock, type TimerHandle } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/index.js";
 import type { ReplicatedLog } from "../consensus/index.js";
 import { Status, type Reply } from "./messages.js";
@@ -118,7 +118,7 @@ export class Upgrader {
 
   async #ask(peer: ClientEnd): Promise<VersionReport | null> {
     const { clock, method, pollTimeoutMs: timeoutMs } = this.#options;
-    const reply = await untilLimit(clock, method, { timeoutMs }, peer.call<Reply>(method, [])).catch(() => null);
+    const reply = await withDeadline(clock, method, { timeoutMs }, peer.call<Reply>(method, [])).catch(() => null);
     return reply?.[0] === Status.ok && isCount(reply[2][0]) ? (reply[2] as VersionReport) : null;
   }
 

@@ -93,7 +93,7 @@ export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime
     if (options.pace && !(options.pace.everyMs > 0)) {
       throw new InvalidArgumentError(`pace.everyMs must be a positive number, not ${String(options.pace.everyMs)}`);
     }
-    const world = new World(options, limitMs, main, (outcome) => {
+    const world = new Simulation(options, limitMs, main, (outcome) => {
       if (outcome.ok) resolve(outcome.value as T);
       else reject(outcome.error);
     });
@@ -112,7 +112,7 @@ const SLICE_EVENTS = 2000;
 
 type Outcome = { ok: true; value: unknown } | { ok: false; error: unknown };
 
-class World implements SimRuntime {
+class Simulation implements SimRuntime {
   readonly clock = new VirtualClock();
   readonly random: Random;
   readonly trace = new Trace();

@@ -1,4 +1,4 @@
-import { assert, Tail } from "../runtime/index.js";
+import { assert, ChunkedArray } from "../runtime/index.js";
 import { type Packed, type Row, type StorageWrite } from "./types.js";
 
 const sizeOfNumber = (value: number): number =>
@@ -25,14 +25,14 @@ export class Contents<T> {
   /** No row was ever written, and no snapshot taken over, with a higher index. */
   lastIndex = 0;
   #bytes = 0;
-  readonly #rows: Tail<T>;
+  readonly #rows: ChunkedArray<T>;
   readonly #keep: (row: Row | Packed) => T;
   readonly #sizeOf: (kept: T) => number;
 
   constructor(keep: (row: Row | Packed) => T, sizeIn: (kept: T) => number, snapshotIndex = 0) {
     this.#keep = keep;
     this.#sizeOf = sizeIn;
-    this.#rows = new Tail(snapshotIndex);
+    this.#rows = new ChunkedArray(snapshotIndex);
   }
 
   /** From the index behind the snapshot on. */

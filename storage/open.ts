@@ -1,4 +1,4 @@
-import { forkRandom, InvalidArgumentError, KvraftError, realRuntime, settle } from "../runtime/index.js";
+import { forkRandom, InvalidArgumentError, KvraftError, realRuntime, resolveSettings } from "../runtime/index.js";
 import type { Disk, DiskFile, Runtime } from "../runtime/index.js";
 import { DiskFailedError, DiskFullError, isDiskFull, MissingLogError } from "./errors.js";
 import { Directory, writeAll } from "./files.js";
@@ -64,7 +64,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     ...given
   } = options;
   if (typeof dir !== "string" || dir === "") throw new InvalidArgumentError("dir must be the path of a directory");
-  const limits = settle(storageLimits, given);
+  const limits = resolveSettings(storageLimits, given);
   const random = forkRandom(runtime.random, "storage");
   const tools: WalTools = {
     now: () => runtime.clock.now(),
@@ -143,7 +143,7 @@ async function begin(directory: Directory, tools: WalTools, { names }: Survey, s
   if (snapshot !== null) await writeSnapshot(directory, snapshot);
   const sequence = (names.segments.at(-1) ?? 0) + 1;
   const base = { head, lastIndex: snapshot?.index ?? 0, previousEnd: 0 };
-  const records = encodeWrites([{ ...wholeOf(state), head: null }], storageLimits.recordBytes.standard);
+  const records = encodeWrites([{ ...wholeOf(state), head: null }], storageLimits.recordBytes.defaultValue);
   const { file } = await createSegment(directory, tools, sequence, base, records);
   await file.close();
 }

@@ -1,4 +1,4 @@
-import { Bulk, concatBytes, decode, encode } from "../runtime/index.js";
+import { SnapshotBlob, concatBytes, decode, encode } from "../runtime/index.js";
 import { Contents, sizeOfRow } from "./contents.js";
 import {
   fieldsOf,
@@ -40,7 +40,7 @@ export class Persister implements Storage {
    */
   save(state: unknown, snapshot?: Uint8Array): void {
     const index = (this.#snapshot?.index ?? 0) + 1;
-    const stored = snapshot ? { index, about: [], data: new Bulk([snapshot.slice()]) } : null;
+    const stored = snapshot ? { index, about: [], data: new SnapshotBlob([snapshot.slice()]) } : null;
     this.write({ ...NO_CHANGE, head: [encode(state, "state")], snapshot: stored, isForeign: true }, () => {});
   }
 

@@ -1,4 +1,4 @@
-import { Bulk, decode, encode, type BulkFile, type DiskFile } from "../runtime/index.js";
+import { SnapshotBlob, decode, encode, type BlobFile, type DiskFile } from "../runtime/index.js";
 import { CorruptLogError } from "./errors.js";
 import { NewFile, PIECE_BYTES, type Directory } from "./files.js";
 import {
@@ -20,7 +20,7 @@ const PLACE = { position: 0, syncedEnd: 0, salt: 0 };
 const LENGTH_BYTES = 4;
 
 /** The data of a snapshot in its file. */
-export class DataFile implements BulkFile {
+export class DataFile implements BlobFile {
   isOpen = true;
   /** Somebody has read from it since it was last asked. */
   wasRead = false;
@@ -45,7 +45,7 @@ export class DataFile implements BulkFile {
 /** A snapshot on its way to the disk. */
 class NewSnapshot {
   readonly index: number;
-  readonly data: Bulk;
+  readonly data: SnapshotBlob;
   readonly file: DataFile;
   readonly #out: NewFile;
   readonly #crc: number;
@@ -56,7 +56,7 @@ class NewSnapshot {
     this.#out = out;
     this.#crc = crc;
     this.file = new DataFile(out.file);
-    this.data = Bulk.inFile(this.file, length);
+    this.data = SnapshotBlob.inFile(this.file, length);
   }
 
   /** @throws DiskFullError: try again */
@@ -96,7 +96,7 @@ export class Snapshots {
   }
 
   /** Takes in what is being made, for `save` to name it. @throws DiskFullError: nothing is left of it */
-  async take(index: number, pieces: AsyncIterable<Uint8Array>): Promise<Bulk> {
+  async take(index: number, pieces: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
     const taken = await receive(this.#directory, index, pieces, `-${++this.#count}`);
     // Another server's has come meanwhile, and nobody will name this one.
     if (index <= (this.newest?.index ?? 0)) await taken.abandon();
@@ -173,7 +173,7 @@ async function receive(
   }
 }
 
-async function* piecesOf(data: Bulk): AsyncGenerator<Uint8Array> {
+async function* piecesOf(data: SnapshotBlob): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < data.length; at += PIECE_BYTES) yield data.read(at, PIECE_BYTES);
 }
 
@@ -210,7 +210,7 @@ export async function openSnapshot(directory: Directory, index: number): Promise
       parts.push(part);
     }
     if (crc !== expected) throw new CorruptLogError(path, HEADER_BYTES, "the checksum of its data does not match");
-    const data = new Bulk(parts);
+    const data = new SnapshotBlob(parts);
     const dataFile = new DataFile(file);
     data.movedTo(dataFile);
     return { snapshot: { index, about, data }, file: dataFile };

@@ -1,4 +1,4 @@
-import { assert, concatBytes, type Bulk, type DiskLock, type Runtime } from "../runtime/index.js";
+import { assert, concatBytes, type SnapshotBlob, type DiskLock, type Runtime } from "../runtime/index.js";
 import { Contents, sizeOfRow } from "./contents.js";
 import { DiskFailedError, DiskFullError, StorageClosedError } from "./errors.js";
 import type { Directory } from "./files.js";
@@ -300,13 +300,13 @@ export class WalStorage implements DurableStorage {
     this.#announced = null;
   }
 
-  take(index: number, pieces: AsyncIterable<Uint8Array>): Promise<Bulk> {
+  take(index: number, pieces: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
     const taken = this.#take(index, pieces);
     this.#taking = taken.catch(() => {});
     return taken;
   }
 
-  async #take(index: number, pieces: AsyncIterable<Uint8Array>): Promise<Bulk> {
+  async #take(index: number, pieces: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
     await this.#taking;
     const source: { error?: unknown } = {};
     try {

@@ -1,4 +1,4 @@
-import type { Bulk } from "../runtime/index.js";
+import type { SnapshotBlob } from "../runtime/index.js";
 
 /** Plain data (see `encode`), kept as they are: storage looks into no row. */
 export type Row = readonly Field[];
@@ -18,7 +18,7 @@ export interface StoredSnapshot {
   readonly index: number;
   /** What its owner must know of it before reading it. */
   readonly about: Row;
-  readonly data: Bulk;
+  readonly data: SnapshotBlob;
 }
 
 /** What a server finds in its storage when it starts. */
@@ -87,7 +87,7 @@ export interface Storage {
    * with them names it. A later call, or a restart, forgets them.
    * @throws DiskFullError: nothing is left of it.
    */
-  take?(index: number, pieces: AsyncIterable<Uint8Array>): Promise<Bulk>;
+  take?(index: number, pieces: AsyncIterable<Uint8Array>): Promise<SnapshotBlob>;
 }
 
 /** The same storage, whose writes go by way of `write`. */

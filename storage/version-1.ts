@@ -1,4 +1,4 @@
-import { Bulk, decode } from "../runtime/index.js";
+import { SnapshotBlob, decode } from "../runtime/index.js";
 import { CorruptLogError } from "./errors.js";
 import type { Directory } from "./files.js";
 import { checksum, HEADER_BYTES, oldSnapshotName, versionOf } from "./format.js";
@@ -88,5 +88,5 @@ async function readSnapshot(directory: Directory, index: number): Promise<Stored
     data.length === bytes.readUIntLE(32, 6) &&
     checksum(data, 0) === bytes.readUInt32LE(bytes.length - 4);
   if (!isWhole || bytes.readUIntLE(12, 6) !== index) throw new CorruptLogError(file, 0, "its checksums do not match");
-  return { index, about: [bytes.readUIntLE(18, 6)], data: new Bulk([data]) };
+  return { index, about: [bytes.readUIntLE(18, 6)], data: new SnapshotBlob([data]) };
 }

@@ -24,7 +24,7 @@ export const DEFAULT_USER = "default";
 const ANYBODY: Users = { find: (name) => (name === DEFAULT_USER ? { role: "client", verifier: null } : undefined) };
 
 /** What a server knows about who may call it. */
-export interface Guests {
+export interface AuthPolicy {
   readonly secret: Secret | undefined;
   /** The ids of the other nodes; undefined: any. */
   readonly members?: readonly string[] | undefined;
@@ -33,7 +33,7 @@ export interface Guests {
 }
 
 /** One way in: what must be proven, and who the caller is then. */
-export interface Entrance {
+export interface AuthMethod {
   readonly credential: Credential;
   /** An error if a caller with this credential is not served. */
   readonly caller: Omit<Caller, "address"> | RefusedError;
@@ -46,7 +46,11 @@ const OWNER = { role: "operator", name: "" } as const;
  * The ways in for a caller, as its hello and its certificate claim them.
  * @throws RefusedError where there is none.
  */
-export function entrancesFor(hello: Hello, guests: Guests, certificate: X509Certificate | undefined): Entrance[] {
+export function authMethodsFor(
+  hello: Hello,
+  guests: AuthPolicy,
+  certificate: X509Certificate | undefined,
+): AuthMethod[] {
   const { secret, members } = guests;
   const { role, name, proving } = hello;
   if (role === "peer") {
@@ -69,7 +73,7 @@ export function entrancesFor(hello: Hello, guests: Guests, certificate: X509Cert
     const isOwner = certificate === undefined || members?.some((id) => namesNode(certificate, id)) === true;
     return [{ credential: noCredential, caller: isOwner ? OWNER : nameless(guests, certificate) }];
   }
-  const entrances: Entrance[] = [{ credential: sharedSecret(secretOfNodes(secret)), caller: OWNER }];
+  const entrances: AuthMethod[] = [{ credential: sharedSecret(secretOfNodes(secret)), caller: OWNER }];
   if (secretOfClients(secret) !== secretOfNodes(secret)) {
     entrances.push({ credential: sharedSecret(secretOfClients(secret)), caller: nameless(guests, certificate) });
   }
@@ -77,7 +81,7 @@ export function entrancesFor(hello: Hello, guests: Guests, certificate: X509Cert
 }
 
 /** The user whom the certificate names, or else the one for everybody. */
-function nameless({ users = ANYBODY }: Guests, certificate: X509Certificate | undefined): Entrance["caller"] {
+function nameless({ users = ANYBODY }: AuthPolicy, certificate: X509Certificate | undefined): AuthMethod["caller"] {
   if (users.isCurrent?.() === false) return notCurrent();
   for (const name of [...(certificate === undefined ? [] : namesIn(certificate)), DEFAULT_USER]) {
     const user = users.find(name);

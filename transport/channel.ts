@@ -3,7 +3,7 @@ import { DisconnectedError, FrameError } from "./errors.js";
 import { FrameDecoder, FrameKind } from "./frames.js";
 import { Held, Memory } from "./memory.js";
 import { Outbox } from "./outbox.js";
-import { Pace } from "./slow-frames.js";
+import { SlowFrameDetector } from "./slow-frames.js";
 
 const LINGER_MS = 1000;
 /** So much is read from one connection; then the others have their turn, and the timers. Node itself would read 2 MB. */
@@ -55,7 +55,7 @@ export class Channel {
   #pingedAtMs = 0;
   /** How long a ping takes to the other side and back: falls at once and rises slowly, for busy programs answer late. */
   roundTripMs = 0;
-  readonly #pace = new Pace();
+  readonly #pace = new SlowFrameDetector();
   /** Of an unfinished frame, and of what the other side does not take. */
   #frame = new Held(UNCOUNTED);
   /** The number of that frame. */

@@ -1,4 +1,4 @@
-import { Backoff, EncodeError, forkRandom, Numbered, type Clock, type TimerHandle } from "../runtime/index.js";
+import { Backoff, EncodeError, forkRandom, RingMap, type Clock, type TimerHandle } from "../runtime/index.js";
 import { RemoteError, type RemoteErrorCode } from "../labrpc/index.js";
 import type { Channel } from "./channel.js";
 import { Dial, type DialOwner, type DialTarget } from "./dial.js";
@@ -72,7 +72,7 @@ export class Connection implements DialOwner {
   #unsentBytes = 0;
   #connectWaitTimer: TimerHandle | undefined;
   /** Calls that wait for their reply, by id, in the order of their deadlines. */
-  readonly #calls = new Numbered<SentRequest>();
+  readonly #calls = new RingMap<SentRequest>();
   #nextId = 0;
   #patienceTimer: TimerHandle | undefined;
   #maxRequestBytes: number;

@@ -109,7 +109,7 @@ export function parseUserSecret(secret: unknown): UserSecret | null {
 /**
  * Draws a secret for a user. `by` is that of the nodes, or of another user. `verifier` is all that the nodes must keep of it.
  */
-export function drawUserSecret(runtime: Runtime, name: string, by: Secret): { secret: string; verifier: Uint8Array } {
+export function randomUserSecret(runtime: Runtime, name: string, by: Secret): { secret: string; verifier: Uint8Array } {
   const seed = randomBytes(runtime, SEED_BYTES);
   const nodes = parseUserSecret(by)?.nodes ?? publicBytes(nodesKey(by));
   const secret = [name, Buffer.from(seed).toString("base64url"), Buffer.from(nodes).toString("base64url")].join(":");

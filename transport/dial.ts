@@ -16,10 +16,10 @@ import {
   transcript,
 } from "./handshake.js";
 import type { Role, Welcome } from "./handshake.js";
-import { clientTls, type Party } from "./settings.js";
+import { clientTls, type Endpoint } from "./settings.js";
 
 /** Whom to call, and as whom. */
-export interface DialTarget extends Party {
+export interface DialTarget extends Endpoint {
   readonly host: string;
   readonly port: number;
   readonly role: Role;

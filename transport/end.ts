@@ -1,4 +1,4 @@
-import { encode, InvalidArgumentError, refusal, TimeoutError, untilLimit, whole } from "../runtime/index.js";
+import { encode, InvalidArgumentError, refusal, TimeoutError, withDeadline, integer } from "../runtime/index.js";
 import type { CallOptions } from "../runtime/index.js";
 import { checkMethod, RemoteError, type CallHint, type ClientEnd } from "../labrpc/index.js";
 import { noCredential, parseUserSecret, secretOfNodes, sharedSecret, userCredential } from "./credentials.js";
@@ -8,10 +8,10 @@ import { DisconnectedError, RefusedError } from "./errors.js";
 import type { Welcome } from "./handshake.js";
 import { SentRequest, Connection, type ConnectionStatus } from "./connection.js";
 import { LongPolls } from "./long-polls.js";
-import { checkName, resolveParty, type PartyOptions } from "./settings.js";
+import { checkName, resolveEndpoint, type EndpointOptions } from "./settings.js";
 import { hostAndPort } from "./text.js";
 
-export interface ConnectOptions extends PartyOptions {
+export interface ConnectOptions extends EndpointOptions {
   host: string;
   port: number;
   /** A node of the cluster, by its id, or one of its clients. */
@@ -186,7 +186,7 @@ class TwoLaneEnd implements TcpEnd {
       this.#waiters.add(waiter);
     });
     try {
-      await untilLimit(this.#target.runtime.clock, "ready", options, connected, (limit) => {
+      await withDeadline(this.#target.runtime.clock, "ready", options, connected, (limit) => {
         const error = limit(false);
         return error instanceof TimeoutError ? this.#noConnection(options) : error;
       });
@@ -245,8 +245,8 @@ export function connectTo(options: ConnectOptions): TcpEnd {
   if (as !== "client") checkName("as.nodeId", as.nodeId);
   if (expectNodeId !== "") checkName("expectNodeId", expectNodeId);
   if (typeof host !== "string" || host === "") throw new InvalidArgumentError("host must be a name or an address");
-  whole(1, 65_535)(port, "port");
-  const party = resolveParty(options);
+  integer(1, 65_535)(port, "port");
+  const party = resolveEndpoint(options);
   const user = parseUserSecret(party.secret);
   const caller =
     as === "client"

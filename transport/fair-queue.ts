@@ -46,9 +46,9 @@ class Load {
 }
 
 /** A request of a client. */
-export interface Turn {
+export interface QueuedRequest {
   readonly bytes: number;
-  /** Set by `Turns`. */
+  /** Set by `FairQueue`. */
   cost: number;
   age: number;
   /** Set where it has to wait, and called when its turn has come. It must not throw. */
@@ -59,9 +59,9 @@ export interface Turn {
 class User {
   readonly name: string;
   readonly load = new Load();
-  readonly visitors = new Set<Visitor>();
+  readonly visitors = new Set<Flow>();
   /** Grows with all that it has been given after a wait: whoever has least is next. */
-  given = 0;
+  virtualTime = 0;
   /** Of its connection that was next last. */
   reached = 0;
   waiting = 0;
@@ -74,14 +74,14 @@ class User {
 }
 
 /** One connection of a user. */
-export class Visitor {
+export class Flow {
   readonly user: User;
   readonly load = new Load();
-  readonly queue: Turn[] = [];
+  readonly queue: QueuedRequest[] = [];
   queuedCost = 0;
-  given = 0;
+  virtualTime = 0;
   /** The most that it had open at a time: lately, and since the last look. */
-  wanted = 0;
+  demand = 0;
   peak = 0;
   idleLooks = 0;
   /** About so much more its requests cost than their bytes say. */
@@ -103,12 +103,12 @@ export class Visitor {
  * Costs are in bytes. What travels between the nodes keeps none of them busy, and so does not count: over long links the
  * window is larger.
  */
-export class Turns {
+export class FairQueue {
   readonly #clock: Clock;
   readonly #roundTripMs: () => number;
   readonly #users = new Map<string, User>();
   readonly #load = new Load();
-  readonly #waiting = new Set<Visitor>();
+  readonly #waiting = new Set<Flow>();
   #window = MOST_WINDOW;
   /** Users that want something. */
   #active = 1;
@@ -132,16 +132,16 @@ export class Turns {
   }
 
   /** A connection of the user of that name. */
-  visit(name: string): Visitor {
+  visit(name: string): Flow {
     let user = this.#users.get(name);
     if (user === undefined) this.#users.set(name, (user = new User(name)));
-    const visitor = new Visitor(user);
+    const visitor = new Flow(user);
     user.visitors.add(visitor);
     return visitor;
   }
 
   /** The connection is gone. What still waits is forgotten. */
-  part(visitor: Visitor): void {
+  removeFlow(visitor: Flow): void {
     const { user } = visitor;
     visitor.queue.length = 0;
     this.#endWait(visitor);
@@ -150,7 +150,7 @@ export class Turns {
   }
 
   /** Whether it may begin now. If not, its `begin` is called later. */
-  mayBegin(visitor: Visitor, turn: Turn): boolean {
+  tryAdmit(visitor: Flow, turn: QueuedRequest): boolean {
     turn.cost = REQUEST_COST + turn.bytes + visitor.hiddenCost;
     if (visitor.queue.length === 0 && (this.#load.cost < this.#window || this.#isWithinShare(visitor, turn))) {
       this.#add(visitor, turn);
@@ -164,8 +164,8 @@ export class Turns {
   }
 
   /** It has begun, and its answer comes later. Others are answered at once, and never in anybody's way. */
-  stays(visitor: Visitor): void {
-    const isNew = visitor.wanted === 0 && visitor.peak === 0;
+  stays(visitor: Flow): void {
+    const isNew = visitor.demand === 0 && visitor.peak === 0;
     this.#note(visitor);
     const { cost } = this.#load;
     if (cost >= this.#lookAt || (isNew && cost > LEAST_WINDOW)) this.#look();
@@ -173,14 +173,14 @@ export class Turns {
   }
 
   /** From now on it only waits, and keeps the node from nothing. */
-  rest(visitor: Visitor, turn: Turn): void {
+  rest(visitor: Flow, turn: QueuedRequest): void {
     this.#remove(visitor, turn);
     turn.age = -Infinity;
     if (this.#waiting.size > 0) this.#call(visitor);
   }
 
   /** It was answered, with so many bytes, and had so many values. */
-  end(visitor: Visitor, turn: Turn, answerBytes: number, values: number): void {
+  end(visitor: Flow, turn: QueuedRequest, answerBytes: number, values: number): void {
     this.#remove(visitor, turn);
     this.#done += turn.cost;
     // A whole number: sums of others would never be 0 again.
@@ -193,50 +193,50 @@ export class Turns {
     for (const timer of [this.#timer, this.#callTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
   }
 
-  #add(visitor: Visitor, turn: Turn): void {
+  #add(visitor: Flow, turn: QueuedRequest): void {
     turn.age = this.#age;
     this.#load.add(turn.cost);
     visitor.user.load.add(turn.cost);
     visitor.load.add(turn.cost);
   }
 
-  #remove(visitor: Visitor, { cost, age }: Turn): void {
+  #remove(visitor: Flow, { cost, age }: QueuedRequest): void {
     for (const load of [this.#load, visitor.user.load, visitor.load]) load.remove(cost, this.#age - age);
   }
 
   /** Together, such requests fit into the least window. */
-  #isWithinShare({ user, load }: Visitor, { cost }: Turn): boolean {
+  #isWithinShare({ user, load }: Flow, { cost }: QueuedRequest): boolean {
     return (load.cost + cost) * this.#active * user.active <= LEAST_WINDOW;
   }
 
-  #note(visitor: Visitor): void {
+  #note(visitor: Flow): void {
     visitor.peak = Math.max(visitor.peak, visitor.load.cost + visitor.queuedCost);
   }
 
   // ---- those who wait -----------------------------------------------------------------------------------------------------
 
   /** Who has not waited for a while does not get all at once what it did not want then. */
-  #beginWait(visitor: Visitor): void {
+  #beginWait(visitor: Flow): void {
     const { user } = visitor;
-    if (user.waiting++ === 0) user.given = Math.max(user.given, this.#reached);
-    visitor.given = Math.max(visitor.given, user.reached);
+    if (user.waiting++ === 0) user.virtualTime = Math.max(user.virtualTime, this.#reached);
+    visitor.virtualTime = Math.max(visitor.virtualTime, user.reached);
     this.#waiting.add(visitor);
   }
 
-  #endWait(visitor: Visitor): void {
+  #endWait(visitor: Flow): void {
     if (this.#waiting.delete(visitor)) visitor.user.waiting--;
     visitor.queuedCost = 0;
   }
 
   /** Calls those for whom there is room. `last` has just finished something. */
-  #call(last: Visitor | null): void {
+  #call(last: Flow | null): void {
     // What begins may end at once, and come here again.
     if (this.#isCalling) return;
     this.#isCalling = true;
     const begun = this.#clock.now();
     while (this.#waiting.size > 0) {
       const own = last?.queue[0];
-      if (own !== undefined && this.#isWithinShare(last as Visitor, own)) this.#begin(last as Visitor);
+      if (own !== undefined && this.#isWithinShare(last as Flow, own)) this.#begin(last as Flow);
       else if (this.#load.cost < this.#window) this.#begin(this.#next());
       else break;
       if (this.#clock.now() - begun < STREAK_MS) continue;
@@ -251,23 +251,28 @@ export class Turns {
     this.#call(null);
   };
 
-  #next(): Visitor {
-    let next: Visitor | null = null;
+  #next(): Flow {
+    let next: Flow | null = null;
     for (const visitor of this.#waiting) {
-      const { user, given } = visitor;
-      if (next === null || user.given < next.user.given || (user === next.user && given < next.given)) next = visitor;
+      const { user, virtualTime } = visitor;
+      if (
+        next === null ||
+        user.virtualTime < next.user.virtualTime ||
+        (user === next.user && virtualTime < next.virtualTime)
+      )
+        next = visitor;
     }
-    const { user, given } = next as Visitor;
-    this.#reached = user.given;
-    user.reached = given;
-    return next as Visitor;
+    const { user, virtualTime } = next as Flow;
+    this.#reached = user.virtualTime;
+    user.reached = virtualTime;
+    return next as Flow;
   }
 
-  #begin(visitor: Visitor): void {
-    const turn = visitor.queue.shift() as Turn;
+  #begin(visitor: Flow): void {
+    const turn = visitor.queue.shift() as QueuedRequest;
     visitor.queuedCost -= turn.cost;
-    visitor.given += turn.cost;
-    visitor.user.given += turn.cost;
+    visitor.virtualTime += turn.cost;
+    visitor.user.virtualTime += turn.cost;
     if (visitor.queue.length === 0) this.#endWait(visitor);
     this.#add(visitor, turn);
     turn.begin?.();
@@ -290,7 +295,7 @@ export class Turns {
       for (const visitor of user.visitors) {
         if (isOld) visitor.load.grow();
         forgetSlowly(visitor);
-        isAnybodyHere ||= visitor.wanted > 0;
+        isAnybodyHere ||= visitor.demand > 0;
       }
     }
     this.#look();
@@ -306,8 +311,8 @@ export class Turns {
     for (const user of this.#users.values()) {
       user.active = 0;
       let least = Infinity;
-      for (const { wanted, peak } of user.visitors) {
-        const most = Math.max(wanted, peak);
+      for (const { demand, peak } of user.visitors) {
+        const most = Math.max(demand, peak);
         if (most === 0) continue;
         user.active++;
         total += most;
@@ -325,11 +330,11 @@ export class Turns {
   }
 }
 
-function forgetSlowly(visitor: Visitor): void {
+function forgetSlowly(visitor: Flow): void {
   const { peak } = visitor;
   if (peak > 0) {
-    visitor.wanted = peak;
+    visitor.demand = peak;
     visitor.idleLooks = 0;
-  } else if (visitor.wanted > LITTLE || ++visitor.idleLooks >= REMEMBERED_LOOKS) visitor.wanted = 0;
+  } else if (visitor.demand > LITTLE || ++visitor.idleLooks >= REMEMBERED_LOOKS) visitor.demand = 0;
   visitor.peak = visitor.load.cost + visitor.queuedCost;
 }

@@ -18,7 +18,7 @@ export function addressOf({
  * Connections of which nobody knows yet what they are worth. They cannot keep others outside: when there are too many, the
  * oldest is closed, and never the newest. Who comes from one machine with most of them loses its own ones first.
  */
-export class Lobby {
+export class HandshakeLimiter {
   readonly #maxGuests: number;
   /** By address, the oldest first. */
   readonly #guests = new Map<string, Guest>();

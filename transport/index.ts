@@ -8,11 +8,11 @@ export {
   type RefusalReason,
 } from "./errors.js";
 export { DEFAULT_USER, type User, type Users } from "./auth-policy.js";
-export { drawUserSecret, parseUserSecret, type Secret } from "./credentials.js";
+export { randomUserSecret, parseUserSecret, type Secret } from "./credentials.js";
 export { MIN_PROTOCOL_VERSION, PROTOCOL_VERSION, type Role } from "./handshake.js";
 export { transportLimits, resolveLimits, type TransportLimits } from "./limits.js";
-export { Lobby } from "./handshake-limiter.js";
-export { silentLogger, SparingLogger, type Logger } from "./logger.js";
+export { HandshakeLimiter } from "./handshake-limiter.js";
+export { silentLogger, RateLimitedLogger, type Logger } from "./logger.js";
 export { Memory } from "./memory.js";
 export { listen, type ConnectionInfo, type ListenOptions, type TransportServer } from "./server.js";
 export { checkName, type TransportTls } from "./settings.js";

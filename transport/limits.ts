@@ -1,4 +1,11 @@
-import { InvalidArgumentError, positive, setting, settle, type Setting, type Settled } from "../runtime/index.js";
+import {
+  InvalidArgumentError,
+  positive,
+  setting,
+  resolveSettings,
+  type Setting,
+  type Resolved,
+} from "../runtime/index.js";
 
 const limit = (standard: number): Setting<number, number> => setting(positive(2 ** 31 - 1), standard);
 
@@ -46,14 +53,14 @@ export const transportLimits = {
   bulkBytes: limit(32 << 10),
 };
 
-export type TransportLimits = Settled<typeof transportLimits>;
+export type TransportLimits = Resolved<typeof transportLimits>;
 
 /** The largest frame of a handshake that is accepted of a caller: all that a stranger can make a server keep. */
 export const HANDSHAKE_FRAME_BYTES = 8192;
 
 /** Fills in the defaults and refuses limits that could not work. @throws InvalidArgumentError naming the limit. */
 export function resolveLimits(given?: Partial<TransportLimits>): TransportLimits {
-  const limits = settle(transportLimits, given, "limits");
+  const limits = resolveSettings(transportLimits, given, "limits");
   if (limits.maxFrameBytes < HANDSHAKE_FRAME_BYTES) {
     throw new InvalidArgumentError(`limits.maxFrameBytes must be at least ${HANDSHAKE_FRAME_BYTES}`);
   }

@@ -36,7 +36,7 @@ interface Kind {
  * A logger for everything that outsiders can cause, so that nobody can fill a disk through it. Ten lines of one kind in a
  * minute are written. Of further ones there is a single line with their count. Long texts are cut off.
  */
-export class SparingLogger implements Logger {
+export class RateLimitedLogger implements Logger {
   readonly #inner: Logger;
   readonly #clock: Clock;
   readonly #kinds = new Map<string, Kind>();

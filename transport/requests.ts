@@ -4,9 +4,9 @@ import type { Channel } from "./channel.js";
 import { FrameError } from "./errors.js";
 import { FrameKind, HEAD_BYTES } from "./frames.js";
 import { Held } from "./memory.js";
-import type { Party } from "./settings.js";
+import type { Endpoint } from "./settings.js";
 import { clip } from "./text.js";
-import type { Turn, Turns, Visitor } from "./fair-queue.js";
+import type { QueuedRequest, FairQueue, Flow } from "./fair-queue.js";
 
 const MAX_ERROR_LENGTH = 2000;
 /**
@@ -28,9 +28,9 @@ function routeIn(body: Buffer, end: number): string {
 
 /** What the requests of all connections share. */
 export interface RequestHost {
-  readonly party: Party;
+  readonly party: Endpoint;
   readonly nodeId: string;
-  readonly turns: Turns;
+  readonly turns: FairQueue;
   /** Requests are refused from now on: the server is closing. */
   readonly isClosing: boolean;
   /** A request was answered, or nobody waits for its answer any more. */
@@ -52,7 +52,7 @@ interface LongPollBudget {
 }
 
 /** A request that was taken, and has no reply yet. To its handler it is the caller. */
-class Request implements Turn, Caller {
+class Request implements QueuedRequest, Caller {
   readonly id: number;
   readonly route: string;
   readonly handler: Handler;
@@ -87,7 +87,12 @@ class Request implements Turn, Caller {
     this.#budget = budget;
   }
 
+  /** @deprecated Use `onParked`. */
   onRest(): void {
+    this.onParked();
+  }
+
+  onParked(): void {
     this.#budget.hold(this);
   }
 
@@ -102,7 +107,7 @@ export class Requests {
   readonly #channel: Channel;
   readonly #sender: Sender;
   /** Null: a node, whose requests take no turns. */
-  readonly #visitor: Visitor | null;
+  readonly #visitor: Flow | null;
   /** Without a reply, and the bytes of their arguments: those that wait included. */
   count = 0;
   bytes = 0;
@@ -133,7 +138,7 @@ export class Requests {
       this.bytes -= bytes;
     }
     this.#waiting.set(0);
-    this.#host.turns.part(this.#visitor);
+    this.#host.turns.removeFlow(this.#visitor);
   }
 
   /** `body` is valid only during the call. @throws FrameError */
@@ -157,7 +162,7 @@ export class Requests {
     this.bytes += bytes;
     const args = body.subarray(routeEnd);
     const request = new Request(id, route, handler, bytes, this.#sender.caller, this.#budget);
-    if (this.#visitor !== null && !this.#host.turns.mayBegin(this.#visitor, request)) this.#wait(request, args);
+    if (this.#visitor !== null && !this.#host.turns.tryAdmit(this.#visitor, request)) this.#wait(request, args);
     else this.#begin(request, args);
   }
 

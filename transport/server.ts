@@ -4,17 +4,17 @@ import { createServer as createTlsServer, type TLSSocket } from "node:tls";
 import type { Caller, Services } from "../labrpc/index.js";
 import { InvalidArgumentError, portNumber } from "../runtime/index.js";
 import type { CallOptions, Listener, Socket } from "../runtime/index.js";
-import type { Guests, Users } from "./auth-policy.js";
+import type { AuthPolicy, Users } from "./auth-policy.js";
 import { parseUserSecret } from "./credentials.js";
 import { DisconnectedError, FrameError, ListenError, RefusedError } from "./errors.js";
 import { MIN_PROTOCOL_VERSION, type Hello, type Role } from "./handshake.js";
-import { addressOf, Lobby } from "./handshake-limiter.js";
-import { SparingLogger } from "./logger.js";
+import { addressOf, HandshakeLimiter } from "./handshake-limiter.js";
+import { RateLimitedLogger } from "./logger.js";
 import { Session, type SessionHost } from "./session.js";
-import { checkBind, checkName, resolveParty, serverTls, type Party, type PartyOptions } from "./settings.js";
-import { Turns } from "./fair-queue.js";
+import { checkBind, checkName, resolveEndpoint, serverTls, type Endpoint, type EndpointOptions } from "./settings.js";
+import { FairQueue } from "./fair-queue.js";
 
-export interface ListenOptions extends PartyOptions {
+export interface ListenOptions extends EndpointOptions {
   /** The address to bind to. Default 127.0.0.1. An address that other machines can reach needs `tls` or `secret`. */
   host?: string;
   /** Default 0: the system chooses one. */
@@ -30,7 +30,7 @@ export interface ListenOptions extends PartyOptions {
   users?: Users | undefined;
   /** Accept everyone who can reach an address that is not loopback. */
   allowUnauthenticated?: boolean;
-  /** How long a message takes to enough other nodes for a majority, and back. Default 0. See `Turns`. */
+  /** How long a message takes to enough other nodes for a majority, and back. Default 0. See `FairQueue`. */
   roundTripMs?: () => number;
 }
 
@@ -74,11 +74,11 @@ const DISMISSED = new DisconnectedError("this user was changed or removed");
 const CLOSING = new DisconnectedError("this node is closing");
 
 class TcpServer implements TransportServer, SessionHost {
-  readonly party: Party;
+  readonly party: Endpoint;
   readonly nodeId: string;
-  readonly guests: Guests;
+  readonly guests: AuthPolicy;
   readonly services: Readonly<Record<Role, Services>>;
-  readonly turns: Turns;
+  readonly turns: FairQueue;
   isClosing = false;
   address = { host: "", port: 0 };
   readonly #options: ListenOptions;
@@ -86,8 +86,8 @@ class TcpServer implements TransportServer, SessionHost {
   /** Every connection from its first moment, those in a TLS handshake included. */
   readonly #sockets = new Set<Socket>();
   /** Those that have not finished their handshake. */
-  readonly #lobby: Lobby;
-  readonly #logger: SparingLogger;
+  readonly #lobby: HandshakeLimiter;
+  readonly #logger: RateLimitedLogger;
   readonly #sessions = new Set<Session>();
   #closed: Promise<void> | undefined;
   #onIdle: (() => void) | undefined;
@@ -96,12 +96,12 @@ class TcpServer implements TransportServer, SessionHost {
     const { nodeId, server, members, users, port = 0 } = options;
     checkName("nodeId", nodeId);
     portNumber(port, "port");
-    this.party = resolveParty(options);
+    this.party = resolveEndpoint(options);
     const { runtime, limits, logger, memory } = this.party;
     memory.onFull = () => this.#makeRoom();
-    this.turns = new Turns(runtime.clock, options.roundTripMs ?? (() => 0));
-    this.#lobby = new Lobby(limits.maxHandshakes);
-    this.#logger = new SparingLogger(logger, runtime.clock);
+    this.turns = new FairQueue(runtime.clock, options.roundTripMs ?? (() => 0));
+    this.#lobby = new HandshakeLimiter(limits.maxHandshakes);
+    this.#logger = new RateLimitedLogger(logger, runtime.clock);
     this.#options = options;
     this.nodeId = nodeId;
     this.guests = { secret: this.party.secret, members, users };

@@ -2,7 +2,7 @@ import { TLSSocket } from "node:tls";
 
 import type { Socket, TimerHandle } from "../runtime/index.js";
 import type { Caller, Services } from "../labrpc/index.js";
-import { entrancesFor, type Entrance, type Guests } from "./auth-policy.js";
+import { authMethodsFor, type AuthMethod, type AuthPolicy } from "./auth-policy.js";
 import { Channel, type ChannelOwner } from "./channel.js";
 import { DisconnectedError, FrameError, RefusedError } from "./errors.js";
 import { FrameKind } from "./frames.js";
@@ -24,7 +24,7 @@ import { clip, hostAndPort } from "./text.js";
 
 /** What all connections of one server share. */
 export interface SessionHost extends RequestHost {
-  readonly guests: Guests;
+  readonly guests: AuthPolicy;
   readonly services: Readonly<Record<Role, Services>>;
   readonly advertised: { readonly host: string; readonly port: number };
   /** Why this caller, whose claims are proven, cannot be served now; null where it can. */
@@ -177,9 +177,9 @@ export class Session implements ChannelOwner {
     this.#channel.send(FrameKind.challenge, 0, null, challenge);
   }
 
-  #entrances(hello: Hello): readonly Entrance[] {
+  #entrances(hello: Hello): readonly AuthMethod[] {
     const certificate = this.#socket instanceof TLSSocket ? this.#socket.getPeerX509Certificate() : undefined;
-    return entrancesFor(hello, this.#host.guests, certificate);
+    return authMethodsFor(hello, this.#host.guests, certificate);
   }
 
   #onProof(hello: Hello, body: Buffer): void {

@@ -23,7 +23,7 @@ export interface TransportTls {
 }
 
 /** What both sides of a connection are told. */
-export interface PartyOptions {
+export interface EndpointOptions {
   runtime: Runtime;
   /** Default: the TCP of this machine. TLS always uses that. */
   sockets?: Sockets | undefined;
@@ -44,7 +44,7 @@ export interface PartyOptions {
 }
 
 /** The same, checked, with defaults. */
-export interface Party {
+export interface Endpoint {
   readonly runtime: Runtime;
   readonly sockets: Sockets;
   readonly clusterId: string;
@@ -58,7 +58,7 @@ export interface Party {
 }
 
 /** @throws InvalidArgumentError naming the option. */
-export function resolveParty(options: PartyOptions): Party {
+export function resolveEndpoint(options: EndpointOptions): Endpoint {
   const { runtime, clusterId, engine = FIRST_ENGINE, tls, secret } = options;
   const { logger = silentLogger, coalesce = true, sockets = nodeSockets } = options;
   const limits = resolveLimits(options.limits);

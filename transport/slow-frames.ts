@@ -6,7 +6,7 @@ const LEAST_SPEED = 16;
 const SPAN_MS = 10_000;
 
 /** Whether an unfinished frame still gets anywhere. Look at it about once a second: no timer of its own is needed. */
-export class Pace {
+export class SlowFrameDetector {
   #frame = 0;
   #begunMs = 0;
   #spanMs = 0;

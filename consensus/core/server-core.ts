@@ -1,4 +1,4 @@
-import { assert, InvalidArgumentError, type Bulk } from "../../runtime/index.js";
+import { assert, InvalidArgumentError, type SnapshotBlob } from "../../runtime/index.js";
 import type { Progress } from "./progress.js";
 import { isSpare, rest } from "./deferred-replication.js";
 import type { ServerState } from "./server-state.js";
@@ -308,7 +308,7 @@ export class ServerCore<
   }
 
   /** §7. */
-  compact(now: number, index: number, data: Bulk): boolean {
+  compact(now: number, index: number, data: SnapshotBlob): boolean {
     const state = this.#at(now);
     if (index > state.commitIndex) {
       throw new InvalidArgumentError(`snapshot at ${index} is ahead of the commit index ${state.commitIndex}`);

@@ -1,4 +1,4 @@
-import type { Bulk } from "../../runtime/index.js";
+import type { SnapshotBlob } from "../../runtime/index.js";
 import type { Slice } from "./types.js";
 
 /** A snapshot that is still arriving (figure 13). Chunks that come early are held until those before them are there. */
@@ -49,7 +49,7 @@ export interface Chunk {
 }
 
 /** What a snapshot holds from `offset` on, at most `maxBytes` of it. */
-export function chunkAt(data: Bulk, offset: number, maxBytes: number): Chunk {
+export function chunkAt(data: SnapshotBlob, offset: number, maxBytes: number): Chunk {
   const length = Math.min(maxBytes, data.length - offset);
   const found = data.at(offset, length);
   const slice = found === null ? { data, offset, length } : undefined;

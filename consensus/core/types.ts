@@ -1,4 +1,4 @@
-import type { Bulk, Random } from "../../runtime/index.js";
+import type { SnapshotBlob, Random } from "../../runtime/index.js";
 import { sizeOf, type Packed, type Row, type StorageWrite, type StoredState } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
 
@@ -26,7 +26,7 @@ function toRow(this: Entry): Row {
 export interface Snapshot {
   readonly index: number;
   readonly term: number;
-  readonly data: Bulk;
+  readonly data: SnapshotBlob;
   /** Ids of the servers that vote from here on, unless the log names others. */
   readonly members: readonly number[];
 }
@@ -77,7 +77,7 @@ export interface PersistEffect extends StorageWrite {
 
 /** A part of a snapshot that is not in memory: it must be read, and put into its message, before that leaves. */
 export interface Slice {
-  readonly data: Bulk;
+  readonly data: SnapshotBlob;
   readonly offset: number;
   readonly length: number;
 }
@@ -218,7 +218,7 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
   /** Sends what proposals and reads have left to send. */
   flush(now: number): void;
   /** The service has put everything up to `index` into `data`. False where that is no news. */
-  compact(now: number, index: number, data: Bulk): boolean;
+  compact(now: number, index: number, data: SnapshotBlob): boolean;
   /** Starts handing leadership over; false where this server does not lead or knows nobody to hand it to. */
   transfer(now: number, target?: number): boolean;
   stepDown(now: number): void;

@@ -2,7 +2,13 @@ import { forkRandom, InvalidArgumentError, isCount, KvraftError, randomBytes } f
 import { mustBe, within } from "../../runtime/index.js";
 import type { CallOptions, Random, Runtime } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/index.js";
-import { Client, type ClientOptions, type Lanes, type ServiceCallOptions, type Span } from "../../service/index.js";
+import {
+  Client,
+  type ClientOptions,
+  type BatcherPool,
+  type ServiceCallOptions,
+  type Span,
+} from "../../service/index.js";
 import { checkBytes, checkCount, checkKey, checkOptions, checkValue, sizeOf } from "./arguments.js";
 import { ClientStream } from "./client-stream.js";
 import {
@@ -10,25 +16,25 @@ import {
   JOBS,
   LOCKS,
   OpKind,
-  QuestionKind,
+  QueryKind,
   VERSION_GATE,
-  type Answer,
+  type QueryResult,
   type Compacted,
   type EntryResult,
   type ListResult,
 } from "../commands.js";
-import type { Question, ReadResult, Refusal, TransactionResult, Value, WriteOp, WriteResult } from "../commands.js";
+import type { Query, ReadResult, Refusal, TransactionResult, Value, WriteOp, WriteResult } from "../commands.js";
 import { Contender, Contention, isContentionKey } from "./contention.js";
 import type { Clerk, KvCallOptions, ListOptions, PutOptions } from "./contract.js";
 import { entryOf, type Changes, type Entry } from "../entry.js";
 import { CompactedError, errorOfRefusal, NotTextError } from "../errors.js";
-import { Repeater, type EveryOptions, type Repeated, type Run } from "./every.js";
-import { checkTtl, openLease, type KeptLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
-import { Line, type LineStore, type Lock, type LockOptions } from "./lock.js";
+import { JobRunner, type EveryOptions, type Job, type JobRun } from "./every.js";
+import { checkTtl, openLease, type LeaseKeepAlive, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
+import { LockQueue, type LockStore, type Lock, type LockOptions } from "./lock.js";
 import { observe, type Holder } from "./observe.js";
 import { KV_SERVICE } from "../server/server.js";
 import { conditionOf, operationOf, ownOf, putOf, resultOf, spanOf, transact } from "./transaction.js";
-import type { Comparison, Outcome, Step, Steps, Transaction } from "./transaction.js";
+import type { Comparison, TxnResult, TxnOp, Steps, Transaction } from "./transaction.js";
 import { TransactionOrder } from "./transaction-order.js";
 import { Watches, type WatchOptions } from "./watch.js";
 
@@ -38,16 +44,16 @@ const LEASE_BYTES = 7;
 export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;
 
 export class KVClerk implements Clerk {
-  readonly #client: Client<WriteOp, WriteResult, Question, Answer>;
+  readonly #client: Client<WriteOp, WriteResult, Query, QueryResult>;
   readonly #runtime: Runtime;
   /** Leases that this client keeps up. Each of its places in the line of a lock has one. */
-  readonly #leases = new Set<KeptLease>();
+  readonly #leases = new Set<LeaseKeepAlive>();
   readonly #watches: Watches;
-  #madeStore: (LineStore & LeaseStore) | undefined;
+  #madeStore: (LockStore & LeaseStore) | undefined;
   #contention: Contention | undefined;
 
   /** `lanes` and `stream`: shared with other clients. Default: its own. */
-  constructor(options: ClientOptions, lanes?: Lanes, stream?: ClientStream) {
+  constructor(options: ClientOptions, lanes?: BatcherPool, stream?: ClientStream) {
     this.#client = new Client({ ...options, sizeOf, gate: VERSION_GATE }, lanes);
     this.#runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
     this.#watches = new Watches(this.#client, stream ?? new ClientStream(this.#client as never, this.#runtime));
@@ -100,7 +106,7 @@ export class KVClerk implements Clerk {
 
   async #entry(name: string, key: string, options?: KvCallOptions): Promise<Entry | null> {
     checkKey(key);
-    const answer = await this.#client.ask([QuestionKind.entry, key, 0], callOf(name, options, key));
+    const answer = await this.#client.query([QueryKind.entry, key, 0], callOf(name, options, key));
     const [revision, row] = answer as EntryResult;
     options?.onRevision?.(revision);
     return entryOf(row);
@@ -117,8 +123,8 @@ export class KVClerk implements Clerk {
     if (typeof keysOnly !== "boolean") throw new InvalidArgumentError("keysOnly must be true or false");
     // No text is between a key and the same one with a zero behind it.
     const from = after === undefined ? "" : `${after}\0`;
-    const question: Question = [QuestionKind.list, prefix, from, before, limit, keysOnly, at];
-    const answer = (await this.#client.ask(question, callOf("list", limits))) as ListResult | Compacted;
+    const question: Query = [QueryKind.list, prefix, from, before, limit, keysOnly, at];
+    const answer = (await this.#client.query(question, callOf("list", limits))) as ListResult | Compacted;
     if (answer.length === 1) throw new CompactedError("list", at, answer[0]);
     const [revision, rows, more] = answer;
     if (revision < at)
@@ -150,9 +156,9 @@ export class KVClerk implements Clerk {
       const order = new TransactionOrder(clock, (onBlocking) => this.#client.claim(onBlocking));
       const contender = new Contender(contention, order);
       const partOf = (key?: string, span?: Span): ServiceCallOptions =>
-        ({ name, key, span, claim: order.claim, isPart: true, signal: limits.signal }) as ServiceCallOptions;
+        ({ name, key, span, claim: order.claim, isTracked: true, signal: limits.signal }) as ServiceCallOptions;
       const steps: Steps = {
-        read: (key, at) => this.#client.ask([QuestionKind.entry, key, at], partOf(key)) as ReturnType<Steps["read"]>,
+        read: (key, at) => this.#client.query([QueryKind.entry, key, at], partOf(key)) as ReturnType<Steps["read"]>,
         checkKey,
         checkValue,
         textOf,
@@ -180,15 +186,15 @@ export class KVClerk implements Clerk {
         order.end();
       }
     };
-    return this.#client.whole(() => within(clock, name, options, attempts));
+    return this.#client.track(() => within(clock, name, options, attempts));
   }
 
   async compare(
     comparisons: readonly Comparison[],
-    then: readonly Step[],
-    otherwise: readonly Step[] = [],
+    then: readonly TxnOp[],
+    otherwise: readonly TxnOp[] = [],
     options: CallOptions = {},
-  ): Promise<Outcome> {
+  ): Promise<TxnResult> {
     const name = "compare";
     const areLists = [comparisons, then, otherwise].every((list) => Array.isArray(list) && list.every(Array.isArray));
     const op: WriteOp | null = areLists
@@ -220,18 +226,18 @@ export class KVClerk implements Clerk {
   }
 
   async tryLock(name: string, { value = "", ...options }: LockOptions & { value?: string } = {}): Promise<Lock | null> {
-    return this.#line(LOCKS, name).enter(value, options, false);
+    return this.#line(LOCKS, name).acquire(value, options, false);
   }
 
   async semaphore(name: string, places: number, options: LockOptions = {}): Promise<Lock> {
     if (!isCount(places) || places === 0) {
       throw new InvalidArgumentError(`a semaphore needs a whole number of places from 1 on, not ${String(places)}`);
     }
-    return (await this.#line(LOCKS, name, places).enter("", options, true)) as Lock;
+    return (await this.#line(LOCKS, name, places).acquire("", options, true)) as Lock;
   }
 
   async elect(name: string, value = "", options: LockOptions = {}): Promise<Lock> {
-    return (await this.#line(LOCKS, name).enter(value, options, true)) as Lock;
+    return (await this.#line(LOCKS, name).acquire(value, options, true)) as Lock;
   }
 
   observe(name: string, options: { readonly signal?: AbortSignal } = {}): AsyncIterable<Holder | null> {
@@ -239,19 +245,19 @@ export class KVClerk implements Clerk {
     return observe(this.#store, `${LOCKS}${name}/`, options);
   }
 
-  every(name: string, periodMs: number, job: (run: Run) => unknown, options: EveryOptions = {}): Repeated {
+  every(name: string, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions = {}): Job {
     const line = this.#line(JOBS, name);
     const runtime = this.#runtime;
     const store = { runtime, clerk: this, line, name, prefix: `${JOBS}${name}/`, id: drawName(runtime.random) };
-    return new Repeater(store, periodMs, job, options);
+    return new JobRunner(store, periodMs, job, options);
   }
 
-  #line(folder: string, name: string, places?: number): Line {
+  #line(folder: string, name: string, places?: number): LockQueue {
     checkKey(name, "name");
-    return new Line(this.#store, `${folder}${name}/`, places);
+    return new LockQueue(this.#store, `${folder}${name}/`, places);
   }
 
-  get #store(): LineStore & LeaseStore {
+  get #store(): LockStore & LeaseStore {
     return (this.#madeStore ??= {
       clock: this.#runtime.clock,
       leases: this.#leases,
@@ -265,8 +271,8 @@ export class KVClerk implements Clerk {
         const [created, ahead] = await this.#write("lock", [OpKind.putFor, key, value, lease, ttlMs, line], limits);
         return { created, ahead };
       },
-      keep: (lease, limits) =>
-        this.#client.ask([QuestionKind.keepLease, lease], {
+      renew: (lease, limits) =>
+        this.#client.query([QueryKind.renewLease, lease], {
           ...callOf("lease", limits),
           isUrgent: true,
         }) as Promise<number>,
@@ -329,7 +335,7 @@ export class KVClerk implements Clerk {
   #read(name: string, key: string, options?: KvCallOptions): Promise<ReadResult> {
     checkKey(key);
     if (options?.onRevision === undefined)
-      return this.#client.ask(key, callOf(name, options, key)) as Promise<ReadResult>;
+      return this.#client.query(key, callOf(name, options, key)) as Promise<ReadResult>;
     return this.#entry(name, key, options).then((entry) => entry && [entry.value, entry.version]);
   }
 

@@ -1,6 +1,6 @@
-import { closeWithin, refusal, untilLimit, type CallOptions } from "../../runtime/index.js";
+import { closeWithin, refusal, withDeadline, type CallOptions } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/index.js";
-import { Client, ClosedError, DISPOSE_TIMEOUT_MS, Lanes, type ClientOptions } from "../../service/index.js";
+import { Client, ClosedError, DISPOSE_TIMEOUT_MS, BatcherPool, type ClientOptions } from "../../service/index.js";
 import { KVClerk, type ClerkOptions } from "./clerk.js";
 import { sizeOf } from "./arguments.js";
 import { ClientStream } from "./client-stream.js";
@@ -15,7 +15,7 @@ const LANES = 8;
 /** Clients in one program. They share a few sessions: what many ask for at the same time travels, and is written, as one. */
 export class Clerks implements AsyncDisposable {
   readonly #options: ClientOptions;
-  readonly #lanes: Lanes;
+  readonly #lanes: BatcherPool;
   /** Carries the queries of the stream, which all clerks share. */
   readonly #streamClient: Client<never, unknown, StreamQuery>;
   readonly #stream: ClientStream;
@@ -24,7 +24,7 @@ export class Clerks implements AsyncDisposable {
 
   constructor(servers: readonly ClientEnd[], options: ClerkOptions) {
     this.#options = { ...options, name: KV_SERVICE, servers, gate: VERSION_GATE };
-    this.#lanes = new Lanes(this.#options, LANES);
+    this.#lanes = new BatcherPool(this.#options, LANES);
     this.#streamClient = new Client({ ...this.#options, sizeOf }, this.#lanes);
     this.#stream = new ClientStream(this.#streamClient, options.runtime);
   }
@@ -43,7 +43,7 @@ export class Clerks implements AsyncDisposable {
     const refused = refusal("close", options);
     if (refused) return Promise.reject(refused);
     this.#closing ??= this.#end();
-    return untilLimit(this.#options.runtime.clock, "close", options, this.#closing);
+    return withDeadline(this.#options.runtime.clock, "close", options, this.#closing);
   }
 
   async #end(): Promise<void> {

@@ -4,7 +4,7 @@
 // again from its current position, a limited number at a time, so that other calls are not held up.
 
 import { Queue, type Clock, type Runtime } from "../../runtime/index.js";
-import { ClosedError, drawToken, endEarly, NotPermittedError, type Call, type Client } from "../../service/index.js";
+import { ClosedError, randomToken, endEarly, NotPermittedError, type Call, type Client } from "../../service/index.js";
 import type { ServiceCallOptions } from "../../service/index.js";
 import { TooManyWatchesError } from "../errors.js";
 import { EventKind, MAX_UNSUBSCRIBE_IDS, StreamKind } from "../stream-protocol.js";
@@ -112,7 +112,7 @@ export class ClientStream {
   #newSession(): Session {
     const sets = { calls: new Set<Call>(), confirmed: new Set<number>(), cancelled: new Set<number>() };
     const idle = { subscribing: 0, isCancelling: false };
-    return { token: drawToken(this.#runtime), epoch: 0, unsent: new Queue(), ...sets, ...idle };
+    return { token: randomToken(this.#runtime), epoch: 0, unsent: new Queue(), ...sets, ...idle };
   }
 
   #endSession(session: Session): void {
@@ -120,7 +120,7 @@ export class ClientStream {
     this.next = 0;
     const ended = new ClosedError();
     for (const call of session.calls) if (!call.isOver) endEarly(call, () => ended);
-    this.#client.ask([StreamKind.unsubscribe, session.token, []], { timeoutMs: CLOSE_TIMEOUT_MS }).catch(() => {});
+    this.#client.query([StreamKind.unsubscribe, session.token, []], { timeoutMs: CLOSE_TIMEOUT_MS }).catch(() => {});
   }
 
   #reset(lost: Session): void {
@@ -145,7 +145,7 @@ export class ClientStream {
       session.calls.delete(sent as Call);
       return session === this.#session;
     };
-    this.#client.ask(query, { ...options, onBegin }).then(
+    this.#client.query(query, { ...options, onBegin }).then(
       (answer) => isCurrent() && onAnswer(answer as never),
       (error: Error) => isCurrent() && onError(error),
     );
@@ -224,7 +224,7 @@ export class ClientStream {
       this.#poll(session, received + events.length);
     };
     const query: StreamQuery = [StreamKind.poll, session.token, session.epoch, received];
-    this.#ask(session, query, { name: "watch", waits: true }, onAnswer, (error) => this.#failAll(error));
+    this.#ask(session, query, { name: "watch", longPoll: true }, onAnswer, (error) => this.#failAll(error));
   }
 
   #deliver(session: Session, event: StreamEvent): void {

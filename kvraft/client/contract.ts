@@ -1,11 +1,11 @@
 import type { CallOptions } from "../../runtime/index.js";
 import type { Value } from "../commands.js";
 import type { Changes, Entry } from "../entry.js";
-import type { EveryOptions, Repeated, Run } from "./every.js";
+import type { EveryOptions, Job, JobRun } from "./every.js";
 import type { Lease, LeaseOptions } from "./lease.js";
 import type { Lock, LockOptions } from "./lock.js";
 import type { Holder } from "./observe.js";
-import type { Comparison, LeaseId, Outcome, Step, Transaction } from "./transaction.js";
+import type { Comparison, LeaseId, TxnResult, TxnOp, Transaction } from "./transaction.js";
 import type { WatchOptions } from "./watch.js";
 
 export interface KvCallOptions extends CallOptions {
@@ -85,10 +85,10 @@ export interface Clerk {
    */
   compare(
     comparisons: readonly Comparison[],
-    then: readonly Step[],
-    otherwise?: readonly Step[],
+    then: readonly TxnOp[],
+    otherwise?: readonly TxnOp[],
     options?: CallOptions,
-  ): Promise<Outcome>;
+  ): Promise<TxnResult>;
   /**
    * Every change to keys that begin with `prefix`, once and in order, one item a revision, through any failure. `from`: the first
    * revision wanted; by default from now on.
@@ -120,7 +120,7 @@ export interface Clerk {
    * repeated by another one, under a higher token. No period is left out: those that were missed run one after the other,
    * unless `skipMissed` is set. The processes compare their wall clocks, follow the majority, and report a wrong one to `onError`.
    */
-  every(name: string, periodMs: number, job: (run: Run) => unknown, options?: EveryOptions): Repeated;
+  every(name: string, periodMs: number, job: (run: JobRun) => unknown, options?: EveryOptions): Job;
   /**
    * Refuses further calls, leaves its locks, ends its leases and watches (ClosedError), waits for all other outstanding calls, then ends this
    * client's session on the servers, unless it shares one.

@@ -8,17 +8,17 @@ import {
   mustBe,
   onAbort,
 } from "../../runtime/index.js";
-import { refusal, untilLimit, type CallOptions } from "../../runtime/index.js";
+import { refusal, withDeadline, type CallOptions } from "../../runtime/index.js";
 import { ClockSkewError, describeMs, JobClock, TOLERANCE_MS } from "./job-clock.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./job-poll.js";
 import { isSameSchedule, nextPeriod, periodStart, readProgress, writeProgress } from "./job-schedule.js";
 import type { Progress, Schedule } from "./job-schedule.js";
 import type { JobStore } from "./job-store.js";
-import { checkTtl, LEAST_KEPT_MS } from "./lease.js";
-import type { Place } from "./lock.js";
+import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "./lease.js";
+import type { Waiter } from "./lock.js";
 
 /** One run of a job. */
-export interface Run {
+export interface JobRun {
   /** When its period began, in milliseconds since 1970: each period has another one, and a run that is repeated has the same. */
   readonly dueMs: number;
   /** Grows with every process that takes over: let what the job changes refuse lower ones. */
@@ -44,7 +44,7 @@ export interface EveryOptions {
 }
 
 /** A job that this process takes part in. */
-export interface Repeated extends AsyncDisposable {
+export interface Job extends AsyncDisposable {
   /**
    * Waits until a run in progress has ended, and leaves the job to the other processes. If the lock is lost or a minute passes first,
    * the run's signal is aborted, the call returns, and another process repeats the period. `timeoutMs` replaces that minute and may be
@@ -66,7 +66,7 @@ const OUTAGE_POLL_PAUSE_MS = 2000;
 
 /** The time during which this process holds the job's lock. */
 interface Tenure {
-  readonly lock: Place;
+  readonly lock: Waiter;
   /** Aborted when the lock is lost or the job is closed: no further run begins. */
   readonly rest: AbortSignal;
   /** The signal of the runs. */
@@ -85,10 +85,10 @@ interface Plan extends Pick<Progress, "version" | "createdMs"> {
  * is done; when it dies, the next one continues behind that. job-clock.ts decides when a period begins, and job-schedule.ts which
  * one is next.
  */
-export class Repeater implements Repeated {
+export class JobRunner implements Job {
   readonly #store: JobStore;
   readonly #schedule: Schedule;
-  readonly #job: (run: Run) => unknown;
+  readonly #job: (run: JobRun) => unknown;
   readonly #options: EveryOptions;
   readonly #clock: JobClock;
   readonly #poll: ClockPoll;
@@ -101,7 +101,7 @@ export class Repeater implements Repeated {
   #reportedVersion = 0;
   readonly #ended: Promise<void>;
 
-  constructor(store: JobStore, periodMs: number, job: (run: Run) => unknown, options: EveryOptions) {
+  constructor(store: JobStore, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions) {
     const { ttlMs, offsetMs = 0, skipMissed = false } = options;
     for (const [name, value, least] of [["periodMs", periodMs, 1] as const, ["offsetMs", offsetMs, 0] as const]) {
       if (isCount(value) && value >= least) continue;
@@ -109,7 +109,7 @@ export class Repeater implements Repeated {
     }
     if (typeof job !== "function") throw mustBe("the job", "a function", job);
     if (typeof skipMissed !== "boolean") throw mustBe("skipMissed", "true or false", skipMissed);
-    if (ttlMs !== undefined) checkTtl(ttlMs, LEAST_KEPT_MS);
+    if (ttlMs !== undefined) checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
     this.#store = store;
     this.#schedule = { periodMs, offsetMs };
     this.#job = job;
@@ -130,7 +130,7 @@ export class Repeater implements Repeated {
     const giveUp = (): void => this.#graceOver.abort();
     const timer = options.timeoutMs === undefined ? clock.setTimeout(giveUp, CLOSE_GRACE_MS) : undefined;
     try {
-      await untilLimit(clock, "close", options, this.#ended);
+      await withDeadline(clock, "close", options, this.#ended);
     } finally {
       if (timer !== undefined) clock.clearTimeout(timer);
     }
@@ -164,7 +164,7 @@ export class Repeater implements Repeated {
     const { signal } = this.#closing;
     while (!signal.aborted) {
       try {
-        const lock = (await line.enter("", { signal, ...(ttlMs !== undefined && { ttlMs }) }, true)) as Place;
+        const lock = (await line.acquire("", { signal, ...(ttlMs !== undefined && { ttlMs }) }, true)) as Waiter;
         try {
           await this.#lead(lock, () => pauses.reset());
         } finally {
@@ -181,7 +181,7 @@ export class Repeater implements Repeated {
   }
 
   /** Runs the job as long as this process is the first in line. */
-  async #lead(lock: Place, onDone: () => void): Promise<void> {
+  async #lead(lock: Waiter, onDone: () => void): Promise<void> {
     const [rest, run, abandon] = [new AbortController(), new AbortController(), new AbortController()];
     const [closing, graceOver] = [this.#closing.signal, this.#graceOver.signal];
     const onChange = (): void => {
@@ -199,7 +199,7 @@ export class Repeater implements Repeated {
     this.#outagePollsLeft = OUTAGE_POLLS;
     try {
       const work = this.#runDue(tenure, onDone);
-      await untilLimit(this.#store.runtime.clock, "the job", { signal: abandon.signal }, work);
+      await withDeadline(this.#store.runtime.clock, "the job", { signal: abandon.signal }, work);
     } catch (error) {
       if (!isAborted(error, rest.signal)) throw error;
     } finally {

@@ -5,7 +5,7 @@
 // age, if their sender knows it. All these keys expire. Clients of earlier releases do not reply, and have no vote.
 
 import { KvraftError } from "../../runtime/index.js";
-import { isInLine } from "../commands.js";
+import { isInQueue } from "../commands.js";
 import type { Entry } from "../entry.js";
 import { POLL_INTERVAL_MS, type JobClock, type Reading } from "./job-clock.js";
 import { fieldsOf, ignoreNoRoom, isTime, type JobStore } from "./job-store.js";
@@ -57,7 +57,7 @@ export class ClockPoll {
     if (now - this.#listedAt < CHECK_INTERVAL_MS) return;
     // Keys that begin with a dot sort before the slash, and the keys of the queue after it.
     const { entries, more } = await clerk.list(prefix, { after: `${prefix}/`, limit: MAX_VOTERS, signal });
-    const members = entries.map(({ key }) => key).filter((key) => isInLine(prefix, key));
+    const members = entries.map(({ key }) => key).filter((key) => isInQueue(prefix, key));
     if (now - this.#polledAt >= POLL_INTERVAL_MS || members.some((key) => !this.#members.has(key))) {
       const others = Math.max(members.length - 1, more ? 1 : 0);
       if (others > 0) await this.#poll(others, lastMs, signal).catch(ignoreNoRoom);

@@ -4,7 +4,7 @@
 // key. `.schedule` adds the period and the offset, and repeats that number, which shows whether such a client has written since.
 
 import { fieldsOf, ignoreNoRoom, isTime, type JobStore } from "./job-store.js";
-import type { Step } from "./transaction.js";
+import type { TxnOp } from "./transaction.js";
 
 export interface Schedule {
   readonly periodMs: number;
@@ -75,11 +75,11 @@ export async function writeProgress(
   progress: Schedule & Pick<Progress, "createdMs"> & { readonly lastMs: number; readonly nextMs: number },
   signal: AbortSignal,
 ): Promise<number | undefined> {
-  const write = async (...steps: Step[]): Promise<number | undefined> =>
+  const write = async (...steps: TxnOp[]): Promise<number | undefined> =>
     (await clerk.compare([[`${prefix}.last`, "version", "=", version]], steps, [], { signal })).results[0] as
       | number
       | undefined;
-  const last: Step = ["put", `${prefix}.last`, String(progress.lastMs)];
+  const last: TxnOp = ["put", `${prefix}.last`, String(progress.lastMs)];
   try {
     return await write(last, ["put", `${prefix}.schedule`, JSON.stringify(progress)]);
   } catch (error) {

@@ -1,7 +1,7 @@
 import { KvraftError, type CallOptions, type Runtime } from "../../runtime/index.js";
 import type { Changes, Entry } from "../entry.js";
-import type { Line } from "./lock.js";
-import type { Comparison, Outcome, Step } from "./transaction.js";
+import type { LockQueue } from "./lock.js";
+import type { Comparison, TxnResult, TxnOp } from "./transaction.js";
 import type { WatchOptions } from "./watch.js";
 
 /** The calls of a clerk that a job needs. */
@@ -17,17 +17,17 @@ export interface JobClerk {
   ): Promise<{ entries: Entry[]; more: boolean }>;
   compare(
     comparisons: readonly Comparison[],
-    then: readonly Step[],
-    otherwise: readonly Step[],
+    then: readonly TxnOp[],
+    otherwise: readonly TxnOp[],
     options: CallOptions,
-  ): Promise<Outcome>;
+  ): Promise<TxnResult>;
   watch(prefix: string, options: WatchOptions): AsyncIterable<Changes>;
 }
 
 export interface JobStore {
   readonly runtime: Runtime;
   readonly clerk: JobClerk;
-  readonly line: Line;
+  readonly line: LockQueue;
   readonly name: string;
   /** All keys of the job begin with this. */
   readonly prefix: string;

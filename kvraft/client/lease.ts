@@ -24,16 +24,16 @@ export interface LeaseOptions extends CallOptions {
 }
 
 /** The part of the store that keeps leases up. */
-export interface KeepStore {
+export interface KeepAliveStore {
   readonly clock: Clock;
   /** Leases that this client keeps up. They end when it is closed. */
-  readonly leases: Set<KeptLease>;
+  readonly leases: Set<LeaseKeepAlive>;
   newLease(): number;
   /** Gives a lease its whole time again. Returns that time; 0: it has ended. */
-  keep(lease: number, options: CallOptions): Promise<number>;
+  renew(lease: number, options: CallOptions): Promise<number>;
 }
 
-export interface LeaseStore extends KeepStore {
+export interface LeaseStore extends KeepAliveStore {
   grant(lease: number, ttlMs: number, options: CallOptions): Promise<void>;
   revoke(lease: number, options: CallOptions): Promise<unknown>;
 }
@@ -45,7 +45,7 @@ const KEEP_TIMES = 3;
 const LAST_PART = 0.1;
 
 /** A shorter lease would often end before the answer that it was kept up. */
-export const LEAST_KEPT_MS = 100;
+export const MIN_KEEP_ALIVE_TTL_MS = 100;
 
 /** @throws InvalidArgumentError */
 export function checkTtl(ttlMs: unknown, least = 1): void {
@@ -60,17 +60,17 @@ export async function openLease(
   store: LeaseStore,
   { ttlMs = DEFAULT_TTL_MS, ...options }: LeaseOptions,
 ): Promise<Lease> {
-  checkTtl(ttlMs, LEAST_KEPT_MS);
+  checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
   return within(store.clock, "lease", options, async (limits) => {
     for (;;) {
-      const lease: KeptLease = new KeptLease(store, {
+      const lease: LeaseKeepAlive = new LeaseKeepAlive(store, {
         ttlMs,
         end: (given) => store.revoke(lease.id, given),
         lossOf: () => new LeaseEndedError("lease"),
       });
       await lease.begin((id) => store.grant(id, ttlMs, limits));
       if (lease.isClosed) throw new ClosedError();
-      if (await lease.promise(limits)) return lease;
+      if (await lease.confirm(limits)) return lease;
       // The answer came so late that the lease may have ended.
       void lease.release();
     }
@@ -86,11 +86,11 @@ export interface Terms {
 }
 
 /** Keeps a lease up until it is released or lost, and tells its owner in time when it is ending. */
-export class KeptLease implements Lease {
+export class LeaseKeepAlive implements Lease {
   readonly id: number;
   /** Its client was closed, and wants no other lease. */
   isClosed = false;
-  readonly #store: KeepStore;
+  readonly #store: KeepAliveStore;
   readonly #terms: Terms;
   /** Node makes the signal when it is first asked for, and that is slow. So this class checks `#isLost` instead. */
   readonly #lost = new AbortController();
@@ -103,7 +103,7 @@ export class KeptLease implements Lease {
   #endTimer: TimerHandle | undefined;
   #isOver = false;
 
-  constructor(store: KeepStore, terms: Terms) {
+  constructor(store: KeepAliveStore, terms: Terms) {
     this.#store = store;
     this.#terms = terms;
     this.id = store.newLease();
@@ -130,7 +130,7 @@ export class KeptLease implements Lease {
   }
 
   /** From now on its owner counts on it. False: it may have ended by now, because an answer came too late. */
-  async promise({ signal }: CallOptions): Promise<boolean> {
+  async confirm({ signal }: CallOptions): Promise<boolean> {
     if (this.#isLate) await this.#keep(signal);
     if (this.#isLate || this.#isLost) return false;
     this.#isPromised = true;
@@ -173,7 +173,7 @@ export class KeptLease implements Lease {
     const { ttlMs } = this.#terms;
     const sentAt = clock.now();
     // null: no answer.
-    const keptMs = await this.#store.keep(this.id, { timeoutMs: ttlMs, ...(signal && { signal }) }).catch(() => null);
+    const keptMs = await this.#store.renew(this.id, { timeoutMs: ttlMs, ...(signal && { signal }) }).catch(() => null);
     if (this.#isOver || this.#isLost) return;
     // Its owner was promised to hear of its end in time, and a process that slept hears the answer first.
     if (keptMs === 0 || (this.#isPromised && this.#isLate)) this.#lose();

@@ -1,9 +1,9 @@
 import { KvraftError, onAbort, within, type CallOptions } from "../../runtime/index.js";
 import { ClosedError } from "../../service/index.js";
-import { isInLine } from "../commands.js";
+import { isInQueue } from "../commands.js";
 import type { Changes, Entry } from "../entry.js";
 import { LockLostError } from "../errors.js";
-import { checkTtl, DEFAULT_TTL_MS, KeptLease, LEAST_KEPT_MS, type KeepStore } from "./lease.js";
+import { checkTtl, DEFAULT_TTL_MS, LeaseKeepAlive, MIN_KEEP_ALIVE_TTL_MS, type KeepAliveStore } from "./lease.js";
 import type { WatchOptions } from "./watch.js";
 
 /** A place that somebody holds as long as it lives, and no longer. */
@@ -33,7 +33,7 @@ export interface Joined {
 }
 
 /** The part of the store that a line needs. */
-export interface LineStore extends KeepStore {
+export interface LockStore extends KeepAliveStore {
   /** Puts a new key with a lease of its own at the end of a line. */
   join(line: string, key: string, value: string, lease: number, ttlMs: number, options: CallOptions): Promise<Joined>;
   delete(key: string, options: CallOptions): Promise<boolean>;
@@ -58,28 +58,28 @@ export interface LineStore extends KeepStore {
  * Clients that want a place stand in line, each with a key of its own, in the order in which the keys were created. The first `places`
  * of them are in. A key goes when its owner leaves, or no longer keeps up its lease: a dead process holds up nobody for longer than that.
  */
-export class Line {
-  readonly #store: LineStore;
+export class LockQueue {
+  readonly #store: LockStore;
   readonly #prefix: string;
   readonly #places: number;
 
   /** `prefix`: of the keys, so that permissions count for them too. */
-  constructor(store: LineStore, prefix: string, places = 1) {
+  constructor(store: LockStore, prefix: string, places = 1) {
     this.#store = store;
     this.#prefix = prefix;
     this.#places = places;
   }
 
   /** Waits until its turn has come. Null where `isPatient` is false and it would have to wait. */
-  async enter(value: string, options: LockOptions, isPatient: boolean): Promise<Place | null> {
+  async acquire(value: string, options: LockOptions, isPatient: boolean): Promise<Waiter | null> {
     const { ttlMs = DEFAULT_TTL_MS } = options;
-    checkTtl(ttlMs, LEAST_KEPT_MS);
+    checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
     const store = this.#store;
     return await within(store.clock, "lock", options, async (limits) => {
       if (!isPatient && (await this.#isFull(limits))) return null;
       for (;;) {
         const key = `${this.#prefix}${store.unique()}`;
-        const place = new Place(store, key, ttlMs);
+        const place = new Waiter(store, key, ttlMs);
         const { created, ahead } = await place.begin((lease) =>
           store.join(this.#prefix, key, value, lease, ttlMs, limits),
         );
@@ -107,7 +107,7 @@ export class Line {
     let [count, after] = [0, ""];
     for (let limit = this.#places + 1; ; limit *= 2) {
       const { entries, more } = await this.#store.list(this.#prefix, { keysOnly: true, limit, after, ...limits });
-      count += entries.filter(({ key }) => isInLine(this.#prefix, key)).length;
+      count += entries.filter(({ key }) => isInQueue(this.#prefix, key)).length;
       if (count >= this.#places || !more) return count >= this.#places;
       // The keys of nested queues are skipped.
       const { key } = entries.at(-1) as Entry;
@@ -118,7 +118,7 @@ export class Line {
 
   async #all(limits: CallOptions): Promise<{ readonly entries: readonly Entry[]; readonly revision: number }> {
     const { entries, revision } = await this.#store.entries(this.#prefix, { keysOnly: true, ...limits });
-    return { entries: entries.filter(({ key }) => isInLine(this.#prefix, key)), revision };
+    return { entries: entries.filter(({ key }) => isInQueue(this.#prefix, key)), revision };
   }
 
   /** Returns the revision that created the key; 0: the key is gone. */
@@ -151,18 +151,18 @@ export class Line {
 }
 
 /** A key in a line, which stands there as long as its lease is kept up. */
-export class Place extends KeptLease implements Lock {
+export class Waiter extends LeaseKeepAlive implements Lock {
   /** 0: it waits for its turn, and nobody counts on it yet. */
   token = 0;
 
-  constructor(store: LineStore, key: string, ttlMs: number) {
+  constructor(store: LockStore, key: string, ttlMs: number) {
     super(store, { ttlMs, end: (limits) => store.delete(key, limits), lossOf: () => new LockLostError(key) });
   }
 
   /** Its turn has come. False: its lease may have ended by now. */
   async hold(token: number, limits: CallOptions): Promise<boolean> {
     // The first in line stays first as long as its lease lasts, so it is enough to ask for that.
-    if (!(await this.promise(limits))) return false;
+    if (!(await this.confirm(limits))) return false;
     this.token = token;
     return true;
   }

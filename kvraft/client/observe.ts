@@ -1,7 +1,7 @@
 import { KvraftError } from "../../runtime/index.js";
 import type { Entry } from "../entry.js";
-import { isInLine } from "../commands.js";
-import type { LineStore } from "./lock.js";
+import { isInQueue } from "../commands.js";
+import type { LockStore } from "./lock.js";
 
 /** The process that leads, or holds a lock. */
 export interface Holder {
@@ -16,7 +16,7 @@ export interface Holder {
  * that the store forgets it: then it continues with the one that is first now.
  */
 export async function* observe(
-  store: Pick<LineStore, "entries" | "watch">,
+  store: Pick<LockStore, "entries" | "watch">,
   prefix: string,
   limits: { readonly signal?: AbortSignal },
 ): AsyncGenerator<Holder | null> {
@@ -26,7 +26,7 @@ export async function* observe(
     const { entries, revision } = await store.entries(prefix, limits);
     // The map keeps the order of the queue, because a new key has the highest creation revision.
     const line = new Map<string, Entry>();
-    const queued = entries.filter(({ key }) => isInLine(prefix, key));
+    const queued = entries.filter(({ key }) => isInQueue(prefix, key));
     for (const entry of queued.sort((a, b) => a.created - b.created)) line.set(entry.key, entry);
     const first = firstOf(line);
     if (isNew(first)) yield first;
@@ -34,7 +34,7 @@ export async function* observe(
       for await (const { changes } of store.watch(prefix, { from: revision + 1, ...limits })) {
         for (const change of changes) {
           if (change.type === "delete") line.delete(change.key);
-          else if (isInLine(prefix, change.entry.key)) update(line, change.entry);
+          else if (isInQueue(prefix, change.entry.key)) update(line, change.entry);
         }
         const next = firstOf(line);
         if (isNew(next)) yield next;

@@ -1,7 +1,16 @@
 import { InvalidArgumentError, isCount, onAbort } from "../../runtime/index.js";
 import type { Span } from "../../service/index.js";
 import { Field, MAX_TRANSACTION_OPS, OpKind } from "../commands.js";
-import type { Compacted, Condition, EntryResult, Relation, Row, SimpleOp, TransactionOp, Value } from "../commands.js";
+import type {
+  Compacted,
+  Condition,
+  EntryResult,
+  Relation,
+  KeyValue,
+  SimpleOp,
+  TransactionOp,
+  Value,
+} from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
 import type { Lease } from "./lease.js";
 import type { TransactionOrder } from "./transaction-order.js";
@@ -163,7 +172,7 @@ class Attempt implements Transaction {
 }
 
 /** In cluster version 1 a key from format 1 has `modified` 0, like an absent key. Its version still identifies it. */
-function unchanged(key: string, row: Row | null): Condition {
+function unchanged(key: string, row: KeyValue | null): Condition {
   return row?.[4] === 0 ? [key, Field.version, "=", row[2]] : [key, Field.modified, "=", row?.[4] ?? 0];
 }
 
@@ -191,7 +200,7 @@ export type Comparison =
   | readonly [key: string, field: "value", relation: "=" | "!=", operand: Value | null];
 
 /** One step. Its result: the new version of a key; the version that was deleted; how many keys; what was read. */
-export type Step =
+export type TxnOp =
   | readonly [what: "put", key: string, value: Value, options?: { readonly lease?: LeaseId | undefined }]
   | readonly [what: "append", key: string, text: string]
   | readonly [what: "delete", key: string]
@@ -199,7 +208,7 @@ export type Step =
   /** All of them together may read 1 MiB. */
   | readonly [what: "get", key: string];
 
-export interface Outcome {
+export interface TxnResult {
   /** All comparisons held, so the first list was carried out. */
   readonly ok: boolean;
   /** The revision that it made, or read. */
@@ -212,7 +221,7 @@ export function conditionOf(comparison: Comparison): Condition {
   return [comparison[0], Field[comparison[1]], comparison[2], ownOf(comparison[3])];
 }
 
-export function operationOf(step: Step): TransactionOp {
+export function operationOf(step: TxnOp): TransactionOp {
   switch (step[0]) {
     case "put":
       return putOf(step[1], step[2], step[3]?.lease);
@@ -235,6 +244,6 @@ export function spanOf(conditions: readonly Condition[], ops: readonly Transacti
   return { keys, prefixes };
 }
 
-export function resultOf(result: number | Row | null): number | Entry | null {
+export function resultOf(result: number | KeyValue | null): number | Entry | null {
   return typeof result === "number" ? result : entryOf(result);
 }

@@ -6,7 +6,7 @@
 import { AbortError, InvalidArgumentError, onAbort, Queue } from "../../runtime/index.js";
 import { ClosedError, endEarly, type Call, type Client, type ServiceCallOptions } from "../../service/index.js";
 import type { ClientStream, StreamListener } from "./client-stream.js";
-import { QuestionKind, type ChangesResult, type Compacted, type Question, type RevisionRow } from "../commands.js";
+import { QueryKind, type ChangesResult, type Compacted, type Query, type RevisionRow } from "../commands.js";
 import { changesOf, type Changes } from "../entry.js";
 import { CompactedError } from "../errors.js";
 import { EventKind, HAS_STREAMS, StreamKind, type StreamEvent, type SubscribeQuery } from "../stream-protocol.js";
@@ -28,7 +28,7 @@ const CHANGE_BYTES = 100;
 
 /** The watches and lock waiters of one clerk. */
 export class Watches {
-  readonly client: Client<never, unknown, Question>;
+  readonly client: Client<never, unknown, Query>;
   readonly stream: ClientStream;
   readonly open = new Set<Watch>();
   isClosed = false;
@@ -46,7 +46,7 @@ export class Watches {
 
   /** Returns the store's next revision, and finds out whether the cluster has streams. */
   async probe(prefix: string, options: ServiceCallOptions): Promise<number> {
-    const [next, , flag] = (await this.client.ask([QuestionKind.changes, prefix, 0], options)) as readonly unknown[];
+    const [next, , flag] = (await this.client.query([QueryKind.changes, prefix, 0], options)) as readonly unknown[];
     this.stream.onProbe(flag === HAS_STREAMS);
     return next as number;
   }
@@ -203,8 +203,8 @@ class Watch implements StreamListener {
   }
 
   #longPoll(): void {
-    const options = { name: this.name, waits: true, onBegin: this.#onBegin() };
-    const asked = this.#owner.client.ask([QuestionKind.changes, this.#prefix, this.#next], options);
+    const options = { name: this.name, longPoll: true, onBegin: this.#onBegin() };
+    const asked = this.#owner.client.query([QueryKind.changes, this.#prefix, this.#next], options);
     this.#await(asked as Promise<ChangesResult | Compacted>, (answer) => {
       if (answer.length === 1) return this.onError(new CompactedError(this.name, this.#next, answer[0]));
       const [next, revisions] = answer;

@@ -9,7 +9,7 @@ import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
 import { Deadlines } from "./deadlines.js";
 import type { Granted, Leases, LeaseListener } from "../store/leases.js";
 
-export interface LeaseKeeperOptions {
+export interface LeaseExpiryOptions {
   readonly clock: Clock;
   readonly leases: () => Leases;
   /** The largest entry of the log. Default: no limit. */
@@ -40,16 +40,16 @@ const MIN_CHECKPOINT_MS = 250;
 const MAX_CHECKPOINT_MS = 30_000;
 
 /** Passes the store's notifications to the present term's expiry. */
-export class LeaseKeeper implements LeaseListener {
-  readonly #options: LeaseKeeperOptions;
+export class LeaseExpiry implements LeaseListener {
+  readonly #options: LeaseExpiryOptions;
   #expiry: Expiry | null = null;
 
-  constructor(options: LeaseKeeperOptions) {
+  constructor(options: LeaseExpiryOptions) {
     this.#options = options;
   }
 
   /** Call it when this server may have begun or ceased to lead. */
-  look(): void {
+  check(): void {
     const term = this.#options.leadingTerm();
     if (term !== (this.#expiry?.term ?? 0)) this.close();
     if (term > 0 && this.#options.leases().size > 0) this.#expiry ??= new Expiry(this.#options, term);
@@ -57,11 +57,11 @@ export class LeaseKeeper implements LeaseListener {
 
   /** A server may lead before it has restored the snapshot that it began with. The expiry begins only after that. */
   onReplaced(): void {
-    this.look();
+    this.check();
   }
 
   onKept(_id: number, _ttlMs: number, lease?: Granted): void {
-    if (this.#expiry === null) this.look();
+    if (this.#expiry === null) this.check();
     this.#expiry?.restart(lease as Granted);
   }
 
@@ -102,7 +102,7 @@ class Expiry {
   readonly deadlines = new Deadlines();
   /** The leases whose end is in the log. */
   readonly ending = new Set<number>();
-  readonly #options: LeaseKeeperOptions;
+  readonly #options: LeaseExpiryOptions;
   /** When the state had caught up, by this server's clock and by the lease clock. Null until then. */
   #start: { readonly atMs: number; readonly clockMs: number } | null = null;
   #isClosed = false;
@@ -116,7 +116,7 @@ class Expiry {
   readonly #renewals = new Set<number>();
   #renewalWaiters: (() => void)[] = [];
 
-  constructor(options: LeaseKeeperOptions, term: number) {
+  constructor(options: LeaseExpiryOptions, term: number) {
     this.#options = options;
     this.term = term;
     // Before the barrier the state may lack checkpoints, and expiries that are in the log already.

@@ -5,12 +5,12 @@
 
 import type { Caller } from "../../labrpc/index.js";
 import type { Guard } from "../../service/index.js";
-import { OpKind, QuestionKind, type Question, type TransactionOp, type WriteOp } from "../commands.js";
+import { OpKind, QueryKind, type Query, type TransactionOp, type WriteOp } from "../commands.js";
 import type { KvStore } from "../store/kv-store.js";
 import { prefixEnd } from "../store/ordered-map.js";
 
 /** The permissions of a key/value store. */
-export interface KvGuard extends Guard<WriteOp, Question> {
+export interface KvGuard extends Guard<WriteOp, Query> {
   /**
    * Returns a prefix of `key` under which the named user may write every key, or undefined if the user may not write `key`. Without
    * this method, leases have no owners, and a keep-alive is checked key by key.
@@ -19,7 +19,7 @@ export interface KvGuard extends Guard<WriteOp, Question> {
 }
 
 /** Adds the rules for leases to a guard that judges keys. `isCurrent`: the store holds all that earlier leaders committed. */
-export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => boolean): Guard<WriteOp, Question> {
+export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => boolean): Guard<WriteOp, Query> {
   /** Skip scan: the lease's keys are sorted, so one check covers all that lie under one of the caller's prefixes. */
   const ofLease = (caller: Caller, id: number): string | null => {
     const lease = store.leases.get(id);
@@ -47,11 +47,11 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
     // A new leader that has not applied a lease yet would take it for one without keys, and allow everything.
     canJudge: (caller, ops = [], queries = []) =>
       (guard.canJudge?.(caller, ops, queries) ?? true) &&
-      (isCurrent() || !(ops.some(usesLease) || queries.some((query) => query[0] === QuestionKind.keepLease))),
+      (isCurrent() || !(ops.some(usesLease) || queries.some((query) => query[0] === QueryKind.renewLease))),
     command: (caller, op) =>
       op[0] === OpKind.revoke ? ofLease(caller, op[1]) : (guard.command(caller, op) ?? ofAttachment(op)),
     question: (caller, question) =>
-      question[0] === QuestionKind.keepLease ? ofLease(caller, question[1]) : guard.question(caller, question),
+      question[0] === QueryKind.renewLease ? ofLease(caller, question[1]) : guard.question(caller, question),
   };
 }
 

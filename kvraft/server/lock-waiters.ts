@@ -4,7 +4,7 @@
 // highest creation revision, so insertion order is queue order.
 
 import { getOrMake } from "../../runtime/index.js";
-import { isInLine, type RevisionRow } from "../commands.js";
+import { isInQueue, type RevisionRow } from "../commands.js";
 import type { Subscriber } from "../store/fanout.js";
 import type { Item } from "../store/items.js";
 import type { KvStore } from "../store/kv-store.js";
@@ -49,7 +49,7 @@ class QueueIndex implements Subscriber {
   onChanges([revision, ...rows]: RevisionRow): void {
     for (const row of rows) {
       const isCreated = row.length > 1 && row[3] === revision;
-      if (!isInLine(this.prefix, row[0]) || (row.length > 1 && !isCreated)) continue;
+      if (!isInQueue(this.prefix, row[0]) || (row.length > 1 && !isCreated)) continue;
       const wasThere = this.#holding.delete(row[0]) || this.#cancel(row[0]);
       if (wasThere) this.#notify(row[0], false);
       if (isCreated) this.#waiting.add(row[0]);
@@ -69,8 +69,8 @@ class QueueIndex implements Subscriber {
   }
 
   #load(): void {
-    const { queues, shown } = this.#store;
-    const items = queues.keysOf(this.prefix).map((key) => shown.items.get(key) as Item);
+    const { queues, view } = this.#store;
+    const items = queues.keysOf(this.prefix).map((key) => view.items.get(key) as Item);
     this.steps += items.length;
     this.#holding.clear();
     this.#waiting.clear();
@@ -177,7 +177,7 @@ export class LockWaiter implements Subscription {
   catchUp(): number {
     this.#stream.lagging.delete(this);
     const { store } = this.#stream.host;
-    const isQueued = isInLine(this.prefix, this.#key) && store.queues.lengthOf(this.prefix) !== undefined;
+    const isQueued = isInQueue(this.prefix, this.#key) && store.queues.lengthOf(this.prefix) !== undefined;
     if (!isQueued || store.query(this.#key) === null) {
       this.end(false);
       return STEP_BYTES;

@@ -201,14 +201,14 @@ export class StreamWatch implements Subscription, Subscriber {
 
   catchUp(): number {
     const stream = this.#stream;
-    const { fanout, history, revision, shown } = stream.host.store;
+    const { fanout, history, revision, view } = stream.host.store;
     if (history.unindexedFor(this.next) > MAX_INDEXED_AT_ONCE) {
       history.index(MAX_INDEXED_AT_ONCE);
       stream.host.onReady(stream);
       return Infinity;
     }
     const [stepsBefore, bytesBefore] = [history.steps, this.queuedBytes];
-    const page = this.next > revision ? ([this.next, []] as const) : changesFrom(shown, this.prefix, this.next);
+    const page = this.next > revision ? ([this.next, []] as const) : changesFrom(view, this.prefix, this.next);
     stream.lagging.delete(this);
     if (page.length === 1) stream.end(this, [this.id, EventKind.compacted, this.next, page[0]]);
     else {

@@ -2,18 +2,18 @@ import { type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/index.js";
 import { NO_LIMITS, ReplicatedService, type ServiceOptions, type StateLimits } from "../../service/index.js";
 import {
-  isQuestion,
+  isQuery,
   isWriteOp,
-  QuestionKind,
-  type Answer,
+  QueryKind,
+  type QueryResult,
   type ChangesResult,
-  type Question,
+  type Query,
   type WriteOp,
   type WriteResult,
 } from "../commands.js";
 import { KvStore } from "../store/kv-store.js";
 import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
-import { LeaseKeeper } from "./lease-expiry.js";
+import { LeaseExpiry } from "./lease-expiry.js";
 import { oldFormat } from "../store/old-format.js";
 import { DEFAULT_MAX_REPLY_BYTES } from "../store/reads.js";
 import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
@@ -35,10 +35,10 @@ export const DEFAULT_HISTORY_BYTES = 16 << 20;
  */
 const SAVED_PER_LOG_BYTE = 5;
 
-type Settings = ServiceOptions<WriteOp, WriteResult, Question, Answer>;
+type Settings = ServiceOptions<WriteOp, WriteResult, Query, QueryResult>;
 export type KVServerOptions = Omit<
   Settings,
-  "name" | "stateMachine" | "isCommand" | "isQuestion" | "old" | "rules" | "maxRules" | "guard"
+  "name" | "stateMachine" | "isCommand" | "isQuery" | "isQuestion" | "old" | "rules" | "maxRules" | "guard"
 > & {
   readonly guard?: KvGuard | undefined;
   /** The most watches and lock waiters that this server holds for all clients. Default: 250,000, or one per 4 KiB of a small heap. */
@@ -67,10 +67,10 @@ export interface KVServerStatus {
 }
 
 /** One server of a replicated key/value store. Register `raft.service` and `service` on the same labrpc Server. */
-export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, Answer> {
+export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, QueryResult> {
   readonly #store: KvStore;
   readonly #clock: Clock;
-  readonly #keeper: LeaseKeeper;
+  readonly #keeper: LeaseExpiry;
   readonly #streams: StreamHub;
   readonly #hasOwners: boolean;
   /** The last term in which this server, as the leader, had applied all entries of earlier leaders. */
@@ -82,8 +82,8 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
   constructor(options: KVServerOptions, store = new KvStore(savedHistoryOf(options), maxReplyBytesOf(options))) {
     const isCurrent = (): boolean => this.#currentTerm === this.raft.getState().term;
     const guard = options.guard && withStreams(withLeases(options.guard, store, isCurrent));
-    const isQuery = (query: unknown): boolean => isQuestion(query) || isStreamQuery(query);
-    const checks = { isCommand: isWriteOp, isQuestion: isQuery, guard };
+    const isValid = (query: unknown): boolean => isQuery(query) || isStreamQuery(query);
+    const checks = { isCommand: isWriteOp, isQuery: isValid, guard };
     const streams = new StreamHub({ ...options, store });
     const { historyBytes = DEFAULT_HISTORY_BYTES, ...others } = options.limits ?? NO_LIMITS;
     const limits = { ...others, historyBytes };
@@ -93,7 +93,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     this.#clock = clock;
     this.#streams = streams;
     this.#hasOwners = options.guard?.writablePrefix !== undefined;
-    this.#keeper = new LeaseKeeper({
+    this.#keeper = new LeaseExpiry({
       clock,
       leases: () => store.leases,
       maxEntryBytes: maxReplyBytesOf(options),
@@ -104,10 +104,10 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     });
     store.leases.listener = this.#keeper;
     this.raft.onStateChange(() => {
-      this.#keeper.look();
+      this.#keeper.check();
       if (!this.raft.getState().isLeader) this.releaseWatches();
     });
-    this.#keeper.look();
+    this.#keeper.check();
     if (guard !== undefined) {
       this.raft.onStateChange(() => this.#catchUp());
       this.#catchUp();
@@ -138,17 +138,20 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
     for (const timer of [this.#quietTimer, this.#workTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
   }
 
-  protected override answerQuery(query: Question | StreamQuery, caller: Caller | undefined): Answer | Promise<Answer> {
+  protected override answerQuery(
+    query: Query | StreamQuery,
+    caller: Caller | undefined,
+  ): QueryResult | Promise<QueryResult> {
     if (typeof query === "string") return this.#store.query(query);
-    if (isForStream(query)) return this.#streams.query(query, caller) as Answer | Promise<Answer>;
+    if (isForStream(query)) return this.#streams.query(query, caller) as QueryResult | Promise<QueryResult>;
     const answer = this.#store.query(query);
     return isProbe(query) && this.versions.cluster >= 2
       ? ([...(answer as ChangesResult), HAS_STREAMS] as never)
       : answer;
   }
 
-  protected override isHistoricalQuery(query: Question | StreamQuery): boolean {
-    return isForStream(query) ? this.#streams.isHistorical(query) : this.#store.isTimeless(query);
+  protected override isHistoricalQuery(query: Query | StreamQuery): boolean {
+    return isForStream(query) ? this.#streams.isHistorical(query) : this.#store.isHistorical(query);
   }
 
   protected override annotate(ops: readonly (WriteOp | null)[], caller: Caller): readonly (WriteOp | null)[] {
@@ -156,7 +159,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
   }
 
   /** Keep-alives may need an entry in the log first, reads of the past an index, and lists a range without tombstones. */
-  protected override prepare(queries: readonly Question[]): Promise<unknown> | null {
+  protected override prepare(queries: readonly Query[]): Promise<unknown> | null {
     if (queries.some((query) => this.#store.isSlowToList(query))) return this.#clock.sleep(PURGE_POLL_MS);
     let oldest = Infinity;
     const leases: number[] = [];
@@ -164,16 +167,16 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
       if (typeof query === "string" || isForStream(query)) continue;
       // The client learns from this answer whether the cluster version allows streams.
       if (isProbe(query) && this.versions.rules === 0) return this.beginLog();
-      if (query[0] === QuestionKind.keepLease) leases.push(query[1]);
-      else oldest = Math.min(oldest, (query[0] === QuestionKind.list ? query[6] : query[2]) || Infinity);
+      if (query[0] === QueryKind.renewLease) leases.push(query[1]);
+      else oldest = Math.min(oldest, (query[0] === QueryKind.list ? query[6] : query[2]) || Infinity);
     }
     const renewing = leases.length === 0 ? null : this.#keeper.logRenewals(leases);
     const isIndexed = oldest === Infinity || this.#store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;
     return renewing ?? (isIndexed ? null : (this.#indexing ??= this.#indexHistory()));
   }
 
-  protected override isUrgent(query: Question): boolean {
-    return typeof query !== "string" && query[0] === QuestionKind.keepLease;
+  protected override isUrgent(query: Query): boolean {
+    return typeof query !== "string" && query[0] === QueryKind.renewLease;
   }
 
   #catchUp(): void {
@@ -207,8 +210,8 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Question, 
 }
 
 /** Whether a query asks for the revision at which a watch begins. */
-function isProbe(query: Exclude<Question, string>): boolean {
-  return query[0] === QuestionKind.changes && query[2] === 0;
+function isProbe(query: Exclude<Query, string>): boolean {
+  return query[0] === QueryKind.changes && query[2] === 0;
 }
 
 /** Returns how much of the history goes into a snapshot: all of it, unless nobody has set its size and the log must be small. */

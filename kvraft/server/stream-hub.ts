@@ -3,10 +3,18 @@
 // Queries only change bookkeeping. Catching up, building replies and detaching closed streams happen in `#work`, which yields to the
 // event loop after each slice. One timer answers idle polls and closes the streams that no client polls any more.
 
-import { forkRandom, Queue, TURN, whole, type Random, type Runtime, type TimerHandle } from "../../runtime/index.js";
+import {
+  forkRandom,
+  Queue,
+  MICROTASK,
+  integer,
+  type Random,
+  type Runtime,
+  type TimerHandle,
+} from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/index.js";
 import type { Guard } from "../../service/index.js";
-import { QuestionKind, type Question, type WriteOp } from "../commands.js";
+import { QueryKind, type Query, type WriteOp } from "../commands.js";
 import type { KvStore } from "../store/kv-store.js";
 import { LockWaiter, QueueIndexes } from "./lock-waiters.js";
 import { pageBytesOf } from "../store/reads.js";
@@ -29,7 +37,7 @@ export const STREAM_TIMEOUT_MS = 10_000;
 /** The work of one slice, counted as bytes of events: about ten milliseconds. */
 const SLICE_BYTES = 1 << 20;
 
-type KvGuard = Guard<WriteOp, Question>;
+type KvGuard = Guard<WriteOp, Query>;
 
 export interface StreamHubOptions {
   readonly store: KvStore;
@@ -69,7 +77,7 @@ export class StreamHub implements StreamHost {
 
   /** @throws InvalidArgumentError */
   constructor({ store, runtime, guard, maxWatches }: StreamHubOptions) {
-    if (maxWatches !== undefined) whole(1)(maxWatches, "maxWatches");
+    if (maxWatches !== undefined) integer(1)(maxWatches, "maxWatches");
     const fitting = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
     this.store = store;
     this.#runtime = runtime;
@@ -216,7 +224,7 @@ export class StreamHub implements StreamHost {
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    void TURN.then(this.#work);
+    void MICROTASK.then(this.#work);
   }
 
   readonly #work = (): void => {
@@ -252,10 +260,8 @@ export class StreamHub implements StreamHost {
     // It continues in the next slice, after the other streams.
     if (this.#spent >= SLICE_BYTES && stream.lagging.size > 0) this.#ready.add(stream);
     if (poll === undefined || !(stream.hasEvents || this.#runtime.clock.now() >= poll.dueAt)) return;
-    const { events, next, bytes } = stream.peek(pageBytesOf(this.store.shown.maxReplyBytes), (prefix) =>
-      poll.caller === undefined
-        ? null
-        : (this.#guard?.question(poll.caller, [QuestionKind.changes, prefix, 0]) ?? null),
+    const { events, next, bytes } = stream.peek(pageBytesOf(this.store.view.maxReplyBytes), (prefix) =>
+      poll.caller === undefined ? null : (this.#guard?.question(poll.caller, [QueryKind.changes, prefix, 0]) ?? null),
     );
     this.#polls.delete(stream);
     // Sending a reply costs as much as some ten events.
@@ -270,10 +276,10 @@ export function withStreams(guard: KvGuard): KvGuard {
   const checkStream = (caller: Caller, query: StreamQuery): string | null =>
     query[0] === StreamKind.poll || query[0] === StreamKind.unsubscribe
       ? null
-      : guard.question(caller, [QuestionKind.changes, prefixOf(query), query[4]]);
+      : guard.question(caller, [QueryKind.changes, prefixOf(query), query[4]]);
   return {
     ...guard,
-    question: (caller, query: Question | StreamQuery) =>
+    question: (caller, query: Query | StreamQuery) =>
       isForStream(query) ? checkStream(caller, query) : guard.question(caller, query),
   };
 }

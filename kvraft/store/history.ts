@@ -4,7 +4,7 @@
 // the order of revisions, and a second index lists the changes of each key. That index is built only when a read needs it, so plain
 // writes do not pay for it; reads of the last few changes scan the log instead.
 
-import { Tail } from "../../runtime/index.js";
+import { ChunkedArray } from "../../runtime/index.js";
 import { costOf, surchargeOf, type Item } from "./items.js";
 import { OrderedMap, prefixEnd } from "./ordered-map.js";
 
@@ -58,7 +58,7 @@ const MAX_UNINDEXED = 4096;
 const MAX_COMPACTED = 65_536;
 
 export class History {
-  readonly #changes = new Tail<Past>(0);
+  readonly #changes = new ChunkedArray<Past>(0);
   #bytes = 0;
   #index = new OrderedMap<KeyChanges>();
   /** The index covers the log up to this position. */

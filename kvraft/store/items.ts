@@ -1,5 +1,5 @@
 import { InvariantError, utf8Length } from "../../runtime/index.js";
-import { Field, type Condition, type Row, type Value } from "../commands.js";
+import { Field, type Condition, type KeyValue, type Value } from "../commands.js";
 
 /** A key with what the store knows about it. */
 export interface Item {
@@ -63,7 +63,7 @@ export function surchargeOf(value: Value, bytes: number): number {
  */
 export type UnknownRevision = 0 | 1;
 
-export function rowOf({ key, value, version, created, modified }: Item, unknown: UnknownRevision): Row {
+export function rowOf({ key, value, version, created, modified }: Item, unknown: UnknownRevision): KeyValue {
   return [key, value, version, created || unknown, modified || unknown];
 }
 

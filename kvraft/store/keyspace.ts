@@ -7,7 +7,7 @@
 
 import { utf8Length } from "../../runtime/index.js";
 import { isRemoval, type Step } from "./changeset.js";
-import { isInLine, type Value } from "../commands.js";
+import { isInQueue, type Value } from "../commands.js";
 import { ItemMap, type VisibleItems } from "./item-map.js";
 import { ITEM_BYTES, Surcharge, surchargeOf, type Item } from "./items.js";
 import { Leases, type Granted } from "./leases.js";
@@ -144,10 +144,10 @@ export class Keyspace {
       length = 0;
       for (const item of this.items.from(queue)) {
         if (!item.key.startsWith(queue)) break;
-        if (isInLine(queue, item.key)) length++;
+        if (isInQueue(queue, item.key)) length++;
       }
     }
-    return length - Number(isInLine(queue, key));
+    return length - Number(isInQueue(queue, key));
   }
 
   get hasGarbage(): boolean {

@@ -1,7 +1,7 @@
 import { utf8Length } from "../../runtime/index.js";
-import { SnapshotParts, type StateMachine } from "../../service/index.js";
-import { MAX_READ_BYTES, minClusterVersion, OpKind, QuestionKind, Refused } from "../commands.js";
-import type { Answer, LeaderOp, Question, ReadResult, Refusal, Row, SimpleOp, Span } from "../commands.js";
+import { SnapshotChunks, type StateMachine } from "../../service/index.js";
+import { MAX_READ_BYTES, minClusterVersion, OpKind, QueryKind, Refused } from "../commands.js";
+import type { QueryResult, LeaderOp, Query, ReadResult, Refusal, KeyValue, SimpleOp, Span } from "../commands.js";
 import type { TransactionOp, TransactionResult, Value, WriteOp, WriteResult } from "../commands.js";
 import { Changeset, isRemoval, removalOf, type Step } from "./changeset.js";
 import { dryRunOf, withoutStoreLimits } from "./dry-run.js";
@@ -22,10 +22,18 @@ import {
 import { Keyspace, MAX_EAGER_DELETES } from "./keyspace.js";
 import { LARGE_LEASE_KEYS, type Leases } from "./leases.js";
 import type { LockQueues } from "./lock-queues.js";
-import { boundsOf, changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, isSlowToList, list, type Shown } from "./reads.js";
+import {
+  boundsOf,
+  changesFrom,
+  DEFAULT_MAX_REPLY_BYTES,
+  entryAt,
+  isSlowToList,
+  list,
+  type StoreView,
+} from "./reads.js";
 import { MAX_VALUE_BYTES, refusalOf, type Rules } from "./refusals.js";
 import { publish, record, resultOf } from "./revisions.js";
-import { encodeParts, FORMAT, RestoredState, type Head } from "./store-snapshot.js";
+import { encodeChunks, FORMAT, RestoredState, type Head } from "./store-snapshot.js";
 import { Watchers } from "./watchers.js";
 
 /** One slice of deferred work handles this many keys: a few milliseconds. */
@@ -35,7 +43,7 @@ const SLICE_KEYS = 2048;
  * Keys with values and versions. `revision` counts the successful writes of the whole store: a put, an append, a
  * conditional put that matched, a delete of a key that was there, a transaction that changed something.
  */
-export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Answer> {
+export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryResult> {
   readonly hasStableSnapshots = true;
   readonly followsClusterVersion = true;
   /** @internal */
@@ -44,6 +52,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   readonly watchers: Watchers;
   /** @internal Called when there is deferred work for `work`. */
   onWork: (() => void) | undefined;
+  /** @deprecated Use `isHistorical`. */
+  readonly isTimeless = (query: Query): boolean => this.isHistorical(query);
   /** @internal Called after a snapshot has replaced the state. */
   onRestore: (() => void) | undefined;
   #keys = new Keyspace();
@@ -106,7 +116,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   }
 
   /** @internal Whether this is a list that might have to skip many deleted keys, which `work` has yet to purge. */
-  isSlowToList(query: Question): boolean {
+  isSlowToList(query: Query): boolean {
     return this.#keys.items.hasHidden && isSlowToList(this.#keys.items, query);
   }
 
@@ -125,43 +135,43 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
   // ---- questions ----------------------------------------------------------------------------------------------------------
 
   query(question: string): ReadResult;
-  query(question: Question): Answer | Promise<Answer>;
-  query(question: Question): Answer | Promise<Answer> {
+  query(question: Query): QueryResult | Promise<QueryResult>;
+  query(question: Query): QueryResult | Promise<QueryResult> {
     if (typeof question === "string") {
       const item = this.#keys.items.get(question);
       return item === undefined ? null : [item.value, item.version];
     }
     switch (question[0]) {
-      case QuestionKind.entry:
-        return entryAt(this.shown, question[1], question[2]);
-      case QuestionKind.list: {
+      case QueryKind.entry:
+        return entryAt(this.view, question[1], question[2]);
+      case QueryKind.list: {
         const [, prefix, from, to, limit, keysOnly, at] = question;
-        return list(this.shown, [prefix, from, to], limit, keysOnly, at);
+        return list(this.view, [prefix, from, to], limit, keysOnly, at);
       }
-      case QuestionKind.changes:
+      case QueryKind.changes:
         return this.#changes(question[1], question[2]);
-      case QuestionKind.keepLease:
+      case QueryKind.renewLease:
         return this.#keys.leaseOf(question[1]) === undefined ? 0 : this.leases.keep(question[1]);
     }
   }
 
   /** A read at a revision that is here has one answer for ever, and a watch names the revision up to which it reports. */
-  isTimeless(question: Question): boolean {
-    if (typeof question === "string" || question[0] === QuestionKind.keepLease) return false;
-    const revision = question[0] === QuestionKind.list ? question[6] : question[2];
-    return revision > 0 && (revision <= this.#revision || question[0] === QuestionKind.changes);
+  isHistorical(question: Query): boolean {
+    if (typeof question === "string" || question[0] === QueryKind.renewLease) return false;
+    const revision = question[0] === QueryKind.list ? question[6] : question[2];
+    return revision > 0 && (revision <= this.#revision || question[0] === QueryKind.changes);
   }
 
   /** @internal */
-  get shown(): Shown {
+  get view(): StoreView {
     const [history, revision, maxReplyBytes] = [this.#history, this.#revision, this.#maxReplyBytes];
     return { items: this.#keys.items, history, revision, unknown: this.#unknown, maxReplyBytes };
   }
 
-  #changes(prefix: string, from: number): Answer | Promise<Answer> {
+  #changes(prefix: string, from: number): QueryResult | Promise<QueryResult> {
     if (from === 0) return [this.#revision + 1, []];
     if (from > this.#revision) return this.watchers.wait(prefix, from);
-    const page = changesFrom(this.shown, prefix, from);
+    const page = changesFrom(this.view, prefix, from);
     return page[1]?.length === 0 ? this.watchers.wait(prefix, page[0]) : page;
   }
 
@@ -257,7 +267,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     const { items, leases, deletedVersion } = this.#keys;
     const revision = this.#revision;
     leases.beginTransaction();
-    const results: (number | Row | null)[] = [];
+    const results: (number | KeyValue | null)[] = [];
     let readBytes = 0;
     let refusal: Refusal | undefined;
     for (const op of ops) {
@@ -279,7 +289,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     return refusal ?? [isTrue, this.#revision, results];
   }
 
-  #step(op: TransactionOp, by: Rules): number | Refusal | Row | null {
+  #step(op: TransactionOp, by: Rules): number | Refusal | KeyValue | null {
     if (op[0] !== OpKind.get) return this.#write(op, by);
     const item = this.#keys.items.get(op[1]);
     return item === undefined ? null : rowOf(item, this.#unknown);
@@ -391,8 +401,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
       steps.pop();
     } else {
       const changes = new Changeset(this.#revision, steps.splice(0));
-      record(changes, this.shown, historyBytes);
-      publish(changes, this.fanout, this.shown);
+      record(changes, this.view, historyBytes);
+      publish(changes, this.fanout, this.view);
     }
     // Without a server that calls `work`, the writes themselves collect the garbage.
     if (this.onWork === undefined) this.#keys.collect(1);
@@ -406,18 +416,18 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Question, Ans
     const { oldest, changes } = this.#history.newest(this.#savedHistoryBytes);
     const common = [FORMAT, this.#revision, deletedVersion, this.#revision + 1 - oldest] as const;
     const head: Head = this.#clusterVersion < 2 ? common : [...common, leases.clockMs, leases.term];
-    return encodeParts(head, leases.snapshot(), items.copy(this.#revision).scan(), changes);
+    return encodeChunks(head, leases.snapshot(), items.copy(this.#revision).scan(), changes);
   }
 
   restore(parts: Iterable<Uint8Array>): void | Promise<void> {
     const restored = new RestoredState();
-    if (parts instanceof SnapshotParts && parts.areMany) return this.#restoreSlowly(parts, restored);
+    if (parts instanceof SnapshotChunks && parts.areMany) return this.#restoreSlowly(parts, restored);
     for (const part of parts) restored.add(part);
     while (restored.finish());
     this.#become(restored);
   }
 
-  async #restoreSlowly(parts: SnapshotParts, restored: RestoredState): Promise<void> {
+  async #restoreSlowly(parts: SnapshotChunks, restored: RestoredState): Promise<void> {
     // The heap may not hold two full stores. Nothing is read or written until the restore has ended.
     const { listener } = this.leases;
     [this.#keys, this.#history] = [new Keyspace(), new History()];

@@ -1,4 +1,4 @@
-import { isInLine, JOBS, LOCKS } from "../commands.js";
+import { isInQueue, JOBS, LOCKS } from "../commands.js";
 
 /** The clerk keeps its wait queues below these prefixes. */
 export const QUEUE_ROOTS = [JOBS, LOCKS] as const;
@@ -16,7 +16,7 @@ export class LockQueues {
   count(key: string, change: number): void {
     if (!isQueueKey(key)) return;
     const queue = key.slice(0, key.lastIndexOf("/") + 1);
-    if (!isInLine(queue, key)) return;
+    if (!isInQueue(queue, key)) return;
     const members = this.#members.get(queue);
     if (change < 0) {
       if (typeof members !== "object" || (members.delete(key) && members.size === 0)) this.#members.delete(queue);

@@ -1,7 +1,7 @@
 import { decode, encode, InvariantError } from "../../runtime/index.js";
 import { EntryKind, type OldFormat, type SessionRow } from "../../service/index.js";
 import type { WriteOp } from "../commands.js";
-import { FORMAT, PartKind, type Head } from "./store-snapshot.js";
+import { FORMAT, ChunkKind, type Head } from "./store-snapshot.js";
 
 /** The kinds of entries in the log of version 0.1. */
 type OldEntry =
@@ -47,7 +47,7 @@ export const oldFormat: OldFormat<WriteOp> = {
       sessions: sessions.map(([id, last, ...answers]): SessionRow => [id, NO_TOKEN, last, 0, ...answers]),
       parts: [
         encode([FORMAT, revision, 0, 0] satisfies Head),
-        ...(items.length > 0 ? [encode([PartKind.items, ...cellsOf(items)])] : []),
+        ...(items.length > 0 ? [encode([ChunkKind.items, ...cellsOf(items)])] : []),
       ],
     };
   },

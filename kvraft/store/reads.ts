@@ -1,6 +1,6 @@
 import { utf8Length } from "../../runtime/index.js";
-import { QuestionKind, type Question } from "../commands.js";
-import type { Answer, ChangeRow, ChangesResult, Compacted, RevisionRow, Row, Span } from "../commands.js";
+import { QueryKind, type Query } from "../commands.js";
+import type { QueryResult, ChangeRow, ChangesResult, Compacted, RevisionRow, KeyValue, Span } from "../commands.js";
 import type { History, Lookup } from "./history.js";
 import type { ItemMap } from "./item-map.js";
 import { ITEM_BYTES, rowOf, sizeOf, type Item, type UnknownRevision } from "./items.js";
@@ -19,7 +19,7 @@ const PUT_ROW_BYTES = 40;
 const DELETE_ROW_BYTES = 6;
 
 /** A store, and what it remembers of earlier revisions. */
-export interface Shown {
+export interface StoreView {
   readonly items: ItemMap;
   readonly history: History;
   /** The newest one. */
@@ -44,30 +44,30 @@ export function boundsOf([prefix, from, to]: Span): [from: string, to: string] {
 }
 
 /** Reads one key. `at`: the revision to read at; 0, or one that is still to come: the newest. The answer names it. */
-export function entryAt(shown: Shown, key: string, at: number): Answer {
+export function entryAt(shown: StoreView, key: string, at: number): QueryResult {
   const revision = Math.min(at || shown.revision, shown.revision);
   if (revision < shown.history.oldest - 1) return [shown.history.oldest];
   const item = itemAt(shown, key, shown.items.get(key), revision);
   return [revision, item && rowOf(item, shown.unknown)];
 }
 
-function itemAt(shown: Shown, key: string, now: Item | undefined, revision: number): Item | null {
+function itemAt(shown: StoreView, key: string, now: Item | undefined, revision: number): Item | null {
   const isUnchanged = revision === shown.revision || (now !== undefined && now.modified <= revision);
   return isUnchanged ? (now ?? null) : shown.history.itemAt(key, revision, () => now);
 }
 
 /** Whether this is a list whose range holds many keys of revoked leases that are not purged yet. */
-export function isSlowToList(items: ItemMap, query: Question): boolean {
-  if (typeof query === "string" || query[0] !== QuestionKind.list) return false;
+export function isSlowToList(items: ItemMap, query: Query): boolean {
+  if (typeof query === "string" || query[0] !== QueryKind.list) return false;
   return items.hiddenIn(...boundsOf([query[1], query[2], query[3]])) > MAX_SKIPPED_KEYS;
 }
 
 /** Reads one page of the keys in a span. */
-export function list(shown: Shown, span: Span, limit: number, keysOnly: boolean, at: number): Answer {
+export function list(shown: StoreView, span: Span, limit: number, keysOnly: boolean, at: number): QueryResult {
   const revision = Math.min(at || shown.revision, shown.revision);
   if (revision < shown.history.oldest - 1) return [shown.history.oldest];
   const pageBytes = pageBytesOf(shown.maxReplyBytes);
-  const rows: Row[] = [];
+  const rows: KeyValue[] = [];
   let bytes = 0;
   for (const item of itemsAt(shown, revision, ...boundsOf(span))) {
     const rowBytes = ITEM_BYTES + utf8Length(item.key) + (keysOnly ? 0 : item.bytes);
@@ -81,7 +81,7 @@ export function list(shown: Shown, span: Span, limit: number, keysOnly: boolean,
 }
 
 /** Yields the keys of a range as they were at `revision`, by merging the present keys with those that have changed since. */
-function* itemsAt(shown: Shown, revision: number, from: string, to: string): Generator<Item> {
+function* itemsAt(shown: StoreView, revision: number, from: string, to: string): Generator<Item> {
   const present = shown.items.from(from);
   const changed = revision < shown.revision ? shown.history.keysChangedAfter(revision, from) : undefined;
   let item = present.next().value ?? undefined;
@@ -98,7 +98,7 @@ function* itemsAt(shown: Shown, revision: number, from: string, to: string): Gen
 }
 
 /** Reads one page of the changes to keys with this prefix, from revision `from` on. A revision is never divided. */
-export function changesFrom(shown: Shown, prefix: string, from: number): ChangesResult | Compacted {
+export function changesFrom(shown: StoreView, prefix: string, from: number): ChangesResult | Compacted {
   const { history, items, maxReplyBytes, unknown } = shown;
   if (from < history.oldest) return [history.oldest];
   const pageBytes = pageBytesOf(maxReplyBytes);

@@ -5,13 +5,13 @@ import { OpKind, type ChangeRow, type Effect, type SimpleOp, type WriteResult } 
 import type { Fanout } from "./fanout.js";
 import { pastOf } from "./history.js";
 import { rowOf } from "./items.js";
-import { MAX_REVISION_CHANGES, type Shown } from "./reads.js";
+import { MAX_REVISION_CHANGES, type StoreView } from "./reads.js";
 
 /** No change takes less in the history. */
 const MIN_CHANGE_BYTES = 100;
 
 /** Adds a revision to the history. One that cannot fit, or that no watch could receive, compacts the history in one step. */
-export function record(changes: Changeset, { history, items }: Shown, maxBytes: number): void {
+export function record(changes: Changeset, { history, items }: StoreView, maxBytes: number): void {
   const { pasts, revision, size, span } = changes;
   if (Math.max(size, span) > MAX_REVISION_CHANGES || size * MIN_CHANGE_BYTES > maxBytes) return history.clear(revision);
   for (const item of changes.removed()) history.add(pastOf(revision, item.key, item), maxBytes);
@@ -26,7 +26,7 @@ export function resultOf(kind: SimpleOp[0], effect: Effect, revision: number): W
 }
 
 /** Hands a revision to the watches of its keys. */
-export function publish(changes: Changeset, fanout: Fanout, { items, unknown }: Shown): void {
+export function publish(changes: Changeset, fanout: Fanout, { items, unknown }: StoreView): void {
   if (fanout.size === 0) return;
   const rows: ChangeRow[] = [];
   for (const { before, key } of changes.pasts.values()) {

@@ -17,7 +17,7 @@ export type Head = readonly [
 export const FORMAT = 3;
 
 /** Describes the other parts, and stands before them. */
-export const PartKind = { items: -1, history: -2, leases: -3, timedLeases: -4 } as const;
+export const ChunkKind = { items: -1, history: -2, leases: -3, timedLeases: -4 } as const;
 
 /** A part takes about so many bytes, or one item. */
 const PART_BYTES = 256 << 10;
@@ -48,7 +48,7 @@ function itemOf([key, value, version, created, modified, lease]: readonly Cell[]
 }
 
 /** Each part is made when it is asked for. A null among the items is a deleted one: it takes time, so a part may have no rows. */
-export function* encodeParts(
+export function* encodeChunks(
   head: Head,
   leases: Iterable<TimedLeaseRow>,
   items: Iterable<Item | null>,
@@ -56,10 +56,10 @@ export function* encodeParts(
 ): Generator<Uint8Array> {
   yield encodeBriefly(head);
   // Rows count for more than their size, so that each part takes about as long to make.
-  if (head.length > 4) yield* pack(PartKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
-  else yield* pack(PartKind.leases, leases, (lease) => [lease.slice(0, LEASE_CELLS), ITEM_BYTES]);
-  yield* pack(PartKind.items, items, (item) => (item === null ? [[], ITEM_BYTES] : [cellsOf(item), costOf(item)]));
-  yield* pack(PartKind.history, history, (past) => [pastCellsOf(past), past.bytes]);
+  if (head.length > 4) yield* pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
+  else yield* pack(ChunkKind.leases, leases, (lease) => [lease.slice(0, LEASE_CELLS), ITEM_BYTES]);
+  yield* pack(ChunkKind.items, items, (item) => (item === null ? [[], ITEM_BYTES] : [cellsOf(item), costOf(item)]));
+  yield* pack(ChunkKind.history, history, (past) => [pastCellsOf(past), past.bytes]);
 }
 
 function pastCellsOf({ revision, key, before, appendedAt }: Past): Cell[] {
@@ -150,16 +150,16 @@ function readPart(bytes: Uint8Array, to: Restored): void {
   switch (part[0]) {
     case FORMAT:
       return to.head(part as unknown as Head);
-    case PartKind.leases:
+    case ChunkKind.leases:
       for (const row of rows(LEASE_CELLS)) to.lease(row as unknown as LeaseRow);
       return;
-    case PartKind.timedLeases:
+    case ChunkKind.timedLeases:
       for (const row of rows(TIMED_LEASE_CELLS)) to.lease(row as unknown as TimedLeaseRow);
       return;
-    case PartKind.items:
+    case ChunkKind.items:
       for (const row of rows(ITEM_CELLS)) to.item(itemOf(row));
       return;
-    case PartKind.history:
+    case ChunkKind.history:
       for (const row of rows(PAST_CELLS)) to.past(pastIn(row));
       return;
     default:

@@ -1,11 +1,11 @@
-import type { Answer, RevisionRow } from "../commands.js";
+import type { QueryResult, RevisionRow } from "../commands.js";
 import type { Fanout, Subscriber } from "./fanout.js";
 
 /** One long poll. It is a class without closures, because there may be thousands. */
 class LongPoll implements Subscriber {
   readonly prefix: string;
   readonly next: number;
-  readonly resolve: (answer: Answer | Promise<Answer>) => void;
+  readonly resolve: (answer: QueryResult | Promise<QueryResult>) => void;
   readonly #watchers: Watchers;
   /** It has waited since before the last round. */
   isOld = false;
@@ -42,7 +42,7 @@ export class Watchers {
   }
 
   /** `from` must be above the store's revision. */
-  wait(prefix: string, from: number): Promise<Answer> {
+  wait(prefix: string, from: number): Promise<QueryResult> {
     return new Promise((resolve) => {
       const poll = new LongPoll(this, prefix, from, resolve);
       this.#polls.add(poll);
@@ -65,7 +65,7 @@ export class Watchers {
   }
 
   /** The state was replaced by a later one. */
-  askAgain(ask: (prefix: string, from: number) => Answer | Promise<Answer>): void {
+  askAgain(ask: (prefix: string, from: number) => QueryResult | Promise<QueryResult>): void {
     for (const poll of Array.from(this.#polls)) this.answer(poll, ask(poll.prefix, poll.next));
   }
 
@@ -74,7 +74,7 @@ export class Watchers {
   }
 
   /** @internal */
-  answer(poll: LongPoll, answer: Answer | Promise<Answer>): void {
+  answer(poll: LongPoll, answer: QueryResult | Promise<QueryResult>): void {
     this.#polls.delete(poll);
     this.#fanout.delete(poll);
     poll.resolve(answer);

@@ -1,4 +1,4 @@
-import { assert, Tail } from "../../runtime/index.js";
+import { assert, ChunkedArray } from "../../runtime/index.js";
 import type { Entry, EntryType, ServerLog } from "../../consensus/core/index.js";
 import type { InstanceVote, Vote } from "./messages.js";
 
@@ -7,14 +7,14 @@ export const VOTE_OVERHEAD_BYTES = 16;
 
 /** The votes of one acceptor by instance, from the end of the snapshot on. There may be holes. */
 export class Instances implements ServerLog {
-  readonly #votes: Tail<InstanceVote>;
+  readonly #votes: ChunkedArray<InstanceVote>;
   #lastIncludedTerm: number;
   #lastIncludedBallot: number;
   #lastIndex: number;
   #wholeTo = 0;
 
   constructor(lastIncludedIndex: number, lastIncludedTerm: number, lastIncludedBallot: number) {
-    this.#votes = new Tail(lastIncludedIndex);
+    this.#votes = new ChunkedArray(lastIncludedIndex);
     this.#lastIncludedTerm = lastIncludedTerm;
     this.#lastIncludedBallot = lastIncludedBallot;
     this.#lastIndex = lastIncludedIndex;

@@ -1,4 +1,4 @@
-import { assert, Bulk } from "../../runtime/index.js";
+import { assert, SnapshotBlob } from "../../runtime/index.js";
 import { chunkAt, type Chunk, type IncomingSnapshot, type Snapshot } from "../../consensus/core/index.js";
 import { maybeCommit } from "./commit.js";
 import type { PaxosState } from "./state.js";
@@ -182,7 +182,7 @@ function receiveChunk(state: PaxosState, from: number, seq: number, chunk: Snaps
   state.incomingSnapshot = null;
   questions.restartAt(0);
   state.observeTerm(ballot);
-  install(state, { index, term, data: new Bulk(incoming.parts), members }, ballot);
+  install(state, { index, term, data: new SnapshotBlob(incoming.parts), members }, ballot);
   return true;
 }
 

@@ -1,4 +1,4 @@
-import { Bulk, concatBytes, getOrMake } from "../../runtime/index.js";
+import { SnapshotBlob, concatBytes, getOrMake } from "../../runtime/index.js";
 import { NO_CHANGE, type Row, type Storage, type StorageWrite } from "../../storage/index.js";
 import { Acceptor, type AcceptorState } from "./acceptor.js";
 import { compareBallots, type Ballot } from "./ballot.js";
@@ -176,7 +176,7 @@ export class AcceptorStore {
   #snapshot(): void {
     const data = encodeSnapshot(this.#storedKeys());
     this.#snapshotBytes = data.length;
-    this.#store({ ...NO_CHANGE, snapshot: { index: this.#index, about: [], data: new Bulk([data]) } });
+    this.#store({ ...NO_CHANGE, snapshot: { index: this.#index, about: [], data: new SnapshotBlob([data]) } });
   }
 
   #storedKeys(): StoredKey[] {

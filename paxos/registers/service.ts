@@ -1,4 +1,4 @@
-import { allOf, InvalidArgumentError, mustBe, whole, type Check } from "../../runtime/index.js";
+import { allOf, InvalidArgumentError, mustBe, integer, type Check } from "../../runtime/index.js";
 import { makeService, type Service } from "../../labrpc/index.js";
 import { BadMessageError } from "../../consensus/index.js";
 import type { Storage } from "../../storage/index.js";
@@ -23,7 +23,7 @@ const something: Check<unknown> = (value, field) => {
   if (value !== undefined) return value;
   throw mustBe(field, "any value", value);
 };
-const aBallot = allOf({ n: whole(Number.MIN_SAFE_INTEGER), proposerId: whole(1) });
+const aBallot = allOf({ n: integer(Number.MIN_SAFE_INTEGER), proposerId: integer(1) });
 const aRegister = { key: checkKey, version: checkVersion };
 const inBallot = allOf({ ...aRegister, ballot: aBallot });
 const proposal = allOf({ ...aRegister, ballot: aBallot, value: something, author: aBallot });

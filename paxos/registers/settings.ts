@@ -1,4 +1,4 @@
-import { decode, encode, InvalidArgumentError, whole, type Random, type Runtime } from "../../runtime/index.js";
+import { decode, encode, InvalidArgumentError, integer, type Random, type Runtime } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/index.js";
 import type { Ballot } from "./ballot.js";
 import type { Register } from "./messages.js";
@@ -22,7 +22,7 @@ export function checkKey(key: unknown): string {
 }
 
 /** Versions count from 0, so that the store can choose the next one, and `-1` can stand for none. */
-export const checkVersion = whole();
+export const checkVersion = integer();
 
 export function checkRegister({ key, version }: Register): void {
   checkKey(key);
@@ -47,7 +47,7 @@ export function drawProposerId(random: Random): number {
   return random.int(1, 2 ** 48);
 }
 
-const proposerId = whole(1);
+const proposerId = integer(1);
 
 export function checkProposerId(id: number): number {
   return proposerId(id, "the id of a proposer");

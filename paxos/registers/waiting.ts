@@ -1,4 +1,4 @@
-import { Backoff, refusal, untilLimit, type CallOptions, type Clock, type Random } from "../../runtime/index.js";
+import { Backoff, refusal, withDeadline, type CallOptions, type Clock, type Random } from "../../runtime/index.js";
 
 const FIRST_PAUSE_MS = 10;
 const MAX_PAUSE_MS = 320;
@@ -25,7 +25,7 @@ export function withinLimits<T>(
   const refused = refusal(what, options);
   if (refused) return Promise.reject(refused);
   const over = new AbortController();
-  return untilLimit(clock, what, options, work(over.signal), (limit) => {
+  return withDeadline(clock, what, options, work(over.signal), (limit) => {
     over.abort();
     return limit(maybeApplied());
   });

@@ -1,4 +1,4 @@
-import { Bulk } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
 import { RefusedMessageError } from "../../consensus/core/index.js";
 import type { RaftState } from "./state.js";
 import type { AppendEntries, AppendEntriesReply, Entry, InstallSnapshot, Snapshot, TimeoutNow } from "./messages.js";
@@ -98,7 +98,7 @@ export function handleInstallSnapshot(state: RaftState, request: number, message
   const { isWhole, parts, received } = incoming;
   if (isWhole) {
     state.incomingSnapshot = null;
-    install(state, { index: lastIncludedIndex, term: lastIncludedTerm, data: new Bulk(parts), members });
+    install(state, { index: lastIncludedIndex, term: lastIncludedTerm, data: new SnapshotBlob(parts), members });
   }
   replySnapshot(state, request, message, received, isWhole);
 }

@@ -1,4 +1,4 @@
-import { assert, Tail } from "../../runtime/index.js";
+import { assert, ChunkedArray } from "../../runtime/index.js";
 import type { Entry, EntryType } from "./messages.js";
 
 /** What an entry adds to a message or a file, roughly: its bytes and a header. */
@@ -13,11 +13,11 @@ export const ENTRY_OVERHEAD_BYTES = 12;
  * Terms never decrease along a log (a leader appends only in its own, newest term), so terms are found by bisection.
  */
 export class RaftLog {
-  readonly #entries: Tail<Entry>;
+  readonly #entries: ChunkedArray<Entry>;
   #lastIncludedTerm: number;
 
   constructor(lastIncludedIndex = 0, lastIncludedTerm = 0, entries: readonly Entry[] = []) {
-    this.#entries = new Tail(lastIncludedIndex);
+    this.#entries = new ChunkedArray(lastIncludedIndex);
     this.#lastIncludedTerm = lastIncludedTerm;
     this.append(entries);
   }

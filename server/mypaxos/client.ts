@@ -1,4 +1,11 @@
-import { EncodeError, getOrMake, InvalidArgumentError, realRuntime, settle, untilLimit } from "../../runtime/index.js";
+import {
+  EncodeError,
+  getOrMake,
+  InvalidArgumentError,
+  realRuntime,
+  resolveSettings,
+  withDeadline,
+} from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
 import { RemoteError, type ClientEnd } from "../../labrpc/index.js";
 import { StateMachineError } from "../../service/index.js";
@@ -69,7 +76,7 @@ export class PaxosClient implements AsyncDisposable {
    */
   constructor(options: PaxosClientOptions = {}) {
     const { sendBufferSize, flushIntervalMs, logger, runtime, limits, ...settings } = options;
-    const sending = configured(() => settle(sendSettings, { sendBufferSize, flushIntervalMs }));
+    const sending = configured(() => resolveSettings(sendSettings, { sendBufferSize, flushIntervalMs }));
     this.#runtime = runtime ?? realRuntime();
     this.#logger = logger ?? silentLogger;
     this.#limits = limits;
@@ -206,7 +213,7 @@ export class PaxosClient implements AsyncDisposable {
     const senders = [...this.#senders.values()];
     const limits = { timeoutMs: DEFAULT_CLOSE_MS, ...options };
     try {
-      await untilLimit(this.#runtime.clock, "close", limits, this.flush());
+      await withDeadline(this.#runtime.clock, "close", limits, this.flush());
       await Promise.allSettled(senders.map((sender) => sender.close({ timeoutMs: END_MS })));
     } catch {
       for (const sender of senders) sender.abort(closedDuring);

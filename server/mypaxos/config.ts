@@ -1,4 +1,4 @@
-import { mustBe, setting, settle } from "../../runtime/index.js";
+import { mustBe, setting, resolveSettings } from "../../runtime/index.js";
 import { configured } from "../config-error.js";
 import { resolveNode, type ResolvedNode } from "../config.js";
 import { readConfigFile } from "../config-sources.js";
@@ -48,7 +48,7 @@ export function resolvePaxosConfig(config: string | PaxosConfig): PaxosSettings 
 }
 
 function resolve(values: object): PaxosSettings {
-  const config = settle(paxosSettings, values);
+  const config = resolveSettings(paxosSettings, values);
   const learningInterval = Math.min(config.learningInterval, Math.floor(config.timeout / HEARTBEATS_IN_TIMEOUT));
   const resolved = resolveNode({ ...config, learningInterval });
   return Object.fromEntries(

@@ -79,7 +79,7 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
   async #start(): Promise<KvNode> {
     const named = <T>(toValue: (machine: CallbackMachine) => T): Record<string, T> =>
       Object.fromEntries(Array.from(this.#machines, ([id, machine]) => [groupName(id), toValue(machine)]));
-    const settings = { isOpen: true, isCommand, isQuestion: () => false, old: oldFormat };
+    const settings = { isOpen: true, isCommand, isQuery: () => false, old: oldFormat };
     const node = makeNode({
       engine: "paxos",
       ...this.#options,

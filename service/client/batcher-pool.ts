@@ -1,18 +1,25 @@
 import { forkRandom, getOrMake, InvalidArgumentError, type Runtime } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/index.js";
 import { bytesOf, type Call, type CallOwner } from "./call.js";
-import { CommandLane } from "./command-batcher.js";
+import { CommandBatcher } from "./command-batcher.js";
 import type { Servers } from "./copy.js";
 import { Failover, type FailoverOptions } from "./failover.js";
-import { LastWords } from "./last-replies.js";
-import { LARGE_BYTES, SHARED_BYTES, type Lane, type LaneOptions, type VersionGate, type Waiting } from "./batcher.js";
+import { LastReplies } from "./last-replies.js";
+import {
+  LARGE_BYTES,
+  SHARED_BYTES,
+  type Batcher,
+  type BatcherOptions,
+  type VersionGate,
+  type Waiting,
+} from "./batcher.js";
 import { Method } from "../messages.js";
-import { QuestionLane, SoloLane, UrgentLane } from "./query-batcher.js";
+import { QueryBatcher, LongPoller, UrgentBatcher } from "./query-batcher.js";
 import { RetryPacer } from "./retry-pacer.js";
 import { Route } from "./route.js";
 import { FIRST_RULES } from "../versions.js";
 
-export interface LanesOptions {
+export interface BatcherPoolOptions {
   /** Of the service, as its servers have it. */
   readonly name: string;
   /** Ends to its servers, in any order. */
@@ -42,25 +49,25 @@ const FREE_LANES = 128;
  * The most lanes of one kind, and so the most of its requests in flight. Further calls queue in the client: more requests would
  * only wait at the server, where they use up the connection's `maxInFlight`.
  */
-export const MAX_LANES = 256;
+export const MAX_BATCHERS = 256;
 
 /**
  * The lanes to the servers of a service. Clients that share them travel together: a request, and an entry of the log, for all that
  * wait costs little more than one for each.
  */
-export class Lanes {
-  readonly #options: LaneOptions;
+export class BatcherPool {
+  readonly #options: BatcherOptions;
   readonly #runtime: Runtime;
   /** Of each kind, slow ones not counted. */
   readonly #most: number;
-  readonly #commands: CommandLane[] = [];
-  readonly #questions: QuestionLane[] = [];
-  readonly #urgent: QuestionLane[] = [];
+  readonly #commands: CommandBatcher[] = [];
+  readonly #questions: QueryBatcher[] = [];
+  readonly #urgent: QueryBatcher[] = [];
   /** Those whose question was answered. The next question that needs its own lane reuses one, with its timers. */
-  readonly #free: SoloLane[] = [];
+  readonly #free: LongPoller[] = [];
   #turn = 0;
 
-  constructor(options: LanesOptions, most: number) {
+  constructor(options: BatcherPoolOptions, most: number) {
     const { name, servers, runtime, maxBytes = Infinity, isBatching = true, onWaiting, gate } = options;
     if (servers.length === 0) throw new InvalidArgumentError("a client needs at least one server");
     this.#runtime = runtime;
@@ -85,31 +92,31 @@ export class Lanes {
     this.#options.servers = serversOf(ends, this.#options);
   }
 
-  get lastWords(): LastWords {
-    return this.#options.servers.lastWords;
+  get lastReplies(): LastReplies {
+    return this.#options.servers.lastReplies;
   }
 
   /** For a command of a client that has no other under way. `last`: where its last one went. */
-  forCommand(last: CommandLane | undefined, bytes: number): CommandLane {
-    return this.#choose(this.#commands, last, bytes, () => new CommandLane(this.#options, this.#runtime));
+  forCommand(last: CommandBatcher | undefined, bytes: number): CommandBatcher {
+    return this.#choose(this.#commands, last, bytes, () => new CommandBatcher(this.#options, this.#runtime));
   }
 
-  forQuestion(last: QuestionLane | undefined, bytes: number): QuestionLane {
-    return this.#choose(this.#questions, last, bytes, () => new QuestionLane(this.#options));
+  forQuery(last: QueryBatcher | undefined, bytes: number): QueryBatcher {
+    return this.#choose(this.#questions, last, bytes, () => new QueryBatcher(this.#options));
   }
 
   /** For a query that must not wait behind other queries, such as a keep-alive. */
-  forUrgent(bytes: number): QuestionLane {
-    return this.#choose(this.#urgent, this.#urgent[0], bytes, () => new UrgentLane(this.#options));
+  forUrgent(bytes: number): QueryBatcher {
+    return this.#choose(this.#urgent, this.#urgent[0], bytes, () => new UrgentBatcher(this.#options));
   }
 
   /** For a question whose answer may take long. It holds up no other one there. */
-  forOne(): SoloLane {
-    return this.#free.pop() ?? new SoloLane(this.#options);
+  forLongPoll(): LongPoller {
+    return this.#free.pop() ?? new LongPoller(this.#options);
   }
 
   /** The question of this lane has ended. */
-  free(lane: SoloLane): void {
+  free(lane: LongPoller): void {
     if (this.#free.length < FREE_LANES) this.#free.push(lane);
     else lane.close();
   }
@@ -138,12 +145,12 @@ export class Lanes {
   #spread(queue: readonly Call[]): void {
     const byOwner = new Map<CallOwner, Call[]>();
     for (const call of queue) if (!call.isOver) getOrMake(byOwner, call.owner, () => []).push(call);
-    let lane: CommandLane | undefined;
+    let lane: CommandBatcher | undefined;
     let takenBytes = 0;
     for (const [owner, calls] of byOwner) {
       const bytes = bytesOf(calls);
       if (takenBytes > 0 && takenBytes + bytes > SHARED_BYTES) {
-        if (this.#commands.length === MAX_LANES && !this.#commands.some(({ isIdle }) => isIdle)) return;
+        if (this.#commands.length === MAX_BATCHERS && !this.#commands.some(({ isIdle }) => isIdle)) return;
         lane = this.forCommand(undefined, LARGE_BYTES);
         takenBytes = 0;
       }
@@ -157,13 +164,13 @@ export class Lanes {
   }
 
   /** The calls of one turn gather in one lane. A call waits behind a request only if all lanes are busy. */
-  #choose<L extends Lane>(lanes: L[], last: L | undefined, bytes: number, make: () => L): L {
+  #choose<L extends Batcher>(lanes: L[], last: L | undefined, bytes: number, make: () => L): L {
     const most = this.#most;
     if (last !== undefined && most === 1) return last;
     // A burst fills one lane after the other, and its calls must not each look at all the full ones.
     if (last !== undefined && lanes.length > most && bytes < LARGE_BYTES && isGathering(last)) return last;
     const open = (): L => {
-      if (lanes.length === MAX_LANES) return lanes[this.#turn++ % MAX_LANES] as L;
+      if (lanes.length === MAX_BATCHERS) return lanes[this.#turn++ % MAX_BATCHERS] as L;
       const lane = make();
       lanes.push(lane);
       return lane;
@@ -186,12 +193,12 @@ export class Lanes {
 }
 
 /** Returns whether a lane is collecting calls for a request that has yet to be sent, and has space for another. */
-function isGathering(lane: Lane): boolean {
+function isGathering(lane: Batcher): boolean {
   return !lane.isBusy && !lane.isFull && !lane.isIdle;
 }
 
 /** Builds the full name of each method once. The transport looks it up with every call, which takes longer for a new string. */
-function methodsOf(service: string): LaneOptions["methods"] {
+function methodsOf(service: string): BatcherOptions["methods"] {
   const names = Object.entries(Method).map(([key, method]) => [key, `${service}.${method}`] as const);
   return Object.fromEntries(names) as Record<keyof typeof Method, string>;
 }
@@ -199,5 +206,5 @@ function methodsOf(service: string): LaneOptions["methods"] {
 function serversOf(ends: readonly ClientEnd[], options: FailoverOptions): Servers {
   const route = new Route(ends.length);
   const failover = new Failover(options, ends, route);
-  return { ends, route, failover, lastWords: new LastWords(ends), quickestMs: 0, rules: FIRST_RULES };
+  return { ends, route, failover, lastReplies: new LastReplies(ends), quickestMs: 0, rules: FIRST_RULES };
 }

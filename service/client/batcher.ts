@@ -1,10 +1,10 @@
 import pRetry from "p-retry";
 
-import { Backoff, describeHeard, Queue, TURN } from "../../runtime/index.js";
-import type { Clock, Heard, Random, Runtime, TimerHandle } from "../../runtime/index.js";
+import { Backoff, describeLastReplies, Queue, MICROTASK } from "../../runtime/index.js";
+import type { Clock, LastReply, Random, Runtime, TimerHandle } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/index.js";
 import { voteResult } from "../../consensus/index.js";
-import { bytesOf, endEarly, fail, type Call, type Carrier } from "./call.js";
+import { bytesOf, endEarly, fail, type Call, type CallQueue } from "./call.js";
 import { Copy, type CopySender, type Servers } from "./copy.js";
 import { MAX_COMMANDS } from "../entries.js";
 import { StateMachineError } from "../errors.js";
@@ -20,7 +20,7 @@ export interface Request {
 }
 
 /** What lanes to the same servers share. */
-export interface LaneOptions {
+export interface BatcherOptions {
   /** The full name of each method. */
   readonly methods: Readonly<Record<keyof typeof Method, string>>;
   readonly clock: Clock;
@@ -48,7 +48,9 @@ export interface Waiting {
   readonly waitedMs: number;
   /** Why, in words: what each server said last. */
   readonly reason: string;
-  readonly heard: readonly Heard[];
+  readonly lastReplies: readonly LastReply[];
+  /** @deprecated Use `lastReplies`. */
+  readonly heard: readonly LastReply[];
 }
 
 /** How long one server may keep a request before another is asked; doubled while that happens. */
@@ -81,9 +83,9 @@ const NO_ANSWER = new Error("no server has answered yet");
  * Carries calls of one kind to the servers: one request at a time, made of all calls that have come since the last, sent
  * again until a server answers.
  */
-export abstract class Lane implements Carrier {
-  protected readonly isForOne: boolean;
-  protected readonly options: LaneOptions;
+export abstract class Batcher implements CallQueue {
+  protected readonly isLongPoll: boolean;
+  protected readonly options: BatcherOptions;
   /** Its requests ask the transport to overtake a backlog. */
   protected isUrgent = false;
   readonly #backoff: Backoff;
@@ -112,10 +114,10 @@ export abstract class Lane implements Carrier {
   #late: { readonly key: unknown; readonly reply: Reply } | null = null;
   #endPause: (() => void) | undefined;
 
-  /** `isForOne`: it carries one question at a time, whose answer may take long. */
-  constructor(options: LaneOptions, isForOne = false) {
+  /** `isLongPoll`: it carries one question at a time, whose answer may take long. */
+  constructor(options: BatcherOptions, isForOne = false) {
     this.options = options;
-    this.isForOne = isForOne;
+    this.isLongPoll = isForOne;
     this.#backoff = new Backoff(options.random, FIRST_PAUSE_MS, MAX_PAUSE_MS);
     this.#sender = { clock: options.clock, isLongPoll: isForOne, giveUp: () => this.#take(null) };
   }
@@ -159,7 +161,7 @@ export abstract class Lane implements Carrier {
     if (this.#request !== undefined || this.#queue.length > 1) return;
     // Calls made in the same turn travel together.
     const { atTurnEnd } = this.options;
-    if (atTurnEnd === undefined) void TURN.then(this.#begin);
+    if (atTurnEnd === undefined) void MICROTASK.then(this.#begin);
     else atTurnEnd(this.#begin);
   }
 
@@ -227,13 +229,13 @@ export abstract class Lane implements Carrier {
     if (this.#begunAt === Infinity) return;
     const { clock, servers, onWaiting } = this.options;
     const waitedMs = clock.now() - this.#begunAt;
-    const left = (this.isForOne ? SILENCE_MS : WAITING_MS) - waitedMs;
+    const left = (this.isLongPoll ? SILENCE_MS : WAITING_MS) - waitedMs;
     if (left > 0) {
       this.#waitingTimer = clock.setTimeout(this.#onWaiting, left);
       return;
     }
-    const heard = servers.lastWords.describe(clock.now());
-    onWaiting?.({ waitedMs, reason: describeHeard(heard), heard });
+    const lastReplies = servers.lastReplies.describe(clock.now());
+    onWaiting?.({ waitedMs, reason: describeLastReplies(lastReplies), lastReplies, heard: lastReplies });
   };
 
   #nextRequest(): Request {
@@ -281,9 +283,9 @@ export abstract class Lane implements Carrier {
   async #turnToNext(request: Request): Promise<void> {
     const { clock } = this.options;
     // Whoever waited for long and had enough says nothing about the server.
-    if (this.isForOne && hasEnded(request)) return;
-    const mustPause = this.turnAway(request);
-    const admitted = this.isForOne ? this.options.pollRetries.admit() : null;
+    if (this.isLongPoll && hasEnded(request)) return;
+    const mustPause = this.tryNextServer(request);
+    const admitted = this.isLongPoll ? this.options.pollRetries.admit() : null;
     if (admitted !== null) return this.#pauseUntil(admitted);
     if (!mustPause || hasEnded(request)) return;
     this.#detours = 0;
@@ -300,7 +302,7 @@ export abstract class Lane implements Carrier {
   }
 
   /** The server that was asked is of no use. Returns whether it is time to pause. */
-  protected turnAway(request: Request): boolean {
+  protected tryNextServer(request: Request): boolean {
     const { ends, route } = this.options.servers;
     if (route.target === this.#asked) return route.moveOn(this.#hint, isLarge(request));
     // Another lane has found a better one, or is as lost as this one.
@@ -311,7 +313,7 @@ export abstract class Lane implements Carrier {
    * Calls the server in turn; null where it gave no answer, or none in time. `key` is the same for all copies of a request:
    * an earlier one may still be answered, and its answer is as good. Over a slow link it is the first to arrive.
    */
-  ask(method: string, args: unknown, key: unknown = args): Promise<Reply | null> {
+  send(method: string, args: unknown, key: unknown = args): Promise<Reply | null> {
     const late = this.#late;
     this.#late = null;
     if (late !== null && late.key === key) return Promise.resolve(late.reply);
@@ -329,9 +331,9 @@ export abstract class Lane implements Carrier {
     const { servers, target, askedAt } = copy;
     this.#open?.end();
     this.#open = copy;
-    servers.lastWords.asked(target, askedAt);
+    servers.lastReplies.asked(target, askedAt);
     servers.failover.add(copy, askedAt);
-    const hint = this.isForOne ? copy : this.isUrgent ? "urgent" : undefined;
+    const hint = this.isLongPoll ? copy : this.isUrgent ? "urgent" : undefined;
     (servers.ends[target] as ClientEnd).call<Reply>(method, args, hint).then(
       (reply) => this.#onReply(copy, reply),
       (error: Error) => {
@@ -346,7 +348,7 @@ export abstract class Lane implements Carrier {
   #onReply(copy: Copy, reply: Reply | null): void {
     const { key, target, servers } = copy;
     const nowMs = this.options.clock.now();
-    servers.lastWords.answered(target, reply);
+    servers.lastReplies.answered(target, reply);
     if (reply !== null && servers.route.target === target) {
       servers.route.learn(reply[1]);
       if (reply[0] === Status.notLeader && reply[2] === null) servers.route.noteUndecided();
@@ -382,9 +384,9 @@ export abstract class Lane implements Carrier {
   #learnPatience(tookMs: number): void {
     const { servers } = this.options;
     const moreMs = tookMs - servers.quickestMs;
-    if (!this.isForOne) servers.quickestMs += moreMs < 0 ? moreMs : moreMs * FORGOTTEN_PART;
+    if (!this.isLongPoll) servers.quickestMs += moreMs < 0 ? moreMs : moreMs * FORGOTTEN_PART;
     // The time for which a server keeps a waiting question says nothing about the link.
-    const mostMs = this.isForOne && tookMs < SILENCE_MS ? PATIENCE_MS : Math.max(MAX_LEARNED_MS, this.#patienceMs);
+    const mostMs = this.isLongPoll && tookMs < SILENCE_MS ? PATIENCE_MS : Math.max(MAX_LEARNED_MS, this.#patienceMs);
     this.#patienceMs = Math.max(this.#patienceMs / 2, Math.min(2 * tookMs, mostMs), PATIENCE_MS);
   }
 
@@ -393,7 +395,7 @@ export abstract class Lane implements Carrier {
     this.#patienceTimer = undefined;
     if (this.#open === null) return;
     const { clock } = this.options;
-    const patienceMs = Math.max(this.#patienceMs, this.isForOne ? SILENCE_MS : 0);
+    const patienceMs = Math.max(this.#patienceMs, this.isLongPoll ? SILENCE_MS : 0);
     const left = this.#open.askedAt + patienceMs - clock.now();
     if (left > 0) {
       this.#patienceTimer = clock.setTimeout(this.#onPatience, Math.min(left, patienceMs));

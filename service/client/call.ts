@@ -1,5 +1,5 @@
 /** What carries calls of one kind to the servers. */
-export interface Carrier {
+export interface CallQueue {
   add(call: Call): void;
   /** A call has ended before its time. */
   onLimit(): void;
@@ -12,7 +12,7 @@ export interface CallOwner {
   /** Its answer may take long, or be too large to travel with others. */
   onAlone(call: Call): void;
   /** Offers another carrier for `count` commands that were not sent yet. Returns false if their order would be in danger. */
-  moveTo(carrier: Carrier, count: number): boolean;
+  moveTo(carrier: CallQueue, count: number): boolean;
 }
 
 /** The keys that a command touches, if they are more than one. */
@@ -37,7 +37,7 @@ export interface Claim {
 
 /** One command or question of a client, on its way to an answer or an error. */
 export interface Call {
-  carrier: Carrier;
+  carrier: CallQueue;
   readonly owner: CallOwner;
   readonly isCommand: boolean;
   what: unknown;

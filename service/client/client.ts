@@ -1,13 +1,13 @@
 import { closeWithin, decode, encode, EncodeError, InvalidArgumentError, refusal } from "../../runtime/index.js";
-import { untilLimit, watchLimits, type CallOptions, type Clock, type Heard } from "../../runtime/index.js";
-import { endEarly, type Call, type CallOwner, type Carrier, type Claim, type Span } from "./call.js";
-import type { CommandLane } from "./command-batcher.js";
+import { withDeadline, watchDeadline, type CallOptions, type Clock, type LastReply } from "../../runtime/index.js";
+import { endEarly, type Call, type CallOwner, type CallQueue, type Claim, type Span } from "./call.js";
+import type { CommandBatcher } from "./command-batcher.js";
 import { ClosedError } from "../errors.js";
-import { Gate, KeyOrder } from "./key-order.js";
-import { Lanes, type LanesOptions } from "./batcher-pool.js";
-import { SoloLane, type QuestionLane } from "./query-batcher.js";
+import { OrderBarrier, KeyOrder } from "./key-order.js";
+import { BatcherPool, type BatcherPoolOptions } from "./batcher-pool.js";
+import { LongPoller, type QueryBatcher } from "./query-batcher.js";
 
-export interface ClientOptions extends LanesOptions {
+export interface ClientOptions extends BatcherPoolOptions {
   /**
    * About how many bytes a command or question takes, where nobody changes one after the call. Default: it is copied, and its
    * bytes are counted.
@@ -27,12 +27,16 @@ export interface ServiceCallOptions extends CallOptions {
   /** The call takes this claim's position in the order, and not the last one. */
   readonly claim?: Claim | undefined;
   /** A question whose answer may take for ever. It travels by itself from the beginning, and ends when the client is closed. */
+  readonly longPoll?: boolean;
+  /** @deprecated Use `longPoll`. */
   readonly waits?: boolean;
   /** A small query without a key, such as a keep-alive, that overtakes this client's backlog of other calls. */
   readonly isUrgent?: boolean;
   /** A question without a key whose answer must show no later command of this client. Those wait until it has ended. */
   readonly goesFirst?: boolean;
   /** It belongs to a `whole` that began before the client was closed, and is not refused. */
+  readonly isTracked?: boolean;
+  /** @deprecated Use `isTracked`. */
   readonly isPart?: boolean;
   /** Gets the call, for `endEarly`. Cheaper than a signal for a caller that asks again and again. */
   readonly onBegin?: (call: Call) => void;
@@ -60,11 +64,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #maxBytes: number;
   readonly #sizeOf: ClientOptions["sizeOf"];
   readonly #onClosed: ClientOptions["onClosed"];
-  protected readonly lanes: Lanes;
+  protected readonly lanes: BatcherPool;
   readonly #ownsLanes: boolean;
   /** Where the last command and the last question went. */
-  #commandLane: CommandLane | undefined;
-  #questionLane: QuestionLane | undefined;
+  #commandLane: CommandBatcher | undefined;
+  #questionLane: QueryBatcher | undefined;
   /** Commands without an answer. */
   #commands = 0;
   /** Number of the newest one, and of the newest when one was given up: a copy of that may be on its way until a later one is answered. */
@@ -72,7 +76,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #newestInDoubt = 0;
   readonly #order = new KeyOrder();
   #sequence = 0;
-  #gate: Gate | undefined;
+  #gate: OrderBarrier | undefined;
   /** Calls without an answer. */
   #waiting = 0;
   /** Those that `close` does not wait for. */
@@ -81,12 +85,12 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #closing: Promise<void> | undefined;
 
   /** `lanes`: shared with other clients. Whoever has made them closes them. */
-  constructor(options: ClientOptions, lanes?: Lanes) {
+  constructor(options: ClientOptions, lanes?: BatcherPool) {
     this.#clock = options.runtime.clock;
     this.#maxBytes = options.maxBytes ?? Infinity;
     this.#sizeOf = options.sizeOf;
     this.#onClosed = options.onClosed;
-    this.lanes = lanes ?? new Lanes(options, 1);
+    this.lanes = lanes ?? new BatcherPool(options, 1);
     this.#ownsLanes = lanes === undefined;
   }
 
@@ -97,12 +101,22 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /** Asks a linearizable question: the answer shows every command that was answered before the call. */
-  ask(question: Q, options: ServiceCallOptions = {}): Promise<A> {
+  query(question: Q, options: ServiceCallOptions = {}): Promise<A> {
     return this.#call(false, question, options);
   }
 
+  /** @deprecated Use `query`. */
+  ask(query: Q, options?: ServiceCallOptions): Promise<A> {
+    return this.query(query, options);
+  }
+
+  /** @deprecated Use `track`. */
+  whole<T>(work: () => Promise<T>): Promise<T> {
+    return this.track(work);
+  }
+
   /** Several calls that are one to whoever asks: `close` waits for all that `work` does. */
-  async whole<T>(work: () => Promise<T>): Promise<T> {
+  async track<T>(work: () => Promise<T>): Promise<T> {
     if (this.#closing !== undefined) throw new ClosedError();
     this.#waiting++;
     try {
@@ -131,7 +145,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     const refused = refusal("close", options);
     if (refused) return Promise.reject(refused);
     this.#closing ??= this.#end();
-    return untilLimit(this.#clock, "close", options, this.#closing);
+    return withDeadline(this.#clock, "close", options, this.#closing);
   }
 
   async #end(): Promise<void> {
@@ -147,8 +161,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   #call<T>(isCommand: boolean, what: unknown, options: ServiceCallOptions): Promise<T> {
-    const { name = "the call", isPart = false } = options;
-    const isOpen = this.#closing === undefined || (isPart && this.#waiting > 0);
+    const { name = "the call", isTracked = options.isPart === true } = options;
+    const isOpen = this.#closing === undefined || (isTracked && this.#waiting > 0);
     const refused = isOpen ? refusal(name, options) : new ClosedError();
     if (refused) return Promise.reject(refused);
     return new Promise((resolve, reject) => {
@@ -179,14 +193,14 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       if (options.signal !== undefined || options.timeoutMs !== undefined) this.#limit(call, name, options);
       options.onBegin?.(call);
       this.#waiting++;
-      if (options.waits === true) this.#endless.add(call);
-      if (options.goesFirst === true) (this.#gate ??= new Gate()).close(call);
+      if ((options.longPoll ?? options.waits) === true) this.#endless.add(call);
+      if (options.goesFirst === true) (this.#gate ??= new OrderBarrier()).close(call);
       if (this.#gate?.enter(call) !== false) this.begin(call);
     });
   }
 
   #limit(call: Call, name: string, options: CallOptions): void {
-    call.release = watchLimits(this.#clock, name, options, (error) =>
+    call.release = watchDeadline(this.#clock, name, options, (error) =>
       endEarly(call, (maybeApplied) => error(maybeApplied, this.#heard())),
     );
   }
@@ -195,11 +209,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
    * Commands go where those before them are. So they keep their order, and no copy of one that was given up can be heard after a
    * later one.
    */
-  #carrierFor(isCommand: boolean, bytes: number, { waits, isUrgent }: ServiceCallOptions): Carrier {
+  #carrierFor(isCommand: boolean, bytes: number, { waits, longPoll = waits, isUrgent }: ServiceCallOptions): CallQueue {
     const { lanes } = this;
     if (!isCommand) {
       if (isUrgent === true) return lanes.forUrgent(bytes);
-      return waits === true ? lanes.forOne() : (this.#questionLane = lanes.forQuestion(this.#questionLane, bytes));
+      return longPoll === true ? lanes.forLongPoll() : (this.#questionLane = lanes.forQuery(this.#questionLane, bytes));
     }
     this.#newest++;
     const mayMove = this.#commands++ === 0 && this.#newestInDoubt === 0;
@@ -207,8 +221,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return this.#commandLane;
   }
 
-  #heard(): readonly Heard[] {
-    return this.lanes.lastWords.describe(this.#clock.now());
+  #heard(): readonly LastReply[] {
+    return this.lanes.lastReplies.describe(this.#clock.now());
   }
 
   /** The call may go, once those before it that name the same key have ended. */
@@ -226,7 +240,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       }
       for (const next of this.#order.leave(call)) next.carrier.add(next);
       if (this.#gate !== undefined) for (const next of this.#gate.open()) this.begin(next);
-      if (call.carrier instanceof SoloLane) this.lanes.free(call.carrier);
+      if (call.carrier instanceof LongPoller) this.lanes.free(call.carrier);
       this.#onLess();
     },
     onAlone: (call) => {
@@ -235,10 +249,10 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       // It may be waiting for a later command with the same key.
       for (const next of this.#order.leave(call)) next.carrier.add(next);
       call.key = undefined;
-      call.carrier = this.lanes.forOne();
+      call.carrier = this.lanes.forLongPoll();
       call.carrier.add(call);
     },
-    moveTo: (lane: CommandLane, count) => {
+    moveTo: (lane: CommandBatcher, count) => {
       if (count < this.#commands || this.#newestInDoubt > 0) return false;
       this.#commandLane = lane;
       return true;

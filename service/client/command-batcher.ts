@@ -1,10 +1,10 @@
 import { EncodeError, InvalidArgumentError, KvraftError, type Runtime } from "../../runtime/index.js";
 import { RemoteError } from "../../labrpc/index.js";
-import { decodeAnswer, type Answer } from "../results.js";
+import { decodeResult, type Result } from "../results.js";
 import { fail, settle, type Call } from "./call.js";
-import { drawToken } from "../entries.js";
+import { randomToken } from "../entries.js";
 import { LostAnswerError, NotPermittedError, SessionExpiredError, VersionError } from "../errors.js";
-import { hasEnded, Lane, type LaneOptions, type Request } from "./batcher.js";
+import { hasEnded, Batcher, type BatcherOptions, type Request } from "./batcher.js";
 import { LEAVE, Status, type Denial, type Reply } from "../messages.js";
 import { FIRST_RULES, versionTooLow, type VersionReport } from "../versions.js";
 
@@ -16,7 +16,7 @@ const IDLE_PART = 1 / 3;
 const NOTHING: Request = { calls: [], firstSeq: 0 };
 
 /** Carries commands in a session: each happens exactly once, and in the order in which they came here. */
-export class CommandLane extends Lane {
+export class CommandBatcher extends Batcher {
   readonly #runtime: Runtime;
   /** Id of the session; 0 where there is none. */
   #session = 0;
@@ -31,7 +31,7 @@ export class CommandLane extends Lane {
   #sessionUsedAt = 0;
   #sessionIdleMs = 0;
 
-  constructor(options: LaneOptions, runtime: Runtime) {
+  constructor(options: BatcherOptions, runtime: Runtime) {
     super(options);
     this.#runtime = runtime;
   }
@@ -66,7 +66,7 @@ export class CommandLane extends Lane {
     this.#isSettled = false;
     let reply: Reply | null;
     try {
-      reply = await this.ask(this.options.methods.request, args, calls);
+      reply = await this.send(this.options.methods.request, args, calls);
     } catch (error) {
       // This one may have reached its server and failed there; or an earlier one did, whatever became of this.
       if (error instanceof KvraftError) error.maybeApplied ||= isCopy || error instanceof RemoteError;
@@ -93,11 +93,11 @@ export class CommandLane extends Lane {
       return this.#request({ calls, firstSeq }, hasMore);
     }
     if (reply?.[0] !== Status.ok) return false;
-    const answers = reply[2] as readonly Answer[];
+    const answers = reply[2] as readonly Result[];
     this.#isSettled = true;
     for (const [i, answer] of answers.entries()) {
       if (answer === null) fail(calls[i] as Call, new LostAnswerError());
-      else settle(calls[i] as Call, decodeAnswer(answer));
+      else settle(calls[i] as Call, decodeResult(answer));
     }
     // The servers keep the rest until the next request.
     const rest = calls.slice(answers.length);
@@ -122,7 +122,7 @@ export class CommandLane extends Lane {
   /** Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered. */
   async #checkVersions({ calls }: Request): Promise<boolean> {
     const { gate, methods, servers } = this.options;
-    const reply = await this.ask(methods.rules, [true]);
+    const reply = await this.send(methods.rules, [true]);
     if (reply?.[0] !== Status.ok) return false;
     const [, , , rules = FIRST_RULES] = reply[2] as VersionReport;
     servers.rules = Math.max(servers.rules, rules, gate?.localRules?.() ?? 0);
@@ -139,7 +139,7 @@ export class CommandLane extends Lane {
    */
   async #abandon(): Promise<boolean> {
     if (this.#session !== 0 && !this.#isSettled) {
-      const reply = await this.ask(this.options.methods.endSession, [this.#session, this.#token]);
+      const reply = await this.send(this.options.methods.endSession, [this.#session, this.#token]);
       if (reply?.[0] !== Status.ok && reply?.[0] !== Status.expired) return false;
     }
     this.#session = 0;
@@ -153,15 +153,15 @@ export class CommandLane extends Lane {
     const args = [this.#session, this.#token];
     this.#session = 0;
     for (const _ of this.options.servers.ends) {
-      const reply = await this.ask(this.options.methods.endSession, args);
+      const reply = await this.send(this.options.methods.endSession, args);
       if (reply?.[0] !== Status.notLeader || reply[2] === null) return;
-      this.turnAway(NOTHING);
+      this.tryNextServer(NOTHING);
     }
   }
 
   async #register(): Promise<boolean> {
-    const token = (this.#nextToken ||= drawToken(this.#runtime));
-    const reply = await this.ask(this.options.methods.register, [token], token);
+    const token = (this.#nextToken ||= randomToken(this.#runtime));
+    const reply = await this.send(this.options.methods.register, [token], token);
     if (reply?.[0] !== Status.ok) return false;
     [this.#session, this.#sessionIdleMs] = reply[2] as [number, number];
     this.#token = token;

@@ -1,7 +1,7 @@
 import type { Clock } from "../../runtime/index.js";
 import type { ClientEnd, LongPoll } from "../../labrpc/index.js";
 import { Attempt, type Failover } from "./failover.js";
-import type { LastWords } from "./last-replies.js";
+import type { LastReplies } from "./last-replies.js";
 import type { Reply } from "../messages.js";
 import type { Route } from "./route.js";
 
@@ -10,7 +10,7 @@ export interface Servers {
   readonly ends: readonly ClientEnd[];
   readonly route: Route;
   readonly failover: Failover;
-  readonly lastWords: LastWords;
+  readonly lastReplies: LastReplies;
   /** About how long the quickest answers take of late. */
   quickestMs: number;
   /** The highest state machine version that the servers have reported as in force. */

@@ -313,7 +313,7 @@ function unhold(links: Link | undefined, woken: Ticket[] | undefined): Ticket[] 
 }
 
 /** Holds back a client's calls until earlier questions that must go first have ended. Those questions wait for nothing. */
-export class Gate {
+export class OrderBarrier {
   /** In the order in which they were made. The first one is a question that has not ended. */
   readonly #calls = new Queue<Call>();
 

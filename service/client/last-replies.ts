@@ -1,4 +1,4 @@
-import type { Heard } from "../../runtime/index.js";
+import type { LastReply } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/index.js";
 import { Status, type Reply } from "../messages.js";
 
@@ -6,7 +6,7 @@ import { Status, type Reply } from "../messages.js";
 const LATE_MS = 1000;
 
 /** What the servers of a client said last, for the error of a call that they did not carry out in time. */
-export class LastWords {
+export class LastReplies {
   readonly #ends: readonly ClientEnd[];
   /** By end: a refusal, or null for no answer. Undefined: it never ended a request, or served the last one well. */
   readonly #last: (Reply | null | undefined)[] = [];
@@ -26,7 +26,7 @@ export class LastWords {
     this.#last[end] = reply?.[0] === Status.ok ? undefined : reply;
   }
 
-  describe(nowMs: number): Heard[] {
+  describe(nowMs: number): LastReply[] {
     return this.#ends.flatMap((end, i) => {
       const last = this.#last[i];
       const waitedMs = nowMs - (this.#askedAt[i] ?? nowMs);

@@ -1,12 +1,12 @@
 import { RemoteError } from "../../labrpc/index.js";
-import { decodeAnswer } from "../results.js";
+import { decodeResult } from "../results.js";
 import { fail, settle, type Call } from "./call.js";
 import { deny, isAnswerTooLarge, isOfOne } from "./command-batcher.js";
-import { hasEnded, Lane, type LaneOptions, type Request } from "./batcher.js";
+import { hasEnded, Batcher, type BatcherOptions, type Request } from "./batcher.js";
 import { Status, type Reply } from "../messages.js";
 
 /** Carries questions, which change nothing and need no session. */
-export class QuestionLane extends Lane {
+export class QueryBatcher extends Batcher {
   protected async attempt(request: Request): Promise<boolean> {
     // Some have ended, or travel by themselves now.
     const isHere = (call: Call): boolean => !call.isOver && call.carrier === this;
@@ -15,7 +15,7 @@ export class QuestionLane extends Lane {
     const questions = request.calls.map(({ what }) => what);
     let reply: Reply | null;
     try {
-      reply = await this.ask(this.options.methods.ask, [questions, false], request.calls);
+      reply = await this.send(this.options.methods.ask, [questions, false], request.calls);
     } catch (error) {
       const { calls } = request;
       const half = calls.length >> 1;
@@ -39,7 +39,7 @@ export class QuestionLane extends Lane {
     for (const [i, answer] of answers.entries()) {
       const call = request.calls[i] as Call;
       if (open.includes(i)) call.owner.onAlone(call);
-      else settle(call, decodeAnswer(answer));
+      else settle(call, decodeResult(answer));
     }
     request.calls = request.calls.slice(answers.length);
     return request.calls.length === 0 || this.attempt(request);
@@ -57,7 +57,7 @@ export class QuestionLane extends Lane {
 }
 
 /** Carries keep-alives and other small queries that must not wait behind a backlog. */
-export class UrgentLane extends QuestionLane {
+export class UrgentBatcher extends QueryBatcher {
   protected override isUrgent = true;
 }
 
@@ -65,20 +65,20 @@ export class UrgentLane extends QuestionLane {
  * Carries one question at a time, whose answer may take long or be large. A thousand watches are a thousand waiting questions, and
  * every young garbage collection copies all that they hold. So a waiting question holds no async function and no closure here.
  */
-export class SoloLane extends Lane {
+export class LongPoller extends Batcher {
   #calls: readonly Call[] = [];
 
-  constructor(options: LaneOptions) {
+  constructor(options: BatcherOptions) {
     super(options, true);
   }
 
   protected attempt({ calls }: Request): Promise<boolean> {
     this.#calls = calls;
-    return this.ask(this.options.methods.ask, [[calls[0]?.what], true], calls).then(this.#onAnswer);
+    return this.send(this.options.methods.ask, [[calls[0]?.what], true], calls).then(this.#onAnswer);
   }
 
   readonly #onAnswer = (reply: Reply | null): boolean => {
-    if (reply?.[0] === Status.ok) settle(this.#calls[0] as Call, decodeAnswer(reply[2][0]));
+    if (reply?.[0] === Status.ok) settle(this.#calls[0] as Call, decodeResult(reply[2][0]));
     else if (reply?.[0] === Status.denied) deny(this.#calls, reply[2], false);
     else return false;
     return true;

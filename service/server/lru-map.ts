@@ -23,7 +23,7 @@ export class Linked {
  * Keeps values by number, in the order of their last use. A Map could do this by deleting and inserting a value with each use, but it
  * allocates a new table every few hundred times.
  */
-export class ByUse<V extends Linked> implements Iterable<V> {
+export class LruMap<V extends Linked> implements Iterable<V> {
   readonly #values = new Map<number, V>();
   readonly #end = new Linked();
   /** The newest value that `sweep` has returned and that has not been used since, or the end of the list. */
@@ -42,7 +42,7 @@ export class ByUse<V extends Linked> implements Iterable<V> {
   }
 
   /** Makes the value the most recently used one. */
-  use(value: V): void {
+  touch(value: V): void {
     if (value === this.#swept) this.#swept = value.older;
     value.linkBefore(this.#end);
   }
@@ -57,7 +57,7 @@ export class ByUse<V extends Linked> implements Iterable<V> {
   add(number: number, value: V): void {
     this.delete(number);
     this.#values.set(number, value);
-    this.use(value);
+    this.touch(value);
   }
 
   delete(number: number): boolean {

@@ -1,8 +1,8 @@
-import { whole } from "../../runtime/index.js";
+import { integer } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/index.js";
 import type { Check, Entry } from "../entries.js";
 import type { ServerOptions } from "./rsm.js";
-import type { Answers, OldFormat } from "./sessions.js";
+import type { Results, OldFormat } from "./sessions.js";
 import type { Replicated, StateLimits, StateMachine } from "../state-machine.js";
 import { CLUSTER_VERSION, FIRST_RULES, type ClusterView, type Versions } from "../versions.js";
 
@@ -37,6 +37,8 @@ export interface ServiceOptions<C, R, Q, A> extends ServerOptions {
    * here what strangers can send. Default: everything.
    */
   readonly isCommand?: Check;
+  readonly isQuery?: Check;
+  /** @deprecated Use `isQuery`. */
   readonly isQuestion?: Check;
   /** Default: whoever reaches the service may send it everything. */
   readonly guard?: Guard<C, Q> | undefined;
@@ -53,13 +55,13 @@ export interface ServiceOptions<C, R, Q, A> extends ServerOptions {
   readonly clusterView?: ClusterView;
   readonly old?: OldFormat<C>;
   /** Puts something around the replicated state that watches it: every call must go through unchanged. */
-  readonly watch?: (state: Replicated<Entry<C>, Answers>) => Replicated<Entry<C>, Answers>;
+  readonly watch?: (state: Replicated<Entry<C>, Results>) => Replicated<Entry<C>, Results>;
 }
 
 /** Returns the highest versions that a server supports and is allowed to use. @throws InvalidArgumentError */
 export function maxVersionsOf(options: Pick<ServiceOptions<never, never, never, never>, VersionOption>): Versions {
   const { rules = FIRST_RULES, maxRules = rules, maxClusterVersion = CLUSTER_VERSION } = options;
-  for (const [name, value] of Object.entries({ rules, maxRules, maxClusterVersion })) whole(1)(value, name);
+  for (const [name, value] of Object.entries({ rules, maxRules, maxClusterVersion })) integer(1)(value, name);
   return { cluster: Math.min(maxClusterVersion, CLUSTER_VERSION), rules: Math.min(maxRules, rules) };
 }
 

@@ -2,13 +2,13 @@ import type { Runtime } from "../../runtime/index.js";
 import { sizeOf } from "../../storage/index.js";
 import { EntryKind, type Batch, type Entry } from "../entries.js";
 import { Status, type Reply } from "../messages.js";
-import type { Answers } from "./sessions.js";
+import type { Results } from "./sessions.js";
 
 /** A bundle takes about this many bytes at most. Larger ones would save little more. */
 const BUNDLE_BYTES = 16 << 10;
 
 /** Puts an entry through the log. Resolves to what `onAnswers` makes of its result, or to the reason why there is none. */
-export type Propose<C> = <T>(entry: Entry<C>, onAnswers: (answers: Answers) => T) => Promise<T | Reply>;
+export type Propose<C> = <T>(entry: Entry<C>, onAnswers: (answers: Results) => T) => Promise<T | Reply>;
 
 interface Waiter<C> {
   readonly batch: Batch<C>;
@@ -20,14 +20,14 @@ interface Waiter<C> {
  * Makes one entry of the small requests that arrive in one turn, on any connections. Every server handles each entry by itself,
  * and that costs as much as a small command. No request is delayed: the log also waits for the end of the turn.
  */
-export class Bundler<C> {
+export class ProposalBatcher<C> {
   readonly #atTurnEnd: Runtime["atTurnEnd"];
   readonly #propose: Propose<C>;
-  readonly #replyTo: (answers: Answers) => Reply;
+  readonly #replyTo: (answers: Results) => Reply;
   #waiters: Waiter<C>[] = [];
   #bytes = 0;
 
-  constructor({ atTurnEnd }: Pick<Runtime, "atTurnEnd">, propose: Propose<C>, replyTo: (answers: Answers) => Reply) {
+  constructor({ atTurnEnd }: Pick<Runtime, "atTurnEnd">, propose: Propose<C>, replyTo: (answers: Results) => Reply) {
     this.#atTurnEnd = atTurnEnd;
     this.#propose = propose;
     this.#replyTo = replyTo;
@@ -57,7 +57,7 @@ export class Bundler<C> {
 
   async #proposeTogether(waiters: readonly Waiter<C>[]): Promise<void> {
     const refusal = await this.#propose([EntryKind.bundle, waiters.map(({ batch }) => batch)], (results) => {
-      waiters.forEach(({ resolve }, i) => resolve(this.#replyTo(results?.[i] as Answers)));
+      waiters.forEach(({ resolve }, i) => resolve(this.#replyTo(results?.[i] as Results)));
       return null;
     });
     // The log does not take the bundle, but it may take most of its parts.

@@ -1,7 +1,7 @@
-import { TURN, type Runtime } from "../../runtime/index.js";
+import { MICROTASK, type Runtime } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/index.js";
 import type { Field } from "../../storage/index.js";
-import { copyAnswer, firstAnswers } from "../results.js";
+import { copyResult, firstResults } from "../results.js";
 import { Status, type Reply } from "../messages.js";
 import { QUERY_WORK, QuerySlices, REPLY_WORK, SLICE_WORK, workOf } from "./query-slices.js";
 
@@ -19,7 +19,7 @@ export interface Leader<Q, A> {
   isUrgent?(query: Q): boolean;
   /** Answers one query, usually from the state machine. */
   query(query: Q, caller: Caller | undefined): A | Promise<A>;
-  /** See `StateMachine.isTimeless`. */
+  /** See `StateMachine.isHistorical`. */
   isHistorical(query: Q): boolean;
   /** Returns null if the caller may send these queries now, and otherwise the refusal. */
   authorize(queries: readonly Q[], caller: Caller | undefined): Reply | null;
@@ -32,7 +32,7 @@ export interface Leader<Q, A> {
 const TRUSTED_MS = 100;
 
 /** Answers the questions of clients from the leader's state machine. */
-export class Questions<Q, A> {
+export class QueryHandler<Q, A> {
   readonly #leader: Leader<Q, A>;
   readonly #slices: QuerySlices;
   #trustedUntil = -Infinity;
@@ -47,22 +47,22 @@ export class Questions<Q, A> {
     const { runtime } = leader;
     this.#slices = new QuerySlices(runtime.clock);
     this.#confirmed = oncePerTurn(runtime, () => this.#confirm());
-    this.#turnEnded = oncePerTurn(runtime, () => TURN);
+    this.#turnEnded = oncePerTurn(runtime, () => MICROTASK);
     this.#trusted = oncePerTurn(runtime, () =>
       leader.isReady() && runtime.clock.now() < this.#trustedUntil ? Promise.resolve(null) : this.#confirm(),
     );
   }
 
   /** `isAlone`: there is one question, and its answer may take long. */
-  ask(questions: readonly Q[], isAlone: boolean, caller: Caller | undefined): Promise<Reply> {
-    const isTimeless = this.#leader.isReady() && questions.every(this.#isTimeless);
-    return (isTimeless ? this.#trusted() : this.#confirmed()).then((refusal) => {
+  handle(questions: readonly Q[], isAlone: boolean, caller: Caller | undefined): Promise<Reply> {
+    const isHistorical = this.#leader.isReady() && questions.every(this.#isHistorical);
+    return (isHistorical ? this.#trusted() : this.#confirmed()).then((refusal) => {
       if (refusal !== null) return refusal;
       if (this.#slices.isOpen) return this.#answer(questions, isAlone, caller);
       // A later state is as linearizable as this one, but the caller's permissions may change, and a restore may begin.
       const later = (): Reply | Promise<Reply> =>
         this.#leader.authorize(questions, caller) ??
-        (this.#leader.isReady() ? this.#answer(questions, isAlone, caller) : this.ask(questions, isAlone, caller));
+        (this.#leader.isReady() ? this.#answer(questions, isAlone, caller) : this.handle(questions, isAlone, caller));
       return this.#slices.defer(later, questions.every(this.#isUrgent));
     });
   }
@@ -71,7 +71,7 @@ export class Questions<Q, A> {
     this.#slices.charge(REPLY_WORK + questions.length);
     const prepared = this.#leader
       .prepare?.(questions)
-      ?.then(() => this.#leader.authorize(questions, caller) ?? this.ask(questions, isAlone, caller));
+      ?.then(() => this.#leader.authorize(questions, caller) ?? this.handle(questions, isAlone, caller));
     return prepared ?? (isAlone ? this.#answerOne(questions[0] as Q, caller) : this.#answerAll(questions, caller));
   }
 
@@ -81,7 +81,7 @@ export class Questions<Q, A> {
     return refusal;
   }
 
-  readonly #isTimeless = (question: Q): boolean => this.#leader.isHistorical(question);
+  readonly #isHistorical = (question: Q): boolean => this.#leader.isHistorical(question);
 
   readonly #isUrgent = (query: Q): boolean => this.#leader.isUrgent?.(query) === true;
 
@@ -90,7 +90,7 @@ export class Questions<Q, A> {
     if (caller?.canLongPoll?.() === false) return [Status.retry, this.#leader.id];
     const answer = this.#leader.query(question, caller);
     if (!(answer instanceof Promise)) return this.#send(this.#replyOne(answer), workOf(answer));
-    caller?.onRest?.();
+    (caller?.onParked ?? caller?.onRest)?.call(caller);
     // The caller may lose its permissions while a long poll waits.
     return answer.then((late) => this.#leader.authorize([question], caller) ?? this.#replyAfterWriters(late));
   }
@@ -108,7 +108,7 @@ export class Questions<Q, A> {
     return reply;
   }
 
-  readonly #replyOne = (answer: A): Reply => [Status.ok, this.#leader.id, [copyAnswer(answer)]];
+  readonly #replyOne = (answer: A): Reply => [Status.ok, this.#leader.id, [copyResult(answer)]];
 
   /** Stops after a slice of work. The client asks again for the rest. */
   #answerAll(questions: readonly Q[], caller: Caller | undefined): Reply {
@@ -120,7 +120,7 @@ export class Questions<Q, A> {
         const answer = this.#leader.query(question, caller);
         if (answer instanceof Promise) answer.catch(() => {});
         else {
-          const copy = copyAnswer(answer ?? null);
+          const copy = copyResult(answer ?? null);
           work += workOf(answer);
           return copy;
         }
@@ -130,7 +130,7 @@ export class Questions<Q, A> {
       open.push(i);
       return null;
     };
-    const answers = firstAnswers(questions, answerTo, () => work >= SLICE_WORK);
+    const answers = firstResults(questions, answerTo, () => work >= SLICE_WORK);
     this.#slices.charge(work);
     const { id } = this.#leader;
     return open.length === 0 ? [Status.ok, id, answers] : [Status.ok, id, answers, open];

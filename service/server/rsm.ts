@@ -1,8 +1,8 @@
 import {
   assert,
-  Bulk,
+  SnapshotBlob,
   InvalidArgumentError,
-  Numbered,
+  RingMap,
   Queue,
   type CallOptions,
   type Runtime,
@@ -12,7 +12,7 @@ import { NotLeaderError } from "../../consensus/index.js";
 import type { ApplyMsg, LogOptions, ReplicatedLog, ReplicaConfig, Storage } from "../../consensus/index.js";
 import { makeRaft } from "../../raft/index.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "../errors.js";
-import { joinParts, SnapshotParts, streamParts } from "../snapshot-chunks.js";
+import { joinChunks, SnapshotChunks, streamChunks } from "../snapshot-chunks.js";
 import type { Replicated } from "../state-machine.js";
 
 /** Makes one server of a replicated log: `makeRaft`, `makePaxos`. */
@@ -38,7 +38,9 @@ export interface ServerOptions {
   readonly maxPendingBytes?: number;
   /** Told why this server stopped by itself. Without it the error is an unhandled rejection, which ends the process. */
   readonly onFailure?: (error: Error) => void;
-  readonly onAmnesia?: NonNullable<LogOptions["onAmnesia"]>;
+  readonly onFollowerDataLoss?: NonNullable<LogOptions["onFollowerDataLoss"]>;
+  /** @deprecated Use `onFollowerDataLoss`. */
+  readonly onAmnesia?: NonNullable<LogOptions["onFollowerDataLoss"]>;
   /** Makes the replicated log. Default: `makeRaft`. */
   readonly engine?: MakeLog;
 }
@@ -74,7 +76,7 @@ export class Rsm<E, R> {
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #stopListening: () => void;
   /** Submitted here and not applied yet, by log index. Each also knows its term: an index is reused by later leaders. */
-  readonly #waiters = new Numbered<Waiter<R>>();
+  readonly #waiters = new RingMap<Waiter<R>>();
   /** Of all waiters. */
   #pendingBytes = 0;
   /** Told when there is room for more of them, the first one first. */
@@ -212,8 +214,8 @@ export class Rsm<E, R> {
     const machine = this.#machine;
     const parts = machine.snapshot();
     const stream = machine.hasStableSnapshots
-      ? streamParts(parts, this.#runtime, machine.pieceBytes)
-      : joinParts(parts);
+      ? streamChunks(parts, this.#runtime, machine.pieceBytes)
+      : joinChunks(parts);
     this.#snapshotBytes = 0;
     await this.log.saveSnapshot(index, this.#counted(stream));
     this.#leastLogBytes = this.log.stateSize();
@@ -270,7 +272,7 @@ export class Rsm<E, R> {
   }
 
   async #install(message: ApplyMsg & { type: "snapshot" }): Promise<void> {
-    const data = message.data ?? new Bulk([message.snapshot]);
+    const data = message.data ?? new SnapshotBlob([message.snapshot]);
     this.#restoring = this.#restore(data, message.index, `the snapshot up to entry ${message.index}`) ?? null;
     await this.#restoring;
     this.#restoring = null;
@@ -282,12 +284,12 @@ export class Rsm<E, R> {
   }
 
   /** A promise only where the state machine takes its time. */
-  #restore(data: Bulk, index: number, name: string): void | Promise<void> {
+  #restore(data: SnapshotBlob, index: number, name: string): void | Promise<void> {
     const fail = (cause: unknown): never => {
       throw failed(`restore ${name}`, cause);
     };
     try {
-      const restoring = this.#machine.restore(new SnapshotParts(data, this.#runtime), index);
+      const restoring = this.#machine.restore(new SnapshotChunks(data, this.#runtime), index);
       if (restoring instanceof Promise) return restoring.then(() => data.release(), fail);
       data.release();
     } catch (cause) {

@@ -1,8 +1,8 @@
-import { InvalidArgumentError, isCount, Numbered, type CallOptions, type Clock } from "../../runtime/index.js";
+import { InvalidArgumentError, isCount, RingMap, type CallOptions, type Clock } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/index.js";
 import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.js";
-import { firstAnswers } from "../results.js";
-import { Bundler } from "./proposal-batcher.js";
+import { firstResults } from "../results.js";
+import { ProposalBatcher } from "./proposal-batcher.js";
 import { needsUniqueIndexes } from "../deprecated.js";
 import { clusterTag, END_SESSION, EntryKind, NO_SESSION, REGISTER } from "../entries.js";
 import { parseFields, parseList, parseRequest } from "../entries.js";
@@ -10,12 +10,12 @@ import type { Check, Entry, Proof, RequestArgs, Slot } from "../entries.js";
 import { OverloadedError } from "../errors.js";
 import { LEAVE, Method, Status, type Reply } from "../messages.js";
 import { maxVersionsOf, type Guard, type ServiceOptions } from "./options.js";
-import { Questions } from "./queries.js";
+import { QueryHandler } from "./queries.js";
 import { authorize, refuseTooNew, replyToError } from "./refusals.js";
 import { Rsm } from "./rsm.js";
 import { SessionQueue } from "./session-queue.js";
 import { SESSION_IDLE_MS, Sessions } from "./sessions.js";
-import type { Answers } from "./sessions.js";
+import type { Results } from "./sessions.js";
 import { NO_LIMITS, writtenLimits } from "../state-machine.js";
 import type { StateLimits, StateMachine } from "../state-machine.js";
 import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader } from "../versions.js";
@@ -49,7 +49,7 @@ export class ReplicatedService<C, R, Q, A> {
   readonly #machine: StateMachine<C, R, Q, A>;
   readonly #guard: Guard<C, Q> | undefined;
   readonly #state: Sessions<C, R>;
-  readonly #rsm: Rsm<Entry<C>, Answers>;
+  readonly #rsm: Rsm<Entry<C>, Results>;
   readonly #newestRules: number;
   readonly #upgrader: Upgrader;
   readonly #lagLimitMs: number;
@@ -64,11 +64,11 @@ export class ReplicatedService<C, R, Q, A> {
   #logTimeMs = 0;
   #logTimeSeenMs = 0;
   /** By session. */
-  readonly #underWay = new Numbered<UnderWay>();
+  readonly #underWay = new RingMap<UnderWay>();
   /** Registrations, by token. */
   readonly #entering = new Map<string, Promise<Reply>>();
   readonly #queue: SessionQueue;
-  readonly #bundler: Bundler<C>;
+  readonly #bundler: ProposalBatcher<C>;
   /** @internal Whether commands may share a log entry. */
   readonly isBatching: boolean;
 
@@ -76,7 +76,7 @@ export class ReplicatedService<C, R, Q, A> {
     const { name, servers, me, stateMachine, readMode = "barrier", maxSessions = DEFAULT_MAX_SESSIONS } = options;
     const {
       isCommand = ANYTHING,
-      isQuestion = ANYTHING,
+      isQuery = options.isQuestion ?? ANYTHING,
       guard,
       rules: newestRules = FIRST_RULES,
       old,
@@ -122,8 +122,8 @@ export class ReplicatedService<C, R, Q, A> {
     this.raft.onStateChange(() => this.#queue.callAll());
     this.isBatching = !needsUniqueIndexes(stateMachine);
     const ticks = this.isBatching ? runtime : {};
-    this.#bundler = new Bundler(ticks, (entry, onAnswers) => this.#propose(entry, onAnswers), this.#replyTo);
-    const answerer = new Questions<Q, A>({
+    this.#bundler = new ProposalBatcher(ticks, (entry, onAnswers) => this.#propose(entry, onAnswers), this.#replyTo);
+    const answerer = new QueryHandler<Q, A>({
       id: this.raft.id,
       runtime,
       isReady: () => !this.#rsm.isRestoring && this.#rsm.failure === null,
@@ -159,9 +159,9 @@ export class ReplicatedService<C, R, Q, A> {
       },
       [Method.ask]: (args, caller) => {
         const [list, isAlone] = Array.isArray(args) ? (args as unknown[]) : [];
-        const questions = parseList(list, isQuestion) as readonly Q[];
+        const questions = parseList(list, isQuery) as readonly Q[];
         const refusal = this.#elsewhere() ?? this.#authorize(questions, caller, false);
-        return refusal ?? answerer.ask(questions, isAlone === true, caller);
+        return refusal ?? answerer.handle(questions, isAlone === true, caller);
       },
       [Method.rules]: (args) => {
         const report = (): Reply => [Status.ok, this.raft.id, this.#upgrader.report()];
@@ -241,7 +241,7 @@ export class ReplicatedService<C, R, Q, A> {
 
   /** @internal */
   protected isHistoricalQuery(query: Q): boolean {
-    return this.#machine.isTimeless?.(query) === true;
+    return (this.#machine.isHistorical?.(query) ?? this.#machine.isTimeless?.(query)) === true;
   }
 
   /** @internal Returns null if the log has a version entry. Otherwise it tries to write one, and resolves when that is over. */
@@ -323,7 +323,7 @@ export class ReplicatedService<C, R, Q, A> {
 
   /** Others may be waiting for a session. */
   #withWish(reply: Reply): Reply {
-    if (reply[0] !== Status.ok || !this.#queue.takeWish()) return reply;
+    if (reply[0] !== Status.ok || !this.#queue.takeReleaseRequest()) return reply;
     return [reply[0], reply[1], reply[2], LEAVE];
   }
 
@@ -339,7 +339,7 @@ export class ReplicatedService<C, R, Q, A> {
    * Uses callbacks instead of async functions, because every write passes here. While too much is under way the entry waits: the
    * client could only try other servers in vain. `isFirst`: the entry has not waited yet.
    */
-  #propose<T>(entry: Entry<C>, onAnswers: (answers: Answers) => T, isFirst = true): Promise<T | Reply> {
+  #propose<T>(entry: Entry<C>, onAnswers: (answers: Results) => T, isFirst = true): Promise<T | Reply> {
     const elsewhere = this.#elsewhere();
     if (elsewhere !== null) return Promise.resolve(elsewhere);
     return this.#submit(entry, isFirst).then(onAnswers, (error: unknown) => {
@@ -348,16 +348,16 @@ export class ReplicatedService<C, R, Q, A> {
     });
   }
 
-  readonly #replyTo = (answers: Answers): Reply => {
+  readonly #replyTo = (answers: Results): Reply => {
     if (answers === null) return [Status.expired, this.raft.id];
-    return [Status.ok, this.raft.id, firstAnswers(answers, (answer) => answer)];
+    return [Status.ok, this.raft.id, firstResults(answers, (answer) => answer)];
   };
 
   /**
    * The first entry of ours in a log begins the rules by which it must be read; time and limits follow now and then. `isFirst`:
    * false for an entry that those had left no room for. They must not take its place again.
    */
-  #submit(entry: Entry<C>, isFirst: boolean): Promise<Answers> {
+  #submit(entry: Entry<C>, isFirst: boolean): Promise<Results> {
     if (this.#state.rules < FIRST_RULES) {
       // Not together: with Paxos a later entry can be chosen where an earlier one is not.
       return this.#upgrader.begin().then(() => this.#submit(entry, isFirst));

@@ -54,7 +54,7 @@ export class SessionQueue {
   }
 
   /** Returns whether a client should be asked to leave its session: once for each client that waits. */
-  takeWish(): boolean {
+  takeReleaseRequest(): boolean {
     if (this.#wanted === 0) return false;
     this.#wanted--;
     return true;

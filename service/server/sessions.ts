@@ -1,18 +1,25 @@
 import { decode, encode, InvariantError } from "../../runtime/index.js";
-import { bytesOf, keep, type Answer } from "../results.js";
-import { ByUse, Linked } from "./lru-map.js";
+import { bytesOf, keep, type Result } from "../results.js";
+import { LruMap, Linked } from "./lru-map.js";
 import { restoreInto, snapshotOf } from "../deprecated.js";
 import { clusterTag, EntryKind, splitClusterTag, type Batch, type Entry, type Proof, type Slot } from "../entries.js";
 import { limitsIn, NO_LIMITS, writtenLimits } from "../state-machine.js";
-import type { ApplyContext, Place, Replicated, StateLimits, StateMachine, WrittenLimits } from "../state-machine.js";
-import type { SnapshotParts } from "../snapshot-chunks.js";
+import type {
+  ApplyContext,
+  LogPosition,
+  Replicated,
+  StateLimits,
+  StateMachine,
+  WrittenLimits,
+} from "../state-machine.js";
+import type { SnapshotChunks } from "../snapshot-chunks.js";
 import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } from "../versions.js";
 
 /**
  * The result of an entry: answers, or the id of a new session. Null if nothing was done, because there is no such session or no
  * room for a new one. For a bundle, the result of each request.
  */
-export type Answers = readonly (Answer | Answers)[] | null;
+export type Results = readonly (Result | Results)[] | null;
 
 /** One client's memory in the replicated state (dissertation §6.3). */
 class Session extends Linked {
@@ -27,7 +34,7 @@ class Session extends Linked {
    * Answers to the numbers up to and including `last`, of the last request that applied something. A client has one request
    * outstanding and numbers its commands upwards, so it can ask for no older answer.
    */
-  answers: readonly Answer[] = [];
+  answers: readonly Result[] = [];
 
   constructor(id: number, token: string, last: number, usedAtMs: number) {
     super();
@@ -38,7 +45,7 @@ class Session extends Linked {
   }
 }
 
-export type SessionRow = readonly [id: number, token: string, last: number, usedAtMs: number, ...answers: Answer[]];
+export type SessionRow = readonly [id: number, token: string, last: number, usedAtMs: number, ...answers: Result[]];
 
 /** How a service reads what version 0.1 wrote, in a format of its own for each kind of service. */
 export interface OldFormat<C> {
@@ -78,12 +85,12 @@ const ANSWERS_IN_PART = 32_768;
  * A session's id is the index of the log entry that opened it. Indexes are never used twice, so a late duplicate of a
  * registration can make a session that nobody uses, but never revive an old one.
  */
-export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
+export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   readonly #machine: StateMachine<C, R>;
   readonly #newestRules: number;
   readonly #old: OldFormat<C>;
   readonly #maxAnswerBytes: number;
-  readonly #sessions = new ByUse<Session>();
+  readonly #sessions = new LruMap<Session>();
   #answerBytes = 0;
   readonly #idleMs: number;
   #rules = 0;
@@ -137,7 +144,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
     return oldest !== undefined && oldest.usedAtMs + this.#idleMs <= timeMs;
   }
 
-  apply(written: Entry<C>, { index, term }: Place): Answers {
+  apply(written: Entry<C>, { index, term }: LogPosition): Results {
     const isOld = this.#rules === 0 && !isRules(written);
     const entry = isOld ? this.#old.entry(written) : written;
     const context = { index, term, rules: this.#rules, limits: this.#limits };
@@ -177,7 +184,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
    * A client that is at work keeps its session: to take it away for another's would only make that one the next to go.
    * Version 0.1 did so.
    */
-  #open(index: number, token: string, maxSessions: number, isOld: boolean): Answers {
+  #open(index: number, token: string, maxSessions: number, isOld: boolean): Results {
     if (!isOld) {
       while (this.#sessions.size >= maxSessions && this.hasRoom(maxSessions)) this.#dropOldest();
       if (this.#sessions.size >= maxSessions) return null;
@@ -187,7 +194,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
     return [index];
   }
 
-  #applyBatch(batch: Batch<C>, context: ApplyContext): Answers {
+  #applyBatch(batch: Batch<C>, context: ApplyContext): Results {
     const session = this.#use(batch[1], batch[2]);
     return session === undefined ? null : this.#applyAll(session, batch[3], batch[4], context);
   }
@@ -196,7 +203,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
    * A command whose number the session has seen is not applied again; it gets the answer of the first time. So does a place
    * left empty: whichever copy of a request comes first decides.
    */
-  #applyAll(session: Session, firstSeq: number, slots: readonly Slot<C>[], context: ApplyContext): readonly Answer[] {
+  #applyAll(session: Session, firstSeq: number, slots: readonly Slot<C>[], context: ApplyContext): readonly Result[] {
     const { last, answers: kept } = session;
     const answers = slots.map((command, i) => {
       const seq = firstSeq + i;
@@ -231,7 +238,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
     const session = this.#sessions.get(id);
     if (session === undefined || (token !== null && session.token !== token)) return undefined;
     session.usedAtMs = this.#timeMs;
-    this.#sessions.use(session);
+    this.#sessions.touch(session);
     return session;
   }
 
@@ -261,7 +268,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Answers> {
     return allParts(encode([...clusterTag(this.#clusterVersion), ...head]), parts, snapshotOf(this.#machine));
   }
 
-  restore(parts: SnapshotParts): void | Promise<void> {
+  restore(parts: SnapshotChunks): void | Promise<void> {
     const first = parts.take();
     const old = parts.isOld ? this.#old.snapshot(first) : undefined;
     const [cluster, head] = splitClusterTag(old === undefined ? (decode(first) as unknown[]) : OLD_HEAD);
@@ -311,7 +318,7 @@ type Head = [rules: number, sessionParts: number, timeMs: number, ...limits: Wri
 const OLD_HEAD: Head = [0, 0, 0, 0, 0, 0];
 
 /** A session at one moment. It shares the list of answers, which is only ever replaced. */
-type SavedSession = readonly [id: number, token: string, last: number, usedAtMs: number, answers: readonly Answer[]];
+type SavedSession = readonly [id: number, token: string, last: number, usedAtMs: number, answers: readonly Result[]];
 
 function partsOf(sessions: Iterable<Session>): SavedSession[][] {
   const parts: SavedSession[][] = [];

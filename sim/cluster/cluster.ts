@@ -5,7 +5,7 @@ import { MessageRecorder, type RunRecorder } from "../record/index.js";
 import { clientName, Machine, serverName, type Process, type Room } from "./machine.js";
 
 /** Both ends of one direction between two servers. */
-type Way = readonly [from: number, to: number];
+type Direction = readonly [from: number, to: number];
 
 /** Servers, numbered from 0, and clients on one network. */
 export class Cluster<M extends Machine = Machine> {
@@ -26,17 +26,22 @@ export class Cluster<M extends Machine = Machine> {
   }
 
   /** Nothing gets through in these directions, until each cut is healed. */
-  cut(ways: readonly Way[]): void {
+  cut(ways: readonly Direction[]): void {
     for (const [from, to] of ways) this.link(from, to).cut();
   }
 
-  heal(ways: readonly Way[]): void {
+  heal(ways: readonly Direction[]): void {
     for (const [from, to] of ways) this.link(from, to).heal();
   }
 
+  /** @deprecated Use `linksOf`. */
+  waysOf(server: number): Direction[] {
+    return this.linksOf(server);
+  }
+
   /** All directions between `server` and the others. */
-  waysOf(server: number): Way[] {
-    return this.machines.flatMap(({ number }): Way[] => {
+  linksOf(server: number): Direction[] {
+    return this.machines.flatMap(({ number }): Direction[] => {
       if (number === server) return [];
       return [
         [server, number],

@@ -1,7 +1,7 @@
 import { decode } from "../../runtime/index.js";
 import { RemoteError, serve, type Server } from "../../labrpc/index.js";
 import type { NetLoss, NetMessage } from "./message.js";
-import type { Fate } from "./conditions.js";
+import type { Delivery } from "./conditions.js";
 import type { Fabric, Handled, Host, Link } from "./host.js";
 
 /** One call, from its request to the one answer that its caller gets. */
@@ -112,7 +112,7 @@ export class LinkCall implements Handled {
     else this.arriveBack(message);
   }
 
-  private drop(message: NetMessage, why: NetLoss, fate: Fate): void {
+  private drop(message: NetMessage, why: NetLoss, fate: Delivery): void {
     this.network.observer.dropped?.(message, why);
     this.giveUp(fate.isLost ? fate.noticeMs : this.network.conditions.noticeMs[0] + fate.delayMs);
   }

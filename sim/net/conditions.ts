@@ -38,7 +38,7 @@ export function within([min, max]: readonly [number, number], chance: number): n
 }
 
 /** What becomes of one message. Decided when it is sent, from as many draws for every message. */
-export interface Fate {
+export interface Delivery {
   readonly isLost: boolean;
   readonly delayMs: number;
   /** Not 0: a copy arrives so much after the first. */
@@ -48,7 +48,7 @@ export interface Fate {
 }
 
 /** Three numbers of [0, 1): removing a fault changes what they mean, but not which message gets which. */
-export function fateOf(conditions: LinkConditions, place: number, luck: number, extent: number): Fate {
+export function deliveryOf(conditions: LinkConditions, place: number, luck: number, extent: number): Delivery {
   const { loss, slow, late } = conditions;
   let delayMs = within(conditions.delayMs, place);
   if (luck < loss) return { isLost: true, delayMs, duplicateMs: 0, noticeMs: within(conditions.noticeMs, place) };

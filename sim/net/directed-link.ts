@@ -9,7 +9,7 @@ const LONGEST_PAUSE_MS = 60_000;
  * One direction of a connection, as TCP makes it: everything arrives once and in order. What meets a cut link, or a machine
  * without power, is sent again, with growing pauses; what the link would lose arrives later by the first of them.
  */
-export class Way {
+export class DirectedLink {
   readonly link: Link;
   readonly #onTimeout: () => void;
   /** Under way, in order. */

@@ -1,6 +1,6 @@
 import { forkRandom, type Clock, type Random } from "../../runtime/index.js";
 import type { ClientEnd, Server } from "../../labrpc/index.js";
-import type { Fate, LinkConditions } from "./conditions.js";
+import type { Delivery, LinkConditions } from "./conditions.js";
 import type { NetObserver } from "./message.js";
 import { Pipe } from "./pipe.js";
 
@@ -12,7 +12,7 @@ export interface Fabric {
   readonly conditions: LinkConditions;
   host(name: string): Host;
   call(link: Link, life: number, method: string, args: unknown): Promise<unknown>;
-  draw(link: Link): Fate;
+  draw(link: Link): Delivery;
   nextId(): number;
   note(value: number): void;
 }

@@ -1,6 +1,6 @@
 import { forkRandom, InvalidArgumentError, type Clock, type Random, type Runtime } from "../../runtime/index.js";
 import { encodeRequest } from "../../labrpc/index.js";
-import { fateOf, quietConditions, type Fate, type LinkConditions } from "./conditions.js";
+import { deliveryOf, quietConditions, type Delivery, type LinkConditions } from "./conditions.js";
 import { LinkCall } from "./call.js";
 import { Host, type Fabric, type Link } from "./host.js";
 import type { NetObserver } from "./message.js";
@@ -74,9 +74,9 @@ export class LinkNetwork implements Fabric {
   }
 
   /** The fate of the next message on `link`. */
-  draw(link: Link): Fate {
+  draw(link: Link): Delivery {
     const { random } = link;
-    return fateOf(link.conditions ?? this.conditions, random.next(), random.next(), random.next());
+    return deliveryOf(link.conditions ?? this.conditions, random.next(), random.next(), random.next());
   }
 
   #describeWaiting(): string[] {

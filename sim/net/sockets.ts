@@ -2,7 +2,7 @@ import { EventEmitter } from "node:events";
 
 import type { Listener, Socket, Sockets } from "../../runtime/index.js";
 import type { Host, Stack } from "./host.js";
-import { Way } from "./directed-link.js";
+import { DirectedLink } from "./directed-link.js";
 
 /** So much may be on its way to a program, or wait for it to read. */
 const WINDOW_BYTES = 1 << 20;
@@ -123,7 +123,7 @@ class TcpSocket extends EventEmitter implements Socket {
   readonly remotePort: number;
   writableNeedDrain = false;
   readonly #stack: TcpStack;
-  readonly #way: Way;
+  readonly #way: DirectedLink;
   #other: TcpSocket | null = null;
   /** It hears nothing any more, and tells its program nothing. */
   #isClosed = false;
@@ -149,7 +149,7 @@ class TcpSocket extends EventEmitter implements Socket {
     this.#stack = stack;
     this.remoteAddress = to.name;
     this.remotePort = port;
-    this.#way = new Way(stack.host.linkTo(to), () => this.#fail("read", "ETIMEDOUT"));
+    this.#way = new DirectedLink(stack.host.linkTo(to), () => this.#fail("read", "ETIMEDOUT"));
     stack.sockets.add(this);
   }
 

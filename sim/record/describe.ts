@@ -1,14 +1,14 @@
 import { decode } from "../../runtime/index.js";
 import {
   OpKind,
-  QuestionKind,
+  QueryKind,
   touchedByWrite,
-  type Question,
+  type Query,
   type Value,
   type LeaderOp,
   type WriteOp,
 } from "../../kvraft/index.js";
-import { EntryKind, type Answer, type Entry, type Slot } from "../../service/index.js";
+import { EntryKind, type Result, type Entry, type Slot } from "../../service/index.js";
 import { quote } from "../describe.js";
 
 /** Longest text of a value that a record holds. */
@@ -73,31 +73,31 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
   }
 }
 
-export function describeQuestions(questions: readonly Question[]): string {
+export function describeQuestions(questions: readonly Query[]): string {
   return questions.map(describeQuestion).join("; ");
 }
 
-function describeQuestion(question: Question): string {
+function describeQuestion(question: Query): string {
   if (typeof question === "string") return `read ${question}`;
   switch (question[0]) {
-    case QuestionKind.entry:
+    case QueryKind.entry:
       return `read ${question[1]}${at(question[2])}`;
-    case QuestionKind.list:
+    case QueryKind.list:
       return `list ${question[1]}*${at(question[6])}`;
-    case QuestionKind.changes:
+    case QueryKind.changes:
       return `changes to ${question[1]}* from ${question[2] === 0 ? "now" : `revision ${question[2]}`} on`;
-    case QuestionKind.keepLease:
+    case QueryKind.renewLease:
       return `keep lease ${question[1]}`;
   }
 }
 
 const at = (revision: number): string => (revision === 0 ? "" : ` at revision ${revision}`);
 
-export function describeAnswers(answers: readonly Answer[]): string {
+export function describeAnswers(answers: readonly Result[]): string {
   return answers.map(describeAnswer).join("; ");
 }
 
-function describeAnswer(answer: Answer): string {
+function describeAnswer(answer: Result): string {
   if (typeof answer === "number") return answer < 0 ? "absent" : `revision ${answer}`;
   const found = (answer instanceof Uint8Array ? decode(answer) : answer) as readonly unknown[] | null;
   return found === null ? "absent" : describeFound(found);

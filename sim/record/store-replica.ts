@@ -1,4 +1,4 @@
-import { Bulk } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
 import {
   KvStore,
   OpKind,
@@ -8,7 +8,7 @@ import {
   type SimpleOp,
   type WriteOp,
 } from "../../kvraft/index.js";
-import { batchesIn, EntryKind, Sessions, SnapshotParts } from "../../service/index.js";
+import { batchesIn, EntryKind, Sessions, SnapshotChunks } from "../../service/index.js";
 import type { StoreChange } from "./format.js";
 import type { Interner } from "./interner.js";
 import { textOf, type KvEntry } from "./describe.js";
@@ -49,7 +49,7 @@ export class StoreReplica {
   /** The whole content after the restore: text of the key, text of the value, version, and so on. */
   restore(snapshot: Uint8Array): number[] {
     // Without a runtime it is done at once.
-    void this.#sessions.restore(new SnapshotParts(new Bulk([snapshot])));
+    void this.#sessions.restore(new SnapshotChunks(new SnapshotBlob([snapshot])));
     const cells: number[] = [];
     for (const { key, value, version } of this.#store.entries()) {
       cells.push(this.#interner.text(key), this.#interner.text(textOf(value)), version);

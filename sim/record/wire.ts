@@ -1,5 +1,5 @@
-import type { Question, WriteOp } from "../../kvraft/index.js";
-import type { Answer, Slot } from "../../service/index.js";
+import type { Query, WriteOp } from "../../kvraft/index.js";
+import type { Result, Slot } from "../../service/index.js";
 import { assert } from "../../runtime/index.js";
 import { EntryType, makeEntry, type Entry } from "../../raft/index.js";
 import { MESSAGE_FIELDS, MESSAGE_KINDS, type MessageKind } from "./format.js";
@@ -43,7 +43,7 @@ export function messageContent(kind: number, method: string, payload: unknown, i
       case "bytes":
         return (part as Uint8Array).length;
       case "operations":
-        if (name === "Ask") return interner.text(describeQuestions(part as readonly Question[]));
+        if (name === "Ask") return interner.text(describeQuestions(part as readonly Query[]));
         return interner.text(describeRequest(payload[0] as number, payload[2] as number, part as Slot<WriteOp>[]));
       case "results":
         // The only result of a new session is its number.
@@ -79,7 +79,7 @@ function entryAt(flat: readonly unknown[], at: number): Entry {
 
 /** Results of the operations, the number of the leader, or nothing: by status. */
 function describeBody(body: unknown): string {
-  if (Array.isArray(body)) return describeAnswers(body as readonly Answer[]);
+  if (Array.isArray(body)) return describeAnswers(body as readonly Result[]);
   if (typeof body === "number") return `ask S${body}`;
   return body === null ? "leader not known" : "";
 }

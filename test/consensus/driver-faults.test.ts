@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import { BadMessageError, KilledError, NotLeaderError, type Raft } from "../../raft/index.js";
-import { Bulk, encode, forkRandom } from "../../runtime/index.js";
+import { SnapshotBlob, encode, forkRandom } from "../../runtime/index.js";
 import { simulate, SimulationDeadlock, type SimRuntime } from "../../sim/index.js";
 import { startKVServer } from "../../kvraft/index.js";
 import { NO_CHANGE, Persister, type StorageWrite } from "../../storage/index.js";
@@ -227,7 +227,7 @@ describe("messages that no server sends", () => {
     const persister = new Persister();
     const rows = [1, 2, 2, 2, 3].map((term) => [term, 0, encode(term)]);
     persister.write({ ...NO_CHANGE, head: [4, 1], firstIndex: 1, rows }, () => {});
-    persister.write({ ...NO_CHANGE, snapshot: { index: 3, about: [2], data: new Bulk([bytes(9)]) } }, () => {});
+    persister.write({ ...NO_CHANGE, snapshot: { index: 3, about: [2], data: new SnapshotBlob([bytes(9)]) } }, () => {});
     return persister;
   }
 

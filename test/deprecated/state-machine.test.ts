@@ -4,9 +4,9 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 
 import type { ApplyContext } from "../../kvraft/index.js";
-import { Bulk } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
 import { startNode, type KvNode, type NodeOptions } from "../../server/index.js";
-import { joinParts, Sessions, SnapshotParts, type StateMachine } from "../../service/index.js";
+import { joinChunks, Sessions, SnapshotChunks, type StateMachine } from "../../service/index.js";
 import { ROOT } from "../harness/documents.js";
 import { withNodes } from "../harness/node-story.js";
 import { freePorts, scratch } from "../harness/nodes.js";
@@ -102,13 +102,13 @@ describe("shape detection", () => {
     new Sessions({ apply: () => 0, ...machine } as unknown as StateMachine<unknown, unknown>);
   /** Returns the argument that `restore` gets for a stored snapshot with these parts. */
   function restoreArgument(machine: { snapshot(isRestored: boolean): unknown }, parts = ["400"]): unknown {
-    const stream = joinParts(sessionsOf({ snapshot: () => parts.map((part) => Buffer.from(part)) }).snapshot());
+    const stream = joinChunks(sessionsOf({ snapshot: () => parts.map((part) => Buffer.from(part)) }).snapshot());
     let given: unknown;
     const restore = (argument: Uint8Array | Iterable<Uint8Array>): void => {
       given = argument instanceof Uint8Array ? text(argument) : Array.from(argument, text);
     };
     const snapshot = (): unknown => machine.snapshot(given !== undefined);
-    void sessionsOf({ ...machine, snapshot, restore }).restore(new SnapshotParts(new Bulk(stream)));
+    void sessionsOf({ ...machine, snapshot, restore }).restore(new SnapshotChunks(new SnapshotBlob(stream)));
     return given;
   }
   const bytes = new Uint8Array(1);

@@ -1,7 +1,7 @@
 import type { Entry } from "../../raft/core/index.js";
 import { NO_CHANGE, type Persister, type StorageWrite } from "../../storage/index.js";
 import { entryOf } from "./core-messages.js";
-import { Bulk } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
 
 /** What a service had put into a snapshot. */
 export interface TakenSnapshot {
@@ -31,7 +31,7 @@ export function formatDisk(disk: Persister, content: Disk): StorageWrite {
   prepared.set(log, entries);
   const head = [term ?? entries.at(-1)?.term ?? snapshot?.term ?? 0, votedFor];
   // Without members, as version 0.1 wrote it: those of the cluster count.
-  const stored = snapshot && { index: snapshot.index, about: [snapshot.term], data: new Bulk([snapshot.data]) };
+  const stored = snapshot && { index: snapshot.index, about: [snapshot.term], data: new SnapshotBlob([snapshot.data]) };
   const write = { ...NO_CHANGE, head, snapshot: stored, isForeign: true, firstIndex, rows: entries };
   disk.write(write, () => {});
   return write;

@@ -3,7 +3,7 @@ import { fileURLToPath } from "node:url";
 
 import { expect } from "vitest";
 
-import { placesOf, type Place, type Settings } from "../../runtime/index.js";
+import { sourcesOf, type SettingSource, type Settings } from "../../runtime/index.js";
 
 /** Top of the project. */
 export const ROOT = fileURLToPath(new URL("../../", import.meta.url));
@@ -47,7 +47,7 @@ export function withTable(text: string, title: string, rows: readonly (readonly 
 }
 
 /** A setting as a page describes it. */
-export interface Documented extends Place {
+export interface Documented extends SettingSource {
   readonly standard: string;
   /** The comment on its row in the source. */
   readonly meaning: string;
@@ -57,7 +57,7 @@ export interface Documented extends Place {
 export function documented(settings: Settings, path: string): Documented[] {
   const source = readText(path);
   let at = 0;
-  return placesOf(settings).map((place) => {
+  return sourcesOf(settings).map((place) => {
     const name = place.path.split(".").at(-1) as string;
     const comment = new RegExp(`/\\*\\*((?:(?!\\*/)[^])*)\\*/\\s*${name}: `, "g");
     comment.lastIndex = at;
@@ -71,13 +71,13 @@ export function documented(settings: Settings, path: string): Documented[] {
 }
 
 /** Large sizes in MiB and KiB, times in ms. */
-function shown({ path, setting: { standard } }: Place): string {
-  if (standard === undefined) return /^(nodes|myid)$/.test(path) ? "required" : "none";
-  if (typeof standard !== "number") return `\`${String(standard)}\``;
+function shown({ path, setting: { defaultValue } }: SettingSource): string {
+  if (defaultValue === undefined) return /^(nodes|myid)$/.test(path) ? "required" : "none";
+  if (typeof defaultValue !== "number") return `\`${String(defaultValue)}\``;
   if (/Bytes|RaftState/.test(path)) {
-    return standard % 2 ** 20 === 0 ? `${standard / 2 ** 20} MiB` : `${standard / 2 ** 10} KiB`;
+    return defaultValue % 2 ** 20 === 0 ? `${defaultValue / 2 ** 20} MiB` : `${defaultValue / 2 ** 10} KiB`;
   }
-  return /Ms$|imeout|Interval/.test(path) ? `${standard} ms` : String(standard);
+  return /Ms$|imeout|Interval/.test(path) ? `${defaultValue} ms` : String(defaultValue);
 }
 
 /** A cell without its back quotes. */

@@ -8,13 +8,13 @@ import type {
   RequestMessage,
 } from "../../consensus/core/index.js";
 import { Persister } from "../../storage/index.js";
-import { Bulk, concatBytes, SeededRandom, type Random } from "../../runtime/index.js";
+import { SnapshotBlob, concatBytes, SeededRandom, type Random } from "../../runtime/index.js";
 import { bytes } from "./core-messages.js";
 import type { CoreNode, Gated, Sight } from "./core-node.js";
 import { fits, isRequest, type Match, type Packet } from "./core-packets.js";
 import type { LogOracle } from "../../tools/sweep/invariants/log-oracle.js";
-import type { WorldEventType, WorldObserver } from "../../tools/sweep/cluster/observer.js";
-import { RULES } from "../../tools/sweep/invariant-list.js";
+import type { ClusterEventType, ClusterObserver } from "../../tools/sweep/cluster/observer.js";
+import { INVARIANTS } from "../../tools/sweep/invariant-list.js";
 import type { SteppedEngine, SteppedState } from "./stepped-engine.js";
 
 export interface EngineClusterOptions<Q extends RequestMessage, A extends Message> {
@@ -75,7 +75,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     this.stateChanges = this.all.map(() => 0);
     this.oracle = engine.makeOracle(size, (rule, message) => {
       // There is no service: tests make up its states, and tell by them whose snapshot it is. They make up losses, too.
-      if (rule !== "stateEqual" && rule !== "falseAlarm") throw new Error(`${RULES[rule]}: ${message}`);
+      if (rule !== "stateEqual" && rule !== "falseAlarm") throw new Error(`${INVARIANTS[rule]}: ${message}`);
     });
   }
 
@@ -271,7 +271,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
   compact(n: number, data: Uint8Array = bytes(`state at ${this.appliedIndex(n)}`)): boolean {
     const index = this.appliedIndex(n);
     let isNews = false;
-    this.act(n, (core) => (isNews = core.compact(this.now, index, new Bulk([data]))));
+    this.act(n, (core) => (isNews = core.compact(this.now, index, new SnapshotBlob([data]))));
     if (isNews) this.tell("snapshotTaken", n, { index, bytes: data, isWhole: true });
     return isNews;
   }
@@ -343,8 +343,8 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
   }
 
   /** Tells the oracle of an event, as the sweep's worlds do. */
-  protected tell(type: WorldEventType, server: number, what: object): void {
-    const listener = (this.oracle as WorldObserver)[type] as ((event: object) => void) | undefined;
+  protected tell(type: ClusterEventType, server: number, what: object): void {
+    const listener = (this.oracle as ClusterObserver)[type] as ((event: object) => void) | undefined;
     listener?.call(this.oracle, { type, seq: 0, atMs: this.now, server, ...what });
   }
 

@@ -1,6 +1,6 @@
 import { KvStore, oldFormat, OpKind, type WriteOp, type WriteResult } from "../../kvraft/index.js";
 import { concatBytes } from "../../runtime/index.js";
-import { EntryKind, joinParts, Sessions, type Answers, type Entry, type Rsm, type Slot } from "../../service/index.js";
+import { EntryKind, joinChunks, Sessions, type Results, type Entry, type Rsm, type Slot } from "../../service/index.js";
 import { simulate } from "../../sim/index.js";
 import { FakeLog, rsmOn } from "./fake-log.js";
 
@@ -21,7 +21,7 @@ export const remove = (key: string): WriteOp => [OpKind.delete, key];
 export interface LogStory {
   readonly log: FakeLog;
   readonly sessions: Sessions<WriteOp, WriteResult>;
-  readonly rsm: Rsm<Entry<WriteOp>, Answers>;
+  readonly rsm: Rsm<Entry<WriteOp>, Results>;
   /** Why it stopped by itself. */
   readonly failures: Error[];
   /** The state as a snapshot. */
@@ -51,7 +51,7 @@ export function logStory(tell: (story: LogStory) => Promise<void>, maxRaftState 
           sessions,
           rsm,
           failures,
-          snapshot: () => concatBytes(joinParts(sessions.snapshot())),
+          snapshot: () => concatBytes(joinChunks(sessions.snapshot())),
           startFrom: start,
           settled: () => runtime.clock.sleep(0),
           value: (key) => (store.query(key)?.[0] as string | undefined) ?? null,

@@ -1,15 +1,15 @@
 import { EMPTY, NO_CHANGE, type StorageWrite, type StoredState } from "../../storage/index.js";
-import type { WorldObserver } from "../../tools/sweep/cluster/observer.js";
-import type { Rule } from "../../tools/sweep/invariant-list.js";
+import type { ClusterObserver } from "../../tools/sweep/cluster/observer.js";
+import type { Invariant } from "../../tools/sweep/invariant-list.js";
 
 /** Three servers, and an oracle that is told a story. */
-export class OracleStory<O extends Required<Pick<WorldObserver, "started" | "writing" | "durable">>> {
-  readonly broken: Rule[] = [];
+export class OracleStory<O extends Required<Pick<ClusterObserver, "started" | "writing" | "durable">>> {
+  readonly broken: Invariant[] = [];
   readonly oracle: O;
   #seq = 0;
   #lives = 0;
 
-  constructor(MakeOracle: new (servers: number, fail: (rule: Rule) => void) => O) {
+  constructor(MakeOracle: new (servers: number, fail: (rule: Invariant) => void) => O) {
     this.oracle = new MakeOracle(3, (rule) => void this.broken.push(rule));
     for (const server of [0, 1, 2]) this.start(server);
   }

@@ -1,4 +1,4 @@
-import { OpKind, QuestionKind, type Question, type SimpleOp, type WriteOp } from "../../kvraft/index.js";
+import { OpKind, QueryKind, type Query, type SimpleOp, type WriteOp } from "../../kvraft/index.js";
 import type { Random } from "../../runtime/index.js";
 
 const PREFIXES = ["", "a/", "b/", "locks/x/", "locks/x/y/"];
@@ -46,13 +46,11 @@ export function randomWrites(random: Random): WriteOp[] {
 }
 
 /** A read of the present or the past. `hasChanges`: also a watch from a past revision. */
-export function randomQuery(random: Random, revision: number, hasChanges: boolean): Question {
+export function randomQuery(random: Random, revision: number, hasChanges: boolean): Query {
   const at = Math.max(0, revision - pick(random, [0, 3, 50, 700]));
-  return pick<Question>(random, [
-    [QuestionKind.entry, keyOf(random), at],
-    [QuestionKind.list, pick(random, PREFIXES), "", "", pick(random, [3, 40]), false, at],
-    hasChanges
-      ? [QuestionKind.changes, pick(random, PREFIXES), Math.max(1, at)]
-      : [QuestionKind.keepLease, leaseOf(random)],
+  return pick<Query>(random, [
+    [QueryKind.entry, keyOf(random), at],
+    [QueryKind.list, pick(random, PREFIXES), "", "", pick(random, [3, 40]), false, at],
+    hasChanges ? [QueryKind.changes, pick(random, PREFIXES), Math.max(1, at)] : [QueryKind.renewLease, leaseOf(random)],
   ]);
 }

@@ -6,7 +6,7 @@ import type {
   RequestMessage,
 } from "../../consensus/core/index.js";
 import type { LogOracle } from "../../tools/sweep/invariants/log-oracle.js";
-import type { Rule } from "../../tools/sweep/invariant-list.js";
+import type { Invariant } from "../../tools/sweep/invariant-list.js";
 
 /** What the cluster needs of a core, besides what a driver does. */
 export interface SteppedState extends ReplicaState {
@@ -19,7 +19,7 @@ export interface SteppedEngine<Q extends RequestMessage, C> {
   readonly config: ReplicaConfig;
   makeCore(options: CoreOptions): C;
   /** The sweep's own. */
-  makeOracle(servers: number, fail: (rule: Rule, message: string) => void): LogOracle;
+  makeOracle(servers: number, fail: (rule: Invariant, message: string) => void): LogOracle;
   /** Under these names it hears of steps, and of what leaves. */
   readonly events: readonly ["stepped", "released"] | readonly ["paxosStepped", "paxosReleased"];
   senderOf(message: Q): number;

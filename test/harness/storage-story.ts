@@ -10,7 +10,7 @@ import {
 import { simulate } from "../../sim/index.js";
 import { HandDisk } from "./hand-disk.js";
 import { track } from "./waiting.js";
-import { Bulk } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
 
 export const DIRECTORY = "/data";
 export const FIRST_SEGMENT = `${DIRECTORY}/wal-0000000000000001.log`;
@@ -62,7 +62,7 @@ export const row = (text: string, term = 1): Row => [term, 0, Buffer.from(text)]
 export const snapshotAt = (index: number, text: string, term = 1): StoredSnapshot => ({
   index,
   about: [term],
-  data: new Bulk([Buffer.from(text)]),
+  data: new SnapshotBlob([Buffer.from(text)]),
 });
 
 export function storageStory(

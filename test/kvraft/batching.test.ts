@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
 
-import { OpKind, QuestionKind, startKVServer, type KVServer, type KVServerOptions } from "../../kvraft/index.js";
+import { OpKind, QueryKind, startKVServer, type KVServer, type KVServerOptions } from "../../kvraft/index.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
-import { TURN, type Runtime } from "../../runtime/index.js";
+import { MICROTASK, type Runtime } from "../../runtime/index.js";
 import { Status, type Reply } from "../../service/index.js";
-import { Questions } from "../../service/server/queries.js";
+import { QueryHandler } from "../../service/server/queries.js";
 import { forSeeds } from "../harness/seeds.js";
 import { track } from "../harness/waiting.js";
 
@@ -77,8 +77,8 @@ describe("requests that reach the leader in one turn", () => {
       const barriers: ((refusal: null) => void)[] = [];
       const confirm = (): Promise<null> => new Promise((resolve) => barriers.push(resolve));
       const leader = { id: 0, runtime: withTurns(runtime), isReady: () => true, confirm, authorize: () => null };
-      const questions = new Questions<string, null>({ ...leader, query: () => null, isHistorical: () => false });
-      const ask = () => track(questions.ask(["x"], false, undefined));
+      const questions = new QueryHandler<string, null>({ ...leader, query: () => null, isHistorical: () => false });
+      const ask = () => track(questions.handle(["x"], false, undefined));
       const asked = [ask(), ask()];
       await runtime.clock.sleep(1);
       asked.push(ask());
@@ -104,11 +104,11 @@ test("a request that is repeated in a later turn, while it still waits, takes no
 test("a write is answered a turn before the watchers that it wakes", () =>
   forSeeds(1, async (runtime) => {
     const { call, append } = await start(runtime);
-    const watched = track(call("Ask", [[[QuestionKind.changes, "x", 1]], true]));
+    const watched = track(call("Ask", [[[QueryKind.changes, "x", 1]], true]));
     await runtime.clock.sleep(100);
     await append(0, "a");
     // All promises of this turn settle, and no timer runs.
-    for (let i = 0; i < 100; i++) await TURN;
+    for (let i = 0; i < 100; i++) await MICROTASK;
     expect(watched.settled).toBe(false);
     await runtime.clock.sleep(1);
     expect(watched.value?.[2]).toEqual([[2, [[1, ["x", "a", 1, 1, 1]]]]]);
@@ -126,9 +126,9 @@ test("timeless questions wait for the end of the turn, and cost no more answers 
       confirm: async () => null,
       authorize: () => null,
     };
-    const questions = new Questions<number, unknown>({ ...leader, query, isHistorical: () => true });
+    const questions = new QueryHandler<number, unknown>({ ...leader, query, isHistorical: () => true });
     for (const round of [0, 1]) {
-      const reply = questions.ask(new Array<number>(100).fill(0), false, undefined);
+      const reply = questions.handle(new Array<number>(100).fill(0), false, undefined);
       expect(asked).toBe(3 * round);
       expect(((await reply)[2] as unknown[]).length).toBe(2);
     }

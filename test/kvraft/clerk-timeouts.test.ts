@@ -127,8 +127,8 @@ test("a client stops repeating questions whose answers fill the link for seconds
       return [Status.ok, 0, [1]] as Reply;
     };
     const client = new Client<never, never, string>({ name: "Slow", servers: [{ call }], runtime });
-    for (let i = 0; i < 3; i++) await client.ask("learns");
+    for (let i = 0; i < 3; i++) await client.query("learns");
     calls = 0;
-    for (let i = 0; i < 5; i++) await client.ask("has learned");
+    for (let i = 0; i < 5; i++) await client.query("has learned");
     expect(calls).toBe(5);
   }));

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { Clerk, Transaction } from "../../kvraft/index.js";
-import { touchedByQuestion, touchedByWrite } from "../../kvraft/index.js";
+import { touchedByQuery, touchedByWrite } from "../../kvraft/index.js";
 import { oneServer } from "../harness/distant-clerks.js";
 import { forSeeds } from "../harness/seeds.js";
 
@@ -113,7 +113,7 @@ describe("transactions that contend for a key", () => {
       const server = oneServer(runtime, {
         guard: {
           command: (_, op) => judge(touchedByWrite(op)),
-          question: (_, query) => judge(touchedByQuestion(query)),
+          question: (_, query) => judge(touchedByQuery(query)),
         },
       });
       const { fairWaits } = await contend(

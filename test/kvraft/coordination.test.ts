@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import type { Changes, Outcome, Transaction } from "../../kvraft/index.js";
+import type { Changes, TxnResult, Transaction } from "../../kvraft/index.js";
 import { story } from "../harness/store-story.js";
 
 describe("list", () => {
@@ -179,7 +179,7 @@ describe("transaction: the body", () => {
     story(async ({ clerk: make }) => {
       const clerk = make();
       await clerk.put("large", "x".repeat(400_000));
-      const read = (count: number): Promise<Outcome> =>
+      const read = (count: number): Promise<TxnResult> =>
         clerk.compare([], [["put", "k", "v"], ...Array.from({ length: count }, () => ["get", "large"] as const)]);
       expect((await read(2)).results).toHaveLength(3);
       await clerk.delete("k");

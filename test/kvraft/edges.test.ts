@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { KvStore, OpKind, QuestionKind, type Changes, type Clerk } from "../../kvraft/index.js";
+import { KvStore, OpKind, QueryKind, type Changes, type Clerk } from "../../kvraft/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { clerkStory } from "../harness/clerk-story.js";
 import { track } from "../harness/waiting.js";
@@ -51,8 +51,8 @@ describe("a watch", () => {
     const by = { rules: 1, limits: { ...NO_LIMITS, historyBytes: 1e6 } };
     for (let i = 0; i < 100; i++) store.apply([OpKind.put, "k", "v"], by);
     await restored.restore(Array.from(store.snapshot(), (part) => Uint8Array.from(part)));
-    expect(restored.query([QuestionKind.changes, "", 81])).toEqual([82]);
-    expect(restored.query([QuestionKind.changes, "", 82])).toEqual(store.query([QuestionKind.changes, "", 82]));
+    expect(restored.query([QueryKind.changes, "", 81])).toEqual([82]);
+    expect(restored.query([QueryKind.changes, "", 82])).toEqual(store.query([QueryKind.changes, "", 82]));
   });
 
   test("delivers nothing more after its signal was aborted", () =>

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import type { Clerk, EveryOptions, Repeated, Run } from "../../kvraft/index.js";
+import type { Clerk, EveryOptions, Job, JobRun } from "../../kvraft/index.js";
 import { nextPeriod } from "../../kvraft/client/job-schedule.js";
 import type { Runtime } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
@@ -15,7 +15,7 @@ const LAST = "every/job/.last";
 interface Process {
   /** How far the wall clock is ahead. */
   wrongMs: number;
-  readonly job: Repeated;
+  readonly job: Job;
 }
 
 class Scene {
@@ -40,7 +40,7 @@ class Scene {
   async join(wrongMs = 0, options: EveryOptions = {}, periodMs = PERIOD): Promise<Process> {
     const state = { wrongMs };
     const clerk = this.server.clerk({ timeOfDay: () => this.now() + state.wrongMs });
-    const record = ({ dueMs }: Run): void => void this.runs.push({ dueMs, atMs: this.now() });
+    const record = ({ dueMs }: JobRun): void => void this.runs.push({ dueMs, atMs: this.now() });
     const onError = (error: unknown): void => void this.reports.push(String(error));
     const job = clerk.every("job", periodMs, record, { onError, ...options });
     await this.runtime.clock.sleep(1000);
@@ -341,15 +341,15 @@ describe("a changed schedule", () => {
 describe("closing a job", () => {
   const forever = new Promise<void>(() => {});
 
-  test.each<[string, (s: Scene, job: Repeated) => unknown, number]>([
+  test.each<[string, (s: Scene, job: Job) => unknown, number]>([
     ["the cluster is gone", (s) => s.server.silence(), 7000],
     ["the cluster is gone and the run hangs", (s) => (s.server.silence(), forever), 7000],
     ["the run hangs", () => forever, 61_000],
     ["the run awaits the close", (_, job) => job.close(), 61_000],
   ])("returns if %s", (_, work, limitMs) =>
     scene(async (s) => {
-      let run: Run | undefined;
-      const job: Repeated = s.clerk.every("job", 1000, (given) => ((run = given), work(s, job)), { ttlMs: 3000 });
+      let run: JobRun | undefined;
+      const job: Job = s.clerk.every("job", 1000, (given) => ((run = given), work(s, job)), { ttlMs: 3000 });
       await s.runtime.clock.sleep(3000);
       const outcome = await Promise.race([job.close(), s.runtime.clock.sleep(limitMs).then(() => "still waiting")]);
       expect([outcome, run?.signal.aborted]).toEqual([undefined, true]);

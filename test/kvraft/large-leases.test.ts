@@ -1,7 +1,7 @@
 // A large lease or range is deleted in one revision without visiting its keys, and no result depends on the clean-up that follows.
 import { expect, test } from "vitest";
 
-import { KvStore, OpKind, QuestionKind, Refused, type TransactionOp, type WriteOp } from "../../kvraft/index.js";
+import { KvStore, OpKind, QueryKind, Refused, type TransactionOp, type WriteOp } from "../../kvraft/index.js";
 import { LARGE_LEASE_KEYS } from "../../kvraft/store/leases.js";
 import { SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
@@ -39,7 +39,7 @@ test.each<[string, WriteOp]>([
   const { revision } = store;
   store.apply(op, BY);
   const left = name === "deleteRange" ? [] : [["k/17000+", "stays", 1, revision, revision]];
-  expect(store.query([QuestionKind.list, "", "", "", 0, false, 0])).toEqual([revision + 1, left, false]);
+  expect(store.query([QueryKind.list, "", "", "", 0, false, 0])).toEqual([revision + 1, left, false]);
   expect(reads.size).toBeLessThan(1000);
   store.apply([OpKind.put, "k/15000", "new"], BY);
   expect([store.size, store.query("k/15000"), store.query("k/15001")]).toEqual([left.length + 1, ["new", 3], null]);
@@ -61,7 +61,7 @@ test("a transaction that is refused after a large deleteRange reads few of its k
 test("a watch gets all keys of a large lease in one revision, although they are purged meanwhile", async () => {
   const { store } = leased(9000);
   store.fanout.onBacklog = () => {};
-  const waiting = store.query([QuestionKind.changes, "k/", store.revision + 1]);
+  const waiting = store.query([QueryKind.changes, "k/", store.revision + 1]);
   store.apply([OpKind.revoke, 7], BY);
   while (store.work());
   const rows = Array.from({ length: 9000 }, (_, i) => [`k/${10_000 + i}`]);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import { isWriteOp, touchedByWrite } from "../../kvraft/commands.js";
-import { KvStore, OpKind, QuestionKind, type WriteOp } from "../../kvraft/index.js";
+import { KvStore, OpKind, QueryKind, type WriteOp } from "../../kvraft/index.js";
 import { withLeases, withOwners } from "../../kvraft/server/lease-guard.js";
 import type { Caller } from "../../labrpc/index.js";
 import { NO_LIMITS } from "../../service/index.js";
@@ -9,7 +9,7 @@ import { NO_LIMITS } from "../../service/index.js";
 const BY = { rules: 2, limits: NO_LIMITS };
 const RIGHTS: Record<string, string[]> = { a: ["a/", "z/"], b: ["b/"] };
 const [A, B] = ["a", "b"].map((name) => ({ role: "client", name })) as [Caller, Caller];
-const KEEP = [QuestionKind.keepLease, 7] as const;
+const KEEP = [QueryKind.renewLease, 7] as const;
 
 /** A store in which user "a" has opened lease 7. */
 function scene() {

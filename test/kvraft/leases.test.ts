@@ -1,9 +1,9 @@
 import { describe, expect, test } from "vitest";
 
 import { KvStore, makeClerk, OpKind, startKVServer, type Clerk, type KVServer } from "../../kvraft/index.js";
-import { LeaseKeeper } from "../../kvraft/server/lease-expiry.js";
+import { LeaseExpiry } from "../../kvraft/server/lease-expiry.js";
 import { Leases } from "../../kvraft/store/leases.js";
-import { Line, type LineStore } from "../../kvraft/client/lock.js";
+import { LockQueue, type LockStore } from "../../kvraft/client/lock.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
 import type { Clock } from "../../runtime/index.js";
@@ -13,13 +13,13 @@ import { simulate } from "../../sim/index.js";
 const seed = 1;
 
 /** A leader of cluster version 1 whose proposals are never committed. */
-function leaderOf(clock: Clock, leases: () => Leases): { ended: number[]; keeper: LeaseKeeper } {
+function leaderOf(clock: Clock, leases: () => Leases): { ended: number[]; keeper: LeaseExpiry } {
   const ended: number[] = [];
   const propose = (op: readonly unknown[]) => new Promise(() => ended.push(op[1] as number));
   const state = { leadingTerm: () => 1, clusterVersion: () => 1, readBarrier: async () => {} };
-  const keeper = new LeaseKeeper({ clock, leases, ...state, propose });
+  const keeper = new LeaseExpiry({ clock, leases, ...state, propose });
   leases().listener = keeper;
-  keeper.look();
+  keeper.check();
   return { ended, keeper };
 }
 
@@ -56,7 +56,7 @@ test("who hears late that its turn has come asks first whether that is still so"
   simulate({ seed }, async ({ clock }) => {
     const ttlMs = 1000;
     const keys: string[] = [];
-    const store: LineStore = {
+    const store: LockStore = {
       clock,
       leases: new Set(),
       newLease: () => keys.length + 1,
@@ -65,7 +65,7 @@ test("who hears late that its turn has come asks first whether that is still so"
         return { created, ahead: created === 1 ? 1 : 0 };
       },
       // The first lease has ended, and its owner hears that late too.
-      keep: async (lease) => {
+      renew: async (lease) => {
         await clock.sleep(lease === 1 ? 2 * ttlMs : 1);
         return lease === 1 ? 0 : ttlMs;
       },
@@ -84,7 +84,7 @@ test("who hears late that its turn has come asks first whether that is still so"
       },
       unique: () => `${keys.length}`,
     };
-    const lock = await new Line(store, "locks/job/").enter("", { ttlMs }, true);
+    const lock = await new LockQueue(store, "locks/job/").acquire("", { ttlMs }, true);
     expect(lock?.token).toBe(2);
     await lock?.release();
   }));

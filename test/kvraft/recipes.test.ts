@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
-import { Repeater } from "../../kvraft/client/every.js";
-import type { Clerk, Holder, Run } from "../../kvraft/index.js";
+import { JobRunner } from "../../kvraft/client/every.js";
+import type { Clerk, Holder, JobRun } from "../../kvraft/index.js";
 import { story } from "../harness/store-story.js";
 
 describe("locks", () => {
@@ -251,10 +251,10 @@ describe("every", () => {
     "one run a period among all, none left out, and one whose process died again under a higher token",
     story(async ({ runtime, cluster, mortal }) => {
       const { clock } = runtime;
-      const begun: (Run & { readonly by: number })[] = [];
+      const begun: (JobRun & { readonly by: number })[] = [];
       const processes = Array.from({ length: 4 }, (_, by) => {
         const { clerk, die } = mortal();
-        const job = async (run: Run): Promise<void> => {
+        const job = async (run: JobRun): Promise<void> => {
           begun.push({ ...run, by });
           await clock.sleep(100);
         };
@@ -290,7 +290,7 @@ describe("every", () => {
     story(async ({ runtime, clerk: make }) => {
       const errors: unknown[] = [];
       const runs: number[] = [];
-      const job = ({ dueMs }: Run): void => {
+      const job = ({ dueMs }: JobRun): void => {
         runs.push(dueMs);
         if (runs.length < 3) throw new Error(`no ${runs.length}`);
       };
@@ -365,7 +365,7 @@ describe("every", () => {
       };
       await store.clerk.put("warm", "");
       const runs: number[] = [];
-      const repeated = new Repeater(store, 1000, ({ dueMs }) => void runs.push(dueMs), {});
+      const repeated = new JobRunner(store, 1000, ({ dueMs }) => void runs.push(dueMs), {});
       while (runs.length < 2) await runtime.clock.sleep(100);
       isHeld = false;
       await runtime.clock.sleep(2000);
@@ -379,7 +379,7 @@ describe("every", () => {
     story(async ({ runtime, clerk: make }) => {
       const clerk = make();
       const runs: number[] = [];
-      const job = ({ dueMs }: Run): void => void runs.push(dueMs);
+      const job = ({ dueMs }: JobRun): void => void runs.push(dueMs);
       const first = clerk.every("job", 1000, job);
       while (runs.length < 5) await runtime.clock.sleep(100);
       await first.close();

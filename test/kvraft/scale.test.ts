@@ -1,10 +1,10 @@
 // The cost of an event depends on what it touches, not on what else the store holds. These tests count steps and bytes.
 import { expect, test } from "vitest";
 
-import { KvStore, OpKind, QuestionKind, type Question, type WriteOp } from "../../kvraft/index.js";
+import { KvStore, OpKind, QueryKind, type Query, type WriteOp } from "../../kvraft/index.js";
 import { encode, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
-import { changesOf, TrueStore } from "../../tools/sweep/invariants/model-store.js";
+import { changesOf, ModelStore } from "../../tools/sweep/invariants/model-store.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
 
 const BY = { rules: 2, limits: { ...NO_LIMITS, historyBytes: 1e9 } };
@@ -15,13 +15,13 @@ function storeWith(count: number, keyOf = (i: number) => `k/${i}`, store = new K
 }
 
 const watch = (store: KvStore, prefix: string, from = store.revision + 1) =>
-  store.query([QuestionKind.changes, prefix, from]);
+  store.query([QueryKind.changes, prefix, from]);
 
 test.each([1, 2, 3])(
   "writes, old reads and watches agree with the reference model, however garbage is collected (seed %i)",
   async (seed) => {
     const random = new SeededRandom(seed);
-    const [store, model] = [new KvStore(), new TrueStore()];
+    const [store, model] = [new KvStore(), new ModelStore()];
     store.onWork = () => {};
     for (let round = 1; round <= 900; round++) {
       const waiting = watch(store, "a/");
@@ -31,13 +31,13 @@ test.each([1, 2, 3])(
       const next = model.next("a/", before);
       if (next === undefined) store.watchers.releaseAll(0);
       else expect(sorted(await waiting)[0]).toEqual(revisionIn(next, "a/"));
-      const query = randomQuery(random, model.revision, true) as Exclude<Question, string>;
+      const query = randomQuery(random, model.revision, true) as Exclude<Query, string>;
       const answer = store.query(query);
-      if (query[0] === QuestionKind.changes && !(answer instanceof Promise)) {
+      if (query[0] === QueryKind.changes && !(answer instanceof Promise)) {
         const [to] = answer as [number];
         const expected = model.revisions.slice(query[2] - 1, to - 1).map((one) => revisionIn(one, query[1]));
         expect(sorted(answer)).toEqual(expected.filter(({ length }) => length > 1));
-      } else if (query[0] === QuestionKind.list) {
+      } else if (query[0] === QueryKind.list) {
         const [revision, rows] = answer as unknown as [number, unknown[]];
         expect(rows).toEqual(model.at(revision, query[1]).slice(0, query[4]).map(rowOf));
       }
@@ -54,7 +54,7 @@ test.each([1, 2, 3])(
 type ModelEntry = NonNullable<ReturnType<typeof changesOf>[0][1]>;
 const rowOf = ({ key, value, version, created, modified }: ModelEntry) => [key, value, version, created, modified];
 const byKey = (a: readonly unknown[], b: readonly unknown[]): number => (String(a[0]) < String(b[0]) ? -1 : 1);
-const revisionIn = (one: TrueStore["revisions"][0], prefix: string) => [
+const revisionIn = (one: ModelStore["revisions"][0], prefix: string) => [
   one.revision,
   ...changesOf(one, prefix)
     .map(([key, item]) => (item === null ? [key] : rowOf(item)))
@@ -82,14 +82,14 @@ test("a page at an old revision and a watch that catches up cost what they retur
   storeWith(20_000, (i) => `b/${i}`, store);
   storeWith(10, (i) => `a/${i}`, store);
   storeWith(20_000, () => "hot", store);
-  const stepsOf = (query: Question): number => {
+  const stepsOf = (query: Query): number => {
     const before = store.history.steps;
     void store.query(query);
     return store.history.steps - before;
   };
-  expect(stepsOf([QuestionKind.list, "a/", "", "", 0, false, 10])).toBeLessThan(50);
-  expect(stepsOf([QuestionKind.changes, "a/", 1])).toBeLessThan(50);
-  expect(stepsOf([QuestionKind.entry, "hot", 30_000])).toBeLessThan(5);
+  expect(stepsOf([QueryKind.list, "a/", "", "", 0, false, 10])).toBeLessThan(50);
+  expect(stepsOf([QueryKind.changes, "a/", 1])).toBeLessThan(50);
+  expect(stepsOf([QueryKind.entry, "hot", 30_000])).toBeLessThan(5);
 });
 
 test("a write costs nothing for watches of other keys, and a large delete is dispatched in slices", async () => {
@@ -119,7 +119,7 @@ test("a large deleteRange is one revision at once, and its room is free before i
 
 test("no answer exceeds the largest reply: a revision arrives whole, or the watch gets COMPACTED", async () => {
   const store = storeWith(300, (i) => `k/${String(i).padEnd(1000, "x")}`, new KvStore(Infinity, 100_000));
-  expect(encode(store.query([QuestionKind.list, "k/", "", "", 0, true, 0])).length).toBeLessThan(100_000);
+  expect(encode(store.query([QueryKind.list, "k/", "", "", 0, true, 0])).length).toBeLessThan(100_000);
   expect(encode(watch(store, "k/", 1)).length).toBeLessThan(100_000);
   const [all, some] = [watch(store, "k/"), watch(store, "k/29")];
   store.apply([OpKind.deleteRange, "k/", "", ""], BY);

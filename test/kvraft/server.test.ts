@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { OpKind, startKVServer } from "../../kvraft/index.js";
 import type { KVServer, KVServerOptions, WriteOp } from "../../kvraft/index.js";
-import { QuestionKind } from "../../kvraft/commands.js";
+import { QueryKind } from "../../kvraft/commands.js";
 import { MAX_COMMANDS, NO_LIMITS, Status } from "../../service/index.js";
 import type { Reply } from "../../service/index.js";
 import { forSeeds } from "../harness/seeds.js";
@@ -124,9 +124,9 @@ describe("kv server: the RPCs", () => {
         1,
         [put("x", "a"), put("x", "b")],
       ]);
-      const entry = (at: number): unknown => [QuestionKind.entry, "x", at];
-      const list = (at: number): unknown => [QuestionKind.list, "", "", "", 0, false, at];
-      const changes = (from: number): unknown => [QuestionKind.changes, "", from];
+      const entry = (at: number): unknown => [QueryKind.entry, "x", at];
+      const list = (at: number): unknown => [QueryKind.list, "", "", "", 0, false, at];
+      const changes = (from: number): unknown => [QueryKind.changes, "", from];
       const ask = (...questions: unknown[]): Promise<Reply> => call(cluster, leader, "Ask", [questions]);
       await ask(entry(1));
       cluster.isolate(leader);
@@ -135,7 +135,7 @@ describe("kv server: the RPCs", () => {
         ["x", "b", 2, 1, 2],
       ];
       const past = track(ask(entry(1), list(2), changes(2)));
-      const ofNow = ["x", entry(0), entry(3), list(0), list(3), changes(0), [QuestionKind.keepLease, 1]];
+      const ofNow = ["x", entry(0), entry(3), list(0), list(3), changes(0), [QueryKind.renewLease, 1]];
       const stuck = ofNow.map((question) => track(ask(entry(1), question)));
       await runtime.clock.sleep(200);
       expect(past.value?.[2]).toEqual([

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
 
-import { KvStore, oldFormat, OpKind, QuestionKind } from "../../kvraft/index.js";
+import { KvStore, oldFormat, OpKind, QueryKind } from "../../kvraft/index.js";
 import type { ChangesResult } from "../../kvraft/commands.js";
 import type { Value, WriteOp } from "../../kvraft/index.js";
-import { Bulk, concatBytes, decode, DecodeError, encode, InvariantError } from "../../runtime/index.js";
-import { SnapshotParts, EntryKind, joinParts, Sessions, splitParts } from "../../service/index.js";
-import type { Answers, Entry, Slot } from "../../service/index.js";
+import { SnapshotBlob, concatBytes, decode, DecodeError, encode, InvariantError } from "../../runtime/index.js";
+import { SnapshotChunks, EntryKind, joinChunks, Sessions, splitChunks } from "../../service/index.js";
+import type { Results, Entry, Slot } from "../../service/index.js";
 
 const TOKEN = "t";
 const put = (key: string, value: string): WriteOp => [OpKind.put, key, value];
@@ -23,7 +23,7 @@ class Replica {
     this.apply([EntryKind.rules, 1]);
   }
 
-  apply(entry: Entry<WriteOp>): Answers {
+  apply(entry: Entry<WriteOp>): Results {
     return this.sessions.apply(entry, { index: ++this.index, term: 1 });
   }
 
@@ -31,7 +31,7 @@ class Replica {
     return this.apply([EntryKind.open, TOKEN, maxSessions])![0] as number;
   }
 
-  request(session: number, firstSeq: number, ...slots: Slot<WriteOp>[]): Answers {
+  request(session: number, firstSeq: number, ...slots: Slot<WriteOp>[]): Results {
     return this.apply([EntryKind.batch, session, TOKEN, firstSeq, slots]);
   }
 
@@ -40,7 +40,7 @@ class Replica {
   }
 
   snapshot(): Uint8Array {
-    return concatBytes(joinParts(this.sessions.snapshot()));
+    return concatBytes(joinChunks(this.sessions.snapshot()));
   }
 
   get state(): { keys: number; revision: number; sessions: number } {
@@ -49,7 +49,7 @@ class Replica {
 }
 
 /** Numbers are kept as they are, anything else as bytes. */
-const read = (answers: Answers): unknown[] => answers!.map((one) => (one instanceof Uint8Array ? decode(one) : one));
+const read = (answers: Results): unknown[] => answers!.map((one) => (one instanceof Uint8Array ? decode(one) : one));
 
 /** A replica with one session, and a function that sends the next writes in it. */
 function withSession(): { replica: Replica; session: number; send: (...slots: Slot<WriteOp>[]) => unknown[] } {
@@ -215,7 +215,7 @@ describe("kv store: sessions", () => {
 
   test("a new session finds no room among those in use; one that is idle gives way, and its writes are refused for ever", () => {
     const replica = new Replica();
-    const at = (timeMs: number): Answers => replica.apply([EntryKind.settings, timeMs, 0, 0, 0]);
+    const at = (timeMs: number): Results => replica.apply([EntryKind.settings, timeMs, 0, 0, 0]);
     const [a, b, c] = [replica.register(3), replica.register(3), replica.register(3)];
     expect(replica.apply([EntryKind.open, TOKEN, 3])).toBeNull();
     at(20_000);
@@ -259,7 +259,7 @@ describe("kv store: sessions", () => {
   });
 });
 
-const partsOf = (stream: Uint8Array[]): SnapshotParts => new SnapshotParts(new Bulk(stream));
+const partsOf = (stream: Uint8Array[]): SnapshotChunks => new SnapshotChunks(new SnapshotBlob(stream));
 
 describe("kv store: snapshots", () => {
   test("sessions and their replies are in the snapshot", () => {
@@ -309,10 +309,10 @@ describe("kv store: snapshots", () => {
     for (let i = 0; i < 9000; i++) send(put(`k${i}`, "v".repeat(200)));
     const parts = Array.from(replica.sessions.snapshot(), (part) => new Uint8Array(part));
     expect(parts.length).toBeGreaterThan(5);
-    const lengths = splitParts(joinParts(parts)).map(({ length }) => length);
+    const lengths = splitChunks(joinChunks(parts)).map(({ length }) => length);
     expect(lengths).toEqual(parts.map(({ length }) => length));
     const restored = new Replica();
-    void restored.sessions.restore(partsOf(joinParts(parts)));
+    void restored.sessions.restore(partsOf(joinChunks(parts)));
     expect(restored.state).toEqual(replica.state);
   });
 });
@@ -326,7 +326,7 @@ test("a watch that comes back gets a mebibyte at a time, and no revision in two"
   const seen: number[] = [];
   const counts: number[] = [];
   for (let from = 1; from <= 8;) {
-    const [next, changes] = replica.store.query([QuestionKind.changes, "k", from]) as ChangesResult;
+    const [next, changes] = replica.store.query([QueryKind.changes, "k", from]) as ChangesResult;
     seen.push(...changes.map(([revision]) => revision));
     counts.push(changes.length);
     from = next;

@@ -3,9 +3,9 @@ import type { Edit, Mutant } from "./mutant.js";
 const CALLERS = "transport/auth-policy.ts";
 const ACCESS = "server/access.ts";
 
-const mutant = (name: string, mistake: string, ...edit: Edit): Mutant => ({
+const mutant = (name: string, bug: string, ...edit: Edit): Mutant => ({
   name,
-  mistake,
+  bug,
   edits: [edit],
   scripts: ["test/security/users.test.ts"],
   note: "the swarm's clients are honest, and may do everything",

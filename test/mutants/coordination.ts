@@ -21,8 +21,8 @@ const SCALE = "test/kvraft/scale.test.ts";
 const ANSWER = "return [shown.revision + 1, page];";
 
 /** One that the clients who coordinate must notice within so many seeds. */
-const seen = (name: string, mistake: string, swarm: number, ...edits: readonly Edit[]): Mutant => ({
-  ...{ name, mistake, edits, swarm },
+const seen = (name: string, bug: string, swarm: number, ...edits: readonly Edit[]): Mutant => ({
+  ...{ name, bug, edits, swarm },
   world: "coordinated",
   ...(swarm <= 40 && { quick: true }),
 });
@@ -113,20 +113,20 @@ const leaseMutants: readonly Mutant[] = [
 ];
 
 /** One that a test must notice: the clients of the swarm do nothing of the kind. */
-const told = (name: string, mistake: string, script: string, ...edits: readonly Edit[]): Mutant => ({
-  ...{ name, mistake, edits, scripts: [script] },
+const told = (name: string, bug: string, script: string, ...edits: readonly Edit[]): Mutant => ({
+  ...{ name, bug, edits, scripts: [script] },
 });
 
 const toldMutants: readonly Mutant[] = [
   told("future-counts-as-past", "a deposed leader answers a read at a revision that it does not have", RPCS, [
     STORE,
-    "(revision <= this.#revision || question[0] === QuestionKind.changes)",
+    "(revision <= this.#revision || question[0] === QueryKind.changes)",
     "true",
   ]),
   told("one-timeless-question-is-enough", "a read skips the majority if it travels with one about the past", RPCS, [
     "service/server/queries.ts",
-    "questions.every(this.#isTimeless",
-    "questions.some(this.#isTimeless",
+    "questions.every(this.#isHistorical",
+    "questions.some(this.#isHistorical",
   ]),
   told("leader-trusted-for-ever", "a leader that is cut off keeps its watchers", RPCS, [
     "service/server/queries.ts",
@@ -209,8 +209,8 @@ const transactionMutants: readonly Mutant[] = [
   ]),
   seen("pages-of-several-revisions", "each page of a list shows the newest revision", 1500, [
     CLERK,
-    "[QuestionKind.list, prefix, from, before, limit, keysOnly, at]",
-    "[QuestionKind.list, prefix, from, before, limit, keysOnly, 0]",
+    "[QueryKind.list, prefix, from, before, limit, keysOnly, at]",
+    "[QueryKind.list, prefix, from, before, limit, keysOnly, 0]",
   ]),
   seen("past-without-what-is-gone", "a list of an earlier revision lacks keys that were deleted since", 1500, [
     READS,
@@ -257,7 +257,7 @@ const lockMutants: readonly Mutant[] = [
   ]),
   {
     name: "late-lock",
-    mistake: "a client gets a lock by an answer so late that others may have it",
+    bug: "a client gets a lock by an answer so late that others may have it",
     edits: [
       [LEASE, "    if (this.#isLate || this.#isLost) return false;\n", ""],
       [LEASE, "    if (this.#isLate) await this.#keep(signal);\n", ""],
@@ -267,7 +267,7 @@ const lockMutants: readonly Mutant[] = [
   },
   {
     name: "kept-after-its-end",
-    mistake: "a leader says that a lease is kept whose end stands in the log",
+    bug: "a leader says that a lease is kept whose end stands in the log",
     edits: [[KEEPER, "      this.ending.add(lease.id);\n", ""]],
     scripts: leases,
     note: "needs a leader that still has a majority, whose disks take longer than a lease, and a holder that asks right then",
@@ -358,31 +358,31 @@ export const coordinationMutants: readonly Mutant[] = [
   ]),
   {
     name: "future-watcher-kept",
-    mistake: "a server keeps every question of a watch from a future revision",
+    bug: "a server keeps every question of a watch from a future revision",
     edits: [["kvraft/store/watchers.ts", "if (poll.isOld) this", "if (poll.isOld && poll.next <= next) this"]],
     scripts: ["test/kvraft/watch-ahead.test.ts"],
   },
   {
     name: "watch-steps-back",
-    mistake: "a watch continues from the revision of a server that is behind it",
+    bug: "a watch continues from the revision of a server that is behind it",
     edits: [["kvraft/client/watch.ts", "if (next < this.#next) return;", ""]],
     scripts: ["test/kvraft/watch-ahead.test.ts"],
   },
   {
     name: "no-history-by-default",
-    mistake: "a server without settings remembers no change, so its watches fail",
+    bug: "a server without settings remembers no change, so its watches fail",
     edits: [[SERVER, "historyBytes = DEFAULT_HISTORY_BYTES", "historyBytes = 0"]],
     scripts: ["test/repo/contract.test.ts"],
   },
   {
     name: "caught-conflict-commits",
-    mistake: "a transaction commits after a failed read, if its body has caught the error",
+    bug: "a transaction commits after a failed read, if its body has caught the error",
     edits: [[TRANSACTION, "!attempt.hasConflict && ", ""]],
     scripts: [COORDINATION],
   },
   {
     name: "job-error-ends-the-job",
-    mistake: "a process leaves a job without a word when the job uses a closed client",
+    bug: "a process leaves a job without a word when the job uses a closed client",
     edits: [["kvraft/client/every.ts", 'new JobFailure("the job has failed", { cause: error })', "error"]],
     scripts: [RECIPES],
   },

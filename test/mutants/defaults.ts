@@ -15,7 +15,7 @@ const sessions = ["test/security/sessions.test.ts"];
 export const defaultMutants: readonly Mutant[] = [
   {
     name: "session-without-its-token",
-    mistake: "a client can write in the session of another one, whose number it can guess",
+    bug: "a client can write in the session of another one, whose number it can guess",
     edits: [
       [
         SESSIONS,
@@ -28,7 +28,7 @@ export const defaultMutants: readonly Mutant[] = [
   },
   {
     name: "token-from-the-seed",
-    mistake: "who knows one number of a client's chance knows the tokens of its sessions",
+    bug: "who knows one number of a client's chance knows the tokens of its sessions",
     edits: [
       [
         "service/entries.ts",
@@ -41,37 +41,37 @@ export const defaultMutants: readonly Mutant[] = [
   },
   {
     name: "secret-shown-in-an-error",
-    mistake: "who writes the secret into the wrong setting finds it in an error, and so in a log",
+    bug: "who writes the secret into the wrong setting finds it in an error, and so in a log",
     edits: [[SETTINGS, "secretFile: setting(hidden(nonEmpty)", "secretFile: setting(nonEmpty"]],
     scripts: secrets,
   },
   {
     name: "secret-among-the-flags",
-    mistake: "the command line takes a secret as a flag, which every user of the machine can read",
+    bug: "the command line takes a secret as a flag, which every user of the machine can read",
     edits: [["tools/cli/command.ts", "for (const secret of secrets) refuseFlag(secret, texts);", ""]],
     scripts: secrets,
   },
   {
     name: "data-open-to-others",
-    mistake: "every user of the machine can read the data, where an earlier version made the directory",
+    bug: "every user of the machine can read the data, where an earlier version made the directory",
     edits: [["storage/node-disk.ts", "return isPrivate ? narrow(path) : undefined;", "return;"]],
     scripts: files,
   },
   {
     name: "orders-to-the-terminal",
-    mistake: "a value that somebody wrote moves the cursor of who reads it, or worse",
+    bug: "a value that somebody wrote moves the cursor of who reads it, or worse",
     edits: [["tools/cli/visible.ts", "return text.replace(", 'if (text !== "") return text;\n  return text.replace(']],
     scripts: terminal,
   },
   {
     name: "foreign-host-answered",
-    mistake: "a page of another site reads the state of a node on this machine, by a name that points here",
+    bug: "a page of another site reads the state of a node on this machine, by a name that points here",
     edits: [["server/http.ts", "(isLocal || !FOR_PROBES.includes(path))", "!isLocal"]],
     scripts: pages,
   },
   {
     name: "native-code-loaded",
-    mistake: "messages of strangers are read by native code, which comes with msgpackr",
+    bug: "messages of strangers are read by native code, which comes with msgpackr",
     edits: [["runtime/codec.ts", 'RESET_BUFFER_MODE } from "msgpackr/pack";', 'RESET_BUFFER_MODE } from "msgpackr";']],
     scripts: native,
   },

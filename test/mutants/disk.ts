@@ -14,7 +14,7 @@ const storage = ["test/storage/storage.test.ts"];
 export const diskMutants: readonly Mutant[] = [
   {
     name: "sync-not-awaited",
-    mistake: "writes are reported done before the sync",
+    bug: "writes are reported done before the sync",
     edits: [[WAL, "await this.#file.sync();", "this.#file.sync().catch(() => {});"]],
     power: { runs: 200 },
     swarm: 200,
@@ -22,7 +22,7 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "appends-overlap",
-    mistake: "a second group goes to the disk while the first is on its way, and to the same place",
+    bug: "a second group goes to the disk while the first is on its way, and to the same place",
     edits: [[STORAGE, "this.#writing ??= ", "this.#writing = "]],
     power: { runs: 200 },
     swarm: 200,
@@ -30,7 +30,7 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "directory-not-synced",
-    mistake: "a new file's name is not made durable",
+    bug: "a new file's name is not made durable",
     edits: [[FILES, "    await this.#directory.syncNames();\n    return this.file;", "    return this.file;"]],
     power: { runs: 200 },
     swarm: 200,
@@ -38,7 +38,7 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "renamed-before-synced",
-    mistake: "a file gets its name before its content is durable",
+    bug: "a file gets its name before its content is durable",
     edits: [
       [
         FILES,
@@ -52,7 +52,7 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "removed-by-two-at-once",
-    mistake: "two who remove old files at the same time take the one after next for removed too",
+    bug: "two who remove old files at the same time take the one after next for removed too",
     edits: [
       [
         STORAGE,
@@ -65,7 +65,7 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "no-checksum",
-    mistake: "the content of a record is not checked",
+    bug: "the content of a record is not checked",
     edits: [
       [
         FORMAT,
@@ -78,20 +78,20 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "torn-tail-left",
-    mistake: "a torn end of the log is written over, not cut off: what was behind it may come back",
+    bug: "a torn end of the log is written over, not cut off: what was behind it may come back",
     edits: [[OPEN, "  if (end < bytes.length) await file.truncate(end);\n", ""]],
     power: { runs: 4000, shape: "fixed" },
   },
   {
     name: "append-behind-the-torn-tail",
-    mistake: "the log goes on behind a torn record",
+    bug: "the log goes on behind a torn record",
     edits: [[SURVEY, "bytes: content.end,", "bytes: segments.at(-1)!.bytes.length,"]],
     power: { runs: 600 },
     quick: true,
   },
   {
     name: "recovered-end-not-settled",
-    mistake: "what was read counts as durable, though the process that wrote it may have died before its sync",
+    bug: "what was read counts as durable, though the process that wrote it may have died before its sync",
     edits: [
       [
         OPEN,
@@ -104,7 +104,7 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "failed-sync-tried-again",
-    mistake: "a failed sync is repeated, and its success believed",
+    bug: "a failed sync is repeated, and its success believed",
     edits: [[WAL, "await this.#file.sync();", "await this.#file.sync().catch(() => this.#file.sync());"]],
     power: { runs: 600, syncErrorRate: 0.05 },
     quick: true,
@@ -112,20 +112,20 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "recovered-end-not-written-again",
-    mistake: "after a failed sync the next process believes what it reads from memory",
+    bug: "after a failed sync the next process believes what it reads from memory",
     edits: [[OPEN, "  await writeAll(file, bytes.subarray(syncedEnd, end), syncedEnd);\n", ""]],
     power: { runs: 4000, syncErrorRate: 0.05 },
   },
   {
     name: "log-kept-behind-a-foreign-snapshot",
-    mistake: "the last record, which waited for a snapshot from another server, is forgotten although that has arrived",
+    bug: "the last record, which waited for a snapshot from another server, is forgotten although that has arrived",
     edits: [[REPLAY, "    if (!isRevoked) this.#settle();\n", "    this.contents.lastIndex = Infinity;\n"]],
     power: { runs: 2000 },
     note: "needs a crash exactly between two disk operations of an installed snapshot",
   },
   {
     name: "log-ended-before-its-snapshot",
-    mistake: "the old log is ended though the snapshot that replaces it may never arrive",
+    bug: "the old log is ended though the snapshot that replaces it may never arrive",
     edits: [[STORAGE, "encodeWrites([write], Infinity, snapshot.index)", "encodeWrites([write], Infinity)"]],
     power: { runs: 600 },
     quick: true,
@@ -133,19 +133,19 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "arrived-snapshot-not-noted",
-    mistake: "the log does not say that a snapshot has arrived from another server, and its loss goes unnoticed",
+    bug: "the log does not say that a snapshot has arrived from another server, and its loss goes unnoticed",
     edits: [[STORAGE, "    await this.#wal.append([encodeArrival()]);\n", ""]],
     scripts: ["test/storage/foreign-snapshots.test.ts"],
   },
   {
     name: "found-snapshot-not-noted",
-    mistake: "after a crash the log does not say that a snapshot has arrived, and its loss goes unnoticed",
+    bug: "after a crash the log does not say that a snapshot has arrived, and its loss goes unnoticed",
     edits: [[OPEN, "if (log.awaited !== null)", 'if (log.awaited === "never came")']],
     scripts: ["test/storage/foreign-snapshots.test.ts"],
   },
   {
     name: "missing-snapshot-not-noted",
-    mistake: "a record whose snapshot never arrived stays in the log, and a later snapshot brings it to life",
+    bug: "a record whose snapshot never arrived stays in the log, and a later snapshot brings it to life",
     edits: [[OPEN, "if (log.awaited !== null) await", 'if (log.awaited === "arrived") await']],
     power: { runs: 600 },
     quick: true,
@@ -153,13 +153,13 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "segment-dropped-too-early",
-    mistake: "a file of the log goes although its last row is not in the snapshot",
+    bug: "a file of the log goes although its last row is not in the snapshot",
     edits: [[WAL, "(this.segments[1] as Segment).start <= index", "(this.segments[1] as Segment).start <= index + 1"]],
     power: { runs: 2000 },
   },
   {
     name: "converted-without-its-snapshot",
-    mistake: "data of version 0.1 count as converted before the snapshot is on the disk",
+    bug: "data of version 0.1 count as converted before the snapshot is on the disk",
     edits: [
       [OPEN, "  if (snapshot !== null) await writeSnapshot(directory, snapshot);\n", ""],
       [
@@ -173,19 +173,19 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "failed-zeros-forgotten",
-    mistake: "the log goes on in a file whose next place the disk could not write",
+    bug: "the log goes on in a file whose next place the disk could not write",
     edits: [["storage/node-disk.ts", "if (!isDiskFull(error)) this.#failure = error as Error;", ""]],
     scripts: ["test/storage/zeros.test.ts"],
   },
   {
     name: "zeros-over-records",
-    mistake: "a write does not wait for the zeros that are on their way to the same place",
+    bug: "a write does not wait for the zeros that are on their way to the same place",
     edits: [["storage/node-disk.ts", "    await this.#filling;\n    if (this.#failure", "    if (this.#failure"]],
     scripts: ["test/storage/zeros.test.ts"],
   },
   {
     name: "damage-taken-for-a-torn-tail",
-    mistake: "a bad record with good ones behind it is cut off with all that follows",
+    bug: "a bad record with good ones behind it is cut off with all that follows",
     edits: [[REPLAY, "      if (proof >= 0)\n", "      if (proof > bytes.length)\n"]],
     scripts: storage,
     note: "needs bits that flip on the disk, which a loss of power does not do",

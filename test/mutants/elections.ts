@@ -12,14 +12,14 @@ const elections = ["test/raft/election.test.ts", "test/raft/prevote.test.ts", "t
 export const electionMutants: readonly Mutant[] = [
   {
     name: "vote-not-stored",
-    mistake: "the term is written down, whom it was given to is not",
+    bug: "the term is written down, whom it was given to is not",
     edits: [[STATE, "isChanged ? [this.term, this.votedFor] : null", "isChanged ? [this.term, null] : null"]],
     scripts: elections,
     swarm: 200,
   },
   {
     name: "vote-told-before-stored",
-    mistake: "a vote is told before it is durable",
+    bug: "a vote is told before it is durable",
     edits: [
       [
         STATE,
@@ -33,7 +33,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "term-forgotten",
-    mistake: "a server that restarts takes its term from the end of its log",
+    bug: "a server that restarts takes its term from the end of its log",
     edits: [
       [
         "raft/core/state.ts",
@@ -47,14 +47,14 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "own-vote-before-stored",
-    mistake: "a candidate counts its own vote, and asks for others, before it is durable",
+    bug: "a candidate counts its own vote, and asks for others, before it is durable",
     edits: [[STATE, "this.ownVoteWrite = this.lastWrite;", "this.ownVoteWrite = 0;"]],
     scripts: elections,
     swarm: 200,
   },
   {
     name: "any-log-gets-votes",
-    mistake: "votes are given whatever the candidate's log holds",
+    bug: "votes are given whatever the candidate's log holds",
     edits: [
       [
         ELECTION,
@@ -68,7 +68,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "longer-log-wins",
-    mistake: "the longer log is the newer one, whatever its terms",
+    bug: "the longer log is the newer one, whatever its terms",
     edits: [
       [
         LOG,
@@ -82,7 +82,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "newer-and-longer-log-wins",
-    mistake: "a log must be ahead by its term and by its length: nobody may be able to win",
+    bug: "a log must be ahead by its term and by its length: nobody may be able to win",
     edits: [
       [
         LOG,
@@ -95,7 +95,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "two-votes-in-a-term",
-    mistake: "a vote is given although another candidate has it",
+    bug: "a vote is given although another candidate has it",
     edits: [
       [
         ELECTION,
@@ -110,7 +110,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "vote-dropped-on-step-down",
-    mistake: "a candidate that steps down within its term forgets that it voted",
+    bug: "a candidate that steps down within its term forgets that it voted",
     edits: [
       [
         STATE,
@@ -123,7 +123,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "losers-wait-anew",
-    mistake: "a candidate that steps down for a later term waits a whole election timeout again",
+    bug: "a candidate that steps down for a later term waits a whole election timeout again",
     edits: [
       [
         STATE,
@@ -135,7 +135,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "votes-of-a-minority",
-    mistake: "an election is won with one vote too few",
+    bug: "an election is won with one vote too few",
     edits: [[QUORUM, "const quorum = (unique.size >>> 1) + 1;", "const quorum = unique.size >>> 1;"]],
     scripts: elections,
     swarm: 200,
@@ -144,14 +144,14 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "votes-of-an-earlier-term",
-    mistake: "answers to an earlier campaign count in the present one",
+    bug: "answers to an earlier campaign count in the present one",
     edits: [[STATE, 'return this.role === "candidate" && term === this.term;', 'return this.role === "candidate";']],
     scripts: elections,
     swarm: 200,
   },
   {
     name: "no-random-timeouts",
-    mistake: "all servers wait equally long before they stand for election",
+    bug: "all servers wait equally long before they stand for election",
     edits: [
       [
         STATE,
@@ -164,7 +164,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "denied-votes-reset-the-timer",
-    mistake: "any question for a vote puts the own candidacy off, also one that is denied",
+    bug: "any question for a vote puts the own candidacy off, also one that is denied",
     edits: [
       [
         ELECTION,
@@ -177,7 +177,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "deposed-leader-resets-the-timer",
-    mistake: "messages of a leader of an earlier term put the own candidacy off",
+    bug: "messages of a leader of an earlier term put the own candidacy off",
     edits: [
       [
         STATE,
@@ -190,7 +190,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "later-term-in-answers-ignored",
-    mistake: "a leader or candidate that is told of a later term goes on as before",
+    bug: "a leader or candidate that is told of a later term goes on as before",
     edits: [
       [
         STATE,
@@ -208,14 +208,14 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "leader-not-protected",
-    mistake: "who hears from a leader votes for another all the same",
+    bug: "who hears from a leader votes for another all the same",
     edits: [[ELECTION, "  if (!message.transfer && state.leaderIsAlive()) return false;\n", ""]],
     scripts: elections,
     note: "liveness only: a server that comes back deposes a leader once, which chance hardly ever repeats until nothing gets done",
   },
   {
     name: "no-check-quorum",
-    mistake: "a leader that reaches nobody goes on leading",
+    bug: "a leader that reaches nobody goes on leading",
     edits: [
       [
         CORE,
@@ -228,7 +228,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "members-of-the-election-count",
-    mistake: "a leader counts those who voted when it was elected, whatever the log names since",
+    bug: "a leader counts those who voted when it was elected, whatever the log names since",
     edits: [["consensus/core/server-state.ts", "    if (this.isLeader()) this.meetFollowers();\n", ""]],
     scripts: ["test/raft/members.test.ts"],
     note: "nobody changes the members yet",

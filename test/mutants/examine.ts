@@ -77,10 +77,10 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
   return { mutant, findings, ms: performance.now() - begun };
 }
 
-function pageOf({ name, mistake }: Mutant, { pages }: Tools): { page?: Page } {
+function pageOf({ name, bug }: Mutant, { pages }: Tools): { page?: Page } {
   if (pages === undefined) return {};
   const { folder, template } = pages;
-  return { page: { file: join(folder, `${name}.html`), template, title: `${name}: ${mistake}` } };
+  return { page: { file: join(folder, `${name}.html`), template, title: `${name}: ${bug}` } };
 }
 
 /** The compiled tree with the mistake in it. */

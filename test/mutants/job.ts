@@ -1,4 +1,4 @@
-import type { EngineName, WorldName } from "../../tools/sweep/index.js";
+import type { EngineName, ScenarioName } from "../../tools/sweep/index.js";
 import type { Power } from "./mutant.js";
 
 /** Runs test files on the sources as a mutant changes them. */
@@ -14,13 +14,13 @@ export interface ScriptJob {
 export type PowerJob = { readonly kind: "power" } & Required<Power>;
 
 /** Runs one seed of the swarm after the other. */
-export interface SwarmJob {
+export interface SweepJob {
   readonly kind: "swarm" | "blackBox";
   readonly engine: EngineName;
-  readonly world?: WorldName;
+  readonly world?: ScenarioName;
   readonly firstSeed: number;
   readonly runs: number;
-  /** Write the run that shows the mistake, as a page of the inspector. */
+  /** Write the run that shows the bug, as a page of the inspector. */
   readonly page?: Page;
 }
 
@@ -38,7 +38,7 @@ export interface Page {
   readonly title: string;
 }
 
-export type Job = ScriptJob | PowerJob | SwarmJob | RegistersJob;
+export type Job = ScriptJob | PowerJob | SweepJob | RegistersJob;
 
 /** What the runner is told: before each run its number from 1, and at the end what came of it. */
 export type Told =

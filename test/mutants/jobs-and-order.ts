@@ -8,7 +8,7 @@ const SCHEDULE = "kvraft/client/job-schedule.ts";
 
 const caughtBy =
   (script: string) =>
-  (name: string, mistake: string, edit: Edit): Mutant => ({ name, mistake, edits: [edit], scripts: [script] });
+  (name: string, bug: string, edit: Edit): Mutant => ({ name, bug, edits: [edit], scripts: [script] });
 const ofOrder = caughtBy("test/kvraft/write-order.test.ts");
 const ofContention = caughtBy("test/kvraft/contention.test.ts");
 const ofJobs = caughtBy("test/kvraft/job-clocks.test.ts");
@@ -79,14 +79,14 @@ export const jobMutants: readonly Mutant[] = [
   ]),
   {
     name: "job-runs-periods-before-its-creation",
-    mistake: "a job that was created by a clock that is behind catches up periods that never existed",
+    bug: "a job that was created by a clock that is behind catches up periods that never existed",
     edits: [[EVERY, "pendingMs < beganMs - TOLERANCE_MS", "false"]],
     world: "scheduled",
     swarm: 100,
   },
   {
     name: "job-repeats-a-finished-period",
-    mistake: "a job records a finished period as the next one, and runs it again",
+    bug: "a job records a finished period as the next one, and runs it again",
     edits: [[EVERY, "nextMs: dueMs + periodMs }", "nextMs: dueMs }"]],
     world: "scheduled",
     swarm: 20,

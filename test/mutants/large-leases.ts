@@ -6,9 +6,9 @@ const GUARD_TEST = "test/kvraft/lease-guard.test.ts";
 const MEMORY_TEST = "test/kvraft/memory.test.ts";
 const LARGE_TEST = "test/kvraft/large-leases.test.ts";
 
-const mutant = (name: string, mistake: string, script: string, edit: Edit): Mutant => ({
+const mutant = (name: string, bug: string, script: string, edit: Edit): Mutant => ({
   name,
-  mistake,
+  bug,
   edits: [edit],
   scripts: [script],
 });

@@ -85,8 +85,8 @@ function findRoot(): string {
 }
 
 function list(): void {
-  for (const { name, mistake, note } of chosen) {
-    console.log(`${name}: ${mistake}${note === undefined ? "" : `\n    ${note}`}`);
+  for (const { name, bug, note } of chosen) {
+    console.log(`${name}: ${bug}${note === undefined ? "" : `\n    ${note}`}`);
   }
 }
 

@@ -1,4 +1,4 @@
-import type { EngineName, WorldName } from "../../tools/sweep/index.js";
+import type { EngineName, ScenarioName } from "../../tools/sweep/index.js";
 
 /** One place of the shipped sources: `find` stands there exactly once, and `replace` is the mistake in its place. */
 export type Edit = readonly [file: string, find: string, replace: string];
@@ -10,12 +10,12 @@ export type Edit = readonly [file: string, find: string, replace: string];
 export interface Mutant {
   readonly name: string;
   /** What is wrong, in the present tense. */
-  readonly mistake: string;
+  readonly bug: string;
   readonly edits: readonly Edit[];
   /** On which the swarm runs. Default "raft". */
   readonly engine?: EngineName;
   /** The swarm runs worlds of this kind alone. */
-  readonly world?: WorldName;
+  readonly world?: ScenarioName;
   /** Test files of which at least one must fail. */
   readonly scripts?: readonly string[];
   /** The swarm, with its oracles, must find it within so many seeds. */

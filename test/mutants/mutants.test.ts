@@ -47,7 +47,7 @@ describe("the list of mutants", () => {
     const rows = mutants.map((mutant) => {
       const asked = Object.entries(checks).filter(([check]) => mutant[check as keyof typeof checks] !== undefined);
       const engine = mutant.engine === "paxos" ? "Paxos" : "Raft";
-      return [`\`${mutant.name}\``, mutant.mistake, engine, asked.map(([, name]) => name).join(", ")];
+      return [`\`${mutant.name}\``, mutant.bug, engine, asked.map(([, name]) => name).join(", ")];
     });
     const page = withTable(readText("docs/mutants.md"), "mutant", rows);
     await expect(page).toMatchFileSnapshot(join(root, "docs/mutants.md"));
@@ -103,7 +103,7 @@ describe("a search from end to end", () => {
 
   const named = (name: string): Mutant => mutants.find((mutant) => mutant.name === name) as Mutant;
 
-  test("every kind of check catches its mistake, and says how", async () => {
+  test("every kind of check catches its bug, and says how", async () => {
     const voting = await examine(
       { ...named("votes-of-a-minority"), scripts: ["test/raft/election.test.ts"], swarm: 100, blackBox: 300 },
       tools,

@@ -10,21 +10,21 @@ const note = "the swarm of the mutants runs servers alone, without what a node h
 export const nodeMutants: readonly Mutant[] = [
   {
     name: "gate-lets-strangers-in",
-    mistake: "a node takes messages of Raft from one that has other data than it remembers",
+    bug: "a node takes messages of Raft from one that has other data than it remembers",
     edits: [[ADMISSION, "if (!isAdmitted || !isBetweenUs) {", "if (!isAdmitted) {"]],
     scripts: admission,
     note,
   },
   {
     name: "absent-at-once",
-    mistake: "an empty node takes another one for absent before that one could have connected",
+    bug: "an empty node takes another one for absent before that one could have connected",
     edits: [[ADMISSION, " && clock.now() >= absentFrom) absent++;", ") absent++;"]],
     scripts: admission,
     note,
   },
   {
     name: "refusal-not-stored",
-    mistake: "a node that was refused for lost data forgets that at its next start",
+    bug: "a node that was refused for lost data forgets that at its next start",
     edits: [
       [IDENTITY, "return this.#change(() => this.#save({ ...this.#content, witness }));", "return Promise.resolve();"],
     ],
@@ -33,7 +33,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: "met-before-it-is-stored",
-    mistake: "a node tells another one that it remembers it before that is durable",
+    bug: "a node tells another one that it remembers it before that is durable",
     edits: [
       [
         IDENTITY,
@@ -46,7 +46,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: "nothing-forwarded",
-    mistake: "a node tells a client who leads, which the client cannot reach, in place of asking the leader itself",
+    bug: "a node tells a client who leads, which the client cannot reach, in place of asking the leader itself",
     edits: [
       ["server/forward.ts", "return (await leader?.call<Reply>(`${name}.${method}`, args)) ?? reply;", "return reply;"],
     ],
@@ -55,14 +55,14 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: "hanging-disk-leads",
-    mistake: "a leader whose disk hangs goes on leading",
+    bug: "a leader whose disk hangs goes on leading",
     edits: [["server/disk-watch.ts", "if (idleLooks * LOOK_MS > ", "if (idleLooks < -"]],
     scripts: ["test/stories/elections.test.ts"],
     note,
   },
   {
     name: "full-disk-leads",
-    mistake: "a leader whose disk is full goes on leading until its writes have waited for too long",
+    bug: "a leader whose disk is full goes on leading until its writes have waited for too long",
     edits: [[GROUP, '        if (health.state === "full") group?.giveWay();\n', ""]],
     scripts: ["test/stories/disk.test.ts"],
     note,

@@ -16,7 +16,7 @@ const stores = ["test/paxos/paxos-kv.test.ts"];
 export const registerMutants: readonly Mutant[] = [
   {
     name: "vote-without-ballot-check",
-    mistake: "an acceptor votes whatever it has promised",
+    bug: "an acceptor votes whatever it has promised",
     edits: [[ACCEPTOR, "if (compareBallots(ballot, lastBallot) >= 0) {", "if (ballot !== lastBallot) {"]],
     scripts: tutorial,
     registers: 200,
@@ -24,7 +24,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "promise-not-stored",
-    mistake: "a promise is in memory only",
+    bug: "a promise is in memory only",
     edits: [
       [
         STORE,
@@ -38,7 +38,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "register-vote-not-stored",
-    mistake: "a vote is in memory only",
+    bug: "a vote is in memory only",
     edits: [
       [
         STORE,
@@ -52,7 +52,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "lower-vote-adopted",
-    mistake: "of the votes that phase 1 finds the one in the lowest ballot is adopted",
+    bug: "of the votes that phase 1 finds the one in the lowest ballot is adopted",
     edits: [
       [
         PROPOSER,
@@ -65,7 +65,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "own-value-proposed-anyway",
-    mistake: "a writer proposes its own value, whatever phase 1 found",
+    bug: "a writer proposes its own value, whatever phase 1 found",
     edits: [
       [
         PROPOSER,
@@ -80,7 +80,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "quorum-of-a-minority",
-    mistake: "a quorum is one acceptor too few",
+    bug: "a quorum is one acceptor too few",
     edits: [
       [ACCEPTORS, "quorum = Math.floor(ends.length / 2) + 1)", "quorum = Math.floor(ends.length / 2))"],
       [ACCEPTORS, " || 2 * quorum <= ends.length)", ")"],
@@ -91,7 +91,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "answer-before-stored",
-    mistake: "an acceptor answers before what it says is durable",
+    bug: "an acceptor answers before what it says is durable",
     edits: [[STORE, "    await this.#lastWrite;\n", ""]],
     scripts: acceptors,
     registers: 200,
@@ -99,7 +99,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "ballot-promised-twice",
-    mistake: "a ballot is promised again, also to another proposer with the same id",
+    bug: "a ballot is promised again, also to another proposer with the same id",
     edits: [
       [
         ACCEPTOR,
@@ -113,7 +113,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "last-refusal-counts",
-    mistake: "not the highest ballot that was seen is returned, but the last one",
+    bug: "not the highest ballot that was seen is returned, but the last one",
     edits: [
       [
         PROPOSER,
@@ -126,7 +126,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "lost-reply-counts",
-    mistake: "the network's null is taken for an answer",
+    bug: "the network's null is taken for an answer",
     edits: [[ACCEPTORS, "if (reply !== null) replies.push(reply);", "replies.push(reply as Reply);"]],
     scripts: acceptors,
     registers: 200,
@@ -134,34 +134,34 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "vote-of-one-is-chosen",
-    mistake: "a read takes the vote of a single acceptor for what is chosen",
+    bug: "a read takes the vote of a single acceptor for what is chosen",
     edits: [[LOOK, "vote.isChosen || last.length >= quorum", "vote.isChosen || last.length > 0"]],
     scripts: acceptors,
     registers: 500,
   },
   {
     name: "learned-whatever-was-voted",
-    mistake: "an acceptor takes what it voted for long ago for what it is told is chosen",
+    bug: "an acceptor takes what it voted for long ago for what it is told is chosen",
     edits: [[STORE, "if (state && compareBallots(state.votedBallot, ballot) >= 0)", "if (state)"]],
     scripts: stores,
     registers: 1500,
   },
   {
     name: "no-means-maybe",
-    mistake: "a write that may be chosen ends with an error that says no",
+    bug: "a write that may be chosen ends with an error that says no",
     edits: [[PROPOSER, "        this.#hasProposed = true;\n", ""]],
     scripts: acceptors,
     registers: 500,
   },
   {
     name: "trim-forgotten",
-    mistake: "a snapshot forgets that versions were dropped: they can be decided again",
+    bug: "a snapshot forgets that versions were dropped: they can be decided again",
     edits: [[STORE, "return { key, trimmedBelow, registers };", "return { key, trimmedBelow: 0, registers };"]],
     registers: 500,
   },
   {
     name: "latest-after-one-look",
-    mistake: "the latest version is what one look shows",
+    bug: "the latest version is what one look shows",
     edits: [
       [KV, "settled = (await this.#settle(key, top, signal)) ?? settled;", "return this.#settle(key, top, signal);"],
     ],
@@ -170,11 +170,11 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "message-half-checked",
-    mistake: "the ballot of a message is not looked at",
+    bug: "the ballot of a message is not looked at",
     edits: [
       [
         SERVICE,
-        "const aBallot = allOf({ n: whole(Number.MIN_SAFE_INTEGER), proposerId: whole(1) });",
+        "const aBallot = allOf({ n: integer(Number.MIN_SAFE_INTEGER), proposerId: integer(1) });",
         "const aBallot = something as Check<Ballot>;",
       ],
       [SERVICE, "import { checkKey,", 'import type { Ballot } from "./ballot.js";\nimport { checkKey,'],

@@ -16,13 +16,13 @@ const phase1: readonly Mutant[] = [
   {
     name: "paxos-promises-cross",
     engine: "paxos",
-    mistake: "servers whose promises take long give each other no time, and take turns with new ballots for ever",
+    bug: "servers whose promises take long give each other no time, and take turns with new ballots for ever",
     edits: [[PROMISES, "state.waitForPromises(MAX_PATIENCE / 4)", "state.resetElectionTimer()"]],
     scripts: ["test/paxos/acceptor.test.ts"],
   },
   {
     name: "paxos-promise-not-stored",
-    mistake: "an acceptor does not write its promises down",
+    bug: "an acceptor does not write its promises down",
     edits: [[PAXOS_STATE, "return [this.term, this.votedFor, this.commitIndex];", "return null;"]],
     scripts: acceptor,
     swarm: 100,
@@ -30,7 +30,7 @@ const phase1: readonly Mutant[] = [
   },
   {
     name: "paxos-promise-told-before-stored",
-    mistake: "a promise is told before it is durable",
+    bug: "a promise is told before it is durable",
     edits: [
       [STATE, "const after = this.lastWrite;", 'const after = message.type === "prepareReply" ? 0 : this.lastWrite;'],
     ],
@@ -40,13 +40,13 @@ const phase1: readonly Mutant[] = [
   },
   {
     name: "paxos-own-promise-before-stored",
-    mistake: "a proposer counts its own promise, and asks for others, before it is durable",
+    bug: "a proposer counts its own promise, and asks for others, before it is durable",
     edits: [[STATE, "this.ownVoteWrite = this.lastWrite;", "this.ownVoteWrite = 0;"]],
     swarm: 100,
   },
   {
     name: "paxos-ballot-used-again",
-    mistake: "a server that restarts takes its promise from its last vote, and uses a ballot again",
+    bug: "a server that restarts takes its promise from its last vote, and uses a ballot again",
     edits: [
       [
         PAXOS_STATE,
@@ -59,14 +59,14 @@ const phase1: readonly Mutant[] = [
   },
   {
     name: "paxos-old-ballots-kept",
-    mistake: "ballots of version 0.1 keep their numbers, which new ones of other proposers may have too",
+    bug: "ballots of version 0.1 keep their numbers, which new ones of other proposers may have too",
     edits: [["paxos/version-1.ts", "old === 0 ? 0 :", "old >= 0 ? old :"]],
     scripts: ["test/server/old-data.test.ts"],
     note: "no cluster of a test comes to a hundred thousand ballots",
   },
   {
     name: "paxos-promises-of-a-minority",
-    mistake: "phase 1 ends with one promise too few",
+    bug: "phase 1 ends with one promise too few",
     edits: [
       ["consensus/core/quorum.ts", "const quorum = (unique.size >>> 1) + 1;", "const quorum = unique.size >>> 1;"],
     ],
@@ -75,14 +75,14 @@ const phase1: readonly Mutant[] = [
   },
   {
     name: "paxos-lower-ballot-adopted",
-    mistake: "of the votes in an instance that of the lowest ballot is proposed again",
+    bug: "of the votes in an instance that of the lowest ballot is proposed again",
     edits: [[PREPARE, "known.ballot < ballot", "known.ballot > ballot"]],
     scripts: proposer,
     swarm: 1000,
   },
   {
     name: "paxos-noop-over-a-vote",
-    mistake: "a new leader puts a value of its own into instances that have votes",
+    bug: "a new leader puts a value of its own into instances that have votes",
     edits: [[LEADER, "entries.push(adopted.get(i)?.entry ?? noop);", "entries.push(noop);"]],
     scripts: proposer,
     swarm: 100,
@@ -90,7 +90,7 @@ const phase1: readonly Mutant[] = [
   },
   {
     name: "paxos-hole-not-filled",
-    mistake: "a hole is closed by what stands behind it",
+    bug: "a hole is closed by what stands behind it",
     edits: [
       [
         LEADER,
@@ -103,7 +103,7 @@ const phase1: readonly Mutant[] = [
   },
   {
     name: "paxos-votes-not-told",
-    mistake: "a promise tells of the last vote alone",
+    bug: "a promise tells of the last vote alone",
     edits: [
       [PROMISES, "const from = Math.max(message.from, state.commitIndex + 1);", "const from = state.log.lastIndex;"],
     ],
@@ -112,14 +112,14 @@ const phase1: readonly Mutant[] = [
   },
   {
     name: "paxos-first-part-is-enough",
-    mistake: "a promise counts before all of its votes are there",
+    bug: "a promise counts before all of its votes are there",
     edits: [[PREPARE, "if (message.next === 0) return true;", "if (message.next >= 0) return true;"]],
     scripts: proposer,
     swarm: 1000,
   },
   {
     name: "paxos-part-remembered",
-    mistake: "how far a promise in parts had come outlives its ballot",
+    bug: "how far a promise in parts had come outlives its ballot",
     edits: [[PREPARE, "  state.missingFrom.clear();\n", ""]],
     scripts: proposer,
     note: "no wrong answer: a server that asks from too early is refused; one seed of twenty-five thousand shows it",
@@ -129,7 +129,7 @@ const phase1: readonly Mutant[] = [
 const phase2: readonly Mutant[] = [
   {
     name: "paxos-accept-without-ballot-check",
-    mistake: "an acceptor votes whatever it has promised",
+    bug: "an acceptor votes whatever it has promised",
     edits: [[PROMISES, "const isAccepted = ballot >= state.term;", "const isAccepted = true;"]],
     scripts: acceptor,
     swarm: 200,
@@ -137,14 +137,14 @@ const phase2: readonly Mutant[] = [
   },
   {
     name: "paxos-vote-not-stored",
-    mistake: "an acceptor does not write its votes down",
+    bug: "an acceptor does not write its votes down",
     edits: [[PROMISES, "state.persistVotes(votes);", ""]],
     scripts: acceptor,
     swarm: 100,
   },
   {
     name: "paxos-vote-told-before-stored",
-    mistake: "a vote is told before it is durable",
+    bug: "a vote is told before it is durable",
     edits: [
       [STATE, "const after = this.lastWrite;", 'const after = message.type === "acceptReply" ? 0 : this.lastWrite;'],
     ],
@@ -154,14 +154,14 @@ const phase2: readonly Mutant[] = [
   },
   {
     name: "paxos-own-vote-before-stored",
-    mistake: "a leader counts its own vote before it is durable",
+    bug: "a leader counts its own vote before it is durable",
     edits: [[COMMIT, "index < durableIndex ? votes | ownBit : votes", "votes | ownBit"]],
     scripts: proposer,
     swarm: 100,
   },
   {
     name: "paxos-chosen-by-a-minority",
-    mistake: "phase 2 ends with one vote too few",
+    bug: "phase 2 ends with one vote too few",
     edits: [
       ["consensus/core/members.ts", "return count * 2 > this.ids.length;", "return (count + 1) * 2 > this.ids.length;"],
     ],
@@ -171,7 +171,7 @@ const phase2: readonly Mutant[] = [
   },
   {
     name: "paxos-answers-of-an-earlier-ballot",
-    mistake: "votes in an earlier ballot of the same proposer count in this one",
+    bug: "votes in an earlier ballot of the same proposer count in this one",
     edits: [
       [STATE, "if (!this.isLeader() || term < this.term) return undefined;", "if (!this.isLeader()) return undefined;"],
       [STATE, "    if (seq <= this.seqBeforeLeading) return undefined;\n", ""],
@@ -181,21 +181,21 @@ const phase2: readonly Mutant[] = [
   },
   {
     name: "paxos-own-votes-of-an-earlier-leadership",
-    mistake: "own votes of an earlier leadership count in this one, once they are durable",
+    bug: "own votes of an earlier leadership count in this one, once they are durable",
     edits: [["consensus/core/disk-writes.ts", "      pending.lastIndex = firstIndex - 1;\n", ""]],
     scripts: proposer,
     note: "the same server must lead twice, with a disk that is slow in between; one seed of several thousand",
   },
   {
     name: "paxos-refusal-counts",
-    mistake: "a refusal counts as a vote where it names the ballot in which the leader came back",
+    bug: "a refusal counts as a vote where it names the ballot in which the leader came back",
     edits: [[PROMISES, "count: isAccepted ? entries.length : 0,", "count: entries.length,"]],
     scripts: acceptor,
     note: "an accept must be late by two changes of leader, and the first leader be the third",
   },
   {
     name: "paxos-refused-leader-goes-on",
-    mistake: "a leader takes a refusal for a vote",
+    bug: "a leader takes a refusal for a vote",
     edits: [
       [PROMISES, "count: isAccepted ? entries.length : 0,", "count: entries.length,"],
       [
@@ -212,20 +212,20 @@ const phase2: readonly Mutant[] = [
 const learning: readonly Mutant[] = [
   {
     name: "paxos-old-vote-taken-for-chosen",
-    mistake: "a learner takes its vote of an earlier ballot for what the leader says is chosen",
+    bug: "a learner takes its vote of an earlier ballot for what the leader says is chosen",
     edits: [[LEARNER, "state.log.voteAt(index + 1)?.ballot === ballot", "state.log.voteAt(index + 1) !== undefined"]],
     scripts: acceptor,
     swarm: 500,
   },
   {
     name: "paxos-votes-taught-as-chosen",
-    mistake: "a server that is asked for chosen values tells of its votes",
+    bug: "a server that is asked for chosen values tells of its votes",
     edits: [[LEARNER, "log.votesFrom(from, commitIndex, ", "log.votesFrom(from, log.lastIndex, "]],
     swarm: 200,
   },
   {
     name: "paxos-snapshot-drops-votes",
-    mistake: "with a snapshot the votes beyond it go too",
+    bug: "with a snapshot the votes beyond it go too",
     edits: [[CORE, "state.membersAt(index) }, false, false);", "state.membersAt(index) }, false, true);"]],
     scripts: acceptor,
     swarm: 200,
@@ -233,7 +233,7 @@ const learning: readonly Mutant[] = [
   },
   {
     name: "paxos-foreign-snapshot-not-kept",
-    mistake: "storage is told of a snapshot from another server as of one whose values it has",
+    bug: "storage is told of a snapshot from another server as of one whose values it has",
     edits: [
       [LEARNER, "state.persistSnapshot(snapshot, true, false);", "state.persistSnapshot(snapshot, false, false);"],
     ],
@@ -242,13 +242,13 @@ const learning: readonly Mutant[] = [
   },
   {
     name: "paxos-reads-without-quorum",
-    mistake: "a leader answers reads without asking whether it still leads",
+    bug: "a leader answers reads without asking whether it still leads",
     edits: [[CORE, "if (this.#hasLease()) {", "if (state.isLeader()) {"]],
     swarm: 1000,
   },
   {
     name: "paxos-restart-forgets-the-lease",
-    mistake: "an acceptor that restarts promises at once, though its leader may read under a lease",
+    bug: "an acceptor that restarts promises at once, though its leader may read under a lease",
     edits: [[STATE, "    if (this.config.leaseReads && this.term > 0) this.lastLeaderContact = this.now;\n", ""]],
     scripts: acceptor,
     note: "needs lease reads, an acceptor that restarts within the lease, and a reader at the leader that was cut off",

@@ -19,7 +19,7 @@ const replication = [
 export const logMutants: readonly Mutant[] = [
   {
     name: "old-terms-commit-by-counting",
-    mistake: "figure 8: an entry of an earlier term is committed once a majority holds it",
+    bug: "figure 8: an entry of an earlier term is committed once a majority holds it",
     edits: [
       [
         LEADER,
@@ -32,7 +32,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "old-terms-commit-by-counting-no-op-dropped",
-    mistake: "figure 8, and leaders begin without an entry of their own",
+    bug: "figure 8, and leaders begin without an entry of their own",
     edits: [
       [
         LEADER,
@@ -46,7 +46,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "log-not-stored",
-    mistake: "entries are written nowhere",
+    bug: "entries are written nowhere",
     edits: [[STATE, "isCut ? firstIndex : 0, firstIndex, entries)", "0, 0, NO_ROWS)"]],
     scripts: commits,
     swarm: 200,
@@ -55,7 +55,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "append-told-before-stored",
-    mistake: "entries are acknowledged before they are durable",
+    bug: "entries are acknowledged before they are durable",
     edits: [
       [
         STATE,
@@ -69,8 +69,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "duplicate-told-before-stored",
-    mistake:
-      "an answer waits for the writes of its own message only: a duplicate or heartbeat speaks of entries too early",
+    bug: "an answer waits for the writes of its own message only: a duplicate or heartbeat speaks of entries too early",
     edits: [
       [
         STATE,
@@ -83,7 +82,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "always-truncates",
-    mistake: "an append cuts off what follows its last entry: a late one takes away what was acknowledged since",
+    bug: "an append cuts off what follows its last entry: a late one takes away what was acknowledged since",
     edits: [
       [
         FOLLOWER,
@@ -105,7 +104,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "previous-term-not-compared",
-    mistake: "an append fits wherever there is an entry before it, whatever its term",
+    bug: "an append fits wherever there is an entry before it, whatever its term",
     edits: [
       [
         FOLLOWER,
@@ -119,7 +118,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "conflict-keeps-tail",
-    mistake: "entries that differ are replaced one by one, what stands behind them stays",
+    bug: "entries that differ are replaced one by one, what stands behind them stays",
     edits: [
       [
         FOLLOWER,
@@ -136,7 +135,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "commit-beyond-the-message",
-    mistake: "a follower commits what the leader has committed, also entries that it holds from another leader",
+    bug: "a follower commits what the leader has committed, also entries that it holds from another leader",
     edits: [
       [
         FOLLOWER,
@@ -150,7 +149,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "commit-by-a-minority",
-    mistake: "an entry counts as committed on one server too few",
+    bug: "an entry counts as committed on one server too few",
     edits: [
       [
         QUORUM,
@@ -165,7 +164,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "deposed-leader-obeyed",
-    mistake: "messages of a leader of an earlier term are followed",
+    bug: "messages of a leader of an earlier term are followed",
     edits: [
       [STATE, "    if (term < this.term) return false;\n", ""],
       [STATE, "    this.becomeFollower(term, leader);", "    this.becomeFollower(Math.max(term, this.term), leader);"],
@@ -175,7 +174,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "answers-count-for-everything-sent",
-    mistake: "an answer counts for all entries that the leader has by now",
+    bug: "an answer counts for all entries that the leader has by now",
     edits: [
       [
         LEADER,
@@ -190,14 +189,14 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "heartbeat-vouches-for-the-tail",
-    mistake: "a follower answers a heartbeat with the end of its log, which may be another leader's",
+    bug: "a follower answers a heartbeat with the end of its log, which may be another leader's",
     edits: [[FOLLOWER, "    index,", "    index: log.lastIndex,"]],
     scripts: commits,
     swarm: 1500,
   },
   {
     name: "counts-kept-from-an-earlier-leadership",
-    mistake: "a server that leads again goes on with what its followers held when it led before",
+    bug: "a server that leads again goes on with what its followers held when it led before",
     edits: [
       [
         STATE,
@@ -225,7 +224,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "answers-of-an-earlier-leadership",
-    mistake: "answers to what was sent in an earlier term are taken for answers of this one",
+    bug: "answers to what was sent in an earlier term are taken for answers of this one",
     edits: [
       [STATE, "if (!this.isLeader() || term < this.term) return undefined;", "if (!this.isLeader()) return undefined;"],
       [STATE, "    if (seq <= this.seqBeforeLeading) return undefined;\n", ""],
@@ -235,7 +234,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "stale-refusal-rewinds",
-    mistake: "a refusal that is out of date moves nextIndex back",
+    bug: "a refusal that is out of date moves nextIndex back",
     edits: [
       [LEADER, '  if (progress.state === "snapshot") return;\n', ""],
       [
@@ -250,14 +249,14 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "refused-append-stays-in-flight",
-    mistake: "an append that overtook another one is waited for although it was refused",
+    bug: "an append that overtook another one is waited for although it was refused",
     edits: [[LEADER, "      if (progress.isInflight(message.seq)) progress.retreat();\n", ""]],
     scripts: ["test/raft/replication.test.ts"],
     swarm: 3000,
   },
   {
     name: "match-goes-back",
-    mistake: "matchIndex follows an answer that is out of date",
+    bug: "matchIndex follows an answer that is out of date",
     edits: [
       [
         "raft/core/progress.ts",
@@ -270,28 +269,28 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "own-log-counts-before-stored",
-    mistake: "the leader counts its own entries before they are durable",
+    bug: "the leader counts its own entries before they are durable",
     edits: [[LEADER, "state.members.majority(state.durableIndex,", "state.members.majority(state.log.lastIndex,"]],
     scripts: commits,
     swarm: 200,
   },
   {
     name: "late-write-counts-for-its-successor",
-    mistake: "the end of a write makes durable what has replaced its entries since (ABA)",
+    bug: "the end of a write makes durable what has replaced its entries since (ABA)",
     edits: [[WRITES, "      pending.lastIndex = firstIndex - 1;\n", ""]],
     scripts: commits,
     note: "needs a leader whose own entries were replaced while they were on their way to its disk, and that leads again before the replacement is on it",
   },
   {
     name: "durable-index-survives-truncation",
-    mistake: "what replaces durable entries counts as durable at once",
+    bug: "what replaces durable entries counts as durable at once",
     edits: [[WRITES, "    if (this.index >= firstIndex) this.index = firstIndex - 1;\n", ""]],
     scripts: commits,
     note: "needs a server that leads right after it was cut back, before its disk has caught up",
   },
   {
     name: "ack-before-commit",
-    mistake: "the leader commits what it alone has stored",
+    bug: "the leader commits what it alone has stored",
     edits: [
       [
         LEADER,
@@ -306,7 +305,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "unsorted-majority",
-    mistake: "the quorum is read from an order that is no longer sorted",
+    bug: "the quorum is read from an order that is no longer sorted",
     edits: [
       [
         QUORUM,
@@ -319,7 +318,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "backs-off-one-by-one",
-    mistake: "after a refusal the leader steps back by a single entry",
+    bug: "after a refusal the leader steps back by a single entry",
     edits: [
       [
         LEADER,
@@ -332,7 +331,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "full-window-never-moves",
-    mistake: "a window of messages that were all lost is waited for",
+    bug: "a window of messages that were all lost is waited for",
     edits: [
       [
         CORE,
@@ -346,13 +345,13 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "late-refusals-cause-copies",
-    mistake: "each late refusal makes the leader send the same large entries once more",
+    bug: "each late refusal makes the leader send the same large entries once more",
     edits: [[LEADER, 'progress.state === "replicate" && !progress.isInflight(message.seq)', "false"]],
     scripts: replication,
   },
   {
     name: "resends-without-progress",
-    mistake: "each answer is followed by another message, whether it told anything or not",
+    bug: "each answer is followed by another message, whether it told anything or not",
     edits: [
       [
         LEADER,
@@ -366,15 +365,14 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "dead-server-stormed",
-    mistake: "what goes unanswered is sent again at once, each time",
+    bug: "what goes unanswered is sent again at once, each time",
     edits: [[CORE, "if (follower.failures++ > 0) return;", "follower.failures++;"]],
     scripts: replication,
     note: "a silent server costs one message for each that the network gives up, which is far from a storm of events",
   },
   {
     name: "storage-shared-with-successor",
-    mistake:
-      "copy() of the labs' storage returns the same storage, so a killed server still writes into its successor's",
+    bug: "copy() of the labs' storage returns the same storage, so a killed server still writes into its successor's",
     edits: [
       [
         "storage/persister.ts",
@@ -387,7 +385,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "message-shares-the-log",
-    mistake: "a message holds an array that the log reuses, so its entries change after it was sent",
+    bug: "a message holds an array that the log reuses, so its entries change after it was sent",
     edits: [
       [LOG, "export class RaftLog {", "const SHARED: Entry[] = [];\n\nexport class RaftLog {"],
       [

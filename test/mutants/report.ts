@@ -67,14 +67,14 @@ export function problemOf(report: Report): string {
         ? `  ${CHECKS[check]} finds "${by}" in code without a mistake (seed ${seed}): ${detail}`
         : `  passed ${CHECKS[check]}${check === "script" ? "" : `, ${budget} runs`}`,
     );
-  return [`${mutant.name}: ${mutant.mistake}`, ...lines].join("\n");
+  return [`${mutant.name}: ${mutant.bug}`, ...lines].join("\n");
 }
 
 /** The same for machines. */
 export function toJson(reports: readonly Report[]): string {
   const rows = reports.map((report) => ({
     name: report.mutant.name,
-    mistake: report.mutant.mistake,
+    bug: report.mutant.bug,
     ...(report.mutant.note !== undefined && { note: report.mutant.note }),
     survived: isSurvivor(report),
     ms: Math.round(report.ms),

@@ -6,8 +6,8 @@ const STORE = "kvraft/store/kv-store.ts";
 const TRANSACTION = "kvraft/client/transaction.ts";
 
 /** One that only the revisions in clients' answers show: none of these clients is judged by anything else. */
-const told = (name: string, mistake: string, swarm: number, ...edits: readonly Edit[]): Mutant => ({
-  ...{ name, mistake, edits, swarm },
+const told = (name: string, bug: string, swarm: number, ...edits: readonly Edit[]): Mutant => ({
+  ...{ name, bug, edits, swarm },
   ...(swarm <= 40 && { quick: true }),
 });
 
@@ -35,7 +35,7 @@ export const revisionMutants: readonly Mutant[] = [
     CLERK,
     "const [revision, rows, more] = answer;",
     "const [revision, first, more] = answer;\n" +
-      '    const next = (await this.#client.ask(question, { ...limits, name: "list" })) as ListResult;\n' +
+      '    const next = (await this.#client.query(question, { ...limits, name: "list" })) as ListResult;\n' +
       "    const rows = [...first.slice(0, 1), ...next[1].slice(1)];",
   ]),
   told("transaction-misses-a-delete", "a transaction does not see that a key it has read was deleted since", 400, [

@@ -8,7 +8,7 @@ const POLLS = "transport/long-polls.ts";
 
 const caughtBy =
   (script: string) =>
-  (name: string, mistake: string, ...edits: readonly Edit[]): Mutant => ({ name, mistake, edits, scripts: [script] });
+  (name: string, bug: string, ...edits: readonly Edit[]): Mutant => ({ name, bug, edits, scripts: [script] });
 const ofNodes = caughtBy("test/server/simulated/failover.test.ts");
 const ofTransport = caughtBy("test/transport/long-polls.test.ts");
 const ofScale = caughtBy("test/service/scale.test.ts");
@@ -71,7 +71,7 @@ export const routingMutants: readonly Mutant[] = [
   ]),
   ofScale("unbounded-requests-in-flight", "a burst of reads puts any number of requests in flight", [
     "service/client/batcher-pool.ts",
-    "if (lanes.length === MAX_LANES)",
+    "if (lanes.length === MAX_BATCHERS)",
     "if (false)",
   ]),
 ];

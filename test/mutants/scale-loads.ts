@@ -1,4 +1,4 @@
-import type { WorldName } from "../../tools/sweep/index.js";
+import type { ScenarioName } from "../../tools/sweep/index.js";
 import type { Edit, Mutant } from "./mutant.js";
 
 const FANOUT = "kvraft/store/fanout.ts";
@@ -8,9 +8,9 @@ const LEASES = "kvraft/store/leases.ts";
 
 /** Returns a maker of mutants that the sweep must find in this world, within `swarm` seeds. */
 const foundIn =
-  (world: WorldName) =>
-  (name: string, mistake: string, swarm: number, ...edits: readonly Edit[]): Mutant => ({
-    ...{ name, mistake, edits, swarm, world },
+  (world: ScenarioName) =>
+  (name: string, bug: string, swarm: number, ...edits: readonly Edit[]): Mutant => ({
+    ...{ name, bug, edits, swarm, world },
   });
 
 const expiring = foundIn("expiring");

@@ -6,7 +6,7 @@ const CLIENT = "service/client/client.ts";
 const COMMANDS = "service/client/command-batcher.ts";
 const READS = "consensus/core/reads.ts";
 const EXPIRED = "throw new SessionExpiredError();";
-const REFUSED = "    if (reply?.[0] !== Status.ok) return false;\n    const answers = reply[2] as readonly Answer[];";
+const REFUSED = "    if (reply?.[0] !== Status.ok) return false;\n    const answers = reply[2] as readonly Result[];";
 const SENT = "    for (const call of calls) call.wasSent = true;";
 const RSM = "service/server/rsm.ts";
 const SESSIONS = "service/server/sessions.ts";
@@ -23,28 +23,28 @@ const NO_LIMITS = "how much room is left in the end does not show in answers tha
 export const readMutants: readonly Mutant[] = [
   {
     name: "leader-reads-locally",
-    mistake: "a leader answers reads without asking whether it still leads",
+    bug: "a leader answers reads without asking whether it still leads",
     edits: [[CORE, "if (this.#hasLease()) {", "if (state.isLeader()) {"]],
     scripts: reads,
     swarm: 3000,
   },
   {
     name: "any-server-reads-locally",
-    mistake: "whoever is asked answers reads from what it has applied",
+    bug: "whoever is asked answers reads from what it has applied",
     edits: [[RSM, "    await this.log.readBarrier(options);\n", ""]],
     scripts: [...store, ...machine],
     swarm: 1000,
   },
   {
     name: "reads-before-the-first-commit",
-    mistake: "a new leader answers reads before an entry of its term is committed",
+    bug: "a new leader answers reads before an entry of its term is committed",
     edits: [[CORE, " || !state.isSettled()) return false;", ") return false;"]],
     scripts: reads,
     swarm: 1500,
   },
   {
     name: "reads-join-the-round-under-way",
-    mistake: "a read is confirmed by answers to what was sent before it came",
+    bug: "a read is confirmed by answers to what was sent before it came",
     edits: [
       [
         READS,
@@ -57,7 +57,7 @@ export const readMutants: readonly Mutant[] = [
   },
   {
     name: "any-answer-confirms-reads",
-    mistake: "any answer confirms the newest round, whatever round it answers",
+    bug: "any answer confirms the newest round, whatever round it answers",
     edits: [
       [
         LEADER,
@@ -70,7 +70,7 @@ export const readMutants: readonly Mutant[] = [
   },
   {
     name: "read-not-waiting-for-apply",
-    mistake: "a confirmed read is answered before the service has applied what was committed",
+    bug: "a confirmed read is answered before the service has applied what was committed",
     edits: [
       [
         "consensus/read-calls.ts",
@@ -84,7 +84,7 @@ export const readMutants: readonly Mutant[] = [
   },
   {
     name: "lease-from-the-answer",
-    mistake: "a lease counts from when its confirmation came, not from when it was asked for",
+    bug: "a lease counts from when its confirmation came, not from when it was asked for",
     edits: [
       [
         CORE,
@@ -97,14 +97,14 @@ export const readMutants: readonly Mutant[] = [
   },
   {
     name: "lease-too-long",
-    mistake: "a lease lasts as long as an election may take at most",
+    bug: "a lease lasts as long as an election may take at most",
     edits: [[CORE, "config.electionTimeoutMinMs * LEASE_FRACTION", "config.electionTimeoutMaxMs"]],
     scripts: reads,
     note: "needs lease reads, a leader cut off from all but a reader, and a write to its successor within a part of an election timeout",
   },
   {
     name: "reads-join-a-lease-round",
-    mistake: "a round that renews a lease answers the reads that wait too, before the term has committed anything",
+    bug: "a round that renews a lease answers the reads that wait too, before the term has committed anything",
     edits: [
       [READS, "index: 0, startedAt: now, reads: NO_READS", "index: 0, startedAt: now, reads: this.takeWaiting()"],
     ],
@@ -113,14 +113,14 @@ export const readMutants: readonly Mutant[] = [
   },
   {
     name: "lease-during-transfer",
-    mistake: "a leader that hands over goes on answering reads from its lease",
+    bug: "a leader that hands over goes on answering reads from its lease",
     edits: [[CORE, "if (!config.leaseReads || leaseForfeited) return false;", "if (!config.leaseReads) return false;"]],
     scripts: reads,
     note: "needs lease reads, a transfer, and a reader that stays with the old leader for the few milliseconds before it learns",
   },
   {
     name: "restart-forgets-the-lease",
-    mistake: "a server that restarts votes at once, though it may have promised a leader not to",
+    bug: "a server that restarts votes at once, though it may have promised a leader not to",
     edits: [[STATE, "    if (this.config.leaseReads && this.term > 0) this.lastLeaderContact = this.now;\n", ""]],
     scripts: reads,
     note: "needs lease reads, a voter that restarts within the lease, and a reader at the leader that was cut off",
@@ -131,7 +131,7 @@ export const readMutants: readonly Mutant[] = [
 const limitMutants: readonly Mutant[] = [
   {
     name: "limits-not-in-the-snapshot",
-    mistake: "a server that starts from a snapshot takes writes that the others refuse",
+    bug: "a server that starts from a snapshot takes writes that the others refuse",
     edits: [
       [
         "service/server/sessions.ts",
@@ -143,14 +143,14 @@ const limitMutants: readonly Mutant[] = [
   },
   {
     name: "append-without-a-limit",
-    mistake: "a value may grow by appends beyond every limit, until V8 cannot hold it",
+    bug: "a value may grow by appends beyond every limit, until V8 cannot hold it",
     edits: [[STORE, "{ value: joined, bytes, lease }", "{ value, bytes: item.bytes, lease }"]],
     scripts: limits,
     note: NO_LIMITS,
   },
   {
     name: "deleted-keys-take-room",
-    mistake: "the store counts what was deleted, and is full though it is empty",
+    bug: "the store counts what was deleted, and is full though it is empty",
     edits: [
       [
         "kvraft/store/keyspace.ts",
@@ -163,7 +163,7 @@ const limitMutants: readonly Mutant[] = [
   },
   {
     name: "full-store-is-stuck",
-    mistake: "above a limit that was lowered, no value can be made shorter",
+    bug: "above a limit that was lowered, no value can be made shorter",
     edits: [["kvraft/store/refusals.ts", "growth <= 0 || ", ""]],
     scripts: limits,
     note: NO_LIMITS,
@@ -174,7 +174,7 @@ const limitMutants: readonly Mutant[] = [
 export const serviceMutants: readonly Mutant[] = [
   {
     name: "patience-falls-too-low",
-    mistake: "a client waits less for the next answer than the last one has taken",
+    bug: "a client waits less for the next answer than the last one has taken",
     edits: [["service/client/batcher.ts", "Math.min(2 * tookMs, mostMs), ", ""]],
     scripts: ["test/service/route.test.ts"],
     note: "costs values that are carried several times",
@@ -182,7 +182,7 @@ export const serviceMutants: readonly Mutant[] = [
   ...limitMutants,
   {
     name: "no-dedup",
-    mistake: "a write that comes again is applied again",
+    bug: "a write that comes again is applied again",
     edits: [[SESSIONS, "if (seq <= last) return kept", "if (seq < 0) return kept"]],
     scripts: [...store, ...clerks],
     swarm: 200,
@@ -190,7 +190,7 @@ export const serviceMutants: readonly Mutant[] = [
   },
   {
     name: "retry-under-a-new-number",
-    mistake: "a client that asks again numbers its writes anew",
+    bug: "a client that asks again numbers its writes anew",
     edits: [[COMMANDS, REFUSED, `    if (reply?.[0] !== Status.ok) request.firstSeq = 0;\n${REFUSED}`]],
     scripts: clerks,
     swarm: 200,
@@ -198,14 +198,14 @@ export const serviceMutants: readonly Mutant[] = [
   },
   {
     name: "doubtful-write-in-a-new-session",
-    mistake: "a write whose session expired is sent in a new one although it may have happened",
+    bug: "a write whose session expired is sent in a new one although it may have happened",
     edits: [[COMMANDS, EXPIRED, "request.firstSeq = 0;\n      return false;"]],
     scripts: clerks,
     swarm: 1500,
   },
   {
     name: "expired-write-in-a-new-session",
-    mistake: "a write whose session expired is sent in a new one where it was sent but once: the network made a copy",
+    bug: "a write whose session expired is sent in a new one where it was sent but once: the network made a copy",
     edits: [
       [COMMANDS, "const IDLE_PART =", "const again = new WeakSet();\nconst IDLE_PART ="],
       [COMMANDS, SENT, `    if (calls.some((call) => call.wasSent)) again.add(request);\n${SENT}`],
@@ -216,14 +216,14 @@ export const serviceMutants: readonly Mutant[] = [
   },
   {
     name: "refused-write-cannot-happen",
-    mistake: "a caller is told that its write cannot happen because a server refused it: the network made a copy",
+    bug: "a caller is told that its write cannot happen because a server refused it: the network made a copy",
     edits: [[COMMANDS, REFUSED, `    for (const call of calls) call.wasSent = reply === null;\n${REFUSED}`]],
     scripts: clerks,
     note: "needs a caller that gives up between the refusal and a copy of the same request, which another leader gets",
   },
   {
     name: "given-up-write-leaves-its-place",
-    mistake: "a write whose caller gave up is left out, and those behind it get its number",
+    bug: "a write whose caller gave up is left out, and those behind it get its number",
     edits: [
       [
         COMMANDS,
@@ -236,46 +236,45 @@ export const serviceMutants: readonly Mutant[] = [
   },
   {
     name: "answer-of-another-write",
-    mistake: "a write that comes again gets the newest reply of its session, not its own",
+    bug: "a write that comes again gets the newest reply of its session, not its own",
     edits: [[SESSIONS, "return kept[seq - 1 - last + kept.length] ?? null;", "return kept.at(-1) ?? null;"]],
     scripts: [...store, ...clerks],
     note: "needs a repeated request of several writes whose replies differ",
   },
   {
     name: "left-session-still-counts",
-    mistake: "a write that was given up takes effect after a later one, because its session was left and not ended",
+    bug: "a write that was given up takes effect after a later one, because its session was left and not ended",
     edits: [[COMMANDS, "if (this.#session !== 0 && !this.#isSettled) {", "if (this.#session < 0) {"]],
     scripts: clerks,
   },
   {
     name: "given-up-write-is-left-behind",
-    mistake:
-      "a client that gave up a write goes on in another session, and a late copy of that write takes effect after it",
+    bug: "a client that gave up a write goes on in another session, and a late copy of that write takes effect after it",
     edits: [[CLIENT, "this.#commands++ === 0 && this.#newestInDoubt === 0", "this.#commands++ === 0"]],
     scripts: ["test/kvraft/clerks.test.ts"],
   },
   {
     name: "writes-of-one-client-go-apart",
-    mistake: "a client that waits for an answer sends its next write in another session, which may be quicker",
+    bug: "a client that waits for an answer sends its next write in another session, which may be quicker",
     edits: [[CLIENT, "this.#commands++ === 0 && this.#newestInDoubt", "this.#commands++ >= 0 && this.#newestInDoubt"]],
     scripts: ["test/kvraft/clerks.test.ts"],
     swarm: 1000,
   },
   {
     name: "large-request-goes-to-everybody",
-    mistake: "a client sends a large value to each follower before it asks a slow leader again",
+    bug: "a client sends a large value to each follower before it asks a slow leader again",
     edits: [["service/client/route.ts", "const isWorthIt = isLarge ||", "const isWorthIt = !isLarge ||"]],
     scripts: ["test/service/route.test.ts"],
   },
   {
     name: "all-told-of-room-for-one",
-    mistake: "whenever a command is done, all that wait for room are told, and most come in vain",
+    bug: "whenever a command is done, all that wait for room are told, and most come in vain",
     edits: [[RSM, "const isOver = this.#failure !== null || !this.log.getState().isLeader;", "const isOver = true;"]],
     scripts: machine,
   },
   {
     name: "waiters-by-index-alone",
-    mistake: "a call is answered by whatever entry comes to stand at its index, also after leadership was lost",
+    bug: "a call is answered by whatever entry comes to stand at its index, also after leadership was lost",
     edits: [
       [RSM, "    if (waiter.term !== term) return this.#reject(index, false);\n", ""],
       [RSM, "if (waiter.term === term) continue;", "if (waiter.term >= 0 || term < 0) continue;"],
@@ -286,14 +285,14 @@ export const serviceMutants: readonly Mutant[] = [
   },
   {
     name: "waiters-by-index",
-    mistake: "a call is answered whatever the term of its entry",
+    bug: "a call is answered whatever the term of its entry",
     edits: [[RSM, "    if (waiter.term !== term) return this.#reject(index, false);\n", ""]],
     scripts: machine,
     note: "behind Raft nothing changes: the term that replaces an entry has released its caller before; only a log that does not announce terms shows it",
   },
   {
     name: "waiters-kept-after-step-down",
-    mistake: "a call goes on waiting when a later term begins",
+    bug: "a call goes on waiting when a later term begins",
     edits: [[RSM, "if (waiter.term === term) continue;", "if (waiter.term >= 0 || term < 0) continue;"]],
     scripts: machine,
     note: "no wrong answer, the terms still differ; a caller waits longer, and a Clerk asks elsewhere after a second",

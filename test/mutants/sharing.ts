@@ -9,7 +9,7 @@ const BUNDLER = "service/server/proposal-batcher.ts";
 
 const caughtBy =
   (script: string) =>
-  (name: string, mistake: string, ...edits: readonly Edit[]): Mutant => ({ name, mistake, edits, scripts: [script] });
+  (name: string, bug: string, ...edits: readonly Edit[]): Mutant => ({ name, bug, edits, scripts: [script] });
 const ofRests = caughtBy("test/raft/deferred-replication.test.ts");
 const ofPatience = caughtBy("test/kvraft/clerk-timeouts.test.ts");
 const ofClerks = caughtBy("test/kvraft/clerks.test.ts");
@@ -53,12 +53,12 @@ export const sharingMutants: readonly Mutant[] = [
   ]),
   ofPatience("quiet-watch-warns", "a watch without changes is reported as a call without an answer", [
     LANE,
-    "this.isForOne ? SILENCE_MS : WAITING_MS",
+    "this.isLongPoll ? SILENCE_MS : WAITING_MS",
     "WAITING_MS",
   ]),
   ofPatience("quiet-watch-learns-patience", "a watch takes the silence of a healthy server for a slow link", [
     LANE,
-    "this.isForOne && tookMs < SILENCE_MS",
+    "this.isLongPoll && tookMs < SILENCE_MS",
     "false",
   ]),
   ofPatience("watch-does-not-back-off", "a watch repeats its question every five seconds over a slow link", [

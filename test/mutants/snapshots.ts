@@ -17,7 +17,7 @@ const AT_ONCE = "the servers of the swarm read a snapshot to its end before they
 export const snapshotMutants: readonly Mutant[] = [
   {
     name: "append-skips-one-behind-the-snapshot",
-    mistake: "an append that reaches back into the snapshot loses the first entry behind it",
+    bug: "an append that reaches back into the snapshot loses the first entry behind it",
     edits: [
       [
         FOLLOWER,
@@ -32,7 +32,7 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "compaction-drops-one-too-many",
-    mistake: "compaction takes the first entry behind the snapshot too",
+    bug: "compaction takes the first entry behind the snapshot too",
     edits: [["raft/core/log.ts", "this.#entries.drop(index);", "this.#entries.drop(index + 1);"]],
     scripts: snapshots,
     swarm: 200,
@@ -41,7 +41,7 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "older-snapshot-installed",
-    mistake: "a late snapshot replaces a state that is ahead of it",
+    bug: "a late snapshot replaces a state that is ahead of it",
     edits: [
       [
         FOLLOWER,
@@ -53,7 +53,7 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "snapshot-keeps-foreign-log",
-    mistake: "behind an installed snapshot a log of another history stays",
+    bug: "behind an installed snapshot a log of another history stays",
     edits: [
       [
         FOLLOWER,
@@ -66,7 +66,7 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "chunks-of-two-leaders-mixed",
-    mistake: "chunks of snapshots of different leaders are put together",
+    bug: "chunks of snapshots of different leaders are put together",
     edits: [
       [
         "consensus/core/server-state.ts",
@@ -79,14 +79,14 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "early-chunks-dropped",
-    mistake: "a follower keeps a chunk only if it is the next one",
+    bug: "a follower keeps a chunk only if it is the next one",
     edits: [["consensus/core/snapshots.ts", "if (offset < this.received ||", "if (offset !== this.received ||"]],
     scripts: snapshots,
     note: "costs chunks that are sent again; the snapshot arrives all the same",
   },
   {
     name: "restarted-follower-keeps-its-place",
-    mistake: "a leader goes on in the middle of a snapshot whose beginning the follower has forgotten",
+    bug: "a leader goes on in the middle of a snapshot whose beginning the follower has forgotten",
     edits: [
       [
         "consensus/core/window.ts",
@@ -99,7 +99,7 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "restored-before-stored",
-    mistake: "the service gets an installed snapshot before it is durable",
+    bug: "the service gets an installed snapshot before it is durable",
     edits: [
       [
         FOLLOWER,
@@ -112,7 +112,7 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "snapshot-without-sessions",
-    mistake: "a snapshot leaves the sessions out",
+    bug: "a snapshot leaves the sessions out",
     edits: [[SESSIONS, "partsOf(this.#sessions)", "partsOf([])"]],
     scripts: [...store, ...clerks],
     swarm: 200,
@@ -121,7 +121,7 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "snapshot-forgets-what-was-applied",
-    mistake: "a snapshot holds the sessions, but not which writes they have seen",
+    bug: "a snapshot holds the sessions, but not which writes they have seen",
     edits: [
       [SESSIONS, "part.push([id, token, last, usedAtMs, answers]);", "part.push([id, token, 0 * last, usedAtMs, []]);"],
     ],
@@ -131,14 +131,14 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "sessions-not-restored",
-    mistake: "a server that restarts, or gets a snapshot, does not take over its sessions",
+    bug: "a server that restarts, or gets a snapshot, does not take over its sessions",
     edits: [[SESSIONS, "this.#sessions.add(id, session);", "void token;"]],
     scripts: [...store, ...clerks],
     swarm: 1000,
   },
   {
     name: "snapshot-forgotten-at-restart",
-    mistake: "a server that restarts begins with an empty state behind its snapshot",
+    bug: "a server that restarts begins with an empty state behind its snapshot",
     edits: [[RSM, 'this.#restore(snapshot.data, snapshot.index, "the snapshot this server starts with")', "null"]],
     scripts: [...machine, ...clerks],
     swarm: 1000,
@@ -146,7 +146,7 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "restore-merges",
-    mistake: "restoring a snapshot leaves keys that are not in it",
+    bug: "restoring a snapshot leaves keys that are not in it",
     edits: [
       [
         STORE,
@@ -159,28 +159,28 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "snapshot-of-a-later-moment",
-    mistake: "a snapshot holds what the store has when its parts are read, not when it was taken",
+    bug: "a snapshot holds what the store has when its parts are read, not when it was taken",
     edits: [[STORE, "items.copy(this.#revision).scan()", "items.scan()"]],
     scripts: storeProperties,
     note: AT_ONCE,
   },
   {
     name: "copy-shows-later-values",
-    mistake: "a write changes an item that a copy of the store still shows",
+    bug: "a write changes an item that a copy of the store still shows",
     edits: [[MAP, "if (item.modified > this.#copiedAt) return item;", "if (item.modified > -1) return item;"]],
     scripts: [...storeProperties, "test/properties/ordered-map.test.ts"],
     note: AT_ONCE,
   },
   {
     name: "copy-shows-later-keys",
-    mistake: "a write puts its key into a block that a copy of the store still shows",
+    bug: "a write puts its key into a block that a copy of the store still shows",
     edits: [[MAP, "if (block.owner === this.#owner) return block;", "if (block.owner !== null) return block;"]],
     scripts: ["test/properties/ordered-map.test.ts"],
     note: AT_ONCE,
   },
   {
     name: "snapshot-named-one-too-low",
-    mistake: "a snapshot holds an entry that is applied again after a restart",
+    bug: "a snapshot holds an entry that is applied again after a restart",
     edits: [
       [
         RSM,
@@ -198,7 +198,7 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "waiters-stranded-by-a-snapshot",
-    mistake: "calls whose entry came within a snapshot wait for ever",
+    bug: "calls whose entry came within a snapshot wait for ever",
     edits: [
       [RSM, "    for (const [index] of this.#waiters) if (index <= message.index) this.#reject(index, true);\n", ""],
     ],
@@ -207,42 +207,42 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "snapshot-rests-as-long-as-it-slept",
-    mistake: "a snapshot that a sleeping process or a hanging disk held up rests for twice that time",
+    bug: "a snapshot that a sleeping process or a hanging disk held up rests for twice that time",
     edits: [["service/snapshot-chunks.ts", "Math.min(workedMs * REST, LONGEST_REST_MS)", "workedMs * REST"]],
     scripts: ["test/service/snapshot-chunks.test.ts"],
     quick: true,
   },
   {
     name: "snapshot-is-a-view",
-    mistake: "a snapshot is kept as a view of its caller's buffer, which is used again",
+    bug: "a snapshot is kept as a view of its caller's buffer, which is used again",
     edits: [["consensus/driver.ts", "[concatBytes([snapshot])]", "[snapshot.slice()]"]],
     scripts: ["test/consensus/driver.test.ts"],
     note: "the swarm's services make a new buffer for each snapshot",
   },
   {
     name: "snapshot-parts-are-views",
-    mistake: "the parts of a snapshot are kept as views of the service's buffer, which is used again",
+    bug: "the parts of a snapshot are kept as views of the service's buffer, which is used again",
     edits: [["service/snapshot-chunks.ts", "concatBytes([part])", "part"]],
     scripts: ["test/service/service.test.ts"],
     note: "the swarm's services make a new buffer for each part",
   },
   {
     name: "snapshot-pieces-are-views",
-    mistake: "a snapshot in memory is kept as views of the buffer in which its pieces come one after the other",
+    bug: "a snapshot in memory is kept as views of the buffer in which its pieces come one after the other",
     edits: [["consensus/driver.ts", "parts.push(concatBytes([piece]))", "parts.push(piece)"]],
     scripts: ["test/consensus/driver.test.ts"],
     note: "the servers of the swarm keep their snapshots on disks",
   },
   {
     name: "watched-storage-takes-no-snapshot",
-    mistake: "a node that watches its storage keeps whole snapshots in memory until they are written",
+    bug: "a node that watches its storage keeps whole snapshots in memory until they are written",
     edits: [["storage/types.ts", "...(inner.take && { take: inner.take.bind(inner) }),", ""]],
     scripts: ["test/storage/storage.test.ts"],
     note: "a simulated machine has memory enough",
   },
   {
     name: "restored-parts-are-views",
-    mistake: "a service changes the stored snapshot from which it was restored",
+    bug: "a service changes the stored snapshot from which it was restored",
     edits: [
       [
         "service/snapshot-chunks.ts",
@@ -255,20 +255,20 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "answers-of-a-later-moment",
-    mistake: "a question is answered with a part of the state, which changes before the answer is sent",
-    edits: [["service/server/queries.ts", "copyAnswer(answer ?? null);", "answer as never;"]],
+    bug: "a question is answered with a part of the state, which changes before the answer is sent",
+    edits: [["service/server/queries.ts", "copyResult(answer ?? null);", "answer as never;"]],
     scripts: ["test/service/service.test.ts"],
     note: "the answers of the store are made for each question",
   },
   {
     name: "backlog-stays-in-the-log",
-    mistake: "a server that has caught up keeps its backlog until the log grows again",
+    bug: "a server that has caught up keeps its backlog until the log grows again",
     edits: [["service/server/rsm.ts", "        }\n        this.#snapshotIfCaughtUp();", "        }"]],
     scripts: ["test/service/rsm-snapshots.test.ts"],
   },
   {
     name: "backlog-missed-while-saving",
-    mistake: "a backlog that is applied during a snapshot stays in the log",
+    bug: "a backlog that is applied during a snapshot stays in the log",
     edits: [["service/server/rsm.ts", "this.#saving;\n    this.#snapshotIfCaughtUp();", "this.#saving;"]],
     scripts: ["test/service/rsm-snapshots.test.ts"],
   },

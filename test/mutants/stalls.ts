@@ -4,7 +4,7 @@ import type { Mutant } from "./mutant.js";
 export const stallMutants: readonly Mutant[] = [
   {
     name: "own-stall-counts-as-silence",
-    mistake: "a process that was stalled closes healthy connections, because it has read nothing from them meanwhile",
+    bug: "a process that was stalled closes healthy connections, because it has read nothing from them meanwhile",
     edits: [["transport/channel.ts", "if (nowMs - dueMs > intervalMs) this.#discountStall(nowMs - dueMs);", ""]],
     scripts: ["test/transport/simulated.test.ts"],
   },

@@ -7,8 +7,8 @@ const WAITERS = "kvraft/server/lock-waiters.ts";
 const WATCH = "kvraft/client/watch.ts";
 const STREAMS = "test/kvraft/streams.test.ts";
 
-const tested = (name: string, mistake: string, edit: Edit, script = STREAMS): Mutant => ({
-  ...{ name, mistake, edits: [edit], scripts: [script] },
+const tested = (name: string, bug: string, edit: Edit, script = STREAMS): Mutant => ({
+  ...{ name, bug, edits: [edit], scripts: [script] },
 });
 
 /** Watch streams and lock waiters. */
@@ -56,7 +56,7 @@ export const streamMutants: readonly Mutant[] = [
   ]),
   {
     name: "queue-in-key-order",
-    mistake: "a new leader admits lock waiters in the order of their keys",
+    bug: "a new leader admits lock waiters in the order of their keys",
     edits: [[WAITERS, "(a, b) => a.created - b.created", "(a, b) => (a.key < b.key ? -1 : 1)"]],
     scripts: [STREAMS],
     swarm: 300,

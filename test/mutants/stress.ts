@@ -20,11 +20,11 @@ const faults = ["test/consensus/driver-faults.test.ts"];
 const largest = ["test/server/simulated/largest.test.ts"];
 
 /** What was wrong while bytes, time and files cost nothing in simulations. */
-export const weightMutants: readonly Mutant[] = [
+export const stressMutants: readonly Mutant[] = [
   // ---- missing files ----
   {
     name: "missing-log-begun-anew",
-    mistake: "a server that misses its log, or the end of it, goes on with what is there",
+    bug: "a server that misses its log, or the end of it, goes on with what is there",
     edits: [
       [
         "storage/open.ts",
@@ -36,8 +36,7 @@ export const weightMutants: readonly Mutant[] = [
   },
   {
     name: "noted-before-it-is-there",
-    mistake:
-      "a node remembers a file of its log before there is one: after a loss of power it believes that it was lost",
+    bug: "a node remembers a file of its log before there is one: after a loss of power it believes that it was lost",
     edits: [
       [
         "storage/wal.ts",
@@ -50,25 +49,25 @@ export const weightMutants: readonly Mutant[] = [
   },
   {
     name: "votes-before-its-copy",
-    mistake: "a node whose log is replaced takes part as if it had forgotten nothing",
+    bug: "a node whose log is replaced takes part as if it had forgotten nothing",
     edits: [["server/identity.ts", "incarnation, admitted: false, groups: Object", "groups: Object"]],
     scripts: lost,
   },
   {
     name: "copy-starves-under-load",
-    mistake: "lost data are replaced only at a moment in which all others have everything",
+    bug: "lost data are replaced only at a moment in which all others have everything",
     edits: [["server/admission.ts", "matchIndex >= floor.index", "matchIndex >= leader.commitIndex"]],
     scripts: lost,
   },
   {
     name: "lost-nodes-wait-for-each-other",
-    mistake: "of two nodes that have lost their data each waits until the other has all of it",
+    bug: "of two nodes that have lost their data each waits until the other has all of it",
     edits: [["server/admission.ts", "status?.isAdmitted !== false", "status !== undefined"]],
     scripts: lost,
   },
   {
     name: "amnesia-taken-for-an-old-answer",
-    mistake: "a leader believes that a follower still has what it once acknowledged, whatever that one says",
+    bug: "a leader believes that a follower still has what it once acknowledged, whatever that one says",
     edits: [
       ["consensus/core/server-state.ts", "if (seq <= progress.matchSeq) return false;", "if (seq > 0) return false;"],
     ],
@@ -76,13 +75,13 @@ export const weightMutants: readonly Mutant[] = [
   },
   {
     name: "late-answer-taken-for-amnesia",
-    mistake: "a leader takes an answer that was overtaken for the loss of what the follower has acknowledged since",
+    bug: "a leader takes an answer that was overtaken for the loss of what the follower has acknowledged since",
     edits: [["consensus/core/server-state.ts", "if (seq <= progress.matchSeq) return false;", ""]],
     scripts: ["test/raft/replication.test.ts", "test/paxos/restarts.test.ts"],
   },
   {
     name: "lost-votes-count",
-    mistake: "a Paxos leader counts votes that the acceptor has lost since",
+    bug: "a Paxos leader counts votes that the acceptor has lost since",
     edits: [
       [
         "paxos/core/leader.ts",
@@ -95,7 +94,7 @@ export const weightMutants: readonly Mutant[] = [
   // ---- leadership ----
   {
     name: "busy-node-blames-its-disk",
-    mistake: "a node that was busy takes its disk for a hanging one, before it has looked at the disk's answers",
+    bug: "a node that was busy takes its disk for a hanging one, before it has looked at the disk's answers",
     edits: [
       [WATCH, '"syncs" | "waitingWrites" | "busyBytes"', '"syncs" | "waitingWrites" | "busyBytes" | "oldestWaitMs"'],
       [WATCH, "if (idleLooks * LOOK_MS > ", "if (idleLooks > 0 && stats().oldestWaitMs > "],
@@ -104,19 +103,19 @@ export const weightMutants: readonly Mutant[] = [
   },
   {
     name: "slow-disk-taken-for-a-hanging-one",
-    mistake: "a disk that needs more than an election timeout for one write counts as hanging",
+    bug: "a disk that needs more than an election timeout for one write counts as hanging",
     edits: [[WATCH, "PATIENCE_MS + busyBytes / LEAST_BYTES_PER_MS", "1000"]],
     scripts: watch,
   },
   {
     name: "large-write-taken-for-a-hanging-disk",
-    mistake: "a disk gets no more time for a large write than for a small one",
+    bug: "a disk gets no more time for a large write than for a small one",
     edits: [[WATCH, "PATIENCE_MS + busyBytes / LEAST_BYTES_PER_MS", "PATIENCE_MS"]],
     scripts: watch,
   },
   {
     name: "heartbeats-wait-for-the-disk",
-    mistake: "followers answer no heartbeat while they store a large value, and the leader takes them for dead",
+    bug: "followers answer no heartbeat while they store a large value, and the leader takes them for dead",
     edits: [
       [
         "consensus/core/server-state.ts",
@@ -128,7 +127,7 @@ export const weightMutants: readonly Mutant[] = [
   },
   {
     name: "leads-no-more-though-nobody-else-can",
-    mistake: "a leader with a bad disk gives way where the others have no majority",
+    bug: "a leader with a bad disk gives way where the others have no majority",
     edits: [
       [GROUP, "this.#isGivingWay || !this.#isReplaceable()) return;", "this.#isGivingWay) return;"],
       [
@@ -141,13 +140,13 @@ export const weightMutants: readonly Mutant[] = [
   },
   {
     name: "leadership-for-a-dead-node",
-    mistake: "leadership is handed to the longest log, whoever answers",
+    bug: "leadership is handed to the longest log, whoever answers",
     edits: [[CORE, "      if (!this.state.isActive(follower)) continue;\n", ""]],
     scripts: watch,
   },
   {
     name: "cut-off-server-asks-without-a-pause",
-    mistake: "a server that is cut off asks for votes at the pace of heartbeats, for ever",
+    bug: "a server that is cut off asks for votes at the pace of heartbeats, for ever",
     edits: [[CORE, "    state.askPauseMs *= 2;\n", ""]],
     scripts: ["test/raft/prevote.test.ts"],
     quick: true,
@@ -155,41 +154,41 @@ export const weightMutants: readonly Mutant[] = [
   // ---- load ----
   {
     name: "slow-taken-for-lost",
-    mistake: "over TCP, what has no answer yet is sent again",
+    bug: "over TCP, what has no answer yet is sent again",
     edits: [[GROUP, "lossyNetwork: false", "lossyNetwork: true"]],
     scripts: load,
   },
   {
     name: "heartbeats-behind-bulk",
-    mistake: "heartbeats wait in a queue behind large appends",
+    bug: "heartbeats wait in a queue behind large appends",
     edits: [["server/peers.ts", "/\\.(AppendEntries|InstallSnapshot|Accept|Learn)$/", "/\\.(\\w+)$/"]],
     scripts: load,
   },
   {
     name: "busy-socket-keeps-its-turn",
-    mistake: "a node reads all that a client has sent before it looks at its timers, and its heartbeats come too late",
+    bug: "a node reads all that a client has sent before it looks at its timers, and its heartbeats come too late",
     edits: [["transport/channel.ts", "const TURN_BYTES = 256 << 10;", "const TURN_BYTES = Infinity;"]],
     scripts: load,
   },
   {
     name: "log-dropped-at-once",
-    mistake: "a leader keeps no log behind its snapshot, and who was away for a moment needs the whole state",
+    bug: "a leader keeps no log behind its snapshot, and who was away for a moment needs the whole state",
     edits: [[GROUP, "NETWORK, keptLogBytes,", "NETWORK, keptLogBytes: 0,"]],
     scripts: load,
   },
   {
     name: "repeated-request-logged-again",
-    mistake: "a request that is repeated while it waits becomes a second entry in the log",
+    bug: "a request that is repeated while it waits becomes a second entry in the log",
     edits: [[SERVER, "    if (isRepeated && known.gaps === gaps) return known.reply;\n", ""]],
     scripts: ["test/kvraft/batching.test.ts"],
   },
   {
     name: "nobody-makes-room",
-    mistake: "where all sessions are in use, those who have one keep it, and the others wait until one is idle",
+    bug: "where all sessions are in use, those who have one keep it, and the others wait until one is idle",
     edits: [
       [
         SERVER,
-        "if (reply[0] !== Status.ok || !this.#queue.takeWish()) return reply;",
+        "if (reply[0] !== Status.ok || !this.#queue.takeReleaseRequest()) return reply;",
         "if (reply.length > 0) return reply;",
       ],
     ],
@@ -197,25 +196,25 @@ export const weightMutants: readonly Mutant[] = [
   },
   {
     name: "large-answer-fails-its-neighbours",
-    mistake: "one answer that fits into no message ends all calls that travelled with it",
+    bug: "one answer that fits into no message ends all calls that travelled with it",
     edits: [[COMMANDS, "      if (!isAnswerTooLarge(error)) throw error;\n", "      throw error;\n"]],
     scripts: load,
   },
   {
     name: "all-answers-in-one-reply",
-    mistake: "answers go into one reply, however large that gets",
+    bug: "answers go into one reply, however large that gets",
     edits: [["service/results.ts", "i > 0 && bytes > MAX_REPLY_BYTES", "false"]],
     scripts: ["test/service/service.test.ts"],
   },
   {
     name: "each-write-looks-at-all",
-    mistake: "a new write looks at all that wait",
+    bug: "a new write looks at all that wait",
     edits: [[WRITES, "      if (pending.lastIndex < firstIndex) break;\n", ""]],
     scripts: writes,
   },
   {
     name: "each-write-moves-all",
-    mistake: "a write that is done moves all that wait",
+    bug: "a write that is done moves all that wait",
     edits: [
       ["runtime/queue.ts", "    this.#length--;\n", "    this.#length--;\n    this.#ring = this.#ring.slice();\n"],
     ],
@@ -223,14 +222,14 @@ export const weightMutants: readonly Mutant[] = [
   },
   {
     name: "apply-without-a-pause",
-    mistake: "a slow state machine works on while everything else waits",
+    bug: "a slow state machine works on while everything else waits",
     edits: [[APPLY, "const STREAK_MS = 5;", "const STREAK_MS = 5000;"]],
     scripts: applied,
     quick: true,
   },
   {
     name: "commit-ends-the-pause",
-    mistake: "new entries end the pause in which everything else gets its turn",
+    bug: "new entries end the pause in which everything else gets its turn",
     edits: [[APPLY, "if (this.#waiter === null || this.#isPausing) return;", "if (this.#waiter === null) return;"]],
     scripts: applied,
     quick: true,
@@ -238,19 +237,19 @@ export const weightMutants: readonly Mutant[] = [
   // ---- snapshots ----
   {
     name: "one-chunk-at-a-time",
-    mistake: "a snapshot's next chunk waits for the answer to the one before, and the link is idle meanwhile",
+    bug: "a snapshot's next chunk waits for the answer to the one before, and the link is idle meanwhile",
     edits: [["consensus/core/window.ts", "      this.#isArriving = true;\n", ""]],
     scripts: load,
   },
   {
     name: "installed-snapshot-not-counted",
-    mistake: "a server that got its state from another one makes a snapshot of it again at once",
+    bug: "a server that got its state from another one makes a snapshot of it again at once",
     edits: [["service/server/rsm.ts", "    this.#snapshotBytes = data.length;\n", ""]],
     scripts: ["test/service/rsm-snapshots.test.ts"],
   },
   {
     name: "each-snapshot-begins-the-transfer-anew",
-    mistake: "a follower that is amid a snapshot gets the newest from its start, and under load never a whole one",
+    bug: "a follower that is amid a snapshot gets the newest from its start, and under load never a whole one",
     edits: [
       [
         "raft/core/leader.ts",
@@ -262,19 +261,19 @@ export const weightMutants: readonly Mutant[] = [
   },
   {
     name: "overtaken-snapshot-stays",
-    mistake: "a snapshot that another server's has overtaken while it was made stays on the disk",
+    bug: "a snapshot that another server's has overtaken while it was made stays on the disk",
     edits: [["storage/snapshots.ts", "if (index <= (this.newest?.index ?? 0)) await", "if (index < 0) await"]],
     scripts: ["test/storage/storage.test.ts"],
   },
   {
     name: "entry-fits-into-no-message",
-    mistake: "a command that is larger than a message enters the leader's log, where it blocks everything behind it",
+    bug: "a command that is larger than a message enters the leader's log, where it blocks everything behind it",
     edits: [[DRIVER, "if (bytes.length > this.#maxEntryBytes) {", "if (bytes.length > Infinity) {"]],
     scripts: largest,
   },
   {
     name: "refusal-leaves-a-doubt",
-    mistake: "a command that the leader's log cannot take fails as if it might have been applied",
+    bug: "a command that the leader's log cannot take fails as if it might have been applied",
     edits: [
       [
         "service/server/refusals.ts",
@@ -287,7 +286,7 @@ export const weightMutants: readonly Mutant[] = [
   // ---- the disk, and memory ----
   {
     name: "too-many-files-fail-the-disk",
-    mistake: "a process with too many open files takes its disk for a failed one",
+    bug: "a process with too many open files takes its disk for a failed one",
     edits: [
       ["storage/errors.ts", '  EMFILE: "this process has too many open files; raise its limit (ulimit -n)",\n', ""],
     ],
@@ -295,7 +294,7 @@ export const weightMutants: readonly Mutant[] = [
   },
   {
     name: "no-space-to-remove-fails-the-disk",
-    mistake: "a full disk that cannot even remove a name counts as a failed one",
+    bug: "a full disk that cannot even remove a name counts as a failed one",
     edits: [
       [
         "storage/files.ts",
@@ -307,13 +306,13 @@ export const weightMutants: readonly Mutant[] = [
   },
   {
     name: "storage-fails-in-silence",
-    mistake: "a server without onFailure just ends when its storage fails",
+    bug: "a server without onFailure just ends when its storage fails",
     edits: [[DRIVER, "      if (this.#onFailure === undefined) void Promise.reject(failure);\n", ""]],
     scripts: faults,
   },
   {
     name: "log-keeps-whole-arenas",
-    mistake: "each entry keeps everything in memory that was encoded beside it",
+    bug: "each entry keeps everything in memory that was encoded beside it",
     edits: [[DRIVER, "this.#entryBytes.own(bytes)", "bytes"]],
     scripts: faults,
   },

@@ -20,7 +20,7 @@ import { stallMutants } from "./stalls.js";
 import { strangerMutants } from "./unauthenticated.js";
 import { streamMutants } from "./streams.js";
 import { upgradeMutants } from "./upgrades.js";
-import { weightMutants } from "./stress.js";
+import { stressMutants } from "./stress.js";
 
 export const mutants: readonly Mutant[] = [
   ...electionMutants,
@@ -44,13 +44,13 @@ export const mutants: readonly Mutant[] = [
   ...upgradeMutants,
   ...streamMutants,
   ...largeLeaseMutants,
-  ...weightMutants,
+  ...stressMutants,
   ...registerMutants,
   ...paxosMutants,
 ];
 
 /** No mistake at all: what the checks of others find here proves that a catch of theirs means nothing. */
-export const noMistake: Mutant = { name: "none", mistake: "the code as it ships", edits: [] };
+export const noMistake: Mutant = { name: "none", bug: "the code as it ships", edits: [] };
 
 /** The same on the other engine. */
 export const noMistakeInPaxos: Mutant = { ...noMistake, name: "none-paxos", engine: "paxos" };

@@ -24,21 +24,21 @@ const fuzzers = ["test/properties/codec.test.ts"];
 export const strangerMutants: readonly Mutant[] = [
   {
     name: "bundled-strings-decoded",
-    mistake: "a message can move the decoder's position, and so read what the message before it left in memory",
+    bug: "a message can move the decoder's position, and so read what the message before it left in memory",
     edits: readByMsgpackr("b"),
     scripts: fuzzers,
     note: "the simulations have no network on which somebody could send bytes of his own",
   },
   {
     name: "references-decoded",
-    mistake: "a message of a few hundred bytes can stand for more values than anybody can walk over",
+    bug: "a message of a few hundred bytes can stand for more values than anybody can walk over",
     edits: readByMsgpackr("i"),
     scripts: strangers,
     note: "the simulations have no network on which somebody could send bytes of his own",
   },
   {
     name: "newest-stranger-closed",
-    mistake: "where strangers hold all places, those who come later are closed, and clients with them",
+    bug: "where strangers hold all places, those who come later are closed, and clients with them",
     edits: [
       [
         "transport/handshake-limiter.ts",
@@ -51,35 +51,35 @@ export const strangerMutants: readonly Mutant[] = [
   },
   {
     name: "every-line-logged",
-    mistake: "whoever knocks often enough fills the disk with lines of the log",
+    bug: "whoever knocks often enough fills the disk with lines of the log",
     edits: [["transport/logger.ts", "if (++kind.lines <= MAX_LINES)", "if (++kind.lines > 0)"]],
     scripts: outsiders,
     note: NO_STRANGERS,
   },
   {
     name: "claims-take-room",
-    mistake: "arrays within arrays get room for all that they claim to hold, many times the size of the message",
+    bug: "arrays within arrays get room for all that they claim to hold, many times the size of the message",
     edits: [[DECODE, "  claim(length);\n", ""]],
     scripts: clients,
     note: NO_STRANGERS,
   },
   {
     name: "memory-without-end",
-    mistake: "clients can fill a node's memory with frames that they never finish",
+    bug: "clients can fill a node's memory with frames that they never finish",
     edits: [["transport/server.ts", "while (memory.bytes > memory.maxBytes) {", "while (memory.bytes > Infinity) {"]],
     scripts: clients,
     note: NO_STRANGERS,
   },
   {
     name: "stuck-frame-stays",
-    mistake: "a client may keep most of a large frame in a node's memory for as long as it likes",
+    bug: "a client may keep most of a large frame in a node's memory for as long as it likes",
     edits: [["transport/slow-frames.ts", "    return isStuck;\n", "    return false;\n"]],
     scripts: clients,
     note: NO_STRANGERS,
   },
   {
     name: "silent-to-slow-senders",
-    mistake: "a client that sends a large value over a slow link hears nothing meanwhile, and gives up",
+    bug: "a client that sends a large value over a slow link hears nothing meanwhile, and gives up",
     edits: [
       [
         "transport/channel.ts",
@@ -92,7 +92,7 @@ export const strangerMutants: readonly Mutant[] = [
   },
   {
     name: "heavy-client-first",
-    mistake: "whoever sends thousands of requests keeps all others waiting behind them",
+    bug: "whoever sends thousands of requests keeps all others waiting behind them",
     edits: [["transport/fair-queue.ts", "if (visitor.queue.length === 0 && (", "if (turn.cost > 0 || ("]],
     scripts: ["test/security/fairness.test.ts"],
     note: NO_STRANGERS,

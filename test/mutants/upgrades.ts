@@ -5,28 +5,28 @@ const READINESS = "test/server/simulated/readiness.test.ts";
 const RESTARTS = "test/security/restarts.test.ts";
 const UPGRADES = "test/server/simulated/upgrades.test.ts";
 
-const tested = (name: string, mistake: string, script: string, ...edits: readonly Edit[]): Mutant => ({
-  ...{ name, mistake, edits, scripts: [script] },
+const tested = (name: string, bug: string, script: string, ...edits: readonly Edit[]): Mutant => ({
+  ...{ name, bug, edits, scripts: [script] },
 });
 
 /** Rolling upgrades, and what a node may do before it has caught up. */
 export const upgradeMutants: readonly Mutant[] = [
   {
     name: "version-rises-without-all",
-    mistake: "the cluster version rises although a server has not answered",
+    bug: "the cluster version rises although a server has not answered",
     edits: [[VERSIONS, "others.length === peers.length || isNewCluster", "true"]],
     scripts: [UPGRADES],
     swarm: 400,
   },
   {
     name: "version-of-the-newest-server",
-    mistake: "the cluster version rises as soon as one server supports it",
+    bug: "the cluster version rises as soon as one server supports it",
     edits: [[VERSIONS, "Math.min(...reports.map(([, max =", "Math.max(...reports.map(([, max ="]],
     swarm: 400,
   },
   {
     name: "version-not-in-the-snapshot",
-    mistake: "a snapshot does not record the cluster version",
+    bug: "a snapshot does not record the cluster version",
     edits: [["service/server/sessions.ts", "...clusterTag(this.#clusterVersion), ...head", "...head"]],
     swarm: 40,
     quick: true,

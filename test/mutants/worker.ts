@@ -1,13 +1,13 @@
 import { writeFileSync } from "node:fs";
 
 import { inspectorHtml, recordPlan } from "../../tools/inspector/index.js";
-import { drawPlan, runPlan } from "../../tools/sweep/index.js";
+import { generatePlan, runPlan } from "../../tools/sweep/index.js";
 import { runRegisters } from "../paxos/registers-swarm/run.js";
-import { runLives } from "../storage/boots.js";
-import type { Job, PowerJob, RegistersJob, SwarmJob, Told } from "./job.js";
+import { runBoots } from "../storage/boots.js";
+import type { Job, PowerJob, RegistersJob, SweepJob, Told } from "./job.js";
 import { findFailingTest } from "./scripts.js";
 
-// The process that looks for a mistake: this file lies in the copy of the compiled tree that has it.
+// The process that looks for a bug: this file lies in the copy of the compiled tree that has it.
 
 const tell = (told: Told): void => void process.send?.(told);
 
@@ -15,7 +15,7 @@ async function findPowerLoss({ runs, shape, syncErrorRate }: PowerJob): Promise<
   for (let run = 1; run <= runs; run++) {
     tell({ run, seed: run });
     try {
-      await runLives(run, { shape, syncErrorRate });
+      await runBoots(run, { shape, syncErrorRate });
     } catch (error) {
       return { caught: true, by: ruleOf(error as Error), detail: (error as Error).message };
     }
@@ -37,16 +37,16 @@ async function findRegisters({ firstSeed, runs }: RegistersJob): Promise<Told> {
   return SURVIVED;
 }
 
-async function findSeed({ kind, engine, firstSeed, runs, page, ...job }: SwarmJob): Promise<Told> {
+async function findSeed({ kind, engine, firstSeed, runs, page, ...job }: SweepJob): Promise<Told> {
   // A mutant gets scale loads only if it names their world, so a new load leaves the budgets of the others valid.
   const { world = "general" } = job;
   for (let run = 1; run <= runs; run++) {
     const seed = firstSeed + run - 1;
     tell({ run, seed });
-    const { violation } = await runPlan(drawPlan(seed, engine, world), { oracles: kind === "swarm" });
+    const { violation } = await runPlan(generatePlan(seed, engine, world), { oracles: kind === "swarm" });
     if (violation === null) continue;
     if (page !== undefined) {
-      const { record } = await recordPlan(drawPlan(seed, engine, world), { title: page.title });
+      const { record } = await recordPlan(generatePlan(seed, engine, world), { title: page.title });
       writeFileSync(page.file, inspectorHtml(record, page.template));
     }
     return { caught: true, by: violation.rule, detail: violation.message };

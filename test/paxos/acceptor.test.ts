@@ -4,7 +4,7 @@ import { proposerOf } from "../../paxos/core/ballots.js";
 import { PaxosCore } from "../../paxos/core/index.js";
 import type { Effect, Reply, Request } from "../../paxos/core/index.js";
 import { defaultReplicaConfig, EntryType, makeEntry, type Entry } from "../../consensus/core/index.js";
-import { Bulk, SeededRandom } from "../../runtime/index.js";
+import { SnapshotBlob, SeededRandom } from "../../runtime/index.js";
 import { EMPTY, type StoredState } from "../../storage/index.js";
 
 const MEMBERS = [0, 1, 2];
@@ -113,7 +113,7 @@ test("a snapshot takes the place of the votes up to it, and of no others", () =>
   const acceptor = new Acceptor();
   acceptor.ask(accept(100_001, 1, [value(100_001, "a"), value(100_001, "b"), value(100_001, "c")], 2));
   acceptor.persisted();
-  acceptor.core.compact(0, 2, new Bulk([new Uint8Array(3)]));
+  acceptor.core.compact(0, 2, new SnapshotBlob([new Uint8Array(3)]));
   const [write, ...others] = acceptor.core.takeEffects().filter((effect) => effect.type === "persist");
   expect(write).toMatchObject({
     snapshot: { index: 2, about: [100_001, [0, 1, 2]] },

@@ -5,7 +5,7 @@ import { PaxosCore, type PaxosState } from "../../paxos/core/index.js";
 import { ballotOf, nextBallot, proposerOf } from "../../paxos/core/ballots.js";
 import { rowsOf, votesIn } from "../../paxos/core/rows.js";
 import { makeEntry, MAX_SERVER_ID, resolveReplicaConfig } from "../../consensus/index.js";
-import { Bulk, SeededRandom } from "../../runtime/index.js";
+import { SnapshotBlob, SeededRandom } from "../../runtime/index.js";
 import { Persister } from "../../storage/index.js";
 import { acceptOf, value } from "../harness/paxos-cluster.js";
 import { holds } from "../properties/property.js";
@@ -76,7 +76,7 @@ test("from every state of its disk an acceptor starts with promise, votes and ch
       for (const { count, first, type } of steps) {
         if (type === "higher") ballot += 100_000;
         const { log, commitIndex } = core.state;
-        if (type === "compact") core.compact(0, commitIndex, new Bulk([new Uint8Array(2)]));
+        if (type === "compact") core.compact(0, commitIndex, new SnapshotBlob([new Uint8Array(2)]));
         else {
           const at = log.lastIncludedIndex + first;
           // All leaders propose the same in an instance, so that anything may be chosen.

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { Tail } from "../../runtime/index.js";
+import { ChunkedArray } from "../../runtime/index.js";
 
 // Pieces hold 1,024 places: steps of that size cross their borders from both sides.
 const step = fc.oneof(fc.integer({ min: 0, max: 4 }), fc.integer({ min: 1020, max: 1030 }), fc.nat(3000));
@@ -9,7 +9,7 @@ const change = fc.tuple(fc.constantFrom("fill", "set", "drop", "cut", "clear"), 
 test("a tail holds what a map of its indexes would hold", () => {
   fc.assert(
     fc.property(fc.nat(5000), fc.array(change, { maxLength: 12 }), (base, changes) => {
-      const tail = new Tail<number>(base);
+      const tail = new ChunkedArray<number>(base);
       const model = new Map<number, number>();
       let value = 0;
       const set = (index: number) => {

@@ -6,7 +6,7 @@ import { votesIn, WIRE as PAXOS_WIRE, type Request as PaxosRequest } from "../..
 import { makePaxos } from "../../paxos/index.js";
 import { WIRE as RAFT_WIRE, type Request as RaftRequest } from "../../raft/core/index.js";
 import { makeRaft, type RaftOptions } from "../../raft/index.js";
-import { Bulk, encode } from "../../runtime/index.js";
+import { SnapshotBlob, encode } from "../../runtime/index.js";
 import { NO_CHANGE, Persister, type Storage, type StorageWrite, type StoredState } from "../../storage/index.js";
 import * as ofPaxos from "./paxos-messages.js";
 import * as ofRaft from "./raft-messages.js";
@@ -38,7 +38,7 @@ const RAFT: Subject = {
   first: {
     ...NO_CHANGE,
     head: [4, 1],
-    snapshot: { index: 3, about: [2], data: new Bulk([Uint8Array.of(9)]) },
+    snapshot: { index: 3, about: [2], data: new SnapshotBlob([Uint8Array.of(9)]) },
     isForeign: true,
     firstIndex: 4,
     rows: [2, 3].map((term) => [term, 0, encode(`of term ${term}`)]),

@@ -2,10 +2,10 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
 import { FollowerProgress } from "../../raft/core/progress.js";
-import { Bulk } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
 import { holds } from "./property.js";
 
-const SNAPSHOT = { index: 5, term: 1, members: [0, 1, 2], data: new Bulk([new Uint8Array(3)]) };
+const SNAPSHOT = { index: 5, term: 1, members: [0, 1, 2], data: new SnapshotBlob([new Uint8Array(3)]) };
 
 /** What a leader does with what it knows of one follower. Indices are relative, so that all of them make sense. */
 type Step =

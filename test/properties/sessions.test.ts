@@ -2,16 +2,16 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
 import { KvStore, oldFormat, OpKind, type SimpleOp, type Value, type WriteOp } from "../../kvraft/index.js";
-import { Bulk, concatBytes, decode, encode, KvraftError } from "../../runtime/index.js";
-import { EntryKind, joinParts, Sessions, SnapshotParts, splitParts } from "../../service/index.js";
-import type { Answer, Answers, Entry, Slot } from "../../service/index.js";
+import { SnapshotBlob, concatBytes, decode, encode, KvraftError } from "../../runtime/index.js";
+import { EntryKind, joinChunks, Sessions, SnapshotChunks, splitChunks } from "../../service/index.js";
+import type { Result, Results, Entry, Slot } from "../../service/index.js";
 import { outcome } from "./bits.js";
 import { holds } from "./property.js";
 
 const TOKEN = "token";
 /** null: the leader has compared it. */
 const proof = fc.constantFrom(TOKEN, null);
-const partsOf = (stream: Uint8Array[]): SnapshotParts => new SnapshotParts(new Bulk(stream));
+const partsOf = (stream: Uint8Array[]): SnapshotChunks => new SnapshotChunks(new SnapshotBlob(stream));
 type KvEntry = Entry<WriteOp>;
 type Batch = Extract<KvEntry, readonly [typeof EntryKind.batch, ...unknown[]]>;
 
@@ -25,12 +25,12 @@ class Replica {
     if (rules > 0) this.apply([EntryKind.rules, rules], 0);
   }
 
-  apply(entry: KvEntry, index: number): Answers {
+  apply(entry: KvEntry, index: number): Results {
     return this.sessions.apply(entry, { index, term: 1 });
   }
 
   get snapshot(): Uint8Array {
-    return concatBytes(joinParts(this.sessions.snapshot()));
+    return concatBytes(joinChunks(this.sessions.snapshot()));
   }
 
   /** One row a session, in order of use. */
@@ -72,7 +72,7 @@ const entries = fc.array(entry, { minLength: 1, maxLength: 30 });
 interface ModelSession {
   last: number;
   /** Every write that was ever applied, by number. */
-  readonly answers: Map<number, Answer>;
+  readonly answers: Map<number, Result>;
   /** The first number of the last request that applied something: earlier answers need not be known any more. */
   since: number;
 }
@@ -88,7 +88,7 @@ class Model {
   /** In order of use. */
   readonly sessions = new Map<number, ModelSession>();
 
-  apply(by: KvEntry, index: number): Answers {
+  apply(by: KvEntry, index: number): Results {
     if (by[0] === EntryKind.end) return this.sessions.delete(by[1]) ? [] : null;
     if (by[0] === EntryKind.open) {
       if (this.sessions.size >= by[2]) return null;
@@ -111,7 +111,7 @@ class Model {
     });
   }
 
-  #write(op: KeyOp): Answer {
+  #write(op: KeyOp): Result {
     const effect = this.#effectOf(op);
     if (effect > 0) this.revision++;
     if (op[0] === OpKind.putIf) return new Uint8Array(encode([this.revision, effect]));
@@ -249,12 +249,12 @@ test("the parts of a snapshot are found again wherever its stream was cut", () =
   const part = fc.uint8Array({ maxLength: 20 });
   holds(
     fc.property(fc.array(part, { maxLength: 6 }), fc.integer({ min: 1, max: 30 }), (parts, size) => {
-      const stream = concatBytes(joinParts(parts));
+      const stream = concatBytes(joinChunks(parts));
       const pieces = Array.from({ length: Math.ceil(stream.length / size) }, (_, i) =>
         stream.subarray(i * size, (i + 1) * size),
       );
-      expect(splitParts(pieces)).toEqual(parts);
-      expect(splitParts([new Uint8Array(0), ...pieces])).toEqual(parts);
+      expect(splitChunks(pieces)).toEqual(parts);
+      expect(splitChunks([new Uint8Array(0), ...pieces])).toEqual(parts);
     }),
     300,
   );

@@ -11,7 +11,7 @@ import { Directory } from "../../storage/files.js";
 import { HandDisk } from "../harness/hand-disk.js";
 import { bitsOf, flipped, outcome } from "./bits.js";
 import { holds, holdsAsync } from "./property.js";
-import { concatBytes, Bulk } from "../../runtime/index.js";
+import { concatBytes, SnapshotBlob } from "../../runtime/index.js";
 
 const BASE = encodeBase({ head: null, lastIndex: 0, previousEnd: 0 });
 
@@ -228,7 +228,7 @@ test("a snapshot's file gives back its bytes; cut, longer or with turned bits it
     fc.asyncProperty(snapshot, fc.infiniteStream(fc.nat()), more, async ({ index, about, parts }, draws, tail) => {
       const disk = new HandDisk();
       const directory = new Directory("d", disk.mount());
-      await writeSnapshot(directory, { index, about, data: new Bulk(parts) });
+      await writeSnapshot(directory, { index, about, data: new SnapshotBlob(parts) });
       const path = directory.pathOf(disk.names[0]!.slice("d/".length));
       const bytes = disk.content(path);
       const found = await openSnapshot(directory, index);

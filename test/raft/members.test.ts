@@ -4,7 +4,7 @@ import { makeEntry, defaultReplicaConfig, encodeMembers, EntryType } from "../..
 import { append as appendPaxos } from "../../paxos/core/leader.js";
 import { append as appendRaft } from "../../raft/core/leader.js";
 import { RaftCore, type Request } from "../../raft/core/index.js";
-import { Bulk, SeededRandom } from "../../runtime/index.js";
+import { SnapshotBlob, SeededRandom } from "../../runtime/index.js";
 import { Persister } from "../../storage/index.js";
 import { appendEntries, bytes, installSnapshot } from "../harness/core-messages.js";
 import { PaxosCluster } from "../harness/paxos-cluster.js";
@@ -71,7 +71,7 @@ describe("who votes (§6)", () => {
     const server = new Server();
     const entries = [named(0, 1, 2, 3), command(1), named(0, 1, 2)];
     server.hear(appendEntries({ entries, leaderCommit: 2 }));
-    server.core.compact(0, 2, new Bulk([bytes("state")]));
+    server.core.compact(0, 2, new SnapshotBlob([bytes("state")]));
     server.store();
     expect(server.disk.load().snapshot).toMatchObject({ index: 2, about: [1, [0, 1, 2, 3]] });
     expect(server.members).toEqual(twice(0, 1, 2));

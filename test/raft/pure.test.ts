@@ -16,7 +16,7 @@ import { Members } from "../../consensus/core/members.js";
 import { RaftLog } from "../../raft/core/log.js";
 import { FollowerProgress } from "../../raft/core/progress.js";
 import { entriesFrom, entryOf } from "../harness/core-messages.js";
-import { Bulk } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
 
 describe("quorum functions", () => {
   test("the edges that the contract names", () => {
@@ -141,7 +141,7 @@ test("concatBytes joins any number of pieces", () => {
 });
 
 test("chunks that come early are held, as far ahead as allowed, and repeated ones change nothing", () => {
-  const data = new Bulk([new Uint8Array(50).map((_, i) => i)]);
+  const data = new SnapshotBlob([new Uint8Array(50).map((_, i) => i)]);
   const incoming = new IncomingSnapshot(1, 5, data.length);
   const add = (offset: number): boolean => incoming.add(offset, chunkAt(data, offset, 10).data, 30);
   expect([20, 30, 40, 30].map(add)).toEqual([true, true, false, true]);
@@ -161,7 +161,7 @@ test("a snapshot in parts is cut into the chunks of one stream, wherever its par
       fc.array(fc.uint8Array({ maxLength: 9 }), { maxLength: 6 }),
       fc.integer({ min: 1, max: 7 }),
       (parts, size) => {
-        const data = new Bulk(parts);
+        const data = new SnapshotBlob(parts);
         const incoming = new IncomingSnapshot(1, 5, data.length);
         while (!incoming.isWhole) {
           const offset = incoming.received;

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { InstallSnapshot } from "../../raft/core/index.js";
 import type { FollowerProgress } from "../../raft/core/progress.js";
-import { Bulk, concatBytes } from "../../runtime/index.js";
+import { SnapshotBlob, concatBytes } from "../../runtime/index.js";
 import { CoreCluster } from "../harness/core-cluster.js";
 import type { Packet } from "../harness/core-packets.js";
 import { appendEntries, bytes, entriesFrom, installSnapshot, terms } from "../harness/core-messages.js";
@@ -63,7 +63,7 @@ describe("taking a snapshot (§7)", () => {
     cluster.elect(0);
     for (const command of ["a", "b", "c"]) cluster.propose(0, command);
     cluster.oracle.given({ index: 2, term: 1, data: bytes("ab") });
-    cluster.act(0, (core) => expect(core.compact(cluster.now, 2, new Bulk([bytes("ab")]))).toBe(true));
+    cluster.act(0, (core) => expect(core.compact(cluster.now, 2, new SnapshotBlob([bytes("ab")]))).toBe(true));
     const { snapshot, rows } = cluster.disk(0).load();
     expect(snapshot).toMatchObject({ index: 2, about: [1, [0]] });
     expect(rows).toHaveLength(1);
@@ -83,10 +83,12 @@ describe("taking a snapshot (§7)", () => {
     cluster.propose(0, "a");
     cluster.run(100);
     cluster.propose(0, "b");
-    expect(() => cluster.core(0).compact(cluster.now, 2, new Bulk([STATE]))).toThrow("ahead of the commit index 1");
+    expect(() => cluster.core(0).compact(cluster.now, 2, new SnapshotBlob([STATE]))).toThrow(
+      "ahead of the commit index 1",
+    );
     expect(cluster.compact(0)).toBe(true);
     expect(cluster.compact(0)).toBe(false);
-    cluster.act(0, (core) => expect(core.compact(cluster.now, 0, new Bulk([STATE]))).toBe(false));
+    cluster.act(0, (core) => expect(core.compact(cluster.now, 0, new SnapshotBlob([STATE]))).toBe(false));
   });
 });
 

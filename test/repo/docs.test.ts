@@ -6,9 +6,9 @@ import { describe, expect, test } from "vitest";
 
 import { processOutside } from "../../tools/cli/outside.js";
 import { sweepCommand } from "../../tools/cli/sweep.js";
-import { FAULT_KINDS, RULES } from "../../tools/sweep/index.js";
+import { FAULT_KINDS, INVARIANTS } from "../../tools/sweep/index.js";
 import type { HookName } from "../../tools/sweep/plan/faults.js";
-import type { Fate } from "../../tools/sweep/plan/plan.js";
+import type { MessageOutcome } from "../../tools/sweep/plan/plan.js";
 import { DETERMINISM, STUCK } from "../../tools/sweep/runner/index.js";
 import { bare, deadLinksIn, filesNamedIn, flagsIn, readText, ROOT, tableOf } from "../harness/documents.js";
 
@@ -21,7 +21,7 @@ const HOOKS: Readonly<Record<HookName, true>> = {
   ...{ voteGranted: true, leaderElected: true, beforeReply: true },
   ...{ appendReached: true, snapshot: true, write: true },
 };
-const FATES: Readonly<Record<Fate, true>> = { dead: true, cut: true, deaf: true, mute: true };
+const FATES: Readonly<Record<MessageOutcome, true>> = { dead: true, cut: true, deaf: true, mute: true };
 
 /** The options of a command where it stands in the text: in a block, or between back quotes. */
 function optionsOf(command: string): string[] {
@@ -44,7 +44,7 @@ describe("docs/testing.md", () => {
     const [outside, inside] = page.split("From inside, after each event") as [string, string];
     const tables = [tableOf(outside, "rule"), tableOf(inside, "rule"), tableOf(inside, "rule of Paxos")];
     const named = tables.flatMap((table) => table.map(([rule]) => rule as string));
-    expect(named.sort()).toEqual(Object.values(RULES).sort());
+    expect(named.sort()).toEqual(Object.values(INVARIANTS).sort());
     for (const rule of [STUCK, DETERMINISM]) expect(page.replaceAll("\n", " ")).toContain(`"${rule}"`);
   });
 

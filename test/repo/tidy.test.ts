@@ -3,7 +3,7 @@ import { fileURLToPath } from "node:url";
 
 import { describe, expect, test } from "vitest";
 
-import { cycleProblems, entriesOf, floorProblems, reachProblems, specifierProblems } from "./tidy/layout.js";
+import { cycleProblems, entriesOf, layerProblems, reachProblems, specifierProblems } from "./tidy/layout.js";
 import { lengthProblems, purityProblems, skippedTestProblems } from "./tidy/purity.js";
 import { parseTree, readFiles } from "./tidy/tree.js";
 
@@ -17,7 +17,7 @@ describe("tidy", () => {
       expect.arrayContaining(["index.ts", "raft/core/index.ts", "test/repo/tidy.test.ts"]),
     );
   });
-  test("no import goes upwards or past a room's index.ts", () => expect(floorProblems(tree)).toEqual([]));
+  test("no import goes upwards or past a room's index.ts", () => expect(layerProblems(tree)).toEqual([]));
   test("no import cycle", () => expect(cycleProblems(tree)).toEqual([]));
   test("no file that nothing reaches", () => {
     expect(reachProblems(tree, entriesOf(manifest, [...tree.keys()]))).toEqual([]);
@@ -43,9 +43,9 @@ describe("tidy rules", () => {
       ["raft/index.ts", '\n\nimport "../sim/index.js";'],
     ] as const;
     for (const [path, text] of cases) {
-      expect(floorProblems(parseTree({ ...files, [path]: text })), text).toHaveLength(1);
+      expect(layerProblems(parseTree({ ...files, [path]: text })), text).toHaveLength(1);
     }
-    expect(floorProblems(parseTree({ ...files, "raft/index.ts": '\n\nimport "../sim/index.js";' }))).toEqual([
+    expect(layerProblems(parseTree({ ...files, "raft/index.ts": '\n\nimport "../sim/index.js";' }))).toEqual([
       "raft/index.ts:3: raft/ must not import sim/ (sim/index.ts)",
     ]);
   });
@@ -63,14 +63,14 @@ describe("tidy rules", () => {
       "sim/history.ts": "",
       "test/log.test.ts": 'import "../raft/core/log.js";',
     };
-    expect(floorProblems(parseTree(files))).toEqual([]);
+    expect(layerProblems(parseTree(files))).toEqual([]);
   });
 
   test("an import past index.ts and a file outside all rooms are found", () => {
-    expect(floorProblems(parseTree({ "raft/a.ts": 'import "./core/log.js";', "raft/core/log.ts": "" }))).toEqual([
+    expect(layerProblems(parseTree({ "raft/a.ts": 'import "./core/log.js";', "raft/core/log.ts": "" }))).toEqual([
       "raft/a.ts:1: import raft/core/ through raft/core/index.ts, not raft/core/log.ts",
     ]);
-    expect(floorProblems(parseTree({ "utils/a.ts": "" }))).toHaveLength(1);
+    expect(layerProblems(parseTree({ "utils/a.ts": "" }))).toHaveLength(1);
   });
 
   test("cycles are found through types too", () => {

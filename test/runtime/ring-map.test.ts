@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 
 import { expect, test } from "vitest";
 
-import { Numbered, SeededRandom } from "../../runtime/index.js";
-import { ByUse, Linked } from "../../service/server/lru-map.js";
+import { RingMap, SeededRandom } from "../../runtime/index.js";
+import { LruMap, Linked } from "../../service/server/lru-map.js";
 
 test("Numbered answers as a Map does, and keeps the order of growing numbers", () => {
   for (let seed = 1; seed <= 20; seed++) {
     const random = new SeededRandom(seed);
-    const own = new Numbered<string>();
+    const own = new RingMap<string>();
     const map = new Map<number, string>();
     // Some stay for long, so that their places are needed again.
     const keptRate = seed % 4 === 0 ? 0.3 : 0.01;
@@ -34,7 +34,7 @@ test("Numbered answers as a Map does, and keeps the order of growing numbers", (
 });
 
 test("values of a Numbered may be deleted while somebody goes through them", () => {
-  const own = new Numbered<number>();
+  const own = new RingMap<number>();
   for (let number = 0; number < 3000; number++) own.set(number, number);
   const seen: number[] = [];
   for (const [number] of own) {
@@ -56,7 +56,7 @@ class Value extends Linked {
 
 test("ByUse has the order of a Map whose values are taken out and put back", () => {
   const random = new SeededRandom(1);
-  const own = new ByUse<Value>();
+  const own = new LruMap<Value>();
   const map = new Map<number, Value>();
   for (let step = 0; step < 20_000; step++) {
     const number = random.int(0, 40);
@@ -67,7 +67,7 @@ test("ByUse has the order of a Map whose values are taken out and put back", () 
     } else {
       const value = known ?? new Value(number);
       if (known === undefined) own.add(number, value);
-      else own.use(value);
+      else own.touch(value);
       map.delete(number);
       map.set(number, value);
     }

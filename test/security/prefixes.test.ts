@@ -1,7 +1,7 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 
-import { OpKind, QuestionKind } from "../../kvraft/index.js";
-import type { Answer, Question, WriteOp, WriteResult } from "../../kvraft/index.js";
+import { OpKind, QueryKind } from "../../kvraft/index.js";
+import type { QueryResult, Query, WriteOp, WriteResult } from "../../kvraft/index.js";
 import { connect, connectTo, type KvClient } from "../../server/index.js";
 import { groupEnd } from "../../server/group-routes.js";
 import { Client } from "../../service/index.js";
@@ -143,7 +143,7 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
   test("nobody keeps up or ends the lease of keys that he may not write, even if he knows its number", async () => {
     const { nodes, owner, secret } = await scene();
     const runtime = stallFreeRuntime();
-    const raw = (with_: string): Client<WriteOp, WriteResult, Question, Answer> => {
+    const raw = (with_: string): Client<WriteOp, WriteResult, Query, QueryResult> => {
       const ends = nodes.addresses.map(({ host, port }) =>
         connectTo({ runtime, host, port, clusterId: "kvraft", as: "client", secret: with_ }),
       );
@@ -155,13 +155,13 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
     await all.submit([OpKind.putFor, "b", "1", theirs, 60_000], LIMIT);
     for (const attempt of [
       () => web.submit([OpKind.revoke, theirs], LIMIT),
-      () => web.ask([QuestionKind.keepLease, theirs], LIMIT),
+      () => web.query([QueryKind.renewLease, theirs], LIMIT),
     ]) {
       await expect(attempt()).rejects.toMatchObject(DENIED);
     }
     expect(await owner.clerk.get("b", LIMIT)).toBe("1");
     await web.submit([OpKind.putFor, "a/1", "1", mine, 60_000], LIMIT);
-    expect(await web.ask([QuestionKind.keepLease, mine], LIMIT)).toBe(60_000);
+    expect(await web.query([QueryKind.renewLease, mine], LIMIT)).toBe(60_000);
     expect(await web.submit([OpKind.revoke, mine], LIMIT)).toBe(1);
     expect(await owner.clerk.get("a/1", LIMIT)).toBe("");
   });

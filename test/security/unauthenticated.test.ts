@@ -3,7 +3,7 @@ import { connect, type Socket } from "node:net";
 import { describe, expect, test } from "vitest";
 
 import { connect as connectNodes, type NodeAddress } from "../../server/index.js";
-import { SparingLogger, type Logger } from "../../transport/index.js";
+import { RateLimitedLogger, type Logger } from "../../transport/index.js";
 import { encode } from "../../runtime/index.js";
 import { simulate, socketsOf } from "../../sim/index.js";
 import { FrameKind } from "../../transport/frames.js";
@@ -169,7 +169,7 @@ describe("strangers cannot fill a disk with log lines", () => {
   test("after a minute there are ten lines again", () =>
     simulate({ seed: 1 }, async ({ clock }) => {
       const log = new LogBook();
-      const logger: Logger = new SparingLogger(log, clock);
+      const logger: Logger = new RateLimitedLogger(log, clock);
       for (let minute = 0; minute < 3; minute++) {
         for (let i = 0; i < 1000; i++) logger.warn({ i }, "somebody knocked");
         logger.warn({}, "something else");

@@ -3,7 +3,7 @@ import { join } from "node:path";
 
 import { expect, test } from "vitest";
 
-import { Gate, seekAdmission, type AdmissionOptions, type Other } from "../../server/admission.js";
+import { AdmissionFilter, seekAdmission, type AdmissionOptions, type Other } from "../../server/admission.js";
 import { resolveNode, type ResolvedNode } from "../../server/config.js";
 import { Identity } from "../../server/identity.js";
 import { startNode } from "../../server/index.js";
@@ -191,10 +191,10 @@ test("who was refused once is refused after a restart too, and lets nobody else 
 
 test("the gate lets through what goes between two nodes that know each other's data, and nothing else", async () => {
   const [one, two] = [await identityOf(1), await identityOf(2)];
-  const service = new Gate(two).service(makeService("Raft", { Ask: (args: unknown) => ({ heard: args }) }));
+  const service = new AdmissionFilter(two).service(makeService("Raft", { Ask: (args: unknown) => ({ heard: args }) }));
   const handler = service.handlers.get("Ask")!;
   let caller = { role: "node", name: "1" } as const as Caller;
-  const end = new Gate(one).end({ call: async (_, args) => handler(args, caller) as never }, 2);
+  const end = new AdmissionFilter(one).end({ call: async (_, args) => handler(args, caller) as never }, 2);
   const ask = (): Promise<unknown> => end.call("Raft.Ask", "hello");
   const refused = { code: "NOT_ADMITTED" };
   await one.meet(2, two.incarnation, false);

@@ -52,7 +52,7 @@ test("a client returns to a candidate as soon as another server names it", () =>
         return (id === leader ? [Status.ok, id, [1]] : [Status.notLeader, id, leader]) as Reply;
       },
     }));
-    await new Client<never, never, string>({ name: "Electing", servers, runtime }).ask("anything");
+    await new Client<never, never, string>({ name: "Electing", servers, runtime }).query("anything");
     expect(asked).toEqual([0, 1, 0]);
   }));
 
@@ -71,8 +71,8 @@ test("a client that has seen how slow its server is sends each request once", ()
       return [Status.ok, 0, [1]] as Reply;
     };
     const client = new Client<never, never, string>({ name: "Slow", servers: [{ call }], runtime });
-    await client.ask("first");
+    await client.query("first");
     calls = 0;
-    for (let i = 0; i < 5; i++) await client.ask("later");
+    for (let i = 0; i < 5; i++) await client.query("later");
     expect(calls).toBe(5);
   }));

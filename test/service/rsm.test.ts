@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { LeadershipLostError, Rsm, splitParts, StateMachineError, StoppedError } from "../../service/index.js";
+import { LeadershipLostError, Rsm, splitChunks, StateMachineError, StoppedError } from "../../service/index.js";
 import type { Replicated } from "../../service/index.js";
 import { NotLeaderError } from "../../raft/index.js";
 import type { Raft } from "../../raft/index.js";
@@ -312,7 +312,7 @@ describe("rsm: snapshots", () => {
       expect(log.snapshots.length).toBeGreaterThanOrEqual(9);
       expect(log.snapshots.length).toBeLessThanOrEqual(15);
       const { index, snapshot } = log.snapshots.at(-1)!;
-      expect(decode(splitParts([snapshot])[0]!)).toBe(index);
+      expect(decode(splitChunks([snapshot])[0]!)).toBe(index);
     }, 100));
 
   test("a tail that cannot be cut yet does not cost a snapshot for each entry", () =>

@@ -1,14 +1,23 @@
 import { describe, expect, test } from "vitest";
 
 import { Persister } from "../../index.js";
-import { Bulk, TURN, type Clock, type Runtime } from "../../runtime/index.js";
-import { ByUse, Linked } from "../../service/server/lru-map.js";
+import { SnapshotBlob, MICROTASK, type Clock, type Runtime } from "../../runtime/index.js";
+import { LruMap, Linked } from "../../service/server/lru-map.js";
 import { REDIRECT_SLICE } from "../../service/client/failover.js";
-import { Client, EntryKind, joinParts, Lanes, Rsm, Sessions, SnapshotParts, Status } from "../../service/index.js";
+import {
+  Client,
+  EntryKind,
+  joinChunks,
+  BatcherPool,
+  Rsm,
+  Sessions,
+  SnapshotChunks,
+  Status,
+} from "../../service/index.js";
 import type { Entry, Reply, StateMachine } from "../../service/index.js";
-import { MAX_LANES } from "../../service/client/batcher-pool.js";
+import { MAX_BATCHERS } from "../../service/client/batcher-pool.js";
 import { SLICE_WORK } from "../../service/server/query-slices.js";
-import { Questions } from "../../service/server/queries.js";
+import { QueryHandler } from "../../service/server/queries.js";
 import { SessionQueue, WAKE_SLICE } from "../../service/server/session-queue.js";
 import { simulate } from "../../sim/index.js";
 import { clerkStory } from "../harness/clerk-story.js";
@@ -46,7 +55,7 @@ function machineOf<Q, A>(query: (query: Q) => A | Promise<A>): StateMachine<neve
   return { apply: () => null, query, snapshot: () => [], restore: () => {} };
 }
 
-type Leader<A> = ConstructorParameters<typeof Questions<string, A>>[0];
+type Leader<A> = ConstructorParameters<typeof QueryHandler<string, A>>[0];
 
 describe("a leader's queries", () => {
   const VALUES = 1000;
@@ -57,7 +66,7 @@ describe("a leader's queries", () => {
     id: 0,
     runtime,
     isReady: () => true,
-    confirm: () => TURN.then(() => null),
+    confirm: () => MICROTASK.then(() => null),
     authorize: (): Reply | null => null,
     isUrgent: (asked: string) => asked === "urgent",
   });
@@ -68,9 +77,10 @@ describe("a leader's queries", () => {
     [1000, 1],
   ])("are answered in slices: %i requests of %i", (requests, size) =>
     story(async (ticks) => {
-      const questions = new Questions(leaderOf(ticks.runtime, () => (ticks.count(VALUES), page)));
+      const questions = new QueryHandler(leaderOf(ticks.runtime, () => (ticks.count(VALUES), page)));
       const askAll = async (): Promise<void> => {
-        for (let left = size; left > 0;) left -= ((await questions.ask(batch(left), false, undefined))[2] as []).length;
+        for (let left = size; left > 0;)
+          left -= ((await questions.handle(batch(left), false, undefined))[2] as []).length;
       };
       await Promise.all(Array.from({ length: requests }, askAll));
       expect(ticks.most).toBeLessThan(2 * SLICE_WORK + VALUES);
@@ -80,10 +90,10 @@ describe("a leader's queries", () => {
   test("let an urgent one overtake, and check the permissions of those that have waited", () =>
     story(async ({ runtime }) => {
       const leader = leaderOf(runtime, () => page);
-      const questions = new Questions(leader);
-      const replies = Array.from({ length: 20 }, () => questions.ask(batch(100), false, undefined));
+      const questions = new QueryHandler(leader);
+      const replies = Array.from({ length: 20 }, () => questions.handle(batch(100), false, undefined));
       const states = replies.map(track);
-      await questions.ask(["urgent"], false, undefined);
+      await questions.handle(["urgent"], false, undefined);
       expect(states.filter(({ settled }) => settled).length).toBeLessThan(4);
       leader.authorize = () => [Status.denied, 0, []];
       expect((await Promise.all(replies)).at(-1)?.[0]).toBe(Status.denied);
@@ -93,8 +103,8 @@ describe("a leader's queries", () => {
     story(async (ticks) => {
       let wake: (answer: number[]) => void = () => {};
       const woken = new Promise<number[]>((resolve) => (wake = resolve));
-      const questions = new Questions(leaderOf(ticks.runtime, () => woken));
-      const poll = () => questions.ask(["wait"], true, undefined).then(() => ticks.count(VALUES));
+      const questions = new QueryHandler(leaderOf(ticks.runtime, () => woken));
+      const poll = () => questions.handle(["wait"], true, undefined).then(() => ticks.count(VALUES));
       const polls = Array.from({ length: 500 }, poll);
       await ticks.runtime.clock.sleep(10);
       wake(page);
@@ -104,8 +114,8 @@ describe("a leader's queries", () => {
 
   test("do not begin to wait beyond the caller's budget", () =>
     story(async ({ runtime }) => {
-      const questions = new Questions(leaderOf(runtime, never));
-      const reply = track(questions.ask(["wait"], true, { role: "client", name: "", canLongPoll: () => false }));
+      const questions = new QueryHandler(leaderOf(runtime, never));
+      const reply = track(questions.handle(["wait"], true, { role: "client", name: "", canLongPoll: () => false }));
       await runtime.clock.sleep(1);
       expect(reply.value).toEqual([Status.retry, 0]);
     }));
@@ -137,14 +147,14 @@ describe("sessions", () => {
     }));
 
   test("a sweep visits each value once for each use, oldest first, and spares the newest", () => {
-    const list = new ByUse<Linked & { id: number }>();
+    const list = new LruMap<Linked & { id: number }>();
     for (const id of [0, 1, 2, 3, 4]) list.add(id, Object.assign(new Linked(), { id }));
     const sweep = (count: number) => Array.from({ length: count }, () => list.sweep()?.id);
     expect(sweep(3)).toEqual([0, 1, 2]);
-    list.use(list.get(2)!);
+    list.touch(list.get(2)!);
     list.delete(1);
     expect(sweep(3)).toEqual([3, 4, undefined]);
-    list.use(list.get(0)!);
+    list.touch(list.get(0)!);
     expect(sweep(2)).toEqual([2, undefined]);
   });
 
@@ -161,8 +171,8 @@ describe("sessions", () => {
     const parts = [...sessions.snapshot()];
     expect(Math.max(...parts.map(({ length }) => length))).toBeLessThan(50_000);
     const restored = new Sessions(machine);
-    void restored.restore(new SnapshotParts(new Bulk(joinParts(parts))));
-    expect(joinParts(restored.snapshot()).map(String)).toEqual(joinParts(parts).map(String));
+    void restored.restore(new SnapshotChunks(new SnapshotBlob(joinChunks(parts))));
+    expect(joinChunks(restored.snapshot()).map(String)).toEqual(joinChunks(parts).map(String));
   });
 });
 
@@ -196,11 +206,11 @@ describe("a client", () => {
         return (args as string[][])[0]?.[0] === "urgent" ? Promise.resolve([Status.ok, 0, [1]] as R) : never();
       };
       const options = { name: "Busy", servers: [{ call }], runtime, sizeOf: () => 32 };
-      const client = new Client<never, never, string>(options, new Lanes(options, 8));
-      for (let i = 0; i < 100_000; i++) void client.ask("read");
+      const client = new Client<never, never, string>(options, new BatcherPool(options, 8));
+      for (let i = 0; i < 100_000; i++) void client.query("read");
       await runtime.clock.sleep(1);
-      expect(requests).toBe(MAX_LANES);
-      expect(await client.ask("urgent", { isUrgent: true, timeoutMs: 1 })).toBe(1);
+      expect(requests).toBe(MAX_BATCHERS);
+      expect(await client.query("urgent", { isUrgent: true, timeoutMs: 1 })).toBe(1);
     }));
 
   test("moves its long polls to a new leader in slices", () =>
@@ -212,7 +222,7 @@ describe("a client", () => {
         return [Status.ok, 1, [1]] as R;
       };
       const client = new Client<never, never, string>({ name: "Moved", servers: [{ call: never }, { call }], runtime });
-      await Promise.all(Array.from({ length: 1000 }, () => client.ask("wait", { waits: true, timeoutMs: 1500 })));
+      await Promise.all(Array.from({ length: 1000 }, () => client.query("wait", { longPoll: true, timeoutMs: 1500 })));
       expect(ticks.most).toBeLessThanOrEqual(REDIRECT_SLICE);
     }));
 
@@ -229,7 +239,7 @@ describe("a client", () => {
         },
       }));
       const client = new Client<never, never, string>({ name: "Electing", servers, runtime });
-      const all = track(Promise.all(Array.from({ length: 1000 }, () => client.ask("wait", { waits: true }))));
+      const all = track(Promise.all(Array.from({ length: 1000 }, () => client.query("wait", { longPoll: true }))));
       await runtime.clock.sleep(1000);
       expect(calls).toBeLessThan(1500);
       hasLeader = true;

@@ -52,7 +52,7 @@ test.each(ENGINES)("a new service is a state machine and three lines, over $name
       await using client = makeClient();
       for (let taken = 0; taken < 10;) {
         if (await client.submit(["take", "door", owner])) {
-          expect([++holders, await client.ask("door")]).toEqual([1, owner]);
+          expect([++holders, await client.query("door")]).toEqual([1, owner]);
           holders--;
           // An answer that was lost would be another one the second time.
           expect(await client.submit(["leave", "door", owner])).toBe(true);
@@ -68,7 +68,7 @@ test.each(ENGINES)("a new service is a state machine and three lines, over $name
       cluster.start(server);
     }
     await Promise.all(work);
-    expect(await makeClient().ask("door")).toBeNull();
+    expect(await makeClient().query("door")).toBeNull();
   }),
 );
 
@@ -131,11 +131,11 @@ describe("questions", () => {
     forSeeds(5, async (runtime) => {
       const cluster = new ServiceCluster<SumNode>(runtime, 3, (context) => sumNode(context, runtime));
       const client = clientOf(cluster);
-      const waiting = track(client.ask(10, { key: "a" }));
-      const failing = track(client.ask("fail"));
-      expect(await client.ask(0)).toBe(0);
+      const waiting = track(client.query(10, { key: "a" }));
+      const failing = track(client.query("fail"));
+      expect(await client.query(0)).toBe(0);
       expect(await client.submit(4, { key: "a" })).toBe(4);
-      expect(await client.ask(1)).toBe(4);
+      expect(await client.query(1)).toBe(4);
       // Longer than any server is waited for.
       await runtime.clock.sleep(40_000);
       expect(failing.error).toMatchObject({
@@ -146,7 +146,7 @@ describe("questions", () => {
       await client.submit(8);
       await eventually(runtime, () => waiting.settled);
       expect(waiting.value).toBe(12);
-      const given = track(client.ask(100, { timeoutMs: 50 }));
+      const given = track(client.query(100, { timeoutMs: 50 }));
       await runtime.clock.sleep(60);
       expect(given.error).toMatchObject({ code: "TIMEOUT", maybeApplied: false });
       await client.close();
@@ -164,8 +164,8 @@ describe("questions", () => {
       }));
       const client = new Client<number, number, number, number>({ name: "Sum", servers, runtime });
       expect(await client.submit(1)).toBe(1);
-      const waiting = track(client.ask(10, { key: "a", timeoutMs: 50 }));
-      expect(await client.ask(1)).toBe(1);
+      const waiting = track(client.query(10, { key: "a", timeoutMs: 50 }));
+      expect(await client.query(1)).toBe(1);
       expect(waiting.error).toMatchObject({ code: "TIMEOUT" });
       expect(await client.submit(1, { key: "a", timeoutMs: 5000 })).toBe(2);
     }));
@@ -174,7 +174,7 @@ describe("questions", () => {
     forSeeds(3, async (runtime) => {
       const cluster = new ServiceCluster<SumNode>(runtime, 3, (context) => sumNode(context, runtime));
       const client = clientOf(cluster);
-      const keyed = [client.submit(1, { key: "a" }), client.ask(0, { key: "a" }), client.submit(1, { key: "a" })];
+      const keyed = [client.submit(1, { key: "a" }), client.query(0, { key: "a" }), client.submit(1, { key: "a" })];
       expect(await Promise.all(keyed)).toEqual([1, 1, 2]);
     }));
 });
@@ -209,7 +209,7 @@ test("bytes that go in and out are nobody else's, and come in as many replies as
     for (let sum = 0; sum < 48; sum += 12) {
       const added = await Promise.all(ones.map(() => client.submit(mine.fill(1))));
       expect(added.map(([first]) => first)).toEqual(ones.map((one) => sum + one));
-      const asked = await Promise.all(ones.map(() => client.ask(null)));
+      const asked = await Promise.all(ones.map(() => client.query(null)));
       expect(asked.map(([first]) => first)).toEqual(ones.map(() => sum + 12));
       cluster.shutdown((sum / 12) % 3);
       cluster.start((sum / 12) % 3);
@@ -231,7 +231,7 @@ describe("rules", () => {
       cluster.start(2);
       const client = clientOf(cluster);
       await eventually(runtime, () => cluster.nodes.every((node) => node!.rules() === 2));
-      const before = await client.ask(0);
+      const before = await client.query(0);
       expect(await client.submit(1)).toBe(before + 2);
       cluster.shutdownAll();
       cluster.startAll();

@@ -1,4 +1,4 @@
-import { KvStore, OpKind, QuestionKind, type Value, type WriteOp } from "../../kvraft/index.js";
+import { KvStore, OpKind, QueryKind, type Value, type WriteOp } from "../../kvraft/index.js";
 import type { Random } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import type { HistoryEvent, HistoryFunction, HistoryRange, HistoryStep, HistoryValue } from "../../sim/index.js";
@@ -25,7 +25,7 @@ export class AskedStore {
   }
 
   #entry(key: string): Row | null {
-    return (this.store.query([QuestionKind.entry, key, 0]) as [number, Row | null])[1];
+    return (this.store.query([QueryKind.entry, key, 0]) as [number, Row | null])[1];
   }
 
   /** A key whose time is over, if there is one with a time. */
@@ -67,7 +67,7 @@ export class AskedStore {
         return { revision: this.#write([OpKind.putFor, key, value, ++this.#lease, ttlMs])[0] };
       }
       case "list": {
-        const answer = this.store.query([QuestionKind.list, key, "", "", 0, false, 0]) as unknown as [
+        const answer = this.store.query([QueryKind.list, key, "", "", 0, false, 0]) as unknown as [
           number,
           Row[],
           boolean,

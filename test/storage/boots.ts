@@ -7,7 +7,7 @@ import { SimDisk } from "../../sim/disk/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
 import { Model, type Shape } from "./model.js";
 
-export interface LivesOptions {
+export interface BootsOptions {
   shape: Shape;
   /** A mistake between the storage and its disk. */
   wrap?: (disk: Disk) => Disk;
@@ -48,7 +48,7 @@ const FIXED_RECORD_BYTES = 48;
  * One machine that is started, writes, and loses its power or its process at a random operation of its disk, recovery
  * included, up to four times. Each recovery must come to a state that the model allows.
  */
-export function runLives(seed: number, options: LivesOptions, marks = noMarks()): Promise<void> {
+export function runBoots(seed: number, options: BootsOptions, marks = noMarks()): Promise<void> {
   return simulate({ seed }, async (runtime) => {
     const { random } = runtime;
     const disk = new SimDisk(runtime, {
@@ -75,7 +75,7 @@ export function runLives(seed: number, options: LivesOptions, marks = noMarks())
 function open(
   machine: SimDisk,
   runtime: SimRuntime,
-  { wrap, check, shape }: LivesOptions,
+  { wrap, check, shape }: BootsOptions,
   marks: Marks,
 ): Promise<DurableStorage> {
   const onHealth = ({ state }: StorageHealth): void => {
@@ -98,7 +98,7 @@ async function live(
   disk: SimDisk,
   model: Model,
   runtime: SimRuntime,
-  options: LivesOptions,
+  options: BootsOptions,
   marks: Marks,
 ): Promise<void> {
   const { random } = runtime;

@@ -1,6 +1,6 @@
 import type { Random } from "../../runtime/index.js";
 import { NO_CHANGE, type Row, type StorageWrite, type StoredState } from "../../storage/index.js";
-import { Bulk } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
 
 /** What a storage may hold: rows and heads by their numbers, and the snapshots that may stand for the first rows. */
 interface State {
@@ -97,7 +97,7 @@ export class Model {
   #draft(index: number): { index: number; text: string; stored: StorageWrite["snapshot"] } {
     const text = `snapshot ${++this.#numbers}${"y".repeat(this.#random.int(0, 200))}`;
     const parts = [Buffer.from(text.slice(0, 5)), Buffer.from(text.slice(5))];
-    return { index, text, stored: { index, about: [text.length], data: new Bulk(parts) } };
+    return { index, text, stored: { index, about: [text.length], data: new SnapshotBlob(parts) } };
   }
 
   #snapshot(least: number, most: number): StorageWrite {

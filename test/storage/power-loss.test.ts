@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { noMarks, runLives, type LivesOptions, type Marks } from "./boots.js";
+import { noMarks, runBoots, type BootsOptions, type Marks } from "./boots.js";
 import {
   ackBeforeSync,
   appendAfterTornTail,
@@ -16,12 +16,12 @@ import {
 import { soakCount } from "../harness/soak.js";
 
 /** Runs seed after seed until `lives` lives are over; STORAGE_SEED replays one. A failure names its seed. */
-async function survive(lives: number, firstSeed: number, options: LivesOptions): Promise<Marks> {
+async function survive(lives: number, firstSeed: number, options: BootsOptions): Promise<Marks> {
   const marks = noMarks();
   const only = process.env["STORAGE_SEED"];
   for (let seed = only === undefined ? firstSeed : Number(only); marks.lives < lives; seed++) {
     try {
-      await runLives(seed, options, marks);
+      await runBoots(seed, options, marks);
     } catch (error) {
       const { currentTestName } = expect.getState();
       const command = `STORAGE_SEED=${seed} npx vitest run test/storage/power-loss.test.ts -t "${currentTestName}"`;
@@ -39,10 +39,10 @@ async function survive(lives: number, firstSeed: number, options: LivesOptions):
 }
 
 /** What the first seed that shows the mistake says, and its number from 1; null where none of `budget` does. */
-async function catchMistake(budget: number, options: LivesOptions): Promise<{ run: number; error: Error } | null> {
+async function catchMistake(budget: number, options: BootsOptions): Promise<{ run: number; error: Error } | null> {
   for (let run = 1; run <= budget; run++) {
     try {
-      await runLives(run, options);
+      await runBoots(run, options);
     } catch (error) {
       return { run, error: error as Error };
     }
@@ -71,7 +71,7 @@ describe("power loss", () => {
   });
 });
 
-const MISTAKES: readonly (readonly [name: string, budget: number, options: LivesOptions])[] = [
+const MISTAKES: readonly (readonly [name: string, budget: number, options: BootsOptions])[] = [
   ["acknowledged before the sync", 100, { shape: "mixed", wrap: ackBeforeSync }],
   ["no sync of the directory", 100, { shape: "mixed", wrap: noDirectorySync }],
   ["append after the torn tail", 300, { shape: "mixed", wrap: appendAfterTornTail }],

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { Bulk, type Disk, type DiskFile } from "../../runtime/index.js";
+import { SnapshotBlob, type Disk, type DiskFile } from "../../runtime/index.js";
 import { simulate, SimDisk } from "../../sim/index.js";
 import { NO_CHANGE, openStorage, type DurableStorage, type StorageWrite } from "../../storage/index.js";
 
@@ -48,7 +48,7 @@ const rows = (index: number): StorageWrite => ({
 const snapshot = (index: number): StorageWrite["snapshot"] => ({
   index,
   about: [1],
-  data: new Bulk([Buffer.alloc(100, index)]),
+  data: new SnapshotBlob([Buffer.alloc(100, index)]),
 });
 
 /** Three files of the log, a snapshot of the server's own, and one from elsewhere with what comes after it. */

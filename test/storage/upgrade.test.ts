@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import { EntryType } from "../../consensus/index.js";
 import { engines } from "../../server/engines.js";
-import { Bulk } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
 
 // Version 0.1 named servers by their place in the list of nodes, and ballots depended on how many there were.
 const IDS = [3, 5, 9];
@@ -28,7 +28,7 @@ test("ballots of Paxos get the proposer's id, in the promise, in votes, and in w
     [4, 0, record(2, 1, 1, 1, 4)],
     [8, 0, record(0, 1, 2, 8, 4)],
   ];
-  const snapshot = { index: 1, about: [4], data: new Bulk([new Uint8Array(1)]) };
+  const snapshot = { index: 1, about: [4], data: new SnapshotBlob([new Uint8Array(1)]) };
   const { head, ...rest } = engines.paxos.upgrade({ head: [8, null], snapshot, rows }, IDS);
   expect(head).toEqual([200_009, 9, 1]);
   expect(rest.snapshot).toMatchObject({ index: 1, about: [100_005] });

@@ -7,7 +7,7 @@ import {
 } from "../../storage/index.js";
 import { SimDisk } from "../../sim/disk/index.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
-import { Bulk } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
 
 export const SEGMENT = "/data/wal-0000000000000001.log";
 
@@ -17,7 +17,7 @@ export const write = (firstIndex: number, ...texts: string[]): StorageWrite =>
 export const snapshotAt = (index: number, bytes = 10) => ({
   index,
   about: [1],
-  data: new Bulk([Buffer.alloc(bytes, index)]),
+  data: new SnapshotBlob([Buffer.alloc(bytes, index)]),
 });
 
 export function save(storage: DurableStorage, made: StorageWrite): Promise<void> {

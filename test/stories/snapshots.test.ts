@@ -4,7 +4,7 @@ import { bytes, installSnapshot } from "../harness/core-messages.js";
 import { append, logStory, register, remove, write } from "../harness/log-story.js";
 import { row, snapshotAt, storageStory } from "../harness/storage-story.js";
 import { Story } from "../harness/story.js";
-import { Bulk } from "../../runtime/index.js";
+import { SnapshotBlob } from "../../runtime/index.js";
 
 test("a leader that has nothing but its snapshot brings an empty follower up to it", () => {
   // Leader 0 has committed with server 2 and put its whole log into a snapshot; server 1 has nothing.
@@ -161,8 +161,8 @@ test("two snapshots in quick succession, of which neither is on the disk yet", (
   story.propose(0, "d");
   // Its service takes a snapshot up to the first, and at once another up to the third.
   story.oracle.given({ index: 3, term: 1, data: bytes("abc") });
-  story.act(0, (core) => core.compact(story.now, 1, new Bulk([bytes("a")])));
-  story.act(0, (core) => core.compact(story.now, 3, new Bulk([bytes("abc")])));
+  story.act(0, (core) => core.compact(story.now, 1, new SnapshotBlob([bytes("a")])));
+  story.act(0, (core) => core.compact(story.now, 3, new SnapshotBlob([bytes("abc")])));
   // After each of the four writes it may crash: nothing that was written is lost, in the log or in a snapshot.
   for (let kept = 0; kept <= story.heldWrites(0).length; kept++) {
     const disk = story.disk(0).copy();

@@ -10,7 +10,7 @@ const TIMEOUT_MS = 300;
 /** All others have stood for election by then. */
 const SHORT_PAUSE_MS = 3 * TIMEOUT_MS;
 /** All others have closed their connections to it by then. */
-const LONG_PAUSE_MS = transportLimits.idleMs.standard + 1000;
+const LONG_PAUSE_MS = transportLimits.idleMs.defaultValue + 1000;
 const KEY = "the leader's";
 const READS = 5;
 /** What a read may take when the old leader goes on. As a follower that never answers, and its client asks nobody else. */

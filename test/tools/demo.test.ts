@@ -1,13 +1,20 @@
 import { describe, expect, test } from "vitest";
 
-import { Chronicle, type Trouble } from "../../tools/demo/event-log.js";
+import { EventLog, type Trouble } from "../../tools/demo/event-log.js";
 import { parseOptions, UsageExit, type DemoOptions } from "../../tools/demo/options.js";
 import { runDemo } from "../../tools/demo/run.js";
 import { summarize } from "../../tools/demo/summary.js";
 import { renderFrame, statusLine, type Frame } from "../../tools/demo/view.js";
 import type { ReplicaStatus, Role } from "../../consensus/index.js";
 import { checkLinearizable, type HistoryEvent } from "../../sim/index.js";
-import { drawShow, PASSING_FAULTS, checkPlan, RULES, type Outcome, type ServerView } from "../../tools/sweep/index.js";
+import {
+  generateShow,
+  PASSING_FAULTS,
+  checkPlan,
+  INVARIANTS,
+  type Outcome,
+  type ServerView,
+} from "../../tools/sweep/index.js";
 import { FakeOutside } from "../harness/fake-outside.js";
 import { soakCount } from "../harness/soak.js";
 
@@ -31,8 +38,8 @@ function server(id: number, role: Role, values: Partial<ReplicaStatus>, reaches:
 
 const down = (reaches: boolean[]): ServerView => ({ log: null, store: null, isPaused: false, reaches });
 
-function chronicleOf(parts: Partial<Chronicle>, waiting = 0): Chronicle {
-  const chronicle = Object.assign(new Chronicle(), parts);
+function chronicleOf(parts: Partial<EventLog>, waiting = 0): EventLog {
+  const chronicle = Object.assign(new EventLog(), parts);
   for (let id = 0; id < waiting; id++) chronicle.invoked({ atMs: 0, id } as never);
   return chronicle;
 }
@@ -113,7 +120,7 @@ describe("demo: the live view", () => {
   });
 
   test("a cluster without servers up, operations or faults can be shown", () => {
-    const frame = frameOf([down([true])], { chronicle: new Chronicle(), nowMs: 0 });
+    const frame = frameOf([down([true])], { chronicle: new EventLog(), nowMs: 0 });
     expect(renderFrame(frame, { width: 80, height: 24, color: false }).join("\n")).toContain("faults  none");
     expect(statusLine(frame)).toBe("   0.00  no leader, 0 ops/s, 0 done");
   });
@@ -339,7 +346,7 @@ describe("demo: the verdict", () => {
     ...{ seed: 1, ok: true, violation: null, hash: "", events: 0, steps: 0, simulatedMs: 30_000, operations: 3 },
     ...{ unanswered: 0, coverage: {} },
   };
-  const chronicle = new Chronicle();
+  const chronicle = new EventLog();
   const put = (value: string, time: number): HistoryEvent[] => [
     { process: 0, type: "invoke", f: "put", key: "x", value, time },
     { process: 0, type: "ok", f: "put", key: "x", time: time + 1 },
@@ -362,7 +369,7 @@ describe("demo: the verdict", () => {
   });
 
   test("is exit code 1 where another rule was broken", () => {
-    const violation = { rule: RULES.liveness, message: "client 2 waits", atMs: 40_000, seq: 7 };
+    const violation = { rule: INVARIANTS.liveness, message: "client 2 waits", atMs: 40_000, seq: 7 };
     const summary = summarize({ ...ending, ok: false, violation }, chronicle, put("1", 0));
     expect(summary.exitCode).toBe(1);
     expect(summary.lines.join("\n")).toMatch(/^PROBLEM +operations finish .*: client 2 waits$/m);
@@ -371,7 +378,7 @@ describe("demo: the verdict", () => {
 
 describe("demo: recovery", () => {
   test("counts from the fault, or from the moment that there is a majority again", () => {
-    const chronicle = new Chronicle();
+    const chronicle = new EventLog();
     let isWhole = true;
     const reaches = (server: number): boolean[] => [0, 1, 2].map((to) => isWhole || to === server);
     chronicle.begins({ look: () => [0, 1, 2].map((i) => down(reaches(i))) });
@@ -410,7 +417,7 @@ describe("plans to watch", () => {
   test("can be run, have one fault at a time beside the weather, and leave time for calm", () => {
     const weather = new Set(["loss", "delay", "late", "duplicate"]);
     for (let seed = 1; seed <= 100; seed++) {
-      const plan = drawShow({ seed, servers: 1 + (seed % 9), clients: 3, chaosMs: 30_000 });
+      const plan = generateShow({ seed, servers: 1 + (seed % 9), clients: 3, chaosMs: 30_000 });
       expect(checkPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
       for (const isWeather of [true, false]) {
         let endMs = 0;

@@ -1,24 +1,24 @@
 import { describe, expect, test } from "vitest";
 
 import { simulate } from "../../sim/index.js";
-import { Turns, type Turn, type Visitor } from "../../transport/fair-queue.js";
+import { FairQueue, type QueuedRequest, type Flow } from "../../transport/fair-queue.js";
 
 describe("turns", () => {
-  const turn = (begun: string[], name: string): Turn => ({
+  const turn = (begun: string[], name: string): QueuedRequest => ({
     ...{ bytes: 1000, cost: 0, age: 0 },
     begin: () => void begun.push(name),
   });
 
   test("all connections of one user share one, and each has its own among them", () =>
     simulate({ seed: 1 }, async ({ clock }) => {
-      const turns = new Turns(clock, () => 0);
+      const turns = new FairQueue(clock, () => 0);
       const heavy = Array.from({ length: 50 }, () => turns.visit("heavy"));
       const light = turns.visit("light");
       const begun: string[] = [];
-      const open: [Visitor, Turn][] = [];
-      const ask = (visitor: Visitor, name: string): void => {
+      const open: [Flow, QueuedRequest][] = [];
+      const ask = (visitor: Flow, name: string): void => {
         const one = turn(begun, name);
-        if (!turns.mayBegin(visitor, one)) return;
+        if (!turns.tryAdmit(visitor, one)) return;
         one.begin?.();
         open.push([visitor, one]);
         turns.stays(visitor);
@@ -40,26 +40,26 @@ describe("turns", () => {
 
   test("nobody waits where all want the same", () =>
     simulate({ seed: 1 }, async ({ clock }) => {
-      const turns = new Turns(clock, () => 0);
+      const turns = new FairQueue(clock, () => 0);
       const visitors = Array.from({ length: 500 }, () => turns.visit("client"));
       for (const visitor of visitors) {
-        expect(turns.mayBegin(visitor, turn([], ""))).toBe(true);
+        expect(turns.tryAdmit(visitor, turn([], ""))).toBe(true);
         turns.stays(visitor);
       }
       await clock.sleep(1000);
-      for (const visitor of visitors) expect(turns.mayBegin(visitor, turn([], ""))).toBe(true);
+      for (const visitor of visitors) expect(turns.tryAdmit(visitor, turn([], ""))).toBe(true);
       turns.close();
     }));
 
   test("what waits for something else keeps nobody waiting for long", () =>
     simulate({ seed: 1 }, async ({ clock }) => {
-      const turns = new Turns(clock, () => 0);
+      const turns = new FairQueue(clock, () => 0);
       const [light, locks] = [turns.visit("light"), turns.visit("locks")];
       const begun: string[] = [];
       for (const visitor of [light, ...Array.from({ length: 100 }, () => locks)]) {
-        if (turns.mayBegin(visitor, turn(begun, "lock"))) turns.stays(visitor);
+        if (turns.tryAdmit(visitor, turn(begun, "lock"))) turns.stays(visitor);
       }
-      expect(turns.mayBegin(locks, turn(begun, "release"))).toBe(false);
+      expect(turns.tryAdmit(locks, turn(begun, "release"))).toBe(false);
       while (!begun.includes("release")) await clock.sleep(100);
       expect(clock.now()).toBeLessThan(10_000);
       turns.close();

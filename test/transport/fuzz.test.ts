@@ -12,8 +12,8 @@ import { decodeChallenge, PROTOCOL_VERSION } from "../../transport/handshake.js"
 import { groupServices } from "../../server/group-routes.js";
 import { Session } from "../../transport/session.js";
 import type { SessionHost } from "../../transport/session.js";
-import { resolveParty } from "../../transport/settings.js";
-import { Turns } from "../../transport/fair-queue.js";
+import { resolveEndpoint } from "../../transport/settings.js";
+import { FairQueue } from "../../transport/fair-queue.js";
 import { strangeBytes } from "../properties/strange-bytes.js";
 import { CLUSTER, runtime, serverOf, World } from "./world.js";
 import { soakCount } from "../harness/soak.js";
@@ -176,8 +176,8 @@ function makeFeeder(secret?: string, world = runtime): Feeder {
   // Not larger, or a single length that happens to be allowed swallows thousands of frames.
   const limits = { maxFrameBytes: 1 << 16, maxClientFrameBytes: 1 << 16 };
   feeder.host = {
-    turns: new Turns(runtime.clock, () => 0),
-    party: resolveParty({ runtime: world, clusterId: CLUSTER, secret, limits }),
+    turns: new FairQueue(runtime.clock, () => 0),
+    party: resolveEndpoint({ runtime: world, clusterId: CLUSTER, secret, limits }),
     nodeId: "n1",
     guests: { secret },
     services,

@@ -11,7 +11,7 @@ function pollingServer() {
   const held: (() => void)[] = [];
   const Poll = (_: unknown, caller?: Caller): unknown => {
     if (caller?.canLongPoll?.() === false) return "refused";
-    caller?.onRest?.();
+    caller?.onParked?.();
     return new Promise((resolve) => held.push(() => resolve("released")));
   };
   return { held, server: serverOf({ Poll, Never: () => new Promise(() => {}), Now: () => "now" }) };

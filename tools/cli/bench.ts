@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 
-import { oneOf, realRuntime, setting, whole } from "../../runtime/index.js";
+import { oneOf, realRuntime, setting, integer } from "../../runtime/index.js";
 import { deleteKeys, fillKeys, MAX_KEYS, MIXES, runLoad, type LoadFigures, type LoadPlan } from "./load.js";
 import { addCommand, readFlags } from "./command.js";
 import { clientFlags, withClient } from "./options.js";
@@ -12,10 +12,10 @@ const MAX_VALUE_BYTES = 1024 * 1024;
 const WARM_UP_PART = 0.2;
 
 const benchFlags = {
-  clients: setting(whole(1, MAX_CLIENTS), 64, "<number>", "number of clients; each makes one call after the other"),
-  seconds: setting(whole(1, MAX_SECONDS), 5, "<number>", "time to measure, after a fifth of it to warm up"),
-  valueBytes: setting(whole(0, MAX_VALUE_BYTES), 256, "<number>", "size of the values in bytes"),
-  keys: setting(whole(1, MAX_KEYS), 1000, "<number>", "number of keys"),
+  clients: setting(integer(1, MAX_CLIENTS), 64, "<number>", "number of clients; each makes one call after the other"),
+  seconds: setting(integer(1, MAX_SECONDS), 5, "<number>", "time to measure, after a fifth of it to warm up"),
+  valueBytes: setting(integer(0, MAX_VALUE_BYTES), 256, "<number>", "size of the values in bytes"),
+  keys: setting(integer(1, MAX_KEYS), 1000, "<number>", "number of keys"),
   mix: setting(oneOf(MIXES), "mixed", "<mix>", "calls to make; mixed: 9 gets to a put"),
 };
 

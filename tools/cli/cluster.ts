@@ -5,7 +5,7 @@ import { join } from "node:path";
 
 import type { Command } from "commander";
 
-import { nonEmpty, oneOf, setting, whole, type Settled } from "../../runtime/index.js";
+import { nonEmpty, oneOf, setting, integer, type Resolved } from "../../runtime/index.js";
 import { ConfigError } from "../../server/config-error.js";
 import { resolveCluster, resolveNode } from "../../server/config.js";
 import { readConfigFile } from "../../server/config-sources.js";
@@ -40,9 +40,9 @@ const clusterFlags = {
     "<path>",
     "directory for everything; run it there again to resume the same cluster",
   ),
-  size: setting(whole(1, MAX_SIZE), 3, "<number>", "number of nodes"),
+  size: setting(integer(1, MAX_SIZE), 3, "<number>", "number of nodes"),
   port: setting(
-    whole(0, 65_000 - HTTP_OFFSET),
+    integer(0, 65_000 - HTTP_OFFSET),
     7001,
     "<port>",
     "port of the first node, the others follow; 0: any free ports",
@@ -55,7 +55,7 @@ const clusterFlags = {
   ),
   logLevel: nodeSettings.logLevel,
 };
-type ClusterFlags = Settled<typeof clusterFlags>;
+type ClusterFlags = Resolved<typeof clusterFlags>;
 
 export function clusterCommand(program: Command, outside: Outside): void {
   const description =

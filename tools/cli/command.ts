@@ -1,7 +1,7 @@
 import { Option, type Command } from "commander";
 
-import { InvalidArgumentError, isFlag, placesOf, readText, setting, yesOrNo } from "../../runtime/index.js";
-import type { Place, Setting, Settings, Settled } from "../../runtime/index.js";
+import { InvalidArgumentError, isFlag, sourcesOf, readText, setting, boolean } from "../../runtime/index.js";
+import type { SettingSource, Setting, Settings, Resolved } from "../../runtime/index.js";
 import { EXIT_CODES_HELP, run, type Outside } from "./outside.js";
 import { bytes } from "./table.js";
 
@@ -18,7 +18,7 @@ export interface CommandSpec {
 }
 
 /** Every command has it. */
-const common = { json: setting(yesOrNo, false, "", "print JSON") };
+const common = { json: setting(boolean, false, "", "print JSON") };
 
 /** Adds a command to the program. `act` returns the exit code; what it throws is reported by `run`. */
 export function addCommand(
@@ -32,7 +32,7 @@ export function addCommand(
   if (outside.called !== undefined && ![name, ...aliases].includes(outside.called)) return;
   const command = program.command([name, ...words].join(" ")).aliases(aliases);
   command.description(description).addHelpText("after", footer);
-  const places = placesOf({ ...flags, ...common }).filter((place) => place.setting.help !== "");
+  const places = sourcesOf({ ...flags, ...common }).filter((place) => place.setting.help !== "");
   const options = places.map((place) => [place.path, optionOf(place.flag, place.setting)] as const);
   for (const [, option] of options) command.addOption(option);
   const secrets = places.filter((place) => !isFlag(place.setting));
@@ -51,7 +51,7 @@ export function addCommand(
 }
 
 /** For who knows the flag from other programs. It is in no help. */
-function refuseFlag({ path, flag, variable }: Place, texts: Texts): void {
+function refuseFlag({ path, flag, variable }: SettingSource, texts: Texts): void {
   if (texts[path] === undefined) return;
   const instead = `write it into a file that only you can read and give ${flag}-file, or set ${variable}`;
   throw new InvalidArgumentError(
@@ -59,24 +59,24 @@ function refuseFlag({ path, flag, variable }: Place, texts: Texts): void {
   );
 }
 
-function optionOf(flag: string, { argument, help, standard, words }: Setting<unknown>): Option {
+function optionOf(flag: string, { argument, help, defaultValue, words }: Setting<unknown>): Option {
   if (argument === "") return new Option(flag, help);
   if (argument === "<secret>") return new Option(`${flag} [secret]`).hideHelp();
   const value =
     argument === "<bytes>"
-      ? bytes(standard as number).replace(".0 ", " ")
-      : standard === true
+      ? bytes(defaultValue as number).replace(".0 ", " ")
+      : defaultValue === true
         ? "yes"
-        : String(standard);
-  const text = standard === undefined ? help : `${help} (default: ${value})`;
+        : String(defaultValue);
+  const text = defaultValue === undefined ? help : `${help} (default: ${value})`;
   return new Option(`${flag} ${words ? `<${words.join("|")}>` : argument}`, text);
 }
 
 /** The values of a command's own flags, defaults filled in. @throws InvalidArgumentError naming the flag. */
-export function readFlags<S extends Settings>(flags: S, texts: Texts): Settled<S> {
-  const values = placesOf(flags).map(({ path, flag, setting: each }) => {
+export function readFlags<S extends Settings>(flags: S, texts: Texts): Resolved<S> {
+  const values = sourcesOf(flags).map(({ path, flag, setting: each }) => {
     const text = texts[path];
-    return [path, text === undefined ? each.standard : readText(each, text, flag)];
+    return [path, text === undefined ? each.defaultValue : readText(each, text, flag)];
   });
-  return Object.fromEntries(values) as Settled<S>;
+  return Object.fromEntries(values) as Resolved<S>;
 }

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 
-import { setting, whole, yesOrNo } from "../../runtime/index.js";
+import { setting, integer, boolean } from "../../runtime/index.js";
 import type { Change, Entry } from "../../kvraft/index.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
 import { addActions, clientFlags, withClient, type Answer, type Reached } from "./options.js";
@@ -12,12 +12,12 @@ import { checkArguments } from "./value.js";
 import { visible } from "./visible.js";
 
 const listFlags = {
-  limit: setting(whole(1), undefined, "<n>", "print at most so many keys"),
-  keysOnly: setting(yesOrNo, false, "", "leave out the values"),
+  limit: setting(integer(1), undefined, "<n>", "print at most so many keys"),
+  keysOnly: setting(boolean, false, "", "leave out the values"),
 };
 
 const watchFlags = {
-  from: setting(whole(1), undefined, "<revision>", "begin with this revision (default: with the next change)"),
+  from: setting(integer(1), undefined, "<revision>", "begin with this revision (default: with the next change)"),
 };
 
 const TXN_FOOTER = `

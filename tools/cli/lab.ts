@@ -8,7 +8,7 @@ import { TestProcess } from "../labs/own/process.js";
 import { createProject } from "../labs/own/project.js";
 import { chooseTests, type Chosen } from "../labs/own/tests.js";
 import { SUITES } from "../labs/suites/index.js";
-import { InvalidArgumentError, setting, whole, yesOrNo, type Settled } from "../../runtime/index.js";
+import { InvalidArgumentError, setting, integer, boolean, type Resolved } from "../../runtime/index.js";
 import { addCommand, readFlags } from "./command.js";
 import { Exit, type Outside } from "./outside.js";
 
@@ -18,11 +18,16 @@ const FOLDER = "kvraft-lab";
 const SETTLED_MS = 50;
 
 const labFlags = {
-  seed: setting(whole(0, Number.MAX_SAFE_INTEGER - 1e6), 1, "<number>", "seed of the run: the same seed, the same run"),
-  seeds: setting(whole(1, 1e6), 1, "<number>", "run each test with this many seeds, from --seed upwards"),
-  watch: setting(yesOrNo, false, "", "run again whenever a file is saved"),
+  seed: setting(
+    integer(0, Number.MAX_SAFE_INTEGER - 1e6),
+    1,
+    "<number>",
+    "seed of the run: the same seed, the same run",
+  ),
+  seeds: setting(integer(1, 1e6), 1, "<number>", "run each test with this many seeds, from --seed upwards"),
+  watch: setting(boolean, false, "", "run again whenever a file is saved"),
 };
-type LabFlags = Settled<typeof labFlags>;
+type LabFlags = Resolved<typeof labFlags>;
 
 const footer = `
   kvraft lab init my-raft     create a project: a skeleton for your own Raft

@@ -1,4 +1,4 @@
-import { forkRandom, TimeoutError, untilLimit, type Runtime } from "../../runtime/index.js";
+import { forkRandom, TimeoutError, withDeadline, type Runtime } from "../../runtime/index.js";
 import type { Clerk } from "../../kvraft/index.js";
 
 /** "mixed": nine reads to one write, at random. Reads are linearizable. */
@@ -60,7 +60,7 @@ export async function runLoad(clerks: readonly Clerk[], plan: LoadPlan, runtime:
   const timeoutMs = (warmUpSeconds + seconds) * 1000 + patienceMs;
   const stuck = (): Error =>
     new TimeoutError("the cluster has stopped answering: some operations are still open", true);
-  await untilLimit(clock, "the load", { timeoutMs }, Promise.all(clerks.map(client)), stuck);
+  await withDeadline(clock, "the load", { timeoutMs }, Promise.all(clerks.map(client)), stuck);
   const { count: operations } = latencies;
   return {
     mix,

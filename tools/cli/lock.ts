@@ -4,7 +4,7 @@ import { isatty } from "node:tty";
 
 import type { Command } from "commander";
 
-import { InvalidArgumentError, KvraftError, nonEmpty, setting, TimeoutError, whole } from "../../runtime/index.js";
+import { InvalidArgumentError, KvraftError, nonEmpty, setting, TimeoutError, integer } from "../../runtime/index.js";
 import type { Holder, Lock } from "../../kvraft/index.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
 import { clientFlags, withClient, type Reached } from "./options.js";
@@ -15,13 +15,13 @@ import { visible } from "./visible.js";
 const MAX_MS = 2 ** 31 - 1;
 const lockFlags = {
   ttl: setting(
-    whole(1000, MAX_MS, "milliseconds"),
+    integer(1000, MAX_MS, "milliseconds"),
     15_000,
     "<ms>",
     "if this machine dies, others get the lock after this time",
   ),
   wait: setting(
-    whole(0, MAX_MS, "milliseconds"),
+    integer(0, MAX_MS, "milliseconds"),
     undefined,
     "<ms>",
     "give up after this time; 0: do not wait (default: wait for ever)",

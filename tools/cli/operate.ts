@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 
-import { InvalidArgumentError, readText, realRuntime, setting, whole, yesOrNo } from "../../runtime/index.js";
+import { InvalidArgumentError, readText, realRuntime, setting, integer, boolean } from "../../runtime/index.js";
 import { checkReadiness } from "../../server/readiness.js";
 import { CLUSTER_VERSION, RELEASE, UNREPORTED_RELEASE } from "../../server/release.js";
 import { USERS_GROUP } from "../../server/settings.js";
@@ -14,11 +14,16 @@ import { watch } from "./watch.js";
 
 /** The id that an argument gives, where there is one. */
 const idOf = (text: string | undefined): number | undefined =>
-  text === undefined ? undefined : readText(whole(), text, "[node]");
+  text === undefined ? undefined : readText(integer(), text, "[node]");
 
 const statusFlags = {
-  watch: setting(yesOrNo, false, "", "show it once a second, with throughput and latencies, until Ctrl-C"),
-  canStop: setting(whole(), undefined, "<id>", "say whether every group keeps a caught-up majority without this node"),
+  watch: setting(boolean, false, "", "show it once a second, with throughput and latencies, until Ctrl-C"),
+  canStop: setting(
+    integer(),
+    undefined,
+    "<id>",
+    "say whether every group keeps a caught-up majority without this node",
+  ),
 };
 
 /** status, transfer, snapshot. */

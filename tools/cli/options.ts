@@ -3,7 +3,7 @@ import { join } from "node:path";
 
 import type { Command } from "commander";
 
-import { nonEmpty, setting, whole, type Settings } from "../../runtime/index.js";
+import { nonEmpty, setting, integer, type Settings } from "../../runtime/index.js";
 import { ConfigError } from "../../server/config-error.js";
 import { clusterPart, combine, readConfigFile } from "../../server/config-sources.js";
 import { connect, type KvClient } from "../../server/connect.js";
@@ -22,7 +22,7 @@ const configHelp = `a node's configuration, or ${CLUSTER_FILE} (default: ./${DEF
 const ownFlags = {
   config: setting(nonEmpty, undefined, "<file>", configHelp),
   group: setting(nonEmpty, DEFAULT_GROUP, "<name>", "key/value group"),
-  timeout: setting(whole(1, MAX_TIMEOUT_MS, "milliseconds"), 5000, "<ms>", "timeout"),
+  timeout: setting(integer(1, MAX_TIMEOUT_MS, "milliseconds"), 5000, "<ms>", "timeout"),
 };
 /** Of all commands that talk to a cluster. */
 export const clientFlags = { ...ownFlags, ...clusterSettings };

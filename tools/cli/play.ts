@@ -6,7 +6,7 @@ import { basename } from "node:path";
 import type { Command } from "commander";
 
 import { lessonNames, readLesson, reportLesson, stageHtml, writeText, type StageContent } from "../inspector/index.js";
-import { InvalidArgumentError, nonEmpty, setting, whole, yesOrNo } from "../../runtime/index.js";
+import { InvalidArgumentError, nonEmpty, setting, integer, boolean } from "../../runtime/index.js";
 import { ListenError } from "../../transport/index.js";
 import { addCommand, readFlags } from "./command.js";
 import { Exit, type Outside } from "./outside.js";
@@ -18,9 +18,9 @@ const PORT = 6824;
 const MAX_PORT = 65_535;
 
 const playFlags = {
-  check: setting(yesOrNo, false, "", "run a lesson and print what happens, and where the picture would stop"),
-  port: setting(whole(0, MAX_PORT), undefined, "<port>", `port on this machine (default: ${PORT}, or a free one)`),
-  noOpen: setting(yesOrNo, false, "", "print the address, and open no browser"),
+  check: setting(boolean, false, "", "run a lesson and print what happens, and where the picture would stop"),
+  port: setting(integer(0, MAX_PORT), undefined, "<port>", `port on this machine (default: ${PORT}, or a free one)`),
+  noOpen: setting(boolean, false, "", "print the address, and open no browser"),
   out: setting(
     nonEmpty,
     undefined,

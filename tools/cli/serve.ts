@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 
-import { nonEmpty, placesOf, setting } from "../../runtime/index.js";
+import { nonEmpty, sourcesOf, setting } from "../../runtime/index.js";
 import { resolveNode } from "../../server/config.js";
 import { combine, readConfigFile } from "../../server/config-sources.js";
 import type { KvNode } from "../../server/node.js";
@@ -46,7 +46,7 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
   const config = combine(nodeSettings, { file, environment, flags: texts });
   const { myid, logLevel, closeTimeout } = resolveNode(config);
   const logger = jsonLogger(logLevel, { node: myid }, outside.err);
-  const known = new Set(["KVRAFT_CONFIG", ...placesOf(nodeSettings).map(({ variable }) => variable)]);
+  const known = new Set(["KVRAFT_CONFIG", ...sourcesOf(nodeSettings).map(({ variable }) => variable)]);
   for (const variable of Object.keys(environment)) {
     if (!variable.startsWith("KVRAFT_") || known.has(variable)) continue;
     logger.warn({ variable }, `${variable} is in the environment, but there is no such setting`);

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 
-import { readText, setting, whole, yesOrNo } from "../../runtime/index.js";
+import { readText, setting, integer, boolean } from "../../runtime/index.js";
 import { MAX_TTL_MS } from "../../kvraft/commands.js";
 import { readFlags, type Texts } from "./command.js";
 import { addActions, type Answer, type Reached } from "./options.js";
@@ -8,16 +8,16 @@ import type { Outside } from "./outside.js";
 import { checkArguments, readValue, valueFlags } from "./value.js";
 
 const casFlags = {
-  byVersion: setting(yesOrNo, false, "", "<expected> is the version of the key; 0: the key must be absent"),
+  byVersion: setting(boolean, false, "", "<expected> is the version of the key; 0: the key must be absent"),
 };
 
 const putFlags = {
-  ttl: setting(whole(1, MAX_TTL_MS, "milliseconds"), undefined, "<ms>", "delete the key after this time"),
+  ttl: setting(integer(1, MAX_TTL_MS, "milliseconds"), undefined, "<ms>", "delete the key after this time"),
   ...valueFlags,
 };
 
 const deleteFlags = {
-  prefix: setting(yesOrNo, false, "", "delete all keys that begin with <key>"),
+  prefix: setting(boolean, false, "", "delete all keys that begin with <key>"),
 };
 
 /** get, put, append, del, cas. */
@@ -71,7 +71,7 @@ async function compareAndSet(
   texts: Texts,
 ): Promise<Answer> {
   if (readFlags(casFlags, texts).byVersion) {
-    const { ok, version } = await clerk.putIf(key, value, readText(whole(), expected, "<expected>"), limits);
+    const { ok, version } = await clerk.putIf(key, value, readText(integer(), expected, "<expected>"), limits);
     return {
       json: { key, ok, version },
       text: ok ? `ok, version ${version}` : `no: its version is ${version}`,

@@ -7,10 +7,10 @@ import { fileURLToPath } from "node:url";
 import type { Command } from "commander";
 
 import { checkWritable, recordLines, recordPlan, writeInspector, writeText } from "../inspector/index.js";
-import { InvalidArgumentError, KvraftError, nonEmpty, oneOf, setting, whole, yesOrNo } from "../../runtime/index.js";
-import type { Settled } from "../../runtime/index.js";
+import { InvalidArgumentError, KvraftError, nonEmpty, oneOf, setting, integer, boolean } from "../../runtime/index.js";
+import type { Resolved } from "../../runtime/index.js";
 import { ENGINE_NAMES, testOfPlan, type EngineName, type Outcome, type Plan } from "../sweep/index.js";
-import { judgePlan, planOf, programOf, shrinkPlan, sweep, type Drawing } from "../sweep/runner/index.js";
+import { checkPlanRun, planOf, programOf, shrinkPlan, sweep, type Drawing } from "../sweep/runner/index.js";
 import { addCommand, readFlags } from "./command.js";
 import { Exit, type Outside } from "./outside.js";
 import { parseSeedList } from "./seed-list.js";
@@ -28,22 +28,22 @@ const SEEDS_A_DAY = 1e6;
 
 const sweepFlags = {
   engine: setting(oneOf(ENGINE_NAMES), "raft", "<name>", "consensus algorithm"),
-  nodes: setting(yesOrNo, false, "", "run whole nodes over simulated connections; takes about four times as long"),
-  seeds: setting(whole(1, MAX_SEEDS), 1000, "<number>", "number of seeds"),
-  from: setting(whole(0, Number.MAX_SAFE_INTEGER - MAX_SEEDS), 1, "<seed>", "first seed"),
-  today: setting(yesOrNo, false, "", "first seed from today's date (UTC)"),
+  nodes: setting(boolean, false, "", "run whole nodes over simulated connections; takes about four times as long"),
+  seeds: setting(integer(1, MAX_SEEDS), 1000, "<number>", "number of seeds"),
+  from: setting(integer(0, Number.MAX_SAFE_INTEGER - MAX_SEEDS), 1, "<seed>", "first seed"),
+  today: setting(boolean, false, "", "first seed from today's date (UTC)"),
   also: setting(
     nonEmpty,
     undefined,
     "<file>",
     'run the seeds of this file first: a line each, "SEED why" or "paxos SEED why"',
   ),
-  workers: setting(whole(1, MAX_WORKERS), availableParallelism(), "<number>", "number of threads"),
-  seconds: setting(whole(1, 1e6), undefined, "<number>", "start no more seeds after this time"),
-  maxFailures: setting(whole(1, 1e6), 10, "<number>", "start no more seeds after this many failures"),
-  checkDeterminism: setting(yesOrNo, false, "", "run each seed twice, once unobserved, and compare"),
+  workers: setting(integer(1, MAX_WORKERS), availableParallelism(), "<number>", "number of threads"),
+  seconds: setting(integer(1, 1e6), undefined, "<number>", "start no more seeds after this time"),
+  maxFailures: setting(integer(1, 1e6), 10, "<number>", "start no more seeds after this many failures"),
+  checkDeterminism: setting(boolean, false, "", "run each seed twice, once unobserved, and compare"),
   coverage: setting(
-    yesOrNo,
+    boolean,
     false,
     "",
     "print how many seeds reached each fault and each rare state, and which code none has reached",
@@ -58,9 +58,9 @@ const sweepFlags = {
   shrink: setting(nonEmpty, undefined, "<seed|file>", "make a failing run smaller, and write a test of it"),
   inspect: setting(nonEmpty, undefined, "<file>", "with --replay or --shrink: write the run as a page for the browser"),
   to: setting(nonEmpty, undefined, "<file>", "with --shrink: file for the test (default: seed-N.test.ts)"),
-  quiet: setting(yesOrNo, false, "", "with --replay: print the verdict alone"),
+  quiet: setting(boolean, false, "", "with --replay: print the verdict alone"),
 };
-type SweepFlags = Settled<typeof sweepFlags> & { readonly json: boolean };
+type SweepFlags = Resolved<typeof sweepFlags> & { readonly json: boolean };
 
 /** `kvraft sweep`: simulates cluster after cluster, each drawn from a seed, and judges what it did. */
 export function sweepCommand(program: Command, outside: Outside): void {
@@ -156,7 +156,7 @@ async function replayOne(plan: Plan, source: string, flags: SweepFlags, { out }:
   if (flags.inspect !== undefined) checkWritable("--inspect", flags.inspect);
   const isSeed = /^\d+$/.test(source);
   const replay = isSeed ? replayCommand(plan) : `npx kvraft sweep --replay ${source}`;
-  const outcome = flags.checkDeterminism ? await judgePlan(plan, { checkDeterminism: true }) : await tell();
+  const outcome = flags.checkDeterminism ? await checkPlanRun(plan, { checkDeterminism: true }) : await tell();
   async function tell(): Promise<Outcome> {
     const program = await programOf(plan);
     const recorded = await recordPlan(plan, { title: `Seed ${plan.seed}`, replay, program });

@@ -1,11 +1,11 @@
 import { InvalidArgumentError, nearest } from "../../runtime/index.js";
-import type { Comparison, Step } from "../../kvraft/index.js";
+import type { Comparison, TxnOp } from "../../kvraft/index.js";
 
 /** What `kvraft txn` was given. */
 export interface Parsed {
   readonly comparisons: readonly Comparison[];
-  readonly steps: readonly Step[];
-  readonly otherwise: readonly Step[];
+  readonly steps: readonly TxnOp[];
+  readonly otherwise: readonly TxnOp[];
 }
 
 const NUMBERS = ["version", "created", "modified"] as const;
@@ -22,7 +22,7 @@ const STEPS = ["put", "append", "delete", "delete-range", "get"];
  */
 export function parseTransaction(lines: readonly string[]): Parsed {
   const comparisons: Comparison[] = [];
-  const [steps, otherwise]: [Step[], Step[]] = [[], []];
+  const [steps, otherwise]: [TxnOp[], TxnOp[]] = [[], []];
   let section = "then";
   for (const line of lines) {
     const words = wordsOf(line);
@@ -70,7 +70,7 @@ function comparisonOf(words: readonly string[], line: string): Comparison {
   return [key, number, sign as Relation, Number(operand)];
 }
 
-function stepOf(words: readonly string[], line: string): Step {
+function stepOf(words: readonly string[], line: string): TxnOp {
   const [what = "", key, value] = words;
   if (!STEPS.includes(what)) throw unknown(what, STEPS, line);
   const takesText = what === "put" || what === "append";

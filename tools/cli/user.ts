@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 
-import { InvalidArgumentError, listOf, nonEmpty, oneOf, setting, yesOrNo } from "../../runtime/index.js";
+import { InvalidArgumentError, listOf, nonEmpty, oneOf, setting, boolean } from "../../runtime/index.js";
 import type { UserSettings } from "../../server/cluster-users.js";
 import type { UserRecord } from "../../server/users.js";
 import { readFlags, type Texts } from "./command.js";
@@ -12,11 +12,11 @@ const prefixes = listOf(nonEmpty, "prefixes of keys");
 const role = oneOf(["client", "operator"]);
 
 const userFlags = {
-  all: setting(yesOrNo, false, "", "let it read and write every key"),
+  all: setting(boolean, false, "", "let it read and write every key"),
   read: setting(prefixes, undefined, "<prefixes>", "keys that it may read, by how they begin: app/,config/"),
   write: setting(prefixes, undefined, "<prefixes>", "keys that it may write"),
   role: setting(role, undefined, "<role>", "operators may also change users and leaders, and take snapshots"),
-  newSecret: setting(yesOrNo, false, "", "draw a new secret for a user who has one; the old one ends"),
+  newSecret: setting(boolean, false, "", "draw a new secret for a user who has one; the old one ends"),
 };
 
 const KEEP =

@@ -1,6 +1,6 @@
 import type { Pace, RunRecord } from "../../sim/index.js";
-import type { Chronicle } from "./event-log.js";
-import { isDeed, STEP_MS, type Hand } from "./key-controls.js";
+import type { EventLog } from "./event-log.js";
+import { isKeyAction, STEP_MS, type KeyControls } from "./key-controls.js";
 import type { DemoOptions } from "./options.js";
 import { plainLine, renderFrame, statusLine, type Frame } from "./view.js";
 
@@ -58,8 +58,8 @@ export class Display implements Pace {
   readonly everyMs = STEP_MS;
   readonly #options: DemoOptions;
   readonly #outside: Outside;
-  readonly #chronicle: Chronicle;
-  readonly #hand: Hand;
+  readonly #chronicle: EventLog;
+  readonly #hand: KeyControls;
   readonly #isLive: boolean;
   /** Given while the second screen is open: stops reading keys. */
   #close: (() => void) | undefined;
@@ -72,7 +72,7 @@ export class Display implements Pace {
   /** The wall clock and the simulated time that go together, once the run has begun. */
   #anchor: { readonly wallMs: number; readonly nowMs: number } | undefined;
 
-  constructor(options: DemoOptions, outside: Outside, chronicle: Chronicle, hand: Hand) {
+  constructor(options: DemoOptions, outside: Outside, chronicle: EventLog, hand: KeyControls) {
     this.#options = options;
     this.#outside = outside;
     this.#chronicle = chronicle;
@@ -133,7 +133,7 @@ export class Display implements Pace {
       if (key === " ") this.#isPaused = !this.#isPaused;
       else if (key === "+" || key === "=") this.#speed = Math.min(FASTEST, this.#speed * 2);
       else if (key === "-") this.#speed = Math.max(SLOWEST, this.#speed / 2);
-      else if (isDeed(key)) this.#hand.press({ key, atMs: nowMs }, this.#chronicle.servers);
+      else if (isKeyAction(key)) this.#hand.press({ key, atMs: nowMs }, this.#chronicle.servers);
       else if (key === CTRL_Z) {
         this.close();
         await this.#outside.suspend();

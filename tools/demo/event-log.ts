@@ -3,13 +3,13 @@ import {
   describeFault,
   type FaultKind,
   type ServerView,
-  type WorldEventOf,
-  type WorldObserver,
-  type WorldView,
+  type ClusterEventOf,
+  type ClusterObserver,
+  type ClusterState,
 } from "../sweep/index.js";
 
 /** Something that a person who watches wants to read. */
-export interface Happening {
+export interface DemoEvent {
   readonly atMs: number;
   readonly kind: "fault" | "healed" | "election" | "note";
   readonly text: string;
@@ -42,8 +42,8 @@ export const HAND_KEY = "you";
 export const BUCKET_MS = 500;
 
 /** Writes down what happens in a run, as it happens. */
-export class Chronicle implements WorldObserver {
-  readonly happenings: Happening[] = [];
+export class EventLog implements ClusterObserver {
+  readonly happenings: DemoEvent[] = [];
   readonly elections: Election[] = [];
   readonly troubles: Trouble[] = [];
   /** Answered operations, by name. */
@@ -53,7 +53,7 @@ export class Chronicle implements WorldObserver {
   /** Operations that were given up: nobody knows whether they happened, or they certainly did not. */
   unknown = 0;
   undone = 0;
-  #world: WorldView = { look: () => [] };
+  #world: ClusterState = { look: () => [] };
   /** By the number of the operation: when it began. */
   readonly #begun = new Map<number, number>();
   /** Operations that a person has asked for. */
@@ -74,35 +74,35 @@ export class Chronicle implements WorldObserver {
     return this.#world.look();
   }
 
-  begins(world: WorldView): void {
+  begins(world: ClusterState): void {
     this.#world = world;
   }
 
   // ---- servers ------------------------------------------------------------------------------------------------------------
 
-  started({ atMs, server, life }: WorldEventOf<"started">): void {
+  started({ atMs, server, life }: ClusterEventOf<"started">): void {
     if (life > 1) this.#add(atMs, "healed", `S${server} is back`);
     this.#wakes(atMs, server);
   }
 
-  resumed({ atMs, server }: WorldEventOf<"resumed">): void {
+  resumed({ atMs, server }: ClusterEventOf<"resumed">): void {
     this.#wakes(atMs, server);
   }
 
-  crashed({ server }: WorldEventOf<"crashed">): void {
+  crashed({ server }: ClusterEventOf<"crashed">): void {
     this.#awake.delete(server);
     this.#leads.delete(server);
   }
 
-  paused({ server }: WorldEventOf<"paused">): void {
+  paused({ server }: ClusterEventOf<"paused">): void {
     this.#awake.delete(server);
   }
 
-  failed({ atMs, server }: WorldEventOf<"failed">): void {
+  failed({ atMs, server }: ClusterEventOf<"failed">): void {
     this.#add(atMs, "fault", `S${server} ends itself: its disk failed`);
   }
 
-  stepped({ atMs, server, state }: WorldEventOf<"stepped"> | WorldEventOf<"paxosStepped">): void {
+  stepped({ atMs, server, state }: ClusterEventOf<"stepped"> | ClusterEventOf<"paxosStepped">): void {
     const { role, term } = state;
     if (role !== "leader" || this.#leads.get(server) === term) return;
     this.#leads.set(server, term);
@@ -110,13 +110,13 @@ export class Chronicle implements WorldObserver {
     this.#add(atMs, "election", `S${server} leads term ${term}`);
   }
 
-  paxosStepped(event: WorldEventOf<"paxosStepped">): void {
+  paxosStepped(event: ClusterEventOf<"paxosStepped">): void {
     this.stepped(event);
   }
 
   // ---- faults -------------------------------------------------------------------------------------------------------------
 
-  faultBegan({ atMs, number, fault, servers }: WorldEventOf<"faultBegan">): void {
+  faultBegan({ atMs, number, fault, servers }: ClusterEventOf<"faultBegan">): void {
     const text = describeFault(fault, servers);
     this.#add(atMs, "fault", text);
     const trouble = { kind: fault.kind, text, fromMs: atMs, untilMs: null, recoverableMs: atMs, recoveryMs: null };
@@ -125,7 +125,7 @@ export class Chronicle implements WorldObserver {
     this.#checkLoss();
   }
 
-  faultEnded({ atMs, number, fault }: WorldEventOf<"faultEnded">): void {
+  faultEnded({ atMs, number, fault }: ClusterEventOf<"faultEnded">): void {
     const trouble = this.#open.get(number) as Trouble;
     this.#open.delete(number);
     trouble.untilMs = atMs;
@@ -134,13 +134,13 @@ export class Chronicle implements WorldObserver {
     this.#checkMajority(atMs);
   }
 
-  intervened({ atMs, intervention: { action } }: WorldEventOf<"intervened">): void {
+  intervened({ atMs, intervention: { action } }: ClusterEventOf<"intervened">): void {
     const kind = action.type === "crash" || action.type === "cut" ? "fault" : "healed";
     this.#add(atMs, action.type === "operation" ? "note" : kind, `you: ${describeAction(action)}`);
     this.#isTouched = true;
   }
 
-  phase({ atMs, phase }: WorldEventOf<"phase">): void {
+  phase({ atMs, phase }: ClusterEventOf<"phase">): void {
     if (phase === "liveness") this.#add(atMs, "note", "no more faults: everything must recover");
   }
 
@@ -172,7 +172,7 @@ export class Chronicle implements WorldObserver {
 
   // ---- clients ------------------------------------------------------------------------------------------------------------
 
-  invoked({ atMs, id, operation }: WorldEventOf<"invoked">): void {
+  invoked({ atMs, id, operation }: ClusterEventOf<"invoked">): void {
     this.#begun.set(id, atMs);
     if (operation?.key === HAND_KEY && operation.kind !== "read") this.#byHand.add(id);
     if (!this.#isTouched) return;
@@ -181,7 +181,7 @@ export class Chronicle implements WorldObserver {
     this.#checkLoss();
   }
 
-  returned({ atMs, id, end }: WorldEventOf<"returned">): void {
+  returned({ atMs, id, end }: ClusterEventOf<"returned">): void {
     const begunMs = this.#begun.get(id) as number;
     this.#begun.delete(id);
     if (this.#byHand.delete(id))
@@ -198,7 +198,7 @@ export class Chronicle implements WorldObserver {
     }
   }
 
-  #add(atMs: number, kind: Happening["kind"], text: string): void {
+  #add(atMs: number, kind: DemoEvent["kind"], text: string): void {
     this.happenings.push({ atMs, kind, text });
   }
 }
@@ -210,6 +210,6 @@ export function leaderOf(servers: readonly ServerView[]): ServerView["log"] {
 }
 
 /** Answered operations, all together. */
-export function countDone({ done }: Chronicle): number {
+export function countDone({ done }: EventLog): number {
   return [...done.values()].reduce((sum, n) => sum + n, 0);
 }

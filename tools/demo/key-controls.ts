@@ -1,29 +1,34 @@
-import type { ServerView, WorldAction } from "../sweep/index.js";
+import type { ServerView, ClusterAction } from "../sweep/index.js";
 import { HAND_KEY, leaderOf } from "./event-log.js";
 
 /** What a person can do to the cluster, by key. */
-export const DEEDS = { c: "crash the leader", x: "cut off the leader", h: "heal everything", w: "write" } as const;
-export type Deed = keyof typeof DEEDS;
+export const KEY_ACTIONS = {
+  c: "crash the leader",
+  x: "cut off the leader",
+  h: "heal everything",
+  w: "write",
+} as const;
+export type KeyAction = keyof typeof KEY_ACTIONS;
 
 /** Keys take effect at simulated moments that lie so far apart. */
 export const STEP_MS = 20;
 
 /** A key and the simulated moment at which it was pressed. */
 export interface KeyPress {
-  readonly key: Deed;
+  readonly key: KeyAction;
   readonly atMs: number;
 }
 
-export const isDeed = (key: string): key is Deed => Object.hasOwn(DEEDS, key);
+export const isKeyAction = (key: string): key is KeyAction => Object.hasOwn(KEY_ACTIONS, key);
 
 /**
  * Turns keys into actions on the running world. What a key does depends on the world alone, so the same keys at the same
  * simulated moments make the same run.
  */
-export class Hand {
+export class KeyControls {
   /** All that had an effect, in order. */
   readonly pressed: KeyPress[] = [];
-  act: (action: WorldAction) => void = () => {};
+  act: (action: ClusterAction) => void = () => {};
   #writes = 0;
 
   press({ key, atMs }: KeyPress, servers: readonly ServerView[]): void {
@@ -33,7 +38,7 @@ export class Hand {
     for (const action of actions) this.act(action);
   }
 
-  #actionsOf(key: Deed, servers: readonly ServerView[]): WorldAction[] {
+  #actionsOf(key: KeyAction, servers: readonly ServerView[]): ClusterAction[] {
     const all = [...servers.keys()];
     if (key === "w") {
       return [{ type: "operation", client: 0, kind: "put", key: HAND_KEY, value: `write ${++this.#writes}` }];

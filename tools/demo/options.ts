@@ -1,7 +1,7 @@
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
 
 import { PASSING_FAULTS, type FaultKind } from "../sweep/index.js";
-import { DEEDS, isDeed, STEP_MS, type KeyPress } from "./key-controls.js";
+import { KEY_ACTIONS, isKeyAction, STEP_MS, type KeyPress } from "./key-controls.js";
 
 export interface DemoOptions {
   readonly seed: number;
@@ -96,8 +96,8 @@ function parseKeys(text: string): readonly KeyPress[] {
   return text.split(",").map((part) => {
     const key = part.slice(0, 1);
     const atMs = Math.round(Number(part.slice(1)) * 1000);
-    if (isDeed(key) && /^.\d+(\.\d+)?$/.test(part) && atMs % STEP_MS === 0) return { key, atMs };
-    const known = Object.keys(DEEDS).join(", ");
+    if (isKeyAction(key) && /^.\d+(\.\d+)?$/.test(part) && atMs % STEP_MS === 0) return { key, atMs };
+    const known = Object.keys(KEY_ACTIONS).join(", ");
     throw new InvalidArgumentError(`"${part}" is not one of ${known} with the second at which it was pressed: c12.34`);
   });
 }

@@ -1,25 +1,25 @@
 import { recordPlan } from "../inspector/index.js";
 import { toJsonLines, type HistoryEvent } from "../../sim/index.js";
-import { drawShow, PASSING_FAULTS, runPlan } from "../sweep/index.js";
-import { Chronicle } from "./event-log.js";
+import { generateShow, PASSING_FAULTS, runPlan } from "../sweep/index.js";
+import { EventLog } from "./event-log.js";
 import { Display, type Outside } from "./display.js";
-import { formatKeys, Hand, type KeyPress } from "./key-controls.js";
+import { formatKeys, KeyControls, type KeyPress } from "./key-controls.js";
 import { DEFAULTS, type DemoOptions } from "./options.js";
 import { summarize } from "./summary.js";
 
 /** Plays a plan and prints its summary. Resolves to the exit code: 0, or 1 where a rule was broken. */
 export async function runDemo(options: DemoOptions, outside: Outside): Promise<number> {
   const { seed, servers, clients, seconds, faults, history: historyFile, inspect } = options;
-  const plan = drawShow({ seed, servers, clients, chaosMs: seconds * 1000, faults });
-  const chronicle = new Chronicle();
-  const hand = new Hand();
+  const plan = generateShow({ seed, servers, clients, chaosMs: seconds * 1000, faults });
+  const chronicle = new EventLog();
+  const hand = new KeyControls();
   const display = new Display(options, outside, chronicle, hand);
   let history: readonly HistoryEvent[] = [];
   const play = {
     observers: [chronicle],
     pace: display,
     signal: outside.stop,
-    onSteering: (act: Hand["act"]) => {
+    onSteering: (act: KeyControls["act"]) => {
       hand.act = act;
     },
     onHistory: (events: readonly HistoryEvent[]) => {

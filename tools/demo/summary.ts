@@ -1,6 +1,6 @@
 import { checkLinearizable, type CheckResult, type HistoryEvent } from "../../sim/index.js";
-import { describeViolation, PASSING_FAULTS, RULES, type Outcome } from "../sweep/index.js";
-import { countDone, type Chronicle, type Trouble } from "./event-log.js";
+import { describeViolation, PASSING_FAULTS, INVARIANTS, type Outcome } from "../sweep/index.js";
+import { countDone, type EventLog, type Trouble } from "./event-log.js";
 import { count, seconds } from "./text.js";
 
 export interface Summary {
@@ -14,7 +14,7 @@ const TITLE_WIDTH = 18;
 const LONG_LINE = /(?=.{62})(.{1,60},) /g;
 
 /** Checks the whole history and puts everything into words. */
-export function summarize(outcome: Outcome, chronicle: Chronicle, history: readonly HistoryEvent[]): Summary {
+export function summarize(outcome: Outcome, chronicle: EventLog, history: readonly HistoryEvent[]): Summary {
   const { seed, simulatedMs, violation, isStopped = false } = outcome;
   const result = checkLinearizable(history);
   const lines = [
@@ -26,7 +26,7 @@ export function summarize(outcome: Outcome, chronicle: Chronicle, history: reado
     row("slowest recovery", describeRecovery(chronicle.troubles)),
     ...(outcome.ok && !isStopped ? [row("in the end", describeAgreement(chronicle))] : []),
     // The checker itself says below what is wrong with a history.
-    ...(violation === null || violation.rule === RULES.linearizable
+    ...(violation === null || violation.rule === INVARIANTS.linearizable
       ? []
       : [row("PROBLEM", describeViolation(violation))]),
     ...describeVerdict(result),
@@ -38,7 +38,7 @@ function row(title: string, text: string): string {
   return `${title.padEnd(TITLE_WIDTH)}${text.replaceAll(LONG_LINE, `$1\n${" ".repeat(TITLE_WIDTH)}`)}`;
 }
 
-function describeOperations(chronicle: Chronicle): string[] {
+function describeOperations(chronicle: EventLog): string[] {
   const { waiting, unknown, undone } = chronicle;
   const kinds = [...chronicle.done].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([name, n]) => `${n} ${name}`);
   const counts = [`${countDone(chronicle)} answered`];
@@ -48,7 +48,7 @@ function describeOperations(chronicle: Chronicle): string[] {
   return kinds.length === 0 ? [total] : [total, row("", kinds.join(", "))];
 }
 
-function describeElections(chronicle: Chronicle): string {
+function describeElections(chronicle: EventLog): string {
   const last = chronicle.elections.at(-1);
   if (last === undefined) return "none";
   return `${chronicle.elections.length}, the last one won by S${last.server} in term ${last.term}`;
@@ -61,7 +61,7 @@ function describeFaults(faults: readonly Trouble[]): string {
 }
 
 /** The run has checked that the others hold the same. */
-function describeAgreement({ servers }: Chronicle): string {
+function describeAgreement({ servers }: EventLog): string {
   const store = servers[0]?.store;
   return `${count(servers.length, "server")}, the same on each: ${count(store?.keys ?? 0, "key")} at revision ${store?.revision}`;
 }

@@ -1,5 +1,5 @@
 import type { ServerView } from "../sweep/index.js";
-import { BUCKET_MS, countDone, leaderOf, type Chronicle, type Happening } from "./event-log.js";
+import { BUCKET_MS, countDone, leaderOf, type EventLog, type DemoEvent } from "./event-log.js";
 import { count, layOut, seconds, type Piece, type Style } from "./text.js";
 
 export const MAX_WIDTH = 80;
@@ -18,7 +18,7 @@ export interface Frame {
   readonly seconds: number;
   readonly nowMs: number;
   readonly servers: readonly ServerView[];
-  readonly chronicle: Chronicle;
+  readonly chronicle: EventLog;
   /** Simulated time by that of the wall clock; 0 while the world stands still. */
   readonly speed?: number;
   /** What a person did while the world stands still: it happens when time goes on. */
@@ -194,13 +194,13 @@ function operationsPerSecond({ chronicle: { buckets }, nowMs }: Frame): number {
   return ((buckets[current - 1] ?? 0) + (buckets[current - 2] ?? 0)) * (1000 / (2 * BUCKET_MS));
 }
 
-const HAPPENING_STYLES: Readonly<Partial<Record<Happening["kind"], Style>>> = {
+const HAPPENING_STYLES: Readonly<Partial<Record<DemoEvent["kind"], Style>>> = {
   fault: "red",
   healed: "green",
   election: "yellow",
 };
 
-function describe(happening: Happening): Piece[] {
+function describe(happening: DemoEvent): Piece[] {
   const style = HAPPENING_STYLES[happening.kind];
   return [
     [`${(happening.atMs / 1000).toFixed(2).padStart(7)}  `, "dim"],
@@ -209,7 +209,7 @@ function describe(happening: Happening): Piece[] {
 }
 
 /** A happening as a line of its own, for output that is not a terminal. */
-export function plainLine(happening: Happening): string {
+export function plainLine(happening: DemoEvent): string {
   return layOut(describe(happening), Infinity, false);
 }
 

@@ -5,7 +5,7 @@ import {
   mustBe,
   nonEmpty,
   oneOf,
-  whole,
+  integer,
   type Check,
 } from "../../runtime/index.js";
 import { quietConditions } from "../../sim/index.js";
@@ -71,14 +71,14 @@ const QUIET: Plan["raft"] = {
 
 const happening: Check<Happening> = (value, field) => {
   if (!Array.isArray(value) || value.length !== 2) throw mustBe(field, 'a pair like [500, "S0 times out"]', value);
-  return [whole(0, MOST_MS, "ms")(value[0], `${field}[0]`), nonEmpty(value[1], `${field}[1]`)];
+  return [integer(0, MOST_MS, "ms")(value[0], `${field}[0]`), nonEmpty(value[1], `${field}[1]`)];
 };
 
 const distances: Check<Readonly<Record<string, number>>> = (value, field) => {
   if (typeof value !== "object" || value === null) throw mustBe(field, 'an object like { "S2": 60 }', value);
   for (const [name, delayMs] of Object.entries(value)) {
     if (!/^S\d+$/.test(name)) throw new InvalidArgumentError(`${field}: "${name}" is no server, like "S2"`, field);
-    whole(1, 1000, "ms")(delayMs, `${field}.${name}`);
+    integer(1, 1000, "ms")(delayMs, `${field}.${name}`);
   }
   return value as Readonly<Record<string, number>>;
 };
@@ -94,7 +94,7 @@ const fields = allOf(
   {
     title: nonEmpty,
     summary: nonEmpty,
-    servers: whole(1, MOST_SERVERS),
+    servers: integer(1, MOST_SERVERS),
     happens: listOf(happening, "pairs"),
     steps: listOf(step, "steps"),
   },

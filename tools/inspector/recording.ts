@@ -19,8 +19,8 @@ import {
   type Outcome,
   type Intervention,
   type Plan,
-  type WorldEventOf,
-  type WorldObserver,
+  type ClusterEventOf,
+  type ClusterObserver,
 } from "../sweep/index.js";
 
 const WRITES: ReadonlySet<string> = new Set(["put", "append", "putIf", "putFor", "transaction"]);
@@ -54,7 +54,7 @@ export async function recordPlan(plan: Plan, options: RecordPlanOptions = {}): P
 
 /** Carries what an observer of a world sees over into a record. */
 class PlanRecorder {
-  readonly observers: readonly WorldObserver[];
+  readonly observers: readonly ClusterObserver[];
   readonly #recorder: RunRecorder;
   /** The record's numbers of operations, by the world's. */
   readonly #operations = new Map<number, number>();
@@ -74,7 +74,7 @@ class PlanRecorder {
       ...(options.replay !== undefined && { replay: options.replay }),
     });
     // Called first: what the others write down happens at the time of the event, under its number.
-    const clock: WorldObserver = { any: ({ atMs, seq }) => this.#recorder.at(atMs, seq) };
+    const clock: ClusterObserver = { any: ({ atMs, seq }) => this.#recorder.at(atMs, seq) };
     this.observers = [clock, this.#network(), this.#servers(), this.#clients(), this.#world()];
   }
 
@@ -93,7 +93,7 @@ class PlanRecorder {
     });
   }
 
-  #network(): WorldObserver {
+  #network(): ClusterObserver {
     const messages = new MessageRecorder(this.#recorder);
     return {
       sent: ({ message }) => messages.sent(message),
@@ -103,7 +103,7 @@ class PlanRecorder {
     };
   }
 
-  #servers(): WorldObserver {
+  #servers(): ClusterObserver {
     const recorder = this.#recorder;
     return {
       started: ({ server, stored }) => recorder.start(server, storedLog(stored)),
@@ -129,7 +129,7 @@ class PlanRecorder {
   }
 
   #step(
-    { server, input, effects, state }: WorldEventOf<"stepped"> | WorldEventOf<"paxosStepped">,
+    { server, input, effects, state }: ClusterEventOf<"stepped"> | ClusterEventOf<"paxosStepped">,
     entryAt: Parameters<typeof logChanges>[2],
   ): void {
     const { role, term, votedFor, leader, commitIndex, durableIndex, log } = state;
@@ -138,7 +138,7 @@ class PlanRecorder {
     this.#recorder.step(server, figures, logChanges(effects, log.lastIndex, entryAt), input.type);
   }
 
-  #clients(): WorldObserver {
+  #clients(): ClusterObserver {
     const recorder = this.#recorder;
     return {
       invoked: ({ id, client, process, operation }) => {
@@ -153,7 +153,7 @@ class PlanRecorder {
     };
   }
 
-  #world(): WorldObserver {
+  #world(): ClusterObserver {
     const recorder = this.#recorder;
     return {
       faultBegan: ({ number, fault, servers }) => {

@@ -9,7 +9,7 @@ const STUCK_MS = 1000;
 const MANY_TERMS = 8;
 
 /** The usual mistakes, found in what can be seen of a run. */
-export function cluesOf(journal: Journal): string[] {
+export function hintsOf(journal: Journal): string[] {
   return CLUES.map((clue) => clue(journal)).filter((text) => text !== null);
 }
 

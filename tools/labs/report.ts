@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { type ObservedCall } from "../../labrpc/index.js";
 import { decode } from "../../runtime/index.js";
 import { describeData } from "../../sim/index.js";
-import { cluesOf } from "./hints.js";
+import { hintsOf } from "./hints.js";
 import { nameOf, pathOf, type Fact, type Journal, type Sight } from "./journal.js";
 import { LabError } from "./lab.js";
 import type { Place } from "./own/evaluate.js";
@@ -32,7 +32,7 @@ export function explain(error: unknown, places: readonly Place[], journal: Journ
   lines.push(...describePlaces(places));
   // An exception says by itself what is wrong.
   if (journal === null || places.length > 0) return lines;
-  const clues = cluesOf(journal);
+  const clues = hintsOf(journal);
   if (clues.length > 0) lines.push("", "  Look here first:", ...clues.map((clue) => `    - ${clue}`));
   lines.push("", `  The servers after ${seconds(journal.now)} s:`);
   lines.push(...journal.servers.map((sight, server) => `    S${server}  ${describeServer(sight, journal)}`));

@@ -1,31 +1,31 @@
 export { chance, shuffled } from "./plan/random.js";
 export { describeViolation, type Outcome, type Violation } from "./outcome.js";
-export { drawPlan } from "./plan/generate.js";
+export { generatePlan } from "./plan/generate.js";
 export { ENGINE_NAMES, checkPlan } from "./plan/plan.js";
 export type { EngineName, Plan } from "./plan/plan.js";
-export { describeAction, isOfWorld } from "./cluster/actions.js";
-export type { Action, Intervention, WorldAction, WorldIntervention } from "./cluster/actions.js";
+export { describeAction, isClusterAction } from "./cluster/actions.js";
+export type { Action, Intervention, ClusterAction, ClusterIntervention } from "./cluster/actions.js";
 export { describeFault, FAULT_KINDS, PASSING_FAULTS, type Fault, type FaultKind } from "./plan/faults.js";
 export { HISTORY_NAMES, type Operation } from "./plan/load.js";
 export { describeScaleLoads, scaleClientCount } from "./plan/scale.js";
 export type { Link } from "./plan/shape.js";
 export type {
   CoreState,
-  WorldEvent,
-  WorldEventOf,
-  WorldEventType,
-  WorldEvents,
-  WorldObserver,
-  WorldView,
+  ClusterEvent,
+  ClusterEventOf,
+  ClusterEventType,
+  ClusterEvents,
+  ClusterObserver,
+  ClusterState,
   ServerView,
 } from "./cluster/observer.js";
 export { ENGINES } from "./cluster/engine.js";
 export { MARKS, PAXOS_MARKS, type Mark, type PaxosMark } from "./marks.js";
-export { drawShow, type ShowOptions } from "./plan/show.js";
+export { generateShow, type ShowOptions } from "./plan/show.js";
 export type { MakeProgram, Program, ProgramWatch } from "./cluster/program.js";
-export { RULES, type Rule } from "./invariant-list.js";
+export { INVARIANTS, type Invariant } from "./invariant-list.js";
 export { logChanges, storedLog } from "./invariants/logs.js";
-export type { WorldName } from "./plan/scenarios.js";
+export type { ScenarioName } from "./plan/scenarios.js";
 export { runPlan, runSeed, type RunOptions } from "./run.js";
 export { testOfPlan } from "./plan/test-text.js";
 export { keepGuard } from "../../sim/index.js";

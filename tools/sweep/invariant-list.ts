@@ -1,5 +1,5 @@
 /** The rules that a run may break, by what names them in the code; the texts are what reports say. */
-export const RULES = {
+export const INVARIANTS = {
   // Black box: what clients see.
   linearizable: "linearizability",
   undecided: "linearizability could not be decided",
@@ -74,4 +74,4 @@ export const RULES = {
   diskOrder: "writes become durable in order",
 } as const;
 
-export type Rule = keyof typeof RULES;
+export type Invariant = keyof typeof INVARIANTS;

@@ -1,5 +1,5 @@
 export interface Violation {
-  /** Short and stable: names the broken rule. See `RULES`. */
+  /** Short and stable: names the broken rule. See `INVARIANTS`. */
   readonly rule: string;
   /** Who, where, and what was found instead. */
   readonly message: string;

@@ -8,15 +8,15 @@ import {
   type Pace,
   type SimRuntime,
 } from "../../sim/index.js";
-import type { Intervention, WorldAction } from "./cluster/actions.js";
+import type { Intervention, ClusterAction } from "./cluster/actions.js";
 import { Budget } from "./plan/budget.js";
 import { Coordination } from "./workload/coordination.js";
 import type { Coverage } from "./coverage/coverage.js";
-import { drawPlan } from "./plan/generate.js";
+import { generatePlan } from "./plan/generate.js";
 import { engineOf } from "./cluster/engine.js";
 import { Load } from "./workload/load.js";
 import { Nemesis } from "./cluster/nemesis.js";
-import type { WorldObserver } from "./cluster/observer.js";
+import type { ClusterObserver } from "./cluster/observer.js";
 import type { Plan } from "./plan/plan.js";
 import { hasCoordination } from "./plan/scale.js";
 import { leftOver } from "./invariants/left-over.js";
@@ -24,13 +24,13 @@ import { hashBytes } from "./hash.js";
 import type { HistoryEvent } from "../../sim/index.js";
 import type { Outcome, Violation } from "./outcome.js";
 import type { MakeProgram, Program } from "./cluster/program.js";
-import { RULES } from "./invariant-list.js";
+import { INVARIANTS } from "./invariant-list.js";
 import { Upgrades } from "./cluster/upgrades.js";
-import { World } from "./cluster/simulated-cluster.js";
+import { SimulatedCluster } from "./cluster/simulated-cluster.js";
 
 export interface RunOptions {
   /** They watch the run; it is the same without them. */
-  readonly observers?: readonly WorldObserver[];
+  readonly observers?: readonly ClusterObserver[];
   /** false: only the black-box judges look, and the invariants inside the product. Default true. */
   readonly oracles?: boolean;
   /** Needed by plans with `nodes`, and used by no other. */
@@ -41,7 +41,7 @@ export interface RunOptions {
    * Called once, with what a person needs to act on the running world. An action takes place right after the next event.
    * The intervention that `act` returns makes the plan repeat it: with all of them in it, the run is the same again.
    */
-  readonly onSteering?: (act: (action: WorldAction) => Intervention) => void;
+  readonly onSteering?: (act: (action: ClusterAction) => Intervention) => void;
   /** Ends the run at the next pause of its `pace`; it is not judged then. */
   readonly signal?: AbortSignal;
   /** Gets the history of all clients when the run is over, however it ended. */
@@ -58,7 +58,7 @@ const LEFT_OVER_MS = 5000;
 
 /** Draws the plan of `seed` and runs it; on Raft. */
 export function runSeed(seed: number, options?: RunOptions): Promise<Outcome> {
-  return runPlan(drawPlan(seed), options);
+  return runPlan(generatePlan(seed), options);
 }
 
 /**
@@ -105,7 +105,7 @@ class Run {
   readonly #options: RunOptions;
   readonly #coverage: Coverage;
   readonly #budget: Budget;
-  #world: World | null = null;
+  #world: SimulatedCluster | null = null;
   #load: Load | null = null;
   #coordination: Coordination | null = null;
   #upgrades: Upgrades | null = null;
@@ -131,7 +131,7 @@ class Run {
       if (!isReplaced) this.#world?.fail(rule, message);
     });
     const watching = [...(oracles ? [oracle] : []), ...[...this.#budget.observers, this.#coverage, ...observers]];
-    const world = new World(this.#plan, runtime, watching, this.#program());
+    const world = new SimulatedCluster(this.#plan, runtime, watching, this.#program());
     this.#world = world;
     this.#upgrades = new Upgrades(world);
     const load = new Load(world);
@@ -151,7 +151,7 @@ class Run {
     return program(this.#plan);
   }
 
-  async #phases(world: World, load: Load): Promise<void> {
+  async #phases(world: SimulatedCluster, load: Load): Promise<void> {
     const { clock, hub, plan } = world;
     const nemesis = new Nemesis(world);
     hub.emit("phase", { phase: "chaos" });
@@ -177,7 +177,7 @@ class Run {
     await this.#checkLeftOver(world);
   }
 
-  async #chaos(world: World): Promise<void> {
+  async #chaos(world: SimulatedCluster): Promise<void> {
     const { clock, plan } = world;
     const { chaosMs, core, limits } = plan;
     const { lagMs = 0 } = limits;
@@ -192,7 +192,7 @@ class Run {
     }
   }
 
-  async #checkLeftOver(world: World): Promise<void> {
+  async #checkLeftOver(world: SimulatedCluster): Promise<void> {
     const { clock, cluster, plan } = world;
     const machines = plan.core.servers.map((server) => cluster.machine(server));
     // The leader learns only by a timeout that a client with a watch stream has crashed.
@@ -211,7 +211,7 @@ class Run {
     }
   }
 
-  #tooLate(world: World, load: Load): void {
+  #tooLate(world: SimulatedCluster, load: Load): void {
     const { livenessMs } = this.#plan.limits;
     const [waiting] = load.open.values();
     const missing = this.#coordination?.missing ?? null;
@@ -238,7 +238,7 @@ class Run {
   }
 
   /** The healed servers all run, and have applied all that any of them has committed. */
-  #isSettled(world: World): boolean {
+  #isSettled(world: SimulatedCluster): boolean {
     const servers = this.#plan.core.servers.map((i) => world.cluster.machine(i).kv);
     if (servers.some((kv) => kv?.isRestoring) || this.#upgrades?.isDone === false) return false;
     const statuses = servers.map((kv) => kv?.raft.status());
@@ -246,7 +246,7 @@ class Run {
     return statuses.every((status) => status?.appliedIndex === commitIndex && status?.commitIndex === commitIndex);
   }
 
-  #judge(world: World, load: Load): void {
+  #judge(world: SimulatedCluster, load: Load): void {
     this.#budget.judge(world.clock.now());
     if (world.violation !== null) return;
     const hashes = this.#plan.core.servers.map((i) => hashBytes(world.cluster.machine(i).stateBytes()));
@@ -268,7 +268,7 @@ class Run {
     const isHang = error instanceof SimulationDeadlock || error instanceof SimulationTimeout;
     const message = error instanceof Error ? error.message : String(error);
     const isInvariant = (error as { code?: string }).code === "INVARIANT";
-    const rule = RULES[isHang ? "hang" : isInvariant ? "invariant" : "error"];
+    const rule = INVARIANTS[isHang ? "hang" : isInvariant ? "invariant" : "error"];
     this.#violation = { rule, message, atMs, seq: world.hub.seq };
   }
 

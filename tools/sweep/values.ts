@@ -1,5 +1,5 @@
 import { MARK, type ClientPlan, type Operation } from "./plan/load.js";
-import type { Rule } from "./invariant-list.js";
+import type { Invariant } from "./invariant-list.js";
 
 /** Stands between the text of a value and its padding. */
 const PAD = "~";
@@ -28,7 +28,7 @@ interface Written {
   readonly place: number;
 }
 
-type Fail = (rule: Rule, message: string) => void;
+type Fail = (rule: Invariant, message: string) => void;
 
 /** Knows what the clients of a plan write, and checks what they read: every value is made of texts of the plan. */
 export class Values {

@@ -6,7 +6,7 @@ import type { SourceFile, Tree } from "./tree.js";
  * The rooms of the house and what each may import: only what lies on floors below it. `raft/core` is a room of its own
  * inside `raft`, so that the pure core cannot reach the network. Who adds a room adds it here.
  */
-const ROOMS: Readonly<Record<string, readonly string[]>> = {
+const LAYERS: Readonly<Record<string, readonly string[]>> = {
   runtime: [],
   labrpc: ["runtime"],
   transport: ["runtime", "labrpc"],
@@ -58,39 +58,39 @@ const ROOMS: Readonly<Record<string, readonly string[]>> = {
   /** The package's own door: index.ts at the top. */
   "": ["runtime", "labrpc", "raft", "paxos", "service", "kvraft", "sim"],
   get bench() {
-    return Object.keys(ROOMS).filter((room) => room !== "test" && room !== "bench");
+    return Object.keys(LAYERS).filter((room) => room !== "test" && room !== "bench");
   },
   get test() {
-    return Object.keys(ROOMS).filter((room) => room !== "test");
+    return Object.keys(LAYERS).filter((room) => room !== "test");
   },
 };
 
 /** Nothing imports these, and they use parts that the package does not publish. */
 const MAY_OPEN_ANY_FILE = new Set(["tools/cli", "tools/dashboard", "test", "bench"]);
 
-export function roomOf(path: string): string | undefined {
+export function moduleOf(path: string): string | undefined {
   let folder = posix.dirname(path);
-  while (folder !== "." && !(folder in ROOMS)) folder = posix.dirname(folder);
+  while (folder !== "." && !(folder in LAYERS)) folder = posix.dirname(folder);
   if (folder !== ".") return folder;
   if (path.includes("/")) return undefined;
   return path.startsWith("vitest.") ? "test" : "";
 }
 
 /** Each import stays on its floor or goes down, and enters another room through its index.ts. */
-export function floorProblems(tree: Tree): string[] {
+export function layerProblems(tree: Tree): string[] {
   const problems: string[] = [];
   for (const file of tree.values()) {
-    const room = roomOf(file.path);
+    const room = moduleOf(file.path);
     if (room === undefined) {
       problems.push(`${file.path}: is in no known room; add the room to ROOMS in test/repo/tidy/layout.ts`);
       continue;
     }
     for (const { target, line } of file.imports) {
       if (target === undefined) continue;
-      const other = roomOf(target);
+      const other = moduleOf(target);
       if (other === undefined || other === room) continue;
       const where = `${file.path}:${line}`;
-      if (!(ROOMS[room] as readonly string[]).includes(other)) {
+      if (!(LAYERS[room] as readonly string[]).includes(other)) {
         problems.push(`${where}: ${nameOf(room)} must not import ${nameOf(other)} (${target})`);
       } else if (!MAY_OPEN_ANY_FILE.has(room) && posix.basename(target) !== "index.ts") {
         problems.push(`${where}: import ${nameOf(other)} through ${posix.join(other, "index.ts")}, not ${target}`);

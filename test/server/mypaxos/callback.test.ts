@@ -2,8 +2,8 @@ import { describe, expect, test } from "vitest";
 
 import { PaxosNode } from "../../../server/index.js";
 import { CallbackMachine, oldFormat, type Command } from "../../../server/mypaxos/callback.js";
-import { Bulk, encode } from "../../../runtime/index.js";
-import { NO_LIMITS, SnapshotParts, Sessions, type Entry } from "../../../service/index.js";
+import { SnapshotBlob, encode } from "../../../runtime/index.js";
+import { NO_LIMITS, SnapshotChunks, Sessions, type Entry } from "../../../service/index.js";
 import { bytesOf, Journal, textOf } from "./virtual-group.js";
 
 const CONTEXT = { index: 2, term: 1, rules: 1, limits: NO_LIMITS };
@@ -31,7 +31,7 @@ describe("a group that version 0.1 wrote", () => {
     expect(apply(4, 1, 1, TOKEN + 1, 2, [bytesOf("c")])).toBeNull();
     expect(journal.items).toEqual(["a", "b"]);
     const snapshot = encode([1, [[5, TOKEN, 3, answers[0]]], bytesOf('["x"]')]);
-    void sessions.restore(new SnapshotParts(new Bulk([snapshot])));
+    void sessions.restore(new SnapshotChunks(new SnapshotBlob([snapshot])));
     expect(journal.items).toEqual(["x"]);
     expect(apply(6, 1, 5, TOKEN, 3, [bytesOf("d")])).toEqual(answers);
     apply(7, 2, 5, TOKEN);

@@ -74,7 +74,7 @@ export class VirtualGroup extends ServiceCluster<GroupNode> {
         runtime,
         stateMachine: new CallbackMachine(1, user(journal)),
         isCommand,
-        isQuestion: () => false,
+        isQuery: () => false,
         onFailure: (error) => void failures.push(error),
         engine,
       });

@@ -23,7 +23,7 @@ test("several logs on one port, also with the user's own state machine", () =>
       expect(await leader.rsm<number, number>("sum").submit(2)).toBe(2);
       expect(await other.rsm<number, number>("sum").submit(3)).toBe(5);
       expect(await leader.rsm<number, number>("sum").read(() => sums[leader.id - 1]!.total)).toBe(5);
-      expect(await other.rsm<number, number, string>("sum").ask("total")).toBe(5);
+      expect(await other.rsm<number, number, string>("sum").query("total")).toBe(5);
     },
     { settings: { groups: ["kv", "locks"] } },
   ));
@@ -53,7 +53,7 @@ describe("commands for a state machine of the user's, on a node that does not le
         for (const id of [leader, other]) cluster.crash(id);
         const late = { code: "TIMEOUT", maybeApplied: false };
         await expect(rsm.submit(1, { timeoutMs: 60_000 })).rejects.toMatchObject(late);
-        await expect(rsm.ask("total", { timeoutMs: 60_000 })).rejects.toMatchObject(late);
+        await expect(rsm.query("total", { timeoutMs: 60_000 })).rejects.toMatchObject(late);
         await expect(rsm.submit(1, { timeoutMs: -1 })).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
       },
     ));
@@ -92,7 +92,7 @@ describe("commands for a state machine of the user's, on a node that does not le
           await cluster.runtime.clock.sleep(60 * seed);
           cluster.crash(leader);
           await Promise.all(submits);
-          expect(await rsms[1]!.ask("total")).toBe(100);
+          expect(await rsms[1]!.query("total")).toBe(100);
         },
         seed,
       );
@@ -125,7 +125,7 @@ test("a client that reaches one node only: that one forwards to the leader, also
       await cluster.node(leader).transferLeadership("own", other);
       expect(await submit).toBe(11);
       cluster.cluster.heal(ways);
-      expect(await client.ask("total")).toBe(11);
+      expect(await client.query("total")).toBe(11);
     },
   ));
 

@@ -207,7 +207,7 @@ describe("calls that are made together", () => {
           { value: 2 },
           { value: 3 },
         ]);
-        const questions = await Promise.allSettled(["total", "large", "total"].map((question) => rsm.ask(question)));
+        const questions = await Promise.allSettled(["total", "large", "total"].map((question) => rsm.query(question)));
         expect(questions).toMatchObject([{ value: 3 }, { reason }, { value: 3 }]);
       },
       { settings: { groups: [], maxSessions: 1, limits: { maxClientFrameBytes: 10_000, maxFrameBytes: 20_000 } } },

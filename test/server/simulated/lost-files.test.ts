@@ -131,7 +131,7 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
       async (cluster) => {
         await cluster.startAll();
         const delayMs = [30, 30] as const;
-        for (const [from, to] of cluster.cluster.waysOf(4)) {
+        for (const [from, to] of cluster.cluster.linksOf(4)) {
           const link = cluster.cluster.link(from, to);
           link.conditions = { ...cluster.cluster.network.conditions, delayMs };
         }

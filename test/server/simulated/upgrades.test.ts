@@ -5,7 +5,7 @@ import { describe as tableOf } from "../../../tools/cli/operate.js";
 import { KvStore } from "../../../kvraft/index.js";
 import { RELEASE } from "../../../server/release.js";
 import { ENGINE_NAMES } from "../../../server/settings.js";
-import { UserBook } from "../../../server/users.js";
+import { UserStore } from "../../../server/users.js";
 import { Client, CLUSTER_VERSION, EntryKind, NO_LIMITS, Sessions, type StateMachine } from "../../../service/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { readText } from "../../harness/documents.js";
@@ -201,7 +201,7 @@ describe("a server stops at what a newer release wrote", () => {
   });
 
   test("a change of users", () => {
-    expect(() => new UserBook().apply([9, "web"] as never)).toThrow(/unknown kind of user change: 9; run the release/);
+    expect(() => new UserStore().apply([9, "web"] as never)).toThrow(/unknown kind of user change: 9; run the release/);
   });
 
   test("a cluster version", () => {

@@ -1,19 +1,19 @@
 import { expect, test } from "vitest";
 
-import { QuestionKind, Refused, type Question } from "../../../kvraft/index.js";
+import { QueryKind, Refused, type Query } from "../../../kvraft/index.js";
 import { encode } from "../../../runtime/index.js";
 import { describeAnswers, describeQuestions } from "../../../sim/record/describe.js";
 
 const ROW = ["a", "1", 2, 7, 8];
 
-test.each<[question: Question, words: string]>([
+test.each<[question: Query, words: string]>([
   ["a", "read a"],
-  [[QuestionKind.entry, "a", 0], "read a"],
-  [[QuestionKind.entry, "a", 7], "read a at revision 7"],
-  [[QuestionKind.list, "a/", "", "", 10, false, 7], "list a/* at revision 7"],
-  [[QuestionKind.changes, "a/", 7], "changes to a/* from revision 7 on"],
-  [[QuestionKind.changes, "a/", 0], "changes to a/* from now on"],
-  [[QuestionKind.keepLease, 3], "keep lease 3"],
+  [[QueryKind.entry, "a", 0], "read a"],
+  [[QueryKind.entry, "a", 7], "read a at revision 7"],
+  [[QueryKind.list, "a/", "", "", 10, false, 7], "list a/* at revision 7"],
+  [[QueryKind.changes, "a/", 7], "changes to a/* from revision 7 on"],
+  [[QueryKind.changes, "a/", 0], "changes to a/* from now on"],
+  [[QueryKind.renewLease, 3], "keep lease 3"],
 ])("a recording shows the question %j as “%s”", (question, words) => {
   expect(describeQuestions([question])).toBe(words);
 });

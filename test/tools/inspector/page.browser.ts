@@ -5,7 +5,7 @@ import type { Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
 import { inspectorHtml, recordPlan, type RecordedRun } from "../../../tools/inspector/index.js";
-import { drawPlan } from "../../../tools/sweep/index.js";
+import { generatePlan } from "../../../tools/sweep/index.js";
 import { Chromium } from "./browser.js";
 import { buildPage, buildRecording } from "./bundles.js";
 import { longRecord, smallRecord, STALE_READS } from "./records.js";
@@ -19,7 +19,7 @@ let bad: RecordedRun;
 async function findBadRun(): Promise<RecordedRun> {
   const broken = await buildRecording(STALE_READS);
   for (let seed = 1; seed <= 100; seed++) {
-    const plan = drawPlan(seed);
+    const plan = generatePlan(seed);
     // Many clients whose reads are wrong keep the checker busy for minutes.
     if (plan.clients.length > 8 || plan.processor !== undefined) continue;
     const run = await broken.recordPlan(plan);
@@ -132,14 +132,14 @@ describe("a known-bad run", () => {
     expect(text).toContain('import { runPlan, type Plan } from "');
     const plan = JSON.parse(/const plan: Plan = (\{.*?\n\});/s.exec(text)?.[1] ?? "") as { interventions: unknown[] };
     expect(plan.interventions).toHaveLength(1);
-    expect(plan).toEqual({ ...drawPlan(bad.outcome.seed), interventions: plan.interventions });
+    expect(plan).toEqual({ ...generatePlan(bad.outcome.seed), interventions: plan.interventions });
     expect(errors).toEqual([]);
   });
 });
 
 describe("any run", () => {
   test("a plan has the same hash in the page as under Node, and a dropped message forks it", async () => {
-    const { record, outcome } = await recordPlan(drawPlan(3));
+    const { record, outcome } = await recordPlan(generatePlan(3));
     const { page } = await chromium.open(inspectorHtml(record, template), "#seq=1");
     await page.keyboard.press("k");
     await page.getByRole("button", { name: "Run it again as it was" }).click();
@@ -159,7 +159,7 @@ describe("any run", () => {
     await sees(page, "#compare", /The same up to event \d+/);
     const change = /S\d+ → S\d+ \((\d+)\)/.exec(await page.locator("#compare .change").innerText());
     const interventions = [{ seq: Number(change?.[1]), action: { type: "drop" } as const }];
-    const { outcome: expected } = await recordPlan({ ...drawPlan(3), interventions });
+    const { outcome: expected } = await recordPlan({ ...generatePlan(3), interventions });
     await page.locator("#compare").getByRole("button", { name: "To the divergence" }).click();
     const [download] = await Promise.all([
       page.waitForEvent("download"),
@@ -169,7 +169,7 @@ describe("any run", () => {
   });
 
   test("a run of Paxos is told in its own words, and forks as well", async () => {
-    const plan = drawPlan(3, "paxos");
+    const plan = generatePlan(3, "paxos");
     const { record } = await recordPlan(plan);
     const { page, errors } = await chromium.open(inspectorHtml(record, template), "#seq=1");
     await page.keyboard.press("/");

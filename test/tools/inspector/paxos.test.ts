@@ -5,7 +5,7 @@ import { chainOf } from "../../../tools/inspector/page/causal.js";
 import { Run } from "../../../tools/inspector/page/run.js";
 import { classOf, eventText, messageGist, messageParts } from "../../../tools/inspector/page/format.js";
 import { EventKind, MESSAGE_KINDS } from "../../../sim/index.js";
-import { drawPlan } from "../../../tools/sweep/index.js";
+import { generatePlan } from "../../../tools/sweep/index.js";
 
 /** The last one has an answer with nothing to learn in it, which is rare. */
 const SEEDS = [1, 2, 3, 4, 5, 6, 7, 8, 38];
@@ -13,7 +13,7 @@ const SEEDS = [1, 2, 3, 4, 5, 6, 7, 8, 38];
 const runs: Run[] = [];
 
 beforeAll(async () => {
-  for (const seed of SEEDS) runs.push(new Run((await recordPlan(drawPlan(seed, "paxos"))).record));
+  for (const seed of SEEDS) runs.push(new Run((await recordPlan(generatePlan(seed, "paxos"))).record));
 }, 60_000);
 
 const PAXOS_KINDS = MESSAGE_KINDS.filter((name) => /^(Prepare|Accept|Learn|TakeOver)/.test(name));

@@ -21,7 +21,7 @@ import { checkRecord, findIllegal, RecordError, type HistoryEvent, type RunRecor
 import { Interner } from "../../../sim/record/interner.js";
 import { StoreReplica } from "../../../sim/record/store-replica.js";
 import type { KvEntry } from "../../../sim/record/describe.js";
-import { drawPlan, ENGINE_NAMES, runPlan, type WorldObserver } from "../../../tools/sweep/index.js";
+import { generatePlan, ENGINE_NAMES, runPlan, type ClusterObserver } from "../../../tools/sweep/index.js";
 import { longRecord, smallRecord } from "./records.js";
 
 /** What a server of a run held, as a person would check it. */
@@ -32,7 +32,7 @@ interface Truth {
 }
 
 /** Looks at the servers themselves now and then, past all recording. */
-function watchTruth(truths: Truth[]): WorldObserver {
+function watchTruth(truths: Truth[]): ClusterObserver {
   const stored = new Map<number, StoredState>();
   return {
     started: ({ server, stored: found }) => void stored.set(server, found),
@@ -67,7 +67,7 @@ describe("a record", () => {
   test.each([1, 2, 3, 4])(
     "of seed %i shows every server as it was, at any moment, after a trip through JSON",
     async (seed) => {
-      const plan = drawPlan(seed);
+      const plan = generatePlan(seed);
       const truths: Truth[] = [];
       const plain = await runPlan(plan, { observers: [watchTruth(truths)] });
       const { record, outcome } = await recordPlan(plan);
@@ -87,11 +87,11 @@ describe("a record", () => {
   );
 
   test("holds the same stores on all servers that have applied the same", async () => {
-    const { record, outcome } = await recordPlan(drawPlan(2));
+    const { record, outcome } = await recordPlan(generatePlan(2));
     expect(outcome.ok).toBe(true);
     const run = new Run(record);
     const states = new States(run).at(run.length - 1);
-    const core = drawPlan(2).core.servers.map((server) => states[server]!);
+    const core = generatePlan(2).core.servers.map((server) => states[server]!);
     expect(core[0]!.store.size).toBeGreaterThan(0);
     for (const state of core) expect([...state.store].sort()).toEqual([...core[0]!.store].sort());
   });
@@ -156,7 +156,7 @@ describe("of a recorded run", () => {
   test.each(ENGINE_NAMES)("every answered write has a chain from its call to its answer (%s)", async (engine) => {
     let count = 0;
     for (const seed of [1, 2, 3, 4, 5, 6]) {
-      const run = new Run((await recordPlan(drawPlan(seed, engine))).record);
+      const run = new Run((await recordPlan(generatePlan(seed, engine))).record);
       for (const write of run.operations) {
         if (write.outcome !== "ok" || !["put", "append"].includes(write.f)) continue;
         count++;

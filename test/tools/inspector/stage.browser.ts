@@ -3,7 +3,7 @@ import type { Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
 import { inspectorHtml, lessonNames, readLesson, recordPlan, stageHtml } from "../../../tools/inspector/index.js";
-import { drawPlan } from "../../../tools/sweep/index.js";
+import { generatePlan } from "../../../tools/sweep/index.js";
 import { Chromium } from "./browser.js";
 import { buildPage } from "./bundles.js";
 
@@ -182,7 +182,7 @@ describe("the live picture", () => {
   });
 
   test("a recorded run plays as well, from the event at its cursor", async () => {
-    const { record } = await recordPlan(drawPlan(3));
+    const { record } = await recordPlan(generatePlan(3));
     const { page, errors } = await chromium.open(inspectorHtml(record, template));
     await page.locator("#place").getByText(/event/).waitFor(LONG);
     const at = Number.parseFloat(await page.locator("#details small").innerText());
@@ -225,7 +225,7 @@ describe("the live picture", () => {
 });
 
 test("in the inspector a dialog takes all keys, and Escape closes it wherever the focus is", async () => {
-  const { record } = await recordPlan(drawPlan(3));
+  const { record } = await recordPlan(generatePlan(3));
   const { page } = await chromium.open(inspectorHtml(record, template));
   const place = page.locator("#place");
   await place.getByText(/event/).waitFor(LONG);

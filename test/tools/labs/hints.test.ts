@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 
 import type { ObservedCall } from "../../../labrpc/index.js";
-import { cluesOf } from "../../../tools/labs/hints.js";
+import { hintsOf } from "../../../tools/labs/hints.js";
 import type { Raft } from "../../../tools/labs/contract.js";
 import { Journal } from "../../../tools/labs/journal.js";
 import type { Clock } from "../../../runtime/index.js";
@@ -43,7 +43,7 @@ test("a store that carries out a repeated request", () => {
   journal.invoked(0, "append", "k", TEXT);
   for (const index of [1, 2]) applyAppend(journal, index);
   read(journal, TEXT + TEXT, applyRead(journal, 3));
-  expect(cluesOf(journal)).toEqual([expect.stringContaining("remember the last one that was applied")]);
+  expect(hintsOf(journal)).toEqual([expect.stringContaining("remember the last one that was applied")]);
 });
 
 test("a snapshot without the clerks' last requests", () => {
@@ -53,7 +53,7 @@ test("a snapshot without the clerks' last requests", () => {
   restart();
   applyAppend(journal, 2);
   read(journal, TEXT + TEXT, applyRead(journal, 3));
-  expect(cluesOf(journal)).toEqual([expect.stringContaining("S0 had the first from a snapshot")]);
+  expect(hintsOf(journal)).toEqual([expect.stringContaining("S0 had the first from a snapshot")]);
 });
 
 test("a read that does not go through the log", () => {
@@ -61,7 +61,7 @@ test("a read that does not go through the log", () => {
   journal.invoked(0, "append", "k", TEXT);
   applyAppend(journal, 1);
   read(journal, TEXT, applyRead(journal, 2));
-  expect(cluesOf(journal)).toEqual([]);
+  expect(hintsOf(journal)).toEqual([]);
   read(journal, "");
-  expect(cluesOf(journal)).toEqual([expect.stringContaining("S0 answered get(k) from memory")]);
+  expect(hintsOf(journal)).toEqual([expect.stringContaining("S0 answered get(k) from memory")]);
 });

@@ -3,41 +3,41 @@ import { describe, expect, test } from "vitest";
 import { recordPlan } from "../../../tools/inspector/index.js";
 import {
   checkPlan,
-  drawShow,
+  generateShow,
   runPlan,
   type Action,
   type Intervention,
   type Plan,
-  type WorldAction,
-  type WorldEvent,
-  type WorldEventOf,
-  type WorldEventType,
+  type ClusterAction,
+  type ClusterEvent,
+  type ClusterEventOf,
+  type ClusterEventType,
 } from "../../../tools/sweep/index.js";
 
 /** Three servers and two clients without any fault, for four seconds. */
-const quiet: Plan = drawShow({ seed: 7, servers: 3, clients: 2, chaosMs: 4000, faults: [] });
+const quiet: Plan = generateShow({ seed: 7, servers: 3, clients: 2, chaosMs: 4000, faults: [] });
 
 interface Run {
-  readonly events: readonly WorldEvent[];
+  readonly events: readonly ClusterEvent[];
   readonly hash: string;
-  of: <T extends WorldEventType>(type: T) => WorldEventOf<T>[];
+  of: <T extends ClusterEventType>(type: T) => ClusterEventOf<T>[];
 }
 
 async function run(interventions: readonly Intervention[] = []): Promise<Run> {
   const plan = checkPlan(JSON.parse(JSON.stringify({ ...quiet, interventions })));
-  const events: WorldEvent[] = [];
+  const events: ClusterEvent[] = [];
   const { violation, hash } = await runPlan(plan, { observers: [{ any: (event) => void events.push(event) }] });
   expect(violation).toBeNull();
   return { events, hash, of: (type) => events.filter((event) => event.type === type) as never };
 }
 
-const lineOf = ({ type, atMs }: WorldEvent): string => `${type} ${atMs}`;
+const lineOf = ({ type, atMs }: ClusterEvent): string => `${type} ${atMs}`;
 const before = await run();
 /** The first event after so many milliseconds. */
 const seqAt = (ms: number): number => before.events.find(({ atMs }) => atMs >= ms)!.seq;
 const at = (ms: number, action: Action): Intervention => ({ seq: seqAt(ms), action });
 const after =
-  (ms: number): ((event: WorldEvent) => boolean) =>
+  (ms: number): ((event: ClusterEvent) => boolean) =>
   (event) =>
     event.atMs >= ms;
 const BOTH = [
@@ -61,7 +61,7 @@ describe("actions", () => {
       const [one, other] = [await run([intervention]), await run([intervention])];
       expect(other.hash).toBe(one.hash);
       expect(one.hash).not.toBe(before.hash);
-      const prefix = (events: readonly WorldEvent[]): string[] => events.slice(0, intervention.seq).map(lineOf);
+      const prefix = (events: readonly ClusterEvent[]): string[] => events.slice(0, intervention.seq).map(lineOf);
       expect(prefix(one.events)).toEqual(prefix(before.events));
     });
   }
@@ -147,8 +147,8 @@ describe("actions", () => {
 
 test("what people do to a run while it goes on is repeated by its plan with their interventions", async () => {
   const given: Intervention[] = [];
-  let act: (action: WorldAction) => Intervention;
-  const actions: readonly WorldAction[] = [
+  let act: (action: ClusterAction) => Intervention;
+  const actions: readonly ClusterAction[] = [
     { type: "crash", server: 0, power: false },
     { type: "operation", client: 0, kind: "put", key: "by hand", value: "1" },
     { type: "restart", server: 0 },

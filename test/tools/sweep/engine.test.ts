@@ -2,20 +2,20 @@ import { describe, expect, test } from "vitest";
 
 import { encode } from "../../../runtime/index.js";
 import {
-  drawPlan,
+  generatePlan,
   runPlan,
   runSeed,
   type Outcome,
   type Plan,
-  type WorldEvent,
-  type WorldEventOf,
-  type WorldObserver,
+  type ClusterEvent,
+  type ClusterEventOf,
+  type ClusterObserver,
 } from "../../../tools/sweep/index.js";
 
 const SEEDS = Array.from({ length: 12 }, (_, i) => 300 + i);
 
 /** Keeps what can be compared of every event. */
-function recorder(): WorldObserver & { readonly events: string[] } {
+function recorder(): ClusterObserver & { readonly events: string[] } {
   const events: string[] = [];
   return { events, any: ({ seq, atMs, type }) => void events.push(`${seq} ${atMs} ${type}`) };
 }
@@ -23,12 +23,12 @@ function recorder(): WorldObserver & { readonly events: string[] } {
 describe("swarm engine", () => {
   test("a plan goes through JSON unchanged, and so does its run", async () => {
     for (const seed of SEEDS) {
-      const plan = drawPlan(seed);
+      const plan = generatePlan(seed);
       const copy = JSON.parse(JSON.stringify(plan)) as Plan;
       expect(copy).toEqual(plan);
-      expect(drawPlan(seed)).toEqual(plan);
+      expect(generatePlan(seed)).toEqual(plan);
     }
-    const plan = drawPlan(7);
+    const plan = generatePlan(7);
     expect(await runPlan(JSON.parse(JSON.stringify(plan)) as Plan)).toEqual(await runPlan(plan));
   });
 
@@ -51,7 +51,7 @@ describe("swarm engine", () => {
   });
 
   test("without one of its faults a run is the same until that fault would have struck", async () => {
-    const plan = drawPlan(SEEDS.find((seed) => drawPlan(seed).faults.length > 8)!);
+    const plan = generatePlan(SEEDS.find((seed) => generatePlan(seed).faults.length > 8)!);
     const left = plan.faults.at(-1)!;
     const [whole, part] = [recorder(), recorder()];
     await runPlan(plan, { observers: [whole] });
@@ -63,8 +63,8 @@ describe("swarm engine", () => {
 
   test("an intervention changes the run from its event on, and nothing before", async () => {
     // Without faults: a server that sleeps or is down would not notice.
-    const plan: Plan = { ...drawPlan(301), faults: [] };
-    const events: WorldEvent[] = [];
+    const plan: Plan = { ...generatePlan(301), faults: [] };
+    const events: ClusterEvent[] = [];
     await runPlan(plan, { observers: [{ any: (event) => void events.push(event) }] });
     const arrived = events.find(
       (event) =>
@@ -72,7 +72,7 @@ describe("swarm engine", () => {
         event.seq > 500 &&
         event.message.method === "Raft.AppendEntries" &&
         event.message.leg === "request",
-    ) as WorldEventOf<"delivered">;
+    ) as ClusterEventOf<"delivered">;
     const sent = { seq: arrived.message.id };
     const struck: Record<string, string[]> = {};
     const EACH = Array.from({ length: plan.servers - 1 }, (_, i) => i + 1);
@@ -83,11 +83,11 @@ describe("swarm engine", () => {
       { type: "crash", server: 0, power: true, forMs: 100 },
       { type: "cut", links: [...EACH.map((i) => [0, i] as const), ...EACH.map((i) => [i, 0] as const)], forMs: 900 },
     ] as const) {
-      const forked: WorldEvent[] = [];
-      const observer: WorldObserver = { any: (event) => void forked.push(event) };
+      const forked: ClusterEvent[] = [];
+      const observer: ClusterObserver = { any: (event) => void forked.push(event) };
       const outcome = await runPlan({ ...plan, interventions: [{ seq: sent.seq, action }] }, { observers: [observer] });
       expect(outcome.violation).toBeNull();
-      const lines = (list: WorldEvent[]): string[] => list.map(({ type, atMs }) => `${type} ${atMs}`);
+      const lines = (list: ClusterEvent[]): string[] => list.map(({ type, atMs }) => `${type} ${atMs}`);
       expect(lines(forked).slice(0, sent.seq)).toEqual(lines(events).slice(0, sent.seq));
       expect(lines(forked), action.type).not.toEqual(lines(events));
       struck[action.type] = forked
@@ -100,7 +100,7 @@ describe("swarm engine", () => {
   });
 
   test("plans differ: cluster sizes, fault classes and loads all come up, and are off in about half of the seeds", () => {
-    const plans = Array.from({ length: 400 }, (_, seed) => drawPlan(seed));
+    const plans = Array.from({ length: 400 }, (_, seed) => generatePlan(seed));
     expect(new Set(plans.map(({ servers }) => servers))).toEqual(new Set([3, 5, 7]));
     const kinds = new Map<string, number>();
     for (const { faults } of plans) {
@@ -119,7 +119,7 @@ describe("swarm engine", () => {
   });
 
   test("a run that cannot finish, and one that makes a storm, say so", async () => {
-    const plan = drawPlan(300);
+    const plan = generatePlan(300);
     const late = await runPlan({ ...plan, limits: { ...plan.limits, livenessMs: 0.5 } });
     expect(late.violation?.rule).toMatch(/finish|catch up/);
     const storm = await runPlan({ ...plan, limits: { ...plan.limits, eventsPerSecond: 200 } });
@@ -129,7 +129,7 @@ describe("swarm engine", () => {
   });
 
   test("an error that nobody expects is in the outcome", async () => {
-    const observer: WorldObserver = {
+    const observer: ClusterObserver = {
       phase: ({ phase }) => {
         if (phase === "liveness") throw new Error("out of the blue");
       },
@@ -140,8 +140,8 @@ describe("swarm engine", () => {
 
   test("a wrong answer to a client is found by the black-box judges", async () => {
     // Its clients do not ask for revisions.
-    const plan = { ...drawPlan(307), faults: [] };
-    const answering = (text: string): WorldObserver => ({
+    const plan = { ...generatePlan(307), faults: [] };
+    const answering = (text: string): ClusterObserver => ({
       sent: ({ message }) => {
         if (message.method !== "KVServer.Ask" || message.leg !== "reply") return;
         const [status, server, answers] = message.body() as [number, number, unknown[]];

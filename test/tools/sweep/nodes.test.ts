@@ -2,14 +2,14 @@ import { expect, test } from "vitest";
 
 import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
 import { ENGINE_NAMES, runPlan } from "../../../tools/sweep/index.js";
-import { judgePlan, planOf } from "../../../tools/sweep/runner/index.js";
+import { checkPlanRun, planOf } from "../../../tools/sweep/runner/index.js";
 import { replayCommand } from "../../../tools/cli/sweep-format.js";
 import { soakCount } from "../../harness/soak.js";
 
 test.each(ENGINE_NAMES)("whole nodes of %s break no rule, and do the same again", async (engine) => {
   for (let seed = 1; seed <= soakCount(8); seed++) {
     const plan = planOf(seed, { engine, nodes: true });
-    const { violation, operations } = await judgePlan(plan, { checkDeterminism: true });
+    const { violation, operations } = await checkPlanRun(plan, { checkDeterminism: true });
     expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
     expect(operations).toBeGreaterThan(0);
   }

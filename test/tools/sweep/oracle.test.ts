@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { RaftEffect, RaftInput, RaftState } from "../../../raft/index.js";
 import type { Row, StoredState } from "../../../storage/index.js";
 import { Oracle } from "../../../tools/sweep/invariants/oracle.js";
-import type { Rule } from "../../../tools/sweep/invariant-list.js";
+import type { Invariant } from "../../../tools/sweep/invariant-list.js";
 import { OracleStory } from "../../harness/oracle-story.js";
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -74,7 +74,7 @@ class Story extends OracleStory<Oracle> {
 }
 
 /** Each rule, and a story that breaks it and no rule before it. */
-const STORIES: readonly (readonly [Rule, (story: Story) => unknown])[] = [
+const STORIES: readonly (readonly [Invariant, (story: Story) => unknown])[] = [
   [
     "electionSafety",
     (story) => {

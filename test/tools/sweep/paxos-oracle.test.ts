@@ -4,9 +4,9 @@ import { makeEntry, type Entry } from "../../../consensus/index.js";
 import type { PaxosEffect, PaxosInput, PaxosState, Vote } from "../../../paxos/index.js";
 import type { Row } from "../../../storage/index.js";
 import { PaxosOracle } from "../../../tools/sweep/invariants/paxos-oracle.js";
-import type { Rule } from "../../../tools/sweep/invariant-list.js";
+import type { Invariant } from "../../../tools/sweep/invariant-list.js";
 import { OracleStory } from "../../harness/oracle-story.js";
-import { Bulk } from "../../../runtime/index.js";
+import { SnapshotBlob } from "../../../runtime/index.js";
 
 const value = (term: number, text = `v${term}`): Entry => makeEntry(term, 0, new TextEncoder().encode(text));
 const vote = (ballot: number, entry = value(ballot)): Row => [ballot, ...entry.toRow()];
@@ -110,7 +110,7 @@ describe("acceptors", () => {
   });
 
   test("keep the votes beyond a snapshot, and replace none by one of a lower ballot", () => {
-    const snapshot = { index: 1, about: [100_000], data: new Bulk([new Uint8Array(1)]) };
+    const snapshot = { index: 1, about: [100_000], data: new SnapshotBlob([new Uint8Array(1)]) };
     const story = (): Story => chosen().vote(0, 2, 100_000, value(100_000, "b")).store(0, { snapshot });
     const kept = { ...promised(100_000), snapshot, rows: [vote(100_000, value(100_000, "b"))] };
     expect(story().start(0, kept).broken).not.toContain("recovery");
@@ -168,7 +168,7 @@ describe("acceptors", () => {
       handover: 0,
     } as const;
     const input = { type: "request", request: 1, message } as const;
-    const told = (votes: { instance: number; ballot: number; entry: Entry }[]): Rule[] => {
+    const told = (votes: { instance: number; ballot: number; entry: Entry }[]): Invariant[] => {
       const rest = { ballot: 100_001, requestBallot: 100_001, probe: false, granted: true, commitIndex: 0, next: 0 };
       const reply = { type: "reply", after: 0, request: 1, message: { type: "prepareReply", ...rest, votes } } as const;
       return chosen().step(0, state(100_001), input, [reply]).broken;

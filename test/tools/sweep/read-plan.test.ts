@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 
 import {
-  drawPlan,
+  generatePlan,
   FAULT_KINDS,
   checkPlan,
   runPlan,
@@ -26,7 +26,7 @@ const written = (plan: Plan): Plan => JSON.parse(JSON.stringify(plan)) as Plan;
 /** A plan of three servers whose fault `i` is of this kind. */
 function withFault(kind: FaultKind): { plan: Plan; i: number } {
   for (let seed = 1; ; seed++) {
-    const plan = written(drawPlan(seed));
+    const plan = written(generatePlan(seed));
     const i = plan.faults.findIndex((fault) => fault.kind === kind);
     if (plan.servers === 3 && i >= 0) return { plan, i };
   }
@@ -72,7 +72,7 @@ describe("plans that are taken", () => {
   test("whatever a seed draws, of either engine", () => {
     const drawn = new Set<string>();
     for (let seed = 1; seed <= 400; seed++) {
-      const plan = drawPlan(seed, seed % 2 === 0 ? "raft" : "paxos");
+      const plan = generatePlan(seed, seed % 2 === 0 ? "raft" : "paxos");
       for (const { kind } of plan.faults) drawn.add(kind);
       expect(problemOf(written(plan)), `seed ${seed}`).toBeNull();
     }
@@ -80,7 +80,7 @@ describe("plans that are taken", () => {
   });
 
   test("what the inspector's fork writes, with changes of each kind; and it runs", async () => {
-    const plan = { ...drawPlan(3), interventions };
+    const plan = { ...generatePlan(3), interventions };
     expect(problemOf(written(plan))).toBeNull();
     expect((await runPlan(plan)).violation).toBeNull();
   });
@@ -88,7 +88,7 @@ describe("plans that are taken", () => {
   test("what is left after shrinking, of either engine", async () => {
     for (const engine of ["raft", "paxos"] as const) {
       // So few events are allowed that every run breaks a rule.
-      const plan = { ...drawPlan(5, engine), limits: { livenessMs: 10_000, eventsPerSecond: 10 } };
+      const plan = { ...generatePlan(5, engine), limits: { livenessMs: 10_000, eventsPerSecond: 10 } };
       const shrunk = await shrinkPlan(plan);
       expect(shrunk?.plan.faults).toEqual([]);
       expect(problemOf(written(shrunk?.plan as Plan))).toBeNull();
@@ -98,7 +98,7 @@ describe("plans that are taken", () => {
   test("other numbers of servers than the usual ones", async () => {
     for (const servers of [1, 2, 9]) {
       const core = { servers: Array.from({ length: servers }, (_, i) => i), others: [] };
-      const plan = { ...drawPlan(8), servers, faults: [], core };
+      const plan = { ...generatePlan(8), servers, faults: [], core };
       expect(problemOf(written(plan))).toBeNull();
       expect((await runPlan(plan)).violation).toBeNull();
     }
@@ -175,7 +175,7 @@ describe("plans that make no sense are refused by the name of the field", () => 
 
   test("the command says the same in one line, with exit code 2", async () => {
     const file = join(folder, "plan.json");
-    writeFileSync(file, JSON.stringify({ ...drawPlan(1), engine: "toString" }));
+    writeFileSync(file, JSON.stringify({ ...generatePlan(1), engine: "toString" }));
     expect(() => readPlan(file)).toThrow("holds no plan");
     for (const mode of ["--replay", "--shrink"]) {
       const { code, out, err } = await kvraft(["sweep", mode, file]);

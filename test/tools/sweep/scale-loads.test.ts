@@ -4,7 +4,14 @@ import { describe, expect, test } from "vitest";
 
 import { describePlan } from "../../../tools/cli/sweep-format.js";
 import { recordPlan } from "../../../tools/inspector/index.js";
-import { checkPlan, drawPlan, runPlan, scaleClientCount, type Outcome, type Plan } from "../../../tools/sweep/index.js";
+import {
+  checkPlan,
+  generatePlan,
+  runPlan,
+  scaleClientCount,
+  type Outcome,
+  type Plan,
+} from "../../../tools/sweep/index.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
 
 const WORLDS = [
@@ -28,7 +35,7 @@ describe("scale loads", () => {
     async (world, mark, description) => {
       const reached = new Set<string>();
       for (const [seed, engine] of [[1, "raft"] as const, [2, "paxos"] as const]) {
-        const plan = checkPlan(JSON.parse(JSON.stringify({ ...drawPlan(seed, engine, world), faults: [] })));
+        const plan = checkPlan(JSON.parse(JSON.stringify({ ...generatePlan(seed, engine, world), faults: [] })));
         expect(describePlan(plan)).toMatch(description);
         const { coverage, violation } = await runPlan(plan);
         expect(violation).toBeNull();
@@ -41,7 +48,7 @@ describe("scale loads", () => {
   test("a few seeds get one, and all others keep the plan that they have without scale loads", () => {
     let count = 0;
     for (let seed = 1; seed <= 150; seed++) {
-      const [plan, general] = [drawPlan(seed), drawPlan(seed, "raft", "general")];
+      const [plan, general] = [generatePlan(seed), generatePlan(seed, "raft", "general")];
       expect(scaleClientCount(general)).toBe(0);
       if (scaleClientCount(plan) > 0) count++;
       else expect(JSON.stringify(plan)).toBe(JSON.stringify(general));
@@ -55,20 +62,22 @@ describe("scale loads", () => {
     // A seed that failed under a scale load must say so in its line.
     const seeds = [...lines.matchAll(/^(?:paxos )?(\d+) (.*)/gm)].filter(([, , what]) => !what?.includes("scale load"));
     expect(seeds.length).toBeGreaterThan(40);
-    expect(seeds.map(([, seed]) => Number(seed)).filter((seed) => scaleClientCount(drawPlan(seed)) > 0)).toEqual([]);
+    expect(seeds.map(([, seed]) => Number(seed)).filter((seed) => scaleClientCount(generatePlan(seed)) > 0)).toEqual(
+      [],
+    );
   });
 
   test("the inspector shows the clients of a load", async () => {
-    const plan = { ...drawPlan(1, "raft", "watched"), faults: [], chaosMs: 100 };
+    const plan = { ...generatePlan(1, "raft", "watched"), faults: [], chaosMs: 100 };
     const { outcome, record } = await recordPlan(plan);
     expect(outcome.violation).toBeNull();
     expect(record.clients).toBe(plan.clients.length + 3);
   });
 
   test("shrinking keeps only the part of a load that the failure needs", async () => {
-    const { queueLoad } = drawPlan(1, "raft", "queued");
-    const { watchLoad } = drawPlan(1, "raft", "watched");
-    const plan = { ...drawPlan(1, "raft", "expiring"), queueLoad, watchLoad } as Plan;
+    const { queueLoad } = generatePlan(1, "raft", "queued");
+    const { watchLoad } = generatePlan(1, "raft", "watched");
+    const plan = { ...generatePlan(1, "raft", "expiring"), queueLoad, watchLoad } as Plan;
 
     const burst = await shrunk(plan, ({ expiryLoad }) => expiryLoad?.bursts.some(({ count }) => count >= 2) === true);
     expect(burst.expiryLoad).toEqual({ bursts: [expect.objectContaining({ count: 2 })] });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { drawPlan, ENGINE_NAMES, ENGINES, FAULT_KINDS, runPlan } from "../../../tools/sweep/index.js";
+import { generatePlan, ENGINE_NAMES, ENGINES, FAULT_KINDS, runPlan } from "../../../tools/sweep/index.js";
 import { replayCommand } from "../../../tools/cli/sweep-format.js";
 import { isFullSoak, soakCount } from "../../harness/soak.js";
 
@@ -14,7 +14,7 @@ describe("swarm seeds", () => {
     async (engine) => {
       const reached = new Set<string>();
       for (let seed = FIRST; seed < FIRST + COUNT; seed++) {
-        const plan = drawPlan(seed, engine);
+        const plan = generatePlan(seed, engine);
         const { violation, coverage } = await runPlan(plan);
         expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
         for (const mark of Object.keys(coverage)) reached.add(mark);

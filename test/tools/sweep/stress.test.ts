@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { drawPlan, runPlan, type EngineName, type Plan } from "../../../tools/sweep/index.js";
+import { generatePlan, runPlan, type EngineName, type Plan } from "../../../tools/sweep/index.js";
 import type { Operation } from "../../../tools/sweep/plan/load.js";
 import { SOAK_ENGINES } from "../../harness/soak.js";
 
@@ -18,7 +18,7 @@ const times = <T>(count: number, make: (i: number) => T): T[] => Array.from({ le
 
 /** A world without faults, whose servers have the usual settings. */
 function quiet(engine: EngineName, clients: Plan["clients"]): Plan {
-  const { limits, network, ...plan } = drawPlan(1, engine, "busy");
+  const { limits, network, ...plan } = generatePlan(1, engine, "busy");
   const { bytesPerMs: _, ...links } = network;
   const { livenessMs, eventsPerSecond } = limits;
   return { ...plan, network: links, clients, limits: { livenessMs, eventsPerSecond } };
@@ -33,23 +33,23 @@ describe.each(SOAK_ENGINES)("%s", (engine) => {
   });
 
   test("a follower is not forgotten when a large append overtakes a small one", async () => {
-    const plan = drawPlan(126, engine, "heavy");
+    const plan = generatePlan(126, engine, "heavy");
     expect((await runPlan({ ...plan, raft: { ...plan.raft, lossyNetwork: false } })).violation).toBeNull();
   });
 
   test.each([1, 2, 3, 4])("more writes than links or disks can carry: seed %i", async (seed) => {
-    expect((await runPlan(drawPlan(seed, engine, "busy"))).violation).toBeNull();
+    expect((await runPlan(generatePlan(seed, engine, "busy"))).violation).toBeNull();
   });
 
   test("a few large values on fast links cause no election, and half of what the links carry is acknowledged", async () => {
-    const plan = drawPlan(34, engine, "busy");
+    const plan = generatePlan(34, engine, "busy");
     expect(plan.clients[0]?.operations[0]?.bytes).toBe(4 * KB * KB);
     expect(plan.limits).toMatchObject({ elections: 0, leastBytesPerMs: 50 * MBIT });
     expect((await runPlan(plan)).violation).toBeNull();
   });
 
   test.each([1, 2])("a far server catches up while clients write: seed %i", async (seed) => {
-    expect((await runPlan(drawPlan(seed, engine, "lagging"))).violation).toBeNull();
+    expect((await runPlan(generatePlan(seed, engine, "lagging"))).violation).toBeNull();
   });
 
   test("a few clients more than sessions do not starve the others", async () => {

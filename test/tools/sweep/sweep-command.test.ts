@@ -4,7 +4,7 @@ import { join } from "node:path";
 
 import { afterAll, beforeEach, describe, expect, test } from "vitest";
 
-import { drawPlan, runPlan, type Plan } from "../../../tools/sweep/index.js";
+import { generatePlan, runPlan, type Plan } from "../../../tools/sweep/index.js";
 import { keepResults, readPlan } from "../../../tools/cli/sweep-files.js";
 import { kvraft, type Outcome } from "../../harness/command-line.js";
 
@@ -16,7 +16,7 @@ const inFolder = (...names: string[]): string => join(folder, ...names);
 const command = (...words: string[]): Promise<Outcome> => kvraft(["sweep", ...words]);
 
 /** So few events are allowed in it that every run breaks a rule, at once. */
-const failing: Plan = { ...drawPlan(5), limits: { livenessMs: 10_000, eventsPerSecond: 10 } };
+const failing: Plan = { ...generatePlan(5), limits: { livenessMs: 10_000, eventsPerSecond: 10 } };
 
 beforeEach(() => {
   folder = mkdtempSync(join(root, "test-"));
@@ -61,7 +61,7 @@ describe("what cannot be written is found out before the first run", () => {
   });
 
   test("the page of each failure is named", async () => {
-    const failure = { ...(await runPlan(drawPlan(5))), ok: false };
+    const failure = { ...(await runPlan(generatePlan(5))), ok: false };
     const pages: [number, string][] = [];
     const unwritten = await keepResults(folder, { engine: "raft" }, {}, [failure], (...page) => pages.push(page));
     expect([unwritten, pages]).toEqual([null, [[5, inFolder("seed-5.html")]]]);
@@ -152,7 +152,7 @@ describe("options that would have no effect are refused", () => {
 
   test("--engine with a plan for another one", async () => {
     const paxos = inFolder("paxos.json");
-    writeFileSync(paxos, JSON.stringify(drawPlan(3, "paxos")));
+    writeFileSync(paxos, JSON.stringify(generatePlan(3, "paxos")));
     const reason = `--engine raft does not go with ${paxos}, which is a plan for paxos`;
     expectRefusal(await command("--replay", paxos, "--engine", "raft"), reason);
     const raft = inFolder("plan.json");

@@ -4,11 +4,11 @@ import { join } from "node:path";
 
 import { afterAll, describe, expect, test } from "vitest";
 
-import { drawPlan, PAXOS_MARKS, testOfPlan, type Outcome, type Plan } from "../../../tools/sweep/index.js";
+import { generatePlan, PAXOS_MARKS, testOfPlan, type Outcome, type Plan } from "../../../tools/sweep/index.js";
 import { parseSeedList } from "../../../tools/cli/seed-list.js";
 import { readPlan } from "../../../tools/cli/sweep-files.js";
 import { coverageLines, describeStop, failureLine } from "../../../tools/cli/sweep-format.js";
-import { DETERMINISM, judgePlan, shrinkPlan, Tally, type Shrunk } from "../../../tools/sweep/runner/index.js";
+import { DETERMINISM, checkPlanRun, shrinkPlan, Tally, type Shrunk } from "../../../tools/sweep/runner/index.js";
 import { runSeeds } from "../../../tools/sweep/runner/pool.js";
 import { kvraft } from "../../harness/command-line.js";
 
@@ -41,7 +41,7 @@ const kindsOf = (plan: Plan): string[] =>
 /** A plan that has what the tests below look for. */
 function rich(): Plan {
   for (let seed = 1; ; seed++) {
-    const plan = drawPlan(seed);
+    const plan = generatePlan(seed);
     const appends = kindsOf(plan).filter((words) => words.startsWith("append"));
     if (plan.faults.length > 10 && plan.faults.some(({ kind }) => kind === "crashLeader") && appends.length > 5) {
       return plan;
@@ -89,19 +89,19 @@ describe("a sweep", () => {
   });
 
   test("a failure is one line with all that it takes to see it again", () => {
-    const plan = drawPlan(7);
+    const plan = generatePlan(7);
     const line = failureLine(broken(plan), plan, "abc1234");
     expect(line).not.toContain("\n");
     expect(line).toContain("FAILED seed 7 of abc1234 [");
     expect(line).toContain("a rule: so it was | replay: npx kvraft sweep --replay 7");
-    const paxos = drawPlan(7, "paxos");
+    const paxos = generatePlan(7, "paxos");
     expect(failureLine(broken(paxos), paxos, "abc1234")).toMatch(
       / of paxos.*replay: npx kvraft sweep --engine paxos --replay 7$/,
     );
   });
 
   test("a run that differs from itself breaks a rule", async () => {
-    const plan = drawPlan(1);
+    const plan = generatePlan(1);
     let heartbeatMs = 50;
     const moody = {
       ...plan,
@@ -109,8 +109,8 @@ describe("a sweep", () => {
         return { ...plan.raft, heartbeatMs: heartbeatMs++ };
       },
     };
-    expect((await judgePlan(moody, { checkDeterminism: true })).violation?.rule).toBe(DETERMINISM);
-    expect((await judgePlan(plan, { checkDeterminism: true })).violation).toBeNull();
+    expect((await checkPlanRun(moody, { checkDeterminism: true })).violation?.rule).toBe(DETERMINISM);
+    expect((await checkPlanRun(plan, { checkDeterminism: true })).violation).toBeNull();
   });
 });
 
@@ -173,7 +173,7 @@ describe("shrinking", () => {
   });
 
   test("the test it writes holds the plan", () => {
-    const plan = drawPlan(5);
+    const plan = generatePlan(5);
     const text = testOfPlan(plan, "seed 5", broken(plan));
     expect(text).toContain('// It broke "a rule": so it was');
     const json = /const plan: Plan = (\{.*^\});/ms.exec(text)?.[1] as string;
@@ -193,19 +193,19 @@ describe("what a sweep reads", () => {
   });
 
   test("a plan is a seed or a file that holds one", () => {
-    expect(readPlan("12")).toEqual(drawPlan(12));
-    expect(readPlan("12", { engine: "paxos" })).toEqual(drawPlan(12, "paxos"));
+    expect(readPlan("12")).toEqual(generatePlan(12));
+    expect(readPlan("12", { engine: "paxos" })).toEqual(generatePlan(12, "paxos"));
     const file = join(folder, "plan.json");
-    writeFileSync(file, JSON.stringify(drawPlan(12)));
-    expect(readPlan(file)).toEqual(drawPlan(12));
+    writeFileSync(file, JSON.stringify(generatePlan(12)));
+    expect(readPlan(file)).toEqual(generatePlan(12));
     expect(() => readPlan("99999999999999999999")).toThrow("too large");
     expect(() => readPlan(join(folder, "none"))).toThrow("neither a seed nor a file");
     for (const [text, problem] of [
       ["null", "it is not an object"],
       ["{}", "seed is missing"],
-      [JSON.stringify({ ...drawPlan(1), faults: {} }), "faults must be a list of faults"],
-      [JSON.stringify({ ...drawPlan(1), raft: null }), "raft must be an object"],
-      [JSON.stringify({ ...drawPlan(1), engine: "zab" }), 'engine must be one of "raft", "paxos", not "zab"'],
+      [JSON.stringify({ ...generatePlan(1), faults: {} }), "faults must be a list of faults"],
+      [JSON.stringify({ ...generatePlan(1), raft: null }), "raft must be an object"],
+      [JSON.stringify({ ...generatePlan(1), engine: "zab" }), 'engine must be one of "raft", "paxos", not "zab"'],
     ] as const) {
       writeFileSync(file, text);
       expect(() => readPlan(file)).toThrow(problem);

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { SessionExpiredError } from "../../../kvraft/index.js";
 import { Budget } from "../../../tools/sweep/plan/budget.js";
 import { Coverage } from "../../../tools/sweep/coverage/coverage.js";
-import { drawPlan, runPlan, RULES, type Plan, type Rule } from "../../../tools/sweep/index.js";
+import { generatePlan, runPlan, INVARIANTS, type Plan, type Invariant } from "../../../tools/sweep/index.js";
 import { leftOver } from "../../../tools/sweep/invariants/left-over.js";
 import { brokenByExpiry, limitProblem } from "../../../tools/sweep/workload/load.js";
 import type { KvMachine } from "../../../tools/sweep/cluster/machine.js";
@@ -18,11 +18,11 @@ const put = (value: string, more: Partial<Operation> = {}): Operation => ({
   ...more,
 });
 
-const calm = drawPlan(1, "raft", "calm");
+const calm = generatePlan(1, "raft", "calm");
 
 /** Tells a budget of a run with these limits. */
 class BudgetStory {
-  readonly broken: Rule[] = [];
+  readonly broken: Invariant[] = [];
   readonly #coverage = new Coverage(calm);
   readonly #budget: Budget;
   #id = 0;
@@ -55,7 +55,7 @@ class BudgetStory {
     return this;
   }
 
-  judge(): readonly Rule[] {
+  judge(): readonly Invariant[] {
     this.#budget.judge(1000);
     return this.broken;
   }
@@ -71,7 +71,7 @@ describe("what a run costs", () => {
     expect(new BudgetStory(limits).write(0, 10).heal(100_000).judge()).toEqual(["throughput"]);
   });
 
-  test.each<[Rule, (story: BudgetStory) => BudgetStory]>([
+  test.each<[Invariant, (story: BudgetStory) => BudgetStory]>([
     ["elections", (story) => story.write(0, 10).elect()],
     ["slowest", (story) => story.write(0, 10).write(10, 111)],
     ["messages", (story) => story.write(0, 10).send(200, 0)],
@@ -91,8 +91,8 @@ describe("what clients read", () => {
   const [small, large, last] = [put("0.0;"), put("0.1;", { bytes: 1000 }), put("0.2;")];
   const renew = put("0.1;", { kind: "renew" });
 
-  function read(text: string, operations: readonly Operation[] = [small, large, last]): [string, Rule[]] {
-    const broken: Rule[] = [];
+  function read(text: string, operations: readonly Operation[] = [small, large, last]): [string, Invariant[]] {
+    const broken: Invariant[] = [];
     return [new Values([{ operations }]).read(text, (rule) => broken.push(rule)), broken];
   }
 
@@ -160,6 +160,6 @@ describe("what is there in the end", () => {
       faults: [{ kind: "crash", atMs: 10, forMs: 60_000, servers: [1], power: false }],
       limits: { ...calm.limits, lagMs: 500 },
     };
-    expect((await runPlan(plan)).violation?.rule).toBe(RULES.lag);
+    expect((await runPlan(plan)).violation?.rule).toBe(INVARIANTS.lag);
   });
 });

@@ -1,4 +1,4 @@
-import { allOf, InvalidArgumentError, mustBe, oneOf, whole, yesOrNo, type Check } from "../../../runtime/index.js";
+import { allOf, InvalidArgumentError, mustBe, oneOf, integer, boolean, type Check } from "../../../runtime/index.js";
 import { arrows } from "../plan/faults.js";
 import { kinds, links, ms, server, text, type Of } from "../plan/shape.js";
 
@@ -23,7 +23,7 @@ const action = kinds(
     delay: { byMs: ms },
     duplicate: { byMs: ms },
     // To the world, right after the event `seq`.
-    crash: { server, power: yesOrNo },
+    crash: { server, power: boolean },
     /** Starts a server that is down. */
     restart: { server },
     cut: { links },
@@ -33,7 +33,7 @@ const action = kinds(
     slow: { server, byMs: ms },
     slowLinks: { links, byMs: ms },
     /** This client of the plan asks for something, beside what the plan has it do. */
-    operation: { client: whole(), kind: handKind, key: text },
+    operation: { client: integer(), kind: handKind, key: text },
   },
   {
     crash: { forMs: ms },
@@ -46,12 +46,12 @@ const action = kinds(
 export type Action = Of<typeof action>;
 
 /** What can be done to the world at any moment. */
-export type WorldAction = Exclude<Action, { type: "drop" | "delay" | "duplicate" }>;
+export type ClusterAction = Exclude<Action, { type: "drop" | "delay" | "duplicate" }>;
 
 /** An action and its moment: the `seq` of an event of this very run. */
-export const intervention = allOf({ seq: whole(), action });
+export const intervention = allOf({ seq: integer(), action });
 export type Intervention = Of<typeof intervention>;
-export type WorldIntervention = Intervention & { readonly action: WorldAction };
+export type ClusterIntervention = Intervention & { readonly action: ClusterAction };
 
 /** Checks what the single fields of an operation cannot tell. */
 export function checkOperation(
@@ -59,18 +59,18 @@ export function checkOperation(
   field: string,
   clients: number,
 ): void {
-  whole(0, clients - 1)(client, `${field}.client`);
+  integer(0, clients - 1)(client, `${field}.client`);
   const isWrite = kind === "put" || kind === "append" || kind === "putIf";
   if (isWrite && value === undefined) throw mustBe(`${field}.value`, `the text to ${kind}`, value);
 }
 
-export function isOfWorld(one: Intervention): one is WorldIntervention {
+export function isClusterAction(one: Intervention): one is ClusterIntervention {
   const { type } = one.action;
   return type !== "drop" && type !== "delay" && type !== "duplicate";
 }
 
 /** In a few words, as faults are described. */
-export function describeAction(one: WorldAction): string {
+export function describeAction(one: ClusterAction): string {
   switch (one.type) {
     case "crash":
       return `crash of S${one.server}${one.power ? ", power lost" : ""}`;

@@ -10,12 +10,12 @@ import type {
 } from "../../../consensus/index.js";
 import type { Coverage } from "../coverage/coverage.js";
 import { MARKS, PAXOS_MARKS } from "../marks.js";
-import type { WorldObserver } from "./observer.js";
+import type { ClusterObserver } from "./observer.js";
 import { Oracle } from "../invariants/oracle.js";
 import { PaxosCoverage } from "../coverage/paxos-coverage.js";
 import { PaxosOracle } from "../invariants/paxos-oracle.js";
 import { RaftCoverage } from "../coverage/raft-coverage.js";
-import type { Rule } from "../invariant-list.js";
+import type { Invariant } from "../invariant-list.js";
 import type { EngineName, Plan } from "../plan/plan.js";
 
 /** Makes an observer of a log that tells of its steps under these types of events. */
@@ -25,16 +25,16 @@ export type Watch = <Q extends RequestMessage, A extends Message, S extends Repl
 ) => ReplicaObserver<Q, A, S>;
 
 /** What an engine brings to the swarm; all else is the same for each. */
-export interface SwarmEngine {
+export interface SweepEngine {
   makeLog(options: LogOptions, watch: Watch): ReplicatedLog;
-  makeOracle(servers: number, fail: (rule: Rule, message: string) => void): WorldObserver;
+  makeOracle(servers: number, fail: (rule: Invariant, message: string) => void): ClusterObserver;
   /** Counts what is rare in this engine, and in any. */
   makeCoverage(plan: Plan): Coverage;
   /** All marks that a run of it can reach, in words. */
   readonly marks: Readonly<Record<string, string>>;
 }
 
-export const ENGINES: Readonly<Record<EngineName, SwarmEngine>> = {
+export const ENGINES: Readonly<Record<EngineName, SweepEngine>> = {
   raft: {
     makeLog: (options, watch) => makeRaft({ ...options, observer: watch("stepped", "released") }),
     makeOracle: (servers, fail) => new Oracle(servers, fail),
@@ -49,4 +49,4 @@ export const ENGINES: Readonly<Record<EngineName, SwarmEngine>> = {
   },
 };
 
-export const engineOf = ({ engine = "raft" }: Plan): SwarmEngine => ENGINES[engine];
+export const engineOf = ({ engine = "raft" }: Plan): SweepEngine => ENGINES[engine];

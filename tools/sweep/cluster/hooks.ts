@@ -1,7 +1,7 @@
 import type { KvMachine } from "./machine.js";
-import type { WorldEventOf, WorldObserver } from "./observer.js";
+import type { ClusterEventOf, ClusterObserver } from "./observer.js";
 import type { Fault, HookName } from "../plan/faults.js";
-import type { World } from "./simulated-cluster.js";
+import type { SimulatedCluster } from "./simulated-cluster.js";
 
 type Hook = Extract<Fault, { kind: "hook" }>;
 
@@ -23,13 +23,13 @@ interface Reach {
  * that has no effect any more.
  */
 export class HookWatch {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   readonly #strike: (number: number, fault: Hook, machine: KvMachine) => void;
   readonly #armed = new Map<HookName, Armed[]>();
   readonly #leads = new Map<number, number>();
   readonly #reaches = new Map<number, Reach>();
 
-  constructor(world: World, strike: (number: number, fault: Hook, machine: KvMachine) => void) {
+  constructor(world: SimulatedCluster, strike: (number: number, fault: Hook, machine: KvMachine) => void) {
     this.#world = world;
     this.#strike = strike;
     const wanted = new Set<HookName>();
@@ -49,21 +49,21 @@ export class HookWatch {
     for (const { disk } of this.#world.cluster.machines) disk.endLifeAfter(Infinity, "killProcess", () => {});
   }
 
-  #observer(wanted: ReadonlySet<HookName>): WorldObserver {
+  #observer(wanted: ReadonlySet<HookName>): ClusterObserver {
     return {
       ...((wanted.has("voteGranted") || wanted.has("leaderElected")) && {
-        stepped: (event: WorldEventOf<"stepped">) => this.#onStep(event),
-        paxosStepped: (event: WorldEventOf<"paxosStepped">) => this.#onStep(event),
+        stepped: (event: ClusterEventOf<"stepped">) => this.#onStep(event),
+        paxosStepped: (event: ClusterEventOf<"paxosStepped">) => this.#onStep(event),
       }),
       ...((wanted.has("voteGranted") || wanted.has("appendReached")) && {
-        released: (event: WorldEventOf<"released">) => this.#onRelease(event),
-        paxosReleased: (event: WorldEventOf<"paxosReleased">) => this.#onPaxosRelease(event),
+        released: (event: ClusterEventOf<"released">) => this.#onRelease(event),
+        paxosReleased: (event: ClusterEventOf<"paxosReleased">) => this.#onPaxosRelease(event),
       }),
       ...(wanted.has("beforeReply") && {
-        durable: ({ server }: WorldEventOf<"durable">) => this.#reached("beforeReply", server),
+        durable: ({ server }: ClusterEventOf<"durable">) => this.#reached("beforeReply", server),
       }),
       ...((wanted.has("snapshot") || wanted.has("write")) && {
-        writing: ({ server, write }: WorldEventOf<"writing">) => {
+        writing: ({ server, write }: ClusterEventOf<"writing">) => {
           if (write.snapshot !== null) this.#reached("snapshot", server);
           if (write.rows.length > 0) this.#reached("write", server);
         },
@@ -71,14 +71,14 @@ export class HookWatch {
     };
   }
 
-  #onStep({ server, state }: WorldEventOf<"stepped"> | WorldEventOf<"paxosStepped">): void {
+  #onStep({ server, state }: ClusterEventOf<"stepped"> | ClusterEventOf<"paxosStepped">): void {
     const leads = state.role === "leader" ? state.term : 0;
     if (leads === (this.#leads.get(server) ?? 0)) return;
     this.#leads.set(server, leads);
     if (leads > 0) this.#reached("leaderElected", server);
   }
 
-  #onRelease({ server, effect, state }: WorldEventOf<"released">): void {
+  #onRelease({ server, effect, state }: ClusterEventOf<"released">): void {
     if (effect.type === "reply") {
       const { message } = effect;
       if (message.type === "requestVoteReply" && message.granted && !message.preVote) {
@@ -90,7 +90,7 @@ export class HookWatch {
     }
   }
 
-  #onPaxosRelease({ server, effect, state }: WorldEventOf<"paxosReleased">): void {
+  #onPaxosRelease({ server, effect, state }: ClusterEventOf<"paxosReleased">): void {
     if (effect.type !== "reply") return;
     const { message } = effect;
     if (message.type === "prepareReply" && message.granted && !message.probe) this.#later("voteGranted", server);

@@ -1,9 +1,9 @@
 import type { Clock } from "../../../runtime/index.js";
-import type { WorldEvent, WorldEventOf, WorldEventType, WorldEvents, WorldObserver } from "./observer.js";
+import type { ClusterEvent, ClusterEventOf, ClusterEventType, ClusterEvents, ClusterObserver } from "./observer.js";
 
 type Listener = (event: never) => void;
 
-const TYPES: readonly WorldEventType[] = [
+const TYPES: readonly ClusterEventType[] = [
   ...(["sent", "delivered", "dropped", "duplicated", "started", "crashed", "paused", "resumed"] as const),
   ...(["clockChanged", "failed", "diskHealth", "stepped", "released", "writing", "durable", "applied"] as const),
   ...(["paxosStepped", "paxosReleased"] as const),
@@ -18,7 +18,7 @@ const TYPES: readonly WorldEventType[] = [
 export class Hub {
   seq = 0;
   readonly #clock: Clock;
-  readonly #listeners = new Map<WorldEventType, Listener[]>();
+  readonly #listeners = new Map<ClusterEventType, Listener[]>();
   /** In order of their events. */
   readonly #alarms: { readonly seq: number; readonly ring: () => void }[] = [];
   #alarmAt = Infinity;
@@ -28,7 +28,7 @@ export class Hub {
     for (const type of TYPES) this.#listeners.set(type, []);
   }
 
-  add(observer: WorldObserver): void {
+  add(observer: ClusterObserver): void {
     for (const [type, listeners] of this.#listeners) {
       const own = observer[type] as Listener | undefined;
       if (own !== undefined) listeners.push(own.bind(observer));
@@ -37,8 +37,8 @@ export class Hub {
   }
 
   /** The listeners of a type, for those who would emit it often. */
-  listeners<T extends WorldEventType>(type: T): readonly ((event: WorldEventOf<T>) => void)[] {
-    return this.#listeners.get(type) as ((event: WorldEventOf<T>) => void)[];
+  listeners<T extends ClusterEventType>(type: T): readonly ((event: ClusterEventOf<T>) => void)[] {
+    return this.#listeners.get(type) as ((event: ClusterEventOf<T>) => void)[];
   }
 
   /** Calls `ring` once `seq` has come so far; after those that were added before for the same event. */
@@ -60,11 +60,11 @@ export class Hub {
   }
 
   /** Counts an event and tells it. */
-  emit<T extends WorldEventType>(type: T, what: WorldEvents[T]): void {
+  emit<T extends ClusterEventType>(type: T, what: ClusterEvents[T]): void {
     const seq = this.next();
-    const listeners = this.#listeners.get(type) as ((event: WorldEvent) => void)[];
+    const listeners = this.#listeners.get(type) as ((event: ClusterEvent) => void)[];
     if (listeners.length === 0) return;
-    const event = { type, seq, atMs: this.#clock.now(), ...what } as unknown as WorldEvent;
+    const event = { type, seq, atMs: this.#clock.now(), ...what } as unknown as ClusterEvent;
     for (const listener of listeners) listener(event);
   }
 }

@@ -1,6 +1,6 @@
 import type { Clock } from "../../../runtime/index.js";
 import type { Cluster, Diversion, Link as NetLink } from "../../../sim/index.js";
-import { isOfWorld, type Action, type WorldAction, type WorldIntervention } from "./actions.js";
+import { isClusterAction, type Action, type ClusterAction, type ClusterIntervention } from "./actions.js";
 import type { Hub } from "./hub.js";
 import type { KvMachine } from "./machine.js";
 import type { Operation } from "../plan/load.js";
@@ -34,13 +34,13 @@ export class Interventions {
   constructor(world: Reach) {
     this.#world = world;
     for (const intervention of world.plan.interventions) {
-      if (isOfWorld(intervention)) this.#await(intervention);
+      if (isClusterAction(intervention)) this.#await(intervention);
       else this.diversions.set(intervention.seq, diversionOf(intervention.action as MessageAction));
     }
   }
 
   /** Carries out an action right after the next event. Returns what the plan needs to repeat that. */
-  add(action: WorldAction): WorldIntervention {
+  add(action: ClusterAction): ClusterIntervention {
     const intervention = { seq: this.#world.hub.seq + 1, action };
     this.#await(intervention);
     return intervention;
@@ -52,20 +52,20 @@ export class Interventions {
     for (const link of [...this.#slow.keys()]) this.#setSpeed(link, null);
   }
 
-  #await(intervention: WorldIntervention): void {
+  #await(intervention: ClusterIntervention): void {
     const { clock, hub } = this.#world;
     // Not in the midst of what is going on, but before anything else.
     hub.addAlarm(intervention.seq, () => void clock.setTimeout(() => this.#act(intervention), 0));
   }
 
-  #act(intervention: WorldIntervention): void {
+  #act(intervention: ClusterIntervention): void {
     const { action } = intervention;
     if (this.#isOver && !("forMs" in action || action.type === "operation")) return;
     this.#carryOut(action);
     this.#world.hub.emit("intervened", { intervention });
   }
 
-  #carryOut(action: WorldAction): void {
+  #carryOut(action: ClusterAction): void {
     const { cluster } = this.#world;
     switch (action.type) {
       case "crash":
@@ -131,7 +131,7 @@ export class Interventions {
   #linksAt(server: number): NetLink[] {
     const { cluster, plan } = this.#world;
     const toClients = plan.clients.flatMap((_, client) => cluster.clientLinks(client, server));
-    return [...this.#linksOf(cluster.waysOf(server)), ...toClients];
+    return [...this.#linksOf(cluster.linksOf(server)), ...toClients];
   }
 
   #after(ms: number | undefined, end: () => void): void {
@@ -139,7 +139,7 @@ export class Interventions {
   }
 }
 
-type MessageAction = Exclude<Action, WorldAction>;
+type MessageAction = Exclude<Action, ClusterAction>;
 
 function diversionOf(action: MessageAction): Diversion {
   switch (action.type) {

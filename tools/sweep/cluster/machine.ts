@@ -1,6 +1,6 @@
 import { concatBytes } from "../../../runtime/index.js";
 import { startKVServer, type KVServer, type WriteOp } from "../../../kvraft/index.js";
-import { batchesIn, joinParts, NO_LIMITS, type Answers, type Replicated } from "../../../service/index.js";
+import { batchesIn, joinChunks, NO_LIMITS, type Results, type Replicated } from "../../../service/index.js";
 import { resolveReplicaConfig, type ReplicaState } from "../../../consensus/index.js";
 import { openStorage, withWrite, type DurableStorage, type Storage } from "../../../storage/index.js";
 import { Machine, type KvEntry, type LinkNetwork, type Process, type SimRuntime } from "../../../sim/index.js";
@@ -11,7 +11,7 @@ import type { CoreState } from "./observer.js";
 import type { LostPart } from "../plan/faults.js";
 import type { Plan } from "../plan/plan.js";
 import type { Program, ProgramWatch } from "./program.js";
-import { slowly, SlowParts, Taking } from "./slow-chunks.js";
+import { slowly, SlowChunks, Taking } from "./slow-chunks.js";
 import { maxClusterVersionAt } from "../plan/upgrades.js";
 
 /** A whole-state hash is taken at every so many entries: often enough to compare servers, seldom enough to be cheap. */
@@ -57,7 +57,7 @@ export class KvMachine extends Machine {
   maxClusterVersion = 1;
   kv: KVServer | null = null;
   storage: DurableStorage | null = null;
-  #service: Replicated<KvEntry, Answers> | null = null;
+  #service: Replicated<KvEntry, Results> | null = null;
   readonly #context: MachineContext;
 
   constructor(number: number, context: MachineContext) {
@@ -73,7 +73,7 @@ export class KvMachine extends Machine {
 
   /** The whole state of the service. */
   stateBytes(): Uint8Array {
-    return this.#service === null ? new Uint8Array(0) : concatBytes(joinParts(this.#service.snapshot()));
+    return this.#service === null ? new Uint8Array(0) : concatBytes(joinChunks(this.#service.snapshot()));
   }
 
   override start(): void {
@@ -313,7 +313,7 @@ export class KvMachine extends Machine {
     return { ...watched, take: (index, pieces) => take(index, slowly(pieces, clock, snapshotPartMs)) };
   }
 
-  #watchService(process: Process, state: Replicated<KvEntry, Answers>): Replicated<KvEntry, Answers> {
+  #watchService(process: Process, state: Replicated<KvEntry, Results>): Replicated<KvEntry, Results> {
     const { hub, plan, runtime } = this.#context;
     const { number: server, processor } = this;
     const { life } = process;
@@ -351,9 +351,9 @@ export class KvMachine extends Machine {
       restore: (parts, at) => {
         taking?.beforeChange();
         index = at;
-        const bytes = concatBytes(joinParts(parts));
+        const bytes = concatBytes(joinChunks(parts));
         if (this.life === life) hub.emit("snapshotRestored", { server, index, bytes });
-        return state.restore(new SlowParts(bytes, process, processor, snapshotPartMs), at);
+        return state.restore(new SlowChunks(bytes, process, processor, snapshotPartMs), at);
       },
     };
   }

@@ -3,7 +3,7 @@ import { HookWatch } from "./hooks.js";
 import type { KvMachine } from "./machine.js";
 import type { Fault } from "../plan/faults.js";
 import type { Link, Range } from "../plan/shape.js";
-import type { World } from "./simulated-cluster.js";
+import type { SimulatedCluster } from "./simulated-cluster.js";
 
 type Of<K extends Fault["kind"]> = Extract<Fault, { kind: K }>;
 type Weather = Of<"loss" | "delay" | "late" | "duplicate">;
@@ -22,13 +22,13 @@ const TRANSFER_CODES = new Set(["NOT_LEADER", "TRANSFER_FAILED", "TIMEOUT", "KIL
 
 /** Brings the faults of the plan over the world, each at its time, and takes them back. */
 export class Nemesis {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   readonly #weather: Weather[] = [];
   readonly #hooks: HookWatch;
   readonly #active = new Map<number, { readonly fault: Fault; readonly end: () => void }>();
   #isOver = false;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
     this.#hooks = new HookWatch(world, (number, fault, machine) => this.#onHook(number, fault, machine));
   }
@@ -166,7 +166,7 @@ export class Nemesis {
   #isolateLeader({ way, clients }: Of<"isolateLeader">): Strike {
     const { number } = this.#leaders()[0] ?? {};
     if (number === undefined) return { servers: [], end: nothing };
-    const ways = this.#world.cluster.waysOf(number);
+    const ways = this.#world.cluster.linksOf(number);
     const links = ways.filter(([from]) => way === "both" || (from === number) === (way === "out"));
     const away = clients.filter((client) => client < this.#world.plan.clients.length);
     return this.#cut(

@@ -2,9 +2,9 @@ import type { PaxosEffect, PaxosInput, PaxosState } from "../../../paxos/index.j
 import type { RaftEffect, RaftInput, RaftState, StorageWrite, StoredState } from "../../../raft/index.js";
 import type { ReplicaStatus } from "../../../consensus/index.js";
 import type { KVServerStatus } from "../../../kvraft/index.js";
-import type { Answers } from "../../../service/index.js";
+import type { Results } from "../../../service/index.js";
 import type { HistoryEvent, KvEntry, NetMessage, NetLoss } from "../../../sim/index.js";
-import type { WorldIntervention } from "./actions.js";
+import type { ClusterIntervention } from "./actions.js";
 import type { Fault } from "../plan/faults.js";
 import type { Violation } from "../outcome.js";
 import type { Mark } from "../marks.js";
@@ -15,7 +15,7 @@ import type { Operation } from "../plan/load.js";
  * here may be changed. Servers go by their number; an end of a link is "s0", "s1" ... for a server, "c0", "c1" ... for a
  * client.
  */
-export interface WorldEvents {
+export interface ClusterEvents {
   /** A message leaves its sender; `message.id` is the `seq` of this event. */
   sent: { readonly message: NetMessage };
   /** A message, or a copy of it, reaches its receiver. A receiver that sleeps gets it when it wakes. */
@@ -63,7 +63,7 @@ export interface WorldEvents {
     readonly index: number;
     readonly term: number;
     readonly entry: KvEntry;
-    readonly answers: Answers;
+    readonly answers: Results;
   };
   /** `isWhole`: writes that came while its parts were taken are not in it. */
   snapshotTaken: {
@@ -84,23 +84,23 @@ export interface WorldEvents {
   faultBegan: { readonly number: number; readonly fault: Fault; readonly servers: readonly number[] };
   faultEnded: { readonly number: number; readonly fault: Fault };
   /** A person's action has taken place. */
-  intervened: { readonly intervention: WorldIntervention };
+  intervened: { readonly intervention: ClusterIntervention };
   /** A client that coordinates with others has come to a rare state. */
   reached: { readonly mark: Mark };
   phase: { readonly phase: "chaos" | "liveness" | "reading" | "settling" | "over" };
   violation: { readonly violation: Violation };
 }
 
-export type WorldEventType = keyof WorldEvents;
+export type ClusterEventType = keyof ClusterEvents;
 
 /** `seq` counts the events of a run from 1, the same whether anybody watches or not. */
-export type WorldEventOf<T extends WorldEventType> = WorldEvents[T] & {
+export type ClusterEventOf<T extends ClusterEventType> = ClusterEvents[T] & {
   readonly type: T;
   readonly seq: number;
   readonly atMs: number;
 };
 
-export type WorldEvent = { [T in WorldEventType]: WorldEventOf<T> }[WorldEventType];
+export type ClusterEvent = { [T in ClusterEventType]: ClusterEventOf<T> }[ClusterEventType];
 
 /** One server at one moment, as plain data. */
 export interface ServerView {
@@ -113,7 +113,7 @@ export interface ServerView {
 }
 
 /** The servers of a run. They may be looked at while an event is told, and while the pace of the run holds it up. */
-export interface WorldView {
+export interface ClusterState {
   look(): readonly ServerView[];
 }
 
@@ -121,10 +121,10 @@ export interface WorldView {
 export type CoreState = RaftState | PaxosState;
 
 /** Watches a run: a function for each type of event that it cares for, or `any` for all of them. It changes nothing. */
-export type WorldObserver = { readonly [T in WorldEventType]?: (event: WorldEventOf<T>) => void } & {
-  readonly any?: (event: WorldEvent) => void;
+export type ClusterObserver = { readonly [T in ClusterEventType]?: (event: ClusterEventOf<T>) => void } & {
+  readonly any?: (event: ClusterEvent) => void;
   /** Called once, before the first event. */
-  readonly begins?: (world: WorldView) => void;
+  readonly begins?: (world: ClusterState) => void;
   /** Called when a server has made its core, before the first step. This is no event, and has no number. */
   readonly coreBegins?: (server: number, state: CoreState, atMs: number) => void;
 };

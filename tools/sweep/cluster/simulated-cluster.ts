@@ -2,8 +2,8 @@ import type { Clock } from "../../../runtime/index.js";
 import { Cluster, LinkNetwork, type LinkConditions, type NetMessage, type SimRuntime } from "../../../sim/index.js";
 import { Hub } from "./hub.js";
 import { KvMachine } from "./machine.js";
-import type { CoreState, ServerView, WorldObserver, WorldView } from "./observer.js";
-import { RULES, type Rule } from "../invariant-list.js";
+import type { CoreState, ServerView, ClusterObserver, ClusterState } from "./observer.js";
+import { INVARIANTS, type Invariant } from "../invariant-list.js";
 import type { Violation } from "../outcome.js";
 import { Interventions } from "./interventions.js";
 import type { CorePlan, Plan } from "../plan/plan.js";
@@ -14,7 +14,7 @@ const SECOND_MS = 1000;
 const LOOK_MS = 20;
 
 /** The simulated cluster of one run: servers, network, and the first rule that was broken. */
-export class World implements WorldView {
+export class SimulatedCluster implements ClusterState {
   readonly plan: Plan;
   readonly runtime: SimRuntime;
   readonly hub: Hub;
@@ -29,7 +29,7 @@ export class World implements WorldView {
   #secondEndsAt = SECOND_MS;
   #secondBeganWith = 0;
 
-  constructor(plan: Plan, runtime: SimRuntime, observers: readonly WorldObserver[], program: Program | null = null) {
+  constructor(plan: Plan, runtime: SimRuntime, observers: readonly ClusterObserver[], program: Program | null = null) {
     this.program = program;
     this.plan = plan;
     this.runtime = runtime;
@@ -57,9 +57,9 @@ export class World implements WorldView {
   }
 
   /** The first broken rule ends the run. */
-  fail(rule: Rule, message: string): void {
+  fail(rule: Invariant, message: string): void {
     if (this.violation !== null) return;
-    this.violation = { rule: RULES[rule], message, atMs: this.clock.now(), seq: this.hub.seq };
+    this.violation = { rule: INVARIANTS[rule], message, atMs: this.clock.now(), seq: this.hub.seq };
     this.hub.emit("violation", { violation: this.violation });
     this.#break();
   }
@@ -126,14 +126,14 @@ export class World implements WorldView {
         continue;
       }
       machine.start();
-      cluster.cut(cluster.waysOf(server).filter(([from]) => fate !== (from === server ? "deaf" : "mute")));
+      cluster.cut(cluster.linksOf(server).filter(([from]) => fate !== (from === server ? "deaf" : "mute")));
     }
   }
 
   #placeFarServers(): void {
     const { cluster, plan } = this;
     for (const { server, delayMs, bytesPerMs = Infinity } of plan.far ?? []) {
-      const links = cluster.waysOf(server).map(([from, to]) => cluster.link(from, to));
+      const links = cluster.linksOf(server).map(([from, to]) => cluster.link(from, to));
       // The last client reads every key in the end.
       for (let client = 0; client <= plan.clients.length; client++) links.push(...cluster.clientLinks(client, server));
       for (const link of links) {

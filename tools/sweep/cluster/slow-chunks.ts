@@ -1,5 +1,5 @@
-import { Bulk, concatBytes, type Clock, type Runtime } from "../../../runtime/index.js";
-import { joinParts, SnapshotParts, type Replicated } from "../../../service/index.js";
+import { SnapshotBlob, concatBytes, type Clock, type Runtime } from "../../../runtime/index.js";
+import { joinChunks, SnapshotChunks, type Replicated } from "../../../service/index.js";
 import type { Computer } from "../../../sim/index.js";
 import { hashBytes } from "../hash.js";
 
@@ -25,7 +25,7 @@ export class Taking implements Iterable<Uint8Array> {
 
   /** The state is about to change. */
   beforeChange(): void {
-    this.#hash ??= hashBytes(concatBytes(joinParts(this.#state.snapshot())));
+    this.#hash ??= hashBytes(concatBytes(joinChunks(this.#state.snapshot())));
   }
 
   *[Symbol.iterator](): Generator<Uint8Array> {
@@ -35,7 +35,7 @@ export class Taking implements Iterable<Uint8Array> {
       taken.push(concatBytes([part]));
       yield part;
     }
-    const bytes = concatBytes(joinParts(taken));
+    const bytes = concatBytes(joinChunks(taken));
     this.#onTaken(bytes, this.#hash === null || this.#hash === hashBytes(bytes));
   }
 }
@@ -53,14 +53,14 @@ export async function* slowly(
 }
 
 /** The parts of a small snapshot, which take as long as those of a large one. */
-export class SlowParts extends SnapshotParts {
+export class SlowChunks extends SnapshotChunks {
   readonly #clock: Clock;
   readonly #processor: Worker;
   readonly #partMs: number;
 
   /** `partMs` 0: only their bytes take time. */
   constructor(bytes: Uint8Array, runtime: Runtime, processor: Worker, partMs: number) {
-    super(new Bulk([bytes]), runtime);
+    super(new SnapshotBlob([bytes]), runtime);
     this.#clock = runtime.clock;
     this.#processor = processor;
     this.#partMs = partMs;

@@ -1,5 +1,5 @@
 import type { Entry } from "../../../kvraft/index.js";
-import type { TrueStore } from "../invariants/model-store.js";
+import type { ModelStore } from "../invariants/model-store.js";
 
 interface Transfer {
   /** It leaves its number under a key of its worker's own. */
@@ -22,7 +22,7 @@ export class Transfers {
   }
 
   /** Returns what is wrong. */
-  check(store: TrueStore): string | null {
+  check(store: ModelStore): string | null {
     for (const { fate, id, key, seen } of this.#all) {
       const places = store.revisions.filter(({ after }) => after.get(key)?.value === id);
       const [place] = places;

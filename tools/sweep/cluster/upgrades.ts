@@ -1,11 +1,11 @@
 import { minClusterVersion, type WriteOp } from "../../../kvraft/index.js";
 import { batchesIn, CLUSTER_VERSION, EntryKind } from "../../../service/index.js";
-import type { WorldEventOf, WorldObserver } from "./observer.js";
-import type { World } from "./simulated-cluster.js";
+import type { ClusterEventOf, ClusterObserver } from "./observer.js";
+import type { SimulatedCluster } from "./simulated-cluster.js";
 
 /** Restarts each server at the time of its upgrade, and checks that the log never holds an entry that a server could not apply. */
-export class Upgrades implements WorldObserver {
-  readonly #world: World;
+export class Upgrades implements ClusterObserver {
+  readonly #world: SimulatedCluster;
   /** The servers that have not been started with the newest version yet. */
   readonly #pinned: Set<number>;
   /** An upgraded server had an empty log, so it may have begun a new cluster at the newest version. */
@@ -13,7 +13,7 @@ export class Upgrades implements WorldObserver {
   #version = 1;
   #lastApplied = 0;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     const { clock, cluster, hub, plan } = world;
     this.#world = world;
     this.#pinned = new Set(cluster.machines.map(({ number }) => number));
@@ -35,13 +35,13 @@ export class Upgrades implements WorldObserver {
     return cluster.machines.every(({ kv }) => kv?.versions.cluster === CLUSTER_VERSION);
   }
 
-  started({ server, stored }: WorldEventOf<"started">): void {
+  started({ server, stored }: ClusterEventOf<"started">): void {
     if (this.#world.cluster.machine(server).maxClusterVersion < CLUSTER_VERSION) return;
     this.#pinned.delete(server);
     this.#mayBeNew ||= stored.snapshot === null && stored.rows.length === 0;
   }
 
-  applied({ index, entry }: WorldEventOf<"applied">): void {
+  applied({ index, entry }: ClusterEventOf<"applied">): void {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
     if (entry[0] === EntryKind.rules && entry.length === 4) {

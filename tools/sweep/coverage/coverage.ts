@@ -1,6 +1,6 @@
-import { EntryKind, type Answers, type Batch } from "../../../service/index.js";
+import { EntryKind, type Results, type Batch } from "../../../service/index.js";
 import type { Mark, PaxosMark } from "../marks.js";
-import type { WorldEventOf, WorldObserver } from "../cluster/observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
 import type { Plan } from "../plan/plan.js";
 
 const LARGE = 64 << 10;
@@ -25,7 +25,7 @@ type Input = { readonly type: string };
 type Effect = { readonly type: string; readonly reads?: readonly number[]; readonly ok?: boolean };
 
 /** Counts the faults that struck, and the rare states that a run on any engine reaches. */
-export class Coverage implements WorldObserver {
+export class Coverage implements ClusterObserver {
   protected readonly majority: number;
   readonly #counts = new Map<string, number>();
   readonly #seen: Seen[];
@@ -63,12 +63,12 @@ export class Coverage implements WorldObserver {
 
   // ---- the world ----------------------------------------------------------------------------------------------------------
 
-  faultBegan({ fault }: WorldEventOf<"faultBegan">): void {
+  faultBegan({ fault }: ClusterEventOf<"faultBegan">): void {
     const kind = fault.kind === "hook" ? `fault.hook.${fault.hook}` : `fault.${fault.kind}`;
     this.#counts.set(kind, (this.#counts.get(kind) ?? 0) + 1);
   }
 
-  started({ server, stored, tornBytes }: WorldEventOf<"started">): void {
+  started({ server, stored, tornBytes }: ClusterEventOf<"started">): void {
     const before = this.#at(server);
     const lastIndex = (stored.snapshot?.index ?? 0) + stored.rows.length;
     if (tornBytes > 0) this.mark("tornTail");
@@ -79,7 +79,7 @@ export class Coverage implements WorldObserver {
     this.#down--;
   }
 
-  crashed({ server, why }: WorldEventOf<"crashed">): void {
+  crashed({ server, why }: ClusterEventOf<"crashed">): void {
     const seen = this.#at(server);
     if (why === "disk") this.mark("diskFailed");
     if (!seen.isOn) return;
@@ -91,50 +91,50 @@ export class Coverage implements WorldObserver {
     if (up < this.majority) this.mark("noMajorityUp");
   }
 
-  paused({ server }: WorldEventOf<"paused">): void {
+  paused({ server }: ClusterEventOf<"paused">): void {
     if (this.#at(server).role === "leader") this.mark("leaderPaused");
   }
 
-  diskHealth({ health }: WorldEventOf<"diskHealth">): void {
+  diskHealth({ health }: ClusterEventOf<"diskHealth">): void {
     if (health === "full") this.mark("diskFullWait");
   }
 
-  writing({ server, write }: WorldEventOf<"writing">): void {
+  writing({ server, write }: ClusterEventOf<"writing">): void {
     const seen = this.#at(server);
     seen.writesUnderWay++;
     if (write.rows.length > 0) seen.entriesUnderWay = write.firstIndex + write.rows.length - 1;
   }
 
-  durable({ server, write }: WorldEventOf<"durable">): void {
+  durable({ server, write }: ClusterEventOf<"durable">): void {
     const seen = this.#at(server);
     seen.writesUnderWay--;
     if (write.snapshot !== null) seen.snapshotIndex = write.snapshot.index;
   }
 
-  invoked({ operation }: WorldEventOf<"invoked">): void {
+  invoked({ operation }: ClusterEventOf<"invoked">): void {
     if ((operation.bytes ?? 0) >= LARGE) this.mark("largeValue");
   }
 
-  returned({ end }: WorldEventOf<"returned">): void {
+  returned({ end }: ClusterEventOf<"returned">): void {
     if (end.type === "info") this.mark("gaveUp");
     else if (end.type === "fail" && !this.#mayRefuse) this.mark("gaveUpUnsent");
   }
 
-  reached({ mark }: WorldEventOf<"reached">): void {
+  reached({ mark }: ClusterEventOf<"reached">): void {
     this.mark(mark);
   }
 
   // ---- the service --------------------------------------------------------------------------------------------------------
 
-  applied({ index, entry, answers }: WorldEventOf<"applied">): void {
+  applied({ index, entry, answers }: ClusterEventOf<"applied">): void {
     if (entry[0] === EntryKind.open) this.#opened(index, entry[2]);
     if (entry[0] === EntryKind.end) this.mark("sessionEnded");
     if (entry[0] === EntryKind.batch) this.#requested(index, entry, answers);
     if (entry[0] !== EntryKind.bundle) return;
-    for (const [i, batch] of entry[1].entries()) this.#requested(index, batch, answers?.[i] as Answers);
+    for (const [i, batch] of entry[1].entries()) this.#requested(index, batch, answers?.[i] as Results);
   }
 
-  #requested(index: number, entry: Batch<unknown>, answers: Answers): void {
+  #requested(index: number, entry: Batch<unknown>, answers: Results): void {
     if (answers === null) return this.mark("sessionExpired");
     // All other answers of the store are numbers.
     if (answers.some((answer) => answer instanceof Uint8Array)) this.mark("refused");

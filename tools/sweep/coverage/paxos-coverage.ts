@@ -9,10 +9,10 @@ import {
 import { EntryType, type StorageWrite } from "../../../consensus/index.js";
 import { Coverage } from "./coverage.js";
 import { bits } from "../hash.js";
-import type { WorldEventOf } from "../cluster/observer.js";
+import type { ClusterEventOf } from "../cluster/observer.js";
 import type { Plan } from "../plan/plan.js";
 
-type Stepped = WorldEventOf<"paxosStepped">;
+type Stepped = ClusterEventOf<"paxosStepped">;
 
 /** What coverage remembers of one acceptor. */
 interface Acceptor {
@@ -45,7 +45,7 @@ export class PaxosCoverage extends Coverage {
     this.#acceptors = Array.from({ length: plan.servers }, newAcceptor);
   }
 
-  override started(event: WorldEventOf<"started">): void {
+  override started(event: ClusterEventOf<"started">): void {
     super.started(event);
     const { server, stored } = event;
     const acceptor = { ...newAcceptor(), promised: (stored.head?.[0] as number | undefined) ?? 0 };
@@ -54,12 +54,12 @@ export class PaxosCoverage extends Coverage {
     this.#acceptors[server] = acceptor;
   }
 
-  override crashed(event: WorldEventOf<"crashed">): void {
+  override crashed(event: ClusterEventOf<"crashed">): void {
     super.crashed(event);
     if (this.#at(event.server).promiseUnderWay) this.mark("promiseLost");
   }
 
-  override writing(event: WorldEventOf<"writing">): void {
+  override writing(event: ClusterEventOf<"writing">): void {
     super.writing(event);
     const { server, write } = event;
     const acceptor = this.#at(server);
@@ -69,7 +69,7 @@ export class PaxosCoverage extends Coverage {
     for (const vote of votesIn(write.firstIndex, write.rows)) this.#voteMarks(acceptor, led, vote);
   }
 
-  override durable(event: WorldEventOf<"durable">): void {
+  override durable(event: ClusterEventOf<"durable">): void {
     super.durable(event);
     const { server, write } = event;
     const acceptor = this.#at(server);

@@ -1,7 +1,7 @@
 import { entryOf, type Entry } from "../../../consensus/index.js";
 import type { RaftEffect, RaftRequest, RaftState } from "../../../raft/index.js";
 import { Coverage } from "./coverage.js";
-import type { WorldEventOf } from "../cluster/observer.js";
+import type { ClusterEventOf } from "../cluster/observer.js";
 import type { Plan } from "../plan/plan.js";
 
 /** What coverage remembers of one server's log. */
@@ -33,7 +33,7 @@ export class RaftCoverage extends Coverage {
     this.#logs = Array.from({ length: plan.servers }, newLog);
   }
 
-  override started(event: WorldEventOf<"started">): void {
+  override started(event: ClusterEventOf<"started">): void {
     super.started(event);
     const { server, stored } = event;
     const log = newLog();
@@ -42,23 +42,23 @@ export class RaftCoverage extends Coverage {
     this.#logs[server] = log;
   }
 
-  override crashed(event: WorldEventOf<"crashed">): void {
+  override crashed(event: ClusterEventOf<"crashed">): void {
     super.crashed(event);
     if (this.#at(event.server).voteUnderWay) this.mark("voteLost");
   }
 
-  override writing(event: WorldEventOf<"writing">): void {
+  override writing(event: ClusterEventOf<"writing">): void {
     super.writing(event);
     const { head } = event.write;
     if (head !== null && head[1] !== null) this.#at(event.server).voteUnderWay = true;
   }
 
-  override durable(event: WorldEventOf<"durable">): void {
+  override durable(event: ClusterEventOf<"durable">): void {
     super.durable(event);
     if (event.write.head !== null) this.#at(event.server).voteUnderWay = false;
   }
 
-  stepped(event: WorldEventOf<"stepped">): void {
+  stepped(event: ClusterEventOf<"stepped">): void {
     const { server, input, effects, state } = event;
     const log = this.#at(server);
     const { role, term } = this.seenOf(server);
@@ -71,7 +71,7 @@ export class RaftCoverage extends Coverage {
     if (effects.length > 0) this.#logMarks(log, event);
   }
 
-  #roleMarks(log: Log, { server, input, state }: WorldEventOf<"stepped">): void {
+  #roleMarks(log: Log, { server, input, state }: ClusterEventOf<"stepped">): void {
     const { role, term } = state;
     const before = this.roleMarks(server, role, term, input);
     if (role === "candidate" && term > before.term) {
@@ -123,7 +123,7 @@ export class RaftCoverage extends Coverage {
     }
   }
 
-  #replyMarks({ server, input, state }: WorldEventOf<"stepped">): void {
+  #replyMarks({ server, input, state }: ClusterEventOf<"stepped">): void {
     if (input.type !== "reply") return;
     const { message } = input;
     if (message.term < state.term) this.mark("oldReply");
@@ -137,7 +137,7 @@ export class RaftCoverage extends Coverage {
     if (progress.state === "snapshot" && progress.matchIndex === 0 && !message.success) this.mark("behindCompaction");
   }
 
-  #logMarks(log: Log, { input, effects, state }: WorldEventOf<"stepped">): void {
+  #logMarks(log: Log, { input, effects, state }: ClusterEventOf<"stepped">): void {
     this.effectMarks(effects, input, state.config.leaseReads);
     for (const effect of effects) {
       if (effect.type === "persist") {

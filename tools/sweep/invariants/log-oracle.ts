@@ -1,11 +1,11 @@
 import { concatBytes } from "../../../runtime/index.js";
-import type { Answers } from "../../../service/index.js";
+import type { Results } from "../../../service/index.js";
 import { EntryType, snapshotOf, type Snapshot } from "../../../consensus/index.js";
 import type { StoredState } from "../../../storage/index.js";
 import { DurableState } from "./durable.js";
 import { hashBytes } from "../hash.js";
-import type { WorldEventOf, WorldObserver } from "../cluster/observer.js";
-import type { Rule } from "../invariant-list.js";
+import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
+import type { Invariant } from "../invariant-list.js";
 
 type Effect = { readonly type: string; readonly index?: number };
 
@@ -20,10 +20,10 @@ export interface CommittedEntry {
  * and checks what must hold above any replicated log: the services apply what is committed, each entry once and in order,
  * come to equal states, and get whole snapshots.
  */
-export abstract class LogOracle implements WorldObserver {
+export abstract class LogOracle implements ClusterObserver {
   /** The highest index that any server has committed. */
   maxCommitted = 0;
-  protected readonly fail: (rule: Rule, message: string) => void;
+  protected readonly fail: (rule: Invariant, message: string) => void;
   protected readonly disks: readonly DurableState[];
   protected readonly majority: number;
   /** By index: hashes of the states that services have handed out there. It is one where nothing is broken. */
@@ -33,7 +33,7 @@ export abstract class LogOracle implements WorldObserver {
   readonly #results: (number | undefined)[] = [];
   readonly #stateHashes = new Map<number, number>();
 
-  constructor(servers: number, fail: (rule: Rule, message: string) => void) {
+  constructor(servers: number, fail: (rule: Invariant, message: string) => void) {
     this.fail = fail;
     this.majority = (servers >>> 1) + 1;
     this.disks = Array.from({ length: servers }, () => new DurableState());
@@ -48,7 +48,7 @@ export abstract class LogOracle implements WorldObserver {
   }
 
   /** A life begins with what was stored; returns the snapshot in it. `grows`: the rule for terms. */
-  protected recover(server: number, stored: StoredState, grows: Rule): Snapshot | null {
+  protected recover(server: number, stored: StoredState, grows: Invariant): Snapshot | null {
     const disk = this.disk(server);
     const before = disk.term;
     const problem = disk.recover(stored);
@@ -85,7 +85,7 @@ export abstract class LogOracle implements WorldObserver {
     if (snapshot !== null) this.#checkSnapshot(server, snapshot);
   }
 
-  applied({ server, index, term, answers }: WorldEventOf<"applied">): void {
+  applied({ server, index, term, answers }: ClusterEventOf<"applied">): void {
     const committed = this.committedAt(index);
     if (committed?.term !== term) {
       const what = committed === undefined ? "is not committed" : `is of term ${committed.term} elsewhere`;
@@ -111,7 +111,7 @@ export abstract class LogOracle implements WorldObserver {
     }
   }
 
-  snapshotTaken({ server, index, bytes, isWhole }: WorldEventOf<"snapshotTaken">): void {
+  snapshotTaken({ server, index, bytes, isWhole }: ClusterEventOf<"snapshotTaken">): void {
     const hash = hashBytes(bytes);
     const known = this.snapshots.get(index) ?? new Set();
     this.snapshots.set(index, known.add(hash));
@@ -122,7 +122,7 @@ export abstract class LogOracle implements WorldObserver {
     }
   }
 
-  snapshotRestored({ server, index, bytes }: WorldEventOf<"snapshotRestored">): void {
+  snapshotRestored({ server, index, bytes }: ClusterEventOf<"snapshotRestored">): void {
     const before = this.#applied[server] as number;
     if (index < before) {
       this.fail("appliedGrows", `server ${server} goes back from entry ${before} to a snapshot at ${index}`);
@@ -144,7 +144,7 @@ export abstract class LogOracle implements WorldObserver {
     }
   }
 
-  stateHash({ server, index, hash }: WorldEventOf<"stateHash">): void {
+  stateHash({ server, index, hash }: ClusterEventOf<"stateHash">): void {
     const known = this.#stateHashes.get(index) ?? hash;
     this.#stateHashes.set(index, known);
     if (known !== hash) this.fail("stateEqual", `server ${server} has another state at ${index} than others`);
@@ -152,7 +152,7 @@ export abstract class LogOracle implements WorldObserver {
 }
 
 /** Cheap, and different where servers answer differently. */
-function hashAnswers(answers: Answers): number {
+function hashAnswers(answers: Results): number {
   let hash = answers === null ? 1 : 2;
   for (const answer of answers ?? []) {
     const part = typeof answer === "number" ? answer : answer instanceof Uint8Array ? -1 : hashAnswers(answer);

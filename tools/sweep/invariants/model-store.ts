@@ -1,6 +1,6 @@
 import type { ApplyContext, StateMachine } from "../../../service/index.js";
 import { OpKind, Refused } from "../../../kvraft/index.js";
-import type { Condition, Entry, Refusal, Row, SimpleOp, TransactionOp } from "../../../kvraft/index.js";
+import type { Condition, Entry, Refusal, KeyValue, SimpleOp, TransactionOp } from "../../../kvraft/index.js";
 import type { LeaderOp, Value, WriteOp, WriteResult } from "../../../kvraft/index.js";
 
 /** A key at one revision. Nobody changes one. */
@@ -33,7 +33,7 @@ type Draft = { before: Map<string, Known | null>; after: Map<string, Known | nul
  * The store as its documentation has it, written down as plainly as possible: the truth that clients must have seen. It remembers
  * every revision, knows no limits of sizes, and shares no code with the store that ships.
  */
-export class TrueStore implements StateMachine<WriteOp, WriteResult> {
+export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   readonly followsClusterVersion = true;
   readonly items = new Map<string, Known>();
   readonly leases = new Map<number, Lease>();
@@ -200,14 +200,14 @@ export class TrueStore implements StateMachine<WriteOp, WriteResult> {
   ): WriteResult {
     const copy = { items: [...this.items], leases: [...this.leases], deletedVersion: this.#deletedVersion };
     const isTrue = conditions.every((condition) => this.#holds(condition));
-    const results: (number | Row | null)[] = [];
+    const results: (number | KeyValue | null)[] = [];
     for (const op of isTrue ? then : otherwise) {
       const result = op[0] === OpKind.get ? rowOf(this.items.get(op[1])) : this.#write(op);
       if (Array.isArray(result) && result.length === 3) {
         this.#takeBack(copy);
         return result;
       }
-      results.push(result as number | Row | null);
+      results.push(result as number | KeyValue | null);
     }
     return [isTrue, this.revision + (this.#draft.before.size > 0 ? 1 : 0), results];
   }
@@ -234,7 +234,7 @@ export function changesOf({ before, after }: Revision, prefix: string): (readonl
   return [...after].filter(([key, item]) => key.startsWith(prefix) && !(item === null && before.get(key) === null));
 }
 
-function rowOf(item: Known | undefined): Row | null {
+function rowOf(item: Known | undefined): KeyValue | null {
   return item === undefined ? null : [item.key, item.value, item.version, item.created, item.modified];
 }
 

@@ -2,8 +2,8 @@ import { entryOf, EntryType, type Entry } from "../../../consensus/index.js";
 import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/index.js";
 import { equalBytes } from "../hash.js";
 import { LogOracle, type CommittedEntry } from "./log-oracle.js";
-import type { WorldEventOf } from "../cluster/observer.js";
-import type { Rule } from "../invariant-list.js";
+import type { ClusterEventOf } from "../cluster/observer.js";
+import type { Invariant } from "../invariant-list.js";
 
 interface KnownEntry {
   readonly term: number;
@@ -45,7 +45,7 @@ export class Oracle extends LogOracle {
   readonly #entries: KnownEntry[][] = [];
   protected readonly committed: Committed[] = [];
 
-  constructor(servers: number, fail: (rule: Rule, message: string) => void) {
+  constructor(servers: number, fail: (rule: Invariant, message: string) => void) {
     super(servers, fail);
     this.#lives = this.disks.map(newLife);
     this.#askers = this.disks.map(() => new Map());
@@ -57,7 +57,7 @@ export class Oracle extends LogOracle {
 
   // ---- lives --------------------------------------------------------------------------------------------------------------
 
-  started({ server, stored }: WorldEventOf<"started">): void {
+  started({ server, stored }: ClusterEventOf<"started">): void {
     const snapshot = this.recover(server, stored, "termsGrow");
     const life = newLife();
     const base = snapshot?.index ?? 0;
@@ -72,7 +72,7 @@ export class Oracle extends LogOracle {
 
   // ---- disks --------------------------------------------------------------------------------------------------------------
 
-  writing({ server, write }: WorldEventOf<"writing">): void {
+  writing({ server, write }: ClusterEventOf<"writing">): void {
     this.disk(server).pending.push(write);
     const { firstIndex } = write;
     if (firstIndex === 0) return;
@@ -98,7 +98,7 @@ export class Oracle extends LogOracle {
     }
   }
 
-  durable({ server, write }: WorldEventOf<"durable">): void {
+  durable({ server, write }: ClusterEventOf<"durable">): void {
     const durable = this.disk(server);
     const cutTo = Math.min(durable.lastIndex, this.maxCommitted);
     const held: number[] = [];
@@ -152,7 +152,7 @@ export class Oracle extends LogOracle {
 
   // ---- steps --------------------------------------------------------------------------------------------------------------
 
-  stepped({ server, input, effects, state }: WorldEventOf<"stepped">): void {
+  stepped({ server, input, effects, state }: ClusterEventOf<"stepped">): void {
     const life = this.#life(server);
     life.state = state;
     const { term, commitIndex, log } = state;
@@ -266,7 +266,7 @@ export class Oracle extends LogOracle {
 
   // ---- what is said -------------------------------------------------------------------------------------------------------
 
-  released({ server, effect, state }: WorldEventOf<"released">): void {
+  released({ server, effect, state }: ClusterEventOf<"released">): void {
     // Requests and replies apart: V8 knows by heart where a field is in up to four kinds of objects, but not in eight.
     if (effect.type === "send") this.#checkRequest(server, effect.message);
     else if (effect.type === "reply") this.#checkReply(server, effect.request, effect.message, state);

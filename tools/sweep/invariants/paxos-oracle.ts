@@ -3,8 +3,8 @@ import { proposerOf, votesIn, type InstanceVote, type PaxosEffect, type PaxosRep
 import type { PaxosRequest, PaxosState, Vote } from "../../../paxos/index.js";
 import { bits, equalBytes } from "../hash.js";
 import { LogOracle } from "./log-oracle.js";
-import type { WorldEventOf } from "../cluster/observer.js";
-import type { Rule } from "../invariant-list.js";
+import type { ClusterEventOf } from "../cluster/observer.js";
+import type { Invariant } from "../invariant-list.js";
 
 /** What was proposed for one instance in one ballot, and who has ever had a durable vote for it, a bit each. */
 interface Proposal {
@@ -40,7 +40,7 @@ export class PaxosOracle extends LogOracle {
   /** By server: requests in which it has voted, and whose answers have not left yet. */
   readonly #accepted: readonly Set<number>[];
 
-  constructor(servers: number, fail: (rule: Rule, message: string) => void) {
+  constructor(servers: number, fail: (rule: Invariant, message: string) => void) {
     super(servers, fail);
     this.#lives = this.disks.map(() => ({ number: 0, term: 0, commitIndex: 0, leads: 0 }));
     this.#accepted = this.disks.map(() => new Set());
@@ -52,7 +52,7 @@ export class PaxosOracle extends LogOracle {
 
   // ---- lives and disks ----------------------------------------------------------------------------------------------------
 
-  started({ server, life, stored }: WorldEventOf<"started">): void {
+  started({ server, life, stored }: ClusterEventOf<"started">): void {
     const snapshot = this.recover(server, stored, "promisesGrow");
     const { head, term } = this.disk(server);
     const first = (snapshot?.index ?? 0) + 1;
@@ -68,12 +68,12 @@ export class PaxosOracle extends LogOracle {
     this.beginService(server, snapshot);
   }
 
-  writing({ server, write }: WorldEventOf<"writing">): void {
+  writing({ server, write }: ClusterEventOf<"writing">): void {
     this.disk(server).pending.push(write);
     for (const vote of votesIn(write.firstIndex, write.rows)) this.#propose(vote, `server ${server} votes for`);
   }
 
-  durable({ server, write }: WorldEventOf<"durable">): void {
+  durable({ server, write }: ClusterEventOf<"durable">): void {
     const disk = this.disk(server);
     const promised = disk.term;
     const votes = votesIn(write.firstIndex, write.rows);
@@ -159,7 +159,7 @@ export class PaxosOracle extends LogOracle {
 
   // ---- steps --------------------------------------------------------------------------------------------------------------
 
-  paxosStepped({ server, input, effects, state }: WorldEventOf<"paxosStepped">): void {
+  paxosStepped({ server, input, effects, state }: ClusterEventOf<"paxosStepped">): void {
     const life = this.#life(server);
     const { term, commitIndex, role } = state;
     if (term < life.term) this.fail("promisesGrow", `server ${server} goes from promise ${life.term} to ${term}`);
@@ -262,7 +262,7 @@ export class PaxosOracle extends LogOracle {
 
   // ---- what is said -------------------------------------------------------------------------------------------------------
 
-  paxosReleased({ server, effect }: WorldEventOf<"paxosReleased">): void {
+  paxosReleased({ server, effect }: ClusterEventOf<"paxosReleased">): void {
     if (effect.type === "send") this.#checkRequest(server, effect.message);
     else if (effect.type === "reply") this.#checkReply(server, effect.request, effect.message);
   }

@@ -1,19 +1,19 @@
-import { EntryKind, Sessions, type Answer, type Answers } from "../../../service/index.js";
+import { EntryKind, Sessions, type Result, type Results } from "../../../service/index.js";
 import { OpKind, type LeaderOp, type WriteOp, type WriteResult } from "../../../kvraft/index.js";
 import { equalBytes } from "../hash.js";
-import type { WorldEventOf, WorldObserver } from "../cluster/observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
 import type { Plan } from "../plan/plan.js";
-import type { Rule } from "../invariant-list.js";
-import { TrueStore } from "./model-store.js";
+import type { Invariant } from "../invariant-list.js";
+import { ModelStore } from "./model-store.js";
 
 /** Clocks differ by no more than this where nothing is wrong with them, and leases allow for it. */
 const SPEEDS = 0.04;
 
 /** Follows the log with a store of its own, and so knows what has happened, and when, and what should have. */
-export class Truth implements WorldObserver {
-  readonly store = new TrueStore();
+export class ReferenceModel implements ClusterObserver {
+  readonly store = new ModelStore();
   readonly #sessions: Sessions<WriteOp, WriteResult>;
-  readonly #fail: (rule: Rule, message: string) => void;
+  readonly #fail: (rule: Invariant, message: string) => void;
   /** The last entry that any server has applied. */
   #lastApplied = 0;
   /** By lease. */
@@ -24,7 +24,7 @@ export class Truth implements WorldObserver {
   readonly #fast = new Set<number>();
   #fastUntilMs = -Infinity;
 
-  constructor({ chaosMs, kv }: Plan, fail: (rule: Rule, message: string) => void) {
+  constructor({ chaosMs, kv }: Plan, fail: (rule: Invariant, message: string) => void) {
     this.#sessions = new Sessions(this.store, { idleMs: kv.sessionIdleMs ?? chaosMs / 4 });
     this.#fail = fail;
   }
@@ -34,16 +34,16 @@ export class Truth implements WorldObserver {
     return this.#fast.size > 0 || this.#fastUntilMs >= atMs;
   }
 
-  clockChanged({ server, rate, jumpMs, atMs }: WorldEventOf<"clockChanged">): void {
+  clockChanged({ server, rate, jumpMs, atMs }: ClusterEventOf<"clockChanged">): void {
     if (this.#fast.delete(server) || jumpMs > 0) this.#fastUntilMs = atMs;
     if (rate > 1 + SPEEDS) this.#fast.add(server);
   }
 
-  stepped({ state, atMs }: WorldEventOf<"stepped">): void {
+  stepped({ state, atMs }: ClusterEventOf<"stepped">): void {
     if (state.role === "leader" && !this.#terms.has(state.term)) this.#terms.set(state.term, atMs);
   }
 
-  applied({ index, term, entry, answers, atMs, server }: WorldEventOf<"applied">): void {
+  applied({ index, term, entry, answers, atMs, server }: ClusterEventOf<"applied">): void {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
     const op = entry[0] === EntryKind.plain ? (entry[1] as WriteOp | LeaderOp) : undefined;
@@ -72,13 +72,13 @@ export class Truth implements WorldObserver {
   }
 }
 
-function isSame(own: Answer | Answers, given: unknown): boolean {
+function isSame(own: Result | Results, given: unknown): boolean {
   if (own instanceof Uint8Array) return given instanceof Uint8Array && equalBytes(own, given);
   if (own === null || typeof own === "number") return own === given;
   return Array.isArray(given) && own.every((answer, i) => isSame(answer, given[i]));
 }
 
-function show(answers: Answer | Answers): string {
+function show(answers: Result | Results): string {
   if (answers === null || typeof answers === "number") return String(answers ?? "nothing");
   return answers instanceof Uint8Array ? "…" : `[${answers.map(show).join(", ")}]`;
 }

@@ -83,11 +83,11 @@ export class NodeCluster {
 
   /** No other node hears from `id` any more, nor `id` from them. */
   isolate(id: number): void {
-    this.cluster.cut(this.cluster.waysOf(id - 1));
+    this.cluster.cut(this.cluster.linksOf(id - 1));
   }
 
   rejoin(id: number): void {
-    this.cluster.heal(this.cluster.waysOf(id - 1));
+    this.cluster.heal(this.cluster.linksOf(id - 1));
   }
 
   /** A client on a machine of its own. */

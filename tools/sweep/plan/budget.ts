@@ -1,8 +1,8 @@
 import type { Coverage } from "../coverage/coverage.js";
-import type { WorldEventOf, WorldObserver } from "../cluster/observer.js";
+import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
 import type { Limits, Plan } from "./plan.js";
 import type { Operation } from "./load.js";
-import type { Rule } from "../invariant-list.js";
+import type { Invariant } from "../invariant-list.js";
 
 interface Invoked {
   readonly operation: Operation;
@@ -16,11 +16,11 @@ const CARRIES_ENTRIES = new Set(["Raft.AppendEntries", "Paxos.Accept"]);
 const SEARCH_MS = 100;
 
 /** Counts messages, and bytes of entries by the server that gets them. */
-class Traffic implements WorldObserver {
+class Traffic implements ClusterObserver {
   messages = 0;
   readonly received = new Map<string, number>();
 
-  sent({ message }: WorldEventOf<"sent">): void {
+  sent({ message }: ClusterEventOf<"sent">): void {
     this.messages++;
     const { bytes, leg, method, to } = message;
     if (leg === "request" && CARRIES_ENTRIES.has(method)) {
@@ -30,11 +30,11 @@ class Traffic implements WorldObserver {
 }
 
 /** Adds up what a run has cost its servers and its clients, and compares it with the limits of the plan. */
-export class Budget implements WorldObserver {
+export class Budget implements ClusterObserver {
   readonly #plan: Plan;
   readonly #limits: Limits;
   readonly #coverage: Coverage;
-  readonly #fail: (rule: Rule, message: string) => void;
+  readonly #fail: (rule: Invariant, message: string) => void;
   readonly #invoked = new Map<number, Invoked>();
   #answers = 0;
   #firstAnswerMs = Infinity;
@@ -52,7 +52,7 @@ export class Budget implements WorldObserver {
   #firstElections = 0;
   readonly #traffic = new Traffic();
 
-  constructor(plan: Plan, coverage: Coverage, fail: (rule: Rule, message: string) => void) {
+  constructor(plan: Plan, coverage: Coverage, fail: (rule: Invariant, message: string) => void) {
     this.#plan = plan;
     this.#coverage = coverage;
     this.#limits = plan.limits;
@@ -60,24 +60,24 @@ export class Budget implements WorldObserver {
   }
 
   /** Traffic is not counted where nobody asks: there are a thousand messages in a second. */
-  get observers(): readonly WorldObserver[] {
+  get observers(): readonly ClusterObserver[] {
     const { messagesPerOperation, sentPerByte } = this.#limits;
     return messagesPerOperation === undefined && sentPerByte === undefined ? [this] : [this, this.#traffic];
   }
 
-  phase({ atMs, phase }: WorldEventOf<"phase">): void {
+  phase({ atMs, phase }: ClusterEventOf<"phase">): void {
     if (phase !== "liveness") return;
     this.#healedAtMs = atMs;
     this.#writtenUnderLoad = this.#writtenBytes;
     if (this.#invoked.size > 0) this.#waitsSinceMs = atMs;
   }
 
-  invoked({ atMs, id, operation }: WorldEventOf<"invoked">): void {
+  invoked({ atMs, id, operation }: ClusterEventOf<"invoked">): void {
     this.#invoked.set(id, { operation, atMs });
     if (atMs >= this.#healedAtMs && !this.#hasHealed) this.#waitsSinceMs = Math.min(this.#waitsSinceMs, atMs);
   }
 
-  returned({ atMs, end, id }: WorldEventOf<"returned">): void {
+  returned({ atMs, end, id }: ClusterEventOf<"returned">): void {
     const { operation, atMs: invokedAtMs } = this.#invoked.get(id) as Invoked;
     this.#invoked.delete(id);
     if (end.type !== "ok") return;

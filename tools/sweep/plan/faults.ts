@@ -1,11 +1,11 @@
-import { forkRandom, listOf, number, oneOf, whole, yesOrNo } from "../../../runtime/index.js";
+import { forkRandom, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
 import type { Check, Checked, Checks, Random } from "../../../runtime/index.js";
 import { chance, pick, shuffled } from "./random.js";
 import { MOST_CLIENTS } from "./load.js";
 import { kinds, links, MOST_MS, ms, range, rate, server, type Link, type Of, type Range } from "./shape.js";
 
 /** What the drawing of a fault knows of the run. */
-export interface FaultRoom {
+export interface FaultContext {
   readonly servers: number;
   readonly chaosMs: number;
   /** Then clocks stay within what a lease allows. */
@@ -27,7 +27,7 @@ interface FaultClass<F extends Checks> {
   /** In half of the seeds each begins where the one before ends: the next leader is struck as the last comes back. */
   readonly isChained: boolean;
   /** May choose another length than `when` has. */
-  readonly draw: (random: Random, room: FaultRoom, when: Times) => Checked<F> & Partial<Times>;
+  readonly draw: (random: Random, room: FaultContext, when: Times) => Checked<F> & Partial<Times>;
   /** The fault in a few words; `whom`: the servers it struck, where the plan left that open. */
   readonly words: (fault: Checked<F>, whom: string) => string;
 }
@@ -44,13 +44,13 @@ function declare<F extends Checks>(
 
 // ---- parts of the drawing -------------------------------------------------------------------------------------------------
 
-const anyServer = (random: Random, { servers }: FaultRoom): number => random.int(0, servers - 1);
+const anyServer = (random: Random, { servers }: FaultContext): number => random.int(0, servers - 1);
 
-function minority(random: Random, { servers }: FaultRoom, least: number): number[] {
+function minority(random: Random, { servers }: FaultContext, least: number): number[] {
   return shuffled(random, servers).slice(0, random.int(least, Math.max(least, servers >> 1)));
 }
 
-function drawGroups(random: Random, { servers }: FaultRoom): number[][] {
+function drawGroups(random: Random, { servers }: FaultContext): number[][] {
   const count = chance(random, 0.8) ? 2 : 3;
   const groups: number[][] = Array.from({ length: count }, () => []);
   for (const one of shuffled(random, servers)) groups[random.int(0, count - 1)]?.push(one);
@@ -64,7 +64,7 @@ function drawSides(random: Random, groups: number): number[] {
 }
 
 /** Some directions, or both of some links. */
-function drawLinks(random: Random, { servers }: FaultRoom): Link[] {
+function drawLinks(random: Random, { servers }: FaultContext): Link[] {
   const drawn: Link[] = [];
   const share = pick(random, [0.15, 0.3, 0.5]);
   const isBothWays = chance(random, 0.5);
@@ -79,7 +79,7 @@ function drawLinks(random: Random, { servers }: FaultRoom): Link[] {
 }
 
 /** Mostly a few; now and then all of them. */
-function drawVictims(random: Random, room: FaultRoom): number[] {
+function drawVictims(random: Random, room: FaultContext): number[] {
   const draw = random.next();
   if (draw < 0.25) return shuffled(random, room.servers);
   if (draw < 0.45) return shuffled(random, room.servers).slice(0, (room.servers >> 1) + 1);
@@ -89,7 +89,9 @@ function drawVictims(random: Random, room: FaultRoom): number[] {
 const upTo = (min: number, max: number): Range => [min, max];
 
 /** For faults of one server that have nothing else to draw. */
-const ofOne = (random: Random, room: FaultRoom): { readonly server: number } => ({ server: anyServer(random, room) });
+const ofOne = (random: Random, room: FaultContext): { readonly server: number } => ({
+  server: anyServer(random, room),
+});
 
 // ---- the parts of the words -----------------------------------------------------------------------------------------------
 
@@ -186,7 +188,7 @@ export const FAULTS = {
       /** Servers of different groups do not hear each other. */
       groups: listOf(listOf(server, "servers"), "groups"),
       /** The group that each client is with, by its number: it reaches no other. -1 or no number: it reaches all. */
-      clients: listOf(whole(-1), "groups"),
+      clients: listOf(integer(-1), "groups"),
     },
     { most: 3, forMs: [200, 2000] },
     (r, room) => {
@@ -207,7 +209,7 @@ export const FAULTS = {
       /** The present leader is cut off from the other servers: both directions, what it sends, or what it hears. */
       way: oneOf(["both", "out", "in"]),
       /** These clients do not reach it either. */
-      clients: listOf(whole(), "clients"),
+      clients: listOf(integer(), "clients"),
     },
     { most: 4, forMs: [200, 2500], isChained: true },
     (r, _, when) => {
@@ -232,13 +234,13 @@ export const FAULTS = {
 
   // Processes. `power`: the machine loses its power, and all that was not synced is in danger.
   crash: declare(
-    { servers: listOf(server, "servers"), power: yesOrNo },
+    { servers: listOf(server, "servers"), power: boolean },
     { most: 3, forMs: [0, 800] },
     (r, room) => ({ servers: drawVictims(r, room), power: chance(r, 0.6) }),
     ({ servers, power }) => `crash of ${names(servers)}${powerLost(power)}`,
   ),
   crashLeader: declare(
-    { power: yesOrNo },
+    { power: boolean },
     { most: 4, forMs: [0, 800], isChained: true },
     (r) => ({ power: chance(r, 0.6) }),
     ({ power }, whom) => `crash of leader${whom}${powerLost(power)}`,
@@ -301,7 +303,7 @@ export const FAULTS = {
 
   /** From `atMs` on, the server that reaches the place for the `nth` time crashes; it starts again after `forMs`. */
   hook: declare(
-    { hook: hookName, nth: whole(1), /** Null: any. */ server: serverOrAny, count: whole(), power: yesOrNo },
+    { hook: hookName, nth: integer(1), /** Null: any. */ server: serverOrAny, count: integer(), power: boolean },
     { most: 5, forMs: [0, 500] },
     (r, room, when) => {
       const hook = pick(r, HOOKS);
@@ -359,7 +361,7 @@ export const fault = kinds(
 export type Fault = Of<typeof fault>;
 
 /** Draws a fault of this kind. */
-export function drawFault(kind: FaultKind, random: Random, room: FaultRoom, when: Times): Fault {
+export function generateFault(kind: FaultKind, random: Random, room: FaultContext, when: Times): Fault {
   // The spreads come last, here and elsewhere: V8 (of Node 20) gives every object that begins with one, and then gets
   // new fields, a hidden class of its own. That makes each read of such a field slow.
   return { kind, ...when, ...FAULTS[kind].draw(random, room, when) } as Fault;
@@ -374,7 +376,7 @@ export function describeFault(one: Fault, struck: readonly number[]): string {
 const CLASS_RATE = 0.5;
 
 /** Faults in order of time. Each kind draws from a stream of its own. */
-export function drawFaults(random: Random, room: FaultRoom): Fault[] {
+export function generateFaults(random: Random, room: FaultContext): Fault[] {
   const faults: Fault[] = [];
   for (const kind of FAULT_KINDS) {
     // A server that has lost files stays down, so there must be one to spare.
@@ -388,7 +390,7 @@ export function drawFaults(random: Random, room: FaultRoom): Fault[] {
     for (let i = 0; i < count; i++) {
       const drawnMs = stream.int(100, room.chaosMs - 100);
       const atMs = follows && i > 0 ? nextMs : drawnMs;
-      const drawn = drawFault(kind, stream, room, { atMs, forMs: stream.int(forMs[0], forMs[1]) });
+      const drawn = generateFault(kind, stream, room, { atMs, forMs: stream.int(forMs[0], forMs[1]) });
       nextMs = atMs + drawn.forMs;
       faults.push(drawn);
     }

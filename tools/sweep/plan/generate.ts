@@ -1,12 +1,12 @@
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { chance, pick, shuffled } from "./random.js";
-import { drawFaults } from "./faults.js";
-import { drawClients, MOST_CLIENTS, withRevisedKinds } from "./load.js";
-import type { CorePlan, DiskPlan, EngineName, Fate, Plan } from "./plan.js";
-import { isScaleWorld, withScaleLoad } from "./scale-scenarios.js";
+import { generateFaults } from "./faults.js";
+import { generateClients, MOST_CLIENTS, withRevisedKinds } from "./load.js";
+import type { CorePlan, DiskPlan, EngineName, MessageOutcome, Plan } from "./plan.js";
+import { isScaleScenario, withScaleLoad } from "./scale-scenarios.js";
 import type { Range } from "./shape.js";
 import { withUpgrades } from "./upgrades.js";
-import { drawWorld, livenessMs, roomOf, type WorldName } from "./scenarios.js";
+import { generateScenario, livenessMs, faultContextOf, type ScenarioName } from "./scenarios.js";
 
 /** The shipped code takes half of it. */
 const FIRST_ANSWER_MS = 4000;
@@ -21,7 +21,7 @@ const CLOSE_MS = 100;
  * Everything that `seed` decides, the same for each engine, but for a limit. `world`: of this kind, whichever the seed would draw.
  * "general" leaves the kind to the seed, but adds no scale load.
  */
-export function drawPlan(seed: number, name: EngineName = "raft", world?: WorldName | "general"): Plan {
+export function generatePlan(seed: number, name: EngineName = "raft", world?: ScenarioName | "general"): Plan {
   const root = new SeededRandom(seed);
   const revised = drawRevisions(forkRandom(root, "revisions"), drawKind(root, drawOrdinary(root, seed), world));
   const plan = withUpgrades(root, revised);
@@ -32,9 +32,9 @@ export function drawPlan(seed: number, name: EngineName = "raft", world?: WorldN
   return { ...plan, engine: name, limits: { ...limits, firstAnswerMs: limits.firstAnswerMs + LEARN_MS } };
 }
 
-function drawKind(root: Random, ordinary: Plan, world: WorldName | "general" | undefined): Plan {
-  if (isScaleWorld(world)) return withScaleLoad(root, ordinary, world);
-  const plan = drawWorld(forkRandom(root, "world"), ordinary, world === "general" ? undefined : world);
+function drawKind(root: Random, ordinary: Plan, world: ScenarioName | "general" | undefined): Plan {
+  if (isScaleScenario(world)) return withScaleLoad(root, ordinary, world);
+  const plan = generateScenario(forkRandom(root, "world"), ordinary, world === "general" ? undefined : world);
   return plan === ordinary && world === undefined ? withScaleLoad(root, plan) : plan;
 }
 
@@ -54,7 +54,7 @@ function drawOrdinary(root: Random, seed: number): Plan {
   const servers = pick(shape, [3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 7]);
   const chaosMs = shape.int(2000, 6400);
   const raft = drawRaft(forkRandom(root, "raft"));
-  const clients = drawClients(forkRandom(root, "load"), chaosMs);
+  const clients = generateClients(forkRandom(root, "load"), chaosMs);
   const kv = drawKv(forkRandom(root, "kv"));
   const core = drawCore(forkRandom(root, "core"), servers, raft.checkQuorum && raft.preVote);
   return {
@@ -66,7 +66,7 @@ function drawOrdinary(root: Random, seed: number): Plan {
     disk: drawDisk(forkRandom(root, "disk")),
     network: drawNetwork(forkRandom(root, "network")),
     clients,
-    faults: drawFaults(forkRandom(root, "faults"), roomOf({ servers, chaosMs, raft, core })),
+    faults: generateFaults(forkRandom(root, "faults"), faultContextOf({ servers, chaosMs, raft, core })),
     chaosMs,
     core,
     limits: {
@@ -176,7 +176,7 @@ function drawCore(random: Random, servers: number, mayBeDeaf: boolean): CorePlan
   const others = order.slice(size).map((left) => {
     // One that is heard but hears nobody holds the others up for ever: as leader where it does not look whether it has a
     // majority (§6.2), as candidate where it does not ask before it raises the term (§9.6).
-    const drawn = pick<Fate>(random, mayBeDeaf ? ["dead", "cut", "mute", "deaf"] : ["dead", "cut", "mute"]);
+    const drawn = pick<MessageOutcome>(random, mayBeDeaf ? ["dead", "cut", "mute", "deaf"] : ["dead", "cut", "mute"]);
     return { server: left, fate: drawn };
   });
   return { servers: order.slice(0, size).sort((a, b) => a - b), others };

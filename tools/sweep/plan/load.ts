@@ -1,4 +1,4 @@
-import { allOf, forkRandom, listOf, oneOf, whole, yesOrNo, type Random } from "../../../runtime/index.js";
+import { allOf, forkRandom, listOf, oneOf, integer, boolean, type Random } from "../../../runtime/index.js";
 import type { HistoryFunction } from "../../../sim/index.js";
 import { chance, pick } from "./random.js";
 import { ms, text, type Of } from "./shape.js";
@@ -38,15 +38,15 @@ const operation = allOf(
     /** The client gives up after so long. 0: never. */
     timeoutMs: ms,
     /** Gives up by an AbortSignal rather than `timeoutMs` of the call. */
-    byAbort: yesOrNo,
+    byAbort: boolean,
     /** Starts the next operation without waiting for this one. */
-    pipelined: yesOrNo,
+    pipelined: boolean,
   },
   {
     /** The value is padded to this length. */
-    bytes: whole(1, MOST_BYTES),
+    bytes: integer(1, MOST_BYTES),
     /** For putFor. */
-    ttlMs: whole(1, 1e6),
+    ttlMs: integer(1, 1e6),
     /** For transaction: the key that it writes. */
     to: text,
     /** A list or deleteRange stops before this key. */
@@ -90,7 +90,7 @@ const READER: Mix = { get: 1 };
  * The clients' operations: together about as many as make a run worthwhile, spread over the chaos. `lives`: so many times as
  * much, on more keys, for a key with many writes whose fate is open is hard to judge.
  */
-export function drawClients(random: Random, chaosMs: number, lives = 1): ClientPlan[] {
+export function generateClients(random: Random, chaosMs: number, lives = 1): ClientPlan[] {
   const clients = random.int(2, MOST_CLIENTS);
   const keys = random.int(1, 4) * lives;
   const heavy = lives > 1 ? lives : random.next() < 0.02 ? 5 : 1;
@@ -102,7 +102,7 @@ export function drawClients(random: Random, chaosMs: number, lives = 1): ClientP
   const readerRate = random.next() < 0.5 ? 0.5 : 0;
   const hasShortest = random.next() < 0.05;
   const settings = { chaosMs, keys, each, mix, gaveUpRate, renewRate, pipelinedRate, readerRate, hasShortest };
-  return Array.from({ length: clients }, (_, c) => drawClient(forkRandom(random, `client ${c}`), c, settings));
+  return Array.from({ length: clients }, (_, c) => generateClient(forkRandom(random, `client ${c}`), c, settings));
 }
 
 /** How a client draws its operations. */
@@ -119,7 +119,7 @@ export interface LoadSettings {
   readonly hasShortest?: boolean;
 }
 
-export function drawClient(random: Random, client: number, settings: LoadSettings): ClientPlan {
+export function generateClient(random: Random, client: number, settings: LoadSettings): ClientPlan {
   const { chaosMs, keys, each, gaveUpRate, renewRate, pipelinedRate, readerRate, hasShortest } = settings;
   const mix = random.next() < readerRate ? READER : settings.mix;
   const paceMs = (chaosMs * 0.9) / each;

@@ -1,5 +1,5 @@
 import { allOf, InvalidArgumentError, listOf, mustBe, number, oneOf, positive } from "../../../runtime/index.js";
-import { whole, yesOrNo, type Check } from "../../../runtime/index.js";
+import { integer, boolean, type Check } from "../../../runtime/index.js";
 import { resolveReplicaConfig, type ReplicaConfig } from "../../../consensus/index.js";
 import { checkOperation, intervention } from "../cluster/actions.js";
 import { fault } from "./faults.js";
@@ -20,26 +20,26 @@ const settings: Check<Partial<ReplicaConfig>> = (value, field) => {
   return value;
 };
 
-const stateLimits = allOf({ valueBytes: whole(1), stateBytes: whole(1), keys: whole(1) });
+const stateLimits = allOf({ valueBytes: integer(1), stateBytes: integer(1), keys: integer(1) });
 
 const kv = allOf(
   {
     /** -1: never snapshot. */
-    maxRaftState: whole(-1),
-    maxSessions: whole(1),
+    maxRaftState: integer(-1),
+    maxSessions: integer(1),
     readMode: oneOf(["barrier", "log"]),
   },
   {
     /** Beyond so many bytes that wait to be applied a server refuses writes. */
-    maxPendingBytes: whole(1),
+    maxPendingBytes: integer(1),
     /** How large the store may get, by server: the limits of the leader count. Default: no limits. */
     limits: listOf(stateLimits, "limits of each server"),
     /** A client that writes nothing for so long gives way to others. Default: a quarter of the chaos. */
     sessionIdleMs: positive(),
     /** How much the store remembers of earlier revisions. Default: nothing. */
-    historyBytes: whole(),
+    historyBytes: integer(),
     /** Bounds a reply and a batch of expiries, as the size of a frame does in a node. Whole nodes ignore it. Default: no limit. */
-    maxReplyBytes: whole(100),
+    maxReplyBytes: integer(100),
     /** Small snapshots are taken and restored as large ones are: part by part, each of which takes so long. Default: at once. */
     snapshotPartMs: positive(),
   },
@@ -58,13 +58,13 @@ const disk = allOf(
     /** So many of all syncs take `slowMs` instead. */
     slowRate: rate,
     slowMs: range,
-    blockBytes: whole(1),
+    blockBytes: integer(1),
   },
   {
     /** Default: no limit. */
     bytesPerMs,
     /** The disk can write and sync in one operation, as those of Linux servers can. */
-    writesSynced: yesOrNo,
+    writesSynced: boolean,
   },
 );
 export type DiskPlan = Of<typeof disk>;
@@ -96,7 +96,7 @@ const processor = allOf({
 
 /** What becomes of a server that is not in the core. */
 const fate = oneOf(["dead", "cut", "deaf", "mute"]);
-export type Fate = Of<typeof fate>;
+export type MessageOutcome = Of<typeof fate>;
 
 const core = allOf({ servers: listOf(server, "servers"), others: listOf(allOf({ server, fate }), "servers") });
 export type CorePlan = Of<typeof core>;
@@ -113,7 +113,7 @@ const limits = allOf(
     /** The first answer comes so soon after the core was healed. */
     firstAnswerMs: ms,
     /** Once an operation was answered, so many leaders are elected beside those to whom leadership is handed over. */
-    elections: whole(),
+    elections: integer(),
     /** No operation takes longer, once the first one was answered. */
     slowestMs: ms,
     /** Messages for each operation that was answered, beside heartbeats. */
@@ -130,8 +130,8 @@ export type Limits = Of<typeof limits>;
 
 const plan = allOf(
   {
-    seed: whole(),
-    servers: whole(1, MOST_SERVERS),
+    seed: integer(),
+    servers: integer(1, MOST_SERVERS),
     /** Settings of the engine, whichever it is. */
     raft: settings,
     kv,
@@ -153,9 +153,9 @@ const plan = allOf(
     /** Default "raft". */
     engine: oneOf(ENGINE_NAMES),
     /** Servers are whole nodes, on connections. Default: the store's server alone, on messages that may get lost. */
-    nodes: yesOrNo,
+    nodes: boolean,
     /** The clients ask for the revision of each answer, and these are the order in which they are judged. */
-    hasRevisions: yesOrNo,
+    hasRevisions: boolean,
     /** Clients that coordinate, beside the others. The store has no limits then. */
     workers: listOf(worker, "workers"),
     watchers: listOf(watcher, "watchers"),
@@ -183,7 +183,7 @@ export function checkPlan(value: unknown): Plan {
   if (typeof value !== "object" || value === null) throw new InvalidArgumentError("it is not an object");
   const checked = plan(value, "");
   const { core: healed, electionTimeouts, far, faults, interventions, servers, upgrades } = checked;
-  checkServers({ core: healed, electionTimeouts, far, faults, interventions, upgrades }, "", whole(0, servers - 1));
+  checkServers({ core: healed, electionTimeouts, far, faults, interventions, upgrades }, "", integer(0, servers - 1));
   for (const [i, { action }] of interventions.entries()) {
     if (action.type === "operation") checkOperation(action, `interventions[${i}].action`, checked.clients.length);
   }

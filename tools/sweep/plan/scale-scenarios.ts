@@ -23,16 +23,16 @@ const SCALE_WORLDS = {
   scheduled: addJobLoad,
 } satisfies Readonly<Record<string, (random: Random, plan: Plan) => Plan>>;
 
-export type ScaleWorldName = keyof typeof SCALE_WORLDS;
+export type ScaleScenarioName = keyof typeof SCALE_WORLDS;
 
-export function isScaleWorld(name: string | undefined): name is ScaleWorldName {
+export function isScaleScenario(name: string | undefined): name is ScaleScenarioName {
   return name !== undefined && Object.hasOwn(SCALE_WORLDS, name);
 }
 
 /** Adds the named load to an ordinary plan. Without a name, most plans stay as they are. */
-export function withScaleLoad(root: Random, plan: Plan, name?: ScaleWorldName): Plan {
+export function withScaleLoad(root: Random, plan: Plan, name?: ScaleScenarioName): Plan {
   const random = forkRandom(root, "scale loads");
-  const names = Object.keys(SCALE_WORLDS) as ScaleWorldName[];
+  const names = Object.keys(SCALE_WORLDS) as ScaleScenarioName[];
   const chosen = name ?? names[Math.floor((random.next() / SHARE) * names.length)];
   return chosen === undefined ? plan : SCALE_WORLDS[chosen](forkRandom(random, chosen), withCapacity(plan));
 }

@@ -1,7 +1,7 @@
 // Small versions of the loads that are hard on a store at scale: many equal TTLs, a long lock queue, many late watches, and a
 // periodic job beside a wrong wall clock. This file has their part of the plan's format, and scale-worlds.ts generates them.
 
-import { allOf, listOf, number, oneOf, whole, yesOrNo } from "../../../runtime/index.js";
+import { allOf, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
 import { ms, text, type Of } from "./shape.js";
 
 /** The keys of TTL bursts and of watched writes begin with these. */
@@ -11,21 +11,21 @@ export const WATCHED = "w/";
 /** A leader that serves this long has written checkpoints for more than half of the time. */
 export const MIN_LEADER_MS = 800;
 
-const count = whole(1, 10_000);
-const ttlMs = whole(1, 1e6);
+const count = integer(1, 10_000);
+const ttlMs = integer(1, 1e6);
 /** A lease that its owner renews lasts at least 100 ms. */
-const renewedTtlMs = whole(100, 1e6);
-const clerks = whole(1, 100);
+const renewedTtlMs = integer(100, 1e6);
+const clerks = integer(1, 100);
 
 /** Puts the keys numbered from `first` on, all at once and with the same TTL. */
-const burst = allOf({ atMs: ms, first: whole(), count, ttlMs });
+const burst = allOf({ atMs: ms, first: integer(), count, ttlMs });
 export type Burst = Of<typeof burst>;
 
 const expiryLoad = allOf(
   { bursts: listOf(burst, "bursts") },
   {
     /** After healing, each leader is restarted once it has served this long, until the keys have expired. Default: no restarts. */
-    leaderMs: whole(MIN_LEADER_MS, 1e6),
+    leaderMs: integer(MIN_LEADER_MS, 1e6),
   },
 );
 export type ExpiryPlan = Of<typeof expiryLoad>;
@@ -34,13 +34,13 @@ const waiter = allOf(
   { atMs: ms, holdMs: ms },
   {
     /** It stops waiting after this time. Default: never. */
-    cancel: allOf({ afterMs: whole(1, 1e6), by: oneOf(["abort", "timeout"]) }),
+    cancel: allOf({ afterMs: integer(1, 1e6), by: oneOf(["abort", "timeout"]) }),
   },
 );
 export type WaiterPlan = Of<typeof waiter>;
 
 /** One lock, or a semaphore if it has several permits. The waiters are spread evenly over the clerks. */
-const queueLoad = allOf({ permits: whole(1, 100), ttlMs: renewedTtlMs, clerks, waiters: listOf(waiter, "waiters") });
+const queueLoad = allOf({ permits: integer(1, 100), ttlMs: renewedTtlMs, clerks, waiters: listOf(waiter, "waiters") });
 export type QueuePlan = Of<typeof queueLoad>;
 
 /** Makes `count` changes at once, going round the first `keys` keys of a prefix. `compare` makes them in one revision. */
@@ -58,10 +58,10 @@ const lateWatch = allOf(
     atMs: ms,
     prefix: text,
     /** It begins this many revisions in the past. */
-    behind: whole(),
+    behind: integer(),
     /** It first lists its keys as they were at that revision. */
-    listsFirst: yesOrNo,
-    hearsProgress: yesOrNo,
+    listsFirst: boolean,
+    hearsProgress: boolean,
     /** The time that its reader takes for each item. */
     paceMs: ms,
   },
@@ -82,8 +82,8 @@ export type ClockError = Of<typeof clockError>;
 
 /** One `every` job. Each runner has its own machine, and joins at `atMs`. */
 const jobLoad = allOf({
-  periodMs: whole(1, 1e4),
-  offsetMs: whole(),
+  periodMs: integer(1, 1e4),
+  offsetMs: integer(),
   ttlMs: renewedTtlMs,
   runners: listOf(allOf({ atMs: ms }), "runners"),
   clockErrors: listOf(clockError, "clock errors"),

@@ -1,12 +1,12 @@
 import { forkRandom, type Random } from "../../../runtime/index.js";
 import { defaultReplicaConfig } from "../../../consensus/index.js";
 import { chance, pick, shuffled } from "./random.js";
-import { drawFaults, type Fault, type FaultRoom } from "./faults.js";
-import { drawClient, drawClients, MARK, MIXES, type ClientPlan, type Operation } from "./load.js";
-import { drawWatchers, drawWorkers } from "./workers.js";
+import { generateFaults, type Fault, type FaultContext } from "./faults.js";
+import { generateClient, generateClients, MARK, MIXES, type ClientPlan, type Operation } from "./load.js";
+import { generateWatchers, generateWorkers } from "./workers.js";
 import type { Plan } from "./plan.js";
-import type { ScaleWorldName } from "./scale-scenarios.js";
-import { addWeight } from "./stress.js";
+import type { ScaleScenarioName } from "./scale-scenarios.js";
+import { addStress } from "./stress.js";
 
 interface WorldKind {
   /** Of all seeds; what is left over stays ordinary. */
@@ -17,10 +17,10 @@ interface WorldKind {
 const KB = 1024;
 
 /** The kinds of worlds that a seed may draw instead of an ordinary one, each made from that. */
-export const WORLDS = {
+export const SCENARIOS = {
   long: { share: 0.1, make: makeLong },
   calm: { share: 0.15, make: makeCalm },
-  heavy: { share: 0.12, make: addWeight },
+  heavy: { share: 0.12, make: addStress },
   crowded: { share: 0.005, make: makeCrowded },
   busy: { share: 0.018, make: makeBusy },
   lagging: { share: 0.01, make: makeLagging },
@@ -30,18 +30,18 @@ export const WORLDS = {
   restoring: { share: 0.005, make: makeRestoring },
 } satisfies Readonly<Record<string, WorldKind>>;
 
-type GeneralWorldName = keyof typeof WORLDS;
-export type WorldName = GeneralWorldName | ScaleWorldName;
+type GeneralWorldName = keyof typeof SCENARIOS;
+export type ScenarioName = GeneralWorldName | ScaleScenarioName;
 
 /** Makes another world of an ordinary one, of this kind or of the one that chance gives. */
-export function drawWorld(random: Random, plan: Plan, name = drawName(random)): Plan {
-  return name === null ? plan : WORLDS[name].make(forkRandom(random, name), plan);
+export function generateScenario(random: Random, plan: Plan, name = drawName(random)): Plan {
+  return name === null ? plan : SCENARIOS[name].make(forkRandom(random, name), plan);
 }
 
 function drawName(random: Random): GeneralWorldName | null {
   let left = random.next();
-  const names = Object.keys(WORLDS) as GeneralWorldName[];
-  return names.find((name) => (left -= WORLDS[name].share) < 0) ?? null;
+  const names = Object.keys(SCENARIOS) as GeneralWorldName[];
+  return names.find((name) => (left -= SCENARIOS[name].share) < 0) ?? null;
 }
 
 /**
@@ -55,12 +55,12 @@ export function livenessMs(clients: readonly ClientPlan[], { kv, raft }: Pick<Pl
   return 10_000 + 200 * (isTakingTurns ? counts.reduce((sum, count) => sum + count, 0) : Math.max(...counts));
 }
 
-export function roomOf({
+export function faultContextOf({
   chaosMs,
   core,
   raft,
   servers,
-}: Pick<Plan, "chaosMs" | "core" | "raft" | "servers">): FaultRoom {
+}: Pick<Plan, "chaosMs" | "core" | "raft" | "servers">): FaultContext {
   return { servers, chaosMs, leaseReads: raft.leaseReads ?? false, spare: core.others.map(({ server }) => server) };
 }
 
@@ -73,10 +73,10 @@ const everybody = (servers: number): Plan["core"] => ({
 function makeLong(random: Random, plan: Plan): Plan {
   const lives = random.int(4, 8);
   const chaosMs = plan.chaosMs * lives;
-  const clients = drawClients(forkRandom(random, "load"), chaosMs, lives);
+  const clients = generateClients(forkRandom(random, "load"), chaosMs, lives);
   const faults: Fault[] = [...plan.faults];
   for (let life = 1; life < lives; life++) {
-    const more = drawFaults(forkRandom(random, "faults"), roomOf(plan));
+    const more = generateFaults(forkRandom(random, "faults"), faultContextOf(plan));
     faults.push(...more.map((fault) => ({ ...fault, atMs: fault.atMs + life * plan.chaosMs })));
   }
   return {
@@ -142,7 +142,7 @@ function makeCrowded(random: Random, plan: Plan): Plan {
       ...(isCalm && { elections: 0 }),
     },
     clients: Array.from({ length: count }, (_, client) =>
-      drawClient(forkRandom(load, `client ${client}`), client, settings),
+      generateClient(forkRandom(load, `client ${client}`), client, settings),
     ),
   };
 }
@@ -168,8 +168,8 @@ function makeCoordinated(random: Random, plan: Plan): Plan {
       historyBytes: pick(random, [500, 3000, 1000 * KB]),
     },
     clients: clients.slice(0, 2),
-    workers: drawWorkers(forkRandom(random, "workers"), chaosMs),
-    watchers: drawWatchers(forkRandom(random, "watchers"), chaosMs),
+    workers: generateWorkers(forkRandom(random, "workers"), chaosMs),
+    watchers: generateWatchers(forkRandom(random, "watchers"), chaosMs),
     faults: faults.filter(({ kind }) => hasClocks || (kind !== "clockRate" && kind !== "clockJump")),
     // Both of the others may be at a server that does not answer when the first worker gets its answer.
     limits: { livenessMs: limits.livenessMs + 30_000, eventsPerSecond: limits.eventsPerSecond },
@@ -198,7 +198,7 @@ function makeRestoring(random: Random, plan: Plan): Plan {
   const snapshotAtMs = random.int(1000, chaosMs >> 1);
   const snapshots = core.servers.map((server): Fault => ({ kind: "snapshot", atMs: snapshotAtMs, forMs: 0, server }));
   const loadMs = 3 * chaosMs;
-  const clients = drawClients(forkRandom(random, "load"), loadMs);
+  const clients = generateClients(forkRandom(random, "load"), loadMs);
   return {
     ...calm,
     chaosMs: loadMs,

@@ -4,7 +4,7 @@ import {
   mustBe,
   number,
   oneOf,
-  whole,
+  integer,
   type Check,
   type Checked,
   type Checks,
@@ -49,7 +49,7 @@ export const range: Check<Range> = (value, field) => {
 export const MOST_SERVERS = 31;
 
 /** The number of a server. Whether the plan has that many is checked once the rest is known to be right. */
-export const server = whole(0, MOST_SERVERS - 1);
+export const server = integer(0, MOST_SERVERS - 1);
 
 /** One direction between two servers. */
 export type Link = readonly [from: number, to: number];

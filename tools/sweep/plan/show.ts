@@ -1,8 +1,8 @@
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { defaultReplicaConfig } from "../../../consensus/index.js";
 import { quietConditions } from "../../../sim/index.js";
-import { drawFault, PASSING_FAULTS, FAULTS, type Fault, type FaultKind, type FaultRoom } from "./faults.js";
-import { drawClient, MIXES } from "./load.js";
+import { generateFault, PASSING_FAULTS, FAULTS, type Fault, type FaultKind, type FaultContext } from "./faults.js";
+import { generateClient, MIXES } from "./load.js";
 import type { EngineName, Plan } from "./plan.js";
 import { shuffled } from "./random.js";
 
@@ -36,7 +36,7 @@ const OTHERS = PASSING_FAULTS.filter((kind) => ![...WEATHER, ...LINKS, ...PROCES
  * A plan for people who watch: steady load, and one fault at a time with calm in between, beside the weather of the
  * network. All servers are healed in the end.
  */
-export function drawShow(options: ShowOptions): Plan {
+export function generateShow(options: ShowOptions): Plan {
   const { seed, servers, chaosMs, faults = PASSING_FAULTS, engine = "raft" } = options;
   const root = new SeededRandom(seed);
   const room = { servers, chaosMs, leaseReads: false, spare: [] };
@@ -66,7 +66,7 @@ export function drawShow(options: ShowOptions): Plan {
     disk: { writeMs: [0, 0], syncMs: [0.5, 3], slowRate: 0.01, slowMs: [10, 50], blockBytes: 4096 },
     network: { ...quietConditions, delayMs: [0.5, 5] },
     clients: Array.from({ length: options.clients }, (_, client) => ({
-      ...drawClient(forkRandom(load, `client ${client}`), client, settings),
+      ...generateClient(forkRandom(load, `client ${client}`), client, settings),
       untilMs: chaosMs,
     })),
     faults: [
@@ -81,7 +81,7 @@ export function drawShow(options: ShowOptions): Plan {
 }
 
 /** Faults one after the other, from each queue in turn; each kind goes back to the end of its queue. */
-function drawActs(random: Random, queues: readonly FaultKind[][], room: FaultRoom): Fault[] {
+function drawActs(random: Random, queues: readonly FaultKind[][], room: FaultContext): Fault[] {
   const filled = queues.filter((queue) => queue.length > 0);
   const faults: Fault[] = [];
   let atMs = FIRST_CALM_MS;
@@ -94,8 +94,8 @@ function drawActs(random: Random, queues: readonly FaultKind[][], room: FaultRoo
     const forMs = Math.min(random.int(...FAULT_MS), room.chaosMs - atMs);
     const isMomentary = FAULTS[kind].forMs[1] === 0;
     const when = { atMs, forMs: isMomentary ? 0 : forMs };
-    let fault = drawFault(kind, random, room, when);
-    while (!hasEffect(fault)) fault = drawFault(kind, random, room, when);
+    let fault = generateFault(kind, random, room, when);
+    while (!hasEffect(fault)) fault = generateFault(kind, random, room, when);
     faults.push({ ...fault, ...when });
     atMs += when.forMs;
   }

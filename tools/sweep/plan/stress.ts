@@ -17,7 +17,7 @@ const TOTALS = [...Array<number>(20).fill(64 * KB), ...Array<number>(10).fill(25
 const MOST_MS = 2000;
 
 /** Gives bytes, links, disks and processors their weight: large values, slow links, far servers. */
-export function addWeight(random: Random, plan: Plan): Plan {
+export function addStress(random: Random, plan: Plan): Plan {
   const total = pick(random, TOTALS);
   const linkSpeed = drawSpeed(forkRandom(random, "links"), total, [1, 10, 100]);
   const diskSpeed = drawSpeed(forkRandom(random, "disks"), total, [100, 800]);

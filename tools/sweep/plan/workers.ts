@@ -1,12 +1,12 @@
-import { allOf, listOf, number, oneOf, whole, yesOrNo, type Random } from "../../../runtime/index.js";
+import { allOf, listOf, number, oneOf, integer, boolean, type Random } from "../../../runtime/index.js";
 import { chance, pick } from "./random.js";
 import { kinds, ms, text, type Of } from "./shape.js";
 
-const ttlMs = whole(1, 1e6);
+const ttlMs = integer(1, 1e6);
 
 /** What befalls the process of a worker, so long after an errand has begun. It dies, sleeps, or no server hears it. */
 const trouble = allOf({ kind: oneOf(["dies", "sleeps", "cutOff"]), afterMs: ms, forMs: ms });
-export type Trouble = Of<typeof trouble>;
+export type ClientFault = Of<typeof trouble>;
 
 /** Each begins after a pause, and is given up after a time; 0: never. */
 const every = { thinkMs: ms, timeoutMs: ms };
@@ -16,19 +16,19 @@ const errand = kinds(
   "kind",
   {
     /** Holds one of so many places for a while, and uses what the lock protects. `isPatient`: waits for its turn. */
-    lock: { ...every, name: text, places: whole(1, 100), ttlMs, holdMs: ms, isPatient: yesOrNo },
+    lock: { ...every, name: text, places: integer(1, 100), ttlMs, holdMs: ms, isPatient: boolean },
     /** Moves money, in a transaction that also counts. */
     transfer: { ...every, from: text, to: text },
     /** Reads all keys with this prefix at one revision, so many at a time; 0: as many as fit. */
-    list: { ...every, prefix: text, limit: whole() },
+    list: { ...every, prefix: text, limit: integer() },
     /** Puts a key that goes by itself after this time; 0: it stays. */
-    expire: { ...every, key: text, ttlMs: whole(0, 1e6) },
+    expire: { ...every, key: text, ttlMs: integer(0, 1e6) },
     /** Puts keys that are there as long as it keeps their lease up. */
     attach: { ...every, keys: listOf(text, "keys"), ttlMs, holdMs: ms },
   },
   { lock: may, transfer: may, list: may, expire: may, attach: may },
 );
-export type Errand = Of<typeof errand>;
+export type Task = Of<typeof errand>;
 
 /** A client that does one errand after the other; `rate`: how fast its clock runs. */
 export const worker = allOf({ rate: number(0.1, 10), errands: listOf(errand, "errands") });
@@ -38,12 +38,12 @@ export type WorkerPlan = Of<typeof worker>;
 export const watcher = allOf({
   prefix: text,
   /** From the first revision on. Otherwise from now on. */
-  isFromStart: yesOrNo,
-  hearsProgress: yesOrNo,
+  isFromStart: boolean,
+  hearsProgress: boolean,
   /** It takes so long over each item. */
   paceMs: ms,
   /** It stops after a while, and goes on later where it was. `dies`: its process does. */
-  breaks: listOf(allOf({ afterMs: ms, awayMs: ms, dies: yesOrNo }), "breaks"),
+  breaks: listOf(allOf({ afterMs: ms, awayMs: ms, dies: boolean }), "breaks"),
 });
 export type WatcherPlan = Of<typeof watcher>;
 
@@ -53,14 +53,14 @@ export const PASSING = "passing/";
 /** Begins keys that only one worker writes. */
 const OWN = "own/";
 
-export function drawWorkers(random: Random, chaosMs: number): WorkerPlan[] {
+export function generateWorkers(random: Random, chaosMs: number): WorkerPlan[] {
   const count = random.int(2, 4);
   const each = random.int(3, 7);
   const paceMs = (chaosMs * 0.8) / each;
   const names = random.int(1, 2);
   const places = pick(random, [1, 1, 1, 2]);
   const locks = pick(random, [0.3, 0.6, 0.9]);
-  const drawErrand = (who: number): Errand => {
+  const drawErrand = (who: number): Task => {
     const thinkMs = random.int(0, Math.round(paceMs));
     const timeoutMs = chance(random, 0.15) ? random.int(1, 1500) : 0;
     const kind = pick(random, ["dies", "sleeps", "cutOff"] as const);
@@ -89,7 +89,7 @@ export function drawWorkers(random: Random, chaosMs: number): WorkerPlan[] {
   }));
 }
 
-export function drawWatchers(random: Random, chaosMs: number): WatcherPlan[] {
+export function generateWatchers(random: Random, chaosMs: number): WatcherPlan[] {
   return Array.from({ length: random.int(1, 3) }, () => ({
     prefix: pick(random, ["", "k", "k0", ACCOUNTS, PASSING, "locks/"]),
     isFromStart: chance(random, 0.5),

@@ -1,4 +1,4 @@
-export { DETERMINISM, judgePlan, planOf, programOf, type Drawing } from "./judge.js";
+export { DETERMINISM, checkPlanRun, planOf, programOf, type Drawing } from "./judge.js";
 export { STUCK } from "./pool.js";
 export { shrinkPlan, type Shrunk, type ShrinkOptions } from "./shrink.js";
 export { sweep, type Swept, type SweepOptions } from "./sweep.js";

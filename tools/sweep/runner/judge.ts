@@ -1,4 +1,4 @@
-import { drawPlan, runPlan, type EngineName, type MakeProgram, type Outcome, type Plan } from "../index.js";
+import { generatePlan, runPlan, type EngineName, type MakeProgram, type Outcome, type Plan } from "../index.js";
 
 /** Which plans are drawn from seeds. */
 export interface Drawing {
@@ -11,7 +11,7 @@ export interface Drawing {
 const LEAST_BYTES_PER_MS = 4 << 10;
 
 export function planOf(seed: number, { engine, nodes }: Drawing): Plan {
-  const plan = drawPlan(seed, engine);
+  const plan = generatePlan(seed, engine);
   if (!nodes) return plan;
   const { bytesPerMs = Infinity } = plan.disk;
   const disk = { ...plan.disk, bytesPerMs: Math.max(bytesPerMs, LEAST_BYTES_PER_MS) };
@@ -25,26 +25,26 @@ export async function programOf({ nodes }: Plan): Promise<MakeProgram | undefine
 }
 
 /** Which runs, and how. */
-export interface JudgeOptions extends Drawing {
+export interface CheckOptions extends Drawing {
   /** Runs each plan twice, the second time unobserved, and compares the hashes. */
   readonly checkDeterminism: boolean;
 }
 
 /** What a thread is given to do. */
-export interface Assignment extends JudgeOptions {
+export interface Assignment extends CheckOptions {
   readonly seeds: readonly number[];
 }
 
 /** What a run that differs from itself breaks. */
 export const DETERMINISM = "equal plans, equal runs";
 
-export function judgeSeed(seed: number, options: JudgeOptions): Promise<Outcome> {
-  return judgePlan(planOf(seed, options), options);
+export function checkSeed(seed: number, options: CheckOptions): Promise<Outcome> {
+  return checkPlanRun(planOf(seed, options), options);
 }
 
-export async function judgePlan(
+export async function checkPlanRun(
   plan: Plan,
-  { checkDeterminism }: Pick<JudgeOptions, "checkDeterminism">,
+  { checkDeterminism }: Pick<CheckOptions, "checkDeterminism">,
 ): Promise<Outcome> {
   const program = await programOf(plan);
   const outcome = await runPlan(plan, { program });

@@ -1,10 +1,10 @@
 import { Worker } from "node:worker_threads";
 
-import { RULES, type Outcome } from "../index.js";
+import { INVARIANTS, type Outcome } from "../index.js";
 import type { RunCode } from "./code-watch.js";
-import { judgeSeed, type Assignment, type JudgeOptions } from "./judge.js";
+import { checkSeed, type Assignment, type CheckOptions } from "./judge.js";
 
-export interface PoolOptions extends JudgeOptions {
+export interface PoolOptions extends CheckOptions {
   /** 1 runs the seeds in this very thread; more, each in a thread of its own. */
   readonly workers: number;
   /** A run that takes longer on the wall clock than this is stuck: it is reported as such, and its thread is ended. */
@@ -31,7 +31,7 @@ export async function runSeeds(seeds: Iterator<number>, options: PoolOptions): P
     return;
   }
   for (let next = seeds.next(); next.done !== true && !options.signal.aborted; next = seeds.next()) {
-    options.onOutcome(await judgeSeed(next.value, options));
+    options.onOutcome(await checkSeed(next.value, options));
   }
 }
 
@@ -109,7 +109,7 @@ class Hand {
       else this.#watch();
     });
     // For instance a promise of the run that was rejected and that nobody waited for.
-    worker.on("error", (error) => void this.#giveUp(RULES.error, String(error)));
+    worker.on("error", (error) => void this.#giveUp(INVARIANTS.error, String(error)));
     this.#worker = worker;
     return worker;
   }

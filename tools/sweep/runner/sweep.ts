@@ -1,10 +1,10 @@
 import { ENGINES, type Outcome } from "../index.js";
-import type { JudgeOptions } from "./judge.js";
+import type { CheckOptions } from "./judge.js";
 import { runSeeds } from "./pool.js";
 import { Tally } from "./tally.js";
 import { CodeTally, type Unreached } from "./unreached.js";
 
-export interface SweepOptions extends JudgeOptions {
+export interface SweepOptions extends CheckOptions {
   readonly seeds: Iterator<number>;
   /** How many there are. */
   readonly count: number;

@@ -1,11 +1,11 @@
 import { forkRandom, type Clock, type Random, type Runtime } from "../../../runtime/index.js";
 import { makeClerk, type Clerk } from "../../../kvraft/index.js";
 import { MachineClock, type Host } from "../../../sim/index.js";
-import type { World } from "../cluster/simulated-cluster.js";
+import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 
 /** Where a client's program runs: it dies and comes back, sleeps, is cut off, and has a clock of its own speed. */
 export class ClientProcess {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   readonly #number: number;
   readonly #host: Host;
   readonly #random: Random;
@@ -24,7 +24,7 @@ export class ClientProcess {
   #waiting: (() => void)[] = [];
 
   /** `rate`: of its clock, where 1 is that of the world. `timeOfDay`: its wall clock, if it has one. */
-  constructor(world: World, number: number, rate: number, timeOfDay?: () => number) {
+  constructor(world: SimulatedCluster, number: number, rate: number, timeOfDay?: () => number) {
     this.#wallClock = timeOfDay && { timeOfDay };
     this.#world = world;
     this.#number = number;

@@ -2,21 +2,21 @@ import type { Clock } from "../../../runtime/index.js";
 import type { Entry } from "../../../kvraft/index.js";
 import type { Mark } from "../marks.js";
 import type { Resource } from "./resource.js";
-import type { Rule } from "../invariant-list.js";
+import type { Invariant } from "../invariant-list.js";
 import type { Transfers } from "../cluster/transfers.js";
-import type { Truth } from "../invariants/reference-model.js";
+import type { ReferenceModel } from "../invariants/reference-model.js";
 
 /** What workers and watchers share: the truth that they are judged by, and whom to tell what they find. */
-export interface Party {
+export interface WorkloadContext {
   readonly clock: Clock;
-  readonly truth: Truth;
+  readonly truth: ReferenceModel;
   readonly transfers: Transfers;
   /** Resolves when nobody pauses any more. */
   readonly hurried: Promise<void>;
   /** Faults are over. */
   isCalm(): boolean;
   mark(mark: Mark): void;
-  fail(rule: Rule, message: string): void;
+  fail(rule: Invariant, message: string): void;
   /** An error came out of the code that ships. */
   failBy(who: string, error: unknown): void;
   /** What the lock of this name protects. */

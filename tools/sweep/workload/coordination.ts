@@ -4,39 +4,39 @@ import { ClientProcess } from "./client-process.js";
 import { ExpiryLoad } from "./expiry-load.js";
 import { JobLoad } from "./job-load.js";
 import type { Mark } from "../marks.js";
-import type { Party } from "./context.js";
+import type { WorkloadContext } from "./context.js";
 import { QueueLoad } from "./queue-load.js";
 import { Resource } from "./resource.js";
-import type { Rule } from "../invariant-list.js";
+import type { Invariant } from "../invariant-list.js";
 import type { ScaleLoad } from "./scale-load.js";
 import { Transfers } from "../cluster/transfers.js";
-import type { TrueStore } from "../invariants/model-store.js";
-import { Truth } from "../invariants/reference-model.js";
+import type { ModelStore } from "../invariants/model-store.js";
+import { ReferenceModel } from "../invariants/reference-model.js";
 import { WatchLoad } from "./watch-load.js";
 import { describe, Watching } from "./watching.js";
 import { Worker } from "./worker.js";
-import type { World } from "../cluster/simulated-cluster.js";
+import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 
 const LOOK_MS = 20;
 
 /** The clients that hold locks, watch, and write several keys as one; and what they must have seen. */
-export class Coordination implements Party {
+export class Coordination implements WorkloadContext {
   readonly clock: Clock;
-  readonly truth: Truth;
+  readonly truth: ReferenceModel;
   readonly transfers = new Transfers();
   readonly hurried: Promise<void>;
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   readonly #resources = new Map<string, Resource>();
   readonly #workers: readonly Worker[];
   readonly #watchers: readonly Watching[];
   readonly #loads: ScaleLoad[] = [];
   #isCalm = false;
 
-  constructor(world: World, hurried: Promise<void>) {
+  constructor(world: SimulatedCluster, hurried: Promise<void>) {
     const { clients, expiryLoad, jobLoad, queueLoad, watchLoad, workers = [], watchers = [] } = world.plan;
     this.#world = world;
     this.clock = world.clock;
-    this.truth = new Truth(world.plan, this.fail);
+    this.truth = new ReferenceModel(world.plan, this.fail);
     world.hub.add(this.truth);
     this.hurried = hurried.then(() => void (this.#isCalm = true));
     // Those of the load come first, and the one that reads every key in the end.
@@ -50,7 +50,7 @@ export class Coordination implements Party {
     if (jobLoad) this.#loads.push(new JobLoad(this, jobLoad, (wall) => new ClientProcess(world, host++, 1, wall)));
   }
 
-  readonly fail = (rule: Rule, message: string): void => this.#world.fail(rule, message);
+  readonly fail = (rule: Invariant, message: string): void => this.#world.fail(rule, message);
   readonly isCalm = (): boolean => this.#isCalm;
 
   failBy(who: string, error: unknown): void {
@@ -122,7 +122,7 @@ export class Coordination implements Party {
 }
 
 /** What it takes to remember all changes from this revision on. */
-function bytesSince({ revisions }: TrueStore, revision: number): number {
+function bytesSince({ revisions }: ModelStore, revision: number): number {
   let bytes = 0;
   for (const one of revisions.slice(revision - 1)) {
     for (const [key, before] of one.before) {

@@ -7,11 +7,11 @@ import { OpKind, type LeaderOp, type WriteOp } from "../../../kvraft/index.js";
 import { EntryKind } from "../../../service/index.js";
 import type { ClientProcess } from "./client-process.js";
 import type { KvMachine } from "../cluster/machine.js";
-import type { WorldEventOf, WorldObserver } from "../cluster/observer.js";
-import type { Party } from "./context.js";
+import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
+import type { WorkloadContext } from "./context.js";
 import { EXPIRING, MIN_LEADER_MS, type Burst, type ExpiryPlan } from "../plan/scale.js";
 import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
-import type { World } from "../cluster/simulated-cluster.js";
+import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 
 const POLL_MS = 20;
 /** The encoded size of a lease id, for all but a few small ones. */
@@ -27,9 +27,9 @@ interface Term {
   partialBatches: number;
 }
 
-export class ExpiryLoad implements ScaleLoad, WorldObserver {
-  readonly #all: Party;
-  readonly #world: World;
+export class ExpiryLoad implements ScaleLoad, ClusterObserver {
+  readonly #all: WorkloadContext;
+  readonly #world: SimulatedCluster;
   readonly #plan: ExpiryPlan;
   readonly #process: ClientProcess;
   /** Names the deadline of each lease. Leases that one entry grants with the same TTL fall due together. */
@@ -39,7 +39,7 @@ export class ExpiryLoad implements ScaleLoad, WorldObserver {
   #lastRevision = 0;
   #openBursts = 0;
 
-  constructor(all: Party, world: World, plan: ExpiryPlan, process: ClientProcess) {
+  constructor(all: WorkloadContext, world: SimulatedCluster, plan: ExpiryPlan, process: ClientProcess) {
     this.#all = all;
     this.#world = world;
     this.#plan = plan;
@@ -108,7 +108,7 @@ export class ExpiryLoad implements ScaleLoad, WorldObserver {
   }
 
   /** Truth has seen the entry already. */
-  applied({ index, entry }: WorldEventOf<"applied">): void {
+  applied({ index, entry }: ClusterEventOf<"applied">): void {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
     const { leases, revision, revisions } = this.#all.truth.store;

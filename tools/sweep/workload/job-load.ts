@@ -2,9 +2,9 @@
 //
 // Every run is compared with the true time. A job is at-least-once, so a runner that takes over may repeat the latest period.
 
-import type { Repeated, Run } from "../../../kvraft/index.js";
+import type { Job, JobRun } from "../../../kvraft/index.js";
 import type { ClientProcess } from "./client-process.js";
-import type { Party } from "./context.js";
+import type { WorkloadContext } from "./context.js";
 import type { JobPlan } from "../plan/scale.js";
 import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
 
@@ -15,10 +15,10 @@ const POLL_MS = 20;
 const TOLERANCE_MS = 60_000;
 
 export class JobLoad implements ScaleLoad {
-  readonly #all: Party;
+  readonly #all: WorkloadContext;
   readonly #plan: JobPlan;
   readonly #processes: readonly ClientProcess[];
-  readonly #jobs: Repeated[] = [];
+  readonly #jobs: Job[] = [];
   /** The token of each period's latest run. */
   readonly #tokens = new Map<number, number>();
   #latestDueMs = -Infinity;
@@ -29,7 +29,7 @@ export class JobLoad implements ScaleLoad {
   #missing: string | null = null;
 
   /** `makeProcess` returns a client machine whose wall clock is the given function. */
-  constructor(all: Party, plan: JobPlan, makeProcess: (timeOfDay: () => number) => ClientProcess) {
+  constructor(all: WorkloadContext, plan: JobPlan, makeProcess: (timeOfDay: () => number) => ClientProcess) {
     this.#all = all;
     this.#plan = plan;
     this.#processes = plan.runners.map((_, i) => makeProcess(() => this.#trueMs + (i === 0 ? this.#errorMs : 0)));
@@ -79,7 +79,7 @@ export class JobLoad implements ScaleLoad {
     if (!isSkewReport) this.#all.failBy(`job runner ${runner}`, error);
   }
 
-  #check(runner: number, { dueMs, token }: Run): void {
+  #check(runner: number, { dueMs, token }: JobRun): void {
     const nowMs = this.#trueMs;
     const said = `runner ${runner} runs the period at ${dueMs - START_MS} ms`;
     const isFalse = dueMs > nowMs + TOLERANCE_MS || dueMs < START_MS - TOLERANCE_MS;

@@ -8,13 +8,13 @@ import { HISTORY_NAMES, type ClientPlan, type Operation } from "../plan/load.js"
 import { hasCoordination } from "../plan/scale.js";
 import { ACCOUNTS, PASSING } from "../plan/workers.js";
 import type { ClerkMaker } from "../cluster/program.js";
-import type { Rule } from "../invariant-list.js";
+import type { Invariant } from "../invariant-list.js";
 import { valueOf, Values } from "../values.js";
-import type { World } from "../cluster/simulated-cluster.js";
+import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 
 /** What the clients of a run have seen: the history that decides in the end. */
 export class Load {
-  readonly world: World;
+  readonly world: SimulatedCluster;
   readonly history: HistoryRecorder;
   readonly clients: readonly Client[];
   readonly values: Values;
@@ -34,7 +34,7 @@ export class Load {
   /** Operations that were invoked and have not ended, for reports. */
   readonly open = new Map<number, Open>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.world = world;
     this.hurried = new Promise((resolve) => {
       this.hurry = resolve;
@@ -350,7 +350,7 @@ function isRefusal(error: unknown): error is StoreFullError | ValueTooLargeError
 }
 
 /** A session may expire only where others took its place. */
-export function brokenByExpiry(error: Error, wasFull: boolean): Rule | null {
+export function brokenByExpiry(error: Error, wasFull: boolean): Invariant | null {
   return error instanceof SessionExpiredError && !wasFull ? "sessionRoom" : null;
 }
 

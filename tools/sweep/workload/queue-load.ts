@@ -1,7 +1,7 @@
 import { AbortError, TimeoutError, type CallOptions } from "../../../runtime/index.js";
 import type { Lock } from "../../../kvraft/index.js";
 import type { ClientProcess } from "./client-process.js";
-import type { Party } from "./context.js";
+import type { WorkloadContext } from "./context.js";
 import type { QueuePlan, WaiterPlan } from "../plan/scale.js";
 import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
 
@@ -9,12 +9,12 @@ const NAME = "queue";
 
 /** A long queue at one lock or semaphore. The resource checks exclusion and FIFO order, and the liveness bound that all are served. */
 export class QueueLoad implements ScaleLoad {
-  readonly #all: Party;
+  readonly #all: WorkloadContext;
   readonly #plan: QueuePlan;
   readonly #processes: readonly ClientProcess[];
   readonly #unserved = new Set<number>();
 
-  constructor(all: Party, plan: QueuePlan, processes: readonly ClientProcess[]) {
+  constructor(all: WorkloadContext, plan: QueuePlan, processes: readonly ClientProcess[]) {
     this.#all = all;
     this.#plan = plan;
     this.#processes = processes;

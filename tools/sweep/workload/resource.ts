@@ -1,7 +1,7 @@
 import type { Lock } from "../../../kvraft/index.js";
 import type { ClientProcess } from "./client-process.js";
-import type { Truth } from "../invariants/reference-model.js";
-import type { Rule } from "../invariant-list.js";
+import type { ReferenceModel } from "../invariants/reference-model.js";
+import type { Invariant } from "../invariant-list.js";
 
 interface Holder {
   readonly lock: Lock;
@@ -18,13 +18,13 @@ interface Holder {
 export class Resource {
   readonly #prefix: string;
   readonly #places: number;
-  readonly #truth: Truth;
-  readonly #fail: (rule: Rule, message: string) => void;
+  readonly #truth: ReferenceModel;
+  readonly #fail: (rule: Invariant, message: string) => void;
   readonly #tokens = new Set<number>();
   #highest = 0;
   #holders: Holder[] = [];
 
-  constructor(name: string, places: number, truth: Truth, fail: (rule: Rule, message: string) => void) {
+  constructor(name: string, places: number, truth: ReferenceModel, fail: (rule: Invariant, message: string) => void) {
     this.#prefix = `locks/${name}/`;
     this.#places = places;
     this.#truth = truth;
@@ -92,7 +92,7 @@ export class Resource {
  * Whether a lease that was given after `sinceMs` may have ended before its owner could know: who sleeps or has just woken hears
  * nothing, and no lease allows for a leader's clock that runs too fast.
  */
-export function mayNotKnow(process: ClientProcess, truth: Truth, sinceMs: number): boolean {
+export function mayNotKnow(process: ClientProcess, truth: ReferenceModel, sinceMs: number): boolean {
   return process.isAsleep || process.wokeAtMs >= sinceMs || truth.wasFastSince(sinceMs);
 }
 

@@ -1,4 +1,4 @@
-import type { Party } from "./context.js";
+import type { WorkloadContext } from "./context.js";
 
 /** One of the loads of plan-scale.ts, together with the checks of what its clients see. */
 export interface ScaleLoad {
@@ -13,6 +13,6 @@ export interface ScaleLoad {
 }
 
 /** Sleeps for this time, or until the cluster is healed. */
-export function sleepInChaos({ clock, hurried }: Party, ms: number): Promise<void> {
+export function sleepInChaos({ clock, hurried }: WorkloadContext, ms: number): Promise<void> {
   return Promise.race([hurried, clock.sleep(ms)]);
 }

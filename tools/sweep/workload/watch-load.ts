@@ -1,6 +1,6 @@
-import { CompactedError, type Entry, type Step } from "../../../kvraft/index.js";
+import { CompactedError, type Entry, type TxnOp } from "../../../kvraft/index.js";
 import type { ClientProcess } from "./client-process.js";
-import type { Party } from "./context.js";
+import type { WorkloadContext } from "./context.js";
 import { WATCHED, type LateWatchPlan, type WatchLoadPlan, type WritesPlan } from "../plan/scale.js";
 import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
 import { Watching } from "./watching.js";
@@ -10,7 +10,7 @@ const PAGE_KEYS = 8;
 
 /** Many watches on one clerk, which begin in the past of a long history. Each is checked like any other watcher. */
 export class WatchLoad implements ScaleLoad {
-  readonly #all: Party;
+  readonly #all: WorkloadContext;
   readonly #plan: WatchLoadPlan;
   readonly #writer: ClientProcess;
   readonly #reader: ClientProcess;
@@ -18,7 +18,7 @@ export class WatchLoad implements ScaleLoad {
   #isRunning = false;
   #written = 0;
 
-  constructor(all: Party, plan: WatchLoadPlan, writer: ClientProcess, reader: ClientProcess) {
+  constructor(all: WorkloadContext, plan: WatchLoadPlan, writer: ClientProcess, reader: ClientProcess) {
     this.#all = all;
     this.#plan = plan;
     this.#writer = writer;
@@ -64,7 +64,7 @@ export class WatchLoad implements ScaleLoad {
       case "deleteRange":
         return clerk.deleteRange(WATCHED + prefix);
       case "compare": {
-        const steps = changes.map(({ key, value }, i): Step => (i % 3 === 2 ? ["delete", key] : ["put", key, value]));
+        const steps = changes.map(({ key, value }, i): TxnOp => (i % 3 === 2 ? ["delete", key] : ["put", key, value]));
         return clerk.compare([], steps);
       }
     }

@@ -1,7 +1,7 @@
 import { AbortError, type Clock } from "../../../runtime/index.js";
 import { CompactedError, type Changes, type Entry } from "../../../kvraft/index.js";
 import type { ClientProcess } from "./client-process.js";
-import type { Party } from "./context.js";
+import type { WorkloadContext } from "./context.js";
 import type { WatcherPlan } from "../plan/workers.js";
 import { changesOf } from "../invariants/model-store.js";
 
@@ -10,7 +10,7 @@ import { changesOf } from "../invariants/model-store.js";
  * revision together, from any revision on, and news of progress that never runs ahead.
  */
 export class Watching {
-  readonly #all: Party;
+  readonly #all: WorkloadContext;
   readonly #name: string;
   readonly #plan: WatcherPlan;
   readonly #process: ClientProcess;
@@ -23,7 +23,7 @@ export class Watching {
   #begunAt = 0;
 
   /** `after`: it begins with the revision after this one, whatever the plan says. */
-  constructor(all: Party, name: string, plan: WatcherPlan, process: ClientProcess, after?: number) {
+  constructor(all: WorkloadContext, name: string, plan: WatcherPlan, process: ClientProcess, after?: number) {
     this.#all = all;
     this.#name = name;
     this.#plan = plan;

@@ -1,11 +1,11 @@
 import { AbortError, TimeoutError } from "../../../runtime/index.js";
 import { CompactedError, LeaseEndedError, type Entry, type Lock, type Transaction } from "../../../kvraft/index.js";
 import type { ClientProcess } from "./client-process.js";
-import type { Party } from "./context.js";
-import { ACCOUNTS, type Errand, type WorkerPlan } from "../plan/workers.js";
+import type { WorkloadContext } from "./context.js";
+import { ACCOUNTS, type Task, type WorkerPlan } from "../plan/workers.js";
 import { mayNotKnow } from "./resource.js";
 
-type Of<K extends Errand["kind"]> = Extract<Errand, { kind: K }>;
+type Of<K extends Task["kind"]> = Extract<Task, { kind: K }>;
 
 /** What an account has before anybody has written to it. */
 const FIRST_BALANCE = 100;
@@ -15,12 +15,12 @@ export const TRANSFERS = `${ACCOUNTS}by/`;
 
 /** A client that holds locks, moves money, and puts keys that go by themselves. */
 export class Worker {
-  readonly #all: Party;
+  readonly #all: WorkloadContext;
   readonly #number: number;
   readonly #plan: WorkerPlan;
   readonly #process: ClientProcess;
 
-  constructor(all: Party, number: number, plan: WorkerPlan, process: ClientProcess) {
+  constructor(all: WorkloadContext, number: number, plan: WorkerPlan, process: ClientProcess) {
     this.#all = all;
     this.#number = number;
     this.#plan = plan;
@@ -41,7 +41,7 @@ export class Worker {
     }
   }
 
-  #befall({ trouble }: Errand): void {
+  #befall({ trouble }: Task): void {
     const { clock, isCalm } = this.#all;
     if (trouble === undefined || isCalm()) return;
     const process = this.#process;
@@ -54,7 +54,7 @@ export class Worker {
     }, trouble.afterMs);
   }
 
-  #carryOut(errand: Errand): Promise<void> {
+  #carryOut(errand: Task): Promise<void> {
     switch (errand.kind) {
       case "lock":
         return this.#lock(errand);
@@ -182,7 +182,7 @@ export class Worker {
   }
 }
 
-const limitOf = ({ timeoutMs }: Errand): { timeoutMs?: number } => (timeoutMs === 0 ? {} : { timeoutMs });
+const limitOf = ({ timeoutMs }: Task): { timeoutMs?: number } => (timeoutMs === 0 ? {} : { timeoutMs });
 
-const isLimit = (error: unknown, { timeoutMs }: Errand): boolean =>
+const isLimit = (error: unknown, { timeoutMs }: Task): boolean =>
   timeoutMs > 0 && (error instanceof TimeoutError || error instanceof AbortError);

@@ -1,7 +1,7 @@
 import { momentsOf, type Lesson, type Step } from "../../lesson.js";
 import { button, byId, el, fill } from "../dom.js";
 import type { Stop } from "./player.js";
-import type { Take } from "./recording.js";
+import type { Recording } from "./recording.js";
 
 /** Leads through a lesson: the picture stops at each of its moments, and the panel explains, asks and answers. */
 export class Guide {
@@ -15,7 +15,7 @@ export class Guide {
   #isThere = false;
   #isAnswered = false;
 
-  constructor(lesson: Lesson, take: Take, play: () => void, close: () => void) {
+  constructor(lesson: Lesson, take: Recording, play: () => void, close: () => void) {
     const { run } = take.loaded;
     this.#lesson = lesson;
     this.#stops = momentsOf(lesson, run).map((event) => ({ event, ms: run.timeAt(event) }));

@@ -7,7 +7,7 @@ import { Dots } from "./dots.js";
 import { clientBox, Places } from "./places.js";
 import { clientName } from "./story.js";
 import { pressable, set, svg, write } from "./svg.js";
-import type { Moment, Take } from "./recording.js";
+import type { Moment, Recording } from "./recording.js";
 import { termSign, termText } from "./terms.js";
 
 /** What a person points at. */
@@ -74,7 +74,7 @@ export class Picture {
     this.#dots.show(moment, this.#places);
   }
 
-  #make({ plan }: Take): void {
+  #make({ plan }: Recording): void {
     const places = this.#places;
     set(this.#svg, { viewBox: `0 0 ${places.width} ${places.height}` });
     const links = plan.servers;
@@ -178,7 +178,7 @@ export class Picture {
     return { link, group };
   }
 
-  #link(group: SVGGElement, [a, b]: readonly [number, number], { watch }: Take, ms: number): void {
+  #link(group: SVGGElement, [a, b]: readonly [number, number], { watch }: Recording, ms: number): void {
     const [there, back] = [watch.reaches(a, b, ms), watch.reaches(b, a, ms)];
     const kind = there && back ? "" : there ? "cut back" : back ? "cut there" : "cut both";
     const words =

@@ -1,6 +1,6 @@
 import type { Action, Intervention } from "../../../sweep/index.js";
 import { planOf, type Source } from "./source.js";
-import { Take } from "./recording.js";
+import { Recording } from "./recording.js";
 
 /** The first recording of an endless world is short, so that the picture is there at once. */
 const FIRST_MS = 20_000;
@@ -12,19 +12,19 @@ const LEFT_SECONDS = 10;
  * The world on the stage: a source, what people have done to it, and the recording of both. Whatever changes, the whole is
  * run again from its beginning, which takes less than a second and is the same up to the change.
  */
-export class Show {
+export class PlaySession {
   source: Source;
-  take: Take | null = null;
+  take: Recording | null = null;
   interventions: readonly Intervention[] = [];
   /** Called with each new recording. */
-  readonly #onTake: (take: Take) => void;
+  readonly #onTake: (take: Recording) => void;
   readonly #earlier: (readonly Intervention[])[] = [];
   #lengthMs = FIRST_MS;
   /** Counts the recordings: only the last one that was asked for is shown. */
   #asked = 0;
   #isExtending = false;
 
-  constructor(source: Source, onTake: (take: Take) => void) {
+  constructor(source: Source, onTake: (take: Recording) => void) {
     this.source = source;
     this.#onTake = onTake;
   }
@@ -90,7 +90,7 @@ export class Show {
     const asked = ++this.#asked;
     const plan = planOf(this.source, this.#lengthMs, interventions);
     this.interventions = interventions;
-    const take = await Take.record(plan, titleOf(this.source));
+    const take = await Recording.record(plan, titleOf(this.source));
     if (asked !== this.#asked) return;
     this.take = take;
     this.#onTake(take);

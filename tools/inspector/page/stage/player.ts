@@ -1,4 +1,4 @@
-import type { Take } from "./recording.js";
+import type { Recording } from "./recording.js";
 
 export const SPEEDS = [0.02, 0.05, 0.1, 0.25, 1, 4] as const;
 const FIRST_SPEED = 2;
@@ -40,7 +40,7 @@ export class Player {
     return this.#stillness.matches;
   }
 
-  eventIn(take: Take): number {
+  eventIn(take: Recording): number {
     return this.#event ?? take.loaded.run.eventAt(this.ms);
   }
 
@@ -59,7 +59,7 @@ export class Player {
   }
 
   /** To the next thing that deserves a sentence, or back to the one before. False where there is none. */
-  step(take: Take, direction: 1 | -1): boolean {
+  step(take: Recording, direction: 1 | -1): boolean {
     const now = this.eventIn(take);
     const { story } = take;
     const to = direction > 0 ? story.find(({ event }) => event > now) : story.findLast(({ event }) => event < now);
@@ -69,7 +69,7 @@ export class Player {
   }
 
   /** Moves on by a frame. */
-  frame(take: Take, nowMs: number): void {
+  frame(take: Recording, nowMs: number): void {
     const sinceMs = Math.min(LONGEST_FRAME_MS, nowMs - this.#last);
     this.#last = nowMs;
     if (!this.isPlaying) return;

@@ -3,7 +3,7 @@ import type { Outcome, Plan } from "../../../sweep/index.js";
 import { recordPlan } from "../../recording.js";
 import { load } from "../app.js";
 import type { Loaded } from "../scene.js";
-import { storyOf, type Happening } from "./story.js";
+import { storyOf, type StoryEvent } from "./story.js";
 import { Watch } from "./watch.js";
 
 /** The simulation lets the page draw whenever so much virtual time has passed. */
@@ -19,7 +19,7 @@ export interface Verdict {
 
 /** The moment that is shown. */
 export interface Moment {
-  readonly take: Take;
+  readonly take: Recording;
   readonly ms: number;
   /** The last that has happened. */
   readonly event: number;
@@ -28,13 +28,13 @@ export interface Moment {
 }
 
 /** One recording of a plan, with all that the stage shows of it. */
-export class Take {
+export class Recording {
   readonly plan: Plan;
   readonly loaded: Loaded;
   readonly watch: Watch;
   readonly outcome: Outcome;
   /** What is worth a sentence, in order of time. */
-  readonly story: readonly Happening[];
+  readonly story: readonly StoryEvent[];
   /** The longest time that a message was under way. */
   readonly longestMs: number;
   readonly #history: readonly HistoryEvent[];
@@ -55,7 +55,7 @@ export class Take {
   }
 
   /** Runs the plan in the page. */
-  static async record(plan: Plan, title: string): Promise<Take> {
+  static async record(plan: Plan, title: string): Promise<Recording> {
     const watch = new Watch(plan.servers);
     let history: readonly HistoryEvent[] = [];
     const { record, outcome } = await recordPlan(plan, {
@@ -64,7 +64,7 @@ export class Take {
       onHistory: (events) => (history = events),
       pace: { everyMs: BREATH_MS, pause: () => new Promise((resolve) => void setTimeout(resolve, 0)) },
     });
-    return new Take(plan, load(record), watch, outcome, history);
+    return new Recording(plan, load(record), watch, outcome, history);
   }
 
   /** What the checker says of everything that clients have seen by now. */

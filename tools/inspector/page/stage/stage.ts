@@ -12,9 +12,9 @@ import { Menu } from "./menu.js";
 import { Panel } from "./panel.js";
 import { Picture } from "./picture.js";
 import { Player, speedText } from "./player.js";
-import { Show } from "./play-session.js";
+import { PlaySession } from "./play-session.js";
 import { FIRST_SOURCE, SIZES, type Endless, type Source } from "./source.js";
-import type { Moment, Take } from "./recording.js";
+import type { Moment, Recording } from "./recording.js";
 
 /** A picture that opens by itself begins so long before something happens. */
 const BEFORE_MS = 150;
@@ -27,7 +27,7 @@ export class Stage {
   readonly #root = byId("stage");
   readonly #lessons: Lessons;
   readonly #player = new Player();
-  readonly #show: Show;
+  readonly #show: PlaySession;
   readonly #picture: Picture;
   readonly #panel = new Panel();
   readonly #menu: Menu;
@@ -42,9 +42,9 @@ export class Stage {
   #addressTimer = 0;
 
   /** `toTimeline` shows the same moment in the other view. */
-  constructor(lessons: Lessons, toTimeline: (take: Take, event: number) => void) {
+  constructor(lessons: Lessons, toTimeline: (take: Recording, event: number) => void) {
     this.#lessons = lessons;
-    this.#show = new Show(FIRST_SOURCE, () => {
+    this.#show = new PlaySession(FIRST_SOURCE, () => {
       this.#player.forgetEvent();
       this.#isDue = true;
     });
@@ -88,7 +88,7 @@ export class Stage {
     this.#leaveLesson();
     this.#player.isPlaying = false;
     await this.#show.open(source, interventions, ms ?? 0);
-    const take = this.#show.take as Take;
+    const take = this.#show.take as Recording;
     const first = take.story.find(({ text }) => text.includes("asks for votes"))?.ms ?? 0;
     this.#player.goTo(ms ?? (source.type === "endless" ? first - BEFORE_MS : 0));
     if (source.type === "lesson" && interventions.length === 0) this.#teach(source.lesson, take);
@@ -109,7 +109,7 @@ export class Stage {
     this.#moved();
   }
 
-  #teach(lesson: Extract<Source, { type: "lesson" }>["lesson"], take: Take): void {
+  #teach(lesson: Extract<Source, { type: "lesson" }>["lesson"], take: Recording): void {
     const end = (): void => {
       this.#leaveLesson();
       this.#openLessons();
@@ -130,7 +130,7 @@ export class Stage {
   }
 
   #showSource(source: Source): void {
-    const { engine = "raft", servers } = (this.#show.take as Take).plan;
+    const { engine = "raft", servers } = (this.#show.take as Recording).plan;
     (byId("stage-engine") as HTMLSelectElement).value = engine;
     const size = byId("stage-size") as HTMLSelectElement;
     const sizes = [...new Set([...SIZES, servers])].sort((a, b) => a - b);

@@ -1,10 +1,10 @@
 import { EventKind, type StepData } from "../../../../sim/index.js";
-import { isOfWorld, type Plan, type WorldAction } from "../../../sweep/index.js";
+import { isClusterAction, type Plan, type ClusterAction } from "../../../sweep/index.js";
 import type { Run } from "../run.js";
 import { termText } from "./terms.js";
 
 /** Something that deserves a sentence, and a stop for whoever goes from one to the next. */
-export interface Happening {
+export interface StoryEvent {
   readonly event: number;
   readonly ms: number;
   readonly text: string;
@@ -31,7 +31,7 @@ export function clientName(plan: Plan, client: number): string {
 }
 
 /** Tells a run in sentences. */
-export function storyOf(run: Run, plan: Plan): Happening[] {
+export function storyOf(run: Run, plan: Plan): StoryEvent[] {
   return new Teller(run, plan).tell();
 }
 
@@ -39,21 +39,21 @@ class Teller {
   readonly #run: Run;
   readonly #plan: Plan;
   readonly #servers: readonly Known[];
-  readonly #story: Happening[] = [];
-  readonly #actions: WorldAction[];
+  readonly #story: StoryEvent[] = [];
+  readonly #actions: ClusterAction[];
   #committed = 0;
 
   constructor(run: Run, plan: Plan) {
     this.#run = run;
     this.#plan = plan;
-    const byHand = plan.interventions.filter(isOfWorld).sort((a, b) => a.seq - b.seq);
+    const byHand = plan.interventions.filter(isClusterAction).sort((a, b) => a.seq - b.seq);
     this.#actions = byHand.map(({ action }) => action);
     this.#servers = Array.from({ length: plan.servers }, () => {
       return { role: 0, term: 0, votes: 0, lastIndex: 0, isUp: false };
     });
   }
 
-  tell(): Happening[] {
+  tell(): StoryEvent[] {
     const run = this.#run;
     for (let event = 0; event < run.length; event++) {
       const text = this.#sentence(event);

@@ -1,4 +1,4 @@
-import type { CoreState, WorldEventOf, WorldObserver, WorldView } from "../../../sweep/index.js";
+import type { CoreState, ClusterEventOf, ClusterObserver, ClusterState } from "../../../sweep/index.js";
 import { lowerBound } from "../lower-bound.js";
 
 /** The election timeout of a server: when it was set, and when it ends. */
@@ -27,11 +27,11 @@ class Timeline<T> {
 }
 
 /** Keeps what a record does not hold: the timeouts in the cores of the servers, and which links work. */
-export class Watch implements WorldObserver {
+export class Watch implements ClusterObserver {
   readonly #timeouts: readonly Timeline<Timeout>[];
   readonly #links = new Timeline<readonly (readonly boolean[])[]>();
   readonly #slow = new Timeline<ReadonlySet<number>>();
-  #world: WorldView | null = null;
+  #world: ClusterState | null = null;
 
   constructor(servers: number) {
     this.#timeouts = Array.from({ length: servers }, () => new Timeline<Timeout>());
@@ -51,7 +51,7 @@ export class Watch implements WorldObserver {
 
   // ---- while the run is recorded --------------------------------------------------------------------------------------
 
-  begins(world: WorldView): void {
+  begins(world: ClusterState): void {
     this.#world = world;
   }
 
@@ -59,7 +59,7 @@ export class Watch implements WorldObserver {
     this.#timeout(server, state, atMs);
   }
 
-  stepped({ atMs, server, state }: WorldEventOf<"stepped"> | WorldEventOf<"paxosStepped">): void {
+  stepped({ atMs, server, state }: ClusterEventOf<"stepped"> | ClusterEventOf<"paxosStepped">): void {
     this.#timeout(server, state, atMs);
   }
 
@@ -70,23 +70,23 @@ export class Watch implements WorldObserver {
     if (Math.abs((timeline.last?.toMs ?? -1) - toMs) > 1e-3) timeline.set(atMs, { fromMs: atMs, toMs });
   }
 
-  paxosStepped(event: WorldEventOf<"paxosStepped">): void {
+  paxosStepped(event: ClusterEventOf<"paxosStepped">): void {
     this.stepped(event);
   }
 
-  faultBegan({ atMs }: WorldEventOf<"faultBegan">): void {
+  faultBegan({ atMs }: ClusterEventOf<"faultBegan">): void {
     this.#look(atMs);
   }
 
-  faultEnded({ atMs }: WorldEventOf<"faultEnded">): void {
+  faultEnded({ atMs }: ClusterEventOf<"faultEnded">): void {
     this.#look(atMs);
   }
 
-  phase({ atMs }: WorldEventOf<"phase">): void {
+  phase({ atMs }: ClusterEventOf<"phase">): void {
     this.#look(atMs);
   }
 
-  intervened({ atMs, intervention: { action } }: WorldEventOf<"intervened">): void {
+  intervened({ atMs, intervention: { action } }: ClusterEventOf<"intervened">): void {
     this.#look(atMs);
     if (action.type !== "slow") return;
     const slow = new Set(this.#slow.last);
