@@ -1,26 +1,56 @@
 import { fileURLToPath } from "node:url";
 
-import { configDefaults, defineConfig } from "vitest/config";
+import { configDefaults, defineConfig, type TestUserConfig } from "vitest/config";
 
+import { QUICK_FILES } from "./test/harness/quick.js";
 import { SlowFirst } from "./test/harness/sequencer.js";
 import { filesOfLabel } from "./test/repo/labels.js";
 
-export default defineConfig({
+const simulated: TestUserConfig = {
+  // A simulation replaces the clock and the randomness of its process, and a stuck process can be killed. Each process runs many
+  // files, so V8 compiles the simulator once for all of them.
+  pool: "forks",
+  isolate: false,
+  // The default leaves one core idle, which is half of a small machine.
+  maxWorkers: "100%",
+  // These limits only end tests that hang, so they leave room for a machine that is several times slower.
+  testTimeout: 120_000,
+  hookTimeout: 60_000,
+  expect: { poll: { timeout: 20_000 } },
+};
+
+/** The suites that `vitest --mode NAME` selects. */
+const SUITES: Readonly<Record<string, TestUserConfig>> = {
+  // The default mode.
   test: {
+    ...simulated,
     globalSetup: fileURLToPath(new URL("./test/harness/compiled.ts", import.meta.url)),
     include: [...(filesOfLabel(process.argv.slice(2)) ?? ["test/**/*.test.ts"])],
-    // These need the git history and the npm registry: `npm run test:releases`.
     exclude: [...configDefaults.exclude, "test/releases/**"],
-    // Processes: a simulation forbids the clock and the dice of the process that it runs in, and a run that is stuck can be
-    // ended from outside. Each process runs many files, so V8 compiles the simulator once for all of them.
-    pool: "forks",
-    isolate: false,
-    // All cores: the default leaves one idle, which is half of a small machine.
-    maxWorkers: "100%",
     sequence: { sequencer: SlowFirst },
-    // These limits only end tests that hang, so they leave room for a machine that is several times slower.
-    testTimeout: 120_000,
-    hookTimeout: 60_000,
-    expect: { poll: { timeout: 20_000 } },
   },
+  quick: { ...simulated, include: [...QUICK_FILES] },
+  // These need Chromium, which paints on all cores.
+  browser: {
+    include: ["test/tools/inspector/*.browser.ts"],
+    pool: "forks",
+    maxWorkers: 1,
+    testTimeout: 60_000,
+    hookTimeout: 60_000,
+  },
+  // These need the git history and the npm registry. Each runs a cluster of processes, so more workers would not help.
+  releases: {
+    globalSetup: fileURLToPath(new URL("./test/releases/setup.ts", import.meta.url)),
+    include: ["test/releases/*.test.ts"],
+    pool: "forks",
+    maxWorkers: 2,
+    testTimeout: 180_000,
+    hookTimeout: 60_000,
+  },
+};
+
+export default defineConfig(({ mode }) => {
+  const test = SUITES[mode];
+  if (test === undefined) throw new Error(`unknown mode "${mode}"; use one of ${Object.keys(SUITES).join(", ")}`);
+  return { test };
 });

@@ -1,34 +1,42 @@
-// Compiles the TypeScript sources in a moment, without looking at types (`npm run types` does), and only those that
-// changed since the last time: so whatever npm starts runs today's code at once.
+// An incremental build without a type check (`npm run check` does that). It is fast enough for every npm script to call it first.
 //
-//   node scripts/build.mjs                      what the package ships, and its bundles, into dist/
-//   node scripts/build.mjs build FOLDER ...     the files of these folders, and what they import, into build/
-import { chmodSync, mkdirSync, readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from "node:fs";
+//   node scripts/build.mjs                    compiles and bundles what the package ships, into dist/
+//   node scripts/build.mjs --package          the same from scratch, with type declarations
+//   node scripts/build.mjs build PATH ...     compiles these files or folders, and what they import, into build/
+import { execFileSync } from "node:child_process";
+import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { dirname, join, posix } from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** For each bundle: its first file or folder, its configuration, and the file that it becomes. */
+const BUNDLER_CONFIG = "scripts/rolldown.config.ts";
+/** The source and the output of each bundle, in the order of the bundler's configurations. */
 const BUNDLES = [
-  ["tools/inspector/page", "rolldown.config.ts", "dist/tools/inspector/page.html"],
-  ["tools/dashboard", "rolldown.live.config.ts", "dist/server/page.html"],
-  ["tools/cli/main.ts", "rolldown.cli.config.ts", "dist/tools/cli/kvraft.cjs"],
+  { from: "tools/inspector/page", to: "dist/tools/inspector/page.html" },
+  { from: "tools/dashboard", to: "dist/server/page.html" },
+  { from: "tools/cli/main.ts", to: "dist/tools/cli/kvraft.cjs" },
 ];
-/** As tsconfig.json has it: imports stay, unless they say that they are of types. */
+/** As in tsconfig.json, only imports that are marked as types are removed. */
 const OPTIONS = { target: "es2023", typescript: { onlyRemoveTypeImports: true } };
 
 process.chdir(fileURLToPath(new URL("..", import.meta.url)));
-const [target = "dist", ...folders] = process.argv.slice(2);
+const isPackage = process.argv[2] === "--package";
+const [target = "dist", ...folders] = isPackage ? [] : process.argv.slice(2);
+if (isPackage) rmSync("dist", { recursive: true, force: true });
 const sources = withImports(folders.length > 0 ? folders.flatMap(filesIn) : shipped());
 const stale = sources.filter((path) => timeOf(path) !== timeOf(compiled(path)));
-const staleBundles = (target === "dist" ? BUNDLES : []).filter(([from, config, made]) => {
-  const parts = [config, "package-lock.json", ...withImports(filesIn(from))];
-  return parts.some((path) => stale.includes(path) || timeOf(path) > timeOf(made));
+const staleBundles = (target === "dist" ? BUNDLES : []).filter(({ from, to }) => {
+  const parts = [BUNDLER_CONFIG, "package-lock.json", ...withImports(filesIn(from))];
+  return parts.some((path) => stale.includes(path) || timeOf(path) > timeOf(to));
 });
 
 if (stale.length > 0 || staleBundles.length > 0) {
   // On standard error: standard output belongs to the command that follows.
   process.stderr.write("compiling ...\n");
   await Promise.all([compile(stale), ...staleBundles.map(bundle)]);
+}
+if (isPackage) {
+  const tsc = ["node_modules/typescript/bin/tsc", "-p", "scripts/tsconfig.build.json"];
+  execFileSync(process.execPath, tsc, { stdio: "inherit" });
 }
 
 async function compile(paths) {
@@ -49,9 +57,9 @@ async function compile(paths) {
   }
 }
 
-async function bundle([, config]) {
+async function bundle(wanted) {
   const [{ rolldown }, { loadConfig }] = await Promise.all([import("rolldown"), import("rolldown/config")]);
-  const { output, ...input } = await loadConfig(config);
+  const { output, ...input } = (await loadConfig(BUNDLER_CONFIG))[BUNDLES.indexOf(wanted)];
   await (await rolldown(input)).write(output);
 }
 
@@ -89,7 +97,7 @@ function compiled(path) {
   return join(target, path.replace(/\.ts$/, ".js"));
 }
 
-/** When the file was changed last, in ms; 0 where there is none. */
+/** Returns the modification time in milliseconds, or 0 if the file does not exist. */
 function timeOf(path) {
   return Math.round(statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0);
 }

@@ -9,6 +9,8 @@ import type { Job, Page } from "./job.js";
 export const ALL_CHECKS = ["script", "power", "swarm", "blackBox", "registers"] as const;
 export type CheckName = (typeof ALL_CHECKS)[number];
 
+const MISSING_NAME = /\b(ReferenceError|SyntaxError)\b| is not defined\b/;
+
 export interface Finding extends Answer {
   readonly check: CheckName;
   /** Most runs it was given. */
@@ -46,7 +48,9 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
     if (!tools.checks.includes(check)) return;
     const start = performance.now();
     const answer = await inChild(copy.folder, job);
-    findings.push({ ...answer, check, budget, ms: performance.now() - start });
+    // Any check notices a crash on a missing name, so that proves nothing. In the shipped code it remains a failure.
+    const isCrash = mutant.edits.length > 0 && MISSING_NAME.test(answer.detail);
+    findings.push({ ...answer, caught: answer.caught && !isCrash, check, budget, ms: performance.now() - start });
   };
   const { engine = "raft", scripts, power, registers, world } = mutant;
   try {

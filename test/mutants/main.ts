@@ -8,18 +8,19 @@ import { ALL_CHECKS, compileTree, examine, type Report, type Tools } from "./exa
 import type { Mutant } from "./mutant.js";
 import { headLines, isSurvivor, lineOf, problemOf, toJson } from "./report.js";
 import { baselinesOf, isClean, mutants } from "./table.js";
+import { findBroken } from "./type-check.js";
 
 const USAGE = `npm run mutants -- [NAME...] [--quick] [--list] [--seeds N] [--from SEED] [--json FILE] [--pages DIR]
 
 Puts each known mistake into a copy of the code and lets the checks look for it.
   NAME...      only these
   --quick      only those that are found within seconds, and only by seeds
-  --list       what there is, and why rows of the table are left out
+  --list       print each mutant's name and bug
   --seeds N    give the swarm N seeds instead of each mutant's own budget
   --from SEED  first seed of the swarm (default 1)
   --pages DIR  write the run in which the swarm finds each, as a page of the inspector (after npm run build)
   --json FILE  write the results there too (default build/mutants.json)
-Exit code 1 if one survives a check that should catch it, or if a check finds something in the code as it ships.`;
+Exit code 1 if one does not compile or survives a check that should catch it, or if a check finds something in the code as it ships.`;
 
 /** The swarm has a command of its own for the code as it ships. */
 const BASELINE_SEEDS = { quick: 60, whole: 300 };
@@ -64,9 +65,9 @@ function quit(message: string): never {
   process.exit(2);
 }
 
-function wholeNumber(name: string, text: string): number {
+function integer(name: string, text: string): number {
   const value = Number(text);
-  return Number.isSafeInteger(value) && value > 0 ? value : quit(`--${name} must be a whole number from 1 on`);
+  return Number.isSafeInteger(value) && value > 0 ? value : quit(`--${name} must be a positive integer, got ${text}`);
 }
 
 function choose(): readonly Mutant[] {
@@ -98,12 +99,16 @@ async function run(): Promise<boolean> {
       root,
       compiled: compileTree(root, scratch),
       scratch,
-      seeds: values.seeds === undefined ? undefined : wholeNumber("seeds", values.seeds),
-      firstSeed: wholeNumber("from", values.from),
+      seeds: values.seeds === undefined ? undefined : integer("seeds", values.seeds),
+      firstSeed: integer("from", values.from),
       // The scripts run among the tests anyway.
       checks: values.quick ? ["power", "swarm", "registers"] : ALL_CHECKS,
       pages: values.pages === undefined ? undefined : preparePages(values.pages),
     };
+    // The quick run is the one in CI, so it checks the whole list.
+    const broken = findBroken(values.quick ? mutants : chosen, root, scratch);
+    for (const [{ name }, error] of broken) console.error(`${name} does not compile, so it plants no bug: ${error}`);
+    if (broken.size > 0) return false;
     const begun = performance.now();
     const reports = await examineAll(
       [...baselinesOf(chosen, BASELINE_SEEDS[values.quick ? "quick" : "whole"]), ...chosen],

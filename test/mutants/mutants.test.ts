@@ -11,6 +11,7 @@ import { ALL_CHECKS, compileTree, examine, type Tools } from "./examine.js";
 import type { Mutant } from "./mutant.js";
 import { isSurvivor, lineOf, problemOf, toJson } from "./report.js";
 import { baselineOf, mutants, noMistake } from "./table.js";
+import { findBroken } from "./type-check.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const read = (file: string): string => readFileSync(join(root, file), "utf8");
@@ -130,6 +131,23 @@ describe("a search from end to end", () => {
     expect(isSurvivor(report)).toBe(true);
     expect(problemOf(report)).toContain("passed swarm, 2 runs");
     expect(JSON.parse(toJson([report]))).toMatchObject([{ name: "harmless", survived: true }]);
+  }, 240_000);
+
+  const planting = (name: string, replace: string): Mutant => ({
+    ...noMistake,
+    name,
+    edits: [["runtime/queue.ts", "return this.#length;", replace]],
+  });
+
+  test("a mutant that names something unknown is found before it runs", () => {
+    const list = [planting("good", "return this.#length + 1;"), planting("drifted", "return this.#count;")];
+    expect([...findBroken(list, root, scratch)]).toEqual([[list[1], expect.stringContaining("#count")]]);
+  }, 240_000);
+
+  test("a mutant that only crashes on a missing name has survived", async () => {
+    const report = await examine({ ...planting("crashing", "return missing;"), swarm: 1 }, tools);
+    expect(report.findings).toMatchObject([{ caught: false, detail: expect.stringContaining("missing") }]);
+    expect(isSurvivor(report)).toBe(true);
   }, 240_000);
 
   test("code without a mistake passes, and a false alarm there counts as a failure", async () => {

@@ -5,7 +5,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { rolldown, type Plugin } from "rolldown";
 
-import { input, output } from "../../../rolldown.config.js";
+import { input, output } from "../../../scripts/rolldown.config.js";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 

@@ -1,21 +1,21 @@
+// The three bundles of the package: the inspector's page, the dashboard, and the command line. `build.mjs` picks them by position.
+
 import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { defineConfig, type InputOptions, type OutputOptions, type Plugin } from "rolldown";
 
-/** The inspector's page: one HTML file with its style and its script, and a place for a record. */
-
-const root = fileURLToPath(new URL("./", import.meta.url));
+const root = fileURLToPath(new URL("../", import.meta.url));
 const page = `${root}tools/inspector/page/`;
 const shims = `${page}shims/`;
 
-/** What the simulation takes from Node, in the page's own form. */
+/** Browser replacements for the Node modules that the simulation imports. */
 const SHIMS: Readonly<Record<string, string>> = {
   "node:events": `${shims}globals.ts`,
   "node:zlib": `${shims}zlib.ts`,
   [`${root}storage/node-disk.ts`]: `${shims}node-disk.ts`,
-  // The page is nobody's simulation: its clock and chance stay as they are.
+  // The page's own timers and randomness must keep working.
   [`${root}sim/guard.ts`]: `${shims}guard.ts`,
 };
 
@@ -46,13 +46,13 @@ function importOf(names: string, file: string): string {
   return `import ${names} from ${JSON.stringify(shims + file)};`;
 }
 
-/** Text that stands in a script element must not end it. */
+/** Escapes the sequences that would end a script element. */
 function inScript(code: string): string {
   return code.replaceAll("</script", "<\\/script").replaceAll("<!--", "<\\!--");
 }
 
 /** Returns the licences of all packages in a bundle, as a comment that ships with it. */
-export function licensesOf({ moduleIds }: { readonly moduleIds: readonly string[] }): string {
+function licensesOf({ moduleIds }: { readonly moduleIds: readonly string[] }): string {
   const packages = moduleIds.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id)?.[0] ?? []);
   const texts = [...new Set(packages)].map((folder) => {
     const file = readdirSync(folder).find((name) => /^licen[cs]e/i.test(name));
@@ -63,7 +63,7 @@ export function licensesOf({ moduleIds }: { readonly moduleIds: readonly string[
 }
 
 /** Puts styles and script into the page.html of `folder`. */
-export function writePage(folder: string, styles = ["page.css"]): Plugin {
+function writePage(folder: string, styles = ["page.css"]): Plugin {
   return {
     name: "write-page",
     generateBundle(_options, bundle) {
@@ -83,6 +83,7 @@ export function writePage(folder: string, styles = ["page.css"]): Plugin {
   };
 }
 
+/** The inspector: one HTML file with its style and script, and a placeholder for a record. */
 export const input = {
   input: "tools/inspector/page/main.ts",
   platform: "browser",
@@ -100,4 +101,39 @@ export const output = {
   postFooter: licensesOf,
 } satisfies OutputOptions;
 
-export default defineConfig({ ...input, output });
+/** The status page that a node serves. */
+const dashboard = defineConfig({
+  input: "tools/dashboard/main.ts",
+  platform: "browser",
+  logLevel: "silent",
+  plugins: [writePage(`${root}tools/dashboard/`)],
+  output: { dir: "dist/server", entryFileNames: "page.js", format: "iife", minify: true, postFooter: licensesOf },
+});
+
+/** Commands for a running cluster. As separate modules they take longer to load than the cluster takes to answer. */
+const QUICK = /\b(outside|store|keys|lock|operate|user)(\.js|\.ts)$/;
+const OF_COMMANDS = /(^\.|\/cli)\/[\w-]+\.[jt]s$/;
+
+/**
+ * Bundles the command line into one file, from which these commands start faster. The others are loaded from the modules beside
+ * it. The bundle is CommonJS, because Node 20 takes longer to load an ES module.
+ */
+const cli = defineConfig({
+  input: "tools/cli/main.ts",
+  platform: "node",
+  logLevel: "silent",
+  resolve: { mainFields: ["module", "main"] },
+  external: (id, importer) =>
+    id.startsWith("node:") || (importer?.endsWith("/cli/index.ts") === true && OF_COMMANDS.test(id) && !QUICK.test(id)),
+  output: {
+    dir: "dist/tools/cli",
+    entryFileNames: "kvraft.cjs",
+    format: "cjs",
+    codeSplitting: false,
+    // Keeps names readable in stack traces.
+    minify: { compress: false, mangle: false, codegen: { removeWhitespace: true } },
+    postFooter: licensesOf,
+  },
+});
+
+export default defineConfig([{ ...input, output }, dashboard, cli]);

@@ -1,0 +1,69 @@
+// Runs one benchmark by name: `npm run bench -- NAME [options]`.
+
+import { spawnSync } from "node:child_process";
+import { fileURLToPath } from "node:url";
+
+interface Benchmark {
+  readonly about: string;
+  /** Each runs in its own process, so that one cannot warm up or fill the heap of another. */
+  readonly programs: readonly URL[];
+  readonly nodeOptions?: readonly string[];
+}
+
+const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
+  cluster: {
+    about: "throughput, latency, failover and restart of three nodes",
+    programs: [new URL("./cluster.js", import.meta.url)],
+  },
+  etcd: { about: "the same loads on kvraft and on etcd", programs: [new URL("./etcd.js", import.meta.url)] },
+  scale: {
+    about: "cost per operation at a usual size and at ten times that",
+    programs: [new URL("./scale.js", import.meta.url)],
+  },
+  coordination: { about: "locks, transactions and watches", programs: [new URL("./coordination.js", import.meta.url)] },
+  stress: {
+    about: "large states, slow links, memory and heavy clients",
+    programs: [new URL("./stress.js", import.meta.url)],
+  },
+  start: {
+    about: "start-up time of a command, and memory of an idle node",
+    programs: [new URL("./start.js", import.meta.url)],
+  },
+  engines: {
+    about: "messages and latency of Raft and Paxos, in virtual time",
+    programs: [new URL("./engines.js", import.meta.url)],
+  },
+  groups: { about: "many Paxos groups in one node", programs: [new URL("./groups.js", import.meta.url)] },
+  parts: {
+    about: "micro-benchmarks of the core, store, checker, simulator, log and transport",
+    programs: [
+      new URL("./core.js", import.meta.url),
+      new URL("./store.js", import.meta.url),
+      new URL("./checker.js", import.meta.url),
+      new URL("./world.js", import.meta.url),
+      new URL("./simulated.js", import.meta.url),
+      new URL("./storage.js", import.meta.url),
+      new URL("./transport.js", import.meta.url),
+    ],
+    nodeOptions: ["--expose-gc"],
+  },
+};
+
+const USAGE = [
+  "npm run bench -- NAME [options]",
+  "",
+  ...Object.entries(BENCHMARKS).map(([name, { about }]) => `  ${name.padEnd(14)}${about}`),
+].join("\n");
+
+const [name = "--help", ...options] = process.argv.slice(2);
+const benchmark = Object.hasOwn(BENCHMARKS, name) ? BENCHMARKS[name] : undefined;
+if (name === "--help") console.log(USAGE);
+else if (benchmark === undefined) {
+  console.error(`there is no benchmark "${name}"\n\n${USAGE}`);
+  process.exit(2);
+}
+for (const program of benchmark?.programs ?? []) {
+  const args = [...(benchmark?.nodeOptions ?? []), fileURLToPath(program), ...options];
+  const { status } = spawnSync(process.execPath, args, { stdio: "inherit" });
+  if (status !== 0) process.exit(status ?? 1);
+}

@@ -1,0 +1,1 @@
+export const QUICK_FILES = ["test/2*.test.ts"];
