@@ -1,9 +1,11 @@
 import { isCount, isWellFormed } from "../runtime/index.js";
 
-// Commands, questions and their answers travel and rest as positional tuples of numbers and strings: the log limits of a small
-// cluster are a few thousand bytes. Numbers below are part of the log's format and never change their meaning.
+// The store's commands, queries and results, with their validation.
+//
+// They are sent and stored as positional tuples of numbers and strings, because a small cluster may limit its log to a few
+// thousand bytes. The numeric kinds are part of the log format and never change their meaning.
 
-/** The kinds of writes; the first element of their tuples. */
+/** The kinds of writes. The kind is the first element of a write's tuple. */
 export const OpKind = {
   /** @deprecated Use `QueryKind`. Only logs of 0.1.0 (39510c9) hold this kind, and it is not a write. */
   read: 0,
@@ -13,21 +15,21 @@ export const OpKind = {
   putIf: 4,
   deleteRange: 5,
   transaction: 6,
-  /** Opens a lease: keys that are attached to it go when it ends. */
+  /** Grants a lease. Keys attached to it are deleted when it expires or is revoked. */
   grant: 7,
-  /** Ends a lease. */
+  /** Revokes a lease and deletes its keys. */
   revoke: 8,
-  /** Puts a key that goes after a time, by a lease of its own. */
+  /** Puts a key with a TTL, by granting a dedicated lease for it. */
   putFor: 9,
-  /** Reads, within a transaction. */
+  /** Reads a key. Valid only within a transaction. */
   get: 10,
-  /** Ends leases whose time is over. Only leaders write it, from cluster version 2 on. */
+  /** Revokes leases whose TTL has run out. Only leaders propose it, from cluster version 2 on. */
   expire: 11,
   /** Advances the lease clock; see leases.ts. Only leaders write it, from cluster version 2 on. */
   checkpoint: 12,
 } as const;
 
-/** Text or bytes. Neither ever turns into the other. */
+/** A stored value: a string or bytes. The store never converts one into the other. */
 export type Value = string | Uint8Array;
 
 export type SimpleOp =
@@ -37,10 +39,13 @@ export type SimpleOp =
   | readonly [kind: typeof OpKind.putIf, key: string, value: Value, version: number]
   | readonly [kind: typeof OpKind.deleteRange, ...Span];
 
-/** Keys that begin with `prefix`, from `from` on and before `to`; "" has no end. In the order of UTF-16, as JavaScript compares. */
+/**
+ * The keys that start with `prefix`, from `from` (inclusive) to `to` (exclusive; "" means unbounded). Keys are ordered by
+ * UTF-16 code units, as JavaScript compares strings.
+ */
 export type Span = readonly [prefix: string, from: string, to: string];
 
-/** One comparison of a transaction: all must be true. An absent key has 0 for all numbers. */
+/** One comparison of a transaction. The `then` branch runs if all of them hold. An absent key has version and revisions 0. */
 export type Condition = readonly [key: string, field: Field, relation: Relation, operand: number | Value | null];
 export const Field = { version: 0, created: 1, modified: 2, value: 3 } as const;
 export type Field = (typeof Field)[keyof typeof Field];
@@ -56,37 +61,40 @@ export type WriteOp =
       then: readonly TransactionOp[],
       otherwise: readonly TransactionOp[],
     ]
-  /** The client draws the lease's number. From cluster version 2 on the leader adds the caller's name; no client may send one. */
+  /**
+   * The client picks a random lease id. From cluster version 2 on the leader adds the caller as `owner`; clients may not send
+   * it.
+   */
   | readonly [kind: typeof OpKind.grant, lease: number, ttlMs: number, owner?: string]
   | readonly [kind: typeof OpKind.revoke, lease: number]
-  /** `line`: the answer also says how many other keys stand in the line that begins like this. */
-  | readonly [kind: typeof OpKind.putFor, key: string, value: Value, lease: number, ttlMs: number, line?: string];
+  /** If `queue` is given, the result also counts the other keys in the wait queue with that prefix. */
+  | readonly [kind: typeof OpKind.putFor, key: string, value: Value, lease: number, ttlMs: number, queue?: string];
 
-/** Writes that a leader proposes by itself. `term` is that leader's. */
+/** Writes that the leader proposes without a client request. `term` is that leader's term. */
 export type LeaderOp =
   | readonly [kind: typeof OpKind.expire, term: number, leases: readonly number[]]
   | readonly [kind: typeof OpKind.checkpoint, term: number, clockMs: number, renewed: readonly number[]];
 
-/** Why a write changed nothing. */
+/** The reasons why the store refuses a write. A refused write changes nothing. */
 export const Refused = {
-  /** The value would have more bytes than allowed. */
+  /** The value would exceed the size limit. */
   valueBytes: 1,
-  /** The store would have more bytes than allowed. */
+  /** The store would exceed its byte limit. */
   stateBytes: 2,
-  /** The store would have more keys than allowed. */
+  /** The store would exceed its key limit. */
   keys: 3,
-  /** Text cannot be appended to bytes. */
+  /** A string cannot be appended to bytes. */
   notText: 4,
-  /** There is no such lease, or there is one already. */
+  /** The lease does not exist, or the id of a new lease is already in use. */
   lease: 5,
-  /** The transaction would answer with more bytes than allowed. */
+  /** The transaction would read more bytes than allowed. */
   readBytes: 6,
 } as const;
 
-/** `wanted`: how many bytes or keys there would have been. `limit`: how many may be. */
+/** The result of a refused write. `wanted` is the number of bytes or keys that it would have reached, and `limit` the maximum. */
 export type Refusal = readonly [why: (typeof Refused)[keyof typeof Refused], wanted: number, limit: number];
 
-/** Of a transaction: whether its conditions held, the revision that it made or read at, and the results of its operations. */
+/** A transaction's result: whether its conditions held, the revision that it created or read, and each operation's result. */
 export type TransactionResult = readonly [
   isTrue: boolean,
   revision: number,
@@ -94,24 +102,30 @@ export type TransactionResult = readonly [
 ];
 
 /**
- * The result of an operation within a transaction. put, append: the new version. delete: the version that was deleted, 0 where there was
- * none. putIf: the new version, or where the versions differed minus the stored version (0 where absent). deleteRange: how many keys.
+ * The result of an operation within a transaction:
+ * - put, append: the new version.
+ * - delete: the deleted version, or 0 if the key was absent.
+ * - putIf: the new version, or on a mismatch the negated stored version (0 if the key is absent).
+ * - deleteRange: the number of deleted keys.
  */
 export type Effect = number;
 
 /**
- * Every answer names the revision that the write made, or that it found where it changed nothing. Plain writes say nothing else, so
- * that sessions stay small. put, append, putFor: the revision. delete: minus the revision where there was no such key. putIf,
- * deleteRange, putFor with a line: revision and effect. grant, revoke: 1, or 0 where that was done already.
+ * The result of a write. It names the revision that the write created, or the current revision if it changed nothing. Plain
+ * writes return nothing else, which keeps the results cached in sessions small.
+ * - put, append, putFor: the revision.
+ * - delete: the revision, negated if the key was absent.
+ * - putIf, deleteRange, putFor with a queue: the revision and the effect.
+ * - grant, revoke: 1, or 0 if the lease was already granted or revoked.
  */
 export type WriteResult = number | readonly [revision: number, effect: Effect] | Refusal | TransactionResult;
 
-/** A key and what is known about it. */
+/** The wire form of an `Entry`. The value is null in a keys-only list. */
 export type KeyValue = readonly [key: string, value: Value | null, version: number, created: number, modified: number];
 
-// ---- questions --------------------------------------------------------------------------------------------------------------
+// ---- queries ----------------------------------------------------------------------------------------------------------------
 
-/** The numbers from 5 to 8 belong to watch streams; see stream-protocol.ts. */
+/** The kinds of queries. The numbers from 5 to 8 belong to watch streams; see stream-protocol.ts. */
 export const QueryKind = {
   entry: 1,
   list: 2,
@@ -122,28 +136,31 @@ export const QueryKind = {
 } as const;
 
 /**
- * A key alone asks for value and version. `at`: the revision to read at, 0 for the newest. Changes wait until there are some to
- * keys with this prefix, from that revision on.
+ * A read-only request. A bare key reads its value and version. `at` is the revision to read at, or 0 for the latest. `changes`
+ * is a long poll: it waits until a key with the prefix has changed at revision `from` or later.
  */
 export type Query =
   | string
   | readonly [kind: typeof QueryKind.entry, key: string, at: number]
   | readonly [kind: typeof QueryKind.list, ...span: Span, limit: number, keysOnly: boolean, at: number]
-  /** From 0 on: from now on. */
+  /** If `from` is 0, the query returns the next revision immediately, which is where a new watch starts. */
   | readonly [kind: typeof QueryKind.changes, prefix: string, from: number]
-  /** Gives a lease its whole time again, and returns that; 0: it has ended. The state stays as it is. */
+  /**
+   * A keep-alive: resets the lease to its full TTL and returns that, or 0 if it has ended. The replicated state does not
+   * change.
+   */
   | readonly [kind: typeof QueryKind.renewLease, lease: number];
 
 export type ReadResult = readonly [value: Value, version: number] | null;
 export type EntryResult = readonly [revision: number, row: KeyValue | null];
-/** `revision`: the one that was read. */
+/** One page of a list, and the revision at which it was read. */
 export type ListResult = readonly [revision: number, rows: readonly KeyValue[], hasMore: boolean];
-/** One change to a key; [key] alone: it was deleted. */
+/** One change to a key. A tuple with only the key means that it was deleted. */
 export type ChangeRow = KeyValue | readonly [key: string];
 export type RevisionRow = readonly [revision: number, ...changes: ChangeRow[]];
-/** `next`: the revision to ask for next. */
+/** One page of changes. `next` is the revision to request next. */
 export type ChangesResult = readonly [next: number, changes: readonly RevisionRow[]];
-/** The store does not remember that far. */
+/** The result if the requested revision has been compacted: the oldest available revision. */
 export type Compacted = readonly [oldest: number];
 export type QueryResult = number | ReadResult | EntryResult | ListResult | ChangesResult | Compacted;
 
@@ -151,15 +168,15 @@ export type QueryResult = number | ReadResult | EntryResult | ListResult | Chang
 
 export const MAX_TRANSACTION_OPS = 1024;
 export const MAX_TRANSACTION_BYTES = 16 << 20;
-/** What the steps of a transaction may read altogether: every server keeps the answer for a while. */
+/** Maximum bytes that the operations of one transaction may read, because every server caches the result in the session. */
 export const MAX_READ_BYTES = 1 << 20;
-/** A hundred years. */
+/** The longest TTL: 100 years. */
 export const MAX_TTL_MS = 100 * 365 * 86_400_000;
 /** The longest TTL of cluster version 1: about 24 days. */
 const MAX_V1_TTL_MS = 2 ** 31 - 1;
 const RELATIONS: readonly unknown[] = ["=", "!=", "<", ">"] satisfies Relation[];
 
-/** Whether a client may send this. The store must be able to apply, keep and write down whatever passes. */
+/** Validates a write from a client. The store must be able to apply and snapshot every write that passes. */
 export function isWriteOp(op: unknown): boolean {
   if (!Array.isArray(op)) return false;
   switch (op[0]) {
@@ -234,9 +251,9 @@ const isPositive = (value: unknown): boolean => isCount(value) && value > 0;
 export const isTtl = (value: unknown): boolean => isPositive(value) && (value as number) <= MAX_TTL_MS;
 const isValue = (value: unknown): boolean => value instanceof Uint8Array || isText(value);
 
-export function isQuery(question: unknown): boolean {
-  if (!Array.isArray(question)) return typeof question === "string";
-  const [kind, key, ...rest] = question as unknown[];
+export function isQuery(query: unknown): boolean {
+  if (!Array.isArray(query)) return typeof query === "string";
+  const [kind, key, ...rest] = query as unknown[];
   if (kind === QueryKind.renewLease) return rest.length === 0 && isCount(key);
   if (typeof key !== "string") return false;
   switch (kind) {
@@ -253,20 +270,23 @@ export function isQuery(question: unknown): boolean {
   }
 }
 
-/** UTF-8 cannot carry half a surrogate pair, so it could not be part of a snapshot. */
+/** Whether a value is a well-formed string. UTF-8 cannot encode a lone surrogate, so a snapshot could not store one. */
 export function isText(value: unknown): value is string {
   return typeof value === "string" && isWellFormed(value);
 }
 
-/** Which keys something reads and writes; for whole spans the prefix. A lease is known to its owner alone. */
+/**
+ * The keys that a request reads and writes, for permission checks. A range is represented by its prefix. Lease operations list
+ * no keys, because only the owner knows a lease's id.
+ */
 export interface Touched {
   readonly read: readonly string[];
   readonly write: readonly string[];
 }
 
-export function touchedByQuery(question: Query): Touched {
-  if (typeof question !== "string" && question[0] === QueryKind.renewLease) return { read: [], write: [] };
-  return { read: [typeof question === "string" ? question : question[1]], write: [] };
+export function touchedByQuery(query: Query): Touched {
+  if (typeof query !== "string" && query[0] === QueryKind.renewLease) return { read: [], write: [] };
+  return { read: [typeof query === "string" ? query : query[1]], write: [] };
 }
 
 export function touchedByWrite(op: WriteOp): Touched {
@@ -288,15 +308,15 @@ export function touchedByWrite(op: WriteOp): Touched {
   }
 }
 
-/** Locks are keys too: below this prefix, so that permissions by prefix count for them. */
+/** The prefix of all lock keys. Locks are ordinary keys, so permissions by prefix apply to them. */
 export const LOCKS = "locks/";
-/** Below this prefix are the jobs of `every`: the wait queue for the next period, and the last period that is done. */
+/** The prefix of the keys of periodic jobs (`Clerk.every`): each job's wait queue and its last completed period. */
 export const JOBS = "every/";
 
 /**
- * Whether a key stands in this line: the line of "jobs/" knows nothing of those in the line of "jobs/nightly/", nor of keys like
- * "jobs/.last", which hold something else.
+ * Whether a key is a member of the wait queue with this prefix. The queue "jobs/" excludes the keys of the nested queue
+ * "jobs/nightly/", and metadata keys such as "jobs/.last".
  */
-export function isInQueue(line: string, key: string): boolean {
-  return key.startsWith(line) && !key.includes("/", line.length) && key[line.length] !== ".";
+export function isInQueue(queue: string, key: string): boolean {
+  return key.startsWith(queue) && !key.includes("/", queue.length) && key[queue.length] !== ".";
 }

@@ -85,7 +85,7 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
     const replicated: Replicated<C, R> = {
       apply: (command, position) => this.#apply(command, position),
       snapshot: () => [stateMachine.snapshot()],
-      restore: (parts) => stateMachine.restore(parts.take()),
+      restore: (chunks) => stateMachine.restore(chunks.take()),
     };
     // The core's own snapshots are turned off, because they are asynchronous and framed.
     this.#core = new RsmCore(replicated, { ...options, maxRaftState: -1 });
@@ -130,10 +130,12 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
   #compact(index: number): void {
     const state: unknown = this.#machine.snapshot();
     if (!(state instanceof Uint8Array)) {
-      // The error below reports the mistake; a rejection of this promise must not end the process as well.
+      // The error below reports the misuse; a rejection of this promise must not end the process as well.
       if (state instanceof Promise) state.catch(() => {});
       const found = Object.prototype.toString.call(state);
-      throw new InvalidArgumentError(`snapshot() must return a Uint8Array, not ${found}; for parts, use startService`);
+      throw new InvalidArgumentError(
+        `snapshot() must return a Uint8Array, not ${found}; for a chunked snapshot, use startService`,
+      );
     }
     this.log.snapshot(index, state);
     this.#baseBytes = this.log.stateSize();

@@ -6,7 +6,7 @@ import type { OpKind, ReadResult, WriteOp, WriteResult } from "./commands.js";
 export { makeRsm, startRsm } from "./deprecated-rsm.js";
 export type { ReplicatedLog, Rsm, RsmOptions, SnapshotStorage, StartRsmOptions } from "./deprecated-rsm.js";
 
-/** @deprecated Use `StateMachine` of "kvraft/service", whose snapshots are lists of parts. */
+/** @deprecated Use `StateMachine` of "kvraft/service", whose snapshots are lists of chunks. */
 export type StateMachine<C, R> = service.OnePieceStateMachine<C, R>;
 /** @deprecated Use `ApplyContext` of "kvraft/service". */
 export type ApplyContext = service.LogPosition;

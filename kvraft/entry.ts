@@ -1,21 +1,23 @@
 import type { ChangeRow, RevisionRow, KeyValue, Value } from "./commands.js";
 
-/** A key and what is known about it. */
+/** A key with its value and metadata. */
 export interface Entry {
   readonly key: string;
   readonly value: Value;
-  /** One more with every write. None ever comes back, also not after a delete. */
+  /** Increases by one with every write to the key. A version is never reused, even after the key is deleted. */
   readonly version: number;
-  /** The revision of the store that created the key, and the one that last changed it. */
+  /** The store revision that created the key. */
   readonly created: number;
+  /** The store revision that last modified the key. */
   readonly modified: number;
 }
 
+/** A put or a delete of one key, as reported by a watch. */
 export type Change =
   | { readonly type: "put"; readonly entry: Entry }
   | { readonly type: "delete"; readonly key: string };
 
-/** All that one revision changed, as far as it was asked for. */
+/** The changes that one revision made to the watched keys. */
 export interface Changes {
   readonly revision: number;
   readonly changes: Change[];

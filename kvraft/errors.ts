@@ -1,82 +1,89 @@
 import { KvraftError } from "../runtime/index.js";
 import { Refused, type Refusal } from "./commands.js";
 
-/** The value would be larger than the cluster allows, so nothing was written. Code `VALUE_TOO_LARGE`. */
+/** The value would exceed the cluster's size limit, so nothing was written. Code `VALUE_TOO_LARGE`. */
 export class ValueTooLargeError extends KvraftError {
   constructor(call: string, key: string | undefined, bytes: number, limit: number) {
-    const what = `${valueOf(key)} would take ${bytes} bytes, and ${limit} are allowed`;
+    const what = `${valueOf(key)} would take ${bytes} bytes (limit: ${limit})`;
     super("VALUE_TOO_LARGE", `${call}: ${what}; split it over several keys`);
   }
 }
 
 /**
- * The store has as many bytes or keys as the cluster allows, so nothing was written. Code `STORE_FULL`. Reads, deletes and
- * writes that make a value no larger still work.
+ * The store has reached its limit of bytes or keys, so nothing was written. Code `STORE_FULL`. Reads, deletes and writes that
+ * do not grow a value still work.
  */
 export class StoreFullError extends KvraftError {
   constructor(call: string, what: "bytes" | "keys", wanted: number, limit: number) {
-    const found = `the store is full: with this write it would have ${wanted} ${what}, and ${limit} are allowed`;
-    super("STORE_FULL", `${call}: ${found}; delete keys that nobody needs, or raise the limit`);
+    const found = `the store is full: with this write it would have ${wanted} ${what} (limit: ${limit})`;
+    super("STORE_FULL", `${call}: ${found}; delete unused keys, or raise the limit`);
   }
 }
 
-/** The steps would read more than one answer carries, so nothing was written. Code `READ_TOO_LARGE`. */
+/**
+ * The `get` operations of a transaction would read more than one reply may hold, so nothing was written. Code
+ * `READ_TOO_LARGE`.
+ */
 export class ReadTooLargeError extends KvraftError {
   constructor(call: string, bytes: number, limit: number) {
-    const found = `its steps would read ${bytes} bytes or more, and ${limit} are allowed`;
-    super("READ_TOO_LARGE", `${call}: ${found}; read large values by themselves, with entry()`);
+    const found = `the operations would read ${bytes} bytes or more (limit: ${limit})`;
+    super("READ_TOO_LARGE", `${call}: ${found}; read large values separately with entry()`);
   }
 }
 
-/** The key holds bytes, and this call is for text. Nothing was written. Code `NOT_TEXT`. */
+/** The key holds bytes, but the call works only on strings. Nothing was written. Code `NOT_TEXT`. */
 export class NotTextError extends KvraftError {
   constructor(call: string, key: string | undefined) {
-    super("NOT_TEXT", `${call}: ${valueOf(key)} is bytes, not text`);
+    super("NOT_TEXT", `${call}: ${valueOf(key)} is bytes, not text; read it with entry(), or replace it with put()`);
   }
 }
 
-/** The reason of a lock's `signal`: its lease was not kept up in time. Code `LOCK_LOST`. */
+/** The abort reason of a lock's `signal`: the lock's lease was not renewed in time. Code `LOCK_LOST`. */
 export class LockLostError extends KvraftError {
-  /** `key`: its place in the line, "locks/NAME/ID". */
+  /** `key` is the holder's key in the wait queue, "locks/NAME/ID". */
   constructor(key: string) {
     const name = key.slice(key.indexOf("/") + 1, key.lastIndexOf("/"));
-    super("LOCK_LOST", `the lock ${show(name)} may belong to somebody else by now; stop what it protects`);
+    super("LOCK_LOST", `the lock ${show(name)} may have passed to another holder; stop the work that it protects`);
   }
 }
 
-/** The store does not remember that far back. Code `COMPACTED`; `oldest` is the first revision that it has. */
+/** The requested revision has been compacted out of the store's history. Code `COMPACTED`. */
 export class CompactedError extends KvraftError {
+  /** The oldest revision that is still available. */
   readonly oldest: number;
 
   constructor(call: string, wanted: number, oldest: number) {
     super(
       "COMPACTED",
-      `${call}: revision ${wanted} is forgotten, the oldest is ${oldest}; read everything again, or raise maxHistoryBytes`,
+      `${call}: revision ${wanted} has been compacted (oldest available: ${oldest}); list the keys again, or raise maxHistoryBytes`,
     );
     this.oldest = oldest;
   }
 }
 
-/** The leader has `maxWatches` watches and lock waiters already. Code `TOO_MANY_WATCHES`. Those that are open continue. */
+/** The leader has reached `maxWatches` watches and lock waiters. Existing ones continue. Code `TOO_MANY_WATCHES`. */
 export class TooManyWatchesError extends KvraftError {
   constructor(call: string, limit: number) {
     const found = `the leader has reached its limit of ${limit} watches and lock waiters`;
-    super("TOO_MANY_WATCHES", `${call}: ${found}; end some, watch a common prefix instead, or raise maxWatches`);
+    super("TOO_MANY_WATCHES", `${call}: ${found}; close some, watch a common prefix instead, or raise maxWatches`);
   }
 }
 
 /**
- * The lease has ended or is about to, or never was. A call that fails with this has written nothing; it is also the reason of a
- * lease's `signal`. Code `LEASE_ENDED`.
+ * The lease has expired, was revoked, is about to expire, or never existed. A call that fails with this error has written
+ * nothing. It is also the abort reason of a lease's `signal`. Code `LEASE_ENDED`.
  */
 export class LeaseEndedError extends KvraftError {
   constructor(call: string, key?: string) {
     const which = key === undefined ? "the lease" : `the lease for ${show(key)}`;
-    super("LEASE_ENDED", `${call}: ${which} has ended or is about to; ask for a new one, and put its keys again`);
+    super(
+      "LEASE_ENDED",
+      `${call}: ${which} has ended or is about to expire; create a new lease and put its keys again`,
+    );
   }
 }
 
-/** `key`: undefined where it may be any of several. */
+/** Converts the store's refusal of a write into an error. `key` is undefined if any of several keys may be the cause. */
 export function errorOfRefusal(call: string, key: string | undefined, [why, wanted, limit]: Refusal): KvraftError {
   switch (why) {
     case Refused.valueBytes:
@@ -98,7 +105,7 @@ function valueOf(key: string | undefined): string {
   return key === undefined ? "one of the values" : `the value of ${show(key)}`;
 }
 
-/** Keys may be long. */
+/** Quotes a key for a message, truncated to 100 characters. */
 function show(key: string): string {
   return JSON.stringify(key.length > 100 ? `${key.slice(0, 100)}…` : key);
 }

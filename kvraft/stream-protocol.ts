@@ -8,10 +8,10 @@
 import { isCount } from "../runtime/index.js";
 import type { RevisionRow } from "./commands.js";
 
-/** These continue the numbers of `QueryKind`. */
-export const StreamKind = { watch: 5, awaitTurn: 6, poll: 7, unsubscribe: 8 } as const;
+/** The kinds of stream queries. They continue the numbering of `QueryKind`. */
+export const StreamKind = { watch: 5, awaitPermit: 6, poll: 7, unsubscribe: 8 } as const;
 
-/** `isResumed`: a leader has accepted this subscription before. */
+/** Subscribes a watch or a lock waiter. `isResumed` is true if a leader has accepted this subscription before. */
 export type SubscribeQuery =
   | readonly [
       kind: typeof StreamKind.watch,
@@ -21,9 +21,9 @@ export type SubscribeQuery =
       from: number,
       isResumed: boolean,
     ]
-  /** Waits until `key`, which revision `created` has put, is among the first `permits` keys of its wait queue. */
+  /** Waits until `key`, created at revision `created`, is among the first `permits` keys of its wait queue. */
   | readonly [
-      kind: typeof StreamKind.awaitTurn,
+      kind: typeof StreamKind.awaitPermit,
       token: string,
       id: number,
       key: string,
@@ -34,9 +34,9 @@ export type SubscribeQuery =
 
 export type StreamQuery =
   | SubscribeQuery
-  /** `received`: the number of events that the client has. */
+  /** The long poll. `received` acknowledges this many events. */
   | readonly [kind: typeof StreamKind.poll, token: string, epoch: number, received: number]
-  /** An empty list closes the stream. */
+  /** Cancels subscriptions. An empty list closes the stream. */
   | readonly [kind: typeof StreamKind.unsubscribe, token: string, ids: readonly number[]];
 
 /** The stream's epoch, or 0 and the limit if the server has too many watches. */
@@ -45,7 +45,7 @@ export type SubscribeResult = readonly [epoch: number, maxWatches?: number];
 /** Null if the stream is gone. `next`: each synced watch has now received all its changes before this revision. */
 export type PollResult = readonly [next: number, events: readonly StreamEvent[]] | null;
 
-export const EventKind = { changes: 0, synced: 1, lagging: 2, compacted: 3, denied: 4, turn: 5 } as const;
+export const EventKind = { changes: 0, synced: 1, lagging: 2, compacted: 3, denied: 4, permit: 5 } as const;
 
 export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.changes, changes: RevisionRow]
@@ -55,10 +55,10 @@ export type StreamEvent =
   | readonly [id: number, kind: typeof EventKind.lagging, next: number]
   | readonly [id: number, kind: typeof EventKind.compacted, wanted: number, oldest: number]
   | readonly [id: number, kind: typeof EventKind.denied, why: string]
-  /** `isAdmitted`: false if the waiter's key is gone. */
-  | readonly [id: number, kind: typeof EventKind.turn, isAdmitted: boolean];
+  /** A lock waiter's wait is over. `isAdmitted` is true if it has a permit, and false if its key was deleted. */
+  | readonly [id: number, kind: typeof EventKind.permit, isAdmitted: boolean];
 
-/** A leader that serves streams appends this to its answer to `[QuestionKind.changes, prefix, 0]`. Older clients ignore it. */
+/** A leader that serves streams appends this to its reply to `[QueryKind.changes, prefix, 0]`. Older clients ignore it. */
 export const HAS_STREAMS = 1;
 export const MAX_UNSUBSCRIBE_IDS = 1000;
 const MAX_TOKEN_LENGTH = 64;
@@ -75,7 +75,7 @@ export function isStreamQuery(query: unknown): boolean {
   if (typeof token !== "string" || token.length > MAX_TOKEN_LENGTH) return false;
   switch (kind) {
     case StreamKind.watch:
-    case StreamKind.awaitTurn:
+    case StreamKind.awaitPermit:
       return (
         query.length === (kind === StreamKind.watch ? 6 : 7) &&
         typeof rest.pop() === "boolean" &&

@@ -1,3 +1,9 @@
+// The implementation of `Clerk` (contract.ts).
+//
+// It validates arguments, encodes each call as a command or query (commands.ts), and decodes the result. The service `Client`
+// does the batching, retries, sessions and leader discovery. Transactions, leases, locks, watches and jobs have their own files,
+// and reach the store through the small interfaces that this class builds for them.
+
 import { forkRandom, InvalidArgumentError, isCount, KvraftError, randomBytes } from "../../runtime/index.js";
 import { mustBe, within } from "../../runtime/index.js";
 import type { CallOptions, Random, Runtime } from "../../runtime/index.js";
@@ -34,11 +40,11 @@ import { LockQueue, type LockStore, type Lock, type LockOptions } from "./lock.j
 import { observe, type Holder } from "./observe.js";
 import { KV_SERVICE } from "../server/server.js";
 import { conditionOf, operationOf, ownOf, putOf, resultOf, spanOf, transact } from "./transaction.js";
-import type { Comparison, TxnResult, TxnOp, Steps, Transaction } from "./transaction.js";
+import type { Comparison, TxnResult, TxnOp, TransactionHost, Transaction } from "./transaction.js";
 import { TransactionOrder } from "./transaction-order.js";
 import { Watches, type WatchOptions } from "./watch.js";
 
-/** Numbers have 53 bits. */
+/** The random bytes in a lease id, which must fit into the 53 bits of a safe integer. */
 const LEASE_BYTES = 7;
 
 export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;
@@ -46,15 +52,15 @@ export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiti
 export class KVClerk implements Clerk {
   readonly #client: Client<WriteOp, WriteResult, Query, QueryResult>;
   readonly #runtime: Runtime;
-  /** Leases that this client keeps up. Each of its places in the line of a lock has one. */
+  /** The leases that this clerk renews, including one for each lock that it holds or waits for. */
   readonly #leases = new Set<LeaseKeepAlive>();
   readonly #watches: Watches;
-  #madeStore: (LockStore & LeaseStore) | undefined;
+  #cachedStore: (LockStore & LeaseStore) | undefined;
   #contention: Contention | undefined;
 
-  /** `lanes` and `stream`: shared with other clients. Default: its own. */
-  constructor(options: ClientOptions, lanes?: BatcherPool, stream?: ClientStream) {
-    this.#client = new Client({ ...options, sizeOf, gate: VERSION_GATE }, lanes);
+  /** `batchers` and `stream` are shared with other clerks. If they are omitted, the clerk creates its own. */
+  constructor(options: ClientOptions, batchers?: BatcherPool, stream?: ClientStream) {
+    this.#client = new Client({ ...options, sizeOf, gate: VERSION_GATE }, batchers);
     this.#runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
     this.#watches = new Watches(this.#client, stream ?? new ClientStream(this.#client as never, this.#runtime));
   }
@@ -68,7 +74,8 @@ export class KVClerk implements Clerk {
     const { ttlMs, lease } = options ?? {};
     if (ttlMs === undefined) return void (await this.#write("put", putOf(key, value, lease), options));
     checkTtl(ttlMs);
-    if (lease !== undefined) throw new InvalidArgumentError("put takes ttlMs or a lease, which has its own, not both");
+    if (lease !== undefined)
+      throw new InvalidArgumentError("put takes either ttlMs or a lease, not both; a lease has its own TTL");
     await this.#write("put", [OpKind.putFor, key, ownOf(value), this.#newLease(), ttlMs], options);
   }
 
@@ -88,7 +95,7 @@ export class KVClerk implements Clerk {
     options?: KvCallOptions,
   ): Promise<{ ok: boolean; version: number }> {
     if (!isCount(version)) {
-      const message = `the version of putIf must be a whole number, 0 for a key that is absent, not ${String(version)}`;
+      const message = `the version of putIf must be a non-negative integer (0 for an absent key), not ${String(version)}`;
       throw new InvalidArgumentError(message);
     }
     const [, result] = await this.#write("putIf", [OpKind.putIf, key, ownOf(value), version], options);
@@ -106,8 +113,8 @@ export class KVClerk implements Clerk {
 
   async #entry(name: string, key: string, options?: KvCallOptions): Promise<Entry | null> {
     checkKey(key);
-    const answer = await this.#client.query([QueryKind.entry, key, 0], callOf(name, options, key));
-    const [revision, row] = answer as EntryResult;
+    const result = await this.#client.query([QueryKind.entry, key, 0], callOf(name, options, key));
+    const [revision, row] = result as EntryResult;
     options?.onRevision?.(revision);
     return entryOf(row);
   }
@@ -117,28 +124,28 @@ export class KVClerk implements Clerk {
     options: ListOptions = {},
   ): Promise<{ entries: Entry[]; revision: number; more: boolean }> {
     checkOptions("list", options);
-    const { limit = 0, after, before = "", keysOnly = false, at = 0, ...limits } = options;
+    const { limit = 0, after, before = "", keysOnly = false, at = 0, ...callOptions } = options;
     for (const text of [prefix, after ?? "", before]) checkKey(text);
     for (const [name, count] of Object.entries({ limit, at })) checkCount(name, count);
     if (typeof keysOnly !== "boolean") throw new InvalidArgumentError("keysOnly must be true or false");
-    // No text is between a key and the same one with a zero behind it.
+    // A key followed by "\0" is the smallest string greater than that key.
     const from = after === undefined ? "" : `${after}\0`;
-    const question: Query = [QueryKind.list, prefix, from, before, limit, keysOnly, at];
-    const answer = (await this.#client.query(question, callOf("list", limits))) as ListResult | Compacted;
-    if (answer.length === 1) throw new CompactedError("list", at, answer[0]);
-    const [revision, rows, more] = answer;
+    const query: Query = [QueryKind.list, prefix, from, before, limit, keysOnly, at];
+    const result = (await this.#client.query(query, callOf("list", callOptions))) as ListResult | Compacted;
+    if (result.length === 1) throw new CompactedError("list", at, result[0]);
+    const [revision, rows, more] = result;
     if (revision < at)
       throw new InvalidArgumentError(`list cannot read at ${at}: the store is at revision ${revision}`);
-    // The question takes 0 for the newest revision.
+    // In the query 0 means the latest revision, but the caller means revision 0: the empty store.
     if (options.at === 0) return { entries: [], revision: 0, more: false };
     return { entries: rows.map((row) => entryOf(row)), revision, more };
   }
 
   async deleteRange(prefix: string, options: KvCallOptions & { from?: string; before?: string } = {}): Promise<number> {
     checkOptions("deleteRange", options);
-    const { from = "", before = "", ...limits } = options;
+    const { from = "", before = "", ...callOptions } = options;
     for (const text of [from, before]) checkKey(text);
-    const [, count] = await this.#write("deleteRange", [OpKind.deleteRange, prefix, from, before], limits);
+    const [, count] = await this.#write("deleteRange", [OpKind.deleteRange, prefix, from, before], callOptions);
     return count;
   }
 
@@ -147,18 +154,19 @@ export class KVClerk implements Clerk {
     const { clock } = this.#runtime;
     const contention = (this.#contention ??= new Contention({
       runtime: this.#runtime,
-      lock: (lockName, given) => this.lock(lockName, given),
-      count: async (prefix, limit, limits) =>
-        (await this.list(prefix, { ...limits, limit, keysOnly: true })).entries.length,
+      lock: (lockName, passed) => this.lock(lockName, passed),
+      count: async (prefix, limit, callOptions) =>
+        (await this.list(prefix, { ...callOptions, limit, keysOnly: true })).entries.length,
     }));
     const name = "transaction";
-    const attempts = async (limits: CallOptions): Promise<T> => {
+    const attempts = async (callOptions: CallOptions): Promise<T> => {
       const order = new TransactionOrder(clock, (onBlocking) => this.#client.claim(onBlocking));
       const contender = new Contender(contention, order);
-      const partOf = (key?: string, span?: Span): ServiceCallOptions =>
-        ({ name, key, span, claim: order.claim, isTracked: true, signal: limits.signal }) as ServiceCallOptions;
-      const steps: Steps = {
-        read: (key, at) => this.#client.query([QueryKind.entry, key, at], partOf(key)) as ReturnType<Steps["read"]>,
+      const trackedCall = (key?: string, span?: Span): ServiceCallOptions =>
+        ({ name, key, span, claim: order.claim, isTracked: true, signal: callOptions.signal }) as ServiceCallOptions;
+      const host: TransactionHost = {
+        read: (key, at) =>
+          this.#client.query([QueryKind.entry, key, at], trackedCall(key)) as ReturnType<TransactionHost["read"]>,
         checkKey,
         checkValue,
         textOf,
@@ -167,20 +175,20 @@ export class KVClerk implements Clerk {
           checkBytes(op);
           if (!contender.mayCommit(conditions, ops)) return false;
           // Only the written keys count, so that transactions which read a common key do not wait for each other.
-          const sent = this.#client.submit(op, partOf(undefined, spanOf([], ops)));
+          const sent = this.#client.submit(op, trackedCall(undefined, spanOf([], ops)));
           contender.onCommitSent();
           const result = (await sent) as TransactionResult | Refusal;
           if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf(ops), result);
           if (result[0]) options.onRevision?.(result[1]);
           return result[0];
         },
-        hasRead: (revision) => options.onRevision?.(revision),
-        pause: () => contender.beforeRetry(limits),
+        onReadOnly: (revision) => options.onRevision?.(revision),
+        beforeRetry: () => contender.beforeRetry(callOptions),
         order,
-        signal: limits.signal,
+        signal: callOptions.signal,
       };
       try {
-        return await transact(body, steps);
+        return await transact(body, host);
       } finally {
         contender.end();
         order.end();
@@ -226,18 +234,18 @@ export class KVClerk implements Clerk {
   }
 
   async tryLock(name: string, { value = "", ...options }: LockOptions & { value?: string } = {}): Promise<Lock | null> {
-    return this.#line(LOCKS, name).acquire(value, options, false);
+    return this.#queue(LOCKS, name).acquire(value, options, false);
   }
 
-  async semaphore(name: string, places: number, options: LockOptions = {}): Promise<Lock> {
-    if (!isCount(places) || places === 0) {
-      throw new InvalidArgumentError(`a semaphore needs a whole number of places from 1 on, not ${String(places)}`);
+  async semaphore(name: string, permits: number, options: LockOptions = {}): Promise<Lock> {
+    if (!isCount(permits) || permits === 0) {
+      throw new InvalidArgumentError(`permits must be a positive integer, not ${String(permits)}`);
     }
-    return (await this.#line(LOCKS, name, places).acquire("", options, true)) as Lock;
+    return (await this.#queue(LOCKS, name, permits).acquire("", options, true)) as Lock;
   }
 
   async elect(name: string, value = "", options: LockOptions = {}): Promise<Lock> {
-    return (await this.#line(LOCKS, name).acquire(value, options, true)) as Lock;
+    return (await this.#queue(LOCKS, name).acquire(value, options, true)) as Lock;
   }
 
   observe(name: string, options: { readonly signal?: AbortSignal } = {}): AsyncIterable<Holder | null> {
@@ -246,46 +254,50 @@ export class KVClerk implements Clerk {
   }
 
   every(name: string, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions = {}): Job {
-    const line = this.#line(JOBS, name);
+    const queue = this.#queue(JOBS, name);
     const runtime = this.#runtime;
-    const store = { runtime, clerk: this, line, name, prefix: `${JOBS}${name}/`, id: drawName(runtime.random) };
+    const store = { runtime, clerk: this, queue, name, prefix: `${JOBS}${name}/`, id: randomName(runtime.random) };
     return new JobRunner(store, periodMs, job, options);
   }
 
-  #line(folder: string, name: string, places?: number): LockQueue {
+  #queue(folder: string, name: string, permits?: number): LockQueue {
     checkKey(name, "name");
-    return new LockQueue(this.#store, `${folder}${name}/`, places);
+    return new LockQueue(this.#store, `${folder}${name}/`, permits);
   }
 
   get #store(): LockStore & LeaseStore {
-    return (this.#madeStore ??= {
+    return (this.#cachedStore ??= {
       clock: this.#runtime.clock,
       leases: this.#leases,
       newLease: () => this.#newLease(),
-      grant: async (lease, ttlMs, limits) => {
-        const result = await this.#client.submit([OpKind.grant, lease, ttlMs], callOf("lease", limits));
+      grant: async (lease, ttlMs, callOptions) => {
+        const result = await this.#client.submit([OpKind.grant, lease, ttlMs], callOf("lease", callOptions));
         if (typeof result !== "number") throw errorOfRefusal("lease", undefined, result as Refusal);
       },
-      revoke: (lease, limits) => this.#client.submit([OpKind.revoke, lease], callOf("lease", limits)),
-      join: async (line, key, value, lease, ttlMs, limits) => {
-        const [created, ahead] = await this.#write("lock", [OpKind.putFor, key, value, lease, ttlMs, line], limits);
+      revoke: (lease, callOptions) => this.#client.submit([OpKind.revoke, lease], callOf("lease", callOptions)),
+      join: async (queue, key, value, lease, ttlMs, callOptions) => {
+        const [created, ahead] = await this.#write(
+          "lock",
+          [OpKind.putFor, key, value, lease, ttlMs, queue],
+          callOptions,
+        );
         return { created, ahead };
       },
-      renew: (lease, limits) =>
+      renew: (lease, callOptions) =>
         this.#client.query([QueryKind.renewLease, lease], {
-          ...callOf("lease", limits),
+          ...callOf("lease", callOptions),
           isUrgent: true,
         }) as Promise<number>,
-      delete: (key, limits) => this.delete(key, limits),
-      entries: (prefix, limits) => this.#all(prefix, limits),
-      watch: (watched, given) => this.watch(watched, given),
-      awaitTurn: (...args) => this.#watches.awaitTurn(...args),
-      list: (prefix, given) => this.list(prefix, given),
-      unique: () => drawName(this.#runtime.random),
+      delete: (key, callOptions) => this.delete(key, callOptions),
+      entries: (prefix, callOptions) => this.#all(prefix, callOptions),
+      watch: (watched, passed) => this.watch(watched, passed),
+      awaitPermit: (...args) => this.#watches.awaitPermit(...args),
+      list: (prefix, passed) => this.list(prefix, passed),
+      unique: () => randomName(this.#runtime.random),
     });
   }
 
-  /** All pages of a list, at one revision. */
+  /** Reads all pages of a list at one revision. */
   async #all(prefix: string, options: ListOptions): Promise<{ entries: Entry[]; revision: number }> {
     for (;;) {
       try {
@@ -297,13 +309,13 @@ export class KVClerk implements Clerk {
         }
         return { entries, revision };
       } catch (error) {
-        // The store has forgotten the revision of the first page: read all again.
+        // The first page's revision has been compacted, so start over.
         if (!(error instanceof KvraftError && error.code === "COMPACTED")) throw error;
       }
     }
   }
 
-  /** Draws a number that nobody can guess, because any client that knows it can end the lease and its keys. */
+  /** Generates an unguessable lease id, because any client that knows the id can revoke the lease and delete its keys. */
   #newLease(): number {
     const bytes = randomBytes(this.#runtime, LEASE_BYTES);
     let number = (bytes[0] as number) % 16;
@@ -318,16 +330,16 @@ export class KVClerk implements Clerk {
   }
 
   close(options?: CallOptions): Promise<void> {
-    this.#leave();
+    this.#closeLeasesAndWatches();
     return this.#client.close(options);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    this.#leave();
+    this.#closeLeasesAndWatches();
     return this.#client[Symbol.asyncDispose]();
   }
 
-  #leave(): void {
+  #closeLeasesAndWatches(): void {
     for (const lease of this.#leases) lease.close();
     this.#watches.close();
   }
@@ -357,22 +369,29 @@ export class KVClerk implements Clerk {
   }
 }
 
-/** Copies the limits field by field: V8 takes microseconds for a spread that further fields follow. */
-function callOf(name: string, limits: CallOptions | undefined, key?: string, span?: Span): ServiceCallOptions {
-  // A transaction waits for these keys, so they must not wait behind a later deleteRange, which waits for the transaction.
+/** Builds the options of a call field by field, because V8 takes microseconds for a spread that is followed by more fields. */
+function callOf(name: string, callOptions: CallOptions | undefined, key?: string, span?: Span): ServiceCallOptions {
+  // Contention locks bypass key ordering. A transaction waits for its lock, so the lock must not wait behind a later
+  // deleteRange, which waits for the transaction.
   const ordered = key !== undefined && isContentionKey(key) ? undefined : key;
-  return { name, key: ordered, span, signal: limits?.signal, timeoutMs: limits?.timeoutMs } as ServiceCallOptions;
+  return {
+    name,
+    key: ordered,
+    span,
+    signal: callOptions?.signal,
+    timeoutMs: callOptions?.timeoutMs,
+  } as ServiceCallOptions;
 }
 
-/** Draws ten letters and digits. Two small numbers turn into text faster than a large one. */
-function drawName(random: Random): string {
+/** Generates ten random letters and digits. Two small numbers convert to a string faster than one large number. */
+function randomName(random: Random): string {
   const half = (): string => random.int(36 ** 4, 36 ** 5 - 1).toString(36);
   return half() + half();
 }
 
-/** The store does not say which step of a transaction it refused. */
-function onlyKeyOf(steps: readonly (readonly [what: unknown, key: string, ...rest: unknown[]])[]): string | undefined {
-  return steps.length === 1 ? steps[0]?.[1] : undefined;
+/** Returns the key of a transaction that has only one operation. The store does not report which operation it refused. */
+function onlyKeyOf(ops: readonly (readonly [what: unknown, key: string, ...rest: unknown[]])[]): string | undefined {
+  return ops.length === 1 ? ops[0]?.[1] : undefined;
 }
 
 function textOf(name: string, key: string, value: Value): string {
@@ -380,7 +399,7 @@ function textOf(name: string, key: string, value: Value): string {
   throw new NotTextError(name, key);
 }
 
-/** A client of the servers behind `servers`, which may stand in any order. It sends nothing before its first call. */
+/** Creates a client of the cluster. `servers` may be in any order. The clerk sends nothing before its first call. */
 export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions): Clerk {
   return new KVClerk({ ...options, name: KV_SERVICE, servers });
 }

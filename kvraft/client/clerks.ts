@@ -9,14 +9,14 @@ import type { Clerk } from "./contract.js";
 import { KV_SERVICE } from "../server/server.js";
 import type { StreamQuery } from "../stream-protocol.js";
 
-/** With fewer, calls wait for each other; with more, too few travel together. */
-const LANES = 8;
+/** The number of request batchers. With fewer, calls wait for each other; with more, the batches get too small. */
+const BATCHERS = 8;
 
-/** Clients in one program. They share a few sessions: what many ask for at the same time travels, and is written, as one. */
+/** A pool of clerks for one process. They share a few sessions, so their concurrent calls are sent and logged in batches. */
 export class Clerks implements AsyncDisposable {
   readonly #options: ClientOptions;
-  readonly #lanes: BatcherPool;
-  /** Carries the queries of the stream, which all clerks share. */
+  readonly #batchers: BatcherPool;
+  /** Sends the queries of the watch stream, which all clerks share. */
   readonly #streamClient: Client<never, unknown, StreamQuery>;
   readonly #stream: ClientStream;
   readonly #open = new Set<Clerk>();
@@ -24,21 +24,24 @@ export class Clerks implements AsyncDisposable {
 
   constructor(servers: readonly ClientEnd[], options: ClerkOptions) {
     this.#options = { ...options, name: KV_SERVICE, servers, gate: VERSION_GATE };
-    this.#lanes = new BatcherPool(this.#options, LANES);
-    this.#streamClient = new Client({ ...this.#options, sizeOf }, this.#lanes);
+    this.#batchers = new BatcherPool(this.#options, BATCHERS);
+    this.#streamClient = new Client({ ...this.#options, sizeOf }, this.#batchers);
     this.#stream = new ClientStream(this.#streamClient, options.runtime);
   }
 
-  /** @throws ClosedError */
+  /**
+   * Creates a clerk that uses the shared sessions.
+   * @throws ClosedError after `close()`.
+   */
   make(): Clerk {
     if (this.#closing !== undefined) throw new ClosedError();
     const onClosed = (): void => void this.#open.delete(clerk);
-    const clerk: Clerk = new KVClerk({ ...this.#options, onClosed }, this.#lanes, this.#stream);
+    const clerk: Clerk = new KVClerk({ ...this.#options, onClosed }, this.#batchers, this.#stream);
     this.#open.add(clerk);
     return clerk;
   }
 
-  /** Closes all clients, and then their sessions. */
+  /** Closes all clerks, and then their sessions. */
   close(options: CallOptions = {}): Promise<void> {
     const refused = refusal("close", options);
     if (refused) return Promise.reject(refused);
@@ -49,10 +52,10 @@ export class Clerks implements AsyncDisposable {
   async #end(): Promise<void> {
     await Promise.all(Array.from(this.#open, (clerk) => clerk.close()));
     await this.#streamClient.close();
-    await this.#lanes.close();
+    await this.#batchers.close();
   }
 
-  /** close(), giving up after a second: a session that was not ended makes room for others in time. */
+  /** Calls `close()`, but waits at most one second. The servers eventually evict a session that was not ended. */
   [Symbol.asyncDispose](): Promise<void> {
     return closeWithin(this, DISPOSE_TIMEOUT_MS);
   }

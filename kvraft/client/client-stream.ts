@@ -1,6 +1,6 @@
 // The client's side of a watch stream; see stream-protocol.ts. All clerks that share sessions share one stream.
 //
-// It exists on the leader only while there are subscriptions. When the leader changes or has dropped it, every subscription is sent
+// The stream exists on the leader only while there are subscriptions. When the leader changes or has dropped it, every subscription is sent
 // again from its current position, a limited number at a time, so that other calls are not held up.
 
 import { Queue, type Clock, type Runtime } from "../../runtime/index.js";
@@ -12,15 +12,15 @@ import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeRes
 
 /** A watch or a lock waiter. */
 export interface StreamListener {
-  /** How errors call it. */
+  /** The call's name in error messages. */
   readonly name: string;
-  /** A leader has accepted it before. */
+  /** Whether a leader has accepted this subscription before. */
   wasAccepted: boolean;
   query(token: string, id: number, isResumed: boolean): SubscribeQuery;
   onEvent(event: StreamEvent): void;
-  /** It has been removed from the stream. */
+  /** Called after an error has removed the subscription from the stream. */
   onError(error: Error): void;
-  /** The stream was lost. `ClientStream.next` is still the old one's. */
+  /** Called when the stream is lost, while `ClientStream.next` still has the lost stream's value. */
   onReset?(): void;
   /** Called every few seconds if `wantsProgress` is set. */
   onProgress?(): void;
@@ -30,7 +30,7 @@ export interface StreamListener {
 /** One stream on one leader. */
 interface Session {
   readonly token: string;
-  /** 0 until a subscription has been answered. */
+  /** The stream's epoch, or 0 until the leader has replied to a subscription. */
   epoch: number;
   readonly calls: Set<Call>;
   /** Ids of subscriptions that wait to be sent, that the leader has confirmed, and that it should drop. */
@@ -45,7 +45,7 @@ const MAX_SUBSCRIBING = 1000;
 const PROGRESS_INTERVAL_MS = 2000;
 /** Closing a client waits at most this long for the leader to drop its stream. Otherwise the stream times out there. */
 const CLOSE_TIMEOUT_MS = 250;
-/** A client that found cluster version 1 asks again after this time. */
+/** A client that found cluster version 1 probes again after this time. */
 const PROBE_INTERVAL_MS = 5000;
 
 export class ClientStream {
@@ -87,7 +87,7 @@ export class ClientStream {
     this.#probedAt = this.#clock.now();
   }
 
-  /** Returns the id for `unsubscribe`. */
+  /** Adds a subscription, and returns its id for `unsubscribe`. */
   subscribe(listener: StreamListener): number {
     const id = ++this.#lastId;
     this.#listeners.set(id, listener);
@@ -98,14 +98,14 @@ export class ClientStream {
     return id;
   }
 
-  /** `isOver`: the leader has dropped the subscription by itself. */
+  /** Removes a subscription. `isOver` means that the leader has already dropped it, so no cancellation is sent. */
   unsubscribe(id: number, isOver = false): void {
     const [listener, session] = [this.#listeners.get(id), this.#session];
     if (listener === undefined || session === undefined) return;
     this.#listeners.delete(id);
     this.#withProgress.delete(listener);
     if (this.#listeners.size === 0) this.#endSession(session);
-    // An unconfirmed subscription is cancelled when its answer comes, or the cancellation could overtake it.
+    // An unconfirmed subscription is cancelled only after its reply arrives. Otherwise the cancellation could overtake it.
     else if (session.confirmed.delete(id) && !isOver) this.#cancel(session, id);
   }
 
@@ -132,11 +132,11 @@ export class ClientStream {
   }
 
   /** Sends a query of a session. Neither callback is called after the session has ended. */
-  #ask(
+  #send(
     session: Session,
     query: StreamQuery,
     options: ServiceCallOptions,
-    onAnswer: (answer: never) => void,
+    onResult: (result: never) => void,
     onError: (error: Error) => void,
   ): void {
     let sent: Call | undefined;
@@ -146,7 +146,7 @@ export class ClientStream {
       return session === this.#session;
     };
     this.#client.query(query, { ...options, onBegin }).then(
-      (answer) => isCurrent() && onAnswer(answer as never),
+      (result) => isCurrent() && onResult(result as never),
       (error: Error) => isCurrent() && onError(error),
     );
   }
@@ -164,7 +164,7 @@ export class ClientStream {
           handle(outcome);
           this.#sendSubscriptions(session);
         };
-      this.#ask(
+      this.#send(
         session,
         listener.query(session.token, id, listener.wasAccepted),
         { name: listener.name },
@@ -210,11 +210,11 @@ export class ClientStream {
       session.isCancelling = false;
       this.#cancel(session);
     };
-    this.#ask(session, [StreamKind.unsubscribe, session.token, ids], {}, onDone, onDone);
+    this.#send(session, [StreamKind.unsubscribe, session.token, ids], {}, onDone, onDone);
   }
 
   #poll(session: Session, received: number): void {
-    const onAnswer = (result: PollResult): void => {
+    const onResult = (result: PollResult): void => {
       if (result === null) return this.#reset(session);
       const [next, events] = result;
       for (const event of events) if (session === this.#session) this.#deliver(session, event);
@@ -224,7 +224,7 @@ export class ClientStream {
       this.#poll(session, received + events.length);
     };
     const query: StreamQuery = [StreamKind.poll, session.token, session.epoch, received];
-    this.#ask(session, query, { name: "watch", longPoll: true }, onAnswer, (error) => this.#failAll(error));
+    this.#send(session, query, { name: "watch", longPoll: true }, onResult, (error) => this.#failAll(error));
   }
 
   #deliver(session: Session, event: StreamEvent): void {

@@ -14,17 +14,20 @@ const LOCK_SUFFIX = "/.transactions";
 const MAX_OPTIMISTIC_ATTEMPTS = 3;
 /** A transaction joins one attempt earlier if a key has advanced by this many revisions between two attempts. */
 const FAR_BEHIND = 8;
-/** A clerk that never loses looks for a queue with every fourth commit to a key. */
+/** A clerk whose transactions never conflict checks for a wait queue on every fourth commit to a key. */
 const CHECK_INTERVAL = 4;
-/** A transaction that loses this often at the head of the queue loses to plain writes. It slows down to spare the servers. */
+/**
+ * A transaction that conflicts this often at the head of the queue is losing to plain writes. It backs off to spare the
+ * servers.
+ */
 const HOPELESS_LOSSES = 8;
-const HOPELESS_PAUSE_MS = 50;
+const HOPELESS_BACKOFF_MS = 50;
 const MAX_RECENT_KEYS = 256;
-/** A transaction looks for queues at this many of its keys, and joins at most this many. */
+/** A transaction checks this many of its keys for wait queues, and joins at most this many queues. */
 const MAX_QUEUES = 16;
-/** A contender that dies holds up the queue for this long. */
+/** The TTL of the lock. A contender that dies blocks the queue for this long. */
 const TTL_MS = 3000;
-/** A transaction leaves the queue after this time. The limit doubles if it was too short for one attempt. */
+/** A transaction releases its locks after this time. The time doubles if it was too short for one attempt. */
 const INITIAL_HOLD_MS = 1000;
 
 export interface ContentionStore {
@@ -34,7 +37,7 @@ export interface ContentionStore {
   count(prefix: string, limit: number, options: CallOptions): Promise<number>;
 }
 
-/** What a clerk knows about a key that its transactions have written lately. */
+/** The contention state of a key that this clerk's transactions have written recently. */
 interface RecentKey {
   commits: number;
   hasQueue: boolean;
@@ -68,7 +71,10 @@ export class Contention {
     return this.#recent.get(key)?.hasQueue === true || this.#handovers.has(key);
   }
 
-  /** Counts a commit, and at times looks for a queue in the background. `ownLocks` is 1 if the caller is in that queue. */
+  /**
+   * Counts a commit, and periodically checks for a wait queue in the background. `ownLocks` is 1 if the caller is in that
+   * queue.
+   */
   onCommit(key: string, isRetry: boolean, ownLocks: number): void {
     const recent = this.#recentOf(key);
     if ((++recent.commits % CHECK_INTERVAL !== 0 && !isRetry) || recent.isChecking || recent.isDenied) return;
@@ -82,11 +88,11 @@ export class Contention {
       .finally(() => (recent.isChecking = false));
   }
 
-  /** Waits for the lock of a key. Returns null if it is not to be had, or if `limits` end the wait. */
-  async lock(key: string, limits: CallOptions): Promise<Lock | null> {
+  /** Waits for the lock of a key. Returns null if the lock is refused, or if the wait times out or is aborted. */
+  async lock(key: string, options: CallOptions): Promise<Lock | null> {
     if (this.#recent.get(key)?.isDenied === true) return null;
     try {
-      return await this.store.lock(key + LOCK_SUFFIX, { ...limits, ttlMs: TTL_MS });
+      return await this.store.lock(key + LOCK_SUFFIX, { ...options, ttlMs: TTL_MS });
     } catch (error) {
       this.#onError(key, error);
       return null;
@@ -116,14 +122,14 @@ export class Contention {
   #recentOf(key: string): RecentKey {
     let recent = this.#recent.get(key);
     if (recent !== undefined) return recent;
-    // Forgetting a busy key costs only a few commits without a check.
+    // Clearing the cache is cheap: a busy key only goes a few commits without a check.
     if (this.#recent.size === MAX_RECENT_KEYS) this.#recent.clear();
     this.#recent.set(key, (recent = { commits: 0, hasQueue: false, isChecking: false, isDenied: false }));
     return recent;
   }
 }
 
-/** One transaction's part in the wait queues. */
+/** The state of one transaction in the wait queues. */
 export class Contender {
   readonly #shared: Contention;
   readonly #order: TransactionOrder;
@@ -181,8 +187,8 @@ export class Contender {
     this.#unlock();
   }
 
-  /** Waits until the next attempt may begin. Rejects if `limits` end the wait. */
-  async beforeRetry(limits: CallOptions): Promise<void> {
+  /** Waits until the next attempt may begin. Rejects if the wait times out or is aborted. */
+  async beforeRetry(options: CallOptions): Promise<void> {
     const { clock, random } = this.#shared.store.runtime;
     this.#hasRetriedWithLocks = true;
     if (this.#locked.length > 0) this.#lossesWithLocks++;
@@ -191,10 +197,10 @@ export class Contender {
     this.#want(this.#queued());
     if (++this.#retries >= MAX_OPTIMISTIC_ATTEMPTS || this.#isFarBehind) this.#want([...(this.#changed ?? [])]);
     const mustLock = this.#wanted.length > this.#locked.length && this.#mayQueue;
-    if (mustLock) await this.#lockAll(limits);
+    if (mustLock) await this.#lockAll(options);
     // A backoff that grew with each loss would favour the transactions that have waited least.
-    const maxPauseMs = this.#lossesWithLocks < HOPELESS_LOSSES ? 1 : HOPELESS_PAUSE_MS;
-    await clock.sleep(mustLock ? 0 : random.next() * maxPauseMs, limits.signal);
+    const maxBackoffMs = this.#lossesWithLocks < HOPELESS_LOSSES ? 1 : HOPELESS_BACKOFF_MS;
+    await clock.sleep(mustLock ? 0 : random.next() * maxBackoffMs, options.signal);
     this.#attemptBeganAt = clock.now();
   }
 
@@ -231,14 +237,14 @@ export class Contender {
   }
 
   /** Takes the locks in the order of their keys, which rules out a deadlock. */
-  async #lockAll(limits: CallOptions): Promise<void> {
+  async #lockAll(options: CallOptions): Promise<void> {
     const { clock } = this.#shared.store.runtime;
     this.#unlock();
     for (const key of this.#wanted.toSorted()) {
       const handover = this.#shared.takeOver(key);
       const isInherited = handover !== undefined && this.#wanted.length === 1 && this.#beganAt < handover.acquiredAt;
       if (!isInherited) void handover?.lock.release();
-      const lock = isInherited ? handover.lock : await this.#shared.lock(key, limits);
+      const lock = isInherited ? handover.lock : await this.#shared.lock(key, options);
       if (lock === null) {
         this.#isRefused = true;
         return this.#unlock();

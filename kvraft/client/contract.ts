@@ -8,80 +8,195 @@ import type { Holder } from "./observe.js";
 import type { Comparison, LeaseId, TxnResult, TxnOp, Transaction } from "./transaction.js";
 import type { WatchOptions } from "./watch.js";
 
+/** Options of a call that reads or writes keys. */
 export interface KvCallOptions extends CallOptions {
   /**
-   * Told the revision of the store that the answer stands for, just before the call resolves: the one that a write made, or that a
-   * read saw. A watch from the next one on misses nothing.
+   * Called just before the call resolves, with the store revision that the write created or the read observed. A watch from
+   * `revision + 1` misses no later change.
    */
   readonly onRevision?: ((revision: number) => void) | undefined;
 }
 
+/** Options of {@link Clerk.list}. */
 export interface ListOptions extends CallOptions {
-  /** At most so many entries. Default: as many as fit into an answer. */
+  /** Maximum number of entries. Default: as many as fit into one reply, about 1 MiB. */
   readonly limit?: number;
-  /** Continue behind this key. */
+  /** Returns only keys greater than this one. To get the next page, pass the last key of the previous page. */
   readonly after?: string;
-  /** Stop before this key. */
+  /** Returns only keys less than this one. */
   readonly before?: string;
-  /** Leave out the values, which are "" then. */
+  /** Omits the values: each entry's `value` is `""`. */
   readonly keysOnly?: boolean;
-  /** Read at this revision: that of the first page, for the others. */
+  /** The revision to read at. Default: the latest. Pass the first page's `revision` to get consistent pages. */
   readonly at?: number;
 }
 
+/** Options of {@link Clerk.put}. `ttlMs` and `lease` are mutually exclusive. */
 export interface PutOptions extends KvCallOptions {
-  /** The key goes after this time, unless it is put again before. To append to it does not keep it. */
+  /** The key expires after this many milliseconds, unless it is put again first. An append does not extend the TTL. */
   readonly ttlMs?: number;
   /**
-   * The key goes when this lease ends, unless it is put again without it. Where the lease has ended already, the call throws
-   * LeaseEndedError (LEASE_ENDED) and nothing was written.
+   * Attaches the key to a lease: the key is deleted when the lease expires or is revoked. A later put without the lease
+   * detaches it. If the lease has already ended, the call writes nothing and rejects with `LeaseEndedError` (`LEASE_ENDED`).
    */
   readonly lease?: LeaseId;
 }
 
 /**
- * A client of the store. Every call waits until the store has answered, through any number of failures, unless its
- * options limit it; each write then happened exactly once. Many calls may be outstanding: they travel together, and take
- * effect in the order in which they were made, as far as they concern the same key.
+ * A client of the key-value store.
  *
- * Every call throws InvalidArgumentError for wrong arguments; TimeoutError (code TIMEOUT) or AbortError (code ABORTED)
- * when a limit ended it, `maybeApplied` saying whether its write may happen all the same; SessionExpiredError when the
- * servers have forgotten this client while the fate of a write was open; ClosedError after close(); RemoteError where
- * the servers do not understand it. A write beyond the limits of the cluster throws ValueTooLargeError (VALUE_TOO_LARGE) or
- * StoreFullError (STORE_FULL), and nothing was written. Keys and values are any strings without halves of surrogate pairs.
+ * Each call retries through any number of failures until it has a result, unless `timeoutMs` or `signal` ends it first. A
+ * write that resolves has been applied exactly once. Concurrent calls are batched, and calls on the same key take effect in
+ * the order in which they were made. Keys and string values may be any well-formed strings (no lone surrogates).
+ *
+ * Any call can fail with:
+ * - `InvalidArgumentError` if an argument is invalid.
+ * - `TimeoutError` (`TIMEOUT`) or `AbortError` (`ABORTED`). Its `maybeApplied` says whether the write may still take effect.
+ * - `SessionExpiredError` if the servers dropped the client's session while the outcome of a write was unknown.
+ * - `ClosedError` after `close()`.
+ * - `RemoteError` if the servers do not understand the request.
+ *
+ * A write that exceeds the cluster's limits changes nothing, and rejects with `ValueTooLargeError` (`VALUE_TOO_LARGE`) or
+ * `StoreFullError` (`STORE_FULL`).
  */
 export interface Clerk {
-  /** The value, "" where the key is absent. */
+  /**
+   * Returns the key's value, or `""` if the key does not exist.
+   * @throws NotTextError if the key holds bytes. Read those with {@link Clerk.entry}.
+   *
+   * @example
+   * ```ts
+   * const color = await clerk.get("config/color", { timeoutMs: 2000 });
+   * console.log(color || "not set");
+   * ```
+   */
   get(key: string, options?: KvCallOptions): Promise<string>;
+  /**
+   * Sets the key to a string or to bytes, and creates it if necessary.
+   *
+   * @example
+   * ```ts
+   * await clerk.put("config/color", "blue");
+   * await clerk.put("sessions/42", new Uint8Array([1, 2, 3]), { ttlMs: 60_000 });
+   * ```
+   */
   put(key: string, value: Value, options?: PutOptions): Promise<void>;
-  /** Creates the key where it is absent. */
+  /**
+   * Atomically appends a string to the key's value. Creates the key if it does not exist.
+   * @throws NotTextError if the key holds bytes.
+   *
+   * @example
+   * ```ts
+   * await clerk.append("audit/42", "logged in\n");
+   * ```
+   */
   append(key: string, value: string, options?: KvCallOptions): Promise<void>;
-  /** Value and version; null where the key is absent. */
+  /**
+   * Returns the key's value and version, or `null` if the key does not exist. The version is for {@link Clerk.putIf}.
+   * @throws NotTextError if the key holds bytes.
+   *
+   * @example
+   * ```ts
+   * const found = await clerk.read("config/color");
+   * if (found !== null) console.log(found.value, found.version);
+   * ```
+   */
   read(key: string, options?: KvCallOptions): Promise<{ value: string; version: number } | null>;
   /**
-   * Writes only if the key is at `version`; 0 means absent. `ok`: the write happened, and `version` is the new one. Not
-   * `ok`: nothing happened, and `version` is the stored one, 0 where the key is absent.
+   * Compare-and-swap: writes only if the key is at `version`. Version 0 means that the key must not exist.
+   *
+   * If the result's `ok` is true, its `version` is the new version. Otherwise nothing was written, and `version` is the stored
+   * version, or 0 if the key does not exist.
+   *
+   * @example
+   * ```ts
+   * const found = await clerk.read("counter");
+   * const next = String(Number(found?.value ?? 0) + 1);
+   * const { ok } = await clerk.putIf("counter", next, found?.version ?? 0);
+   * if (!ok) console.log("another client wrote first");
+   * ```
    */
   putIf(key: string, value: Value, version: number, options?: KvCallOptions): Promise<{ ok: boolean; version: number }>;
-  /** Whether the key existed. */
+  /**
+   * Deletes the key, and returns whether it existed.
+   *
+   * @example
+   * ```ts
+   * const existed = await clerk.delete("sessions/42");
+   * console.log(existed ? "deleted" : "not found");
+   * ```
+   */
   delete(key: string, options?: KvCallOptions): Promise<boolean>;
-  /** All that is known about a key, whether it holds text or bytes; null where it is absent. */
+  /**
+   * Returns the key's value (a string or bytes) with its version and revisions, or `null` if the key does not exist.
+   *
+   * @example
+   * ```ts
+   * const entry = await clerk.entry("avatars/42");
+   * if (entry?.value instanceof Uint8Array) console.log(entry.value.length, entry.modified);
+   * ```
+   */
   entry(key: string, options?: KvCallOptions): Promise<Entry | null>;
-  /** The keys that begin with `prefix`, in their order. Give the `revision` of the first page as `at` for the others. */
+  /**
+   * Returns one page of the keys that start with `prefix`, sorted as JavaScript compares strings. If `more` is true, request
+   * the next page with `after`, and pass the first page's `revision` as `at` so that all pages show the same state.
+   * @throws CompactedError if revision `at` has been compacted.
+   *
+   * @example
+   * ```ts
+   * let page = await clerk.list("users/", { limit: 100 });
+   * const users = [...page.entries];
+   * while (page.more) {
+   *   page = await clerk.list("users/", { limit: 100, after: users.at(-1)!.key, at: page.revision });
+   *   users.push(...page.entries);
+   * }
+   * ```
+   */
   list(prefix: string, options?: ListOptions): Promise<{ entries: Entry[]; revision: number; more: boolean }>;
-  /** Deletes the keys that begin with `prefix` in one revision, and returns their number. `from` and `before` narrow the range. */
+  /**
+   * Deletes all keys that start with `prefix` in one revision, and returns how many there were. `from` (inclusive) and
+   * `before` (exclusive) narrow the range.
+   *
+   * @example
+   * ```ts
+   * const count = await clerk.deleteRange("logs/", { before: "logs/2025" });
+   * console.log(`deleted ${count} keys`);
+   * ```
+   */
   deleteRange(prefix: string, options?: KvCallOptions & { from?: string; before?: string }): Promise<number>;
   /**
-   * Reads and writes several keys as one: `body` sees one revision, and its writes happen all together, if nothing that it has
-   * read was changed meanwhile. Otherwise it runs again, so it should do nothing else. An error that it throws ends the transaction.
+   * Runs `body` as an optimistic transaction, and returns its result. All reads see one revision. The writes commit atomically
+   * if none of the keys read has changed meanwhile. Otherwise `body` runs again, so it should have no other side effects. If
+   * `body` throws, nothing is written and the call rejects with that error.
    *
-   * Once `body` has used a key, this clerk's later writes to that key wait for the transaction, unless `body` awaits something other
-   * than `tx` for 100 ms. Transactions that keep losing to each other take turns, by a lock below `locks/KEY/`.
+   * Once `body` has used a key, this clerk's later writes to that key wait for the transaction, unless `body` awaits something
+   * other than `tx` for 100 ms. Transactions that keep conflicting queue up on a lock under `locks/KEY/`.
+   *
+   * @example
+   * ```ts
+   * await clerk.transaction(async (tx) => {
+   *   const alice = Number(await tx.get("balance/alice"));
+   *   const bob = Number(await tx.get("balance/bob"));
+   *   if (alice < 10) throw new Error("insufficient funds");
+   *   tx.put("balance/alice", String(alice - 10));
+   *   tx.put("balance/bob", String(bob + 10));
+   * });
+   * ```
    */
   transaction<T>(body: (tx: Transaction) => T | Promise<T>, options?: KvCallOptions): Promise<T>;
   /**
-   * Compares, then carries out one list of steps or the other, all of it or nothing. Transactions are made of this.
-   * `clerk.compare([["stock", "value", "=", "1"]], [["put", "stock", "0"]], [["get", "stock"]])`
+   * Atomically runs `then` if all comparisons hold, and `otherwise` if not, like etcd's `Txn`. {@link Clerk.transaction} is
+   * built on this primitive. Each list may have up to 1,024 elements.
+   *
+   * @example
+   * ```ts
+   * const { ok, results } = await clerk.compare(
+   *   [["stock", "value", "=", "1"]],
+   *   [["put", "stock", "0"]],
+   *   [["get", "stock"]],
+   * );
+   * if (!ok) console.log("the stock is", results[0]);
+   * ```
    */
   compare(
     comparisons: readonly Comparison[],
@@ -90,42 +205,138 @@ export interface Clerk {
     options?: CallOptions,
   ): Promise<TxnResult>;
   /**
-   * Every change to keys that begin with `prefix`, once and in order, one item a revision, through any failure. `from`: the first
-   * revision wanted; by default from now on.
+   * Yields every change to the keys that start with `prefix`, exactly once and in order, with one item per revision. The watch
+   * resumes automatically after a failover or a lost connection. It starts at revision `from`, by default the next one.
+   * Leaving the loop ends it.
+   * @throws CompactedError from the iterator, if a revision that the watch needs has been compacted.
+   *
+   * @example
+   * ```ts
+   * const { entries, revision } = await clerk.list("config/");
+   * console.log(entries);
+   * for await (const { changes } of clerk.watch("config/", { from: revision + 1 })) {
+   *   for (const change of changes) console.log(change.type === "put" ? change.entry : change.key);
+   * }
+   * ```
    */
   watch(prefix: string, options?: WatchOptions): AsyncIterable<Changes>;
   /**
-   * Opens a lease, and keeps it up until it is released, this client is closed or the process dies. Then the keys that were put with
-   * it go, all in one revision: `clerk.put("services/web/1", address, { lease })`.
+   * Grants a lease, and renews it automatically until it is released, the clerk is closed or the process dies. All keys
+   * attached to the lease are then deleted in one revision.
+   *
+   * @example
+   * ```ts
+   * const lease = await clerk.lease({ ttlMs: 5000 });
+   * lease.signal.addEventListener("abort", () => console.log("the registration is expiring"));
+   * await clerk.put("services/web/1", "10.0.0.7:8080", { lease });
+   * // At shutdown:
+   * await lease.release();
+   * ```
    */
   lease(options?: LeaseOptions): Promise<Lease>;
   /**
-   * Waits for its turn, and holds the lock until it is released or its holder dies. First come, first served, also
-   * within one process: a holder that asks for the same lock again waits for itself. Let the resource that it protects remember the highest `token`, and refuse all lower ones: a holder that slept does not know yet that it is none.
+   * Acquires a distributed lock, and holds it until it is released or the holder dies. Waiters are served in FIFO order, also
+   * within one process. The lock is not reentrant: a holder that requests it again waits for itself.
+   *
+   * A paused holder may not know that it has lost the lock. The protected resource should therefore remember the highest
+   * fencing `token` that it has seen, and reject lower ones.
+   *
+   * @example
+   * ```ts
+   * const lock = await clerk.lock("migration", { timeoutMs: 30_000 });
+   * try {
+   *   console.log("migrating with fencing token", lock.token);
+   * } finally {
+   *   await lock.release();
+   * }
+   * ```
    */
   lock(name: string, options?: LockOptions): Promise<Lock>;
-  /** Null where somebody holds the lock. `value`: as with `elect`. */
-  tryLock(name: string, options?: LockOptions & { readonly value?: string }): Promise<Lock | null>;
-  /** A lock for up to `places` holders at a time; all clients must give the same number. Their tokens tell them apart; a higher one does not end the others. */
-  semaphore(name: string, places: number, options?: LockOptions): Promise<Lock>;
   /**
-   * Waits until this process leads, and leads until the lock is released or lost. The same lock as that of `lock`, whose holder
-   * tells the others something of itself: `value`, for instance its address.
+   * Acquires the lock if it is free, and otherwise returns `null` without waiting. `value` is published to observers, as in
+   * {@link Clerk.elect}.
+   *
+   * @example
+   * ```ts
+   * const lock = await clerk.tryLock("cleanup");
+   * if (lock === null) console.log("another process is cleaning up");
+   * else await clerk.deleteRange("tmp/").finally(() => lock.release());
+   * ```
+   */
+  tryLock(name: string, options?: LockOptions & { readonly value?: string }): Promise<Lock | null>;
+  /**
+   * Acquires one of the `permits` permits of a counting semaphore. All clients must pass the same `permits`. Each holder has a
+   * distinct token, but a higher token does not invalidate the other holders.
+   *
+   * @example
+   * ```ts
+   * const permit = await clerk.semaphore("uploads", 3);
+   * try {
+   *   console.log("at most three uploads run at a time");
+   * } finally {
+   *   await permit.release();
+   * }
+   * ```
+   */
+  semaphore(name: string, permits: number, options?: LockOptions): Promise<Lock>;
+  /**
+   * Campaigns in a leader election, and resolves when this process is the leader. It leads until the lock is released or lost.
+   * This is the same lock as {@link Clerk.lock}, except that the holder publishes `value`, such as its address, to {@link
+   * Clerk.observe}.
+   *
+   * @example
+   * ```ts
+   * const leadership = await clerk.elect("scheduler", "10.0.0.7:8080");
+   * leadership.signal.addEventListener("abort", () => console.log("leadership lost"));
+   * ```
    */
   elect(name: string, value?: string, options?: LockOptions): Promise<Lock>;
-  /** Tells who leads, or holds the lock: now, and after each change. Null: nobody. */
+  /**
+   * Yields the current leader of an election or holder of a lock, and then each new one. Yields `null` if there is none.
+   *
+   * @example
+   * ```ts
+   * for await (const leader of clerk.observe("scheduler")) {
+   *   console.log(leader === null ? "no leader" : `the leader is ${leader.value}`);
+   * }
+   * ```
+   */
   observe(name: string, options?: { readonly signal?: AbortSignal }): AsyncIterable<Holder | null>;
   /**
-   * Runs a job once per period, in one of all processes that call this with the same name and period. A run whose process dies is
-   * repeated by another one, under a higher token. No period is left out: those that were missed run one after the other,
-   * unless `skipMissed` is set. The processes compare their wall clocks, follow the majority, and report a wrong one to `onError`.
+   * Runs `job` once per period, in one of the processes that call this with the same name and period. If a process dies during
+   * a run, another one repeats the run with a higher token. Missed periods run one after another, unless `skipMissed` is set.
+   * The processes compare their wall clocks, follow the majority, and report a wrong clock to `onError`.
+   *
+   * @example
+   * ```ts
+   * const job = clerk.every("report", 3_600_000, ({ dueMs }) => clerk.put(`reports/${dueMs}`, "done"), {
+   *   onError: (error) => console.error(error),
+   * });
+   * // At shutdown:
+   * await job.close();
+   * ```
    */
   every(name: string, periodMs: number, job: (run: JobRun) => unknown, options?: EveryOptions): Job;
   /**
-   * Refuses further calls, leaves its locks, ends its leases and watches (ClosedError), waits for all other outstanding calls, then ends this
-   * client's session on the servers, unless it shares one.
+   * Closes the clerk. It rejects further calls, releases its locks and leases, ends its watches with `ClosedError`, and waits
+   * for the other calls in flight. It then ends its session on the servers, unless it shares the session with other clerks.
+   *
+   * @example
+   * ```ts
+   * await clerk.close({ timeoutMs: 5000 });
+   * ```
    */
   close(options?: CallOptions): Promise<void>;
-  /** close(), giving up after a second: a session that was not ended makes room for others in time. */
+  /**
+   * Calls {@link Clerk.close}, but waits at most one second. The servers eventually evict a session that was not ended.
+   *
+   * @example
+   * ```ts
+   * {
+   *   await using scoped = clerk;
+   *   await scoped.put("config/color", "blue");
+   * } // The clerk is closed here.
+   * ```
+   */
   [Symbol.asyncDispose](): Promise<void>;
 }

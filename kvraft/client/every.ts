@@ -17,33 +17,44 @@ import type { JobStore } from "./job-store.js";
 import { checkTtl, MIN_KEEP_ALIVE_TTL_MS } from "./lease.js";
 import type { Waiter } from "./lock.js";
 
-/** One run of a job. */
+/** The argument of a job's function, which describes one run. */
 export interface JobRun {
-  /** When its period began, in milliseconds since 1970: each period has another one, and a run that is repeated has the same. */
+  /**
+   * The start of the run's period, in milliseconds since the Unix epoch. It is unique per period and stays the same when a run
+   * is repeated, so it can serve as an idempotency key.
+   */
   readonly dueMs: number;
-  /** Grows with every process that takes over: let what the job changes refuse lower ones. */
+  /**
+   * The fencing token. It increases whenever a process takes over the job. Resources that the job changes should reject lower
+   * tokens.
+   */
   readonly token: number;
-  /** Aborted when another process may soon run the job in this one's place. */
+  /** Aborts when another process may soon take over the job. The run should then stop. */
   readonly signal: AbortSignal;
 }
 
+/** Options of `Clerk.every`. */
 export interface EveryOptions {
-  /** Periods begin so long after midnight UTC, or after a multiple of the period since 1970. Default 0. */
+  /**
+   * Shifts the schedule by this many milliseconds. Periods start at multiples of `periodMs` since the Unix epoch, plus this
+   * offset, so a daily job starts this long after midnight UTC. Default: 0.
+   */
   readonly offsetMs?: number;
-  /** When the process that runs the job dies, another one takes over after this time. Default 10 s. */
+  /** If the process that runs the job dies, another one takes over after this many milliseconds. Default: 10,000. */
   readonly ttlMs?: number;
-  /** If several periods are due, only the latest one runs. Default false: all run, one after the other. */
+  /** If true and several periods are due, only the latest one runs. Default: false, so all of them run in order. */
   readonly skipMissed?: boolean;
   /**
-   * Told what the job has thrown. It runs again after a pause, perhaps in another process. Default: nobody is told, this process
-   * takes no further part, and the error is an unhandled rejection, which ends a Node process.
+   * Called with any error that the job throws. The run is retried after a backoff, possibly in another process. Without
+   * `onError`, this process stops running the job, and the error becomes an unhandled rejection, which ends a Node process.
    *
-   * It is also called with a ClockSkewError (CLOCK_SKEW) when the job sees a wrong wall clock. By default that is a process warning.
+   * It is also called with a `ClockSkewError` (`CLOCK_SKEW`) when the job detects a wrong wall clock. Without `onError`, that
+   * is a process warning.
    */
   readonly onError?: (error: unknown) => void;
 }
 
-/** A job that this process takes part in. */
+/** This process's handle on a periodic job, returned by `Clerk.every`. */
 export interface Job extends AsyncDisposable {
   /**
    * Waits until a run in progress has ended, and leaves the job to the other processes. If the lock is lost or a minute passes first,
@@ -53,37 +64,37 @@ export interface Job extends AsyncDisposable {
   close(options?: CallOptions): Promise<void>;
 }
 
-const FIRST_PAUSE_MS = 500;
-const LONGEST_PAUSE_MS = 60_000;
+const INITIAL_BACKOFF_MS = 500;
+const MAX_BACKOFF_MS = 60_000;
 /** `close` waits this long for a run, unless the caller sets a timeout. */
 const CLOSE_GRACE_MS = 60_000;
 /** An outage is long if it exceeds an hour and two periods, or a minute and this many periods. */
 const LONG_OUTAGE_PERIODS = 100;
-/** A process polls this many times, with this pause, before it catches up after a short or a long outage. */
+/** Before it catches up after a short or a long outage, a process polls the other clocks this many times, at this interval. */
 const SHORT_OUTAGE_POLLS = 3;
 const OUTAGE_POLLS = 10;
-const OUTAGE_POLL_PAUSE_MS = 2000;
+const OUTAGE_POLL_INTERVAL_MS = 2000;
 
 /** The time during which this process holds the job's lock. */
 interface Tenure {
   readonly lock: Waiter;
   /** Aborted when the lock is lost or the job is closed: no further run begins. */
-  readonly rest: AbortSignal;
+  readonly stop: AbortSignal;
   /** The signal of the runs. */
   readonly signal: AbortSignal;
   /** Aborted when `close` waits no longer for the run and its record. */
   readonly abandoned: AbortSignal;
 }
 
-/** The next period to run, with the version that `.last` has and the `createdMs` that is stored beside it. */
+/** The next period to run, with the version of the `.last` key and the `createdMs` that is stored beside it. */
 interface Plan extends Pick<Progress, "version" | "createdMs"> {
   readonly nextMs: number;
 }
 
 /**
- * Runs a job once in each period, in one of all processes that do this. The first in line runs it and writes down each period that
- * is done; when it dies, the next one continues behind that. job-clock.ts decides when a period begins, and job-schedule.ts which
- * one is next.
+ * Runs a job once per period, in one of the participating processes. The holder of the job's lock runs it and records each
+ * completed period. If the holder dies, the next one continues after that period. job-clock.ts decides when a period begins,
+ * and job-schedule.ts which one is next.
  */
 export class JobRunner implements Job {
   readonly #store: JobStore;
@@ -103,9 +114,9 @@ export class JobRunner implements Job {
 
   constructor(store: JobStore, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions) {
     const { ttlMs, offsetMs = 0, skipMissed = false } = options;
-    for (const [name, value, least] of [["periodMs", periodMs, 1] as const, ["offsetMs", offsetMs, 0] as const]) {
-      if (isCount(value) && value >= least) continue;
-      throw new InvalidArgumentError(`${name} must be a whole number of milliseconds from ${least} on, not ${value}`);
+    for (const [name, value, min] of [["periodMs", periodMs, 1] as const, ["offsetMs", offsetMs, 0] as const]) {
+      if (isCount(value) && value >= min) continue;
+      throw new InvalidArgumentError(`${name} must be an integer of at least ${min} (milliseconds), not ${value}`);
     }
     if (typeof job !== "function") throw mustBe("the job", "a function", job);
     if (typeof skipMissed !== "boolean") throw mustBe("skipMissed", "true or false", skipMissed);
@@ -116,7 +127,7 @@ export class JobRunner implements Job {
     this.#options = options;
     this.#clock = new JobClock(store.runtime, (what) => this.#reportSkew(`${what}; check the time synchronization`));
     this.#poll = new ClockPoll(store, this.#clock);
-    this.#ended = this.#takePart().finally(() => this.#closing.abort());
+    this.#ended = this.#participate().finally(() => this.#closing.abort());
     void this.#poll.serve(this.#closing.signal);
     void this.#watchClock();
   }
@@ -157,16 +168,16 @@ export class JobRunner implements Job {
     else void Promise.resolve(new ClockSkewError(message)).then(onError);
   }
 
-  async #takePart(): Promise<void> {
-    const { runtime, line } = this.#store;
+  async #participate(): Promise<void> {
+    const { runtime, queue } = this.#store;
     const { ttlMs, onError } = this.#options;
-    const pauses = new Backoff(runtime.random, FIRST_PAUSE_MS, LONGEST_PAUSE_MS);
+    const backoff = new Backoff(runtime.random, INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
     const { signal } = this.#closing;
     while (!signal.aborted) {
       try {
-        const lock = (await line.acquire("", { signal, ...(ttlMs !== undefined && { ttlMs }) }, true)) as Waiter;
+        const lock = (await queue.acquire("", { signal, ...(ttlMs !== undefined && { ttlMs }) }, true)) as Waiter;
         try {
-          await this.#lead(lock, () => pauses.reset());
+          await this.#lead(lock, () => backoff.reset());
         } finally {
           await lock.release();
         }
@@ -175,17 +186,17 @@ export class JobRunner implements Job {
         const error = caught instanceof JobFailure ? caught.cause : caught;
         if (onError === undefined) throw error;
         onError(error);
-        await runtime.clock.sleep(pauses.next(), signal).catch(() => {});
+        await runtime.clock.sleep(backoff.next(), signal).catch(() => {});
       }
     }
   }
 
-  /** Runs the job as long as this process is the first in line. */
+  /** Runs the job as long as this process holds the lock. */
   async #lead(lock: Waiter, onDone: () => void): Promise<void> {
-    const [rest, run, abandon] = [new AbortController(), new AbortController(), new AbortController()];
+    const [stop, run, abandon] = [new AbortController(), new AbortController(), new AbortController()];
     const [closing, graceOver] = [this.#closing.signal, this.#graceOver.signal];
     const onChange = (): void => {
-      rest.abort();
+      stop.abort();
       if (lock.isClosed) this.#closing.abort();
       if (lock.signal.aborted) run.abort(lock.signal.reason);
       else if (graceOver.aborted) run.abort(new AbortError("the job was closed", false, undefined));
@@ -193,7 +204,7 @@ export class JobRunner implements Job {
     };
     if (lock.signal.aborted || closing.aborted) return;
     const listeners = [lock.signal, closing, graceOver].map((signal) => onAbort(signal, onChange));
-    const tenure = { lock, rest: rest.signal, signal: run.signal, abandoned: abandon.signal };
+    const tenure = { lock, stop: stop.signal, signal: run.signal, abandoned: abandon.signal };
     this.#poll.reset();
     this.#guessedAt = undefined;
     this.#outagePollsLeft = OUTAGE_POLLS;
@@ -201,30 +212,30 @@ export class JobRunner implements Job {
       const work = this.#runDue(tenure, onDone);
       await withDeadline(this.#store.runtime.clock, "the job", { signal: abandon.signal }, work);
     } catch (error) {
-      if (!isAborted(error, rest.signal)) throw error;
+      if (!isAborted(error, stop.signal)) throw error;
     } finally {
-      for (const forget of listeners) forget();
+      for (const remove of listeners) remove();
     }
   }
 
-  async #runDue({ lock, rest, signal, abandoned }: Tenure, onDone: () => void): Promise<void> {
+  async #runDue({ lock, stop, signal, abandoned }: Tenure, onDone: () => void): Promise<void> {
     const { periodMs } = this.#schedule;
-    while (!rest.aborted) {
-      const progress = await readProgress(this.#store, rest);
-      await this.#poll.update(progress.lastMs, rest);
-      const plan = await this.#plan(progress, rest);
-      if (plan === null || !(await this.#until(plan.nextMs, progress, rest))) continue;
+    while (!stop.aborted) {
+      const progress = await readProgress(this.#store, stop);
+      await this.#poll.update(progress.lastMs, stop);
+      const plan = await this.#plan(progress, stop);
+      if (plan === null || !(await this.#until(plan.nextMs, progress, stop))) continue;
       const { nextMs, version, createdMs } = plan;
-      if (await this.#awaitsSecondOpinion(nextMs, rest)) continue;
-      // A process that slept meanwhile may have lost its place, and another one may have done this period.
+      if (await this.#awaitsSecondOpinion(nextMs, stop)) continue;
+      // A process that was paused may have lost the lock, and another process may have run this period.
       if (!(await lock.isStillHeld(signal))) return;
-      if (rest.aborted) return;
+      if (stop.aborted) return;
       const currentMs = periodStart(this.#schedule, this.#clock.now());
       const dueMs = this.#options.skipMissed === true ? Math.max(nextMs, currentMs) : nextMs;
       try {
         await this.#job({ dueMs, token: lock.token, signal });
       } catch (error) {
-        // A job that was told to stop may throw to say so.
+        // A job may throw in response to its aborted signal. That is not a failure.
         if (!signal.aborted) throw new JobFailure("the job has failed", { cause: error });
       }
       if (signal.aborted) return;
@@ -317,7 +328,7 @@ export class JobRunner implements Job {
       return false;
     }
     this.#outagePollsLeft--;
-    await this.#store.runtime.clock.sleep(OUTAGE_POLL_PAUSE_MS, signal);
+    await this.#store.runtime.clock.sleep(OUTAGE_POLL_INTERVAL_MS, signal);
     this.#poll.reset();
     await this.#poll.update(nextMs - periodMs, signal);
     return true;
@@ -346,7 +357,7 @@ function isAborted(error: unknown, signal: AbortSignal): boolean {
 /** Wraps an error of the job, which may look like one of this client: the job can use another client that is closed. */
 class JobFailure extends Error {}
 
-/** The client was closed, or waiting for a turn was given up. */
+/** Whether the error means that the clerk was closed, or that closing the job aborted the wait for the lock. */
 function isEnd(error: unknown, closing: AbortSignal): boolean {
   if (!(error instanceof KvraftError)) return false;
   return error.code === "CLOSED" || error.code === "STOPPED" || (error.code === "ABORTED" && closing.aborted);

@@ -1,12 +1,12 @@
 // The time of day for a job, which survives a wrong wall clock on one machine.
 //
-// Each process keeps a steady clock: its wall clock without the jumps, which it measures against the monotonic clock. The process that
-// runs the job polls the steady clocks of the others (job-poll.ts), and follows the majority. All clocks here are offsets from this
-// process's monotonic clock, so a reading stays valid as time passes.
+// Each process keeps a filtered clock (`steady`): its wall clock without the jumps, which it detects with the monotonic clock. The
+// process that runs the job polls the filtered clocks of the others (job-poll.ts), and follows the majority. All clocks here are
+// offsets from this process's monotonic clock, so a reading stays valid as time passes.
 
 import { errorOf, type Runtime } from "../../runtime/index.js";
 
-/** Passed to `onError` of a job that has seen a wrong wall clock. The job goes on. Code `CLOCK_SKEW`. */
+/** Passed to `onError` of a job that has seen a wrong wall clock. The job keeps running. Code `CLOCK_SKEW`. */
 export class ClockSkewError extends errorOf("CLOCK_SKEW") {}
 
 /** Clocks that differ by no more than this agree. */
@@ -17,7 +17,7 @@ const MAX_DRIFT_MS = 2000;
 const MAX_PROBATION_MS = 24 * 3_600_000;
 export const POLL_INTERVAL_MS = 600_000;
 
-/** The two clocks of one process. */
+/** The filtered clock and the raw wall clock of one process. */
 export interface Reading {
   readonly steady: number;
   readonly wall: number;
@@ -41,22 +41,25 @@ const majorityOf = (votes: readonly number[]): number | undefined =>
   votes.find((vote) => 2 * votes.filter((other) => agree(vote, other)).length > votes.length);
 
 export class JobClock {
-  /** Counts the jumps of the wall clock and of the steady clock. Each one calls for a poll. */
+  /** Counts the jumps of the wall clock and of the filtered clock. Each one calls for a poll. */
   jumps = 0;
   /** Whether a majority has confirmed the time that `now` returns. */
   isConfirmed = false;
   /** Whether the job has been running by this time, so that one dissenter must not change it. */
   isEstablished = false;
-  /** Polls pass this on, because the stored progress cannot show whether it is old or comes from a clock that was behind. */
+  /**
+   * When the job chose its starting point. Polls propagate it, because the stored progress cannot show whether it is old or
+   * comes from a clock that was behind.
+   */
   origin: Origin | undefined;
   #hasPolled = false;
   readonly #runtime: Runtime;
   readonly #report: (what: string) => void;
   #wall: number;
   #steady: number;
-  /** The monotonic time at which the wall clock was last seen to match the steady one. */
+  /** The monotonic time at which the wall clock was last seen to match the filtered one. */
   #matchedAt: number;
-  /** The result of the last poll, if it went against the steady clock. */
+  /** The result of the last poll, if it went against the filtered clock. */
   #overruled: { readonly offset: number; readonly at: number } | undefined;
   /** Whole periods that are added to a clock which is behind the job's progress. */
   #shiftMs = 0;
@@ -95,7 +98,7 @@ export class JobClock {
     const hasJumped = Math.abs(jumpMs) > MAX_DRIFT_MS;
     this.#wall = wall;
     const gapMs = Math.abs(wall - this.#steady);
-    // A steady clock that needs a shift is no better than the new time.
+    // A filtered clock that needs a shift is no better than the new time.
     const isAccepted = this.#shiftMs > 0 || now - this.#matchedAt >= Math.min(gapMs, MAX_PROBATION_MS);
     if (gapMs <= MAX_DRIFT_MS || isAccepted) this.#followWall();
     const overruled = this.#overruled;

@@ -8,7 +8,7 @@ import { KvraftError } from "../../runtime/index.js";
 import { isInQueue } from "../commands.js";
 import type { Entry } from "../entry.js";
 import { POLL_INTERVAL_MS, type JobClock, type Reading } from "./job-clock.js";
-import { fieldsOf, ignoreNoRoom, isTime, type JobStore } from "./job-store.js";
+import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./job-store.js";
 
 /** Wall clocks are read, and the queue is searched for new processes, this often. */
 export const CHECK_INTERVAL_MS = 10_000;
@@ -60,7 +60,7 @@ export class ClockPoll {
     const members = entries.map(({ key }) => key).filter((key) => isInQueue(prefix, key));
     if (now - this.#polledAt >= POLL_INTERVAL_MS || members.some((key) => !this.#members.has(key))) {
       const others = Math.max(members.length - 1, more ? 1 : 0);
-      if (others > 0) await this.#poll(others, lastMs, signal).catch(ignoreNoRoom);
+      if (others > 0) await this.#poll(others, lastMs, signal).catch(ignoreStoreFull);
       this.#polledAt = now;
     }
     this.#members = new Set(members);
@@ -101,8 +101,8 @@ export class ClockPoll {
     const folder = `${prefix}.clock.`;
     const replies = new Map<string, Reading>();
     const until = runtime.clock.now() + REPLY_WAIT_MS;
-    for (let pauseMs = 10; replies.size < expected && runtime.clock.now() < until; pauseMs *= 2) {
-      await runtime.clock.sleep(Math.min(pauseMs, until - runtime.clock.now()), signal);
+    for (let backoffMs = 10; replies.size < expected && runtime.clock.now() < until; backoffMs *= 2) {
+      await runtime.clock.sleep(Math.min(backoffMs, until - runtime.clock.now()), signal);
       for (const entry of (await clerk.list(folder, { limit: 2 * MAX_VOTERS, signal })).entries) {
         const { poll: repliedTo, steady, wall } = fieldsOf(entry);
         if (repliedTo !== poll || !isTime(steady) || !isTime(wall)) continue;

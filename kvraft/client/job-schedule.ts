@@ -3,7 +3,7 @@
 // `.last` holds the start of the last period that is done, as a decimal number. Clients of earlier releases read and write only that
 // key. `.schedule` adds the period and the offset, and repeats that number, which shows whether such a client has written since.
 
-import { fieldsOf, ignoreNoRoom, isTime, type JobStore } from "./job-store.js";
+import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./job-store.js";
 import type { TxnOp } from "./transaction.js";
 
 export interface Schedule {
@@ -20,7 +20,7 @@ export interface Progress {
   readonly schedule: Schedule | undefined;
   /** The next period under that schedule. It is undefined if a client of an earlier release wrote `lastMs`. */
   readonly nextMs: number | undefined;
-  /** When the job was created, by a wall clock that has jumped forward since. It is stored until a majority can judge it. */
+  /** When the job was created, by a wall clock that has jumped forward since. It is stored until a majority can verify it. */
   readonly createdMs?: number | undefined;
 }
 
@@ -75,15 +75,15 @@ export async function writeProgress(
   progress: Schedule & Pick<Progress, "createdMs"> & { readonly lastMs: number; readonly nextMs: number },
   signal: AbortSignal,
 ): Promise<number | undefined> {
-  const write = async (...steps: TxnOp[]): Promise<number | undefined> =>
-    (await clerk.compare([[`${prefix}.last`, "version", "=", version]], steps, [], { signal })).results[0] as
+  const write = async (...ops: TxnOp[]): Promise<number | undefined> =>
+    (await clerk.compare([[`${prefix}.last`, "version", "=", version]], ops, [], { signal })).results[0] as
       | number
       | undefined;
   const last: TxnOp = ["put", `${prefix}.last`, String(progress.lastMs)];
   try {
     return await write(last, ["put", `${prefix}.schedule`, JSON.stringify(progress)]);
   } catch (error) {
-    ignoreNoRoom(error);
+    ignoreStoreFull(error);
     return write(last);
   }
 }

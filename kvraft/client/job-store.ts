@@ -27,7 +27,7 @@ export interface JobClerk {
 export interface JobStore {
   readonly runtime: Runtime;
   readonly clerk: JobClerk;
-  readonly line: LockQueue;
+  readonly queue: LockQueue;
   readonly name: string;
   /** All keys of the job begin with this. */
   readonly prefix: string;
@@ -44,8 +44,8 @@ export function fieldsOf(entry: Entry | null): Readonly<Record<string, unknown>>
   }
 }
 
-/** Rethrows any error but that of a store without room. A job needs only `.last`, so a full store must not stop it. */
-export function ignoreNoRoom(error: unknown): void {
+/** Rethrows any error but that of a full store. A job needs only `.last`, so that must not stop it. */
+export function ignoreStoreFull(error: unknown): void {
   if (!(error instanceof KvraftError && (error.code === "STORE_FULL" || error.code === "VALUE_TOO_LARGE"))) throw error;
 }
 

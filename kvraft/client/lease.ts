@@ -4,32 +4,37 @@ import { ClosedError } from "../../service/index.js";
 import { isTtl, MAX_TTL_MS } from "../commands.js";
 import { LeaseEndedError } from "../errors.js";
 
-/** Keys that are put with this lease stay while this process keeps it up, and go all together when it ends. */
+/** A lease that the clerk renews automatically. All keys attached to it are deleted together when it expires or is released. */
 export interface Lease {
-  /** Its number in the store. Other clients can put keys with it too: `{ lease: { id } }`. */
+  /** The lease's id. Other clients can attach keys to the lease with `{ lease: { id } }`. */
   readonly id: number;
   /**
-   * Aborted when the lease may soon end, by this process' own clock. Its reason is a LeaseEndedError (LEASE_ENDED). To get the keys
-   * back, ask for a new lease and put them with that one.
+   * Aborts when the lease may soon expire, as measured by this process's clock. The reason is a `LeaseEndedError`
+   * (`LEASE_ENDED`). To restore the keys, create a new lease and put them again.
    */
   readonly signal: AbortSignal;
-  /** Deletes its keys, in one revision. Never fails: where the cluster does not answer, they go after `ttlMs`. */
+  /**
+   * Revokes the lease and deletes its keys in one revision. Never rejects: if the cluster is unreachable, the keys expire
+   * after `ttlMs`.
+   */
   release(): Promise<void>;
+  /** Calls `release()`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
+/** Options for creating a lease. `timeoutMs` and `signal` limit that call, not the lease's lifetime. */
 export interface LeaseOptions extends CallOptions {
-  /** When this process dies, the keys go after this time. Default 10 s. */
+  /** The TTL in milliseconds, at least 100. If this process dies, the lease's keys expire after this time. Default: 10,000. */
   readonly ttlMs?: number;
 }
 
-/** The part of the store that keeps leases up. */
+/** The store operations that keep-alives need. */
 export interface KeepAliveStore {
   readonly clock: Clock;
-  /** Leases that this client keeps up. They end when it is closed. */
+  /** The leases that the clerk renews. Closing the clerk revokes them. */
   readonly leases: Set<LeaseKeepAlive>;
   newLease(): number;
-  /** Gives a lease its whole time again. Returns that time; 0: it has ended. */
+  /** Resets a lease to its full TTL. Returns that TTL, or 0 if the lease has ended. */
   renew(lease: number, options: CallOptions): Promise<number>;
 }
 
@@ -39,73 +44,73 @@ export interface LeaseStore extends KeepAliveStore {
 }
 
 export const DEFAULT_TTL_MS = 10_000;
-/** A lease is kept up this many times within its time. */
-const KEEP_TIMES = 3;
-/** This part of the time is left for its owner to stop, and for clocks that run at different speeds. */
-const LAST_PART = 0.1;
+/** The clerk renews a lease this many times per TTL. */
+const RENEWALS_PER_TTL = 3;
+/** A lease is reported as lost this fraction of its TTL early, to give its owner time to stop and to allow for clock drift. */
+const SAFETY_MARGIN_FRACTION = 0.1;
 
-/** A shorter lease would often end before the answer that it was kept up. */
+/** A shorter lease would often expire before the reply to its keep-alive arrives. */
 export const MIN_KEEP_ALIVE_TTL_MS = 100;
 
 /** @throws InvalidArgumentError */
-export function checkTtl(ttlMs: unknown, least = 1): void {
-  if (isTtl(ttlMs) && (ttlMs as number) >= least) return;
+export function checkTtl(ttlMs: unknown, min = 1): void {
+  if (isTtl(ttlMs) && (ttlMs as number) >= min) return;
   throw new InvalidArgumentError(
-    `ttlMs must be an integer from ${least} to ${MAX_TTL_MS} (100 years), not ${String(ttlMs)}`,
+    `ttlMs must be an integer from ${min} to ${MAX_TTL_MS} (100 years), not ${String(ttlMs)}`,
   );
 }
 
-/** Opens a lease for any number of keys. */
+/** Grants a lease for any number of keys, and starts renewing it. */
 export async function openLease(
   store: LeaseStore,
   { ttlMs = DEFAULT_TTL_MS, ...options }: LeaseOptions,
 ): Promise<Lease> {
   checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
-  return within(store.clock, "lease", options, async (limits) => {
+  return within(store.clock, "lease", options, async (callOptions) => {
     for (;;) {
       const lease: LeaseKeepAlive = new LeaseKeepAlive(store, {
         ttlMs,
-        end: (given) => store.revoke(lease.id, given),
-        lossOf: () => new LeaseEndedError("lease"),
+        end: (passed) => store.revoke(lease.id, passed),
+        lostError: () => new LeaseEndedError("lease"),
       });
-      await lease.begin((id) => store.grant(id, ttlMs, limits));
+      await lease.begin((id) => store.grant(id, ttlMs, callOptions));
       if (lease.isClosed) throw new ClosedError();
-      if (await lease.confirm(limits)) return lease;
-      // The answer came so late that the lease may have ended.
+      if (await lease.confirm(callOptions)) return lease;
+      // The reply came so late that the lease may have expired. Try again with a new lease.
       void lease.release();
     }
   });
 }
 
-export interface Terms {
+export interface KeepAliveOptions {
   readonly ttlMs: number;
-  /** Ends the lease on the servers. */
-  readonly end: (limits: CallOptions) => Promise<unknown>;
-  /** The reason of `signal`. */
-  readonly lossOf: () => KvraftError;
+  /** Revokes the lease on the servers. */
+  readonly end: (callOptions: CallOptions) => Promise<unknown>;
+  /** Creates the abort reason of the lease's `signal`. */
+  readonly lostError: () => KvraftError;
 }
 
-/** Keeps a lease up until it is released or lost, and tells its owner in time when it is ending. */
+/** Sends keep-alives until a lease is released or lost, and aborts `signal` before the lease can expire on the servers. */
 export class LeaseKeepAlive implements Lease {
   readonly id: number;
-  /** Its client was closed, and wants no other lease. */
+  /** Whether the clerk was closed, in which case the caller must not retry with a new lease. */
   isClosed = false;
   readonly #store: KeepAliveStore;
-  readonly #terms: Terms;
-  /** Node makes the signal when it is first asked for, and that is slow. So this class checks `#isLost` instead. */
+  readonly #options: KeepAliveOptions;
+  /** Node creates a controller's signal lazily, which is slow, so this class checks `#isLost` instead. */
   readonly #lost = new AbortController();
   #isLost = false;
-  /** Its owner counts on it, and hears of its end in time. */
-  #isPromised = false;
-  /** By this clock the lease lasts until then at least. */
-  #endsAt = 0;
-  #keepTimer: TimerHandle | undefined;
-  #endTimer: TimerHandle | undefined;
-  #isOver = false;
+  /** Whether the owner relies on the lease, and so must be notified before it expires. */
+  #isConfirmed = false;
+  /** The lease is valid at least until this time on the local monotonic clock. */
+  #expiresAt = 0;
+  #renewTimer: TimerHandle | undefined;
+  #expiryTimer: TimerHandle | undefined;
+  #isReleased = false;
 
-  constructor(store: KeepAliveStore, terms: Terms) {
+  constructor(store: KeepAliveStore, options: KeepAliveOptions) {
     this.#store = store;
-    this.#terms = terms;
+    this.#options = options;
     this.id = store.newLease();
   }
 
@@ -113,99 +118,101 @@ export class LeaseKeepAlive implements Lease {
     return this.#lost.signal;
   }
 
-  /** Keeps the lease up from now on. `grant` creates it on the servers. */
+  /** Creates the lease on the servers by calling `grant`, and starts the keep-alives. */
   async begin<T>(grant: (id: number) => Promise<T>): Promise<T> {
     this.#store.leases.add(this);
     const sentAt = this.#store.clock.now();
     try {
       const granted = await grant(this.id);
-      // Its client may have been closed meanwhile.
-      if (!this.#isOver) this.#keptAt(sentAt);
+      // The clerk may have been closed meanwhile.
+      if (!this.#isReleased) this.#onRenewed(sentAt);
       return granted;
     } catch (error) {
-      // It may be there all the same.
+      // The grant may have been applied despite the error.
       void this.release();
       throw error;
     }
   }
 
-  /** From now on its owner counts on it. False: it may have ended by now, because an answer came too late. */
+  /** Hands the lease to its owner and arms the expiry timer. Returns false if a late reply means that it may have expired. */
   async confirm({ signal }: CallOptions): Promise<boolean> {
-    if (this.#isLate) await this.#keep(signal);
-    if (this.#isLate || this.#isLost) return false;
-    this.#isPromised = true;
-    this.#watchEnd();
+    if (this.#mayHaveExpired) await this.#renew(signal);
+    if (this.#mayHaveExpired || this.#isLost) return false;
+    this.#isConfirmed = true;
+    this.#armExpiryTimer();
     return true;
   }
 
-  /** Asks the cluster, for this process may have slept. False: it has ended, or may have. */
+  /** Renews the lease now, because this process may have been paused. Returns false if it has or may have expired. */
   async isStillHeld(signal: AbortSignal): Promise<boolean> {
-    await this.#keep(signal);
-    return !this.#isLate && !this.#isLost;
+    await this.#renew(signal);
+    return !this.#mayHaveExpired && !this.#isLost;
   }
 
-  get #isLate(): boolean {
-    return this.#store.clock.now() >= this.#endsAt;
+  get #mayHaveExpired(): boolean {
+    return this.#store.clock.now() >= this.#expiresAt;
   }
 
-  /** The time counts from before the question: the leader, who gives it, heard it later. */
-  #keptAt(sentAt: number): void {
-    const { ttlMs } = this.#terms;
-    this.#endsAt = sentAt + ttlMs * (1 - LAST_PART);
-    if (this.#isPromised) this.#watchEnd();
-    this.#keepAt(sentAt + ttlMs / KEEP_TIMES);
+  /** Counts the TTL from when the request was sent. That is safe, because the leader starts counting later, on receipt. */
+  #onRenewed(sentAt: number): void {
+    const { ttlMs } = this.#options;
+    this.#expiresAt = sentAt + ttlMs * (1 - SAFETY_MARGIN_FRACTION);
+    if (this.#isConfirmed) this.#armExpiryTimer();
+    this.#scheduleRenewal(sentAt + ttlMs / RENEWALS_PER_TTL);
   }
 
-  #keepAt(at: number): void {
+  #scheduleRenewal(at: number): void {
     const { clock } = this.#store;
-    if (this.#keepTimer !== undefined) clock.clearTimeout(this.#keepTimer);
-    this.#keepTimer = clock.setTimeout(() => void this.#keep(), at - clock.now());
+    if (this.#renewTimer !== undefined) clock.clearTimeout(this.#renewTimer);
+    this.#renewTimer = clock.setTimeout(() => void this.#renew(), at - clock.now());
   }
 
-  #watchEnd(): void {
+  #armExpiryTimer(): void {
     const { clock } = this.#store;
-    if (this.#endTimer !== undefined) clock.clearTimeout(this.#endTimer);
-    this.#endTimer = clock.setTimeout(() => this.#lose(), this.#endsAt - clock.now());
+    if (this.#expiryTimer !== undefined) clock.clearTimeout(this.#expiryTimer);
+    this.#expiryTimer = clock.setTimeout(() => this.#lose(), this.#expiresAt - clock.now());
   }
 
-  async #keep(signal?: AbortSignal): Promise<void> {
+  async #renew(signal?: AbortSignal): Promise<void> {
     const { clock } = this.#store;
-    const { ttlMs } = this.#terms;
+    const { ttlMs } = this.#options;
     const sentAt = clock.now();
-    // null: no answer.
-    const keptMs = await this.#store.renew(this.id, { timeoutMs: ttlMs, ...(signal && { signal }) }).catch(() => null);
-    if (this.#isOver || this.#isLost) return;
-    // Its owner was promised to hear of its end in time, and a process that slept hears the answer first.
-    if (keptMs === 0 || (this.#isPromised && this.#isLate)) this.#lose();
-    else if (keptMs === null) this.#keepAt(clock.now() + ttlMs / KEEP_TIMES);
-    else this.#keptAt(sentAt);
+    // Null means that the keep-alive failed or timed out.
+    const renewedMs = await this.#store
+      .renew(this.id, { timeoutMs: ttlMs, ...(signal && { signal }) })
+      .catch(() => null);
+    if (this.#isReleased || this.#isLost) return;
+    // After a process pause the reply can be handled before the overdue expiry timer. The owner must still learn of the loss.
+    if (renewedMs === 0 || (this.#isConfirmed && this.#mayHaveExpired)) this.#lose();
+    else if (renewedMs === null) this.#scheduleRenewal(clock.now() + ttlMs / RENEWALS_PER_TTL);
+    else this.#onRenewed(sentAt);
   }
 
   #lose(): void {
     this.#stop();
     this.#isLost = true;
-    this.#lost.abort(this.#terms.lossOf());
+    this.#lost.abort(this.#options.lostError());
   }
 
   #stop(): void {
     const { clock } = this.#store;
-    for (const timer of [this.#keepTimer, this.#endTimer]) if (timer !== undefined) clock.clearTimeout(timer);
+    for (const timer of [this.#renewTimer, this.#expiryTimer]) if (timer !== undefined) clock.clearTimeout(timer);
   }
 
-  /** The client is closed: nobody keeps up its leases any more, so whoever works under one must stop. */
+  /** Revokes the lease and aborts `signal` when the clerk closes. Keep-alives stop, so work under the lease must stop too. */
   close(): void {
     this.isClosed = true;
     void this.release();
     this.#lose();
   }
 
-  /** Where the cluster does not answer, the end of the lease does the same. */
+  /** Stops the keep-alives and revokes the lease. If the cluster does not reply, the lease expires instead. */
   async release(): Promise<void> {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isReleased) return;
+    this.#isReleased = true;
     this.#store.leases.delete(this);
     this.#stop();
-    await this.#terms.end({ timeoutMs: this.#terms.ttlMs }).catch((error: unknown) => {
+    await this.#options.end({ timeoutMs: this.#options.ttlMs }).catch((error: unknown) => {
       if (!(error instanceof KvraftError)) throw error;
     });
   }

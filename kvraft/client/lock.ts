@@ -6,109 +6,127 @@ import { LockLostError } from "../errors.js";
 import { checkTtl, DEFAULT_TTL_MS, LeaseKeepAlive, MIN_KEEP_ALIVE_TTL_MS, type KeepAliveStore } from "./lease.js";
 import type { WatchOptions } from "./watch.js";
 
-/** A place that somebody holds as long as it lives, and no longer. */
+/** A distributed lock, semaphore permit or leadership. It is backed by a lease, so it is freed if its holder dies. */
 export interface Lock {
-  /** Grows with every holder of this name, and never repeats: a resource that remembers the highest one refuses all others. */
+  /**
+   * The fencing token. It increases with each holder of this lock and never repeats, so a resource that remembers the highest
+   * token can reject stale holders.
+   */
   readonly token: number;
   /**
-   * Aborted when the lock may soon belong to somebody else, by this process' own clock. Its reason is a LockLostError (LOCK_LOST).
-   * A process that was paused learns it only after it wakes up: see `token`.
+   * Aborts when the lock may soon pass to another holder, as measured by this process's clock. The reason is a `LockLostError`
+   * (`LOCK_LOST`). A paused process finds out only after it resumes, so also use `token`.
    */
   readonly signal: AbortSignal;
-  /** Lets the next one in. Does nothing where the lock was released or lost before, and never fails: the lease ends anyway. */
+  /**
+   * Releases the lock to the next waiter. Does nothing if it was already released or lost. Never rejects: if the cluster is
+   * unreachable, the lock's lease expires instead.
+   */
   release(): Promise<void>;
+  /** Calls `release()`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
+/** Options for acquiring a lock. `timeoutMs` and `signal` limit the wait, not how long the lock is held. */
 export interface LockOptions extends CallOptions {
-  /** When its holder dies, the lock is free again after this time. Default 10 s. */
+  /**
+   * The TTL of the lock's lease in milliseconds, at least 100. If the holder dies, the lock is freed after this time. Default:
+   * 10,000.
+   */
   readonly ttlMs?: number;
 }
 
+/** The result of joining a wait queue. */
 export interface Joined {
   /** The revision that created the key. */
   readonly created: number;
-  /** How many keys stand before it. */
+  /** The number of keys ahead of the new key in the queue. */
   readonly ahead: number;
 }
 
-/** The part of the store that a line needs. */
+/** The store operations that a wait queue needs. */
 export interface LockStore extends KeepAliveStore {
-  /** Puts a new key with a lease of its own at the end of a line. */
-  join(line: string, key: string, value: string, lease: number, ttlMs: number, options: CallOptions): Promise<Joined>;
+  /** Appends a new key to a wait queue, with a dedicated lease. */
+  join(queue: string, key: string, value: string, lease: number, ttlMs: number, options: CallOptions): Promise<Joined>;
   delete(key: string, options: CallOptions): Promise<boolean>;
-  /** All keys that begin like this, and the revision at which they were read. */
+  /** Returns all keys with this prefix, and the revision at which they were read. */
   entries(
     prefix: string,
     options: CallOptions & { readonly keysOnly?: boolean },
   ): Promise<{ readonly entries: readonly Entry[]; readonly revision: number }>;
-  /** One page of the keys that begin like this. */
+  /** Returns one page of the keys with this prefix. */
   list(
     prefix: string,
     options: CallOptions & { readonly keysOnly: true; readonly limit: number; readonly after: string },
   ): Promise<{ readonly entries: readonly Entry[]; readonly more: boolean }>;
-  /** Waits until `key` is among the first `permits` of its queue. False: the key is gone. Null: the cluster cannot tell. */
-  awaitTurn(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null>;
+  /**
+   * Waits until `key` is among the first `permits` keys of its queue. Resolves to false if the key was deleted, and to null if
+   * the cluster version has no streams.
+   */
+  awaitPermit(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null>;
   watch(prefix: string, options: WatchOptions): AsyncIterable<Changes>;
-  /** A name that nobody else has, without a slash. */
+  /** Returns a random, unique name that contains no slash. */
   unique(): string;
 }
 
 /**
- * Clients that want a place stand in line, each with a key of its own, in the order in which the keys were created. The first `places`
- * of them are in. A key goes when its owner leaves, or no longer keeps up its lease: a dead process holds up nobody for longer than that.
+ * The FIFO wait queue of a lock or semaphore, like etcd's `concurrency.Mutex`. Each client puts a leased key under the prefix.
+ * The keys are ordered by creation revision, and the first `permits` of them hold the lock. A key is deleted when its owner
+ * releases it or stops renewing its lease, so a dead process blocks the queue for at most one TTL.
  */
 export class LockQueue {
   readonly #store: LockStore;
   readonly #prefix: string;
-  readonly #places: number;
+  readonly #permits: number;
 
-  /** `prefix`: of the keys, so that permissions count for them too. */
-  constructor(store: LockStore, prefix: string, places = 1) {
+  /** All keys of the queue start with `prefix`, so permissions by prefix apply to locks too. */
+  constructor(store: LockStore, prefix: string, permits = 1) {
     this.#store = store;
     this.#prefix = prefix;
-    this.#places = places;
+    this.#permits = permits;
   }
 
-  /** Waits until its turn has come. Null where `isPatient` is false and it would have to wait. */
-  async acquire(value: string, options: LockOptions, isPatient: boolean): Promise<Waiter | null> {
+  /** Joins the queue and waits for a permit. If `shouldWait` is false and no permit is free, returns null instead. */
+  async acquire(value: string, options: LockOptions, shouldWait: boolean): Promise<Waiter | null> {
     const { ttlMs = DEFAULT_TTL_MS } = options;
     checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
     const store = this.#store;
-    return await within(store.clock, "lock", options, async (limits) => {
-      if (!isPatient && (await this.#isFull(limits))) return null;
+    return await within(store.clock, "lock", options, async (callOptions) => {
+      if (!shouldWait && (await this.#isFull(callOptions))) return null;
       for (;;) {
         const key = `${this.#prefix}${store.unique()}`;
-        const place = new Waiter(store, key, ttlMs);
-        const { created, ahead } = await place.begin((lease) =>
-          store.join(this.#prefix, key, value, lease, ttlMs, limits),
+        const waiter = new Waiter(store, key, ttlMs);
+        const { created, ahead } = await waiter.begin((lease) =>
+          store.join(this.#prefix, key, value, lease, ttlMs, callOptions),
         );
         try {
-          const isIn = ahead < this.#places;
-          if (!isIn && !isPatient) {
-            await place.release();
+          const hasPermit = ahead < this.#permits;
+          if (!hasPermit && !shouldWait) {
+            await waiter.release();
             return null;
           }
-          const token = isIn ? created : await place.whileHeld(limits, (over) => this.#untilIn(key, created, over));
-          if (token > 0 && (await place.hold(token, limits))) return place;
+          const token = hasPermit
+            ? created
+            : await waiter.whileHeld(callOptions, (stop) => this.#waitForPermit(key, created, stop));
+          if (token > 0 && (await waiter.hold(token, callOptions))) return waiter;
         } catch (error) {
-          void place.release();
-          if (place.isClosed) throw new ClosedError();
-          if (limits.signal?.aborted || !place.signal.aborted) throw error;
+          void waiter.release();
+          if (waiter.isClosed) throw new ClosedError();
+          if (callOptions.signal?.aborted || !waiter.signal.aborted) throw error;
         }
-        // Its lease has ended while it stood in line, or may have: this process slept, or was cut off.
-        void place.release();
+        // The lease expired or may have expired during the wait, because this process was paused or partitioned. Join again.
+        void waiter.release();
       }
     });
   }
 
   /** Reads only as many keys as it takes to find that all permits are held. */
-  async #isFull(limits: CallOptions): Promise<boolean> {
+  async #isFull(callOptions: CallOptions): Promise<boolean> {
     let [count, after] = [0, ""];
-    for (let limit = this.#places + 1; ; limit *= 2) {
-      const { entries, more } = await this.#store.list(this.#prefix, { keysOnly: true, limit, after, ...limits });
+    for (let limit = this.#permits + 1; ; limit *= 2) {
+      const { entries, more } = await this.#store.list(this.#prefix, { keysOnly: true, limit, after, ...callOptions });
       count += entries.filter(({ key }) => isInQueue(this.#prefix, key)).length;
-      if (count >= this.#places || !more) return count >= this.#places;
+      if (count >= this.#permits || !more) return count >= this.#permits;
       // The keys of nested queues are skipped.
       const { key } = entries.at(-1) as Entry;
       const slash = key.indexOf("/", this.#prefix.length);
@@ -116,66 +134,70 @@ export class LockQueue {
     }
   }
 
-  async #all(limits: CallOptions): Promise<{ readonly entries: readonly Entry[]; readonly revision: number }> {
-    const { entries, revision } = await this.#store.entries(this.#prefix, { keysOnly: true, ...limits });
+  async #all(callOptions: CallOptions): Promise<{ readonly entries: readonly Entry[]; readonly revision: number }> {
+    const { entries, revision } = await this.#store.entries(this.#prefix, { keysOnly: true, ...callOptions });
     return { entries: entries.filter(({ key }) => isInQueue(this.#prefix, key)), revision };
   }
 
-  /** Returns the revision that created the key; 0: the key is gone. */
-  async #untilIn(key: string, ownCreated: number, signal: AbortSignal): Promise<number> {
+  /** Waits until the key holds a permit. Returns the key's creation revision, or 0 if the key was deleted. */
+  async #waitForPermit(key: string, ownCreated: number, signal: AbortSignal): Promise<number> {
     for (;;) {
-      const isAdmitted = await this.#store.awaitTurn(key, ownCreated, this.#places, signal);
+      const isAdmitted = await this.#store.awaitPermit(key, ownCreated, this.#permits, signal);
       if (isAdmitted !== null) return isAdmitted ? ownCreated : 0;
       // In cluster version 1 each waiter has to read the whole queue.
       const { entries, revision } = await this.#all({ signal });
       const own = entries.find((entry) => entry.key === key);
       if (own === undefined) return 0;
       const before = entries.filter(({ created }) => created < own.created).toSorted((a, b) => b.created - a.created);
-      if (before.length < this.#places) return own.created;
-      // With one place only the end of the one before matters, so that one end wakes one.
-      const watched = this.#places === 1 ? (before[0] as Entry).key : this.#prefix;
-      await this.#untilLess(watched, revision + 1, signal);
+      if (before.length < this.#permits) return own.created;
+      // With one permit, watch only the predecessor. A release then wakes one waiter instead of a thundering herd.
+      const watched = this.#permits === 1 ? (before[0] as Entry).key : this.#prefix;
+      await this.#waitForDelete(watched, revision + 1, signal);
     }
   }
 
-  async #untilLess(prefix: string, from: number, signal: AbortSignal): Promise<void> {
+  async #waitForDelete(prefix: string, from: number, signal: AbortSignal): Promise<void> {
     try {
       for await (const { changes } of this.#store.watch(prefix, { from, signal })) {
         if (changes.some(({ type }) => type === "delete")) return;
       }
     } catch (error) {
-      // Much has happened since: look again.
+      // The revision has been compacted, so the caller reads the queue again.
       if (!(error instanceof KvraftError && error.code === "COMPACTED")) throw error;
     }
   }
 }
 
-/** A key in a line, which stands there as long as its lease is kept up. */
+/** A key in a wait queue. It stays there as long as its lease is renewed. */
 export class Waiter extends LeaseKeepAlive implements Lock {
-  /** 0: it waits for its turn, and nobody counts on it yet. */
+  /** The fencing token, or 0 while the waiter has not acquired the lock. */
   token = 0;
 
   constructor(store: LockStore, key: string, ttlMs: number) {
-    super(store, { ttlMs, end: (limits) => store.delete(key, limits), lossOf: () => new LockLostError(key) });
+    super(store, {
+      ttlMs,
+      end: (callOptions) => store.delete(key, callOptions),
+      lostError: () => new LockLostError(key),
+    });
   }
 
-  /** Its turn has come. False: its lease may have ended by now. */
-  async hold(token: number, limits: CallOptions): Promise<boolean> {
-    // The first in line stays first as long as its lease lasts, so it is enough to ask for that.
-    if (!(await this.confirm(limits))) return false;
+  /** Takes the lock after the waiter has been admitted. Returns false if its lease may have expired meanwhile. */
+  async hold(token: number, callOptions: CallOptions): Promise<boolean> {
+    // The head of the queue stays there while its lease lasts, so confirming the lease is enough.
+    if (!(await this.confirm(callOptions))) return false;
     this.token = token;
     return true;
   }
 
-  /** Does some work that should stop when `signal` is aborted or this place is lost. */
-  async whileHeld<T>({ signal }: CallOptions, work: (over: AbortSignal) => Promise<T>): Promise<T> {
-    const over = new AbortController();
-    const end = (): void => over.abort();
+  /** Runs `work` with a signal that aborts when `signal` does or when this waiter's lease is lost. */
+  async whileHeld<T>({ signal }: CallOptions, work: (stop: AbortSignal) => Promise<T>): Promise<T> {
+    const stop = new AbortController();
+    const end = (): void => stop.abort();
     const signals = signal === undefined ? [this.signal] : [signal, this.signal];
     if (signals.some(({ aborted }) => aborted)) end();
     const releases = signals.map((each) => onAbort(each, end));
     try {
-      return await work(over.signal);
+      return await work(stop.signal);
     } finally {
       for (const release of releases) release();
     }

@@ -3,40 +3,40 @@ import type { Entry } from "../entry.js";
 import { isInQueue } from "../commands.js";
 import type { LockStore } from "./lock.js";
 
-/** The process that leads, or holds a lock. */
+/** The leader of an election, or the holder of a lock. */
 export interface Holder {
-  /** That of its lock. */
+  /** The fencing token of the holder's lock. */
   readonly token: number;
-  /** The text that it gave to `elect`: an address, a name. */
+  /** The value that the holder passed to `elect`, such as its address or name. */
   readonly value: string;
 }
 
 /**
- * Tells who is first in a line: now, and after each change; null where nobody is there. It misses nobody, unless so much happens
- * that the store forgets it: then it continues with the one that is first now.
+ * Yields the head of a wait queue, first the current one and then each new one, or null if the queue is empty. No holder is
+ * skipped unless the watch falls behind compaction, in which case it continues with the current head.
  */
 export async function* observe(
   store: Pick<LockStore, "entries" | "watch">,
   prefix: string,
-  limits: { readonly signal?: AbortSignal },
+  options: { readonly signal?: AbortSignal },
 ): AsyncGenerator<Holder | null> {
   let seen: number | undefined;
   const isNew = (holder: Holder | null): boolean => seen !== (seen = holder?.token ?? 0);
   for (;;) {
-    const { entries, revision } = await store.entries(prefix, limits);
+    const { entries, revision } = await store.entries(prefix, options);
     // The map keeps the order of the queue, because a new key has the highest creation revision.
-    const line = new Map<string, Entry>();
+    const queue = new Map<string, Entry>();
     const queued = entries.filter(({ key }) => isInQueue(prefix, key));
-    for (const entry of queued.sort((a, b) => a.created - b.created)) line.set(entry.key, entry);
-    const first = firstOf(line);
+    for (const entry of queued.sort((a, b) => a.created - b.created)) queue.set(entry.key, entry);
+    const first = firstOf(queue);
     if (isNew(first)) yield first;
     try {
-      for await (const { changes } of store.watch(prefix, { from: revision + 1, ...limits })) {
+      for await (const { changes } of store.watch(prefix, { from: revision + 1, ...options })) {
         for (const change of changes) {
-          if (change.type === "delete") line.delete(change.key);
-          else if (isInQueue(prefix, change.entry.key)) update(line, change.entry);
+          if (change.type === "delete") queue.delete(change.key);
+          else if (isInQueue(prefix, change.entry.key)) update(queue, change.entry);
         }
-        const next = firstOf(line);
+        const next = firstOf(queue);
         if (isNew(next)) yield next;
       }
     } catch (error) {
@@ -45,12 +45,12 @@ export async function* observe(
   }
 }
 
-function update(line: Map<string, Entry>, entry: Entry): void {
-  if (line.get(entry.key)?.created !== entry.created) line.delete(entry.key);
-  line.set(entry.key, entry);
+function update(queue: Map<string, Entry>, entry: Entry): void {
+  if (queue.get(entry.key)?.created !== entry.created) queue.delete(entry.key);
+  queue.set(entry.key, entry);
 }
 
-function firstOf(line: ReadonlyMap<string, Entry>): Holder | null {
-  const [first = null] = line.values();
+function firstOf(queue: ReadonlyMap<string, Entry>): Holder | null {
+  const [first = null] = queue.values();
   return first && { token: first.created, value: String(first.value) };
 }

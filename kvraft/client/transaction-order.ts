@@ -82,7 +82,7 @@ export class TransactionOrder {
     return this.#isInBody && this.#readsInFlight === 0;
   }
 
-  /** Most transactions hold back no call, and need no timer. */
+  /** Starts the idle timer, but only if a later call is waiting. Most transactions block no call and need no timer. */
   #arm(): void {
     if (!this.#isBlocking || !this.#isIdle || this.#timer !== undefined) return;
     const since = this.#idleSince;

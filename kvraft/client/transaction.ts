@@ -16,56 +16,61 @@ import type { Lease } from "./lease.js";
 import type { TransactionOrder } from "./transaction-order.js";
 
 /**
- * Reads see one revision, and what this transaction has written itself. Writes are kept until the end, and happen all at once or not at
- * all.
+ * The handle that a transaction's function reads and writes through. Reads see one revision of the store, plus the
+ * transaction's own writes. Writes are buffered until the function returns, and then commit atomically.
  */
 export interface Transaction {
-  /** The value, "" where the key is absent. */
+  /** Returns the key's value, or `""` if the key does not exist. */
   get(key: string): Promise<string>;
-  /** With a value that this transaction has written, the numbers are still those from before: 0 where the key was absent. */
+  /**
+   * Returns the key's entry, or `null` if the key does not exist. After a `put` in this transaction the entry has the new
+   * value, but its version and revisions are still the stored ones (0 for a new key).
+   */
   entry(key: string): Promise<Entry | null>;
-  /** `lease`: the key goes when that lease ends. */
+  /** Buffers a put. With `lease`, the key is deleted when that lease expires or is revoked. */
   put(key: string, value: Value, options?: { readonly lease?: LeaseId | undefined }): void;
+  /** Buffers a delete. */
   delete(key: string): void;
 }
 
-export interface Steps {
-  /** Reads at a revision; 0: the newest. */
+/** The clerk operations that a transaction needs. */
+export interface TransactionHost {
+  /** Reads a key at revision `at`, or at the latest revision if `at` is 0. */
   readonly read: (key: string, at: number) => Promise<EntryResult | Compacted>;
   readonly textOf: (name: string, key: string, value: Value) => string;
   readonly checkKey: (key: unknown) => void;
   readonly checkValue: (value: unknown) => void;
-  /** Whether it was carried out: nothing that it read had changed. */
+  /** Tries to commit. Resolves to false if a key that the attempt read has changed. */
   readonly commit: (conditions: readonly Condition[], ops: readonly SimpleOp[]) => Promise<boolean>;
-  /** It only read, at this revision; 0: nothing at all. */
-  readonly hasRead: (revision: number) => void;
-  /** Before another try. */
-  readonly pause: () => Promise<void>;
+  /** Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing. */
+  readonly onReadOnly: (revision: number) => void;
+  /** Waits until the next attempt may start. */
+  readonly beforeRetry: () => Promise<void>;
   /** Decides when the transaction may go on, among the other calls of its clerk. */
   readonly order: TransactionOrder;
-  /** Aborted when a limit of the whole is met; undefined without limits. */
+  /** Aborts when the transaction times out or is cancelled. Undefined if it has neither a timeout nor a signal. */
   readonly signal: AbortSignal | undefined;
 }
 
-/** Runs `body` until nothing that it has read was changed by others before its writes are there. */
-export async function transact<T>(body: (tx: Transaction) => T | Promise<T>, steps: Steps): Promise<T> {
+/** Optimistic concurrency control: runs `body` again until an attempt commits without a conflict. */
+export async function transact<T>(body: (tx: Transaction) => T | Promise<T>, host: TransactionHost): Promise<T> {
   for (;;) {
-    const attempt = new Attempt(steps);
+    const attempt = new Attempt(host);
     try {
       let result: T | undefined;
-      steps.order.enterBody();
+      host.order.enterBody();
       try {
-        // The body may wait for something else than this store, for ever.
-        result = await unlessAborted(steps.signal, () => body(attempt));
+        // The body may wait forever for something other than the store.
+        result = await unlessAborted(host.signal, () => body(attempt));
       } catch (error) {
         if (!attempt.hasConflict) throw error;
       }
-      steps.order.leaveBody();
+      host.order.leaveBody();
       if (!attempt.hasConflict && (await attempt.commit())) return result as T;
     } finally {
       attempt.end();
     }
-    await steps.pause();
+    await host.beforeRetry();
   }
 }
 
@@ -78,28 +83,31 @@ function unlessAborted<T>(signal: AbortSignal | undefined, work: () => T | Promi
 }
 
 class Attempt implements Transaction {
-  readonly #steps: Steps;
-  /** At which everything is read; undefined before the first answer. */
+  readonly #host: TransactionHost;
+  /** The revision that all reads see. Undefined until the first read returns. */
   #revision: number | undefined;
   /** For each key that was read, the condition under which it is unchanged. */
-  readonly #seen = new Map<string, Condition>();
-  /** By key: the last one counts. */
+  readonly #readSet = new Map<string, Condition>();
+  /** The buffered writes by key. The last write to a key wins. */
   readonly #writes = new Map<string, SimpleOp>();
   #isOver = false;
-  /** A read could not see this attempt's revision. The body may catch or wrap that error, and must run again all the same. */
+  /**
+   * Whether a read could not see this attempt's revision. The body must then run again, even if it caught or wrapped the
+   * error.
+   */
   hasConflict = false;
 
-  constructor(steps: Steps) {
-    this.#steps = steps;
+  constructor(host: TransactionHost) {
+    this.#host = host;
   }
 
-  /** Nothing is read or written from now on. */
+  /** Makes all further reads and writes of this attempt throw. */
   end(): void {
     this.#isOver = true;
   }
 
   #check(key: string): void {
-    this.#steps.checkKey(key);
+    this.#host.checkKey(key);
     if (!this.#isOver) return;
     throw new InvalidArgumentError("this transaction has ended; its function must await all that it does with `tx`");
   }
@@ -112,28 +120,29 @@ class Attempt implements Transaction {
   }
 
   #textOf(key: string, value: Value | undefined): string {
-    return value === undefined ? "" : this.#steps.textOf("get", key, value);
+    return value === undefined ? "" : this.#host.textOf("get", key, value);
   }
 
   async entry(key: string): Promise<Entry | null> {
     this.#check(key);
     const written = this.#writes.get(key);
-    let [revision, row] = this.#remembered(await this.#read(key));
-    // Of several reads that began together, the first answer decides.
-    if (revision !== (this.#revision ??= revision)) [revision, row] = this.#remembered(await this.#read(key));
-    if (revision !== this.#revision) throw this.#conflict("the store was empty, which no question can ask for");
-    this.#seen.set(key, unchanged(key, row));
+    let [revision, row] = this.#unlessCompacted(await this.#read(key));
+    // Among concurrent first reads, the first result fixes the revision. A read that saw another revision is repeated.
+    if (revision !== (this.#revision ??= revision)) [revision, row] = this.#unlessCompacted(await this.#read(key));
+    if (revision !== this.#revision)
+      throw this.#conflict("the first read saw the empty store, whose revision cannot be read again");
+    this.#readSet.set(key, unchanged(key, row));
     if (written === undefined) return entryOf(row);
     if (written[0] !== OpKind.put) return null;
     return { key, version: 0, created: 0, modified: 0, ...entryOf(row), value: ownOf(written[2]) };
   }
 
   #read(key: string): Promise<EntryResult | Compacted> {
-    return this.#steps.order.read(key, this.#steps.read(key, this.#revision ?? 0));
+    return this.#host.order.read(key, this.#host.read(key, this.#revision ?? 0));
   }
 
-  #remembered(found: EntryResult | Compacted): EntryResult {
-    if (found.length === 1) throw this.#conflict("the store has forgotten the revision of this transaction");
+  #unlessCompacted(found: EntryResult | Compacted): EntryResult {
+    if (found.length === 1) throw this.#conflict("the revision of this transaction has been compacted");
     return found;
   }
 
@@ -144,30 +153,30 @@ class Attempt implements Transaction {
 
   put(key: string, value: Value, { lease }: { readonly lease?: LeaseId | undefined } = {}): void {
     this.#check(key);
-    this.#steps.checkValue(value);
+    this.#host.checkValue(value);
     this.#writes.set(key, putOf(key, value, lease));
-    this.#steps.order.write(key);
+    this.#host.order.write(key);
   }
 
   delete(key: string): void {
     this.#check(key);
     this.#writes.set(key, [OpKind.delete, key]);
-    this.#steps.order.write(key);
+    this.#host.order.write(key);
   }
 
   async commit(): Promise<boolean> {
-    // A transaction that only reads has seen one revision already.
+    // A read-only transaction needs no commit, because all its reads saw one revision.
     if (this.#writes.size === 0) {
-      this.#steps.hasRead(this.#revision ?? 0);
+      this.#host.onReadOnly(this.#revision ?? 0);
       return true;
     }
-    if (Math.max(this.#seen.size, this.#writes.size) > MAX_TRANSACTION_OPS) {
-      const found = `this one reads ${this.#seen.size} and writes ${this.#writes.size}`;
+    if (Math.max(this.#readSet.size, this.#writes.size) > MAX_TRANSACTION_OPS) {
+      const found = `this one reads ${this.#readSet.size} and writes ${this.#writes.size}`;
       throw new InvalidArgumentError(
-        `a transaction may read ${MAX_TRANSACTION_OPS} keys and write as many; ${found}, so split it`,
+        `a transaction may read at most ${MAX_TRANSACTION_OPS} keys and write as many; ${found}, so split it`,
       );
     }
-    return this.#steps.commit([...this.#seen.values()], [...this.#writes.values()]);
+    return this.#host.commit([...this.#readSet.values()], [...this.#writes.values()]);
   }
 }
 
@@ -176,7 +185,7 @@ function unchanged(key: string, row: KeyValue | null): Condition {
   return row?.[4] === 0 ? [key, Field.version, "=", row[2]] : [key, Field.modified, "=", row?.[4] ?? 0];
 }
 
-/** The number of a lease. */
+/** Identifies a lease: a {@link Lease}, or any object with its `id`. */
 export type LeaseId = Pick<Lease, "id">;
 
 /** @throws InvalidArgumentError */
@@ -184,36 +193,43 @@ export function putOf(key: string, value: Value, lease?: LeaseId): SimpleOp & { 
   if (lease === undefined) return [OpKind.put, key, ownOf(value)];
   const { id = 0 } = (lease as Partial<LeaseId> | null) ?? {};
   if (isCount(id) && id > 0) return [OpKind.put, key, ownOf(value), id];
-  throw new InvalidArgumentError("`lease` must be what clerk.lease() has returned");
+  throw new InvalidArgumentError("`lease` must be a lease from clerk.lease(), or an object with its id");
 }
 
-/** Callers may change their bytes after the call. */
+/** Makes a defensive copy of bytes, because the caller may modify them after the call. */
 export function ownOf<T>(value: T): T | Uint8Array {
   return value instanceof Uint8Array ? new Uint8Array(value) : value;
 }
 
 // ---- the primitive ------------------------------------------------------------------------------------------------------------
 
-/** A condition. An absent key has 0 for all numbers, and null for its value, which can only be equal or not. */
+/**
+ * A condition of `Clerk.compare`, such as `["stock", "version", "=", 3]`. For a key that does not exist, `version`, `created`
+ * and `modified` are 0, and `value` is `null`. Values can only be compared with `=` and `!=`.
+ */
 export type Comparison =
   | readonly [key: string, field: "version" | "created" | "modified", relation: Relation, operand: number]
   | readonly [key: string, field: "value", relation: "=" | "!=", operand: Value | null];
 
-/** One step. Its result: the new version of a key; the version that was deleted; how many keys; what was read. */
+/**
+ * An operation of `Clerk.compare`. The result of `put` and `append` is the key's new version, of `delete` the deleted version
+ * (0 if the key did not exist), of `deleteRange` the number of deleted keys, and of `get` the entry or `null`.
+ */
 export type TxnOp =
-  | readonly [what: "put", key: string, value: Value, options?: { readonly lease?: LeaseId | undefined }]
-  | readonly [what: "append", key: string, text: string]
-  | readonly [what: "delete", key: string]
-  | readonly [what: "deleteRange", prefix: string]
-  /** All of them together may read 1 MiB. */
-  | readonly [what: "get", key: string];
+  | readonly [kind: "put", key: string, value: Value, options?: { readonly lease?: LeaseId | undefined }]
+  | readonly [kind: "append", key: string, text: string]
+  | readonly [kind: "delete", key: string]
+  | readonly [kind: "deleteRange", prefix: string]
+  /** The `get` operations of one call may read 1 MiB in total. */
+  | readonly [kind: "get", key: string];
 
+/** The result of `Clerk.compare`. */
 export interface TxnResult {
-  /** All comparisons held, so the first list was carried out. */
+  /** True if all comparisons held and `then` ran; false if `otherwise` ran. */
   readonly ok: boolean;
-  /** The revision that it made, or read. */
+  /** The revision that the call created, or the one that it read if it changed nothing. */
   readonly revision: number;
-  /** One for each step that was carried out. */
+  /** One result for each operation that ran, in order; see {@link TxnOp}. */
   readonly results: readonly (number | Entry | null)[];
 }
 
@@ -221,18 +237,18 @@ export function conditionOf(comparison: Comparison): Condition {
   return [comparison[0], Field[comparison[1]], comparison[2], ownOf(comparison[3])];
 }
 
-export function operationOf(step: TxnOp): TransactionOp {
-  switch (step[0]) {
+export function operationOf(op: TxnOp): TransactionOp {
+  switch (op[0]) {
     case "put":
-      return putOf(step[1], step[2], step[3]?.lease);
+      return putOf(op[1], op[2], op[3]?.lease);
     case "append":
-      return [OpKind.append, step[1], step[2]];
+      return [OpKind.append, op[1], op[2]];
     case "delete":
-      return [OpKind.delete, step[1]];
+      return [OpKind.delete, op[1]];
     case "deleteRange":
-      return [OpKind.deleteRange, step[1], "", ""];
+      return [OpKind.deleteRange, op[1], "", ""];
     case "get":
-      return [OpKind.get, step[1]];
+      return [OpKind.get, op[1]];
   }
 }
 

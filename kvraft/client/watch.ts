@@ -1,4 +1,4 @@
-// The client's watches. From cluster version 2 on they share a stream; before that each is a long poll of its own.
+// The client's watches. From cluster version 2 on they share a stream; before that each is a separate long poll.
 //
 // A watch always knows the next revision that it wants, so it can continue at any leader, by either means. A watch whose reader
 // falls behind leaves the stream, and subscribes again when its buffer is empty.
@@ -11,16 +11,20 @@ import { changesOf, type Changes } from "../entry.js";
 import { CompactedError } from "../errors.js";
 import { EventKind, HAS_STREAMS, StreamKind, type StreamEvent, type SubscribeQuery } from "../stream-protocol.js";
 
+/** Options of `Clerk.watch`. */
 export interface WatchOptions {
-  /** The first revision wanted. Default: the next one, so the watch sees every later write of the same clerk. */
+  /** The first revision to report. Default: the next one, so the watch sees every later write of the same clerk. */
   readonly from?: number;
-  /** Also hear, every few seconds, up to which revision nothing has happened: an item without changes. */
+  /**
+   * Enables progress notifications: every few seconds an idle watch yields an item without changes, whose `revision` says how
+   * far the watch has got.
+   */
   readonly progress?: boolean;
   /** Ends the watch with an AbortError. */
   readonly signal?: AbortSignal;
 }
 
-/** A watch may always buffer this much. Beyond it, the limits per watch and per stream apply. */
+/** A watch may always buffer this many bytes. Beyond that, the limits per watch and per stream apply. */
 const GUARANTEED_BYTES = 1024;
 const MAX_WATCH_BYTES = 4 << 20;
 const MAX_STREAM_BYTES = 64 << 20;
@@ -55,28 +59,28 @@ export class Watches {
    * Waits until `key` is among the first `permits` keys of its wait queue. Resolves to false if the key is gone, and at once to null
    * if the cluster has no streams.
    */
-  async awaitTurn(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null> {
+  async awaitPermit(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null> {
     const { stream } = this;
     if (stream.needsProbe) await this.probe(key, { name: "lock", signal });
     if (!stream.isSupported) return null;
     return new Promise((resolve, reject) => {
       const abort = (): void => reject(new AbortError("lock was aborted", false, signal.reason));
       if (signal.aborted) return abort();
-      const forget = onAbort(signal, () => {
+      const removeListener = onAbort(signal, () => {
         stream.unsubscribe(id);
         abort();
       });
       const id = stream.subscribe({
         name: "lock",
         wasAccepted: false,
-        query: (token, own, isResumed) => [StreamKind.awaitTurn, token, own, key, created, permits, isResumed],
+        query: (token, own, isResumed) => [StreamKind.awaitPermit, token, own, key, created, permits, isResumed],
         onEvent: ([, , isAdmitted]) => {
-          forget();
+          removeListener();
           stream.unsubscribe(id, true);
           resolve(isAdmitted === true);
         },
         onError: (error) => {
-          forget();
+          removeListener();
           reject(error);
         },
       });
@@ -101,20 +105,20 @@ class Watch implements StreamListener {
   #next: number;
   readonly #unread = new Queue<RevisionRow>();
   #unreadBytes = 0;
-  /** Its id in the stream, or 0 while it is not subscribed. */
+  /** The watch's id in the stream, or 0 while it is not subscribed. */
   #id = 0;
   #isSynced = false;
-  /** It has had no item since the last progress report. */
+  /** Whether the watch has had no item since the last progress notification. */
   #isQuiet = false;
   /** A probe or a long poll is in flight. */
-  #isAsking = false;
+  #isQuerying = false;
   #call: Call | undefined;
   #error: Error | undefined;
   #wake: (() => void) | undefined;
-  readonly #forgetSignal: (() => void) | undefined;
+  readonly #removeAbortListener: (() => void) | undefined;
   #isRead = false;
   /** The reader has left its loop, so it gets no error. */
-  #isLeft = false;
+  #hasReturned = false;
 
   constructor(owner: Watches, prefix: string, { from, progress = false, signal }: WatchOptions) {
     this.#owner = owner;
@@ -124,7 +128,7 @@ class Watch implements StreamListener {
     if (signal?.aborted === true) this.#abort(signal);
     else if (owner.isClosed) this.onError(new ClosedError());
     else {
-      this.#forgetSignal = signal && onAbort(signal, () => this.#abort(signal));
+      this.#removeAbortListener = signal && onAbort(signal, () => this.#abort(signal));
       owner.open.add(this);
       if (this.#next === 0 || owner.stream.needsProbe) this.#probe();
       else this.#fill();
@@ -137,9 +141,9 @@ class Watch implements StreamListener {
     const items = this.#items();
     return {
       next: () => items.next(),
-      // By itself a generator would wait for the next change first.
+      // A generator's own `return` would wait for the next change first.
       return: (value?: unknown) => {
-        this.#isLeft = true;
+        this.#hasReturned = true;
         this.#abort(undefined);
         return items.return(value as undefined);
       },
@@ -153,8 +157,8 @@ class Watch implements StreamListener {
       this.#fill();
       await new Promise<void>((resolve) => (this.#wake = resolve));
     }
-    this.#forgetSignal?.();
-    if (!this.#isLeft) throw this.#error;
+    this.#removeAbortListener?.();
+    if (!this.#hasReturned) throw this.#error;
   }
 
   // ---- the buffer ---------------------------------------------------------------------------------------------------------
@@ -185,13 +189,13 @@ class Watch implements StreamListener {
 
   /** Makes sure that further changes will arrive. */
   #fill(): void {
-    if (this.#id !== 0 || this.#isAsking || this.#error !== undefined) return;
+    if (this.#id !== 0 || this.#isQuerying || this.#error !== undefined) return;
     if (this.#owner.stream.isSupported) this.#id = this.#owner.stream.subscribe(this);
     else if (this.#owner.stream.claimProbe()) this.#probe();
     else this.#longPoll();
   }
 
-  // ---- queries of its own -------------------------------------------------------------------------------------------------
+  // ---- probes and long polls ----------------------------------------------------------------------------------------------
 
   #probe(): void {
     const options = { name: this.name, goesFirst: this.#next === 0, onBegin: this.#onBegin() };
@@ -204,10 +208,10 @@ class Watch implements StreamListener {
 
   #longPoll(): void {
     const options = { name: this.name, longPoll: true, onBegin: this.#onBegin() };
-    const asked = this.#owner.client.query([QueryKind.changes, this.#prefix, this.#next], options);
-    this.#await(asked as Promise<ChangesResult | Compacted>, (answer) => {
-      if (answer.length === 1) return this.onError(new CompactedError(this.name, this.#next, answer[0]));
-      const [next, revisions] = answer;
+    const reply = this.#owner.client.query([QueryKind.changes, this.#prefix, this.#next], options);
+    this.#await(reply as Promise<ChangesResult | Compacted>, (result) => {
+      if (result.length === 1) return this.onError(new CompactedError(this.name, this.#next, result[0]));
+      const [next, revisions] = result;
       // The server has not reached the revision yet.
       if (next < this.#next) return;
       for (const changes of revisions) this.#put(changes);
@@ -220,13 +224,13 @@ class Watch implements StreamListener {
     return (call) => void (this.#call = call);
   }
 
-  #await<T>(answer: Promise<T>, onAnswer: (answer: T) => void): void {
-    this.#isAsking = true;
-    answer.then(
+  #await<T>(result: Promise<T>, onResult: (result: T) => void): void {
+    this.#isQuerying = true;
+    result.then(
       (value) => {
-        this.#isAsking = false;
+        this.#isQuerying = false;
         this.#call = undefined;
-        if (this.#error === undefined) onAnswer(value);
+        if (this.#error === undefined) onResult(value);
         this.#wake?.();
       },
       (error: Error) => this.onError(error),
@@ -235,7 +239,7 @@ class Watch implements StreamListener {
 
   // ---- the stream ---------------------------------------------------------------------------------------------------------
 
-  /** The stream tells all synced watches at once up to which revision nothing has happened. */
+  /** The next revision that the watch needs. The stream advances all synced watches at once while their keys do not change. */
   get #position(): number {
     return this.#isSynced ? Math.max(this.#next, this.#owner.stream.next) : this.#next;
   }
@@ -291,7 +295,7 @@ class Watch implements StreamListener {
     this.#owner.open.delete(this);
     this.#unsubscribe();
     if (this.#call?.isOver === false) endEarly(this.#call, () => error);
-    if (this.#unread.length === 0) this.#forgetSignal?.();
+    if (this.#unread.length === 0) this.#removeAbortListener?.();
     this.#wake?.();
   }
 
@@ -300,7 +304,7 @@ class Watch implements StreamListener {
     this.onError(error);
     this.#error = error;
     this.#unread.clear();
-    this.#forgetSignal?.();
+    this.#removeAbortListener?.();
   }
 }
 

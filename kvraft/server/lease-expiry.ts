@@ -48,7 +48,7 @@ export class LeaseExpiry implements LeaseListener {
     this.#options = options;
   }
 
-  /** Call it when this server may have begun or ceased to lead. */
+  /** Starts or stops expiring leases. Call it whenever this server may have gained or lost leadership. */
   check(): void {
     const term = this.#options.leadingTerm();
     if (term !== (this.#expiry?.term ?? 0)) this.close();
@@ -74,14 +74,14 @@ export class LeaseExpiry implements LeaseListener {
   }
 
   /**
-   * Returns null if keep-alives for these leases can be answered now. Otherwise it logs their renewal, and resolves when it is
-   * worth asking again.
+   * Returns null if keep-alives for these leases can be served now. Otherwise it logs their renewal, and resolves when the
+   * caller should check again.
    */
   logRenewals(ids: readonly number[]): Promise<void> | null {
     const { clusterVersion, leases } = this.#options;
     const expiry = this.#expiry;
     if (clusterVersion() < 2) return null;
-    // A server that was deposed after its read barrier cannot log anything. The next barrier sends the client on.
+    // A server that was deposed after its read barrier cannot log anything. The next barrier redirects the client.
     if (expiry === null) return this.#options.leadingTerm() === 0 ? Promise.resolve() : null;
     const unlogged = ids.flatMap((id) => {
       const lease = leases().get(id);
@@ -100,7 +100,7 @@ export class LeaseExpiry implements LeaseListener {
 class Expiry {
   readonly term: number;
   readonly deadlines = new Deadlines();
-  /** The leases whose end is in the log. */
+  /** The leases whose expiry has been proposed. */
   readonly ending = new Set<number>();
   readonly #options: LeaseExpiryOptions;
   /** When the state had caught up, by this server's clock and by the lease clock. Null until then. */
@@ -136,7 +136,7 @@ class Expiry {
     this.#arm();
   }
 
-  /** Gives a lease its whole TTL from now. */
+  /** Resets a lease's deadline to its full TTL from now. */
   restart(lease: Granted): void {
     if (this.#start === null || this.ending.has(lease.id)) return;
     this.deadlines.set(lease, this.#options.clock.now() + lease.ttlMs);
@@ -176,14 +176,14 @@ class Expiry {
     if (this.#options.clusterVersion() < 2) return Math.max(this.#checkpointedAt, this.#start.atMs) + MAX_CHECKPOINT_MS;
     if (leases.term < this.term) return nowMs;
     if (!leases.needsClock) return Infinity;
-    // Young leaders write more often, so that TTLs also run out in a cluster that keeps restarting.
+    // A new leader writes checkpoints more often, so that TTLs also run out in a cluster that keeps restarting.
     const spanMs = Math.min(this.deadlines.next - this.#checkpointedAt, this.#checkpointedAt - this.#start.atMs);
     return (
       this.#checkpointedAt + Math.min(Math.max(spanMs * CHECKPOINT_FRACTION, MIN_CHECKPOINT_MS), MAX_CHECKPOINT_MS)
     );
   }
 
-  /** One timer, never set back: if it rings too early, it is set again. */
+  /** Arms the single timer, which only ever moves earlier. If it fires too early, it is armed again. */
   #arm(): void {
     const { clock } = this.#options;
     const now = clock.now();
@@ -208,14 +208,14 @@ class Expiry {
     const isBatched = clusterVersion() >= 2;
     const ids: number[] = [];
     for (
-      let room = Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds);
-      room > 0 && this.deadlines.next <= nowMs;
+      let capacity = Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds);
+      capacity > 0 && this.deadlines.next <= nowMs;
     ) {
       const lease = this.deadlines.first as Granted;
       this.deadlines.delete(lease);
       this.ending.add(lease.id);
       ids.push(lease.id);
-      room -= Math.max(1, lease.keyCount);
+      capacity -= Math.max(1, lease.keyCount);
     }
     this.#batches++;
     this.#nextBatchAt = nowMs + BATCH_PAUSE_MS;
@@ -225,7 +225,7 @@ class Expiry {
     if (this.#isClosed) return;
     for (const id of ids) {
       this.ending.delete(id);
-      // The log was overloaded, or leadership was about to be handed over.
+      // The log was overloaded, or leadership was about to be transferred.
       const left = leases().get(id);
       if (left !== undefined) this.deadlines.set(left, clock.now() + RETRY_MS);
     }

@@ -18,7 +18,10 @@ export interface KvGuard extends Guard<WriteOp, Query> {
   writablePrefix?(user: string, key: string): string | undefined;
 }
 
-/** Adds the rules for leases to a guard that judges keys. `isCurrent`: the store holds all that earlier leaders committed. */
+/**
+ * Adds lease permissions to a guard that checks keys. `isCurrent` says whether the store has applied all that earlier leaders
+ * committed.
+ */
 export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => boolean): Guard<WriteOp, Query> {
   /** Skip scan: the lease's keys are sorted, so one check covers all that lie under one of the caller's prefixes. */
   const ofLease = (caller: Caller, id: number): string | null => {
@@ -50,8 +53,8 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
       (isCurrent() || !(ops.some(usesLease) || queries.some((query) => query[0] === QueryKind.renewLease))),
     command: (caller, op) =>
       op[0] === OpKind.revoke ? ofLease(caller, op[1]) : (guard.command(caller, op) ?? ofAttachment(op)),
-    question: (caller, question) =>
-      question[0] === QueryKind.renewLease ? ofLease(caller, question[1]) : guard.question(caller, question),
+    question: (caller, query) =>
+      query[0] === QueryKind.renewLease ? ofLease(caller, query[1]) : guard.question(caller, query),
   };
 }
 

@@ -1,4 +1,4 @@
-// Tells the waiters of a lock or semaphore when their turn has come, at a constant cost for any length of the wait queue.
+// Notifies the waiters of a lock or semaphore when they get a permit, at a constant cost for any length of the wait queue.
 //
 // The leader reads a queue once, when its first waiter subscribes, and then follows it through the fan-out. New keys always have the
 // highest creation revision, so insertion order is queue order.
@@ -98,7 +98,7 @@ class QueueIndex implements Subscriber {
 export class QueueIndexes {
   readonly #store: KvStore;
   readonly #indexes = new Map<string, QueueIndex>();
-  /** Indexes without waiters, and since when, oldest first. */
+  /** Indexes without waiters, with the time at which they became idle, oldest first. */
   readonly #idle = new Map<QueueIndex, number>();
   #now = 0;
 
@@ -191,7 +191,7 @@ export class LockWaiter implements Subscription {
   }
 
   end(isAdmitted: boolean): void {
-    this.#stream.end(this, [this.id, EventKind.turn, isAdmitted]);
+    this.#stream.end(this, [this.id, EventKind.permit, isAdmitted]);
   }
 
   detach(): void {

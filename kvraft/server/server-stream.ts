@@ -13,17 +13,17 @@ import { EventKind, type StreamEvent } from "../stream-protocol.js";
 
 /** Each event and each changed key counts this many bytes beside its content. Work is measured in such bytes too. */
 export const STEP_BYTES = 100;
-/** A watch may always queue this much. Beyond it, the three limits below apply. */
+/** A watch may always queue this many bytes. Beyond that, the limits per watch, stream and group apply. */
 const GUARANTEED_BYTES = 1024;
 const MAX_WATCH_BYTES = 4 << 20;
 const MAX_STREAM_BYTES = 16 << 20;
 const MAX_GROUP_BYTES = 64 << 20;
-/** A stream may queue this much even if other clients have used up the group's limit. */
+/** A stream may queue this many bytes even if other clients have used up the group's limit. */
 const GUARANTEED_STREAM_BYTES = 64 << 10;
 /** Indexing this many changes of the history takes a few milliseconds. */
 export const MAX_INDEXED_AT_ONCE = 4096;
 
-/** What a stream needs from the server that owns it. */
+/** The services that a stream needs from the server that owns it. */
 export interface StreamHost {
   readonly store: KvStore;
   /** The bytes queued in all streams. */
@@ -37,9 +37,9 @@ export interface StreamHost {
 /** A watch or a lock waiter. */
 export interface Subscription {
   readonly id: number;
-  /** Its events are sent only to a caller that may read this prefix. */
+  /** The subscription's events are sent only to a caller that may read this prefix. */
   readonly prefix: string;
-  /** How many watches it counts as. */
+  /** The number of watches that the subscription counts as, toward `maxWatches`. */
   readonly weight: number;
   queuedBytes: number;
   /** Takes one step toward being up to date, and returns the work done. It leaves `lagging` when it is up to date. */
@@ -144,7 +144,7 @@ export class ServerStream {
     return { events, next: queued?.next ?? this.#nextToDispatch(), bytes };
   }
 
-  /** Forgets the queued events. The host detaches the subscriptions, in slices. */
+  /** Discards the queued events. The host detaches the subscriptions later, in slices. */
   close(): void {
     this.host.queuedBytes -= this.#bytes;
     this.isClosed = true;

@@ -22,8 +22,8 @@ import { HAS_STREAMS, isForStream, isStreamQuery, type StreamQuery } from "../st
 
 export const KV_SERVICE = "KVServer";
 
-/** An idle watch gets an answer within twice this time. That must stay below SILENCE_MS in service/client/batcher.ts. */
-const QUIET_MS = 2000;
+/** An idle long poll returns within twice this time, which must stay below SILENCE_MS in service/client/batcher.ts. */
+const IDLE_POLL_MS = 2000;
 
 /** A list that waits for the keys of a revoked lease to be purged starts over at this interval. */
 const PURGE_POLL_MS = 50;
@@ -41,16 +41,16 @@ export type KVServerOptions = Omit<
   "name" | "stateMachine" | "isCommand" | "isQuery" | "isQuestion" | "old" | "rules" | "maxRules" | "guard"
 > & {
   readonly guard?: KvGuard | undefined;
-  /** The most watches and lock waiters that this server holds for all clients. Default: 250,000, or one per 4 KiB of a small heap. */
+  /** Maximum watches and lock waiters on this server, across all clients. Default: 250,000, or one per 4 KiB of a small heap. */
   readonly maxWatches?: number | undefined;
 };
 
-/** Figures for people and tests. */
+/** Statistics of one server, for monitoring and tests. */
 export interface KVServerStatus {
   readonly keys: number;
-  /** Keys, values, and some memory for each key: what `limits.stateBytes` bounds. */
+  /** The estimated memory of keys, values and their overhead, which `limits.stateBytes` bounds. */
   readonly bytes: number;
-  /** Of the changes that are remembered, for watches and for reads at an earlier revision. */
+  /** The estimated memory of the history, which serves watches and reads at earlier revisions. */
   readonly historyBytes: number;
   readonly limits: StateLimits;
   /** Successful writes since the store began. */
@@ -59,7 +59,7 @@ export interface KVServerStatus {
   readonly leases: number;
   /** Watches and lock waiters that this server holds. */
   readonly watchers: number;
-  /** Index of the last log entry that is in the store. */
+  /** The index of the last log entry applied to the store. */
   readonly lastApplied: number;
   /** Entries that were proposed here and are not applied yet, and the bytes they have added to the log. */
   readonly pendingEntries: number;
@@ -70,12 +70,12 @@ export interface KVServerStatus {
 export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, QueryResult> {
   readonly #store: KvStore;
   readonly #clock: Clock;
-  readonly #keeper: LeaseExpiry;
+  readonly #expiry: LeaseExpiry;
   readonly #streams: StreamHub;
   readonly #hasOwners: boolean;
   /** The last term in which this server, as the leader, had applied all entries of earlier leaders. */
   #currentTerm = 0;
-  #quietTimer: TimerHandle | undefined;
+  #idleTimer: TimerHandle | undefined;
   #workTimer: TimerHandle | undefined;
   #indexing: Promise<void> | undefined;
 
@@ -93,7 +93,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     this.#clock = clock;
     this.#streams = streams;
     this.#hasOwners = options.guard?.writablePrefix !== undefined;
-    this.#keeper = new LeaseExpiry({
+    this.#expiry = new LeaseExpiry({
       clock,
       leases: () => store.leases,
       maxEntryBytes: maxReplyBytesOf(options),
@@ -102,17 +102,17 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
       readBarrier: () => this.read(() => null),
       propose: (op) => this.commit(op as WriteOp),
     });
-    store.leases.listener = this.#keeper;
+    store.leases.listener = this.#expiry;
     this.raft.onStateChange(() => {
-      this.#keeper.check();
+      this.#expiry.check();
       if (!this.raft.getState().isLeader) this.releaseWatches();
     });
-    this.#keeper.check();
+    this.#expiry.check();
     if (guard !== undefined) {
       this.raft.onStateChange(() => this.#catchUp());
       this.#catchUp();
     }
-    store.watchers.onFirst = () => this.#ring();
+    store.watchers.onFirst = () => this.#startIdleTimer();
     store.onRestore = () => streams.reset();
     store.onWork = store.fanout.onBacklog = () => this.#work();
   }
@@ -125,7 +125,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     return { keys, bytes, historyBytes, limits, revision, ...counts, lastApplied, pendingEntries, pendingBytes };
   }
 
-  /** Answers all waiting watches with "no changes", so that their clients poll again and find the current leader. */
+  /** Completes all waiting watches with "no changes", so that their clients poll again and find the current leader. */
   releaseWatches(): void {
     this.#store.watchers.releaseAll(this.#store.revision + 1);
     this.#streams.closeAll();
@@ -133,9 +133,9 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
 
   override kill(): void {
     super.kill();
-    this.#keeper.close();
+    this.#expiry.close();
     this.#streams.stop();
-    for (const timer of [this.#quietTimer, this.#workTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
+    for (const timer of [this.#idleTimer, this.#workTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
   }
 
   protected override answerQuery(
@@ -144,10 +144,10 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
   ): QueryResult | Promise<QueryResult> {
     if (typeof query === "string") return this.#store.query(query);
     if (isForStream(query)) return this.#streams.query(query, caller) as QueryResult | Promise<QueryResult>;
-    const answer = this.#store.query(query);
+    const result = this.#store.query(query);
     return isProbe(query) && this.versions.cluster >= 2
-      ? ([...(answer as ChangesResult), HAS_STREAMS] as never)
-      : answer;
+      ? ([...(result as ChangesResult), HAS_STREAMS] as never)
+      : result;
   }
 
   protected override isHistoricalQuery(query: Query | StreamQuery): boolean {
@@ -158,19 +158,22 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     return this.#hasOwners && this.versions.cluster >= 2 ? withOwners(ops, caller) : ops;
   }
 
-  /** Keep-alives may need an entry in the log first, reads of the past an index, and lists a range without tombstones. */
+  /**
+   * Returns a promise if the queries have to wait: a keep-alive for its log entry, a historical read for the history's index,
+   * or a list for tombstones to be purged.
+   */
   protected override prepare(queries: readonly Query[]): Promise<unknown> | null {
     if (queries.some((query) => this.#store.isSlowToList(query))) return this.#clock.sleep(PURGE_POLL_MS);
     let oldest = Infinity;
     const leases: number[] = [];
     for (const query of queries) {
       if (typeof query === "string" || isForStream(query)) continue;
-      // The client learns from this answer whether the cluster version allows streams.
+      // The client learns from this reply whether the cluster version allows streams.
       if (isProbe(query) && this.versions.rules === 0) return this.beginLog();
       if (query[0] === QueryKind.renewLease) leases.push(query[1]);
       else oldest = Math.min(oldest, (query[0] === QueryKind.list ? query[6] : query[2]) || Infinity);
     }
-    const renewing = leases.length === 0 ? null : this.#keeper.logRenewals(leases);
+    const renewing = leases.length === 0 ? null : this.#expiry.logRenewals(leases);
     const isIndexed = oldest === Infinity || this.#store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;
     return renewing ?? (isIndexed ? null : (this.#indexing ??= this.#indexHistory()));
   }
@@ -191,7 +194,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     this.#indexing = undefined;
   }
 
-  /** Does the store's deferred work in slices, between which the node serves. */
+  /** Runs the store's deferred work in slices, and yields to the event loop between them. */
   #work(): void {
     this.#workTimer ??= this.#clock.setTimeout(() => {
       this.#workTimer = undefined;
@@ -199,13 +202,13 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     }, 0);
   }
 
-  /** Runs as long as somebody watches. A watcher that has gone without a word is forgotten in the second round. */
-  #ring(): void {
-    this.#quietTimer ??= this.#clock.setTimeout(() => {
-      this.#quietTimer = undefined;
+  /** Times out idle long polls while there are any. A poll whose client has disappeared is dropped on the second tick. */
+  #startIdleTimer(): void {
+    this.#idleTimer ??= this.#clock.setTimeout(() => {
+      this.#idleTimer = undefined;
       this.#store.watchers.turn(this.#store.revision + 1);
-      if (this.#store.watchers.size > 0) this.#ring();
-    }, QUIET_MS);
+      if (this.#store.watchers.size > 0) this.#startIdleTimer();
+    }, IDLE_POLL_MS);
   }
 }
 
@@ -214,21 +217,22 @@ function isProbe(query: Exclude<Query, string>): boolean {
   return query[0] === QueryKind.changes && query[2] === 0;
 }
 
-/** Returns how much of the history goes into a snapshot: all of it, unless nobody has set its size and the log must be small. */
+/** Returns how many bytes of history a snapshot keeps: all, unless `historyBytes` is unset and `maxRaftState` limits the log. */
 function savedHistoryOf({ limits, maxRaftState }: KVServerOptions): number {
   return limits?.historyBytes === undefined && maxRaftState > 0 ? SAVED_PER_LOG_BYTE * maxRaftState : Infinity;
 }
 
-/** A reply must fit into a frame, as an entry of the log must. */
+/** Returns the reply size limit. Like a log entry, a reply must fit into one frame. */
 function maxReplyBytesOf({ config }: KVServerOptions): number {
   return Math.min(config?.maxEntryBytes ?? Infinity, DEFAULT_MAX_REPLY_BYTES);
 }
 
 /**
- * Starts server `me` of a replicated key/value store from what its persister holds. It remembers its last changes for watches,
- * transactions and lists: `limits.historyBytes` of them. By default it remembers 16 MiB, and a snapshot keeps at most five times
- * `maxRaftState` of that.
- * @throws InvalidArgumentError for wrong settings; StateMachineError where the stored snapshot cannot be restored.
+ * Starts server `me` of a replicated key/value store from the state in its persister. The server keeps `limits.historyBytes`
+ * of recent changes for watches, transactions and lists. The default is 16 MiB, of which a snapshot keeps at most five times
+ * `maxRaftState`.
+ * @throws InvalidArgumentError if a setting is invalid.
+ * @throws StateMachineError if the stored snapshot cannot be restored.
  */
 export function startKVServer(options: KVServerOptions): KVServer {
   return new KVServer(options);

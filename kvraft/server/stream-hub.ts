@@ -25,7 +25,7 @@ import type { PollResult, StreamQuery, SubscribeQuery, SubscribeResult } from ".
 const DEFAULT_MAX_WATCHES = 250_000;
 /** A watch takes about 600 bytes, so by default all of them take at most a seventh of the heap. */
 const HEAP_BYTES_PER_WATCH = 4096;
-/** The timer visits every stream. */
+/** Maximum open streams. The limit exists because each timer tick visits every stream. */
 const MAX_STREAMS = 65_536;
 const TICK_MS = 100;
 /** An idle poll is answered within this time, so a client's position is at most this old at a failover. */
@@ -49,7 +49,7 @@ export interface StreamHubOptions {
 interface Poll {
   readonly resolve: (result: PollResult) => void;
   readonly caller: Caller | undefined;
-  /** From this time on it is answered even without events. */
+  /** The time at which the poll returns even without events. */
   readonly dueAt: number;
 }
 
@@ -90,9 +90,12 @@ export class StreamHub implements StreamHost {
     return this.#size;
   }
 
-  /** A stream reports only what this server has applied. A lock waiter must not be told that its key is gone before it was applied. */
+  /**
+   * Whether a query needs no read barrier. A stream reports only what this server has applied, but a lock waiter needs the
+   * barrier until its key is applied, or the key would be reported as deleted.
+   */
   isHistorical(query: StreamQuery): boolean {
-    return query[0] !== StreamKind.awaitTurn || query[4] <= this.store.revision;
+    return query[0] !== StreamKind.awaitPermit || query[4] <= this.store.revision;
   }
 
   query(query: StreamQuery, caller: Caller | undefined): SubscribeResult | PollResult | Promise<PollResult> {
@@ -122,7 +125,7 @@ export class StreamHub implements StreamHost {
     this.#queues.reload();
   }
 
-  /** Leaves no timer behind. */
+  /** Stops the hub and clears its timers. */
   stop(): void {
     this.#isStopped = true;
     for (const timer of [this.#tickTimer, this.#workTimer]) {
@@ -151,7 +154,7 @@ export class StreamHub implements StreamHost {
       query[0] === StreamKind.watch
         ? new StreamWatch(stream, id, query[3], query[4])
         : new LockWaiter(stream, this.#queues, id, prefixOf(query), query[3], query[5]);
-    // A resumed subscription has headroom: newcomers may have taken its place during a failover.
+    // A resumed subscription has headroom: new subscriptions may have used up the limit during a failover.
     const limit = query.at(-1) === true ? 2 * this.#maxWatches : this.#maxWatches;
     if (this.#size + subscription.weight > limit) return [0, this.#maxWatches];
     if (known === undefined) this.#open(stream);
@@ -220,7 +223,7 @@ export class StreamHub implements StreamHost {
     if (this.#streams.size + this.#queues.size > 0) this.#startTicking();
   };
 
-  /** The events of entries that are applied together go into one reply. */
+  /** Schedules `#work` as a microtask, so that the events of entries that are applied together go into one reply. */
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
@@ -257,7 +260,7 @@ export class StreamHub implements StreamHost {
     const poll = this.#polls.get(stream);
     this.#spent += stream.catchUp(SLICE_BYTES - this.#spent);
     this.#ready.delete(stream);
-    // It continues in the next slice, after the other streams.
+    // A stream that is still lagging continues in the next slice, after the other streams.
     if (this.#spent >= SLICE_BYTES && stream.lagging.size > 0) this.#ready.add(stream);
     if (poll === undefined || !(stream.hasEvents || this.#runtime.clock.now() >= poll.dueAt)) return;
     const { events, next, bytes } = stream.peek(pageBytesOf(this.store.view.maxReplyBytes), (prefix) =>

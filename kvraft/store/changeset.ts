@@ -5,15 +5,15 @@ import type { Item } from "./items.js";
 /** Many keys that one step has deleted. They are not copied, so that the step costs little for any number of them. */
 export interface Removal {
   readonly size: number;
-  /** The items that a reader has to pass: `size`, and the hidden ones between them. */
+  /** The number of items that a scan visits: `size`, plus the tombstoned items between them. */
   readonly span: number;
-  /** All of its keys begin with this. */
+  /** The common prefix of the deleted keys. */
   readonly prefix: string;
-  /** The items from a key on, in the order of keys. */
+  /** Yields the deleted items with keys >= `key`, in key order. */
   from(key?: string): Iterable<Item>;
 }
 
-/** `items` must not be empty. */
+/** Describes a bulk delete of `items`, which must not be empty. */
 export function removalOf(items: VisibleItems): Removal {
   const { all } = items;
   const [first, last] = [(all.from().next().value as Item).key, all.last?.key ?? ""];
@@ -27,7 +27,7 @@ export function removalOf(items: VisibleItems): Removal {
   };
 }
 
-/** One step of a command: what a single key was before it, or a removal. */
+/** One record in a command's undo log: the previous state of a single key, or a bulk removal. */
 export type Step = Past | Removal;
 
 export function isRemoval(step: Step): step is Removal {
@@ -37,7 +37,7 @@ export function isRemoval(step: Step): step is Removal {
 /** The net effect of the steps of one revision. */
 export class Changeset {
   readonly revision: number;
-  /** For each key that was changed by itself, what it was before the revision. In the order of their last changes. */
+  /** The state before this revision of each key that was changed individually, ordered by the key's last change. */
   readonly pasts = new Map<string, Past>();
   readonly removals: Removal[] = [];
 
@@ -54,12 +54,12 @@ export class Changeset {
     }
   }
 
-  /** The number of changed keys, or a few more. */
+  /** An upper bound on the number of changed keys. */
   get size(): number {
     return this.removals.reduce((count, { size }) => count + size, this.pasts.size);
   }
 
-  /** The number of items that `removed` has to pass. */
+  /** The number of items that `removed` scans. */
   get span(): number {
     return this.removals.reduce((count, { span }) => count + span, 0);
   }

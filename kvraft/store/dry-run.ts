@@ -6,7 +6,7 @@
 import { OpKind, type TransactionOp } from "../commands.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import { boundsOf } from "./reads.js";
-import type { Rules } from "./refusals.js";
+import type { WriteContext } from "./refusals.js";
 
 /** Returns the steps of the dry run, or null if the transaction needs none or cannot have one. */
 export function dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): TransactionOp[] | null {
@@ -24,6 +24,6 @@ export function dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): Transac
   });
 }
 
-export function withoutStoreLimits({ rules, limits }: Rules): Rules {
+export function withoutStoreLimits({ rules, limits }: WriteContext): WriteContext {
   return { rules, limits: { ...limits, stateBytes: Infinity, keys: Infinity } };
 }

@@ -2,7 +2,7 @@
 //
 // A radix tree finds the watched prefixes of a key, so a write costs nothing for watches of other keys. Revisions are dispatched at
 // once until a budget of steps is used up. After that they wait in order, and `work` continues in slices: one deleteRange, or one
-// put with 100,000 watches, must not keep the node's thread.
+// put with 100,000 watches, must not block the event loop.
 
 import { Queue } from "../../runtime/index.js";
 import type { ChangeRow, RevisionRow } from "../commands.js";
@@ -11,11 +11,11 @@ import { bytesOfRow, MAX_REVISION_CHANGES } from "./reads.js";
 
 export interface Subscriber {
   readonly prefix: string;
-  /** The first revision that it wants. */
+  /** The first revision that the subscriber needs. */
   readonly next: number;
-  /** Other subscribers get the same array. `bytes`: its size in a reply. */
+  /** Receives one revision's changes. The array is shared with other subscribers. `bytes` is its size in a reply. */
   onChanges(changes: RevisionRow, bytes: number): void;
-  /** The changes of this revision are too large for one reply. */
+  /** Called instead of `onChanges` if the revision's changes are too large for one reply. */
   onTooLarge(revision: number): void;
 }
 
@@ -60,7 +60,7 @@ export class Fanout {
     return this.#backlog.at(0)?.revision;
   }
 
-  /** Its `next` must be above the store's revision. */
+  /** Adds a subscriber, whose `next` must be above the store's revision. */
   add(subscriber: Subscriber): void {
     let group = this.#groups.get(subscriber.prefix);
     if (group === undefined)
@@ -69,7 +69,7 @@ export class Fanout {
     this.#size++;
   }
 
-  /** Does nothing if it is not subscribed. */
+  /** Removes a subscriber, if it is subscribed. */
   delete(subscriber: Subscriber): void {
     const group = this.#groups.get(subscriber.prefix);
     if (group?.subscribers.delete(subscriber) !== true) return;
@@ -82,7 +82,7 @@ export class Fanout {
     return this.#groups.overlaps(prefix);
   }
 
-  /** `rows` may be read later, so they must not depend on the store. */
+  /** Dispatches or queues a revision. `rows` may be iterated later, so it must not depend on the store's current state. */
   publish(revision: number, rows: Iterable<ChangeRow>): void {
     this.#backlog.push({ revision, rows });
     if (this.#backlog.length === 1 && this.#drain()) this.onBacklog?.();

@@ -3,23 +3,26 @@ import { SortedList } from "./ordered-map.js";
 
 /** Leases that share a start time; see leases.ts. */
 export interface Epoch {
-  /** By the lease clock, or one of `Pending`. */
+  /** The start time on the lease clock, or a value of `Pending` if the epoch has not started. */
   startMs: number;
 }
 
-/** A lease. Snapshots read it later, so only its keys and positions may change. */
+/** A granted lease. Snapshots read it lazily, so only its keys and positions are mutable. */
 export class Granted {
   readonly id: number;
   readonly ttlMs: number;
-  /** Made for one key alone: it ends when that key lets go of it. */
+  /** Whether the lease is dedicated to one key. Such a lease ends when that key is detached. */
   readonly isOwn: boolean;
   /** The user that opened it, if the leader recorded one. */
   readonly owner: string | undefined;
   readonly epoch: Epoch;
-  /** Positions in the table, and in the leader's heap of deadlines. */
+  /** The lease's indexes in the lease table and in the leader's deadline heap, or -1. */
   slot = -1;
   heapIndex = -1;
-  /** Most leases have one key, and a list would triple their memory. A list has at least two. */
+  /**
+   * The attached items. Most leases have one key, and a list would triple their memory, so a list is used only for two or
+   * more.
+   */
   #items: Item | SortedList<Item> | undefined;
 
   constructor(terms: Pick<Granted, "id" | "ttlMs" | "isOwn" | "owner">, epoch: Epoch) {
@@ -30,12 +33,12 @@ export class Granted {
     this.epoch = epoch;
   }
 
-  /** A copy of its keys, in order. */
+  /** A sorted copy of the attached keys. */
   get keys(): Set<string> {
     return new Set(this.items.map(({ key }) => key));
   }
 
-  /** A copy of the list of its items, in the order of keys. */
+  /** A copy of the attached items, in key order. */
   get items(): Item[] {
     const items = this.#items;
     return items instanceof SortedList ? [...items.from()] : items === undefined ? [] : [items];
@@ -50,14 +53,14 @@ export class Granted {
     return this.list?.size ?? Number(this.#items !== undefined);
   }
 
-  /** Returns its first key that is not smaller than `from`. */
+  /** Returns the first attached key that is not less than `from`. */
   keyFrom(from: string): string | undefined {
     const items = this.#items;
     if (items instanceof SortedList) return (items.from(from).next().value ?? undefined)?.key;
     return items !== undefined && items.key >= from ? items.key : undefined;
   }
 
-  /** Replaces an earlier item with the same key. */
+  /** Attaches an item, replacing any earlier item with the same key. */
   attach(item: Item): void {
     this.detach(item.key);
     const items = this.#items;
@@ -70,7 +73,7 @@ export class Granted {
     }
   }
 
-  /** Takes note of a key's next version. Does nothing if the key is not attached. */
+  /** Replaces an attached item with its next version. Does nothing if the key is not attached. */
   update(item: Item): void {
     const items = this.#items;
     if (items instanceof SortedList) {
@@ -88,7 +91,7 @@ export class Granted {
     } else if (items?.key === key) this.#items = undefined;
   }
 
-  /** Detaches the keys from `from` on and before `to` from a lease with several keys, in a step per block. */
+  /** Detaches the keys in [from, to) in O(blocks). The lease must have several keys. */
   detachRange(from: string, to: string): void {
     const list = this.list as SortedList<Item>;
     if (list.countIn(from, to) > 0) list.cut(from, to);

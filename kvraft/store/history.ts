@@ -1,6 +1,6 @@
 // The recent changes of a store, so that watches can resume and reads can see an earlier revision.
 //
-// The log holds what each key was before a change. What it was afterwards is in the key's next change, or in the store. The log is in
+// It is an undo log: it holds each key's state before a change. The state after is in the key's next change or in the store. It is in
 // the order of revisions, and a second index lists the changes of each key. That index is built only when a read needs it, so plain
 // writes do not pay for it; reads of the last few changes scan the log instead.
 
@@ -12,11 +12,11 @@ import { OrderedMap, prefixEnd } from "./ordered-map.js";
 export interface Past {
   readonly revision: number;
   readonly key: string;
-  /** Null: it was absent. */
+  /** The previous item, or null if the key was absent. */
   readonly before: Item | null;
   /** For an append, the length of the text before it. `before.value` is then empty. Otherwise -1. */
   readonly appendedAt: number;
-  /** About the memory that it takes. */
+  /** The estimated memory of this record. */
   readonly bytes: number;
 }
 
@@ -28,7 +28,7 @@ export function pastOf(revision: number, key: string, before: Item | null, appen
   return { revision, key, before, appendedAt, bytes: PAST_BYTES + costOf(before) + valueBytes };
 }
 
-/** Looks up what a key is now. */
+/** Returns a key's current item. */
 export type Lookup = (key: string) => Item | undefined;
 
 /** The positions of one key's changes in the log, ascending. Those before `first` are compacted. */

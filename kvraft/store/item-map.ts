@@ -15,7 +15,7 @@ type Hidden<List = SortedItems<Item>> = Map<number, List[]>;
 
 /** Sorted items without the hidden ones. */
 export class VisibleItems {
-  /** Hidden items included. */
+  /** All items, including the hidden (tombstoned) ones. */
   readonly all: SortedItems<Item>;
   readonly #hidden: Hidden;
 
@@ -24,7 +24,7 @@ export class VisibleItems {
     this.#hidden = hidden;
   }
 
-  /** Returns the number of keys from `from` on and before `to`, in a step per block. An empty `to` has no end. */
+  /** Counts the visible keys in [from, to) in O(blocks). An empty `to` means unbounded. */
   countIn(from: string, to: string): number {
     return this.all.countIn(from, to) - this.hiddenIn(from, to);
   }
@@ -35,7 +35,7 @@ export class VisibleItems {
     return count;
   }
 
-  /** Yields the items whose keys are `key` or larger. The map must not change before the last one was taken; copies never do. */
+  /** Yields the visible items with keys >= `key`. The map must not change during the iteration; snapshots never do. */
   from(key = ""): Generator<Item, void, undefined> {
     return this.#hidden.size === 0 ? this.all.from(key) : this.#visibleFrom(key);
   }
@@ -107,7 +107,7 @@ export class ItemMap extends VisibleItems {
     return this.hasHidden && item !== undefined && this.isHidden(item) ? undefined : item;
   }
 
-  /** Its key must be new, or hidden. */
+  /** Inserts an item whose key is absent or hidden. */
   add(item: Item): void {
     const old = this.hasHidden ? this.#map.get(item.key) : undefined;
     if (old !== undefined) {
@@ -118,7 +118,10 @@ export class ItemMap extends VisibleItems {
     this.#map.add(item);
   }
 
-  /** Returns the item with its next version, to be changed further: a copy if a snapshot shows it. Set `modified` then. */
+  /**
+   * Raises the item's version and returns it for modification, as a copy if a snapshot shares it. The caller must set
+   * `modified`.
+   */
   nextVersion(item: Item): Item {
     return this.#map.own(item, raiseVersion);
   }
@@ -142,7 +145,7 @@ export class ItemMap extends VisibleItems {
     return items.length;
   }
 
-  /** Deletes a range that is not empty, in a step per block. Pass each item in `all` of the result to `purge` later. */
+  /** Deletes a range that is not empty, in O(blocks). Pass each item in `all` of the result to `purge` later. */
   cut(from: string, to: string): VisibleItems {
     const hidden: Hidden = new Map();
     for (const [lease, lists] of this.#lists) {
@@ -159,7 +162,10 @@ export class ItemMap extends VisibleItems {
     this.#onPurged(item);
   }
 
-  /** Returns the items of this moment. `now`: no item has changed later than that, and all that follows is later. */
+  /**
+   * Returns a copy-on-write snapshot. `now` is the current revision: no item was modified after it, and all later changes must
+   * be.
+   */
   copy(now: number): VisibleItems {
     const hidden: Hidden = new Map();
     for (const [lease, lists] of this.#lists)

@@ -1,25 +1,25 @@
 import { InvariantError, utf8Length } from "../../runtime/index.js";
 import { Field, type Condition, type KeyValue, type Value } from "../commands.js";
 
-/** A key with what the store knows about it. */
+/** A stored key with its value and metadata. */
 export interface Item {
   readonly key: string;
   value: Value;
-  /** Of the value, text as UTF-8. */
+  /** The size of the value, counting a string as UTF-8. */
   bytes: number;
-  /** One more with every write. No version of a key ever comes back, also not after it was deleted. */
+  /** Increases by one with every write. A key's version is never reused, even after the key is deleted. */
   version: number;
-  /** The revision that created the key, and the one that last changed it. 0: one of version 0.1, which did not keep them. */
+  /** The revisions that created and last modified the key. They are 0 for a write of release 0.1, which stored no revisions. */
   readonly created: number;
   modified: number;
-  /** The lease with which it goes; 0: none. */
+  /** The id of the lease that the key is attached to, or 0 for none. */
   lease: number;
 }
 
-/** The memory that a key takes beside its own bytes and those of its value, about. Part of every server's count: never change it. */
+/** The estimated memory overhead per key. All replicas enforce the store's limit with it, so it must never change. */
 export const ITEM_BYTES = 160;
 
-/** From cluster version 2 on, the count adds these estimates. They are part of the format too. */
+/** Additional memory estimates that count from cluster version 2 on. Like `ITEM_BYTES`, they must never change. */
 export const Surcharge = {
   /** For the two objects around a byte value. */
   bytesValue: 200,
@@ -38,10 +38,10 @@ export function sizeOf(value: Value): number {
   return typeof value === "string" ? utf8Length(value) : value.length;
 }
 
-/** V8 needs some 60 bytes for each joint of a concatenated string, so shorter ones are flattened after every append. */
+/** V8 needs about 60 bytes per node of a rope (a concatenated string), so shorter strings are flattened after every append. */
 const MIN_ROPE_LENGTH = 4096;
 
-/** Reading a text flattens it. The longer it is, the fewer of its versions are worth the copy. */
+/** Flattens a V8 rope by reading it. Flattening copies the string, so a longer string is flattened less often. */
 export function flattenSometimes(text: string, version: number): void {
   const every = text.length < MIN_ROPE_LENGTH ? 1 : 2 ** Math.floor(Math.log2(text.length / 64));
   if (version % every === 0) utf8Length(text);
@@ -72,7 +72,7 @@ function isSameValue(one: Value, other: Value): boolean {
   return one.length === other.length && one.every((byte, i) => byte === other[i]);
 }
 
-/** Whether a condition is true of its key; `item`: undefined where that is absent. */
+/** Evaluates a condition against its key's item, which is undefined if the key is absent. */
 export function holds(condition: Condition, item: Item | undefined, unknown: UnknownRevision): boolean {
   const [, field, relation, operand] = condition;
   if (field === Field.value) {
@@ -99,7 +99,7 @@ export function holds(condition: Condition, item: Item | undefined, unknown: Unk
   }
 }
 
-/** Stops the server. Skipping what a newer release wrote would let this replica diverge from the others. */
+/** Returns the fatal error for an unknown operation. Skipping what a newer release wrote would make this replica diverge. */
 export function unknownKind(what: string, kind: unknown): InvariantError {
   return new InvariantError(`unknown kind of ${what}: ${String(kind)}; run the release that the other nodes run`);
 }

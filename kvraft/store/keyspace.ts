@@ -2,7 +2,7 @@
 //
 // A large range is deleted lazily. Its blocks leave the ordered map at once, and its items become garbage that `collect` cleans up
 // in slices. Garbage still counts as bytes and still holds its leases, but no result may depend on how much has been collected,
-// because replicas collect at different times. So `hasRoom` and `leaseOf` first collect what would change their answer.
+// because replicas collect at different times. So `hasCapacity` and `leaseOf` first collect what would change their result.
 // The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
 
 import { utf8Length } from "../../runtime/index.js";
@@ -38,7 +38,7 @@ export class Keyspace {
   }
 
   /** Whether `bytes` stays within `limit` once all garbage is gone. Collects no more than it takes to find out. */
-  hasRoom(bytes: () => number, limit: number): boolean {
+  hasCapacity(bytes: () => number, limit: number): boolean {
     while (bytes() > limit) if (!this.collect(1)) return bytes() <= limit;
     return true;
   }
@@ -65,7 +65,10 @@ export class Keyspace {
     this.leases.attachItem(item, this.#isDeleted);
   }
 
-  /** Returns the item to read from now on, with its next version: a snapshot may keep the old one. The caller sets its revision. */
+  /**
+   * Writes a value, and returns the item's next version, which is a copy if a snapshot shares the old one. The caller sets
+   * `modified`.
+   */
   change(item: Item, value: Value, bytes: number, lease: number): Item {
     const own = this.items.nextVersion(item);
     this.#bytes += bytes - own.bytes;
@@ -87,7 +90,7 @@ export class Keyspace {
     this.items.delete(item);
   }
 
-  /** Deletes a range that is not empty, in a step per block, and returns its items. `collect` does the rest. */
+  /** Deletes a range that is not empty, in O(blocks), and returns its items. `collect` does the rest. */
   cut(from: string, to: string, clusterVersion: number): VisibleItems {
     const removed = this.items.cut(from, to);
     const chunks = removed.all.chunks();
@@ -100,7 +103,7 @@ export class Keyspace {
     return removed;
   }
 
-  /** Ends a large lease and deletes its keys, in a step per block, and returns them. `collect` does the rest. */
+  /** Ends a large lease and deletes its keys, in O(blocks), and returns them. `collect` does the rest. */
   hide(id: number): VisibleItems {
     const removed = this.items.hide(id, this.leases.take(id)?.list as SortedList<Item>);
     this.#noteDeleted(removed);

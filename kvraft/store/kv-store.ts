@@ -1,3 +1,9 @@
+// The replicated state machine of the key-value store.
+//
+// `Keyspace` holds the current keys and leases. A command records the previous state of each key that it changes. That undo log
+// rolls back a refused transaction, and on commit it feeds the `History` (reads at old revisions) and the `Fanout` (watches).
+// Results must be identical on all replicas, so behaviour that differs between cluster versions depends on `context.rules`.
+
 import { utf8Length } from "../../runtime/index.js";
 import { SnapshotChunks, type StateMachine } from "../../service/index.js";
 import { MAX_READ_BYTES, minClusterVersion, OpKind, QueryKind, Refused } from "../commands.js";
@@ -8,40 +14,24 @@ import { dryRunOf, withoutStoreLimits } from "./dry-run.js";
 import { Fanout } from "./fanout.js";
 import { History, pastOf } from "./history.js";
 import type { VisibleItems } from "./item-map.js";
-import {
-  copyOf,
-  flattenSometimes,
-  holds,
-  ITEM_BYTES,
-  rowOf,
-  sizeOf,
-  Surcharge,
-  unknownKind,
-  type Item,
-} from "./items.js";
+import { copyOf, flattenSometimes, holds, ITEM_BYTES, rowOf, sizeOf, Surcharge, unknownKind } from "./items.js";
+import type { Item } from "./items.js";
 import { Keyspace, MAX_EAGER_DELETES } from "./keyspace.js";
 import { LARGE_LEASE_KEYS, type Leases } from "./leases.js";
 import type { LockQueues } from "./lock-queues.js";
-import {
-  boundsOf,
-  changesFrom,
-  DEFAULT_MAX_REPLY_BYTES,
-  entryAt,
-  isSlowToList,
-  list,
-  type StoreView,
-} from "./reads.js";
-import { MAX_VALUE_BYTES, refusalOf, type Rules } from "./refusals.js";
+import { boundsOf, changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, isSlowToList, list } from "./reads.js";
+import type { StoreView } from "./reads.js";
+import { MAX_VALUE_BYTES, refusalOf, type WriteContext } from "./refusals.js";
 import { publish, record, resultOf } from "./revisions.js";
-import { encodeChunks, FORMAT, RestoredState, type Head } from "./store-snapshot.js";
+import { encodeChunks, FORMAT, RestoredState, type SnapshotHeader } from "./store-snapshot.js";
 import { Watchers } from "./watchers.js";
 
-/** One slice of deferred work handles this many keys: a few milliseconds. */
+/** One slice of deferred work handles this many keys, which takes a few milliseconds. */
 const SLICE_KEYS = 2048;
 
 /**
- * Keys with values and versions. `revision` counts the successful writes of the whole store: a put, an append, a
- * conditional put that matched, a delete of a key that was there, a transaction that changed something.
+ * The key-value state machine. `revision` counts the successful writes to the whole store: each put, append, matching
+ * conditional put, delete of an existing key, and transaction that changed something.
  */
 export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryResult> {
   readonly hasStableSnapshots = true;
@@ -77,7 +67,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return this.#revision;
   }
 
-  /** How many keys there are. */
+  /** The number of keys. */
   get size(): number {
     return this.#keys.items.size;
   }
@@ -105,7 +95,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return this.#keys.leases;
   }
 
-  /** All keys with what is known about them, in the order of keys. Nothing may be written before the last one was taken. */
+  /** Iterates over all items in key order. The store must not be modified during the iteration. */
   entries(): Iterable<Readonly<Item>> {
     return this.#keys.items.from();
   }
@@ -132,34 +122,37 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return this.#clusterVersion >= 2 ? 1 : 0;
   }
 
-  // ---- questions ----------------------------------------------------------------------------------------------------------
+  // ---- queries ------------------------------------------------------------------------------------------------------------
 
-  query(question: string): ReadResult;
-  query(question: Query): QueryResult | Promise<QueryResult>;
-  query(question: Query): QueryResult | Promise<QueryResult> {
-    if (typeof question === "string") {
-      const item = this.#keys.items.get(question);
+  query(query: string): ReadResult;
+  query(query: Query): QueryResult | Promise<QueryResult>;
+  query(query: Query): QueryResult | Promise<QueryResult> {
+    if (typeof query === "string") {
+      const item = this.#keys.items.get(query);
       return item === undefined ? null : [item.value, item.version];
     }
-    switch (question[0]) {
+    switch (query[0]) {
       case QueryKind.entry:
-        return entryAt(this.view, question[1], question[2]);
+        return entryAt(this.view, query[1], query[2]);
       case QueryKind.list: {
-        const [, prefix, from, to, limit, keysOnly, at] = question;
+        const [, prefix, from, to, limit, keysOnly, at] = query;
         return list(this.view, [prefix, from, to], limit, keysOnly, at);
       }
       case QueryKind.changes:
-        return this.#changes(question[1], question[2]);
+        return this.#changes(query[1], query[2]);
       case QueryKind.renewLease:
-        return this.#keys.leaseOf(question[1]) === undefined ? 0 : this.leases.keep(question[1]);
+        return this.#keys.leaseOf(query[1]) === undefined ? 0 : this.leases.keep(query[1]);
     }
   }
 
-  /** A read at a revision that is here has one answer for ever, and a watch names the revision up to which it reports. */
-  isHistorical(question: Query): boolean {
-    if (typeof question === "string" || question[0] === QueryKind.renewLease) return false;
-    const revision = question[0] === QueryKind.list ? question[6] : question[2];
-    return revision > 0 && (revision <= this.#revision || question[0] === QueryKind.changes);
+  /**
+   * Whether a query needs no read barrier. A read at an applied revision always has the same result, and a watch's reply names
+   * the revision up to which it is complete.
+   */
+  isHistorical(query: Query): boolean {
+    if (typeof query === "string" || query[0] === QueryKind.renewLease) return false;
+    const revision = query[0] === QueryKind.list ? query[6] : query[2];
+    return revision > 0 && (revision <= this.#revision || query[0] === QueryKind.changes);
   }
 
   /** @internal */
@@ -177,93 +170,100 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   // ---- commands -----------------------------------------------------------------------------------------------------------
 
-  /** Carries out one write, or a `LeaderOp`. `WriteResult` says what its result means. */
-  apply(op: WriteOp, by: Rules): WriteResult {
-    this.#clusterVersion = by.rules;
-    const result = this.#apply(op, by);
-    this.#commit(by);
+  /** Applies one write or `LeaderOp`. See `WriteResult` for the meaning of the result. */
+  apply(op: WriteOp, context: WriteContext): WriteResult {
+    this.#clusterVersion = context.rules;
+    const result = this.#apply(op, context);
+    this.#commit(context);
     return result;
   }
 
-  #apply(op: WriteOp | LeaderOp, by: Rules): WriteResult {
+  #apply(op: WriteOp | LeaderOp, context: WriteContext): WriteResult {
     const keys = this.#keys;
     const { leases } = keys;
     switch (op[0]) {
       case OpKind.transaction:
-        return this.#transact(op, by);
+        return this.#transact(op, context);
       case OpKind.grant: {
-        // Those without keys take room too, and anybody may ask for them.
-        const wanted = (): number => this.bytes + (by.rules < 2 ? (leases.size + 1) * ITEM_BYTES : Surcharge.lease);
-        if (!keys.hasRoom(wanted, by.limits.stateBytes)) return [Refused.stateBytes, wanted(), by.limits.stateBytes];
+        // A lease without keys takes memory too, and any client may request one, so it counts against the limit.
+        const wanted = (): number =>
+          this.bytes + (context.rules < 2 ? (leases.size + 1) * ITEM_BYTES : Surcharge.lease);
+        if (!keys.hasCapacity(wanted, context.limits.stateBytes))
+          return [Refused.stateBytes, wanted(), context.limits.stateBytes];
         return keys.leaseOf(op[1]) === undefined && leases.grant(op[1], op[2], false, true, op[3]) ? 1 : 0;
       }
       case OpKind.revoke:
-        return this.#revoke(op[1], by);
+        return this.#revoke(op[1], context);
       case OpKind.expire:
         // Paxos can choose an earlier leader's entry after a later leader has renewed these leases.
         for (const lease of op[1] < leases.term ? [] : op[2]) {
-          this.#revoke(lease, by);
-          this.#commit(by);
+          this.#revoke(lease, context);
+          this.#commit(context);
         }
         return this.#revision;
       case OpKind.checkpoint:
         leases.checkpoint(op[1], op[2], op[3]);
         return this.#revision;
       case OpKind.putFor: {
-        const [, key, value, lease, ttlMs, line] = op;
+        const [, key, value, lease, ttlMs, queue] = op;
         // Only keys in a wait queue get keep-alives. Snapshots of cluster version 1 cannot tell them apart.
-        const isRenewed = line !== undefined || by.rules < 2;
+        const isRenewed = queue !== undefined || context.rules < 2;
         if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
         leases.grant(lease, ttlMs, true, isRenewed);
-        const result = this.#put(key, keys.items.get(key), value, by, lease);
+        const result = this.#put(key, keys.items.get(key), value, context, lease);
         if (typeof result !== "number") leases.take(lease);
         if (typeof result !== "number") return result;
         // The key may have carried this id already, from a lease that cluster version 1 lost.
-        if (by.rules >= 2) keys.attach(keys.items.get(key) as Item);
-        return line === undefined ? this.#revision : [this.#revision, keys.othersIn(line, key)];
+        if (context.rules >= 2) keys.attach(keys.items.get(key) as Item);
+        return queue === undefined ? this.#revision : [this.#revision, keys.othersIn(queue, key)];
       }
       default: {
-        const result = this.#write(op, by);
+        const result = this.#write(op, context);
         return typeof result === "number" ? resultOf(op[0], result, this.#revision) : result;
       }
     }
   }
 
-  #write(op: SimpleOp, by: Rules): number | Refusal {
-    if (op[0] === OpKind.deleteRange) return this.#deleteRange([op[1], op[2], op[3]], by);
+  #write(op: SimpleOp, context: WriteContext): number | Refusal {
+    if (op[0] === OpKind.deleteRange) return this.#deleteRange([op[1], op[2], op[3]], context);
     const item = this.#keys.items.get(op[1]);
     switch (op[0]) {
       case OpKind.put:
         if (op[3] !== undefined && this.#keys.leaseOf(op[3]) === undefined) return [Refused.lease, 0, 0];
-        return this.#put(op[1], item, op[2], by, op[3]);
+        return this.#put(op[1], item, op[2], context, op[3]);
       case OpKind.append:
-        return item === undefined ? this.#put(op[1], item, op[2], by) : this.#append(item, op[2], by);
+        return item === undefined ? this.#put(op[1], item, op[2], context) : this.#append(item, op[2], context);
       case OpKind.putIf: {
         const stored = item?.version ?? 0;
-        return stored === op[3] ? this.#put(op[1], item, op[2], by) : 0 - stored;
+        return stored === op[3] ? this.#put(op[1], item, op[2], context) : 0 - stored;
       }
       case OpKind.delete:
         if (item === undefined) return 0;
-        this.#delete(item, this.#next(), by);
+        this.#delete(item, this.#next(), context);
         return item.version;
       default:
         throw unknownKind("write", (op as readonly unknown[])[0]);
     }
   }
 
-  /** All or nothing, in one revision. */
+  /** Applies a transaction atomically, in one revision. */
   #transact(
     [, conditions, then, otherwise]: WriteOp & readonly [6, ...unknown[]],
-    by: Rules,
+    context: WriteContext,
   ): TransactionResult | Refusal {
     const isTrue = conditions.every((condition) => holds(condition, this.#keys.items.get(condition[0]), this.#unknown));
     const ops = isTrue ? then : otherwise;
-    const dryOps = by.rules < 2 ? null : dryRunOf(ops, this.#keys);
-    const foreseen = dryOps && this.#run(dryOps, withoutStoreLimits(by), isTrue, true);
-    return foreseen && typeof foreseen[0] === "number" ? foreseen : this.#run(ops, by, isTrue, false);
+    const dryOps = context.rules < 2 ? null : dryRunOf(ops, this.#keys);
+    const dryResult = dryOps && this.#run(dryOps, withoutStoreLimits(context), isTrue, true);
+    return dryResult && typeof dryResult[0] === "number" ? dryResult : this.#run(ops, context, isTrue, false);
   }
 
-  #run(ops: readonly TransactionOp[], by: Rules, isTrue: boolean, isDry: boolean): TransactionResult | Refusal {
+  #run(
+    ops: readonly TransactionOp[],
+    context: WriteContext,
+    isTrue: boolean,
+    isDry: boolean,
+  ): TransactionResult | Refusal {
     const { items, leases, deletedVersion } = this.#keys;
     const revision = this.#revision;
     leases.beginTransaction();
@@ -272,8 +272,10 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     let refusal: Refusal | undefined;
     for (const op of ops) {
       if (op[0] === OpKind.get) readBytes += items.get(op[1])?.bytes ?? 0;
-      const isTooMuch = readBytes > MAX_READ_BYTES;
-      const result = isTooMuch ? ([Refused.readBytes, readBytes, MAX_READ_BYTES] as const) : this.#step(op, by);
+      const exceedsReadLimit = readBytes > MAX_READ_BYTES;
+      const result = exceedsReadLimit
+        ? ([Refused.readBytes, readBytes, MAX_READ_BYTES] as const)
+        : this.#step(op, context);
       if (typeof result === "object" && result !== null && result.length === 3) {
         refusal = result;
         break;
@@ -281,7 +283,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
       results.push(result);
     }
     if (refusal !== undefined || isDry) {
-      this.#keys.rollBack(this.#steps.splice(0), by.rules);
+      this.#keys.rollBack(this.#steps.splice(0), context.rules);
       this.#keys.deletedVersion = deletedVersion;
       this.#revision = revision;
     }
@@ -289,37 +291,37 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return refusal ?? [isTrue, this.#revision, results];
   }
 
-  #step(op: TransactionOp, by: Rules): number | Refusal | KeyValue | null {
-    if (op[0] !== OpKind.get) return this.#write(op, by);
+  #step(op: TransactionOp, context: WriteContext): number | Refusal | KeyValue | null {
+    if (op[0] !== OpKind.get) return this.#write(op, context);
     const item = this.#keys.items.get(op[1]);
     return item === undefined ? null : rowOf(item, this.#unknown);
   }
 
-  #deleteRange(span: Span, by: Rules): number {
+  #deleteRange(span: Span, context: WriteContext): number {
     const [from, to] = boundsOf(span);
     const size = this.#keys.items.countIn(from, to);
-    if (size > MAX_EAGER_DELETES) this.#deleteLazily(this.#keys.cut(from, to, by.rules));
+    if (size > MAX_EAGER_DELETES) this.#deleteLazily(this.#keys.cut(from, to, context.rules));
     else if (size > 0) {
       const items = this.#keys.items.from(from);
       this.#deleteAll(
         Array.from({ length: size }, () => items.next().value as Item),
-        by,
+        context,
       );
     }
     return size;
   }
 
-  #revoke(lease: number, by: Rules): number {
+  #revoke(lease: number, context: WriteContext): number {
     const keyCount = this.#keys.leaseOf(lease)?.keyCount;
     if (keyCount === undefined) return 0;
-    if (keyCount > LARGE_LEASE_KEYS && by.rules >= 2) {
+    if (keyCount > LARGE_LEASE_KEYS && context.rules >= 2) {
       this.#deleteLazily(this.#keys.hide(lease));
       return 1;
     }
-    // Some of its keys may be garbage already.
+    // Some of the lease's keys may already be deleted and awaiting garbage collection.
     const found = (this.leases.end(lease) as string[]).map((key) => this.#keys.items.get(key));
     const items = found.filter((item): item is Item => item?.lease === lease);
-    if (items.length > 0) this.#deleteAll(items, by);
+    if (items.length > 0) this.#deleteAll(items, context);
     return 1;
   }
 
@@ -329,69 +331,70 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.onWork?.();
   }
 
-  #deleteAll(items: readonly Item[], by: Rules): void {
+  #deleteAll(items: readonly Item[], context: WriteContext): void {
     const revision = this.#next();
-    for (const item of items) this.#delete(item, revision, by);
+    for (const item of items) this.#delete(item, revision, context);
   }
 
-  #delete(item: Item, revision: number, by: Rules): void {
+  #delete(item: Item, revision: number, context: WriteContext): void {
     const keys = this.#keys;
     this.#steps.push(pastOf(revision, item.key, item));
-    // Version 0.1 began again at 1.
-    if (by.rules > 0) keys.deletedVersion = Math.max(keys.deletedVersion, item.version);
+    // In release 0.1, the version of a recreated key restarted at 1.
+    if (context.rules > 0) keys.deletedVersion = Math.max(keys.deletedVersion, item.version);
     keys.delete(item);
   }
 
-  #put(key: string, item: Item | undefined, value: Value, by: Rules, lease = 0): number | Refusal {
+  #put(key: string, item: Item | undefined, value: Value, context: WriteContext, lease = 0): number | Refusal {
     const bytes = sizeOf(value);
-    const refusal = refusalOf(this.#keys, key, item, { value, bytes, lease }, by);
+    const refusal = refusalOf(this.#keys, key, item, { value, bytes, lease }, context);
     if (refusal !== null) return refusal;
-    // The bytes came as a part of something larger, which they would keep in memory.
+    // Copy the bytes: they are a view of a larger buffer, which they would otherwise keep alive.
     const own = typeof value === "string" ? value : new Uint8Array(value);
     const revision = this.#next();
     this.#steps.push(pastOf(revision, key, item === undefined ? null : copyOf(item)));
-    if (item !== undefined) return this.#change(item, own, bytes, by, lease);
+    if (item !== undefined) return this.#change(item, own, bytes, context, lease);
     const version = this.#keys.deletedVersion + 1;
-    const modified = by.rules === 0 ? 0 : revision;
+    const modified = context.rules === 0 ? 0 : revision;
     this.#keys.add({ key, value: own, bytes, version, created: modified, modified, lease });
     return version;
   }
 
-  #append(item: Item, text: string, by: Rules): number | Refusal {
+  #append(item: Item, text: string, context: WriteContext): number | Refusal {
     const { key, lease, value } = item;
     if (typeof value !== "string") return [Refused.notText, 0, 0];
     const bytes = item.bytes + utf8Length(text);
-    // The size comes first: V8 throws if the joined text is too long.
-    if (bytes > MAX_VALUE_BYTES) return [Refused.valueBytes, bytes, Math.min(by.limits.valueBytes, MAX_VALUE_BYTES)];
+    // Check the size before concatenating, because V8 throws if the string gets too long.
+    if (bytes > MAX_VALUE_BYTES)
+      return [Refused.valueBytes, bytes, Math.min(context.limits.valueBytes, MAX_VALUE_BYTES)];
     const joined = value + text;
-    const refusal = refusalOf(this.#keys, key, item, { value: joined, bytes, lease }, by);
+    const refusal = refusalOf(this.#keys, key, item, { value: joined, bytes, lease }, context);
     if (refusal !== null) return refusal;
     // The history keeps only the old length. A transaction needs the old text for a rollback, and so do snapshots of version 1.
-    const isBrief = by.rules >= 2 && !this.leases.isInTransaction;
+    const isBrief = context.rules >= 2 && !this.leases.isInTransaction;
     const revision = this.#next();
     this.#steps.push(
       isBrief ? pastOf(revision, key, { ...item, value: "" }, value.length) : pastOf(revision, key, copyOf(item)),
     );
-    const version = this.#change(item, joined, bytes, by, lease);
+    const version = this.#change(item, joined, bytes, context, lease);
     flattenSometimes(joined, version);
     return version;
   }
 
-  #change(item: Item, value: Value, bytes: number, by: Rules, lease: number): number {
+  #change(item: Item, value: Value, bytes: number, context: WriteContext, lease: number): number {
     const own = this.#keys.change(item, value, bytes, lease);
-    // A server that got these writes in a snapshot of version 0.1 knows no revisions for them.
-    own.modified = by.rules === 0 ? 0 : this.#revision;
+    // Writes of release 0.1 get no revision, to match a replica that restored them from a 0.1 snapshot, which stores none.
+    own.modified = context.rules === 0 ? 0 : this.#revision;
     return own.version;
   }
 
-  /** The revision of the next change: one for all that a command changes. */
+  /** Returns the revision for a change. All changes of one command share a revision. */
   #next(): number {
     if (this.#steps.length === 0) this.#revision++;
     return this.#revision;
   }
 
   /** Ends the present revision, if anything has changed, and hands it to the history and the watches. */
-  #commit({ limits: { historyBytes = 0 } }: Rules): void {
+  #commit({ limits: { historyBytes = 0 } }: WriteContext): void {
     const steps = this.#steps;
     const [first] = steps;
     if (first === undefined) return;
@@ -410,34 +413,34 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   // ---- snapshots ----------------------------------------------------------------------------------------------------------
 
-  /** The state at this moment. Each part is made when it is asked for, and writes may come in between. */
+  /** Returns a copy-on-write snapshot of the current state. Chunks are encoded lazily, and writes may be applied in between. */
   snapshot(): Iterable<Uint8Array> {
     const { deletedVersion, items, leases } = this.#keys;
     const { oldest, changes } = this.#history.newest(this.#savedHistoryBytes);
     const common = [FORMAT, this.#revision, deletedVersion, this.#revision + 1 - oldest] as const;
-    const head: Head = this.#clusterVersion < 2 ? common : [...common, leases.clockMs, leases.term];
-    return encodeChunks(head, leases.snapshot(), items.copy(this.#revision).scan(), changes);
+    const header: SnapshotHeader = this.#clusterVersion < 2 ? common : [...common, leases.clockMs, leases.term];
+    return encodeChunks(header, leases.snapshot(), items.copy(this.#revision).scan(), changes);
   }
 
-  restore(parts: Iterable<Uint8Array>): void | Promise<void> {
+  restore(chunks: Iterable<Uint8Array>): void | Promise<void> {
     const restored = new RestoredState();
-    if (parts instanceof SnapshotChunks && parts.areMany) return this.#restoreSlowly(parts, restored);
-    for (const part of parts) restored.add(part);
+    if (chunks instanceof SnapshotChunks && chunks.areMany) return this.#restoreInSlices(chunks, restored);
+    for (const chunk of chunks) restored.add(chunk);
     while (restored.finish());
-    this.#become(restored);
+    this.#install(restored);
   }
 
-  async #restoreSlowly(parts: SnapshotChunks, restored: RestoredState): Promise<void> {
+  async #restoreInSlices(chunks: SnapshotChunks, restored: RestoredState): Promise<void> {
     // The heap may not hold two full stores. Nothing is read or written until the restore has ended.
     const { listener } = this.leases;
     [this.#keys, this.#history] = [new Keyspace(), new History()];
     this.leases.listener = listener;
-    for await (const part of parts) restored.add(part);
-    while (restored.finish()) await parts.pauseIfLong();
-    this.#become(restored);
+    for await (const chunk of chunks) restored.add(chunk);
+    while (restored.finish()) await chunks.pauseIfLong();
+    this.#install(restored);
   }
 
-  #become(restored: RestoredState): void {
+  #install(restored: RestoredState): void {
     const { listener } = this.leases;
     this.#keys = restored.keyspace;
     this.#history = restored.history;

@@ -20,11 +20,11 @@ export const Pending = { fresh: -1, closing: -2, renewing: -3 } as const;
 /** A lease with more keys than this is large: its keys are deleted lazily. Deleting this many takes a few milliseconds. */
 export const LARGE_LEASE_KEYS = 2048;
 
-/** Is notified of leases that are new or were renewed, and of those that have ended. */
+/** Receives lease events. `onKept` reports a grant or a renewal, and `onEnded` an expiry or a revocation. */
 export interface LeaseListener {
   onKept(id: number, ttlMs: number, lease?: Granted): void;
   onEnded(id: number, lease?: Granted): void;
-  /** Its end is in the log already, and may be committed at any time. It must not be renewed. */
+  /** Whether the lease's expiry is already in the log. It may commit at any time, so the lease must not be renewed. */
   isEnding(id: number): boolean;
   /** A snapshot has replaced all leases. */
   onReplaced(): void;
@@ -39,9 +39,9 @@ export class Leases {
   /** The lease clock, and the term of the leader that advanced it last. */
   clockMs = 0;
   term = 0;
-  /** Sharded for the same reason as the keys: see ordered-map.ts. */
+  /** The leases by id, sharded to avoid long rehashing pauses; see `SHARDS`. */
   readonly #shards: (Map<number, Granted> | undefined)[] = new Array(SHARDS).fill(undefined);
-  /** A dense list, which a snapshot can copy at once. */
+  /** All leases in a dense array, which a snapshot can copy quickly. */
   readonly #table: Granted[] = [];
   /** The large leases, and some that have been large. They hold no deleted keys, so their counts and versions are exact. */
   readonly #large = new Set<Granted>();
@@ -73,7 +73,7 @@ export class Leases {
     return this.#shards[id % SHARDS]?.get(id);
   }
 
-  /** Returns false if there is one with this id. `isRenewed`: its owner sends keep-alives. */
+  /** Grants a lease, or returns false if the id is in use. `isRenewed` says whether its owner sends keep-alives. */
   grant(id: number, ttlMs: number, isOwn = false, isRenewed = true, owner?: string): boolean {
     if (this.get(id) !== undefined) return false;
     const lease = new Granted({ id, ttlMs, isOwn, owner }, isRenewed ? this.#renewing : this.#fresh);
@@ -82,7 +82,7 @@ export class Leases {
     return true;
   }
 
-  /** A keep-alive: the lease has its whole TTL again. Returns that TTL, or 0 if the lease has ended. */
+  /** Handles a keep-alive, which resets the lease to its full TTL. Returns that TTL, or 0 if the lease has ended. */
   keep(id: number): number {
     const lease = this.get(id);
     if (lease === undefined || this.listener?.isEnding(id) === true) return 0;
@@ -120,7 +120,7 @@ export class Leases {
     if (lease.list !== undefined) this.#large.add(lease);
   }
 
-  /** Returns the lease if this has ended it. */
+  /** Detaches a key. Returns the lease if it was dedicated to that key and has therefore ended. */
   detach(id: number, key: string): Granted | undefined {
     const lease = id === 0 ? undefined : this.get(id);
     lease?.detach(key);
@@ -144,7 +144,7 @@ export class Leases {
     return this.#table.map((lease) => [lease.id, lease]);
   }
 
-  /** In the order of their ids. */
+  /** Returns all leases as rows, sorted by id. */
   rows(): LeaseRow[] {
     return this.#table.map(({ id, ttlMs, isOwn }): LeaseRow => [id, ttlMs, isOwn]).sort(([a], [b]) => a - b);
   }
@@ -239,7 +239,7 @@ export class Leases {
 
   // ---- snapshots ----------------------------------------------------------------------------------------------------------
 
-  /** Returns the leases of this moment. Each row is made when it is asked for. */
+  /** Returns a snapshot of the current leases. The rows are built lazily. */
   snapshot(): Iterable<TimedLeaseRow> {
     const table = this.list();
     const pending = new Map([this.#fresh, this.#renewing, ...this.#closing].map((epoch) => [epoch, epoch.startMs]));

@@ -7,12 +7,15 @@ function isQueueKey(key: string): boolean {
   return key.startsWith(LOCKS) || key.startsWith(JOBS);
 }
 
-/** The keys of each wait queue of a lock, semaphore or job, so that reading one skips the queues nested in it. Derived from the keys. */
+/**
+ * An index of the keys in each wait queue of a lock, semaphore or job, so that reading a queue skips those nested in it. It is
+ * derived from the store's keys.
+ */
 export class LockQueues {
   /** Most queues have a single key, which takes no Set. */
   readonly #members = new Map<string, string | Set<string>>();
 
-  /** `change`: 1 for a key that was created, -1 for one that was deleted. */
+  /** Updates the index. `change` is 1 if the key was created, and -1 if it was deleted. */
   count(key: string, change: number): void {
     if (!isQueueKey(key)) return;
     const queue = key.slice(0, key.lastIndexOf("/") + 1);

@@ -1,20 +1,20 @@
 import { decode, encode, InvariantError } from "../../runtime/index.js";
 import { EntryKind, type OldFormat, type SessionRow } from "../../service/index.js";
 import type { WriteOp } from "../commands.js";
-import { FORMAT, ChunkKind, type Head } from "./store-snapshot.js";
+import { FORMAT, ChunkKind, type SnapshotHeader } from "./store-snapshot.js";
 
 /** The kinds of entries in the log of version 0.1. */
 type OldEntry =
   | readonly [register: 0, maxSessions: number]
   | readonly [end: 1, session: number]
-  /** Reads among the slots had no number, and changed nothing. */
+  /** A read in `slots` had no sequence number, and changed nothing. */
   | readonly [request: 2, session: number, firstSeq: number, slots: readonly (WriteOp | readonly [read: 0] | null)[]]
   | readonly [read: 3];
 
-/** Sessions had no tokens. No request can bring this one, so nobody writes in them any more. */
+/** Release 0.1 had no session tokens. No request can carry this token, so the converted sessions accept no new writes. */
 const NO_TOKEN = "";
 
-/** The store's data as version 0.1 wrote them. */
+/** Converts the log entries and snapshots that release 0.1 wrote. */
 export const oldFormat: OldFormat<WriteOp> = {
   entry: (written) => {
     const entry = written as OldEntry;
@@ -44,16 +44,16 @@ export const oldFormat: OldFormat<WriteOp> = {
     if (format !== 1)
       throw new InvariantError(`the snapshot is damaged or of another version: format ${String(format)}`);
     return {
-      sessions: sessions.map(([id, last, ...answers]): SessionRow => [id, NO_TOKEN, last, 0, ...answers]),
+      sessions: sessions.map(([id, last, ...results]): SessionRow => [id, NO_TOKEN, last, 0, ...results]),
       parts: [
-        encode([FORMAT, revision, 0, 0] satisfies Head),
+        encode([FORMAT, revision, 0, 0] satisfies SnapshotHeader),
         ...(items.length > 0 ? [encode([ChunkKind.items, ...cellsOf(items)])] : []),
       ],
     };
   },
 };
 
-/** Items were key, value and version. Which revisions wrote them is not known. */
+/** Converts the items of release 0.1 (key, value, version). Their revisions are unknown, and become 0. */
 function cellsOf(items: readonly (string | number)[]): (string | number)[] {
   const cells: (string | number)[] = [];
   for (let i = 0; i < items.length; i += 3) cells.push(...items.slice(i, i + 3), 0, 0, 0);

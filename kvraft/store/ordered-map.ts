@@ -1,31 +1,37 @@
+// A sorted map with copy-on-write snapshots: a two-level B-tree, plus a sharded hash index for point lookups.
+//
+// Items live in blocks of up to 128 adjacent keys, and a sorted array lists the blocks. An insert appends to its block, which is
+// sorted lazily on the next read. `SortedItems` is the read-only view, `SortedList` adds copy-on-write updates, and `OrderedMap`
+// adds the hash index. Ranges are half-open, and an empty upper bound means unbounded.
+
 import { hashString } from "../../runtime/index.js";
 
 export interface MapItem {
   readonly key: string;
-  /** When it last changed, in a count that grows with every change of anything in the map. */
+  /** The logical time of the item's last change, from a counter that grows with every change to the map. */
   modified: number;
-  /** Call `replace` after raising it. */
+  /** The item's version. Call `replace` after raising it, to update the block's `maxVersion`. */
   readonly version?: number;
 }
 
-/** Some neighbours in the order of keys. */
+/** A leaf block: a run of adjacent keys. */
 interface Block<T> {
-  /** The one map that may change this block. Every other one makes a copy first. */
+  /** The token of the only list that may modify this block in place. Any other list copies the block first. */
   readonly owner: object | null;
-  /** No key in here is smaller, and none in the block before is as large. Has no meaning in the very first block. */
+  /** The separator key: no key in this block is smaller, and all keys in the previous block are. Unused in the first block. */
   readonly first: string;
   readonly items: T[];
-  /** This many of the first items are in order. New items go to the end, and are put in their places when the block is read. */
+  /** The length of the sorted prefix of `items`. New items are appended, and sorted in when the block is read. */
   inOrder: number;
   /** The highest version of the items, so that deleting a range need not read them. */
   maxVersion: number;
 }
 
-/** A larger block makes fewer of them to search in, and more to copy at the first write to each after a copy. */
+/** Maximum items per block. Larger blocks mean fewer to search, but more to copy on the first write after a snapshot. */
 const MAX_BLOCK = 128;
 /**
- * A Map of V8 holds no more than 2^24 keys, and stands still to double its size: for a second at some million keys. So keys are spread
- * over many small ones.
+ * The number of shards of a hash index. A V8 Map holds at most 2^24 keys, and rehashing a few million blocks the thread for a
+ * second, so the keys are spread over many small maps.
  */
 export const SHARDS = 256;
 
@@ -43,18 +49,18 @@ export class SortedItems<T extends MapItem> {
     return this.count;
   }
 
-  /** The items whose keys are `key` or larger. The map must not change before the last one was taken; copies never do. */
+  /** Yields the items with keys >= `key`, in order. The map must not change during the iteration; snapshots never do. */
   *from(key = ""): Generator<T, void, undefined> {
     const { blocks } = this;
     let at = this.blockOf(key);
-    const smaller = placeOf(key, sorted(blocks[at] as Block<T>));
+    const smaller = lowerBound(key, sorted(blocks[at] as Block<T>));
     for (let i = smaller; at < blocks.length; at++, i = 0) {
       const items = sorted(blocks[at] as Block<T>);
       for (; i < items.length; i++) yield items[i] as T;
     }
   }
 
-  /** Returns the number of keys from `from` on and before `to`, in a step per block. An empty `to` has no end. */
+  /** Counts the keys in [from, to) in O(blocks). An empty `to` means unbounded. */
   countIn(from: string, to: string): number {
     if (to !== "" && to <= from) return 0;
     const [first, start] = this.locate(from);
@@ -67,7 +73,7 @@ export class SortedItems<T extends MapItem> {
   /** Finds an item by binary search. */
   find(key: string): T | undefined {
     const items = sorted(this.blocks[this.blockOf(key)] as Block<T>);
-    const item = items[placeOf(key, items)];
+    const item = items[lowerBound(key, items)];
     return item?.key === key ? item : undefined;
   }
 
@@ -77,7 +83,7 @@ export class SortedItems<T extends MapItem> {
     return block && sorted(block).at(-1);
   }
 
-  /** The highest version of any item, found in a step per block. */
+  /** The highest version of any item, found in O(blocks). */
   get maxVersion(): number {
     return this.blocks.reduce((max, { maxVersion }) => Math.max(max, maxVersion), 0);
   }
@@ -95,7 +101,7 @@ export class SortedItems<T extends MapItem> {
   /** Returns the block and the position in it of the first key that is not smaller. */
   protected locate(key: string): [block: number, position: number] {
     const at = this.blockOf(key);
-    return [at, placeOf(key, sorted(this.blocks[at] as Block<T>))];
+    return [at, lowerBound(key, sorted(this.blocks[at] as Block<T>))];
   }
 
   protected locateEnd(): [block: number, position: number] {
@@ -103,7 +109,7 @@ export class SortedItems<T extends MapItem> {
     return [at, sorted(this.blocks[at] as Block<T>).length];
   }
 
-  /** Where the block is that holds the key, or would hold it. */
+  /** Returns the index of the block that holds the key, or would hold it. */
   protected blockOf(key: string): number {
     const { blocks } = this;
     let low = 0;
@@ -116,32 +122,35 @@ export class SortedItems<T extends MapItem> {
   }
 }
 
-/** `items` must be in order. */
+/** Creates a block from items that are already sorted. */
 function newBlock<T extends MapItem>(owner: object | null, first: string, items: T[]): Block<T> {
   return { owner, first, items, inOrder: items.length, maxVersion: maxVersionOf(items, Infinity) };
 }
 
-/** `bound`: no version is higher, so the search ends at the first item that has it. */
+/** Returns the highest version. `bound` is a known upper bound, so the scan stops at the first item that reaches it. */
 function maxVersionOf(items: readonly MapItem[], bound: number): number {
   let max = 0;
   for (let i = 0; i < items.length && max < bound; i++) max = Math.max(max, (items[i] as MapItem).version ?? 0);
   return max;
 }
 
-/** The items of the block, from now on in their order. Copies may share the block, and see the same items. */
+/**
+ * Insertion-sorts the block in place, and returns its items. That is safe for a shared block, because the set of items stays
+ * the same.
+ */
 function sorted<T extends MapItem>(block: Block<T>): readonly T[] {
   const { items } = block;
   for (; block.inOrder < items.length; block.inOrder++) {
     const item = items[block.inOrder] as T;
-    const place = placeOf(item.key, items, block.inOrder);
-    for (let at = block.inOrder; at > place; at--) items[at] = items[at - 1] as T;
-    items[place] = item;
+    const index = lowerBound(item.key, items, block.inOrder);
+    for (let at = block.inOrder; at > index; at--) items[at] = items[at - 1] as T;
+    items[index] = item;
   }
   return items;
 }
 
-/** Returns how many of the first `count` items, which are in order, have smaller keys. */
-function placeOf(key: string, items: readonly MapItem[], count = items.length): number {
+/** Binary search: returns the index of the first key >= `key` among the first `count` items, which must be sorted. */
+function lowerBound(key: string, items: readonly MapItem[], count = items.length): number {
   let low = 0;
   for (let high = count; low < high;) {
     const middle = (low + high) >>> 1;
@@ -156,7 +165,7 @@ function placeOf(key: string, items: readonly MapItem[], count = items.length): 
  * changes it. So a copy costs only what is written while it is still being read.
  */
 export class SortedList<T extends MapItem> extends SortedItems<T> {
-  /** Changes with each copy, for then nothing belongs to this list alone. */
+  /** The ownership token. Each snapshot replaces it, which marks all existing blocks as shared. */
   #owner: object = {};
   #ownerOfList: object | null = null;
 
@@ -164,7 +173,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     super([newBlock(null, "", [])], 0);
   }
 
-  /** Its key must be new. */
+  /** Inserts an item whose key is not in the list yet. */
   add(item: T): void {
     const { key, version = 0 } = item;
     this.count++;
@@ -184,20 +193,20 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     if (version > block.maxVersion) block.maxVersion = version;
   }
 
-  /** Takes out an item of this list. */
+  /** Removes an item, which must be in this list. */
   delete(item: T): void {
     this.count--;
     const at = this.blockOf(item.key);
     const block = this.#ownBlock(at);
     const { items } = block;
-    const place = items.indexOf(item);
-    if (place < block.inOrder) block.inOrder--;
-    items.splice(place, 1);
+    const index = items.indexOf(item);
+    if (index < block.inOrder) block.inOrder--;
+    items.splice(index, 1);
     if ((item.version ?? 0) >= block.maxVersion) block.maxVersion = maxVersionOf(items, block.maxVersion);
     if (items.length === 0 && this.blocks.length > 1) this.#ownList().splice(at, 1);
   }
 
-  /** Removes the keys from `from` on and before `to`, in a step per block, and returns them. The range must not be empty. */
+  /** Removes the keys in [from, to) in O(blocks), and returns them. The range must not be empty. */
   cut(from: string, to: string): SortedItems<T> {
     const count = this.countIn(from, to);
     const [first, start] = this.locate(from);
@@ -224,7 +233,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     return items;
   }
 
-  /** Returns the items of this moment. Later changes of the list do not show in the result. */
+  /** Returns a copy-on-write snapshot in O(1). Later changes to the list do not affect it. */
   freeze(): SortedItems<T> {
     this.#owner = {};
     return new SortedItems(this.blocks, this.count);
@@ -243,7 +252,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     return (this.#ownList()[at] = { owner: this.#owner, first, items: items.slice(), inOrder, maxVersion });
   }
 
-  /** Keys often come in their order. Then the last block stays full, and the next one begins with the new key. */
+  /** Splits a full block in half. The last block stays full instead, because keys are often inserted in ascending order. */
   #split(at: number): void {
     const block = this.blocks[at] as Block<T>;
     const items = sorted(block);
@@ -257,10 +266,10 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   }
 }
 
-/** A sorted list with a hash index: items are found as fast as in a Map. An item is copied before it changes if a copy shows it. */
+/** A sorted list with a hash index for O(1) lookups. An item that a snapshot shares is copied before it is modified. */
 export class OrderedMap<T extends MapItem> extends SortedList<T> {
   readonly #shards: (Map<string, T> | undefined)[] = new Array(SHARDS).fill(undefined);
-  /** Items that changed at this time or before may be shown by a copy. */
+  /** The logical time of the last snapshot. Items modified at or before it may be shared with a snapshot. */
   #copiedAt = -1;
   /** The number of items that `cut` has removed and that the hash index may still hold. */
   #stale = 0;
@@ -277,8 +286,8 @@ export class OrderedMap<T extends MapItem> extends SortedList<T> {
   }
 
   /**
-   * Returns an item of this map as one that may be changed: itself, or its successor if a copy shows it. Set `modified` then.
-   * Only `change` may raise its version.
+   * Returns a writable form of an item: the item itself, or a copy if a snapshot shares it. The caller must then set
+   * `modified`. Only `change` may raise the version.
    */
   own(item: T, change?: (own: T) => void): T {
     const own = this.#writable(item);
@@ -299,7 +308,7 @@ export class OrderedMap<T extends MapItem> extends SortedList<T> {
     super.delete(item);
   }
 
-  /** Pass each item of the result to `purge` later: until then they keep their memory, and lookups are slower. */
+  /** Removes a range. The caller must later `purge` each returned item; until then it uses memory and slows down lookups. */
   override cut(from: string, to: string): SortedItems<T> {
     const removed = super.cut(from, to);
     this.#stale += removed.size;
@@ -313,7 +322,7 @@ export class OrderedMap<T extends MapItem> extends SortedList<T> {
     this.#stale--;
   }
 
-  /** What the map holds now, for good. `now`: no item has changed later than that, and all that follows is later. */
+  /** Returns an immutable snapshot. `now` is the logical time: no item was modified after it, and all later changes must be. */
   copy(now: number): SortedItems<T> {
     this.#copiedAt = now;
     return this.freeze();

@@ -2,7 +2,7 @@ interface Node<T> {
   /** The whole prefix that ends at this node. */
   readonly prefix: string;
   value: T | undefined;
-  /** By the first character after `prefix`. Null in a leaf. */
+  /** The children, keyed by the first character after `prefix`. Null in a leaf. */
   children: Map<number, Node<T>> | null;
 }
 

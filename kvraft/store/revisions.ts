@@ -7,7 +7,7 @@ import { pastOf } from "./history.js";
 import { rowOf } from "./items.js";
 import { MAX_REVISION_CHANGES, type StoreView } from "./reads.js";
 
-/** No change takes less in the history. */
+/** The minimum size of one change in the history. */
 const MIN_CHANGE_BYTES = 100;
 
 /** Adds a revision to the history. One that cannot fit, or that no watch could receive, compacts the history in one step. */

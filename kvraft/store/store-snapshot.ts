@@ -1,3 +1,6 @@
+// The store's snapshot format: a header chunk, followed by chunks of leases, items and history. Each of those is a flat array
+// that starts with its `ChunkKind` and continues with rows of a fixed number of cells.
+
 import { decode, encodeBriefly, InvariantError } from "../../runtime/index.js";
 import type { Value } from "../commands.js";
 import { History, pastOf, type Past } from "./history.js";
@@ -5,29 +8,35 @@ import { costOf, ITEM_BYTES, sizeOf, type Item } from "./items.js";
 import { Keyspace } from "./keyspace.js";
 import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
 
-/** The first part of a snapshot. `remembered`: how many revisions the history holds. Cluster version 2 adds the lease clock. */
-export type Head = readonly [
+/**
+ * The first chunk of a snapshot. `historyRevisions` counts the revisions in the history. Cluster version 2 adds the lease
+ * clock.
+ */
+export type SnapshotHeader = readonly [
   format: number,
   revision: number,
   deletedVersion: number,
-  remembered: number,
+  historyRevisions: number,
   leaseClockMs?: number,
   leaseTerm?: number,
 ];
 export const FORMAT = 3;
 
-/** Describes the other parts, and stands before them. */
+/** The tag at the start of each chunk after the header. */
 export const ChunkKind = { items: -1, history: -2, leases: -3, timedLeases: -4 } as const;
 
-/** A part takes about so many bytes, or one item. */
-const PART_BYTES = 256 << 10;
+/** The target size of a chunk. A single large item can exceed it. */
+const CHUNK_BYTES = 256 << 10;
 
 /** Checking this many leases takes a few milliseconds at most. */
 const SLICE_LEASES = 4096;
 
 type Cell = Value | number | boolean | null;
 const ITEM_CELLS = 6;
-/** The revision stands in front. A key that was absent has version 0. An append has the length of the old text as its value. */
+/**
+ * A history row is a revision followed by an item. An absent key has version 0. For an append, the value is the old string's
+ * length.
+ */
 const PAST_CELLS = 1 + ITEM_CELLS;
 const LEASE_CELLS = 3;
 const TIMED_LEASE_CELLS = 5;
@@ -47,16 +56,16 @@ function itemOf([key, value, version, created, modified, lease]: readonly Cell[]
   return { key: key as string, value: own, bytes: sizeOf(own), ...numbers };
 }
 
-/** Each part is made when it is asked for. A null among the items is a deleted one: it takes time, so a part may have no rows. */
+/** Encodes the chunks lazily. A null in `items` is a tombstone. Skipping it takes time too, so a chunk may have no rows. */
 export function* encodeChunks(
-  head: Head,
+  header: SnapshotHeader,
   leases: Iterable<TimedLeaseRow>,
   items: Iterable<Item | null>,
   history: Iterable<Past>,
 ): Generator<Uint8Array> {
-  yield encodeBriefly(head);
-  // Rows count for more than their size, so that each part takes about as long to make.
-  if (head.length > 4) yield* pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
+  yield encodeBriefly(header);
+  // Each row has a fixed cost on top of its size, so that all chunks take about equally long to encode.
+  if (header.length > 4) yield* pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
   else yield* pack(ChunkKind.leases, leases, (lease) => [lease.slice(0, LEASE_CELLS), ITEM_BYTES]);
   yield* pack(ChunkKind.items, items, (item) => (item === null ? [[], ITEM_BYTES] : [cellsOf(item), costOf(item)]));
   yield* pack(ChunkKind.history, history, (past) => [pastCellsOf(past), past.bytes]);
@@ -79,18 +88,18 @@ function* pack<T>(
   all: Iterable<T>,
   write: (one: T) => readonly [cells: readonly Cell[], bytes: number],
 ): Generator<Uint8Array> {
-  let part: Cell[] = [kind];
+  let chunk: Cell[] = [kind];
   let bytes = 0;
   for (const one of all) {
     const [cells, size] = write(one);
-    part.push(...cells);
+    chunk.push(...cells);
     bytes += size;
-    if (bytes < PART_BYTES) continue;
-    yield encodeBriefly(part);
-    part = [kind];
+    if (bytes < CHUNK_BYTES) continue;
+    yield encodeBriefly(chunk);
+    chunk = [kind];
     bytes = 0;
   }
-  if (part.length > 1) yield encodeBriefly(part);
+  if (chunk.length > 1) yield encodeBriefly(chunk);
 }
 
 /** The state of a store while it is read from a snapshot. */
@@ -98,20 +107,20 @@ export class RestoredState {
   readonly keyspace = new Keyspace();
   readonly history = new History();
   revision = 0;
-  /** As far as the snapshot's own format tells. */
+  /** The cluster version that the snapshot's format implies. */
   clusterVersion = 1;
   /** The keys of the revision that is being read. Release 0.1.0 stored every step of a transaction; only the first counts. */
   #seen = { revision: 0, keys: new Set<string>() };
   #unchecked: Granted[] | undefined;
 
-  add(part: Uint8Array): void {
+  add(chunk: Uint8Array): void {
     const { history, keyspace } = this;
-    readPart(part, {
-      head: ([, revision, deletedVersion, remembered, clockMs, term = 0]) => {
+    readChunk(chunk, {
+      header: ([, revision, deletedVersion, historyRevisions, clockMs, term = 0]) => {
         if (clockMs !== undefined) this.clusterVersion = 2;
         this.revision = revision;
         keyspace.deletedVersion = deletedVersion;
-        history.oldest = revision + 1 - remembered;
+        history.oldest = revision + 1 - historyRevisions;
         Object.assign(keyspace.leases, { clockMs: clockMs ?? 0, term });
       },
       lease: (row) => keyspace.leases.restore(row),
@@ -134,22 +143,22 @@ export class RestoredState {
   }
 }
 
-/** Where the content of a part goes. */
-interface Restored {
-  head(head: Head): void;
+/** Receives the decoded contents of a chunk. */
+interface ChunkVisitor {
+  header(header: SnapshotHeader): void;
   lease(lease: LeaseRow | TimedLeaseRow): void;
   item(item: Item): void;
   past(past: Past): void;
 }
 
-function readPart(bytes: Uint8Array, to: Restored): void {
-  const part = decode(bytes) as readonly Cell[];
+function readChunk(bytes: Uint8Array, to: ChunkVisitor): void {
+  const chunk = decode(bytes) as readonly Cell[];
   const rows = function* (cells: number): Generator<readonly Cell[]> {
-    for (let at = 1; at < part.length; at += cells) yield part.slice(at, at + cells);
+    for (let at = 1; at < chunk.length; at += cells) yield chunk.slice(at, at + cells);
   };
-  switch (part[0]) {
+  switch (chunk[0]) {
     case FORMAT:
-      return to.head(part as unknown as Head);
+      return to.header(chunk as unknown as SnapshotHeader);
     case ChunkKind.leases:
       for (const row of rows(LEASE_CELLS)) to.lease(row as unknown as LeaseRow);
       return;
@@ -163,6 +172,8 @@ function readPart(bytes: Uint8Array, to: Restored): void {
       for (const row of rows(PAST_CELLS)) to.past(pastIn(row));
       return;
     default:
-      throw new InvariantError(`the snapshot is of another version: format ${String(part[0])}`);
+      throw new InvariantError(
+        `the snapshot is of another version: format ${String(chunk[0])}; run the release that wrote it`,
+      );
   }
 }

@@ -5,9 +5,9 @@ import type { Fanout, Subscriber } from "./fanout.js";
 class LongPoll implements Subscriber {
   readonly prefix: string;
   readonly next: number;
-  readonly resolve: (answer: QueryResult | Promise<QueryResult>) => void;
+  readonly resolve: (result: QueryResult | Promise<QueryResult>) => void;
   readonly #watchers: Watchers;
-  /** It has waited since before the last round. */
+  /** Whether the poll was already waiting at the last call of `turn`. */
   isOld = false;
 
   constructor(watchers: Watchers, prefix: string, next: number, resolve: LongPoll["resolve"]) {
@@ -18,11 +18,11 @@ class LongPoll implements Subscriber {
   }
 
   onChanges(changes: RevisionRow): void {
-    this.#watchers.answer(this, [changes[0] + 1, [changes]]);
+    this.#watchers.complete(this, [changes[0] + 1, [changes]]);
   }
 
   onTooLarge(revision: number): void {
-    this.#watchers.answer(this, [revision + 1]);
+    this.#watchers.complete(this, [revision + 1]);
   }
 }
 
@@ -41,7 +41,7 @@ export class Watchers {
     return this.#polls.size;
   }
 
-  /** `from` must be above the store's revision. */
+  /** Waits for the first change under `prefix` at revision `from` or later. `from` must be above the store's revision. */
   wait(prefix: string, from: number): Promise<QueryResult> {
     return new Promise((resolve) => {
       const poll = new LongPoll(this, prefix, from, resolve);
@@ -51,7 +51,10 @@ export class Watchers {
     });
   }
 
-  /** Call it at intervals: a poll that has waited since before the last call learns that nothing has changed before `next`. */
+  /**
+   * Times out idle polls; call it periodically. A poll that was already waiting at the last call returns with no changes
+   * before `next`.
+   */
   turn(next: number): void {
     for (const poll of this.#polls) {
       if (poll.isOld) this.#release(poll, next);
@@ -64,19 +67,19 @@ export class Watchers {
     for (const poll of this.#polls) this.#release(poll, next);
   }
 
-  /** The state was replaced by a later one. */
-  askAgain(ask: (prefix: string, from: number) => QueryResult | Promise<QueryResult>): void {
-    for (const poll of Array.from(this.#polls)) this.answer(poll, ask(poll.prefix, poll.next));
+  /** Runs every waiting poll's query again, after a snapshot has replaced the state. */
+  askAgain(query: (prefix: string, from: number) => QueryResult | Promise<QueryResult>): void {
+    for (const poll of Array.from(this.#polls)) this.complete(poll, query(poll.prefix, poll.next));
   }
 
   #release(poll: LongPoll, next: number): void {
-    this.answer(poll, [this.#fanout.firstPending ?? next, []]);
+    this.complete(poll, [this.#fanout.firstPending ?? next, []]);
   }
 
   /** @internal */
-  answer(poll: LongPoll, answer: QueryResult | Promise<QueryResult>): void {
+  complete(poll: LongPoll, result: QueryResult | Promise<QueryResult>): void {
     this.#polls.delete(poll);
     this.#fanout.delete(poll);
-    poll.resolve(answer);
+    poll.resolve(result);
   }
 }

@@ -186,7 +186,7 @@ describe("transaction: the body", () => {
       await expect(read(3)).rejects.toMatchObject({
         code: "READ_TOO_LARGE",
         maybeApplied: false,
-        message: expect.stringMatching(/would read 1200000 bytes or more, and 1048576 are allowed/) as string,
+        message: expect.stringMatching(/would read 1200000 bytes or more \(limit: 1048576\)/) as string,
       });
       expect(await clerk.read("k")).toBeNull();
     }),

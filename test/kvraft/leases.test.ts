@@ -71,7 +71,7 @@ test("who hears late that its turn has come asks first whether that is still so"
       },
       delete: async () => true,
       list: async () => ({ entries: [], more: false }),
-      awaitTurn: async () => null,
+      awaitPermit: async () => null,
       entries: async () => {
         // An answer that took longer than the lease lasts.
         if (keys.length === 1) await clock.sleep(ttlMs);

@@ -165,7 +165,7 @@ describe("limits as a client sees them", () => {
       await expect(clerk.append("x", "6")).rejects.toThrow('append: the value of "x" would take 6 bytes, and 5 are');
       await clerk.put("y", "");
       await expect(clerk.putIf("z", "", 0)).rejects.toMatchObject({ ...refused, code: "STORE_FULL" });
-      await expect(clerk.put("z", "")).rejects.toThrow("it would have 3 keys, and 2 are allowed; delete keys");
+      await expect(clerk.put("z", "")).rejects.toThrow("it would have 3 keys (limit: 2); delete unused keys");
       expect([await clerk.get("x"), await clerk.delete("x")]).toEqual(["12345", true]);
       await clerk.put("z", "");
     }));

@@ -184,7 +184,7 @@ test("after a failover a waiter resumes although newcomers have filled maxWatche
     const held = await other.lock("door");
     const waiting = clerk.lock("door");
     await eventually(runtime, () => watchersIn(world) === 1);
-    tap.onCall = (call) => (kindOf(call) === StreamKind.awaitTurn ? Promise.resolve(null) : undefined);
+    tap.onCall = (call) => (kindOf(call) === StreamKind.awaitPermit ? Promise.resolve(null) : undefined);
     const leader = await cluster.leader();
     cluster.shutdown(leader);
     cluster.start(leader);
@@ -287,8 +287,8 @@ test.each([
   [[StreamKind.watch, "token", 1, "prefix", 0, false]],
   [[StreamKind.watch, "t".repeat(65), 1, "prefix", 1, false]],
   [[StreamKind.watch, "token", 1, "prefix", 1, 1]],
-  [[StreamKind.awaitTurn, "token", 1, "locks/a/b", 1, false]],
-  [[StreamKind.awaitTurn, "token", 1, "locks/a/b", 1, 0, false]],
+  [[StreamKind.awaitPermit, "token", 1, "locks/a/b", 1, false]],
+  [[StreamKind.awaitPermit, "token", 1, "locks/a/b", 1, 0, false]],
   [[StreamKind.poll, "token", 1, -1]],
   [[StreamKind.unsubscribe, "token", ["1"]]],
   [[9, "token"]],

@@ -84,7 +84,7 @@ test("a lost lock ends the command, though it does not want to", async () => {
   await expect.poll(() => holder("x"), { timeout: 20_000 }).toBeNull();
   child.kill("SIGCONT");
   expect(await ended).toEqual([137, null]);
-  expect(await err).toMatch(/the lock "x" may belong to somebody else by now; .* \[LOCK_LOST\]\n$/);
+  expect(await err).toMatch(/the lock "x" may have passed to another holder; .* \[LOCK_LOST\]\n$/);
 });
 
 test("what the command has started ends with it", async () => {
