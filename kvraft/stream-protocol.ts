@@ -1,8 +1,8 @@
 // The wire format of watch streams, which exist from cluster version 2 on.
 //
-// A stream multiplexes all watches and lock waiters of one client over a single long poll. It lives in the leader's memory and is not
-// replicated. The client names it by a random token, and the first subscription creates it. The server gives each stream a random
-// epoch, so a client notices when its stream was lost and created again. It then subscribes anew under another token.
+// A stream multiplexes all watches and lock waiters of one client over a single long poll. It lives in the leader's memory and
+// is not replicated. The client names it by a random token, and the first subscription creates it. The server gives each stream
+// a random epoch, so a client notices when its stream was lost and created again. It then subscribes anew under another token.
 // Events are numbered from 0 and kept until a poll acknowledges them, so every query here can be retried.
 
 import { isCount } from "../runtime/index.js";

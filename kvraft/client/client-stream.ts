@@ -1,7 +1,7 @@
 // The client's side of a watch stream; see stream-protocol.ts. All clerks that share sessions share one stream.
 //
-// The stream exists on the leader only while there are subscriptions. When the leader changes or has dropped it, every subscription is sent
-// again from its current position, a limited number at a time, so that other calls are not held up.
+// The stream exists on the leader only while there are subscriptions. When the leader changes or has dropped it, every
+// subscription is sent again from its current position, a limited number at a time, so that other calls are not held up.
 
 import { Queue, type Clock, type Runtime } from "../../runtime/index.js";
 import { ClosedError, randomToken, endEarly, NotPermittedError, type Call, type Client } from "../../service/index.js";

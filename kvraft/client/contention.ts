@@ -1,8 +1,9 @@
 // Fairness for transactions that contend for a key.
 //
 // Optimistic retries favour the client that is nearest to the leader, however they are timed. So a transaction that keeps losing
-// joins a FIFO wait queue, which is an ordinary lock, and transactions that find the queue in use join it too. The lock is advisory:
-// the comparisons of the commit alone decide the outcome. If the lock is lost or refused, the transaction just retries.
+// joins a FIFO wait queue, which is an ordinary lock, and transactions that find the queue in use join it too. The lock is
+// advisory: the comparisons of the commit alone decide the outcome. If the lock is lost or refused, the transaction just
+// retries.
 
 import { KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../runtime/index.js";
 import { LOCKS, type Condition, type SimpleOp } from "../commands.js";

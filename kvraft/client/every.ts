@@ -57,9 +57,9 @@ export interface EveryOptions {
 /** This process's handle on a periodic job, returned by `Clerk.every`. */
 export interface Job extends AsyncDisposable {
   /**
-   * Waits until a run in progress has ended, and leaves the job to the other processes. If the lock is lost or a minute passes first,
-   * the run's signal is aborted, the call returns, and another process repeats the period. `timeoutMs` replaces that minute and may be
-   * Infinity. After a timeout or an abort the call rejects, and the run continues.
+   * Waits until a run in progress has ended, and leaves the job to the other processes. If the lock is lost or a minute passes
+   * first, the run's signal is aborted, the call returns, and another process repeats the period. `timeoutMs` replaces that
+   * minute and may be Infinity. After a timeout or an abort the call rejects, and the run continues.
    */
   close(options?: CallOptions): Promise<void>;
 }

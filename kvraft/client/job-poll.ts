@@ -1,8 +1,8 @@
 // How the processes of a job compare their clocks.
 //
-// The process that runs the job writes a new poll id to `.poll`. The others watch that key, and reply in `.clock.ID`. The poll's result
-// goes to `.poll` again, so that the next process to run the job knows the time too. Replies and results also carry the job's
-// age, if their sender knows it. All these keys expire. Clients of earlier releases do not reply, and have no vote.
+// The process that runs the job writes a new poll id to `.poll`. The others watch that key, and reply in `.clock.ID`. The poll's
+// result goes to `.poll` again, so that the next process to run the job knows the time too. Replies and results also carry the
+// job's age, if their sender knows it. All these keys expire. Clients of earlier releases do not reply, and have no vote.
 
 import { KvraftError } from "../../runtime/index.js";
 import { isInQueue } from "../commands.js";
@@ -157,7 +157,10 @@ export class ClockPoll {
     await clerk.put(`${prefix}.clock.${id}`, reply, { ttlMs: KEY_TTL_MS, signal });
   }
 
-  /** Describes the job's origin at the monotonic time `at`. An age means the same on every machine, whatever its wall clock says. */
+  /**
+   * Describes the job's origin at the monotonic time `at`. An age means the same on every machine, whatever its wall clock
+   * says.
+   */
   #originFields(at: number): { ageMs?: number; originMs?: number } {
     const { origin } = this.#clock;
     return origin === undefined ? {} : { ageMs: Math.round(at - origin.at), originMs: origin.timeMs };

@@ -1,7 +1,8 @@
 // The stored progress of a job.
 //
-// `.last` holds the start of the last period that is done, as a decimal number. Clients of earlier releases read and write only that
-// key. `.schedule` adds the period and the offset, and repeats that number, which shows whether such a client has written since.
+// `.last` holds the start of the last period that is done, as a decimal number. Clients of earlier releases read and write only
+// that key. `.schedule` adds the period and the offset, and repeats that number, which shows whether such a client has written
+// since.
 
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./job-store.js";
 import type { TxnOp } from "./transaction.js";

@@ -56,8 +56,8 @@ export class Watches {
   }
 
   /**
-   * Waits until `key` is among the first `permits` keys of its wait queue. Resolves to false if the key is gone, and at once to null
-   * if the cluster has no streams.
+   * Waits until `key` is among the first `permits` keys of its wait queue. Resolves to false if the key is gone, and at once
+   * to null if the cluster has no streams.
    */
   async awaitPermit(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null> {
     const { stream } = this;

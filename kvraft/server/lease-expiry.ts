@@ -1,8 +1,8 @@
 // Expires leases by the leader's monotonic clock. No wall clock matters, and no two clocks are compared.
 //
 // Deadlines sit in a heap. Due leases are proposed in batches, with a pause between batches and a bound on those in flight, so a
-// million equal TTLs delay neither heartbeats nor clients. From cluster version 2 on the leader also writes checkpoints of the lease
-// clock (leases.ts), from which the next leader learns the remaining times. In version 1 each leader restarts every TTL.
+// million equal TTLs delay neither heartbeats nor clients. From cluster version 2 on the leader also writes checkpoints of the
+// lease clock (leases.ts), from which the next leader learns the remaining times. In version 1 each leader restarts every TTL.
 
 import { KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
@@ -34,7 +34,10 @@ const RETRY_MS = 100;
 /** A new leader puts this many leases into its heap at a time. */
 const SLICE_LEASES = 16_384;
 const MAX_RENEWALS = 4096;
-/** A change of leader extends a TTL by up to three intervals. Each is this fraction of the shortest remaining time, within bounds. */
+/**
+ * A change of leader extends a TTL by up to three intervals. Each is this fraction of the shortest remaining time, within
+ * bounds.
+ */
 const CHECKPOINT_FRACTION = 1 / 10;
 const MIN_CHECKPOINT_MS = 250;
 const MAX_CHECKPOINT_MS = 30_000;

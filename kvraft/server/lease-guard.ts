@@ -1,7 +1,9 @@
-// Permissions for leases. Revoking a lease deletes its keys and a keep-alive keeps them, so both take the right to write all of them.
+// Permissions for leases. Revoking a lease deletes its keys and a keep-alive keeps them, so both take the right to write all of
+// them.
 //
-// A key that the lease's owner may not write would therefore take the lease away from its owner. So the leader records the owner with
-// each grant, and refuses to attach such a key. Ownership itself gives no right: it only decides which attachments are refused.
+// A key that the lease's owner may not write would therefore take the lease away from its owner. So the leader records the owner
+// with each grant, and refuses to attach such a key. Ownership itself gives no right: it only decides which attachments are
+// refused.
 
 import type { Caller } from "../../labrpc/index.js";
 import type { Guard } from "../../service/index.js";

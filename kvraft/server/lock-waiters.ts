@@ -1,7 +1,7 @@
 // Notifies the waiters of a lock or semaphore when they get a permit, at a constant cost for any length of the wait queue.
 //
-// The leader reads a queue once, when its first waiter subscribes, and then follows it through the fan-out. New keys always have the
-// highest creation revision, so insertion order is queue order.
+// The leader reads a queue once, when its first waiter subscribes, and then follows it through the fan-out. New keys always have
+// the highest creation revision, so insertion order is queue order.
 
 import { getOrMake } from "../../runtime/index.js";
 import { isInQueue, type RevisionRow } from "../commands.js";

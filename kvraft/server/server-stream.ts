@@ -1,8 +1,8 @@
 // One client's watch stream on the leader: its subscriptions, and the events that the client has not acknowledged.
 //
-// A synced watch gets its changes from the fan-out as they are applied. When the client falls behind, the watch stops queuing and
-// catches up from the history later, at the client's pace. That backpressure applies per watch, so a busy watch cannot push a quiet one
-// on the same stream out of the history.
+// A synced watch gets its changes from the fan-out as they are applied. When the client falls behind, the watch stops queuing
+// and catches up from the history later, at the client's pace. That backpressure applies per watch, so a busy watch cannot push
+// a quiet one on the same stream out of the history.
 
 import { Queue } from "../../runtime/index.js";
 import type { RevisionRow } from "../commands.js";

@@ -30,8 +30,8 @@ const PURGE_POLL_MS = 50;
 
 export const DEFAULT_HISTORY_BYTES = 16 << 20;
 /**
- * The labs allow a snapshot of 500 bytes where `maxRaftState` is 1,000. A small change counts as 260 bytes of history and takes some
- * 15 in a snapshot, so five times the log's size fits.
+ * Bytes of history that a snapshot keeps per byte of `maxRaftState`. The labs allow a snapshot of 500 bytes if `maxRaftState`
+ * is 1,000. A small change counts as 260 bytes of history and takes about 15 in a snapshot, so five times the log's size fits.
  */
 const SAVED_PER_LOG_BYTE = 5;
 

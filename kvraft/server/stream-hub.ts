@@ -1,7 +1,7 @@
 // The leader's side of all watch streams of a store; see stream-protocol.ts.
 //
-// Queries only change bookkeeping. Catching up, building replies and detaching closed streams happen in `#work`, which yields to the
-// event loop after each slice. One timer answers idle polls and closes the streams that no client polls any more.
+// Queries only change bookkeeping. Catching up, building replies and detaching closed streams happen in `#work`, which yields to
+// the event loop after each slice. One timer answers idle polls and closes the streams that no client polls any more.
 
 import {
   forkRandom,

@@ -1,7 +1,9 @@
-// Undoing a large deleteRange costs a step for each key. So a transaction with one is tried first without it, and then rolled back.
+// Undoing a large deleteRange costs a step for each key. So a transaction with one is tried first without it, and then rolled
+// back.
 //
-// In the dry run each deleteRange deletes only the keys that the transaction names. Its other steps cannot tell the difference, so
-// a refusal of the dry run is one of the transaction. Only the limits of the whole store depend on the other keys: it ignores those.
+// In the dry run each deleteRange deletes only the keys that the transaction names. Its other steps cannot tell the difference,
+// so a refusal of the dry run is one of the transaction. Only the limits of the whole store depend on the other keys: it ignores
+// those.
 
 import { OpKind, type TransactionOp } from "../commands.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";

@@ -1,8 +1,8 @@
 // The recent changes of a store, so that watches can resume and reads can see an earlier revision.
 //
-// It is an undo log: it holds each key's state before a change. The state after is in the key's next change or in the store. It is in
-// the order of revisions, and a second index lists the changes of each key. That index is built only when a read needs it, so plain
-// writes do not pay for it; reads of the last few changes scan the log instead.
+// It is an undo log: it holds each key's state before a change. The state after is in the key's next change or in the store. It
+// is in the order of revisions, and a second index lists the changes of each key. That index is built only when a read needs it,
+// so plain writes do not pay for it; reads of the last few changes scan the log instead.
 
 import { ChunkedArray } from "../../runtime/index.js";
 import { costOf, surchargeOf, type Item } from "./items.js";

@@ -1,8 +1,8 @@
 // The items of a store by key, with lazy deletion for the keys of a large lease.
 //
-// Those keys lie anywhere between the others, so they cannot be cut out as a range is. Instead the lease's sorted list of them becomes
-// a list of tombstones: its items stay in the ordered map, every read skips them, and `purgeHidden` removes them block by block.
-// Counts subtract the tombstones, so no result depends on how many have been purged.
+// Those keys lie anywhere between the others, so they cannot be cut out as a range is. Instead the lease's sorted list of them
+// becomes a list of tombstones: its items stay in the ordered map, every read skips them, and `purgeHidden` removes them block
+// by block. Counts subtract the tombstones, so no result depends on how many have been purged.
 
 import type { Item } from "./items.js";
 import { OrderedMap, type SortedItems, type SortedList } from "./ordered-map.js";

@@ -1,9 +1,10 @@
-// The keys of a store, with everything that must change together with them: leases, the lengths of wait queues, and the count of bytes.
+// The keys of a store, with everything that must change together with them: leases, the lengths of wait queues, and the count of
+// bytes.
 //
-// A large range is deleted lazily. Its blocks leave the ordered map at once, and its items become garbage that `collect` cleans up
-// in slices. Garbage still counts as bytes and still holds its leases, but no result may depend on how much has been collected,
-// because replicas collect at different times. So `hasCapacity` and `leaseOf` first collect what would change their result.
-// The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
+// A large range is deleted lazily. Its blocks leave the ordered map at once, and its items become garbage that `collect` cleans
+// up in slices. Garbage still counts as bytes and still holds its leases, but no result may depend on how much has been
+// collected, because replicas collect at different times. So `hasCapacity` and `leaseOf` first collect what would change their
+// result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
 
 import { utf8Length } from "../../runtime/index.js";
 import { isRemoval, type Step } from "./changeset.js";
@@ -21,7 +22,7 @@ export class Keyspace {
   readonly items = new ItemMap((item) => this.#count(item, -1));
   readonly leases = new Leases();
   readonly queues = new LockQueues();
-  /** The highest version that a deleted key had. New keys start above it, so a version that a client remembers never comes back. */
+  /** The highest version of any deleted key. New keys start above it, so a version that a client remembers is never reused. */
   deletedVersion = 0;
   /** Keys and values as UTF-8, and `ITEM_BYTES` for each key. */
   #bytes = 0;

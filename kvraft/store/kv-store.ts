@@ -1,8 +1,6 @@
-// The replicated state machine of the key-value store.
-//
-// `Keyspace` holds the current keys and leases. A command records the previous state of each key that it changes. That undo log
-// rolls back a refused transaction, and on commit it feeds the `History` (reads at old revisions) and the `Fanout` (watches).
-// Results must be identical on all replicas, so behaviour that differs between cluster versions depends on `context.rules`.
+// The replicated state machine. `Keyspace` holds the current keys and leases. A command records the previous state of each key
+// that it changes. That undo log rolls back a refused transaction, and on commit it feeds the `History` (old revisions) and the
+// `Fanout` (watches). Replicas must agree, so behaviour that differs between cluster versions depends on `context.rules`.
 
 import { utf8Length } from "../../runtime/index.js";
 import { SnapshotChunks, type StateMachine } from "../../service/index.js";
@@ -29,10 +27,7 @@ import { Watchers } from "./watchers.js";
 /** One slice of deferred work handles this many keys, which takes a few milliseconds. */
 const SLICE_KEYS = 2048;
 
-/**
- * The key-value state machine. `revision` counts the successful writes to the whole store: each put, append, matching
- * conditional put, delete of an existing key, and transaction that changed something.
- */
+/** The key-value state machine, with versioned keys, leases and a history of recent changes. */
 export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryResult> {
   readonly hasStableSnapshots = true;
   readonly followsClusterVersion = true;
@@ -63,6 +58,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.watchers = new Watchers(this.fanout);
   }
 
+  /** The number of writes that have changed the store. A transaction counts once; a failed putIf or a no-op delete does not. */
   get revision(): number {
     return this.#revision;
   }

@@ -210,7 +210,7 @@ export class Leases {
     return startMs < 0 ? ttlMs : ttlMs - Math.max(0, clockMs - startMs);
   }
 
-  /** Whether a leader of this term may answer a keep-alive without an entry in the log. */
+  /** Whether a leader of this term may serve a keep-alive without an entry in the log. */
   isRenewing(lease: Granted, term: number): boolean {
     return lease.epoch === this.#renewing && this.term === term;
   }

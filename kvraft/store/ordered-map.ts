@@ -161,8 +161,8 @@ function lowerBound(key: string, items: readonly MapItem[], count = items.length
 }
 
 /**
- * Sorted items that can change, in copy-on-write blocks. A copy shares all blocks with the list, and the list copies a block before it
- * changes it. So a copy costs only what is written while it is still being read.
+ * Sorted items that can change, in copy-on-write blocks. A copy shares all blocks with the list, and the list copies a block
+ * before it changes it. So a copy costs only what is written while it is still being read.
  */
 export class SortedList<T extends MapItem> extends SortedItems<T> {
   /** The ownership token. Each snapshot replaces it, which marks all existing blocks as shared. */

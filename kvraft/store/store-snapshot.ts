@@ -133,7 +133,10 @@ export class RestoredState {
     });
   }
 
-  /** Drops the leases whose only keys were garbage when the snapshot was taken, a slice at a time. Returns whether more are left. */
+  /**
+   * Drops the leases whose only keys were garbage when the snapshot was taken, a slice at a time. Returns whether more are
+   * left.
+   */
   finish(): boolean {
     const { leases } = this.keyspace;
     if (this.clusterVersion < 2) return false;

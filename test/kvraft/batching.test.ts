@@ -10,15 +10,15 @@ import { track } from "../harness/waiting.js";
 
 const TOKEN = "t".repeat(22);
 
-/** The labs' runtime has no turns: there each message is handled by itself. */
-function withTurns({ clock, random }: Runtime): Runtime {
+/** The labs' runtime has no end-of-tick hook, and handles each message separately. This adds the hook. */
+function withTickEnd({ clock, random }: Runtime): Runtime {
   return { clock, random, atTurnEnd: (fn) => void clock.setTimeout(fn, 0) };
 }
 
 /** Starts three servers and opens three sessions. `append` sends the first request of one to the leader. */
 async function start(runtime: Runtime, options: Partial<KVServerOptions> = {}) {
   const cluster = new ServiceCluster<KVServer>(runtime, 3, (context) =>
-    startKVServer({ ...context, maxRaftState: -1, runtime: withTurns(runtime), ...options }),
+    startKVServer({ ...context, maxRaftState: -1, runtime: withTickEnd(runtime), ...options }),
   );
   const leader = cluster.node(await cluster.leader());
   const call = async (method: string, args: unknown) => (await leader.service.handlers.get(method)!(args)) as Reply;
@@ -30,8 +30,8 @@ async function start(runtime: Runtime, options: Partial<KVServerOptions> = {}) {
   return { cluster, id: leader.raft.id, call, append, entries: () => leader.lastApplied - before };
 }
 
-describe("requests that reach the leader in one turn", () => {
-  test("share an entry, and each has its own fate, once", () =>
+describe("requests that reach the leader in one tick", () => {
+  test("share an entry, and each is applied once with its own result", () =>
     forSeeds(1, async (runtime) => {
       const { id, call, append, entries } = await start(runtime);
       for (const round of [1, 2]) {
@@ -46,7 +46,7 @@ describe("requests that reach the leader in one turn", () => {
       expect(await call("Ask", [["x"]])).toEqual([Status.ok, id, [["ac", 2]]]);
     }));
 
-  test("keep their order around a large one, which goes alone", () =>
+  test("keep their order around a large one, which gets its own entry", () =>
     forSeeds(1, async (runtime) => {
       const { append, entries } = await start(runtime);
       const replies = await Promise.all([append(0, "a"), append(1, "b".repeat(20_000)), append(2, "c")]);
@@ -61,7 +61,7 @@ describe("requests that reach the leader in one turn", () => {
       expect(replies.map(([status]) => status)).toEqual([Status.ok, Status.refused, Status.ok]);
     }));
 
-  test("all hear that leadership was lost", () =>
+  test("all fail when leadership is lost", () =>
     forSeeds(3, async (runtime) => {
       const { cluster, id, append } = await start(runtime);
       cluster.isolate(id);
@@ -72,13 +72,13 @@ describe("requests that reach the leader in one turn", () => {
       expect(replies.value?.map(([status]) => status)).toEqual([Status.retry, Status.retry]);
     }));
 
-  test("share a read barrier, which no later question joins", () =>
+  test("share a read barrier, which no later query joins", () =>
     forSeeds(1, async (runtime) => {
       const barriers: ((refusal: null) => void)[] = [];
       const confirm = (): Promise<null> => new Promise((resolve) => barriers.push(resolve));
-      const leader = { id: 0, runtime: withTurns(runtime), isReady: () => true, confirm, authorize: () => null };
-      const questions = new QueryHandler<string, null>({ ...leader, query: () => null, isHistorical: () => false });
-      const ask = () => track(questions.handle(["x"], false, undefined));
+      const leader = { id: 0, runtime: withTickEnd(runtime), isReady: () => true, confirm, authorize: () => null };
+      const queries = new QueryHandler<string, null>({ ...leader, query: () => null, isHistorical: () => false });
+      const ask = () => track(queries.handle(["x"], false, undefined));
       const asked = [ask(), ask()];
       await runtime.clock.sleep(1);
       asked.push(ask());
@@ -89,7 +89,7 @@ describe("requests that reach the leader in one turn", () => {
     }));
 });
 
-test("a request that is repeated in a later turn, while it still waits, takes no second entry", () =>
+test("a pending request that is repeated in a later tick takes no second entry", () =>
   forSeeds(1, async (runtime) => {
     const { cluster, id, append, entries } = await start(runtime);
     cluster.isolate(id);
@@ -101,34 +101,34 @@ test("a request that is repeated in a later turn, while it still waits, takes no
     expect(entries()).toBe(1);
   }));
 
-test("a write is answered a turn before the watchers that it wakes", () =>
+test("a write gets its reply one tick before the watchers that it wakes", () =>
   forSeeds(1, async (runtime) => {
     const { call, append } = await start(runtime);
     const watched = track(call("Ask", [[[QueryKind.changes, "x", 1]], true]));
     await runtime.clock.sleep(100);
     await append(0, "a");
-    // All promises of this turn settle, and no timer runs.
+    // All promises of this tick settle, and no timer runs.
     for (let i = 0; i < 100; i++) await MICROTASK;
     expect(watched.settled).toBe(false);
     await runtime.clock.sleep(1);
     expect(watched.value?.[2]).toEqual([[2, [[1, ["x", "a", 1, 1, 1]]]]]);
   }));
 
-test("timeless questions wait for the end of the turn, and cost no more answers than one reply carries", () =>
+test("historical reads wait for the end of the tick, and compute no more results than fit into one reply", () =>
   forSeeds(1, async (runtime) => {
     let asked = 0;
-    // Each answer takes 1.5 MB as UTF-8.
+    // Each result takes 1.5 MB as UTF-8.
     const query = (): unknown => [asked++, "語".repeat(500_000)];
     const leader = {
       id: 0,
-      runtime: withTurns(runtime),
+      runtime: withTickEnd(runtime),
       isReady: () => true,
       confirm: async () => null,
       authorize: () => null,
     };
-    const questions = new QueryHandler<number, unknown>({ ...leader, query, isHistorical: () => true });
+    const queries = new QueryHandler<number, unknown>({ ...leader, query, isHistorical: () => true });
     for (const round of [0, 1]) {
-      const reply = questions.handle(new Array<number>(100).fill(0), false, undefined);
+      const reply = queries.handle(new Array<number>(100).fill(0), false, undefined);
       expect(asked).toBe(3 * round);
       expect(((await reply)[2] as unknown[]).length).toBe(2);
     }

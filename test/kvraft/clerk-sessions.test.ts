@@ -32,7 +32,7 @@ describe("clerk: exactly once", () => {
       const leader = await cluster.leader();
       tap.onReply = (reply, call) => {
         if (call.method !== "KVServer.Request") return reply;
-        // It was applied; the one who knows disappears before it can say so.
+        // The write was applied, but the leader disappears before it can reply.
         tap.onReply = (later) => later;
         cluster.shutdown(leader);
         return null;
@@ -65,7 +65,7 @@ describe("clerk: exactly once", () => {
       cluster.partition([leader, third], [late]);
       for (let i = 0; i < 40; i++) await clerk.append("x", "a");
       tap.onReply = () => {
-        // Applied by the two. Now the late one gets their state, and then only it can lead.
+        // Two servers have applied it. The lagging one now gets their state, and is then the only one that can lead.
         cluster.heal();
         return null;
       };
@@ -106,7 +106,7 @@ describe("clerk: sessions", () => {
       expect(tap.calls.filter(({ method }) => method === "KVServer.Register").length).toBeLessThanOrEqual(3);
     }));
 
-  test("one that expired while idle is replaced without a word", () =>
+  test("a session that expired while idle is replaced silently", () =>
     clerkStory(5, { maxSessions: 2 }, async ({ runtime, cluster, clerk }) => {
       await clerk.append("x", "a");
       for (let i = 0; i < 3; i++) await makeClerk(cluster.clientEnds(), { runtime }).append("x", ".");
@@ -114,7 +114,7 @@ describe("clerk: sessions", () => {
       expect(await Promise.all([clerk.append("x", "b"), clerk.get("x")])).toEqual([undefined, "a...b"]);
     }));
 
-  test("one that is used now and then stays", () =>
+  test("a session that is used occasionally does not expire", () =>
     clerkStory(3, {}, async ({ runtime, cluster, clerk, tap }) => {
       for (let i = 0; i < 4; i++) {
         await clerk.append("x", "a");
@@ -125,7 +125,7 @@ describe("clerk: sessions", () => {
       expect(new Set(requests.map(({ args }) => (args as readonly unknown[])[0])).size).toBe(1);
     }));
 
-  test("one that expired between two copies of a write, which the network made, ends that write", () =>
+  test("a session that expires between two duplicates of a write fails that write", () =>
     clerkStory(5, { maxSessions: 2, sessionIdleMs: 300 }, async ({ runtime, cluster, clerk, tap }) => {
       await clerk.append("x", "a");
       tap.onCall = (call) => {
@@ -133,7 +133,8 @@ describe("clerk: sessions", () => {
         tap.onCall = () => undefined;
         return twice(call.end, call.args);
       };
-      // The first copy is carried out; before the second one comes, others come and go. Its answer is the one that arrives.
+      // The first copy is applied. Other clients evict the session before the second copy arrives, and only that one's reply is
+      // delivered.
       const twice = async (server: number, args: unknown): Promise<unknown> => {
         const [end] = cluster.clientEnds([server]) as [ClientEnd];
         await end.call("KVServer.Request", args);
@@ -145,7 +146,7 @@ describe("clerk: sessions", () => {
       expect(await clerk.get("x")).toBe("ab...");
     }));
 
-  test("one that expired while a write was in doubt ends that write, and no other", () =>
+  test("a session that expires while a write is in doubt fails only that write", () =>
     clerkStory(5, { maxSessions: 2, sessionIdleMs: 300 }, async ({ runtime, cluster, clerk, tap }) => {
       await clerk.append("x", "a");
       tap.loseNextReply();
@@ -156,7 +157,7 @@ describe("clerk: sessions", () => {
       tap.onCall = ({ method }) =>
         method === "KVServer.Request" && tap.requests.length >= 3 ? (drowning ??= drown()) : undefined;
       const drown = async (): Promise<null> => {
-        // Between the two attempts other clients come and go.
+        // Other clients evict the session between the two attempts.
         for (let i = 0; i < 3; i++) {
           await runtime.clock.sleep(310);
           await makeClerk(cluster.clientEnds(), { runtime }).append("x", ".");
@@ -228,7 +229,7 @@ describe("clerk: sessions", () => {
       expect(tap.calls.length).toBe(calls);
     }));
 
-  test("close() lets a transaction finish that still has to ask and to write", () =>
+  test("close() lets a transaction finish its remaining reads and writes", () =>
     clerkStory(3, {}, async ({ clerk, cluster }) => {
       await clerk.put("x", "a");
       let leaked: Transaction | undefined;
@@ -244,7 +245,7 @@ describe("clerk: sessions", () => {
       expect(cluster.node(await cluster.leader()).status()).toMatchObject({ keys: 1, sessions: 0 });
     }));
 
-  test("a write that was given up is never heard after a later one, however long the network keeps it", () =>
+  test("an abandoned write is never applied after a later one, however long the network delays it", () =>
     clerkStory(3, {}, async ({ runtime, cluster, clerk, tap }) => {
       await clerk.append("k", "a");
       const kept: TappedCall[] = [];
@@ -270,7 +271,7 @@ describe("clerk: sessions", () => {
       expect(tap.calls).toEqual([]);
     }));
 
-  test("disposal does not wait for ever", () =>
+  test("disposal does not wait forever", () =>
     clerkStory(3, {}, async ({ runtime, cluster, clerk }) => {
       await clerk.put("x", "a");
       cluster.shutdownAll();

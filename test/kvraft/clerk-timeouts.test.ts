@@ -54,7 +54,7 @@ test("a quiet watch stays with a healthy leader", () =>
     expect(new Set(tap.calls.map(({ end }) => end)).size).toBe(1);
   }));
 
-test.each([0, 2])("a watch that once lost %i answers leaves a frozen leader soon after its client has", (losses) =>
+test.each([0, 2])("a watch that once lost %i replies leaves a frozen leader soon after its client has", (losses) =>
   clerkStory(3, { limits }, async ({ clerk, cluster, runtime, tap }) => {
     await clerk.put("other", "v");
     const change = track(clerk.watch("k")[Symbol.asyncIterator]().next());
@@ -66,7 +66,7 @@ test.each([0, 2])("a watch that once lost %i answers leaves a frozen leader soon
       };
       await runtime.clock.sleep(60_000);
     }
-    // The worst moment is just after the watch has asked.
+    // The worst moment is just after the watch has sent its poll.
     const polls = (): number => tap.calls.filter(({ method }) => method.endsWith("Ask")).length;
     for (const asked = polls(); polls() === asked;) await runtime.clock.sleep(20);
     await runtime.clock.sleep(100);
@@ -106,7 +106,7 @@ test("a watch doubles its wait for a change that fills the link for 12 seconds",
     expect(copies).toBe(2);
   }));
 
-test("without streams, a watch that is not read asks for nothing, and misses nothing", () =>
+test("without streams, an unread watch sends no polls and misses nothing", () =>
   clerkStory(1, { limits, maxClusterVersion: 1 }, async ({ clerk, tap }) => {
     await clerk.put("k", "first");
     const changes = clerk.watch("k", { from: 1 })[Symbol.asyncIterator]();
@@ -117,7 +117,7 @@ test("without streams, a watch that is not read asks for nothing, and misses not
     for (let revision = 2; revision <= 21; revision++) expect((await changes.next()).value).toMatchObject({ revision });
   }));
 
-test("a client stops repeating questions whose answers fill the link for seconds", () =>
+test("a client stops retrying queries whose replies saturate the link for seconds", () =>
   simulate({ seed: 1 }, async (runtime) => {
     let link = Promise.resolve();
     let calls = 0;

@@ -35,14 +35,14 @@ describe("clerk: operations", () => {
       expect(cluster.node(await cluster.leader()).status()).toMatchObject({ keys: 1, revision: 4, sessions: 1 });
     }));
 
-  test("reads through the log give the same answers", () =>
+  test("reads through the log give the same results", () =>
     clerkStory(3, { readMode: "log" }, async ({ clerk }) => {
       expect(await clerk.get("x")).toBe("");
       await clerk.put("x", "a");
       expect(await Promise.all([clerk.get("x"), clerk.read("x")])).toEqual(["a", { value: "a", version: 1 }]);
     }));
 
-  test("without a limit it keeps trying, and says after three seconds why", () =>
+  test("without a timeout it keeps retrying, and reports the reason after three seconds", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const waiting: Waiting[] = [];
       const answers: (Reply | null)[] = [null, [Status.notLeader, 1, null]];
@@ -51,7 +51,7 @@ describe("clerk: operations", () => {
       const late = clerk.get("x", { timeoutMs: 20_000 });
       await runtime.clock.sleep(2999);
       expect(waiting).toEqual([]);
-      await expect(late).rejects.toMatchObject({ code: "TIMEOUT", heard: [{ server: "server 0" }, {}] });
+      await expect(late).rejects.toMatchObject({ code: "TIMEOUT", lastReplies: [{ server: "server 0" }, {}] });
       const reason = "server 0: gave no answer; server 1: knows no leader";
       expect(waiting).toMatchObject([{ waitedMs: 3000, reason }]);
     }));
@@ -148,8 +148,8 @@ describe("clerk: operations", () => {
     }));
 });
 
-describe("clerk: limits", () => {
-  test("an aborted signal and no time at all send nothing", () =>
+describe("clerk: timeouts and cancellation", () => {
+  test("an aborted signal or a zero timeout sends nothing", () =>
     clerkStory(1, {}, async ({ runtime, clerk, tap }) => {
       const abort = await clerk.put("x", "a", { signal: AbortSignal.abort("gone") }).catch((error: unknown) => error);
       expect(abort).toBeInstanceOf(AbortError);
@@ -182,7 +182,7 @@ describe("clerk: limits", () => {
       await expect(clerk.get("x", { timeoutMs: 1500 })).rejects.toMatchObject({ code: "TIMEOUT", maybeApplied: false });
     }));
 
-  test("a write that every server refused may happen: a copy that the network made can come when there is a leader", () =>
+  test("a write that every server refused may still be applied, because a duplicate can reach a later leader", () =>
     clerkStory(5, {}, async ({ runtime, cluster, clerk, tap }) => {
       await clerk.put("x", "a");
       cluster.partition([0], [1], [2]);
@@ -228,7 +228,7 @@ describe("clerk: limits", () => {
       expect(tap.calls.length).toBe(sent);
     }));
 
-  test("a call that ends takes its place in later attempts with it, and nothing else", () =>
+  test("a cancelled call is left out of later attempts, and the other calls are not", () =>
     clerkStory(5, {}, async ({ runtime, clerk, tap }) => {
       await clerk.put("x", "0");
       const controller = new AbortController();
@@ -248,7 +248,7 @@ describe("clerk: limits", () => {
       expect(await clerk.get("x")).toBe("013");
     }));
 
-  test("a limit that is not met changes nothing, and leaves nothing behind", () =>
+  test("a timeout that does not fire changes nothing and leaks nothing", () =>
     clerkStory(1, {}, async ({ clerk }) => {
       const { signal } = new AbortController();
       let listeners = 0;
@@ -297,7 +297,7 @@ describe("clerk: many calls at once", () => {
       expect(await writer.get("x")).toBe(expected);
     }));
 
-  test("travel together up to 1024, and up to 64 Ki of text; a larger one goes alone", () =>
+  test("are batched up to 1024 calls and 64 Ki of text; a larger call is sent alone", () =>
     clerkStory(1, {}, async ({ clerk, tap }) => {
       await Promise.all(Array.from({ length: 2100 }, (_, i) => clerk.put(`k${i}`, "v")));
       expect(tap.requests.map((slots) => slots.length)).toEqual([1024, 1024, 52]);
@@ -307,7 +307,7 @@ describe("clerk: many calls at once", () => {
       expect(tap.requests.map((slots) => slots.length)).toEqual([3, 1, 1, 2]);
     }));
 
-  test("calls made while a request is under way go with the next one", () =>
+  test("calls made while a request is in flight go into the next batch", () =>
     clerkStory(1, {}, async ({ clerk, tap }) => {
       await clerk.put("x", "a");
       tap.calls.length = 0;
@@ -342,7 +342,7 @@ describe("clerk: finding the leader", () => {
     clerkStory(10, { size: 5, order: [3, 0, 4, 2, 1] }, async ({ cluster, clerk, tap }) => {
       const leader = await cluster.leader();
       await clerk.put("x", "a");
-      // One round at most: whom it does not know yet it cannot follow.
+      // This takes at most one round: the clerk cannot follow a hint to a server that it has not identified yet.
       expect(tap.calls.length).toBeLessThanOrEqual(7);
       for (let i = 1; i <= 3; i++) {
         const next = (leader + i) % 5;
@@ -370,7 +370,7 @@ describe("clerk: finding the leader", () => {
       expect(asked).toEqual([0, 1, 2]);
     }));
 
-  test("without a leader it pauses between rounds, up to a tenth of a second", () =>
+  test("without a leader it backs off between rounds, up to 100 ms", () =>
     forSeeds(3, async (runtime) => {
       let asked = 0;
       const ends = [0, 1, 2].map((me) => ({
@@ -385,7 +385,7 @@ describe("clerk: finding the leader", () => {
       expect(asked).toBeLessThan(3 * 230);
     }));
 
-  test("a server that never answers is left after a second; its late answer is not needed", () =>
+  test("it leaves an unresponsive server after a second, and does not need the late reply", () =>
     forSeeds(3, async (runtime) => {
       const ends = [0, 1].map((me) => ({
         call: <Reply>(): Promise<Reply | null> =>
@@ -396,7 +396,7 @@ describe("clerk: finding the leader", () => {
       expect(runtime.clock.now()).toBe(1000);
     }));
 
-  test("a network slower than its patience still gets answers through", () =>
+  test("calls succeed on a network that is slower than the attempt timeout", () =>
     forSeeds(3, async (runtime) => {
       const end = {
         call: async <Reply>(): Promise<Reply | null> => {

@@ -11,7 +11,7 @@ interface Shared extends ClerkWorld {
   readonly make: (count: number) => Clerk[];
 }
 
-/** Clients that share what carries their calls. */
+/** Creates clerks that share a pool of batchers. */
 const sharedStory = (seeds: number, story: (world: Shared) => Promise<void>): Promise<void> =>
   clerkStory(seeds, {}, async (world) => {
     const clerks = new Clerks(world.tap.ends, { runtime: world.runtime });
@@ -19,7 +19,7 @@ const sharedStory = (seeds: number, story: (world: Shared) => Promise<void>): Pr
   });
 
 describe("clients that share their connections", () => {
-  test("what many ask for at the same time travels together, in few sessions", () =>
+  test("concurrent calls of many clerks are batched in few sessions", () =>
     sharedStory(3, async ({ cluster, make, tap }) => {
       const clerks = make(200);
       for (let round = 0; round < 5; round++) {
@@ -33,7 +33,7 @@ describe("clients that share their connections", () => {
       expect(cluster.node(await cluster.leader()).status().sessions).toBe(1);
     }));
 
-  test("a call does not wait for the answer to another client's request", () =>
+  test("a call does not wait for the reply to another client's request", () =>
     sharedStory(1, async ({ cluster, make, runtime, tap }) => {
       await make(1)[0]?.get("k");
       cluster.isolate(await cluster.leader());
@@ -48,7 +48,7 @@ describe("clients that share their connections", () => {
       await Promise.all(calls);
     }));
 
-  test("the calls of each keep their order, through lost answers and a new leader", () =>
+  test("each clerk's calls keep their order through lost replies and a failover", () =>
     sharedStory(20, async ({ cluster, make, runtime, tap }) => {
       const clerks = make(5);
       const lose = runtime.random.int(2, 9);
@@ -69,7 +69,7 @@ describe("clients that share their connections", () => {
       expect(await Promise.all(clerks.map((clerk, i) => clerk.get(`k${i}`)))).toEqual(clerks.map(() => wanted));
     }));
 
-  test("a write that was given up is never heard after a later one of the same client", () =>
+  test("an abandoned write is never applied after a later one of the same client", () =>
     sharedStory(3, async ({ cluster, make, runtime, tap }) => {
       const [first, ...others] = make(9) as [Clerk, ...Clerk[]];
       await Promise.all([first, ...others].map((clerk, i) => clerk.put(`k${i}`, "a")));
@@ -80,7 +80,7 @@ describe("clients that share their connections", () => {
         return new Promise(() => {});
       };
       await expect(first.append("k0", "b", { timeoutMs: 50 })).rejects.toMatchObject({ maybeApplied: true });
-      // Another one keeps its lane busy, while others are free.
+      // Another client keeps this one's batcher busy, while other batchers are free.
       void others.at(-1)?.append("other", "x", { timeoutMs: 20_000 });
       await runtime.clock.sleep(5);
       tap.onCall = () => undefined;
@@ -90,7 +90,7 @@ describe("clients that share their connections", () => {
       expect(await first.get("k0")).toBe("ac");
     }));
 
-  test("a large value holds up nobody else", () =>
+  test("a large value delays no other client", () =>
     sharedStory(1, async ({ make, tap }) => {
       const clerks = make(20);
       await Promise.all(clerks.map((clerk, i) => clerk.put(`k${i}`, "v")));
@@ -125,8 +125,8 @@ describe("clients that share their connections", () => {
     }));
 });
 
-describe("clients that share their connections, in trouble", () => {
-  test("while nobody leads, many clients ask hardly more often than a few", () =>
+describe("clients that share their connections, under faults", () => {
+  test("without a leader, many clients send hardly more requests than a few", () =>
     sharedStory(3, async ({ make, runtime, tap }) => {
       const clerks = make(300);
       await Promise.all(clerks.map((clerk, i) => clerk.put(`k${i}`, "v")));
@@ -139,13 +139,13 @@ describe("clients that share their connections, in trouble", () => {
       await runtime.clock.sleep(100);
       tap.calls.length = 0;
       await runtime.clock.sleep(1000);
-      // Each of a hundred lanes asks three servers, and rests for some 75 ms.
+      // Each of a hundred batchers tries three servers, and backs off for about 75 ms.
       expect(tap.calls.length).toBeLessThan(7500);
       tap.onCall = () => undefined;
       await Promise.all(writes);
     }));
 
-  test("closing ends all sessions, also where a watch was open or one client's close took too long", () =>
+  test("closing ends all sessions, even if a watch was open or one client's close timed out", () =>
     sharedStory(3, async ({ clerks, cluster, make, runtime, tap }) => {
       const [one, other] = make(2) as [Clerk, Clerk];
       await Promise.all([one.put("a", "1"), other.put("b", "1")]);
@@ -164,7 +164,7 @@ describe("clients that share their connections, in trouble", () => {
       expect(() => clerks.make()).toThrow("closed");
     }));
 
-  test("a client that once gave up a write waits for no stranger, once a later one was answered", () =>
+  test("a client that abandoned a write stops waiting for other clients once a later write has succeeded", () =>
     sharedStory(1, async ({ make, runtime, tap }) => {
       const [first, ...others] = make(9) as [Clerk, ...Clerk[]];
       await Promise.all([first, ...others].map((clerk, i) => clerk.put(`k${i}`, "a")));
@@ -185,7 +185,7 @@ describe("clients that share their connections, in trouble", () => {
       await slow;
     }));
 
-  test("after a burst of larger values small ones travel together again", () =>
+  test("small values are batched again after a burst of larger ones", () =>
     sharedStory(1, async ({ make, tap }) => {
       const clerks = make(100);
       await Promise.all(clerks.map((clerk, i) => clerk.put(`k${i}`, "x".repeat(9000))));
@@ -196,7 +196,7 @@ describe("clients that share their connections, in trouble", () => {
       expect(tap.requests.length).toBeLessThanOrEqual(8);
     }));
 
-  test("an answer that does not fit, or a question that nobody understands, is the problem of its own call", () =>
+  test("an oversized result or an invalid query fails only its own call", () =>
     sharedStory(1, async ({ make, tap }) => {
       const clerks = make(40);
       await clerks[0]?.put("k", "old");
@@ -212,7 +212,7 @@ describe("clients that share their connections, in trouble", () => {
 
 describe("clients that share their connections, with a backlog", () => {
   const VALUE = "v".repeat(256);
-  /** The clients take turns, so each has joined a lane before anybody's backlog shows. */
+  /** The clients call in round-robin order, so each has joined a batcher before any backlog builds up. */
   const burst = (clerks: readonly Clerk[], each: number): Promise<unknown> =>
     Promise.all(Array.from({ length: each }, (_, n) => clerks.map((clerk, i) => clerk.put(`k${i}`, VALUE + n))).flat());
 
@@ -232,7 +232,7 @@ describe("clients that share their connections, with a backlog", () => {
     }),
   );
 
-  test("the writes of each keep their order, beside reads and through lost answers", () =>
+  test("each clerk's writes keep their order, beside reads and through lost replies", () =>
     sharedStory(10, async ({ make, runtime: { clock, random }, tap }) => {
       tap.onReply = (reply) => (random.int(0, 4) === 0 ? null : clock.sleep(random.int(0, 20)).then(() => reply));
       const clerks = make(6);

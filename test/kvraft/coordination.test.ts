@@ -5,7 +5,7 @@ import { story } from "../harness/store-story.js";
 
 describe("list", () => {
   test(
-    "keys in their order, by pages that all see one revision",
+    "returns keys in order, in pages that all see one revision",
     story(async ({ clerk: make }) => {
       const clerk = make();
       for (const key of ["b/2", "a", "b/1", "c", "b/3", "b"]) await clerk.put(key, `of ${key}`);
@@ -28,7 +28,7 @@ describe("list", () => {
   );
 
   test(
-    "a revision that is forgotten is an error that names the oldest",
+    "a compacted revision is an error that names the oldest available one",
     story(async ({ clerk: make }) => {
       const clerk = make();
       for (let i = 0; i < 50; i++) await clerk.put("k", "v".repeat(100));
@@ -39,7 +39,7 @@ describe("list", () => {
 
 describe("transaction", () => {
   test(
-    "money is neither lost nor made, however many move it",
+    "concurrent transfers preserve the total balance",
     story(async ({ clerk: make }) => {
       const owner = make();
       const accounts = ["a", "b", "c"];
@@ -65,7 +65,7 @@ describe("transaction", () => {
   );
 
   test(
-    "what the body throws ends it, and a limit ends the waiting",
+    "an error of the body ends it, and a timeout ends the wait",
     story(async ({ clerk: make }) => {
       const clerk = make();
       const gone = clerk.transaction((tx) => {
@@ -90,7 +90,7 @@ describe("transaction", () => {
 
 describe("transaction: the body", () => {
   test(
-    "sees one revision, also where its reads overlap",
+    "sees one revision, even if its reads overlap",
     story(async ({ runtime, clerk: make }) => {
       const [writer, reader] = [make(), make()];
       const over = new AbortController();
@@ -114,14 +114,14 @@ describe("transaction: the body", () => {
   );
 
   test(
-    "runs again where a read has failed, even if its body has caught the error",
+    "runs again after a failed read, even if it has caught the error",
     story(async ({ clerk: make }) => {
       const clerk = make();
       await clerk.put("limit", "5");
       let runs = 0;
       await clerk.transaction(async (tx) => {
         await tx.get("other");
-        // The store forgets the revision of the first run.
+        // The store compacts the revision of the first attempt.
         if (++runs === 1) for (let i = 0; i < 10; i++) await clerk.put("noise", String(i));
         tx.put("copy", await tx.get("limit").catch(() => "unknown"));
       });
@@ -151,7 +151,7 @@ describe("transaction: the body", () => {
   );
 
   test(
-    "may wait for ever: the limits end the transaction all the same, and many calls share one listener",
+    "may wait forever: a timeout or abort still ends the transaction, and many calls share one listener",
     story(async ({ runtime, clerk: make }) => {
       const clerk = make();
       const begun = runtime.clock.now();
@@ -175,7 +175,7 @@ describe("transaction: the body", () => {
   );
 
   test(
-    "of compare reads up to a mebibyte, for every server keeps the answer",
+    "of compare reads at most 1 MiB, because every server caches the result",
     story(async ({ clerk: make }) => {
       const clerk = make();
       await clerk.put("large", "x".repeat(400_000));
@@ -208,7 +208,7 @@ describe("watch", () => {
   );
 
   test(
-    "every change once and in order, all of one revision together, through the end of a leader",
+    "delivers every change once and in order, grouped by revision, through a failover",
     story(async ({ runtime, cluster, clerk: make }) => {
       const [writer, reader] = [make(), make()];
       const seen: Changes[] = [];
@@ -238,7 +238,7 @@ describe("watch", () => {
   );
 
   test(
-    "goes on where it was, as long as the store remembers that",
+    "resumes from its position unless that has been compacted",
     story(async ({ clerk: make }) => {
       const clerk = make();
       for (let i = 1; i <= 60; i++) await clerk.put("k", `${i}`);
@@ -255,7 +255,7 @@ describe("watch", () => {
 });
 
 test(
-  "a key with a time to live goes by itself, and not before; who writes it again keeps it",
+  "a key with a TTL expires, but never early, and not if it is put again",
   story(async ({ runtime, clerk: make }) => {
     const clerk = make();
     await clerk.put("a", "1", { ttlMs: 1000 });
@@ -270,7 +270,7 @@ test(
 
 describe("lock", () => {
   test(
-    "one holder at a time, with tokens that only grow, though leaders go",
+    "has one holder at a time and increasing tokens, across failovers",
     story(async ({ runtime, cluster, clerk: make }) => {
       const tokens: number[] = [];
       let inside = 0;
@@ -313,7 +313,7 @@ describe("lock", () => {
   );
 
   test(
-    "a holder that dies lets the next one in when its lease ends; one that is cut off knows it before that",
+    "passes on when a dead holder's lease expires; a partitioned holder is notified before that",
     story(async ({ runtime, cluster, clerk: make, mortal }) => {
       const { clerk, die } = mortal();
       const first = await clerk.lock("job", { ttlMs: 2000 });
@@ -321,7 +321,7 @@ describe("lock", () => {
       let lostAt = Infinity;
       first.signal.addEventListener("abort", () => (lostAt = runtime.clock.now()));
       const next = make().lock("job", { ttlMs: 2000 });
-      // The holder goes on, and keeps its lease up.
+      // The holder keeps running and renews its lease.
       await runtime.clock.sleep(10_000);
       expect(lostAt).toBe(Infinity);
       die();
@@ -335,7 +335,7 @@ describe("lock", () => {
   );
 
   test(
-    "a semaphore has several places; who gives up leaves the line",
+    "a semaphore has several permits, and a waiter that gives up leaves the queue",
     story(async ({ runtime, clerk: make }) => {
       const clerk = make();
       const [one, two] = [await clerk.semaphore("s", 2), await clerk.semaphore("s", 2)];

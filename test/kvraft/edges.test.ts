@@ -5,7 +5,7 @@ import { NO_LIMITS } from "../../service/index.js";
 import { clerkStory } from "../harness/clerk-story.js";
 import { track } from "../harness/waiting.js";
 
-// The store as a newcomer meets it: servers without settings, calls that overlap, and wrong arguments.
+// Edge cases that a new user meets first: default settings, overlapping calls and invalid arguments.
 
 const firstOf = async (changes: AsyncIterable<Changes>): Promise<Changes> =>
   (await changes[Symbol.asyncIterator]().next()).value as Changes;
@@ -50,7 +50,7 @@ describe("a watch", () => {
     const [store, restored] = [new KvStore(5000), new KvStore()];
     const by = { rules: 1, limits: { ...NO_LIMITS, historyBytes: 1e6 } };
     for (let i = 0; i < 100; i++) store.apply([OpKind.put, "k", "v"], by);
-    await restored.restore(Array.from(store.snapshot(), (part) => Uint8Array.from(part)));
+    await restored.restore(Array.from(store.snapshot(), (chunk) => Uint8Array.from(chunk)));
     expect(restored.query([QueryKind.changes, "", 81])).toEqual([82]);
     expect(restored.query([QueryKind.changes, "", 82])).toEqual(store.query([QueryKind.changes, "", 82]));
   });
@@ -92,10 +92,10 @@ test("callers may change their bytes as soon as a call has returned its promise"
     expect(entries.map(({ value }) => value[0])).toEqual([1, 1, 1, 1, 1]);
   }));
 
-test("a transaction runs again where its body has wrapped the error of a read", () =>
+test("a transaction runs again if its body has wrapped the error of a read", () =>
   clerkStory(1, {}, async ({ clerk }) => {
     const read = await clerk.transaction(async (tx) => {
-      // No later read can ask for the revision of the empty store.
+      // No later read can request the revision of the empty store.
       if ((await tx.get("a")) === "") await clerk.put("a", "1");
       return tx.get("b").catch((cause: unknown) => Promise.reject(new Error("cannot load b", { cause })));
     });
@@ -108,7 +108,10 @@ const nothing = undefined as never;
 test.each<[string, (clerk: Clerk) => unknown]>([
   ["a value must be", (clerk) => clerk.transaction((tx) => tx.put("k", nothing))],
   ["the body of a transaction", (clerk) => clerk.transaction(nothing)],
-  ["may take 16 MiB", (clerk) => clerk.transaction((tx) => Array.from({ length: 17 }, (_, i) => tx.put(`${i}`, MIB)))],
+  [
+    "may take at most 16 MiB",
+    (clerk) => clerk.transaction((tx) => Array.from({ length: 17 }, (_, i) => tx.put(`${i}`, MIB))),
+  ],
   ["compare takes lists", (clerk) => clerk.compare(nothing, [])],
   ["compare takes lists", (clerk) => clerk.compare([null as never], [])],
   ["the options of deleteRange", (clerk) => clerk.deleteRange("n", "o" as never)],

@@ -279,7 +279,7 @@ describe("a job", () => {
       expect(s.reports).toHaveLength(1);
     }));
 
-  test("takes turns with a client that knows only .last", () =>
+  test("alternates with a client that knows only .last", () =>
     scene(async (s) => {
       const first = await s.join();
       await s.pass(1.2);

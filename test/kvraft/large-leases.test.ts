@@ -7,7 +7,7 @@ import { SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 
 const BY = { rules: 2, limits: { ...NO_LIMITS, valueBytes: 100, historyBytes: 1e5 } };
-const partsOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
+const chunksOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (chunk) => new Uint8Array(chunk));
 
 /** A store that cleans up only when `work` is called. */
 function lazyStore(): KvStore {
@@ -68,15 +68,15 @@ test("a watch gets all keys of a large lease in one revision, although they are 
   expect(await waiting).toEqual([store.revision + 1, [[store.revision, ...rows]]]);
 });
 
-test("a snapshot leaves out the keys of a revoked lease, and passes them in several parts", async () => {
+test("a snapshot leaves out the keys of a revoked lease, and skips them over several chunks", async () => {
   const { store } = leased(9000);
   store.apply([OpKind.revoke, 7], BY);
   const snapshot = store.snapshot();
   while (store.work());
-  const parts = Array.from(snapshot, (part) => new Uint8Array(part));
+  const chunks = Array.from(snapshot, (chunk) => new Uint8Array(chunk));
   const restored = new KvStore();
-  await restored.restore(parts);
-  expect([restored.size, restored.bytes, parts.length > 5]).toEqual([1, store.bytes, true]);
+  await restored.restore(chunks);
+  expect([restored.size, restored.bytes, chunks.length > 5]).toEqual([1, store.bytes, true]);
 });
 
 test.each([1])("replicas that purge at different times agree with one that deletes at once (seed %i)", async (seed) => {
@@ -117,7 +117,7 @@ test.each([1])("replicas that purge at different times agree with one that delet
       apply(i === 15 ? [OpKind.revoke, random.int(1, 2)] : ops[random.int(0, ops.length - 1)]!);
       if (random.next() < 0.05) sometimes.work();
     }
-    if (round % 4 === 3) await sometimes.restore(partsOf(sometimes));
+    if (round % 4 === 3) await sometimes.restore(chunksOf(sometimes));
     const [expected, ...others] = [eager, never, sometimes].map((store) =>
       JSON.stringify([store.size, ...store.entries()]),
     );

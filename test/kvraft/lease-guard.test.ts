@@ -37,13 +37,13 @@ test("a keep-alive takes one check for each prefix, and still finds a single for
 test("the owner of a lease survives a renewal and a snapshot, and no client can name one", async () => {
   const { store, guard } = scene();
   store.apply([OpKind.checkpoint, 1, 0, [7]] as never, BY);
-  await store.restore(Array.from(store.snapshot(), (part) => new Uint8Array(part)));
+  await store.restore(Array.from(store.snapshot(), (chunk) => new Uint8Array(chunk)));
   expect(guard.command(B, [OpKind.put, "b/1", "", 7])).toContain("opened this lease");
   expect(guard.command(A, [OpKind.put, "a/1", "", 7])).toBeNull();
   expect(isWriteOp([OpKind.grant, 8, 1000, "a"])).toBe(false);
 });
 
-test("a leader that has not caught up judges nothing that depends on a lease", () => {
+test("a leader that has not caught up authorizes nothing that depends on a lease", () => {
   const { state, guard } = scene();
   state.isCurrent = false;
   const attach = [OpKind.put, "b/1", "", 7] as const;

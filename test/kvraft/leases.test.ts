@@ -13,17 +13,17 @@ import { simulate } from "../../sim/index.js";
 const seed = 1;
 
 /** A leader of cluster version 1 whose proposals are never committed. */
-function leaderOf(clock: Clock, leases: () => Leases): { ended: number[]; keeper: LeaseExpiry } {
+function leaderOf(clock: Clock, leases: () => Leases): { ended: number[]; expiry: LeaseExpiry } {
   const ended: number[] = [];
   const propose = (op: readonly unknown[]) => new Promise(() => ended.push(op[1] as number));
   const state = { leadingTerm: () => 1, clusterVersion: () => 1, readBarrier: async () => {} };
-  const keeper = new LeaseExpiry({ clock, leases, ...state, propose });
-  leases().listener = keeper;
-  keeper.check();
-  return { ended, keeper };
+  const expiry = new LeaseExpiry({ clock, leases, ...state, propose });
+  leases().listener = expiry;
+  expiry.check();
+  return { ended, expiry };
 }
 
-test("a lease whose end stands in the log is not kept up any more, however late that is committed", () =>
+test("a lease whose expiry is in the log cannot be renewed, however late that entry commits", () =>
   simulate({ seed }, async ({ clock }) => {
     const leases = new Leases();
     const { ended } = leaderOf(clock, () => leases);
@@ -39,20 +39,20 @@ test("a lease whose end stands in the log is not kept up any more, however late 
     expect(ended).toEqual([7]);
   }));
 
-test("a leader that restores its state after its election ends the leases in it", () =>
+test("a leader that restores its state after its election expires the leases in it", () =>
   simulate({ seed }, async ({ clock }) => {
     let leases = new Leases();
-    const { ended, keeper } = leaderOf(clock, () => leases);
+    const { ended, expiry } = leaderOf(clock, () => leases);
     const restored = new Leases();
     restored.grant(8, 1000);
-    restored.listener = keeper;
+    restored.listener = expiry;
     leases = restored;
-    keeper.onReplaced();
+    expiry.onReplaced();
     await clock.sleep(1100);
     expect(ended).toEqual([8]);
   }));
 
-test("who hears late that its turn has come asks first whether that is still so", () =>
+test("a waiter that is admitted late confirms its lease before it takes the lock", () =>
   simulate({ seed }, async ({ clock }) => {
     const ttlMs = 1000;
     const keys: string[] = [];
@@ -64,7 +64,7 @@ test("who hears late that its turn has come asks first whether that is still so"
         const created = keys.push(key);
         return { created, ahead: created === 1 ? 1 : 0 };
       },
-      // The first lease has ended, and its owner hears that late too.
+      // The first lease has expired, and its owner learns that late too.
       renew: async (lease) => {
         await clock.sleep(lease === 1 ? 2 * ttlMs : 1);
         return lease === 1 ? 0 : ttlMs;
@@ -73,7 +73,7 @@ test("who hears late that its turn has come asks first whether that is still so"
       list: async () => ({ entries: [], more: false }),
       awaitPermit: async () => null,
       entries: async () => {
-        // An answer that took longer than the lease lasts.
+        // This reply takes longer than the lease's TTL.
         if (keys.length === 1) await clock.sleep(ttlMs);
         const key = keys.at(-1) as string;
         const created = keys.length;

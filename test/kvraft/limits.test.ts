@@ -36,7 +36,7 @@ class LimitedStore extends KvStore {
 }
 
 describe("limits of the store", () => {
-  test("a transaction that is refused halfway takes no room", () => {
+  test("a transaction that is refused halfway uses no capacity", () => {
     const store = new LimitedStore({ valueBytes: 4 });
     const puts = [
       [OpKind.put, "a", "1"],
@@ -57,7 +57,7 @@ describe("limits of the store", () => {
     expect([store.query("x"), store.query("y"), store.revision]).toEqual([["abcd", 1], null, 1]);
   });
 
-  test("a full store takes what makes nothing larger", () => {
+  test("a full store accepts writes that grow nothing", () => {
     const store = new LimitedStore({ stateBytes: 2 * (ITEM_BYTES + 3), keys: 2 });
     expect([store.put("x", "ab"), store.put("y", "cd")]).toEqual([1, 2]);
     expect(store.put("z", "")).toEqual([Refused.keys, 3, 2]);
@@ -70,7 +70,7 @@ describe("limits of the store", () => {
     expect(store.put("z", "")).toBe(8);
   });
 
-  test("above limits that were lowered, values shrink and go, and nothing grows", () => {
+  test("above lowered limits, values can shrink or be deleted, but not grow", () => {
     const store = new LimitedStore();
     store.put("x", "a".repeat(100));
     store.put("y", "b");
@@ -81,7 +81,7 @@ describe("limits of the store", () => {
     expect(store.apply([OpKind.delete, "y"])).toBe(4);
   });
 
-  test("no text outgrows what V8 can hold, though the log names no limit", () => {
+  test("no string outgrows V8's maximum, even if the log sets no limit", () => {
     const store = new LimitedStore();
     const text = "x".repeat(64 << 20);
     const results = Array.from({ length: 5 }, () => store.append("x", text));
@@ -116,12 +116,12 @@ describe("memory of the store", () => {
   setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc") as () => void;
   const heap = (): number => {
-    // What the first one finds to be dead may have held on to more.
+    // Garbage that the first collection finds may have kept more objects alive.
     for (let i = 0; i < 2; i++) collect();
     return process.memoryUsage().heapUsed;
   };
 
-  test("small values written in batches do not keep the texts of their batches", () => {
+  test("small values written in batches do not retain the strings of their batches", () => {
     const store = new LimitedStore();
     const before = heap();
     const batch = 64;
@@ -138,7 +138,7 @@ describe("memory of the store", () => {
     expect((heap() - before) / requests).toBeLessThan(700);
   });
 
-  test("a text that grows by single characters takes a few times its size", () => {
+  test("a string that grows by single characters takes a few times its size", () => {
     const store = new LimitedStore();
     const before = heap();
     const length = 500_000;
@@ -162,7 +162,7 @@ describe("limits as a client sees them", () => {
       await clerk.put("x", "12345");
       const refused = { maybeApplied: false };
       await expect(clerk.append("x", "6")).rejects.toMatchObject({ ...refused, code: "VALUE_TOO_LARGE" });
-      await expect(clerk.append("x", "6")).rejects.toThrow('append: the value of "x" would take 6 bytes, and 5 are');
+      await expect(clerk.append("x", "6")).rejects.toThrow('append: the value of "x" would take 6 bytes (limit: 5)');
       await clerk.put("y", "");
       await expect(clerk.putIf("z", "", 0)).rejects.toMatchObject({ ...refused, code: "STORE_FULL" });
       await expect(clerk.put("z", "")).rejects.toThrow("it would have 3 keys (limit: 2); delete unused keys");
@@ -170,7 +170,7 @@ describe("limits as a client sees them", () => {
       await clerk.put("z", "");
     }));
 
-  test("a value of bytes is no text", () =>
+  test("string calls refuse a value of bytes", () =>
     forSeeds(1, async (runtime) => {
       const store = new LimitedStore();
       store.put("x", concatBytes([Uint8Array.of(1)]));

@@ -1,4 +1,5 @@
-// STORE_FULL comes before the heap ends only if the store counts what V8 takes, and if the default limits fit into the heap together.
+// STORE_FULL comes before the heap ends only if the store counts what V8 takes, and if the default limits fit into the heap
+// together.
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
@@ -19,7 +20,7 @@ function usedHeap(): number {
 }
 
 const keyOf = (i: number): string => `key/${(Math.imul(i, 2654435761) >>> 0).toString(16)}`;
-/** As large as the ids that clients draw, which V8 boxes. */
+/** Lease ids are as large as the random ones of real clients, which V8 boxes. */
 const idOf = (i: number): number => 2 ** 50 + i;
 const put = (i: number, value: string | Uint8Array, ...lease: [] | [number]): WriteOp => [
   OpKind.put,

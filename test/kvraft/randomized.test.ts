@@ -14,13 +14,13 @@ type Cluster = ServiceCluster<KVServer>;
 const CLIENTS = 5;
 const FAULTS_MS = 8000;
 
-/** Everything that the seed decides about the world itself; each fault is off in a part of the seeds. */
-function drawCluster(runtime: Runtime): { cluster: Cluster; maxRaftState: number } {
+/** Generates the simulation's settings from the seed. Each fault is disabled for a fraction of the seeds. */
+function generateCluster(runtime: Runtime): { cluster: Cluster; maxRaftState: number } {
   const { random } = runtime;
   const size = random.next() < 0.5 ? 3 : 5;
   const maxRaftState = [-1, 300, 1000][random.int(0, 2)]!;
   const readMode = random.next() < 0.25 ? "log" : "barrier";
-  // Without check-quorum a leader that is cut off goes on believing in itself.
+  // Without check-quorum, a partitioned leader still believes that it leads.
   const config = { checkQuorum: random.next() < 0.5 };
   // A history whose size is set goes into each snapshot as a whole, so it must be equal on all servers too.
   const limits = { ...NO_LIMITS, historyBytes: 5000 };
@@ -57,7 +57,7 @@ async function disturb(cluster: Cluster, runtime: Runtime): Promise<void> {
   cluster.heal();
 }
 
-/** One client: a key of its own, of which it always knows the value, and two keys that it shares with the others. */
+/** A client with a private key, whose value it always knows, and two keys that it shares with the others. */
 class Client {
   readonly clerk: Clerk;
   readonly #who: number;
@@ -90,7 +90,7 @@ class Client {
     return this.clerk.append(`own ${this.#who}`, marker);
   }
 
-  /** Nobody else writes this key, so it must hold exactly what this client has appended before. */
+  /** No other client writes this key, so it must hold exactly what this client has appended. */
   async checkOwn(expected = this.#own): Promise<void> {
     const value = await this.clerk.get(`own ${this.#who}`);
     if (value !== expected) throw new Error(`client ${this.#who} read "${value}" where it had written "${expected}"`);
@@ -132,7 +132,7 @@ class Client {
     this.#acknowledged.push(marker);
   }
 
-  /** A linearizable read sees every append that was acknowledged before it began, whoever made it. */
+  /** A linearizable read sees every append, by any client, that was acknowledged before the read began. */
   async #readShared(): Promise<void> {
     const known = this.#acknowledged.slice();
     const found = new Set(markers(await this.clerk.get("shared")));
@@ -140,7 +140,7 @@ class Client {
     if (missing.length > 0) throw new Error(`client ${this.#who} read a state without ${missing.join(" ")}`);
   }
 
-  /** Ends while it queues, while it is under way, or not at all. */
+  /** The call is cancelled while it is queued, while it is in flight, or not at all. */
   async #appendLimited(): Promise<void> {
     const append = this.clerk.append("limited", this.#marker(), { timeoutMs: this.#random.int(1, 400) });
     this.#limited.push(
@@ -154,10 +154,10 @@ class Client {
 
 const markers = (value: string): string[] => value.match(/\[\d+ \d+\]/g) ?? [];
 
-describe("kv swarm", () => {
+describe("kv under random faults", () => {
   test("under every fault each write happens once, reads are fresh, replicas end equal", { timeout: 600_000 }, () =>
     forSeeds(soakCount(40), async (runtime) => {
-      const { cluster, maxRaftState } = drawCluster(runtime);
+      const { cluster, maxRaftState } = generateCluster(runtime);
       const acknowledged: string[] = [];
       const clients = Array.from({ length: CLIENTS }, (_, who) => new Client(who, cluster, runtime, acknowledged));
       const faults = { over: false };

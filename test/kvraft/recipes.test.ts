@@ -18,7 +18,7 @@ describe("locks", () => {
   );
 
   test(
-    "a client that closes leaves its locks and its places in line at once, and ends its watches",
+    "closing a client releases its locks, leaves its wait queues and ends its watches at once",
     story(async ({ runtime, clerk: make }) => {
       const [one, other] = [make(), make()];
       const held = await one.lock("a");
@@ -55,7 +55,7 @@ describe("locks", () => {
   );
 
   test(
-    "who was cut off while it stood in line gets a lock that lasts, or none",
+    "a waiter that was partitioned gets a valid lock or none",
     story(async ({ runtime, cluster, clerk: make }) => {
       const first = await make().lock("job", { ttlMs: 60_000 });
       const second = make().lock("job", { ttlMs: 1000 });
@@ -74,7 +74,7 @@ describe("locks", () => {
   );
 
   test(
-    "a line of thousands is longer than a page of a list",
+    "a queue of thousands of waiters spans several pages of a list",
     story(async ({ runtime, clerk: make }) => {
       const clerk = make();
       for (let i = 0; i < 8; i++) {
@@ -123,7 +123,7 @@ describe("leases", () => {
   const keysOf = async (clerk: Clerk): Promise<string[]> => (await clerk.list("")).entries.map(({ key }) => key);
 
   test(
-    "keys stay while their lease is kept up, through a new leader, and go in one revision when it is released",
+    "keys of a renewed lease survive a failover, and are deleted in one revision on release",
     story(async ({ runtime, cluster, clerk: make }) => {
       const [clerk, other] = [make(), make()];
       const lease = await clerk.lease({ ttlMs: 5000 });
@@ -149,7 +149,7 @@ describe("leases", () => {
   );
 
   test(
-    "the keys of a dead process go after the lease's time; one that is cut off knows it before that",
+    "the keys of a dead process expire after the TTL; a partitioned process is notified before that",
     story(async ({ runtime: { clock }, clerk: make, mortal }) => {
       const { clerk, die } = mortal();
       const lease = await clerk.lease({ ttlMs: 2000 });
@@ -204,7 +204,7 @@ describe("leases", () => {
 });
 
 test(
-  "an election: everybody sees every leader, in order, with what it says of itself",
+  "every observer of an election sees every leader and its value, in order",
   story(async ({ runtime, clerk: make, mortal }) => {
     const seen: (Holder | null)[] = [];
     const over = new AbortController();
@@ -227,7 +227,7 @@ test(
 );
 
 test(
-  "compare: one list of steps or the other, and the results of each",
+  "compare runs one of its two lists, and returns each operation's result",
   story(async ({ clerk: make }) => {
     const clerk = make();
     await clerk.put("stock", "1");
@@ -248,7 +248,7 @@ describe("every", () => {
   const PERIOD_MS = 2000;
 
   test(
-    "one run a period among all, none left out, and one whose process died again under a higher token",
+    "runs each period once across all processes, and repeats a dead process's run with a higher token",
     story(async ({ runtime, cluster, mortal }) => {
       const { clock } = runtime;
       const begun: (JobRun & { readonly by: number })[] = [];
@@ -278,7 +278,7 @@ describe("every", () => {
       const tokens = begun.map(({ token }) => token);
       expect(tokens).toEqual(tokens.toSorted((a, b) => a - b));
       expect(new Set(tokens).size).toBeGreaterThanOrEqual(4);
-      // Three died in the midst of a run, and whoever the new leader kept waiting may have lost its lock too.
+      // Three processes died during a run, and any that the new leader kept waiting may have lost the lock too.
       const repeated = begun.filter(({ dueMs }, i) => begun[i - 1]?.dueMs === dueMs);
       expect(repeated.length).toBeGreaterThanOrEqual(3);
       for (const run of repeated) expect(run.token).toBeGreaterThan(begun[begun.indexOf(run) - 1]!.token);
@@ -286,7 +286,7 @@ describe("every", () => {
   );
 
   test(
-    "a job that throws runs again, and whoever wants to know is told",
+    "a job that throws runs again, and onError is called",
     story(async ({ runtime, clerk: make }) => {
       const errors: unknown[] = [];
       const runs: number[] = [];
@@ -321,7 +321,7 @@ describe("every", () => {
   );
 
   test(
-    "a limit ends the wait for a run that is under way",
+    "a timeout ends the wait for a run in progress",
     story(async ({ runtime, clerk: make }) => {
       const repeated = make().every("job", 1000, () => runtime.clock.sleep(60_000));
       await runtime.clock.sleep(5000);
@@ -350,14 +350,14 @@ describe("every", () => {
   );
 
   test(
-    "who has slept asks whether it is still its turn, before it runs anything",
+    "a process that was paused confirms its lock before it runs anything",
     story(async ({ runtime, clerk }) => {
       let isHeld = true;
       const over = new AbortController();
-      const place = { token: 1, signal: over.signal, isStillHeld: async () => isHeld, release: async () => {} };
+      const waiter = { token: 1, signal: over.signal, isStillHeld: async () => isHeld, release: async () => {} };
       const store = {
         runtime,
-        line: { enter: async () => (await runtime.clock.sleep(1), place) } as never,
+        queue: { acquire: async () => (await runtime.clock.sleep(1), waiter) } as never,
         clerk: clerk(),
         name: "job",
         prefix: "every/job/",
@@ -387,7 +387,7 @@ describe("every", () => {
       clerk.every("job", 7000, job);
       while (runs.length < length + 2) await runtime.clock.sleep(100);
       expect(runs.slice(length)).toEqual([7000, 14_000]);
-      // What runs ends with the client.
+      // Closing the client ends the running job.
       await clerk.close();
     }),
   );

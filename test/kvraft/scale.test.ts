@@ -42,7 +42,7 @@ test.each([1, 2, 3])(
         expect(rows).toEqual(model.at(revision, query[1]).slice(0, query[4]).map(rowOf));
       }
       if (random.next() < 0.1) store.work();
-      if (round % 300 === 0) await store.restore(Array.from(store.snapshot(), (part) => new Uint8Array(part)));
+      if (round % 300 === 0) await store.restore(Array.from(store.snapshot(), (chunk) => new Uint8Array(chunk)));
     }
     store.apply([OpKind.deleteRange, "", "", ""], BY);
     for (const [lease] of store.leases.all()) store.apply([OpKind.revoke, lease], BY);
@@ -105,7 +105,7 @@ test("a write costs nothing for watches of other keys, and a large delete is dis
   expect((await Promise.all(waiting)).at(-1)).toEqual([20_003, [[20_002, ["k/11999"]]]]);
 });
 
-test("a large deleteRange is one revision at once, and its room is free before its garbage is collected", () => {
+test("a large deleteRange is one revision at once, and frees its capacity before its garbage is collected", () => {
   const store = storeWith(20_000);
   store.onWork = () => {};
   const full = { ...BY, limits: { ...BY.limits, stateBytes: store.bytes } };
@@ -117,7 +117,7 @@ test("a large deleteRange is one revision at once, and its room is free before i
   expect([store.query("k/7"), store.bytes]).toEqual([["new", 2], 166]);
 });
 
-test("no answer exceeds the largest reply: a revision arrives whole, or the watch gets COMPACTED", async () => {
+test("no result exceeds the reply limit: a revision arrives whole, or the watch gets COMPACTED", async () => {
   const store = storeWith(300, (i) => `k/${String(i).padEnd(1000, "x")}`, new KvStore(Infinity, 100_000));
   expect(encode(store.query([QueryKind.list, "k/", "", "", 0, true, 0])).length).toBeLessThan(100_000);
   expect(encode(watch(store, "k/", 1)).length).toBeLessThan(100_000);
@@ -127,7 +127,7 @@ test("no answer exceeds the largest reply: a revision arrives whole, or the watc
   expect(sorted(await some)[0]).toHaveLength(1 + 11);
 });
 
-test("an append takes the same room in the history, however long the text is", () => {
+test("an append takes the same space in the history, however long the string is", () => {
   const store = new KvStore();
   store.apply([OpKind.put, "journal", "x".repeat(1e6)], BY);
   for (let i = 0; i < 100; i++) store.apply([OpKind.append, "journal", "y"], BY);

@@ -113,7 +113,7 @@ describe("kv server: the RPCs", () => {
       expect(await call(cluster, leader, "Ask", [["x"]])).toEqual([Status.notLeader, leader, null]);
     }));
 
-  test("questions about the past need no majority, but a leader that was cut off soon stops answering them", () =>
+  test("historical reads need no quorum, but a partitioned leader soon stops serving them", () =>
     forSeeds(5, async (runtime) => {
       const limits = { ...NO_LIMITS, historyBytes: 10_000 };
       const cluster = kvCluster(runtime, 3, { config: { checkQuorum: false }, limits });
@@ -127,7 +127,7 @@ describe("kv server: the RPCs", () => {
       const entry = (at: number): unknown => [QueryKind.entry, "x", at];
       const list = (at: number): unknown => [QueryKind.list, "", "", "", 0, false, at];
       const changes = (from: number): unknown => [QueryKind.changes, "", from];
-      const ask = (...questions: unknown[]): Promise<Reply> => call(cluster, leader, "Ask", [questions]);
+      const ask = (...queries: unknown[]): Promise<Reply> => call(cluster, leader, "Ask", [queries]);
       await ask(entry(1));
       cluster.isolate(leader);
       const [first, second] = [
@@ -136,7 +136,7 @@ describe("kv server: the RPCs", () => {
       ];
       const past = track(ask(entry(1), list(2), changes(2)));
       const ofNow = ["x", entry(0), entry(3), list(0), list(3), changes(0), [QueryKind.renewLease, 1]];
-      const stuck = ofNow.map((question) => track(ask(entry(1), question)));
+      const stuck = ofNow.map((query) => track(ask(entry(1), query)));
       await runtime.clock.sleep(200);
       expect(past.value?.[2]).toEqual([
         [1, first],
@@ -174,7 +174,7 @@ describe("kv server: the RPCs", () => {
       expect(copy.value).toEqual([Status.notLeader, leader, null]);
     }));
 
-  test("a killed server tells those who wait to try again", () =>
+  test("a killed server tells waiting clients to retry", () =>
     forSeeds(5, async (runtime) => {
       const cluster = kvCluster(runtime, 3);
       const leader = await cluster.leader();

@@ -65,7 +65,7 @@ function withSession(): { replica: Replica; session: number; send: (...slots: Sl
 }
 
 describe("kv store: operations", () => {
-  test("every key has a version, which counts its writes; every answer names its revision", () => {
+  test("every key has a version that counts its writes, and every result names its revision", () => {
     const { replica, send } = withSession();
     expect(replica.store.query("x")).toBeNull();
     expect(send(put("x", "a"), append("x", "b"), put("y", ""))).toEqual([1, 2, 3]);
@@ -81,7 +81,7 @@ describe("kv store: operations", () => {
     expect(replica.value("x")).toBe("a");
   });
 
-  test("a conditional put writes at its version only, and otherwise says the stored one", () => {
+  test("a conditional put writes only at its version, and otherwise returns the stored one", () => {
     const { replica, send } = withSession();
     expect(send(putIf("x", "a", 1))).toEqual([[0, 0]]);
     expect(send(putIf("x", "a", 0), putIf("x", "b", 0), putIf("x", "b", 2), putIf("x", "b", 1))).toEqual([
@@ -98,7 +98,7 @@ describe("kv store: operations", () => {
     expect(Object.is((send(putIf("x", "a", 3))[0] as number[])[1], 0)).toBe(true);
   });
 
-  test("delete says whether there was something; no version of a key ever comes back", () => {
+  test("delete reports whether the key existed, and a key's version is never reused", () => {
     const { replica, send } = withSession();
     expect(send(remove("x"), put("x", "a"), put("x", "b"), remove("x"))).toEqual([0, 1, 2, 3]);
     expect(replica.store.query("x")).toBeNull();
@@ -131,7 +131,7 @@ describe("kv store: operations", () => {
 });
 
 describe("kv store: exactly once", () => {
-  test("a write that comes again is not applied again, and gets the reply of the first time", () => {
+  test("a duplicate write is not applied again, and gets the original reply", () => {
     const { replica, session, send } = withSession();
     expect(send(append("x", "a"), putIf("y", "1", 0), putIf("y", "2", 0), remove("x"))).toEqual([
       1,
@@ -154,14 +154,14 @@ describe("kv store: exactly once", () => {
     expect(replica.value("x")).toBe("ab");
   });
 
-  test("a place left empty keeps the numbers of the writes behind it, whichever copy comes first", () => {
+  test("an empty slot preserves the sequence numbers of later writes, whichever copy arrives first", () => {
     const full = [append("x", "1"), append("x", "2"), append("x", "3"), append("x", "4")] as const;
     const holed = [full[0], null, full[2]] as const;
 
     const holedFirst = new Replica();
     let session = holedFirst.register();
     expect(holedFirst.request(session, 1, ...holed)).toEqual([1, null, 2]);
-    // The late copy adds only what the other one did not number; what it skipped is never made up for.
+    // The late copy applies only writes beyond the other copy's last sequence number. Skipped writes are never applied.
     expect(holedFirst.request(session, 1, ...full)).toEqual([1, null, 2, 3]);
     expect(holedFirst.value("x")).toBe("134");
     expect(holedFirst.request(session, 1, ...holed)).toEqual([1, null, 2]);
@@ -173,7 +173,7 @@ describe("kv store: exactly once", () => {
     expect(fullFirst.value("x")).toBe("1234");
   });
 
-  test("numbers may be skipped: requests that nobody waited for never arrive", () => {
+  test("sequence numbers may have gaps, because abandoned requests never arrive", () => {
     const { replica, session, send } = withSession();
     send(append("x", "a"));
     expect(replica.request(session, 9, append("x", "b"))).toEqual([2]);
@@ -213,7 +213,7 @@ describe("kv store: sessions", () => {
     expect(replica.state).toEqual({ keys: 0, revision: 0, sessions: 0 });
   });
 
-  test("a new session finds no room among those in use; one that is idle gives way, and its writes are refused for ever", () => {
+  test("a new session evicts only an idle one, whose writes are then refused forever", () => {
     const replica = new Replica();
     const at = (timeMs: number): Results => replica.apply([EntryKind.settings, timeMs, 0, 0, 0]);
     const [a, b, c] = [replica.register(3), replica.register(3), replica.register(3)];
@@ -259,14 +259,14 @@ describe("kv store: sessions", () => {
   });
 });
 
-const partsOf = (stream: Uint8Array[]): SnapshotChunks => new SnapshotChunks(new SnapshotBlob(stream));
+const chunksOf = (stream: Uint8Array[]): SnapshotChunks => new SnapshotChunks(new SnapshotBlob(stream));
 
 describe("kv store: snapshots", () => {
   test("sessions and their replies are in the snapshot", () => {
     const { replica, session, send } = withSession();
     send(append("x", "a"), putIf("x", "b", 9));
     const restored = new Replica();
-    void restored.sessions.restore(partsOf([replica.snapshot()]));
+    void restored.sessions.restore(chunksOf([replica.snapshot()]));
     expect(read(restored.request(session, 1, append("x", "a"), putIf("x", "b", 9)))).toEqual([1, [1, -1]]);
     expect(restored.state).toEqual(replica.state);
     expect(restored.value("x")).toBe("a");
@@ -275,24 +275,24 @@ describe("kv store: snapshots", () => {
   test("restoring replaces everything", () => {
     const { replica, session, send } = withSession();
     send(put("x", "a"));
-    void replica.sessions.restore(partsOf([new Replica().snapshot()]));
+    void replica.sessions.restore(chunksOf([new Replica().snapshot()]));
     expect(replica.state).toEqual({ keys: 0, revision: 0, sessions: 0 });
     expect(replica.request(session, 2, put("x", "a"))).toBeNull();
   });
 
   test("damaged bytes and foreign formats are refused", () => {
     const { sessions } = new Replica();
-    expect(() => sessions.restore(partsOf([new Uint8Array([1, 2, 3])]))).toThrow(DecodeError);
-    expect(() => sessions.restore(partsOf([encode([9, 0, [], []])]))).toThrow(InvariantError);
+    expect(() => sessions.restore(chunksOf([new Uint8Array([1, 2, 3])]))).toThrow(DecodeError);
+    expect(() => sessions.restore(chunksOf([encode([9, 0, [], []])]))).toThrow(InvariantError);
   });
 
   test("a snapshot does not change with the state it was taken of", () => {
     const { replica, send } = withSession();
     send(put("x", "a"));
-    const parts = Array.from(replica.sessions.snapshot(), (part) => new Uint8Array(part));
-    const copy = parts.map((part) => part.slice());
+    const chunks = Array.from(replica.sessions.snapshot(), (chunk) => new Uint8Array(chunk));
+    const copy = chunks.map((chunk) => chunk.slice());
     send(put("x", "bbbb"), put("y", "c"));
-    expect(parts).toEqual(copy);
+    expect(chunks).toEqual(copy);
   });
 
   test("one key and ten clients take less than 250 bytes", () => {
@@ -304,20 +304,20 @@ describe("kv store: snapshots", () => {
     expect(replica.snapshot().length).toBeLessThan(250);
   });
 
-  test("many keys take several parts, which come back as they were", () => {
+  test("many keys take several chunks, and are restored unchanged", () => {
     const { replica, send } = withSession();
     for (let i = 0; i < 9000; i++) send(put(`k${i}`, "v".repeat(200)));
-    const parts = Array.from(replica.sessions.snapshot(), (part) => new Uint8Array(part));
-    expect(parts.length).toBeGreaterThan(5);
-    const lengths = splitChunks(joinChunks(parts)).map(({ length }) => length);
-    expect(lengths).toEqual(parts.map(({ length }) => length));
+    const chunks = Array.from(replica.sessions.snapshot(), (chunk) => new Uint8Array(chunk));
+    expect(chunks.length).toBeGreaterThan(5);
+    const lengths = splitChunks(joinChunks(chunks)).map(({ length }) => length);
+    expect(lengths).toEqual(chunks.map(({ length }) => length));
     const restored = new Replica();
-    void restored.sessions.restore(partsOf(joinChunks(parts)));
+    void restored.sessions.restore(chunksOf(joinChunks(chunks)));
     expect(restored.state).toEqual(replica.state);
   });
 });
 
-test("a watch that comes back gets a mebibyte at a time, and no revision in two", () => {
+test("a resumed watch gets 1 MiB at a time, and no revision is split", () => {
   const replica = new Replica();
   const limits: Entry<WriteOp> = [EntryKind.settings, 0, 0, 0, 0, 64 << 20];
   replica.apply(limits);

@@ -22,7 +22,7 @@ const kindOf = ({ method, args }: TappedCall) => (method === "KVServer.Ask" ? (a
 const watchersIn = ({ cluster }: ClerkWorld) => cluster.all.reduce((n, i) => n + cluster.node(i).status().watchers, 0);
 const otherClerk = ({ cluster, runtime }: ClerkWorld) => makeClerk(cluster.clientEnds(), { runtime });
 
-/** Makes the polls of the world's clerk slow, as on a congested link. */
+/** Slows down the polls of the simulation's clerk, as on a congested link. */
 function delayPolls({ tap, runtime }: ClerkWorld, ms: number): void {
   tap.onReply = (reply, call) => (kindOf(call) === StreamKind.poll ? runtime.clock.sleep(ms).then(() => reply) : reply);
 }
