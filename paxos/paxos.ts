@@ -24,10 +24,10 @@ const PAXOS: Engine<Request, Reply, PaxosState> = {
 };
 
 /**
- * Starts a server of a log replicated by Multi-Paxos from what its storage holds. It runs until kill(). The interface and
- * its guarantees are those of `makeRaft`; what is called term there is the ballot here, one number for (n, proposerId).
- * Storage and messages of the two engines do not mix.
- * @throws InvalidArgumentError for wrong settings; InvariantError where the stored state is not that of an acceptor.
+ * Starts a Multi-Paxos server from the state in its storage. It runs until kill(). The interface and guarantees are those of
+ * `makeRaft`, with the ballot, one number for (n, proposerId), as the term. The two engines cannot share storage or
+ * messages.
+ * @throws InvalidArgumentError for invalid settings; InvariantError if the stored state is not an acceptor's.
  */
 export function makePaxos(options: PaxosOptions): ReplicatedLog {
   return makeReplicatedLog(PAXOS, options);

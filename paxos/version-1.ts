@@ -4,15 +4,15 @@ import type { Row, StoredState } from "../storage/index.js";
 import { ballotOf, proposerOf } from "./core/index.js";
 
 /**
- * Converts what an acceptor stored in version 0.1. Storage could only append then. So the rows were a journal: one
- * record for each vote, in the order in which they were given, of which the last one of an instance counts. Its snapshot
- * stood at a position of the journal, and a mark said which instance that was.
+ * Converts an acceptor's state from version 0.1, whose storage was append-only. Its rows are a journal with one record per
+ * vote, and the last vote of an instance counts. Its snapshot is at a journal position, which a mark record maps to an
+ * instance.
  *
- * A record is a kind and four whole numbers of six bytes: up to where values were known to be chosen; then, for a vote,
- * instance, ballot and author, with the bytes of the value behind them, and for a mark position, instance and author.
+ * A record is a kind and four 6-byte integers. The first is the commit index. A vote continues with instance, ballot and
+ * author, followed by the value's bytes. A mark continues with position, instance and author.
  *
- * A ballot was n * servers + the proposer's place among them. All are numbered anew, in the same order: an old number could be
- * the same as a new one of another proposer. `ids`: of the servers, ascending.
+ * A ballot in that format is n * servers + the proposer's index in `ids`, the ascending server ids. All ballots are
+ * renumbered in the same order, because an old number could equal a new one of another proposer.
  */
 export function upgradeVotes({ head, snapshot, rows }: StoredState, ids: readonly number[]): StoredState {
   const renew = (old: number): number =>

@@ -6,7 +6,7 @@ const sizeOfNumber = (value: number): number =>
 
 const sizeOfBytes = ({ length }: Uint8Array): number => length + (length < 256 ? 2 : length < 65_536 ? 3 : 5);
 
-/** Bytes that plain data take in a file: exact for numbers and bytes, near enough for text. */
+/** Returns the encoded size of plain data: exact for numbers and bytes, approximate for strings. */
 export function sizeOf(field: unknown): number {
   if (typeof field === "number") return sizeOfNumber(field);
   if (field instanceof Uint8Array) return sizeOfBytes(field);
@@ -19,10 +19,13 @@ export function sizeOf(field: unknown): number {
 
 export const sizeOfRow = (row: Row | Packed): number => ("toRow" in row ? row.size : sizeOf(row));
 
-/** What a storage holds after the writes so far; of each row as much as `keep` keeps of it, from which follows its size. */
+/**
+ * Tracks the hard state and the entries that result from the writes so far. `keep` selects what is retained of each entry,
+ * such as the entry itself or only its size.
+ */
 export class Contents<T> {
   head: Row | null = null;
-  /** No row was ever written, and no snapshot taken over, with a higher index. */
+  /** The highest index ever written or covered by an installed snapshot. Truncation does not lower it. */
   lastIndex = 0;
   #bytes = 0;
   readonly #rows: ChunkedArray<T>;
@@ -35,19 +38,19 @@ export class Contents<T> {
     this.#rows = new ChunkedArray(snapshotIndex);
   }
 
-  /** From the index behind the snapshot on. */
+  /** The entries from the first index after the snapshot. */
   get rows(): readonly (T | undefined)[] {
     return this.#rows.slice(1, Infinity);
   }
 
-  /** Of head and rows in a file. */
+  /** The encoded size of the hard state and the entries. */
   get bytes(): number {
     return this.#bytes + sizeOf(this.head);
   }
 
   /**
-   * Returns what the new rows take.
-   * @throws InvariantError for a snapshot that goes back, or is ahead of the rows that it should stand for.
+   * Applies a write and returns the size of its new entries.
+   * @throws InvariantError if its snapshot is not newer than the current one, or is a local one ahead of the stored entries.
    */
   note({ head, snapshot, isForeign, cutFrom, firstIndex, rows }: StorageWrite): number {
     const { base, last } = this.#rows;
@@ -67,7 +70,7 @@ export class Contents<T> {
     let added = 0;
     let at = firstIndex;
     for (const row of rows) {
-      // A replay comes by rows that the snapshot has taken in long ago.
+      // Replay also encounters entries that the snapshot already covers. Skip them.
       if (row !== undefined && at > this.#rows.base) {
         if (at <= last) this.#forget(at);
         const kept = this.#keep(row);

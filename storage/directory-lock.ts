@@ -5,24 +5,23 @@ import { connect, createServer, type Server } from "node:net";
 import { DirectoryLockedError, InvalidArgumentError, type DiskLock } from "../runtime/index.js";
 
 /**
- * One process owns a data directory. Each one that wants it listens on a unix socket of its own in it, under a name with
- * its pid, and only then looks at the others: whoever finds one that can be connected to, gives up. Of two that come at
- * the same time at least one sees the other, so there are never two owners; both may give up.
+ * An exclusive lock on a data directory, built on Unix sockets. Each contender listens on its own socket in the directory,
+ * and only then probes the others. If one of them accepts a connection, the contender gives up. Of two simultaneous
+ * contenders at least one sees the other, so there are never two owners, although both may give up.
  *
- * The kernel ends a listening socket with its process, however that ends, and the file left behind refuses connections.
- * So a dead owner cannot be taken for a living one, nor the other way round, as happens with pid files where numbers are
- * used again or the processes live in different containers; and a file that refuses can be removed without a race,
- * because no two processes use the same name.
+ * The kernel closes a listening socket when its process dies, and the leftover file refuses connections. Unlike a pid file,
+ * this stays correct when pids are reused or the processes run in different containers. A stale socket file can be removed
+ * without a race, because no two processes use the same name.
  */
 const NAME = /^lock-(\d+)-[0-9a-f]{12}\.sock$/;
 
 export async function lockDirectory(directory: string): Promise<DiskLock> {
   const handle = await fs.open(directory, "r");
   try {
-    // The path of a socket is limited to some 100 bytes; /proc gives every directory a short one.
+    // A socket path is limited to about 100 bytes. /proc gives every directory a short path.
     const short = process.platform === "linux" ? `/proc/self/fd/${handle.fd}` : directory;
     const name = `lock-${process.pid}-${randomBytes(6).toString("hex")}.sock`;
-    // Under another name until it listens: before that it would look like a dead one.
+    // Use a temporary name until the socket listens. Before that, other processes would take it for stale.
     const server = await listen(directory, `${short}/${name}.new`);
     await fs.rename(`${directory}/${name}.new`, `${directory}/${name}`);
     const release = async (): Promise<void> => {
@@ -65,7 +64,7 @@ function isAlive(path: string): Promise<boolean> {
     });
     socket.once("error", (error: NodeJS.ErrnoException) => {
       if (error.code === "ECONNREFUSED" || error.code === "ENOENT") resolve(false);
-      // A queue of callers that is full: somebody listens.
+      // EAGAIN means that the listen backlog is full, so the owner is alive.
       else if (error.code === "EAGAIN") resolve(true);
       else reject(error);
     });

@@ -2,7 +2,7 @@ import { KvraftError } from "../runtime/index.js";
 
 const LOST = "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
 
-/** `remains`: what must be removed first. */
+/** Returns the recovery instructions. `remains` is the directory that the operator must remove first, if any. */
 function repair(remains: string | null): string {
   const remove = remains === null ? "" : `remove ${remains} and `;
   return (
@@ -15,12 +15,12 @@ function repair(remains: string | null): string {
 const folderOf = (file: string): string => file.slice(0, file.lastIndexOf("/"));
 
 /**
- * What is stored was damaged after it had been made durable: a bad record with good ones behind it, a missing file, a bad
- * snapshot. Nothing was changed. Code `CORRUPT_LOG`.
+ * Durable data is corrupt: a bad record followed by good ones, a missing file, or a bad snapshot. The directory was left
+ * unchanged. Code `CORRUPT_LOG`.
  */
 export class CorruptLogError extends KvraftError {
   readonly file: string;
-  /** Where in the file the damage begins, in bytes. */
+  /** The byte offset in the file at which the corruption begins. */
   readonly offset: number;
 
   constructor(file: string, offset: number, what: string, options?: { cause?: unknown }) {
@@ -35,13 +35,11 @@ export class CorruptLogError extends KvraftError {
   }
 }
 
-/**
- * The end of the log is gone, or all of it: files are missing that this server had. Nothing was changed. Code `DATA_LOST`.
- */
+/** The newest log segments, or all of them, are missing. The directory was left unchanged. Code `DATA_LOST`. */
 export class MissingLogError extends KvraftError {
   readonly file: string;
 
-  /** `isAll`: nothing else is left either. */
+  /** `isAll` is true if no segment or snapshot is left at all. */
   constructor(file: string, isAll: boolean) {
     super("DATA_LOST", `${file} is missing. ${LOST}. ${repair(isAll ? null : folderOf(file))}`);
     this.file = file;
@@ -64,7 +62,7 @@ export class FormatTooNewError extends KvraftError {
   }
 }
 
-/** How to end a shortage, by the system's word for it. In each case the operation was refused and nothing was harmed. */
+/** The remedy for each error code of resource exhaustion. With these codes the operation was refused and no data was harmed. */
 const SHORTAGES: Readonly<Record<string, string>> = {
   ENOSPC: "no space is left; free some",
   EDQUOT: "the disk quota is used up; raise it or free some space",
@@ -75,8 +73,8 @@ const SHORTAGES: Readonly<Record<string, string>> = {
 };
 
 /**
- * The disk is full, a limit is reached, or the system is short of memory or files. Pending writes are kept and go on once
- * that has changed. Code `DISK_FULL`.
+ * The disk is full, a limit is reached, or the system is out of memory or file descriptors. Pending writes are kept and
+ * retried automatically. Code `DISK_FULL`.
  */
 export class DiskFullError extends KvraftError {
   constructor(directory: string, cause: unknown) {
@@ -87,7 +85,7 @@ export class DiskFullError extends KvraftError {
   }
 }
 
-/** The disk failed, and nobody knows what is on it. Every later write fails with this same error. Code `DISK_FAILED`. */
+/** A disk operation failed, so the state on disk is unknown. Every later write fails with this error. Code `DISK_FAILED`. */
 export class DiskFailedError extends KvraftError {
   constructor(directory: string, cause: unknown) {
     const reason = cause instanceof Error ? cause.message : String(cause);
@@ -104,12 +102,12 @@ export class StorageClosedError extends KvraftError {
   }
 }
 
-/** Whether an operation was refused for want of space or of other resources, rather than failed. */
+/** Whether an operation was refused for lack of space or another resource, and so can be retried. */
 export function isDiskFull(error: unknown): boolean {
   return error instanceof Error && Object.hasOwn(SHORTAGES, (error as NodeJS.ErrnoException).code ?? "");
 }
 
-/** Whether a file or directory could not even be opened. */
+/** Whether opening a file or directory failed for lack of file descriptors. */
 export function isOutOfFiles(error: unknown): boolean {
   return error instanceof Error && /^E[MN]FILE$/.test((error as NodeJS.ErrnoException).code ?? "");
 }

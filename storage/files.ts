@@ -2,10 +2,10 @@ import type { Disk, DiskFile } from "../runtime/index.js";
 import { DiskFullError, isDiskFull, isOutOfFiles } from "./errors.js";
 import { TEMPORARY } from "./format.js";
 
-/** Writes are done in pieces of this size, so that none holds up the loop, or the disk, for long. */
+/** Large writes are split into chunks of this size, so that none blocks the event loop or the disk for long. */
 export const PIECE_BYTES = 1024 * 1024;
 
-/** A data directory: what its files have in common. */
+/** Crash-safe file operations in a data directory. */
 export class Directory {
   readonly path: string;
   readonly disk: Disk;
@@ -24,8 +24,8 @@ export class Directory {
   }
 
   /**
-   * Removes files one after the other, in order: a crash leaves the later ones.
-   * @throws DiskFullError: some may be left, try again. (Some file systems need space to remove a name.)
+   * Removes files durably and in order, so a crash leaves only the later ones.
+   * @throws DiskFullError if some remain; retry later. Some file systems need space to remove a file.
    */
   async remove(names: readonly string[]): Promise<void> {
     for (const name of names) {
@@ -34,15 +34,15 @@ export class Directory {
     }
   }
 
-  /** @throws DiskFullError: try again */
+  /** Syncs the directory, which makes created, renamed and removed names durable. @throws DiskFullError; retry later. */
   async syncNames(): Promise<void> {
-    // To sync a directory is to open it first. The failure of the sync itself is final.
+    // Only opening the directory can be retried. A failed fsync is fatal.
     await this.patiently(() => this.disk.syncDirectory(this.path), isOutOfFiles);
   }
 
   /**
-   * Makes a file of `pieces` so that after a crash it is there as a whole or not at all. Returns it open.
-   * @throws DiskFullError: nothing is left of it. Any other error: the disk failed.
+   * Creates a file atomically: after a crash it is either complete or absent. Returns the open file.
+   * @throws DiskFullError after removing the partial file. Any other error means that the disk failed.
    */
   async create(name: string, pieces: Iterable<Uint8Array>): Promise<DiskFile> {
     const file = await NewFile.begin(this, name);
@@ -55,7 +55,7 @@ export class Directory {
     }
   }
 
-  /** Does a step that can be done again: for want of space, or of what else the system is short of, nothing has happened. */
+  /** Runs a step that is safe to repeat, and converts resource exhaustion into a DiskFullError so that the caller can retry. */
   async patiently<T>(step: () => Promise<T>, isShortage = isDiskFull): Promise<T> {
     try {
       return await step();
@@ -69,7 +69,7 @@ function ignoreAbsence(error: unknown): void {
   if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
 }
 
-/** A file that gets its name when it is durable: after a crash it is there as a whole, or not at all. */
+/** A file created atomically: it is written under a temporary name, synced, and then renamed. */
 export class NewFile {
   readonly file: DiskFile;
   readonly #directory: Directory;
@@ -85,20 +85,20 @@ export class NewFile {
     this.file = file;
   }
 
-  /** `mark` tells two apart that are to have the same name. @throws DiskFullError */
+  /** Opens the temporary file. `mark` distinguishes two files that have the same final name. @throws DiskFullError */
   static async begin(directory: Directory, name: string, mark = ""): Promise<NewFile> {
     const temporary = name + mark + TEMPORARY;
     const open = (): Promise<DiskFile> => directory.disk.open(directory.pathOf(temporary), "create");
     return new NewFile(directory, name, temporary, await directory.patiently(open));
   }
 
-  /** @throws DiskFullError: it can be appended again */
+  /** Appends a chunk. @throws DiskFullError; the same chunk can be appended again. */
   async append(piece: Uint8Array): Promise<void> {
     await this.#directory.patiently(() => writeAll(this.file, piece, this.#position));
     this.#position += piece.length;
   }
 
-  /** Makes it durable and gives it its name. @throws DiskFullError: try again. Any other error: the disk failed. */
+  /** Syncs and renames the file. @throws DiskFullError; retry later. Any other error means that the disk failed. */
   async finish(): Promise<DiskFile> {
     const { disk } = this.#directory;
     const [from, to] = [this.#temporary, this.#name].map((name) => this.#directory.pathOf(name)) as [string, string];
@@ -111,19 +111,19 @@ export class NewFile {
     return this.file;
   }
 
-  /** Leaves nothing of it. */
+  /** Closes and removes the temporary file. */
   async abandon(): Promise<void> {
     await this.file.close();
     try {
       await this.#directory.disk.remove(this.#directory.pathOf(this.#temporary));
     } catch (error) {
-      // It has its name already; or there is not even space to remove it, and the next start does.
+      // Either the file was already renamed, or there is no space to remove it and the next start will do so.
       if (!isDiskFull(error)) ignoreAbsence(error);
     }
   }
 }
 
-/** Writes all of `bytes` at `position`; the disk may take less at a time. */
+/** Writes all of `bytes` at `position`, continuing after short writes. */
 export async function writeAll(file: Pick<DiskFile, "write">, bytes: Uint8Array, position: number): Promise<void> {
   let written = 0;
   while (written < bytes.length) {
@@ -135,7 +135,7 @@ export async function writeAll(file: Pick<DiskFile, "write">, bytes: Uint8Array,
   }
 }
 
-/** Small pieces together: each write to a new file may cost a sync. */
+/** Coalesces small chunks, because each write to a new file may cost a sync. */
 function* joined(pieces: Iterable<Uint8Array>): Generator<Uint8Array> {
   let waiting: Uint8Array[] = [];
   let bytes = 0;

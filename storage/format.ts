@@ -3,7 +3,7 @@ import { crc32 } from "node:zlib";
 
 import { CorruptLogError, FormatTooNewError } from "./errors.js";
 
-/** Files of this version and earlier ones can be read. Magic and version keep their place in every version. */
+/** The current file format. Earlier ones can still be read. Magic and version have the same offsets in every format. */
 export const FORMAT_VERSION = 2;
 
 export const checksum: Checksum = crc32;
@@ -15,10 +15,10 @@ export const TEMPORARY = ".tmp";
 
 export const segmentName = (sequence: number): string => `wal-${numbered(sequence)}.log`;
 export const snapshotName = (index: number): string => `snapshot-${numbered(index)}.data`;
-/** In version 1 of the format. */
+/** Returns a snapshot's file name in format version 1. */
 export const oldSnapshotName = (index: number): string => `snapshot-${numbered(index)}.snap`;
 
-/** The files of a data directory, by their numbers in ascending order; those that are not ours are left alone. */
+/** The files of a data directory, as ascending numbers. Files with other names are ignored. */
 export interface Names {
   readonly segments: readonly number[];
   readonly snapshots: readonly number[];
@@ -103,7 +103,7 @@ const ALIGNMENT = 8;
 const aligned = (bytes: number): number => Math.ceil(bytes / ALIGNMENT) * ALIGNMENT;
 export const frameBytes = (payloadBytes: number): number => aligned(FRAME_HEADER_BYTES + payloadBytes);
 
-/** The frames of `payloads` as they stand at `position`, after which `syncedEnd` bytes are durable already. */
+/** Encodes `payloads` as frames to be written at `position` of a segment whose first `syncedEnd` bytes are durable. */
 export function encodeFrames(
   payloads: readonly Uint8Array[],
   place: { position: number; syncedEnd: number; salt: number },
@@ -135,12 +135,12 @@ export interface Frame {
   readonly syncedEnd: number;
 }
 
-/** The frame at `position`, or in words what is wrong with it. */
+/** Decodes the frame at `position`, or returns a description of what is wrong with it. */
 export function decodeFrame(bytes: Buffer, position: number, salt: number, check: Checksum): Frame | string {
   if (position + FRAME_HEADER_BYTES > bytes.length) return "the header of the record is cut short";
   const length = bytes.readUInt32LE(position);
   const syncedEnd = bytes.readUInt32LE(position + 8);
-  // The cheap tests first: a search for later frames asks at every place.
+  // Do the cheap checks first, because `findProofOfDamage` calls this for many offsets.
   if (length === 0 || syncedEnd > position) return "the header of the record is not one";
   const headerCheck = check(bytes.subarray(position, position + 12), frameSeed(salt, position));
   if (headerCheck !== bytes.readUInt32LE(position + 12)) return "the checksum of the record's header does not match";
@@ -151,7 +151,10 @@ export function decodeFrame(bytes: Buffer, position: number, salt: number, check
   return { payload, end, syncedEnd };
 }
 
-/** Where behind the bad frame at `position` a good one proves that the bad one was durable; -1 where nothing does. */
+/**
+ * Distinguishes corruption from a torn tail. Returns the offset of a later valid frame which proves that the bad frame at
+ * `position` had been durable, or -1 if there is none.
+ */
 export function findProofOfDamage(bytes: Buffer, position: number, salt: number, check: Checksum): number {
   for (let at = position + ALIGNMENT; at + FRAME_HEADER_BYTES <= bytes.length; at += ALIGNMENT) {
     if (bytes.readUInt32LE(at + 8) <= position) continue;

@@ -10,10 +10,10 @@ import type { Row, StoredSnapshot } from "./types.js";
 
 type Range = readonly [first: number, last: number];
 
-/** How to say in words what an engine has stored. */
+/** Describes an engine's stored data for display. */
 export interface Describer {
   readonly engine: string;
-  /** The number that its rows begin with, and what it says about a snapshot: "term", "ballot". */
+  /** The engine's name for the first field of an entry and of a snapshot's metadata: "term" or "ballot". */
   readonly term: string;
   readonly head: (head: Row) => string;
 }
@@ -22,20 +22,20 @@ export interface InspectedSegment {
   readonly file: string;
   readonly bytes: number;
   readonly records: number;
-  /** The entries written in it, which later segments may have replaced; `indices` and `terms` are null where it has none. */
+  /** The number of entries written, which later segments may have replaced. If it is 0, `indices` and `terms` are null. */
   readonly entries: number;
   readonly indices: Range | null;
   readonly terms: Range | null;
-  /** Behind the last good record: an interrupted write, which opening the storage cuts off. */
+  /** The torn tail: an interrupted write after the last good record, which recovery truncates. */
   readonly torn: { readonly offset: number; readonly bytes: number; readonly reason: string } | null;
-  /** Why it cannot be used, first bad record included; null where it can. */
+  /** The error that makes the segment unusable, with the first bad record, or null if it is usable. */
   readonly problem: KvraftError | null;
 }
 
 export interface InspectedSnapshot {
   readonly file: string;
   readonly index: number;
-  /** Null where it cannot be read. */
+  /** The snapshot's last term, or null if it cannot be read. */
   readonly term: number | null;
   readonly bytes: number;
   readonly problem: KvraftError | null;
@@ -45,27 +45,27 @@ export type Inspection = Findings & DeprecatedInspection;
 
 interface Findings {
   readonly dir: string;
-  /** Which has written it; null: unknown. */
+  /** The engine that wrote the directory, or null if it is unknown. */
   readonly engine: string | null;
-  /** Its word for `terms`. */
+  /** The engine's name for a term: "term" or "ballot". */
   readonly term: string;
   readonly segments: readonly InspectedSegment[];
   readonly snapshots: readonly InspectedSnapshot[];
   readonly temporary: readonly string[];
-  /** What opening the storage would give; null where that would fail, or convert an old format first. */
+  /** The state that recovery would load, or null if recovery would fail or would first convert an old format. */
   readonly state: {
-    /** In words: term and vote, for example; null where there is none, or whose it is is unknown. */
+    /** The hard state as text, such as term and vote. Null if there is none or the engine is unknown. */
     readonly head: string | null;
     readonly firstIndex: number;
     readonly lastIndex: number;
   } | null;
-  /** It was written by version 0.1. */
+  /** Whether the directory was written by version 0.1. */
   readonly isOld: boolean;
-  /** Why it would fail, otherwise null. */
+  /** The error with which recovery would fail, or null. */
   readonly problem: KvraftError | null;
 }
 
-/** Reads a data directory without changing it or asking for its lock. What a running server is writing may look torn. */
+/** Reads a data directory without changing or locking it. A running server's current write may look like a torn tail. */
 export async function inspect(dir: string, disk: Disk = nodeDisk, describer?: Describer): Promise<Inspection> {
   try {
     await disk.list(dir);
@@ -122,7 +122,7 @@ function inspectSegment({ name, bytes, content, problem }: Found<ScannedSegment>
   };
 }
 
-/** Rows of both engines begin with it, and what they say about a snapshot. */
+/** Returns the term or ballot, which is the first field of entries and snapshot metadata in both engines. */
 const termIn = ([term]: Row): number | null => (typeof term === "number" ? term : null);
 
 function rangeOf(numbers: readonly number[]): Range | null {
@@ -132,7 +132,7 @@ function rangeOf(numbers: readonly number[]): Range | null {
 
 const words = ([first, last]: Range): string => (first === last ? `${first}` : `${first}-${last}`);
 
-/** An inspection in lines for people. */
+/** Formats an inspection as human-readable lines. */
 export function formatInspection(inspection: Findings): string {
   const { dir, engine, term: of, segments, snapshots, temporary, state, isOld: wasOld, problem } = inspection;
   const lines = [`data directory ${dir}${engine === null ? "" : `, engine ${engine}`}`];

@@ -4,13 +4,13 @@ const KIB = 1024;
 const MIB = 1024 * KIB;
 
 export const storageLimits = {
-  /** The log moves on to a new file when one has this many bytes. */
+  /** The WAL rotates to a new segment when the active one reaches this size. */
   segmentBytes: setting(integer(KIB, 1024 * MIB), 64 * MIB),
-  /** Rows that go to the disk together are put into records of about this many bytes. */
+  /** The entries of one group commit are split into records of about this size. */
   recordBytes: setting(integer(1, 64 * MIB), MIB),
-  /** About this many bytes go to the disk at once. */
+  /** The approximate maximum size of one group commit. */
   groupBytes: setting(integer(1, 256 * MIB), 2 * MIB),
-  /** How long to wait before a full disk is tried again. */
+  /** The interval between retries while the disk is full. */
   diskFullRetryMs: setting(integer(1, 60_000), 500),
 };
 

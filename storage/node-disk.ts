@@ -7,7 +7,7 @@ import { isDiskFull } from "./errors.js";
 
 type Callback<T> = (error: NodeJS.ErrnoException | null, value?: T) => void;
 
-/** Callbacks rather than fs/promises, whose file handles take twice the time for a small write. */
+/** Promisifies a callback call. The file handles of fs/promises take twice as long for a small write. */
 function call<T = void>(start: (callback: Callback<T>) => void): Promise<T> {
   return new Promise((resolve, reject) => {
     start((error, value) => (error ? reject(error) : resolve(value as T)));
@@ -15,14 +15,14 @@ function call<T = void>(start: (callback: Callback<T>) => void): Promise<T> {
 }
 
 /**
- * Files are opened so that a write ends when it is durable: a second operation for that, through the thread pool and back,
- * costs half as much again as the disk itself. On other systems the flag is missing, or leaves out the disk's own cache.
+ * On Linux, files are opened with O_DSYNC, so a write returns once it is durable. A separate sync through the thread pool
+ * would add half of the disk's own latency. On other systems the flag is missing or does not flush the drive's cache.
  */
 const SYNCED = process.platform === "linux" ? fs.constants.O_DSYNC : 0;
 const { O_CREAT, O_RDONLY, O_RDWR, O_TRUNC } = fs.constants;
 const FLAGS = { create: O_RDWR | O_CREAT | O_TRUNC | SYNCED, existing: O_RDWR | SYNCED, read: O_RDONLY } as const;
 
-/** So much is filled with zeros at a time: about as much as the file has, between these. */
+/** The bounds of one preallocation step. Between them, a step is about the file's current size. */
 const LEAST_AHEAD = 16 << 10;
 const MOST_AHEAD = 512 << 10;
 const ZEROS = new Uint8Array(MOST_AHEAD);
@@ -32,13 +32,13 @@ const ZERO_FLAGS = fs.constants.O_WRONLY | SYNCED;
 class NodeFile implements DiskFile {
   readonly #fd: number;
   readonly writeSynced?: DiskFile["write"];
-  /** Up to here the file has its blocks; -1: not known. */
+  /** The offset up to which the file's blocks are allocated, or -1 if it is unknown. */
   #filled = -1;
   #filling: Promise<void> | null = null;
   #zeros: number | null = null;
-  /** There are no more zeros: no room for them, say. */
+  /** Whether preallocation has stopped, for example because the disk is full. */
   #isFull = false;
-  /** The disk did not take them. It may not have taken something else either. */
+  /** An I/O error during preallocation. Other data may have been lost too, so later synced writes fail with it. */
   #failure: Error | null = null;
 
   constructor(fd: number) {
@@ -47,8 +47,8 @@ class NodeFile implements DiskFile {
   }
 
   /**
-   * A synced write takes two to three times as long where the file has no blocks yet, because the file system must make these
-   * durable too. So zeros are written ahead of it.
+   * Writes durably and preallocates the following blocks with zeros. A synced write to unallocated blocks takes two to three
+   * times as long, because the file system must also sync the allocation.
    */
   #writeAhead(bytes: Uint8Array, position: number): Promise<number> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
@@ -60,7 +60,7 @@ class NodeFile implements DiskFile {
     return this.#catchUp(end).then(() => this.write(bytes, position));
   }
 
-  /** Zeros must not come after what takes their place. */
+  /** Waits for the preallocation in flight, so that its zeros cannot overwrite the data about to be written. */
   async #catchUp(end: number): Promise<void> {
     await this.#filling;
     if (this.#failure !== null) throw this.#failure;
@@ -75,7 +75,7 @@ class NodeFile implements DiskFile {
     this.#filling = this.#fill(ahead).finally(() => (this.#filling = null));
   }
 
-  /** Over a descriptor of their own: Linux tells each one once that something could not be written. */
+  /** Writes zeros through a separate descriptor, because Linux reports a writeback error only once per descriptor. */
   async #fill(bytes: number): Promise<void> {
     try {
       this.#zeros ??= await call<number>((callback) => fs.open(`/proc/self/fd/${this.#fd}`, ZERO_FLAGS, callback));
@@ -87,7 +87,7 @@ class NodeFile implements DiskFile {
     try {
       this.#filled += await call<number>((callback) => fs.write(fd, ZEROS, 0, bytes, this.#filled, callback));
     } catch (error) {
-      // The write that needs the room will say that there is none, or find some.
+      // If space has run out, the write that needs it will report that, or succeed after all.
       this.#isFull = true;
       if (!isDiskFull(error)) this.#failure = error as Error;
     }
@@ -114,7 +114,7 @@ class NodeFile implements DiskFile {
     return call((callback) => fs.write(this.#fd, bytes, 0, bytes.length, position, callback));
   }
 
-  /** The size is synced too where it has changed; the times are not, which saves a write of the journal. */
+  /** Uses fdatasync, which syncs a changed size but not the timestamps, and so saves a write to the file system's journal. */
   sync(): Promise<void> {
     return call((callback) => fs.fdatasync(this.#fd, callback));
   }
@@ -125,7 +125,7 @@ class NodeFile implements DiskFile {
     await call((callback) => fs.ftruncate(this.#fd, size, callback));
   }
 
-  /** The system may give the number of a closed file to another one, and that must get no zeros. */
+  /** Waits for preallocation first: a closed descriptor may be reused for another file, which must not receive the zeros. */
   async close(): Promise<void> {
     await this.#filling;
     const zeros = this.#zeros;
@@ -145,13 +145,13 @@ async function isDirectory(path: string): Promise<boolean> {
 const PRIVATE = 0o700;
 const SHARED = 0o777;
 
-/** A directory of somebody else, or on a file system without such rights, stays as it is. */
+/** Restricts a directory to its owner. It stays unchanged if another user owns it or the file system has no permissions. */
 async function narrow(path: string): Promise<void> {
   await call((callback) => fs.chmod(path, PRIVATE, callback)).catch(() => {});
 }
 
 class NodeDisk implements Disk {
-  /** Not by mkdir's `recursive`: in Node 20 it never returns where a directory takes no other one, as /proc does. */
+  /** Avoids mkdir's `recursive`, which in Node 20 hangs if the parent cannot have subdirectories, as with /proc. */
   async makeDirectory(path: string, isPrivate = false): Promise<void> {
     if (await isDirectory(path)) return isPrivate ? narrow(path) : undefined;
     const parent = dirname(path);
@@ -163,7 +163,7 @@ class NodeDisk implements Disk {
         await make();
       });
     } catch (error) {
-      // Somebody else may have made it just now.
+      // Another process may have just created the directory.
       if (!(await isDirectory(path))) throw error;
     }
     await this.syncDirectory(parent);
@@ -190,7 +190,7 @@ class NodeDisk implements Disk {
   }
 
   async syncDirectory(path: string): Promise<void> {
-    // Windows can neither open nor sync a directory; NTFS keeps its names in a journal of its own.
+    // Windows can neither open nor sync a directory. NTFS journals file names itself.
     if (process.platform === "win32") return;
     const fd = await call<number>((callback) => fs.open(path, "r", callback));
     try {
@@ -205,5 +205,5 @@ class NodeDisk implements Disk {
   }
 }
 
-/** The file system of this machine. */
+/** The real file system. */
 export const nodeDisk: Disk = new NodeDisk();

@@ -16,43 +16,43 @@ import { readVersion1 } from "./version-1.js";
 import { createSegment, Wal, type WalTools } from "./wal.js";
 
 export interface StorageOptions extends Partial<StorageLimits> {
-  /** The data directory; made where it does not exist. One process at a time owns it. */
+  /** The data directory, which is created if it does not exist. Only one process at a time can open it. */
   dir: string;
-  /** Default: the real one. */
+  /** The file system. Default: the real one. */
   disk?: Disk;
-  /** For retries, figures and salts. Default: the real one. */
+  /** The clock and randomness for retries, statistics and salts. Default: the real runtime. */
   runtime?: Runtime;
   /**
-   * Makes today's rows of those that version 0.1 wrote, where they are not the same. It had a head [term, vote], rows
-   * [term, type, data], and snapshots about [term].
+   * Converts the state that version 0.1 wrote, if the engine's layout differs from it. That version stored the hard state as
+   * [term, vote], entries as [term, type, data], and snapshot metadata as [term].
    */
   upgrade?: (old: StoredState) => StoredState;
-  /** Remembers elsewhere how far the log has come. Without it the loss of the log's end, or of all of it, goes unnoticed. */
+  /** Records the newest segment number outside the log. Without it, the loss of the last or all segments goes undetected. */
   witness?: LogWitness;
-  /** Told when the disk gets full, has space again, or fails. */
+  /** Called when the disk becomes full, has space again, or fails. */
   onHealth?: (health: StorageHealth) => void;
 }
 
 export interface LogWitness {
-  /** The number of the newest file that the log ever had; 0: none. */
+  /** The number of the newest segment that the log ever had, or 0 if it had none. */
   readonly newest: number;
-  /** Resolves once the number is remembered durably. @throws DiskFullError: it is asked again later */
+  /** Resolves once the number is stored durably. @throws DiskFullError, in which case the storage retries later. */
   note(newest: number): Promise<void>;
 }
 
 const NO_WITNESS: LogWitness = { newest: 0, note: () => Promise.resolve() };
 
 /**
- * Opens the durable storage of one server and recovers what it holds: everything that was acknowledged, and maybe
- * writes that were on their way when the last run ended. A torn end of the log is cut off; `recovery` says so.
- * @throws DirectoryLockedError; CorruptLogError, MissingLogError and FormatTooNewError, where nothing was changed;
+ * Opens a server's durable storage and recovers every acknowledged write, and possibly writes that were in flight when the
+ * process stopped. A torn tail is truncated and reported in `recovery`.
+ * @throws DirectoryLockedError; CorruptLogError, MissingLogError and FormatTooNewError, which leave the files unchanged;
  * DiskFullError; DiskFailedError; InvalidArgumentError.
  */
 export function openStorage(options: StorageOptions): Promise<DurableStorage> {
   return openWith(options, checksum);
 }
 
-/** `openStorage` with a checksum of the caller's. */
+/** Like `openStorage`, but with a custom checksum function. */
 export async function openWith(options: StorageOptions, check: Checksum): Promise<DurableStorage> {
   const {
     dir,
@@ -101,7 +101,7 @@ async function recover(
   const { log, names, newest, segments, oldSegments, problem } = found;
   const isMissing = (names.segments.at(-1) ?? 0) < witness.newest;
   if (problem !== null || isMissing || log === null) await found.close();
-  // What is missing may be the reason why the rest does not go together.
+  // Report missing segments first, because they may be the cause of any other inconsistency.
   if (isMissing) {
     const isAll = names.segments.length === 0 && names.snapshots.length === 0;
     throw new MissingLogError(directory.pathOf(segmentName(witness.newest)), isAll);
@@ -112,7 +112,7 @@ async function recover(
     await begin(directory, tools, found, state);
     return recover(directory, tools, upgrade, witness);
   }
-  // Everything is in order; from here on things are changed.
+  // All checks have passed. Only from here on does recovery modify an existing log.
   const removed = await tidy(directory, found);
   const last = segments.at(-1) as Found<ScannedSegment>;
   const { file: name, end, tail } = last.content as ScannedSegment;
@@ -122,7 +122,7 @@ async function recover(
   const wal = new Wal(directory, tools, log, file);
   if (log.awaited !== null) await wal.append([log.awaited === "arrived" ? encodeArrival() : encodeRevocation()]);
   await wal.dropCovered(log.state.snapshot?.index ?? 0);
-  // Before anything is acknowledged: the last run may have ended between the making of a file and the note.
+  // The process may have stopped between creating a segment and telling the witness. Catch up before acknowledging any write.
   if (last.number > witness.newest) await witness.note(last.number);
   return {
     wal,
@@ -133,12 +133,12 @@ async function recover(
 }
 
 /**
- * Begins a log with `state` in it, which may come from files of version 1. With its segment the directory is in today's
- * format, and what is older is left over; a crash before that leaves the old files as they were.
+ * Creates a log that holds `state`, which may come from files of format version 1. Creating the segment commits the
+ * conversion and makes the old files obsolete. A crash before that leaves them intact.
  */
 async function begin(directory: Directory, tools: WalTools, { names }: Survey, state: StoredState): Promise<void> {
   const { head, snapshot } = state;
-  // Of an attempt that did not get further.
+  // Remove the snapshots that an interrupted conversion left behind.
   await directory.remove(names.snapshots.map(snapshotName));
   if (snapshot !== null) await writeSnapshot(directory, snapshot);
   const sequence = (names.segments.at(-1) ?? 0) + 1;
@@ -149,9 +149,9 @@ async function begin(directory: Directory, tools: WalTools, { names }: Survey, s
 }
 
 /**
- * Makes the end of the log durable: from now on what was read counts, although it may be in memory only. It may have been
- * written by a process that died before its sync; or by one whose sync failed, after which the kernel takes what is in
- * memory for written, and no sync brings it to the disk any more. So the records of the last group are written again.
+ * Makes the recovered tail durable, because it may exist only in the page cache. Its writer may have died before syncing. Or
+ * its sync may have failed, after which the kernel marks the pages clean and no later sync writes them. So the records of
+ * the last group commit are written again.
  */
 async function settleEnd(file: DiskFile, { bytes, content }: Found<ScannedSegment>): Promise<void> {
   const { syncedEnd, end } = content as ScannedSegment;
@@ -160,9 +160,9 @@ async function settleEnd(file: DiskFile, { bytes, content }: Found<ScannedSegmen
   await file.sync();
 }
 
-/** Removes what was left unfinished, and what something newer has replaced. */
+/** Removes temporary files, superseded snapshots and files in the old format. */
 async function tidy(directory: Directory, { names, oldSegments }: Survey): Promise<string[]> {
-  // A name that the last run gave may not be durable yet.
+  // A rename by the previous process may not be durable yet.
   await directory.disk.syncDirectory(directory.path);
   const removed = [
     ...names.temporary,

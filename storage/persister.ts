@@ -13,14 +13,14 @@ import {
 } from "./types.js";
 
 /**
- * The labs' Persister: stable storage in memory, written synchronously. A server that is killed leaves its persister
- * behind; the next one starts from a `copy()`, so that a zombie cannot write into its successor's storage.
+ * The labs' Persister: synchronous, in-memory stable storage. Restart a killed server from a `copy()` of its persister, so
+ * that the old instance cannot write into its successor's storage.
  */
 export class Persister implements Storage {
   readonly #contents = new Contents<Row | Packed>((row) => row, sizeOfRow);
   #snapshot: StoredSnapshot | null = null;
 
-  /** Bytes of term, vote and log, as a file of msgpack records would take them; without the snapshot. */
+  /** Returns the size that term, vote and log would have as MessagePack records. The snapshot is not counted. */
   raftStateSize(): number {
     return this.#contents.bytes;
   }
@@ -29,14 +29,14 @@ export class Persister implements Storage {
     return this.#snapshot?.data.length ?? 0;
   }
 
-  /** The stored snapshot, a copy; null where there is none. */
+  /** Returns a copy of the stored snapshot, or null if there is none. */
   readSnapshot(): Uint8Array | null {
     return this.#snapshot && concatBytes(this.#snapshot.data.parts);
   }
 
   /**
-   * For a log that writes all of its state at once, as in the labs: `state` is any plain value, and replaces the one saved
-   * before. Without `snapshot` the stored one stays.
+   * Replaces the whole saved state with `state`, any plain value, as the labs do. If `snapshot` is omitted, the stored
+   * snapshot is kept.
    */
   save(state: unknown, snapshot?: Uint8Array): void {
     const index = (this.#snapshot?.index ?? 0) + 1;
@@ -44,7 +44,7 @@ export class Persister implements Storage {
     this.write({ ...NO_CHANGE, head: [encode(state, "state")], snapshot: stored, isForeign: true }, () => {});
   }
 
-  /** A copy of what `save` got last; null where nothing was saved. */
+  /** Returns a copy of the state last passed to `save`, or null if nothing was saved. */
   readState(): unknown {
     const { head } = this.#contents;
     return head && decode(head[0] as Uint8Array);

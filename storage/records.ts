@@ -2,30 +2,31 @@ import { decode, encode, isCount } from "../runtime/index.js";
 import { sizeOfRow } from "./contents.js";
 import { fieldsOf, NO_CHANGE, type Row, type StorageWrite } from "./types.js";
 
-// A segment begins with a base: [last index, end of the segment before, head]. Records follow: [needs, change, change, ...],
-// each change a write without its snapshot: [head, cut from, first index, rows].
+// The payloads of WAL frames. A segment starts with a base record: [last index, size of the previous segment, hard state]. Each
+// later record is [needs, change, change, ...], and a change is a write without its snapshot: [hard state, truncate from, first
+// index, entries].
 
-/** What the log amounts to so far. */
+/** The hard state and highest index at some point of the log. */
 export interface LogEnd {
   readonly head: Row | null;
-  /** No row was ever written, and no snapshot taken over, with a higher index. */
+  /** The highest index ever written or covered by an installed snapshot. */
   readonly lastIndex: number;
 }
 
-/** The state that a segment continues from: the segments before it may be gone. */
+/** The first record of a segment. It repeats the state so far, because earlier segments may be removed by compaction. */
 export interface Base extends LogEnd {
-  /** The size of the one before it. */
+  /** The size of the previous segment in bytes. */
   readonly previousEnd: number;
 }
 
-/** A record takes effect as a whole. */
+/** A WAL record, which takes effect atomically. */
 export interface LogRecord {
-  /** Not 0: it takes effect only if the snapshot up to this index has arrived, which is written after it. */
+  /** If not 0, the record takes effect only if the snapshot up to this index, which is written after it, reached the disk. */
   readonly needs: number;
   readonly changes: readonly StorageWrite[];
 }
 
-/** In the place of `needs`: the record before this one has no effect, because its snapshot did not arrive. */
+/** A value of `needs` that revokes the previous record, because its snapshot never reached the disk. */
 const REVOKES = -1;
 
 export const encodeBase = ({ lastIndex, previousEnd, head }: Base): Uint8Array =>
@@ -33,12 +34,12 @@ export const encodeBase = ({ lastIndex, previousEnd, head }: Base): Uint8Array =
 
 export const encodeRevocation = (): Uint8Array => encode([REVOKES], "record");
 
-/** A record that changes nothing. Behind one that needs a snapshot it says that this has arrived: from then on it is missed. */
+/** Encodes an empty record, which confirms that the previous record's snapshot is durable. Losing it later is corruption. */
 export const encodeArrival = (): Uint8Array => encode([0], "record");
 
 /**
- * The records of writes that go to the disk together: one, as long as it does not exceed `maxRecordBytes`. Of one write
- * that takes several, a crash may leave the first ones.
+ * Encodes a group commit as one record, or as several if it exceeds `maxRecordBytes`. If one write spans several records, a
+ * crash may leave only the first ones.
  */
 export function* encodeWrites(
   writes: Iterable<StorageWrite>,
@@ -48,7 +49,7 @@ export function* encodeWrites(
   let record: unknown[] = [needs];
   let bytes = 0;
   let run: Row[] = [];
-  /** The index behind the run. */
+  /** The index that follows the current run of consecutive entries. */
   let next = -1;
   const begin = (head: Row | null, cutFrom: number, firstIndex: number): void => {
     run = [];
@@ -78,14 +79,14 @@ export function* encodeWrites(
   if (record.length > 1 || needs > 0) yield encode(record, "record");
 }
 
-/** @throws Error in words where the payload is none. */
+/** Decodes the first record of a segment. @throws Error if the payload is not a base record. */
 export function decodeBase(payload: Uint8Array): Base {
   const [lastIndex, previousEnd, head] = listIn(decode(payload));
   if (isCount(lastIndex) && isCount(previousEnd) && isHead(head)) return { lastIndex, previousEnd, head };
   throw new Error("the record is not the first one of a segment");
 }
 
-/** Null: it revokes the record before it. @throws Error in words where the payload is no record. */
+/** Decodes a record, or returns null for a revocation of the previous one. @throws Error if the payload is malformed. */
 export function decodeRecord(payload: Uint8Array): LogRecord | null {
   const [needs, ...changes] = listIn(decode(payload));
   if (needs === REVOKES) return null;

@@ -5,22 +5,22 @@ import type { Checksum } from "./types.js";
 import { decodeBase, decodeRecord, type LogRecord } from "./records.js";
 import { fieldsOf, type Row } from "./types.js";
 
-/** A segment as it is found on the disk. */
+/** The valid frames of a segment file, and the state of its tail. */
 export interface ScannedSegment {
   readonly file: string;
   readonly version: number;
   readonly salt: number;
   readonly frames: readonly { readonly offset: number; readonly payload: Uint8Array }[];
-  /** Behind the last good record. */
+  /** The offset after the last good record. */
   readonly end: number;
-  /** What lies before this was durable when the last good record was written. */
+  /** The bytes before this offset were durable when the last good record was written. */
   readonly syncedEnd: number;
-  /** What is wrong behind `end`; null where there is nothing, or only the zeros that were written ahead. */
+  /** What is wrong with the bytes after `end`, or null if there are none or only preallocated zeros. */
   readonly tail: string | null;
 }
 
 /**
- * Reads a segment up to the first bad record. That may be a write that a crash interrupted; what is not is damage.
+ * Reads a segment up to its first bad record. That record is a torn tail unless a later one proves that it was durable.
  * @throws CorruptLogError, FormatTooNewError
  */
 export function scanSegment(file: string, bytes: Buffer, sequence: number, check: Checksum): ScannedSegment {
@@ -33,7 +33,7 @@ export function scanSegment(file: string, bytes: Buffer, sequence: number, check
     const frame = decodeFrame(bytes, end, salt, check);
     if (typeof frame === "string") {
       if (frames.length > 0 && isZeros(bytes, end)) break;
-      // A segment is given its name when its first record is durable.
+      // A segment gets its final name only after its first record is durable, so that record cannot be torn.
       if (frames.length === 0) throw new CorruptLogError(file, end, frame);
       const proof = findProofOfDamage(bytes, end, salt, check);
       if (proof >= 0)
@@ -48,13 +48,13 @@ export function scanSegment(file: string, bytes: Buffer, sequence: number, check
   return { file, version, salt, frames, end, syncedEnd, tail };
 }
 
-/** Whether there is nothing from there on. */
+/** Whether all bytes from offset `from` to the end are zero. */
 function isZeros(bytes: Buffer, from: number): boolean {
   for (let at = from; at < bytes.length; at++) if (bytes[at] !== 0) return false;
   return true;
 }
 
-/** Reads what is in a frame whose checksum is right. */
+/** Parses a frame whose checksum is valid, and reports a parse error as a CorruptLogError. */
 export function parseFrame<T>(file: string, offset: number, parse: () => T): T {
   try {
     return parse();
@@ -64,23 +64,23 @@ export function parseFrame<T>(file: string, offset: number, parse: () => T): T {
 }
 
 /**
- * Puts the contents together again, segment by segment, behind the snapshot that is there. It compares what the log says
- * with what is found: where the segments before end, and how far a snapshot must reach at least.
+ * Replays the WAL, segment by segment, on top of the newest snapshot. It verifies that each segment has the size that its
+ * successor recorded, and that the snapshot reaches as far as the log requires.
  */
 export class Replay {
   readonly contents: Contents<Row>;
   readonly #snapshotIndex: number;
   #previous: ScannedSegment | null = null;
-  /** A record that needs a snapshot; whether it takes effect says the next one, or the end of the log. */
+  /** A record that depends on a snapshot. The next record, or the end of the log, decides whether it takes effect. */
   #held: (LogRecord & { readonly file: string; readonly offset: number }) | null = null;
 
-  /** `snapshotIndex`: of the newest snapshot; 0: there is none. */
+  /** `snapshotIndex` is the index of the newest snapshot, or 0 if there is none. */
   constructor(snapshotIndex: number) {
     this.#snapshotIndex = snapshotIndex;
     this.contents = new Contents<Row>(fieldsOf, sizeOf, snapshotIndex);
   }
 
-  /** Returns the last index before the segment. @throws CorruptLogError where it does not go with what is there */
+  /** Replays a segment and returns the last index before it. @throws CorruptLogError if it does not continue the log. */
   add(segment: ScannedSegment): number {
     const { file, frames } = segment;
     const [first, ...records] = frames as [ScannedSegment["frames"][0]];
@@ -105,9 +105,9 @@ export class Replay {
   }
 
   /**
-   * The end of the log. Returns whether the snapshot that the last record needs has arrived, null where it needs none. Another
-   * record must say so before anything else happens: otherwise a later snapshot could bring to life what has no effect, and
-   * nobody would notice if this one got lost.
+   * Ends the replay. Returns whether the snapshot that the last record needs reached the disk, or null if it needs none. The
+   * caller must log that outcome before any other write. Otherwise a later snapshot could revive a void record, and the loss
+   * of this snapshot would go undetected.
    * @throws CorruptLogError
    */
   finish(): "arrived" | "never came" | null {

@@ -12,17 +12,19 @@ import {
 } from "./format.js";
 import type { Row, StoredSnapshot } from "./types.js";
 
-// header | data | frame: [what the owner says about the snapshot, checksum of the data] | length of the frame 4
+// The layout of a snapshot file:
 //
-// The frame stands at the end because the data is written while it is made, before anybody knows its length.
+//   header | data | frame: [metadata, checksum of the data] | length of the frame 4
+//
+// The frame is a trailer because the data is streamed to disk before its length is known.
 
 const PLACE = { position: 0, syncedEnd: 0, salt: 0 };
 const LENGTH_BYTES = 4;
 
-/** The data of a snapshot in its file. */
+/** Reads the data section of a snapshot file. */
 export class DataFile implements BlobFile {
   isOpen = true;
-  /** Somebody has read from it since it was last asked. */
+  /** Whether the file has been read since the last snapshot was saved. */
   wasRead = false;
   readonly #file: DiskFile;
 
@@ -42,7 +44,7 @@ export class DataFile implements BlobFile {
   }
 }
 
-/** A snapshot on its way to the disk. */
+/** A snapshot whose data is in a temporary file, still without its trailer and final name. */
 class NewSnapshot {
   readonly index: number;
   readonly data: SnapshotBlob;
@@ -59,7 +61,7 @@ class NewSnapshot {
     this.data = SnapshotBlob.inFile(this.file, length);
   }
 
-  /** @throws DiskFullError: try again */
+  /** Appends the trailer, then syncs and renames the file. @throws DiskFullError; retry later. */
   async finish(about: Row): Promise<void> {
     if (!this.#isWhole) {
       const frame = encodeFrames([encode([about, this.#crc])], PLACE, checksum);
@@ -77,16 +79,16 @@ class NewSnapshot {
   }
 }
 
-/** The snapshots in a directory: the newest, one that is being made, and older ones that somebody still reads. */
+/** Manages a directory's snapshots: the newest, those being written, and older ones still being sent to a follower. */
 export class Snapshots {
   newest: StoredSnapshot | null;
   readonly #directory: Directory;
-  /** Open for reading, the newest last. Their names may be gone. */
+  /** The files open for reading, newest last. Older ones may already be unlinked. */
   #files: DataFile[];
-  /** Taken in, and not saved yet. */
+  /** Snapshots that `take` has streamed to temporary files, and that `save` has not committed yet. */
   #taken: NewSnapshot[] = [];
   #count = 0;
-  /** Names of older ones that are to be removed. */
+  /** The file names of superseded snapshots that have yet to be removed. */
   #old: string[] = [];
 
   constructor(directory: Directory, found: FoundSnapshot | null) {
@@ -95,16 +97,16 @@ export class Snapshots {
     this.#files = found === null ? [] : [found.file];
   }
 
-  /** Takes in what is being made, for `save` to name it. @throws DiskFullError: nothing is left of it */
+  /** Streams a snapshot to a temporary file for `save` to commit. @throws DiskFullError after removing the file. */
   async take(index: number, pieces: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
     const taken = await receive(this.#directory, index, pieces, `-${++this.#count}`);
-    // Another server's has come meanwhile, and nobody will name this one.
+    // A snapshot from another server was installed meanwhile, so this one will never be saved.
     if (index <= (this.newest?.index ?? 0)) await taken.abandon();
     else this.#taken.push(taken);
     return taken.data;
   }
 
-  /** Makes a snapshot durable, as a whole. @throws DiskFullError: try again. Any other error: the disk failed. */
+  /** Saves a snapshot atomically and durably. @throws DiskFullError; retry later. Any other error means that the disk failed. */
   async save(snapshot: StoredSnapshot): Promise<void> {
     const { index, about, data } = snapshot;
     const taken = this.#taken.find((one) => one.data === data);
@@ -122,21 +124,21 @@ export class Snapshots {
     const before = this.#files;
     this.#files = [file.file];
     for (const old of before) {
-      // A server that is catching up reads on in the one that it has begun.
+      // Keep a recently read snapshot open, so that a follower that is catching up can finish its transfer.
       if (old.wasRead) this.#files.unshift(old);
       else await old.close();
       old.wasRead = false;
     }
   }
 
-  /** Nobody will name those up to `index` any more, besides the one that was saved. */
+  /** Discards the temporary snapshots up to `index`, except for `saved`. None of them can be saved any more. */
   async #forgetTaken(index: number, saved?: NewSnapshot): Promise<void> {
     const passed = this.#taken.filter((one) => one.index <= index);
     this.#taken = this.#taken.filter((one) => one.index > index);
     for (const one of passed) if (one !== saved) await one.abandon();
   }
 
-  /** Removes the names of those that were replaced. @throws DiskFullError: some are left, try again */
+  /** Removes the files of superseded snapshots. @throws DiskFullError if some remain; retry later. */
   async removeOld(): Promise<void> {
     while (this.#old.length > 0) {
       await this.#directory.remove(this.#old.slice(0, 1));
@@ -183,7 +185,7 @@ export interface FoundSnapshot {
 }
 
 /**
- * Opens a snapshot and checks all of it. Its data are in memory too, until their owner has done with them.
+ * Opens a snapshot and verifies its checksums. Its data also stays in memory until the owner releases it.
  * @throws CorruptLogError, FormatTooNewError
  */
 export async function openSnapshot(directory: Directory, index: number): Promise<FoundSnapshot> {
@@ -220,7 +222,7 @@ export async function openSnapshot(directory: Directory, index: number): Promise
   }
 }
 
-/** Makes a snapshot durable, and closes it. @throws DiskFullError, or whatever the disk says */
+/** Saves a snapshot durably and closes its file. @throws DiskFullError, or the disk's own error. */
 export async function writeSnapshot(directory: Directory, snapshot: StoredSnapshot): Promise<void> {
   const snapshots = new Snapshots(directory, null);
   await snapshots.save(snapshot);

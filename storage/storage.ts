@@ -8,40 +8,45 @@ import type { Snapshots } from "./snapshots.js";
 import { wholeOf, type Storage, type StoredSnapshot, type StorageWrite, type StoredState } from "./types.js";
 import type { Wal } from "./wal.js";
 
-/** How the storage is. Told to `onHealth` at each change. */
+// Durable storage: a write-ahead log (WAL) with group commit, and snapshot files beside it. Writes are queued, and one loop
+// appends them in groups, with one sync per group. A local snapshot is saved in the background, and then the segments that
+// it covers are removed. A snapshot from another server is installed atomically, in order with the other writes. A full disk
+// delays writes, which are retried; any other I/O error fails the storage for good.
+
+/** The health of the storage. Each change is passed to `onHealth`. */
 export type StorageHealth =
   | { readonly state: "ok" }
-  /** Writes wait for space and go on by themselves. A leader should step down: it can acknowledge nothing. */
+  /** Writes wait for space and resume automatically. A leader should step down, because it cannot acknowledge anything. */
   | { readonly state: "full"; readonly error: DiskFullError }
-  /** All writes fail from now on. */
+  /** The disk has failed, and so do all further writes. */
   | { readonly state: "failed"; readonly error: DiskFailedError };
 
 export interface StorageStats {
   readonly health: StorageHealth["state"];
-  /** Size of the log's files, and their number. */
+  /** The total size of the WAL segments in bytes. */
   readonly logBytes: number;
   readonly segments: number;
-  /** Of the snapshot that is on the disk; 0 where there is none. */
+  /** The index of the snapshot on disk, or 0 if there is none. */
   readonly snapshotIndex: number;
   readonly snapshotBytes: number;
-  /** A newer one is on its way there. */
+  /** Whether a newer snapshot is queued or being written. */
   readonly isSavingSnapshot: boolean;
-  /** Syncs of the log so far, how many writes they made durable, and the most that one did. */
+  /** The number of WAL syncs so far. `writes` counts the writes that they made durable, and `largestGroup` the most in one. */
   readonly syncs: number;
   readonly writes: number;
   readonly largestGroup: number;
   readonly lastSyncMs: number;
   readonly slowestSyncMs: number;
   readonly waitingWrites: number;
-  /** Bytes that the disk was asked to store at once, and has not finished. */
+  /** The bytes of the group commit and the snapshot that are being written. */
   readonly busyBytes: number;
-  /** How long the oldest of them has waited: a disk that hangs shows here. */
+  /** The age of the oldest pending write, which reveals a hung disk. */
   readonly oldestWaitMs: number;
 }
 
-/** What opening had to mend. */
+/** The repairs that recovery made when the storage was opened. */
 export interface RecoveryReport {
-  /** The end of the log that a crash interrupted and that was cut off: it was never acknowledged. */
+  /** The torn tail that was truncated, if any. It was never acknowledged. */
   readonly cut: {
     readonly file: string;
     readonly offset: number;
@@ -50,18 +55,19 @@ export interface RecoveryReport {
   } | null;
   /** Unfinished and superseded files that were removed. */
   readonly removed: readonly string[];
-  /** The crash came before a snapshot from elsewhere had arrived: all is as it was before it. */
+  /** Whether a crash interrupted the installation of a snapshot, which was therefore rolled back. */
   readonly lostSnapshot: boolean;
   /** @deprecated Use `lostSnapshot`. This is always false, because a snapshot is installed atomically. */
   readonly finishedSnapshot: boolean;
 }
 
 /**
- * Storage on a disk. A write is done when it is durable; writes that wait share one sync. A snapshot that is not foreign is
- * done when the log is: it is written beside the appends, and a crash before its end leaves the state as it is without it.
+ * Storage on a disk, with group commit: a write completes when it is durable, and waiting writes share one sync. A write
+ * with a local snapshot (not `isForeign`) completes with the log. The snapshot is saved in the background, and after a crash
+ * before that the log still holds its entries.
  *
- * A failed disk fails the write, all that wait and all later ones with the same DiskFailedError. A full disk fails
- * nothing: what waits goes on when there is space.
+ * After a disk failure, all pending and later writes fail with the same DiskFailedError. A full disk fails no write: pending
+ * writes resume when there is space.
  */
 export interface DurableStorage extends Storage, AsyncDisposable {
   readonly recovery: RecoveryReport;
@@ -72,7 +78,7 @@ export interface DurableStorage extends Storage, AsyncDisposable {
    * @deprecated Use `load().snapshot`.
    */
   readSnapshot(): Uint8Array | null;
-  /** Ends when all that waits is durable, or has failed; the directory is free then. Later writes fail. */
+  /** Waits until all pending writes are durable or have failed, then unlocks the directory. Later writes fail. */
   close(): Promise<void>;
 }
 
@@ -94,7 +100,7 @@ interface PendingWrite {
 
 const hasSnapshot = (writes: readonly PendingWrite[]): boolean => writes.some(({ write }) => write.snapshot !== null);
 
-/** After a snapshot the log moves on to a new file, so that the old one can go, if the file has this part of its size. */
+/** After a snapshot, a segment of at least this fraction of `segmentBytes` is rotated, so that compaction can remove it. */
 const ROTATE_PART = 1 / 8;
 
 export class WalStorage implements DurableStorage {
@@ -105,17 +111,17 @@ export class WalStorage implements DurableStorage {
   readonly #runtime: Runtime;
   readonly #limits: StorageLimits;
   readonly #onHealth: ((health: StorageHealth) => void) | undefined;
-  /** What was asked for so far, and need not be on the disk yet: the size of each row. */
+  /** The size of each entry after all accepted writes, including those that are not durable yet. */
   readonly #contents: Contents<number>;
   #health: StorageHealth = { state: "ok" };
   #loaded: StoredState | null;
   readonly #snapshots: Snapshots;
-  /** A newer one, which waits until it is written; a still newer one takes its place. */
+  /** The local snapshot to save next. A newer one replaces it. */
   #nextSnapshot: StoredSnapshot | null = null;
-  /** The log says that its snapshot will come. */
+  /** The snapshot installation whose intent record is already in the WAL. */
   #announced: StorageWrite | null = null;
   #queue: PendingWrite[] = [];
-  /** Taken from the queue and on their way. */
+  /** The writes of the group commit in flight. */
   #group: PendingWrite[] = [];
   #writing: Promise<void> | null = null;
   #tidying: Promise<void> = Promise.resolve();
@@ -123,7 +129,7 @@ export class WalStorage implements DurableStorage {
   #taking: Promise<unknown> | null = null;
   #rotateSoon = false;
   #closing: Promise<void> | null = null;
-  /** Ends the waits for space early. */
+  /** Callbacks that end the waits for disk space early. */
   readonly #wakeUps = new Set<() => void>();
   #writes = 0;
   #largestGroup = 0;
@@ -213,13 +219,16 @@ export class WalStorage implements DurableStorage {
 
   // ---- the log ------------------------------------------------------------------------------------------------------------
 
-  /** Not at once: the writes of one turn go together. And on a leader after its messages, which have the longer way. */
+  /**
+   * Waits for the end of the event-loop tick, so that its writes share one group commit. On a leader this also sends the
+   * messages first, which have the longer path.
+   */
   #turnEnd(): Promise<void> {
     const { atTurnEnd } = this.#runtime;
     return atTurnEnd === undefined ? Promise.resolve() : new Promise((resolve) => atTurnEnd(resolve));
   }
 
-  /** Group commit: all that has come while a group was on its way forms the next one. */
+  /** Runs group commits until the queue is empty. Writes that arrive while one group is in flight form the next. */
   async #writeAll(): Promise<void> {
     while (this.#queue.length > 0) {
       this.#takeGroup();
@@ -245,7 +254,7 @@ export class WalStorage implements DurableStorage {
     this.#writing = null;
   }
 
-  /** As much of the queue as goes to the disk at once. A snapshot of what the log does not hold goes alone. */
+  /** Moves about `groupBytes` of writes from the queue into the next group. A snapshot installation forms its own group. */
   #takeGroup(): void {
     const queue = this.#queue;
     let count = 0;
@@ -280,20 +289,19 @@ export class WalStorage implements DurableStorage {
   // ---- snapshots ----------------------------------------------------------------------------------------------------------
 
   /**
-   * A snapshot in place of rows that the log may not hold, or hold otherwise. First the log says what happens when it is
-   * there, then it is written, then the log says that it is there. After a crash before the second step there is no snapshot,
-   * and the first record has no effect.
+   * Installs a snapshot from another server atomically, in three steps: log an intent record, save the snapshot, log a
+   * confirmation. After a crash before the snapshot is saved, the intent record has no effect.
    */
   async #takeOver(write: StorageWrite, snapshot: StoredSnapshot): Promise<void> {
     this.#nextSnapshot = null;
     await this.#saving;
     if (this.#health.state === "failed") throw this.#health.error;
-    // The disk may have been full for the snapshot, and this is the next try.
+    // On a retry after a full disk, the intent record may already be in the log.
     if (this.#announced !== write) await this.#append(encodeWrites([write], Infinity, snapshot.index));
     this.#announced = write;
-    // The disk may have been full for the last step alone.
+    // On a retry after a full disk, the snapshot may already be saved.
     if (this.#snapshots.newest !== snapshot) await this.#snapshots.save(snapshot);
-    // Not in a new file: what that begins with does not count the snapshot yet.
+    // Do not rotate here: the base record of a new segment would not include the snapshot yet.
     await this.#wal.append([encodeArrival()]);
     this.#wal.note([write]);
     await this.#adopt();
@@ -318,7 +326,7 @@ export class WalStorage implements DurableStorage {
     }
   }
 
-  /** `source` tells errors of the pieces from those of the disk. */
+  /** Forwards chunks until the storage closes or fails. `source` records errors that are not the disk's. */
   async *#whileOpen(pieces: AsyncIterable<Uint8Array>, source: { error?: unknown }): AsyncGenerator<Uint8Array> {
     try {
       for await (const piece of pieces) {
@@ -345,7 +353,7 @@ export class WalStorage implements DurableStorage {
           await this.#snapshots.save(snapshot);
         } catch (error) {
           if (!(error instanceof DiskFullError)) throw error;
-          // The log still has everything. It says itself when it finds no space either.
+          // The log still has every entry, so just retry. The storage reports "full" only if an append finds no space either.
           if (!(await this.#waitForSpace())) return;
           continue;
         }
@@ -359,13 +367,13 @@ export class WalStorage implements DurableStorage {
     }
   }
 
-  /** There is a new snapshot on the disk: what it replaces can go. */
+  /** Removes the files that a newly saved snapshot supersedes, and schedules a rotation if that is worthwhile. */
   async #adopt(): Promise<void> {
     this.#rotateSoon ||= this.#wal.active.bytes >= this.#limits.segmentBytes * ROTATE_PART;
     await this.#tidy();
   }
 
-  /** One after the other: both the log and the snapshots ask for it, and each removes what is the oldest then. */
+  /** Serializes cleanups, because the write loop and the snapshot saver both start them, and each removes the oldest files. */
   #tidy(): Promise<void> {
     this.#tidying = this.#tidying.then(() => this.#removeReplaced());
     return this.#tidying;
@@ -376,14 +384,14 @@ export class WalStorage implements DurableStorage {
       await this.#snapshots.removeOld();
       await this.#wal.dropCovered(this.#snapshots.newest?.index ?? 0);
     } catch (error) {
-      // Some file systems need space to remove a name. Nothing is lost by it, and the next time takes these along.
+      // Some file systems need space to remove a file. No data is at risk, and the next cleanup retries.
       if (!(error instanceof DiskFullError)) throw error;
     }
   }
 
-  // ---- trouble and the end ------------------------------------------------------------------------------------------------
+  // ---- errors and shutdown ------------------------------------------------------------------------------------------------
 
-  /** False where the storage is being closed, or has failed, and waiting has no point. */
+  /** Waits for one retry interval. Returns false if the storage is closing or has failed, so that a retry is pointless. */
   async #waitForSpace(): Promise<boolean> {
     if (this.#closing === null && this.#health.state !== "failed") {
       await new Promise<void>((resolve) => {
@@ -412,7 +420,7 @@ export class WalStorage implements DurableStorage {
   #fail(cause: unknown): void {
     const error = new DiskFailedError(this.#directory.path, cause);
     this.#setHealth({ state: "failed", error });
-    // What is on its way ends when its disk operations do, unless it is what has failed.
+    // Wake the waits for disk space. Other work in flight ends when its disk operations do.
     this.#wakeAll();
     this.#refuseWaiting((this.#health as { error: DiskFailedError }).error);
   }
@@ -425,7 +433,7 @@ export class WalStorage implements DurableStorage {
   }
 
   async #close(): Promise<void> {
-    // What the microtask queue holds comes first: `#closing` must be set before anything here looks at it.
+    // Yield one microtask, so that `close()` has assigned `#closing` before the code below depends on it.
     await Promise.resolve();
     this.#wakeAll();
     await this.#writing;

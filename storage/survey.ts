@@ -9,7 +9,7 @@ import { openSnapshot, type DataFile, type FoundSnapshot } from "./snapshots.js"
 import type { StoredSnapshot, StoredState } from "./types.js";
 import type { Segment } from "./wal.js";
 
-/** A file, and what was read in it or why it cannot be used. */
+/** A scanned file, with either its content or the error that makes it unusable. */
 export interface Found<T> {
   readonly name: string;
   readonly number: number;
@@ -18,23 +18,23 @@ export interface Found<T> {
   readonly problem: KvraftError | null;
 }
 
-/** What a log amounts to. */
+/** The result of replaying the log. */
 export interface FoundLog extends LogEnd {
   readonly state: StoredState;
   readonly segments: Segment[];
-  /** What became of the snapshot that the last record needs: see Replay. */
+  /** Whether the snapshot that the last record needs reached the disk. See `Replay.finish`. */
   readonly awaited: ReturnType<Replay["finish"]>;
 }
 
 export interface Survey {
   readonly names: Names;
   readonly snapshots: readonly Omit<Found<StoredSnapshot>, "bytes">[];
-  /** The newest snapshot, open for reading; null where there is none, or it cannot be used. */
+  /** The newest snapshot, open for reading, or null if there is none or it is unusable. */
   readonly newest: FoundSnapshot | null;
-  /** In version 1 of the format. Where there are others too, they were converted and are left over. */
+  /** The segments in format version 1. If newer segments exist too, these are leftovers of the conversion. */
   readonly oldSegments: readonly Found<ScannedSegment>[];
   readonly segments: readonly Found<ScannedSegment>[];
-  /** Null where there is none, at most one in version 1, or it cannot be used. */
+  /** The replayed log, or null if it is absent, unusable, or only exists in format version 1. */
   readonly log: FoundLog | null;
   /** The first reason why the directory cannot be used. */
   readonly problem: KvraftError | null;

@@ -1,59 +1,59 @@
 import type { SnapshotBlob } from "../runtime/index.js";
 
-/** Plain data (see `encode`), kept as they are: storage looks into no row. */
+/** A stored entry, hard state or snapshot metadata: a tuple of plain data (see `encode`) that is opaque to storage. */
 export type Row = readonly Field[];
 export type Field = null | boolean | number | string | Uint8Array | Row;
 
-/** A row as its owner has it, who gives its fields where storage needs them: most are written once and never read here. */
+/** An entry that is converted to a `Row` only on demand, because most entries are written once and never read back. */
 export interface Packed {
   toRow(): Row;
-  /** What `sizeOf` says of the row, found without making one. */
+  /** Equals `sizeOf(this.toRow())`, without building the row. */
   readonly size: number;
 }
 
 export const fieldsOf = (row: Row | Packed): Row => ("toRow" in row ? row.toRow() : row);
 
-/** Stands for all rows up to `index`. */
+/** A snapshot that replaces all entries up to `index`. */
 export interface StoredSnapshot {
   readonly index: number;
-  /** What its owner must know of it before reading it. */
+  /** The metadata that the engine needs before it reads the data. */
   readonly about: Row;
   readonly data: SnapshotBlob;
 }
 
-/** What a server finds in its storage when it starts. */
+/** The state that a server loads from its storage at startup. */
 export interface StoredState {
-  /** Null: none was ever written. */
+  /** The hard state, such as term and vote, or null if none was ever written. */
   readonly head: Row | null;
   readonly snapshot: StoredSnapshot | null;
-  /** From the index behind the snapshot on; undefined where there is none. */
+  /** The entries from the first index after the snapshot. A hole is undefined. */
   readonly rows: readonly (Row | undefined)[];
 }
 
 export const EMPTY: StoredState = { head: null, snapshot: null, rows: [] };
 
 /**
- * One change. A crash may leave the beginning of a large one: the head and the cut, then the first rows. A write with a
- * foreign snapshot happens as a whole or not at all.
+ * One incremental change. A crash may leave a prefix of a large one: the hard state and the truncation, then the first
+ * entries. A write that installs a snapshot (`isForeign`) is atomic.
  */
 export interface StorageWrite {
-  /** Replaces the head. */
+  /** The new hard state, or null to keep the current one. */
   readonly head: Row | null;
-  /** Replaces the snapshot; rows up to its index go. */
+  /** The new snapshot, or null to keep the current one. Entries up to its index are discarded. */
   readonly snapshot: StoredSnapshot | null;
   /**
-   * The snapshot came from elsewhere, and the rows do not hold what is in it: the write is done only once the snapshot is
-   * durable too. Any other snapshot may still be lost in a crash, with nothing lost by it.
+   * Whether the snapshot comes from another server, so that the stored entries do not cover it. The write then completes
+   * only when the snapshot is durable too. A local snapshot may be lost in a crash, which loses no data.
    */
   readonly isForeign: boolean;
-  /** Not 0: rows from this index on go. */
+  /** If not 0, the entries from this index on are truncated. */
   readonly cutFrom: number;
-  /** Of `rows`; each takes the place of the one at its index, and undefined leaves that. There may be holes. */
+  /** The index of `rows[0]`. Each row replaces the entry at its index; undefined leaves it unchanged. The log may have holes. */
   readonly firstIndex: number;
   readonly rows: readonly (Row | Packed | undefined)[];
 }
 
-/** A write that changes nothing, to be filled in. */
+/** An empty write, to be spread into an object with the fields that change. */
 export const NO_CHANGE: StorageWrite = {
   head: null,
   snapshot: null,
@@ -63,43 +63,40 @@ export const NO_CHANGE: StorageWrite = {
   rows: [],
 };
 
-/** All that is stored, as one write. */
+/** Returns one write that recreates the whole stored state. */
 export function wholeOf({ head, snapshot, rows }: StoredState): StorageWrite {
   return { ...NO_CHANGE, head, snapshot, isForeign: true, firstIndex: (snapshot?.index ?? 0) + 1, rows };
 }
 
-/**
- * Where a server keeps what must survive it. Changes are incremental; storage carries them out in the order of the
- * calls, and never reorders their completions.
- */
+/** A server's stable storage. Writes are incremental, and are applied and completed in the order of the calls. */
 export interface Storage {
-  /** What is stored, asked once before the first write. */
+  /** Returns the stored state. Call it once, before the first write. */
   load(): StoredState;
   /**
-   * Makes `write` durable, then calls `done`; also synchronously, from inside the call. With an error the server must
-   * stop: after a failed write nobody knows what is on the disk.
+   * Makes `write` durable, then calls `done`, possibly synchronously. After an error the server must stop, because the state
+   * on disk is unknown.
    */
   write(write: StorageWrite, done: (error: Error | null) => void): void;
-  /** Bytes of head and rows as stored, without the snapshot. */
+  /** Returns the stored size of the hard state and the entries in bytes, without the snapshot. */
   stateSize(): number;
   /**
-   * Offered where a snapshot need not be in memory: keeps the bytes of one up to `index` as they are made, until a `write`
-   * with them names it. A later call, or a restart, forgets them.
-   * @throws DiskFullError: nothing is left of it.
+   * Optional. Streams the snapshot up to `index` to disk, so that it need not be held in memory. A `write` with the returned
+   * blob commits it; a later call or a restart discards it.
+   * @throws DiskFullError after discarding the partial snapshot.
    */
   take?(index: number, pieces: AsyncIterable<Uint8Array>): Promise<SnapshotBlob>;
 }
 
-/** The same storage, whose writes go by way of `write`. */
+/** Wraps a storage and replaces its `write` method. */
 export function withWrite(inner: Storage, write: Storage["write"]): Storage {
   return {
     load: () => inner.load(),
     stateSize: () => inner.stateSize(),
     write,
-    // Without it whole snapshots are kept in memory.
+    // Without `take`, whole snapshots would be held in memory.
     ...(inner.take && { take: inner.take.bind(inner) }),
   };
 }
 
-/** `crc32` of `bytes`, continued from `seed`. A parameter of the format, so that tests can show what happens without. */
+/** Computes the CRC-32 of `bytes`, continuing from `seed`. It is injectable so that tests can show what fails without it. */
 export type Checksum = (bytes: Uint8Array, seed: number) => number;

@@ -6,15 +6,15 @@ import { parseFrame } from "./replay.js";
 import type { Survey } from "./survey.js";
 import type { Row, StoredSnapshot, StoredState } from "./types.js";
 
-/** The steps of a record: tuples that begin with one of these. Entries lie flat: term, type, data, term, type, data. */
+/** A record is a list of steps, each a tuple that starts with one of these tags. Entries are flattened: term, type, data, ... */
 const Tag = { base: 0, hardState: 1, entries: 2, reset: 3 } as const;
 type Step = readonly [tag: number, a: number, b: unknown, c: number];
 
-/** The log as that version put it together: always without holes, and begun anew for a snapshot from another server. */
+/** Replays a log of format version 1, which has no holes and is reset when a snapshot is installed. */
 class OldLog {
   head: Row | null = null;
   rows: Row[] = [];
-  /** Of the first row. A snapshot must reach up to it, and to where the log was last begun anew. */
+  /** The index of the first entry. The snapshot must cover everything before it, and reach `resetIndex`. */
   firstIndex = 1;
   resetIndex = 0;
 
@@ -22,7 +22,7 @@ class OldLog {
     return this.firstIndex + this.rows.length - 1;
   }
 
-  /** @throws Error in words where the step does not go on from the ones before it */
+  /** Applies one step. @throws Error if the step does not continue the log. */
   take([tag, a, b, c]: Step): void {
     if (tag === Tag.entries) return this.#store(a, b as Row);
     if (tag === Tag.reset) {
@@ -49,8 +49,9 @@ class OldLog {
 }
 
 /**
- * Reads a directory that version 0.1 of this package wrote: a head [term, vote], rows [term, type, data], and a snapshot
- * about [term]. @throws CorruptLogError
+ * Reads a directory written by version 0.1, which stored the hard state as [term, vote], entries as [term, type, data], and
+ * snapshot metadata as [term].
+ * @throws CorruptLogError
  */
 export async function readVersion1(directory: Directory, { names, oldSegments }: Survey): Promise<StoredState> {
   const newest = names.oldSnapshots.at(-1);
@@ -67,7 +68,7 @@ export async function readVersion1(directory: Directory, { names, oldSegments }:
   if (index < Math.max(resetIndex, firstIndex - 1))
     throw new CorruptLogError(directory.path, 0, "the log begins after a snapshot that is missing");
   const covered = index - firstIndex + 1;
-  // If the log holds the snapshot's last entry, what follows it stays; otherwise all of it goes.
+  // If the log holds the snapshot's last entry, keep the entries after it. Otherwise discard the whole log.
   const isContinued = covered === 0 || rows[covered - 1]?.[0] === snapshot?.about[0];
   return { head, snapshot, rows: isContinued ? rows.slice(covered) : [] };
 }

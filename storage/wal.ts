@@ -10,31 +10,31 @@ import type { StorageWrite } from "./types.js";
 export interface Segment {
   readonly sequence: number;
   readonly salt: number;
-  /** Its size; in the last segment the end of the last whole record, where the next one goes. */
+  /** The segment's size. In the active segment, this is the end of the last complete record and the next append offset. */
   bytes: number;
-  /** No row before this segment has a higher index. */
+  /** The highest entry index in all earlier segments. */
   readonly start: number;
 }
 
-/** How long things took, and the chance for salts: injected, so that the log has neither clock nor chance of its own. */
+/** The WAL's injected dependencies, which keep it free of its own clock and randomness. */
 export interface WalTools {
   readonly now: () => number;
   readonly drawSalt: () => number;
   readonly checksum: Checksum;
-  /** Remembers elsewhere that there is a segment of this number, before any record in it counts. */
+  /** Records outside the log that this segment exists. It is called before any write in the segment is acknowledged. */
   readonly noteSegment: (sequence: number) => Promise<void>;
 }
 
-/** The newest segment open for appending, and the list of all. One operation at a time; the owner sees to that. */
+/** The write-ahead log: a list of segments, the newest open for appending. The caller must not overlap operations. */
 export class Wal {
   readonly segments: Segment[];
   syncs = 0;
-  /** With the write, where both are one operation. */
+  /** The duration of the last sync. It includes the write if the file is opened with O_DSYNC. */
   lastSyncMs = 0;
   slowestSyncMs = 0;
   readonly #directory: Directory;
   readonly #tools: WalTools;
-  /** What the log amounts to: the base of the next segment. */
+  /** The current hard state and highest index, for the base record of the next segment. */
   #end: LogEnd;
   #file: DiskFile;
 
@@ -50,19 +50,19 @@ export class Wal {
     return this.segments.at(-1) as Segment;
   }
 
-  /** Size of all segments. */
+  /** The total size of all segments in bytes. */
   get bytes(): number {
     return this.segments.reduce((sum, segment) => sum + segment.bytes, 0);
   }
 
   /**
-   * Appends records and makes them durable, with one write and one sync for all.
-   * @throws DiskFullError: the log is as it was before. Any other error: nobody knows what is on the disk.
+   * Appends records durably, with one write and one sync for all of them.
+   * @throws DiskFullError, which leaves the log unchanged. After any other error the state on disk is unknown.
    */
   async append(payloads: readonly Uint8Array[]): Promise<void> {
     const { active } = this;
     const start = active.bytes;
-    // What lies before `start` is durable: each append ends with a sync, and so does recovery.
+    // Everything before `start` is durable, because each append ends with a sync, and so does recovery.
     const place = { position: start, syncedEnd: start, salt: active.salt };
     const frames = encodeFrames(payloads, place, this.#tools.checksum);
     const { writeSynced } = this.#file;
@@ -84,7 +84,7 @@ export class Wal {
     active.bytes = start + frames.length;
   }
 
-  /** These writes are in the log, and durable. */
+  /** Advances the hard state and highest index past writes that have become durable. */
   note(writes: readonly StorageWrite[]): void {
     let { head, lastIndex } = this.#end;
     for (const write of writes) {
@@ -95,7 +95,7 @@ export class Wal {
     this.#end = { head, lastIndex };
   }
 
-  /** Starts a new segment. @throws as `append` */
+  /** Starts a new segment. @throws The same errors as `append`. */
   async rotate(): Promise<void> {
     const { sequence, bytes: previousEnd } = this.active;
     const base = { ...this.#end, previousEnd };
@@ -113,8 +113,8 @@ export class Wal {
   }
 
   /**
-   * Removes the oldest segments as far as a durable snapshot up to `index` makes them unnecessary.
-   * @throws DiskFullError: some are left, try again
+   * Compacts the log: removes the oldest segments that a durable snapshot up to `index` covers.
+   * @throws DiskFullError if some remain; retry later.
    */
   async dropCovered(index: number): Promise<void> {
     while (this.segments.length > 1 && (this.segments[1] as Segment).start <= index) {
@@ -128,7 +128,7 @@ export class Wal {
   }
 }
 
-/** Makes a segment that continues from `base`, with `records` in it. */
+/** Atomically creates a segment that holds the `base` record and `records`. */
 export async function createSegment(
   directory: Directory,
   tools: WalTools,
@@ -161,8 +161,8 @@ function* contentOf(
 }
 
 /**
- * Cuts a file to `size`, durably. New records may go there only then: otherwise a crash could bring the new ones and
- * behind them what was cut off (the end of a longer write, whole and valid).
+ * Truncates a file durably. This must finish before the next append, or a crash could leave the new records followed by
+ * valid records of the truncated write.
  */
 async function cutFile(file: DiskFile, size: number): Promise<void> {
   await file.truncate(size);

@@ -8,44 +8,41 @@ import type { Hello } from "./handshake.js";
 
 export interface User {
   readonly role: "operator" | "client";
-  /** The public half of its secret; null where a certificate is all that it has. */
+  /** The public key of the user's secret, or null if the user authenticates by certificate only. */
   readonly verifier: Uint8Array | null;
 }
 
-/** The users of a cluster, as a node knows them at this moment. */
+/** A node's current view of the cluster's users. */
 export interface Users {
   find(name: string): User | undefined;
-  /** False while `find` may be out of date. Users are then told to try again. Default: true. */
+  /** Returns false while `find` may be stale, in which case the server tells users to retry. Default: true. */
   isCurrent?(): boolean;
 }
 
-/** Callers that prove to belong to the cluster, but have no name of their own, are this user. */
+/** The user name of callers that authenticate to the cluster without a name. */
 export const DEFAULT_USER = "default";
 const ANYBODY: Users = { find: (name) => (name === DEFAULT_USER ? { role: "client", verifier: null } : undefined) };
 
-/** What a server knows about who may call it. */
+/** The settings from which a server decides which callers to accept. */
 export interface AuthPolicy {
   readonly secret: Secret | undefined;
-  /** The ids of the other nodes; undefined: any. */
+  /** The ids of the other nodes. If undefined, any node id is accepted. */
   readonly members?: readonly string[] | undefined;
-  /** Default: whoever belongs to the cluster is a client. */
+  /** The known users. By default, every authenticated caller is a client. */
   readonly users?: Users | undefined;
 }
 
-/** One way in: what must be proven, and who the caller is then. */
+/** One way to authenticate: the credential to verify, and the identity that it grants. */
 export interface AuthMethod {
   readonly credential: Credential;
-  /** An error if a caller with this credential is not served. */
+  /** The identity granted, or the error with which a caller that has this credential is refused. */
   readonly caller: Omit<Caller, "address"> | RefusedError;
 }
 
-/** Whoever knows the secret of the nodes, or has the certificate of one, may do everything. */
+/** The identity of a caller that holds the node secret or a node's certificate. It has every permission. */
 const OWNER = { role: "operator", name: "" } as const;
 
-/**
- * The ways in for a caller, as its hello and its certificate claim them.
- * @throws RefusedError where there is none.
- */
+/** Returns the authentication methods that match a caller's hello and certificate. @throws RefusedError if none does. */
 export function authMethodsFor(
   hello: Hello,
   guests: AuthPolicy,
@@ -80,7 +77,7 @@ export function authMethodsFor(
   return entrances;
 }
 
-/** The user whom the certificate names, or else the one for everybody. */
+/** Identifies a caller without a user secret: the user named in its certificate, or else the default user. */
 function nameless({ users = ANYBODY }: AuthPolicy, certificate: X509Certificate | undefined): AuthMethod["caller"] {
   if (users.isCurrent?.() === false) return notCurrent();
   for (const name of [...(certificate === undefined ? [] : namesIn(certificate)), DEFAULT_USER]) {
@@ -103,9 +100,9 @@ function notCurrent(): RefusedError {
 const namesNode = (certificate: X509Certificate, id: string): boolean =>
   certificate.checkHost(id, { wildcards: false }) !== undefined;
 
-/** As with hosts, the common name counts only where there is no other. */
+/** Returns the names in a certificate. As with host names, the common name counts only if there is no alternative name. */
 function namesIn({ subject, subjectAltName = "" }: X509Certificate): string[] {
-  // Node quotes names that hold a comma: somebody wants one to look like two.
+  // Node quotes a name that contains a comma. Such a name could pass for two, so none of the names is trusted.
   if (subjectAltName.includes('"')) return [];
   const names = Array.from(subjectAltName.matchAll(/(?:^|, )(?:DNS|email):([^,]+)/g), ([, name]) => name as string);
   const [, common] = /^CN=(.*)$/m.exec(subject) ?? [];

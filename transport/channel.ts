@@ -6,31 +6,34 @@ import { Outbox } from "./outbox.js";
 import { SlowFrameDetector } from "./slow-frames.js";
 
 const LINGER_MS = 1000;
-/** So much is read from one connection; then the others have their turn, and the timers. Node itself would read 2 MB. */
+/** After reading this many bytes, a connection yields to other connections and timers. Node alone would read 2 MB. */
 const TURN_BYTES = 256 << 10;
 
-/** Where the runtime knows no turns, one ends with the promises that its message has settled. */
+/** If the runtime has no `atTurnEnd`, a microtask stands in for the end of the event-loop tick. */
 const SETTLED = Promise.resolve();
 const afterPromises = (fn: () => void): void => void SETTLED.then(fn);
 
-/** Numbers a ping, and so its answer. A pong that nobody has asked for has 0. */
+/** The frame id of a ping and of its pong. An unsolicited pong has id 0. */
 const PING = 1;
 const ROUND_TRIP_RISE = 1.05;
 
-/** Where nobody wants to know. */
+/** The unlimited memory budget of channels whose buffers are not accounted for. */
 const UNCOUNTED = new Memory(Infinity);
 
-/** Whoever speaks over a channel. */
+/** Receives the frames and the close event of a channel. */
 export interface ChannelOwner {
-  /** Whether the other side must send its frames at a least speed: see pace.ts. */
+  /** Whether the remote side must send its frames at a minimum rate. See slow-frames.ts. */
   readonly isHurried?: boolean;
-  /** A frame other than ping and pong. What it throws closes the channel. The body is valid only during the call. */
+  /** Handles any frame but ping and pong. Throwing closes the channel. `body` is valid only during the call. */
   onFrame(kind: number, id: number, body: Buffer): void;
-  /** Once, when nothing can be sent or received any more. */
+  /** Called once, when the channel can neither send nor receive any more. */
   onClose(error: Error): void;
 }
 
-/** Frames both ways over one socket, and the signs of life on it. Any error closes it and goes no further. */
+/**
+ * Sends and receives frames over one socket, with keep-alive pings and backpressure. An error closes the channel and is
+ * passed to its owner; it is never thrown.
+ */
 export class Channel {
   readonly #socket: Socket;
   readonly #owner: ChannelOwner;
@@ -40,11 +43,11 @@ export class Channel {
   readonly #atTurnEnd: (fn: () => void) => void;
   #isClosed = false;
   #isPaused = false;
-  /** Read since the others last had their turn. */
+  /** Bytes read since this channel last yielded to the event loop. */
   #turnBytes = 0;
-  /** Stop reading from who does not read: beyond so many queued bytes. Infinity where answers are not owed. */
+  /** Backpressure: reading pauses when this many outgoing bytes are queued. Infinity on the side that sends no replies. */
   #pauseAtBytes = Infinity;
-  /** Whether anything came, or was taken, since the last look. */
+  /** Whether data arrived, and whether the socket drained, since the last idle check. */
   #heard = false;
   #drained = false;
   #heardAtMs: number;
@@ -53,12 +56,12 @@ export class Channel {
   #stalledMs = 0;
   #watch: TimerHandle | undefined;
   #pingedAtMs = 0;
-  /** How long a ping takes to the other side and back: falls at once and rises slowly, for busy programs answer late. */
+  /** The estimated round-trip time of a ping. It falls at once but rises slowly, because a busy process replies late. */
   roundTripMs = 0;
   readonly #pace = new SlowFrameDetector();
-  /** Of an unfinished frame, and of what the other side does not take. */
+  /** The memory held by an incomplete incoming frame. `#queue` is the same for outgoing bytes that the socket has not taken. */
   #frame = new Held(UNCOUNTED);
-  /** The number of that frame. */
+  /** The sequence number of the incomplete frame that `#frame` accounts for. */
   #counted = 0;
   #queue = new Held(UNCOUNTED);
 
@@ -88,18 +91,18 @@ export class Channel {
     return this.#outbox.queuedBytes;
   }
 
-  /** Of a frame that has not arrived completely, and of what waits to be sent. */
+  /** Bytes buffered for an incomplete incoming frame and for outgoing frames. */
   get heldBytes(): number {
     return this.#decoder.heldBytes + this.#outbox.queuedBytes;
   }
 
-  /** From now on what this channel keeps counts there. Call it once, before there is anything. */
+  /** Charges this channel's buffers to `memory`. Call it once, before anything is buffered. */
   countIn(memory: Memory): void {
     this.#frame = new Held(memory);
     this.#queue = new Held(memory);
   }
 
-  /** What it keeps, times how long it has done so: in bytes times milliseconds. */
+  /** Returns the buffered bytes multiplied by their age in milliseconds. */
   costAt(nowMs: number): number {
     return this.#frame.costAt(nowMs) + this.#queue.costAt(nowMs);
   }
@@ -109,13 +112,13 @@ export class Channel {
     if (this.#outbox.isBlocked) this.#countQueue();
   }
 
-  /** After the handshake: frames may be larger from now on. */
+  /** Raises the frame size limit after the handshake, and sets the backpressure threshold. */
   acceptFrames(maxBytes: number, pauseAtBytes: number): void {
     this.#decoder.maxBytes = maxBytes;
     this.#pauseAtBytes = pauseAtBytes;
   }
 
-  /** Closes the channel when it is silent, or stuck, for `idleMs`. With `pingMs` it says so often that it is there. */
+  /** Closes the channel if it receives nothing, or cannot send, for `idleMs`. Sends a ping every `pingMs` unless that is null. */
   watch(idleMs: number, pingMs: number | null): void {
     const intervalMs = pingMs ?? idleMs / 4;
     const dueMs = this.#clock.now() + intervalMs;
@@ -133,7 +136,7 @@ export class Channel {
         this.destroy(new FrameError(`${this.#decoder.pendingBytes} bytes into a frame the rest came too slowly`));
       } else {
         if (pingMs !== null) this.#ping(nowMs);
-        // The other side cannot ask for a sign of life while it sends a large frame.
+        // The remote side's pings are stuck behind the large frame that it is sending, so send an unsolicited pong.
         else if (this.#decoder.pendingBytes > 0) this.send(FrameKind.pong, 0, null, null);
         this.watch(idleMs, pingMs);
       }
@@ -161,17 +164,17 @@ export class Channel {
 
   #isTooSlow(nowMs: number): boolean {
     if (this.#owner.isHurried !== true) return false;
-    // While we do not read, no time passes for the other side.
+    // While reading is paused, the delay is not the sender's fault.
     return this.#pace.isTooSlow(this.#isPaused ? 0 : this.#decoder.unfinished, this.#decoder.pendingBytes, nowMs);
   }
 
-  /** Sends what is queued, as far as the socket takes it at once, and then closes. For last words. */
+  /** Closes gracefully: first flushes as much as the socket takes at once, so that a final frame such as a refusal arrives. */
   finish(error: Error): void {
     if (this.#isClosed) return;
     this.#outbox.flush();
     this.#close(error);
     this.#socket.end();
-    // Who does not close its side in turn must not keep ours.
+    // A remote side that never closes its half must not keep this socket open.
     const timer = this.#clock.setTimeout(() => this.#socket.destroy(), LINGER_MS);
     this.#socket.once("close", () => this.#clock.clearTimeout(timer));
   }
@@ -216,7 +219,7 @@ export class Channel {
     this.#frame.set(heldBytes, isNew ? this.#clock.now() : undefined);
   }
 
-  /** What the socket takes at once never counts. */
+  /** Charges the outgoing queue to the memory budget. Bytes that the socket takes at once are never charged. */
   #countQueue(): void {
     const { isBlocked, queuedBytes } = this.#outbox;
     const bytes = isBlocked && !this.#isClosed ? queuedBytes : 0;
@@ -226,7 +229,7 @@ export class Channel {
     this.#queue.set(bytes, isMoving ? this.#clock.now() : undefined);
   }
 
-  /** Heartbeats depend on timers: a leader that reads large values from many clients would be deposed. */
+  /** Yields to the event loop. Otherwise large values from many clients would delay a leader's heartbeats and depose it. */
   #giveWay(): void {
     this.#turnBytes = 0;
     this.#socket.pause();
@@ -236,7 +239,7 @@ export class Channel {
   }
 
   readonly #onFrame = (kind: number, id: number, body: Buffer): boolean => {
-    // What it was put together in now belongs to whoever takes it.
+    // The reassembly buffer passes to the frame's handler, so stop charging it to this channel.
     if (this.#frame.bytes > 0) this.#countFrame();
     if (kind === FrameKind.ping) this.send(FrameKind.pong, id, null, null);
     else if (kind === FrameKind.pong) this.#onPong(id);
@@ -264,7 +267,7 @@ export class Channel {
   }
 }
 
-/** The sockets of Node give Buffers anyway. */
+/** Views a chunk as a Buffer without copying. Node's sockets already deliver Buffers. */
 function asBuffer(chunk: Uint8Array): Buffer {
   return chunk instanceof Buffer ? chunk : Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
 }

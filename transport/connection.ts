@@ -6,12 +6,12 @@ import { decodeSent, DisconnectedError, FrameError, RefusedError } from "./error
 import { FrameKind, HEAD_BYTES } from "./frames.js";
 import type { Welcome } from "./handshake.js";
 
-/** "idle": not connected, and nobody has asked for it. "waiting": the last attempt failed, the next one has to wait. */
+/** "idle": not connected, and no call needs a connection. "waiting": backing off after a failed attempt. */
 export type ConnectionStatus = "idle" | "connecting" | "ready" | "waiting" | "closed";
 
-/** A request on its way. */
+/** A request in flight. */
 export class SentRequest {
-  /** "Service.Method" with its length before it. */
+  /** The length-prefixed name "Service.Method". */
   readonly route: Uint8Array;
   readonly payload: Uint8Array;
   readonly #resolve: (reply: unknown) => void;
@@ -48,20 +48,20 @@ export class SentRequest {
   }
 }
 
-/** Told of what happens to the connection. */
+/** Is notified when the connection becomes ready or is lost. */
 export interface ConnectionOwner {
   onReady(welcome: Welcome, nodeId: string): void;
   onLost(error: Error): void;
 }
 
-/** One connection to a peer, made again whenever it is lost, and the calls on it. */
+/** An outgoing connection that reconnects with exponential backoff, and the calls in flight on it. */
 export class Connection implements DialOwner {
   status: ConnectionStatus = "idle";
   readonly #target: DialTarget;
   readonly #clock: Clock;
   readonly #owner: ConnectionOwner;
   readonly #backoff: Backoff;
-  /** Connect before the first call, and again at once after a loss. */
+  /** Whether to connect before the first call and reconnect without waiting for a call. */
   readonly #isEager: boolean;
   #dial: Dial | null = null;
   #channel: Channel | null = null;
@@ -93,7 +93,7 @@ export class Connection implements DialOwner {
     return this.#unsentBytes + (this.#channel?.queuedBytes ?? 0);
   }
 
-  /** 0 where it is not known. */
+  /** The round-trip time of a ping, or 0 if it is unknown. */
   get roundTripMs(): number {
     return this.#channel?.roundTripMs ?? 0;
   }
@@ -107,7 +107,7 @@ export class Connection implements DialOwner {
     if (this.status === "idle") this.#connect();
   }
 
-  /** The call is answered in every case, null where it cannot be sent. */
+  /** Sends a call. The call always settles, with null if it cannot be sent. */
   send(call: SentRequest): void {
     if (call.bytes > this.#maxRequestBytes) {
       call.reject(this.#tooLarge(call));
@@ -172,7 +172,7 @@ export class Connection implements DialOwner {
     this.#dial = null;
     this.#channel = null;
     if (this.status !== "closed") {
-      // A connection that lasted was a good one; a server that accepts and hangs up must not be stormed.
+      // Reset the backoff only if the connection lasted. A server that accepts and hangs up must not cause a reconnect storm.
       if (wasReady && this.#clock.now() - this.#readyAtMs >= this.#target.limits.backoffMaxMs) this.#backoff.reset();
       this.status = "waiting";
       this.#backoffTimer = this.#clock.setTimeout(() => this.#afterPause(), this.#backoff.next());
@@ -188,7 +188,7 @@ export class Connection implements DialOwner {
     else this.status = "idle";
   }
 
-  /** A peer that stays away is worth one line, not one for each attempt. */
+  /** Logs a connection failure, but not the same error again for each further attempt. */
   #report(error: Error, wasReady: boolean): void {
     if (!wasReady && this.#reported === error.message) return;
     this.#reported = error.message;
@@ -197,7 +197,7 @@ export class Connection implements DialOwner {
     else logger.warn({ err: error, host, port }, wasReady ? "the connection was lost" : "no connection");
   }
 
-  /** Nobody who waits will hear more. */
+  /** Resolves all pending calls with null. */
   #answerAll(): void {
     this.#giveUpUnsent();
     if (this.#patienceTimer !== undefined) this.#clock.clearTimeout(this.#patienceTimer);
@@ -232,7 +232,7 @@ export class Connection implements DialOwner {
     channel.send(FrameKind.request, id, call.route, call.payload);
   }
 
-  /** One timer serves all calls: it rings for the oldest, and is set anew for the one that is the oldest then. */
+  /** One timer serves all calls: it fires at the oldest call's deadline, and is then set for the next oldest. */
   readonly #onPatience = (): void => {
     this.#patienceTimer = undefined;
     const nowMs = this.#clock.now();
@@ -247,7 +247,7 @@ export class Connection implements DialOwner {
   };
 
   onFrame(kind: number, id: number, body: Buffer): void {
-    // The values are checked even where nobody waits any more: who sends garbage is cut off.
+    // Decode the body even if the call has timed out, so that a server that sends garbage is disconnected.
     switch (kind) {
       case FrameKind.reply: {
         const reply = decodeBody(body);
@@ -267,7 +267,7 @@ export class Connection implements DialOwner {
     }
   }
 
-  /** Undefined for the late answer of a call that was given up. */
+  /** Removes and returns a pending call. Returns undefined for a late reply to a call that has timed out. */
   #take(id: number): SentRequest | undefined {
     const call = this.#calls.get(id);
     if (call !== undefined) this.#calls.delete(id);

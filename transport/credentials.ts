@@ -10,10 +10,10 @@ import {
 
 import { InvalidArgumentError, randomBytes, type Runtime } from "../runtime/index.js";
 
-/** Shared by all nodes, and perhaps by clients; or one for nodes and one for clients, which keeps these from posing as nodes. */
+/** One secret for nodes and clients, or separate ones so that a client cannot impersonate a node. */
 export type Secret = string | Uint8Array | { readonly peer: string | Uint8Array; readonly client: string | Uint8Array };
 
-/** How a caller proves who it is, apart from TLS. "user": by a secret of its own. */
+/** How a caller authenticates, apart from TLS: not at all, with a shared secret, or with a per-user secret. */
 export const PROVINGS = ["none", "secret", "user"] as const;
 export type Proving = (typeof PROVINGS)[number];
 
@@ -21,8 +21,8 @@ export type Proving = (typeof PROVINGS)[number];
 export type Side = "caller" | "called";
 
 /**
- * What one side of a handshake holds to prove itself with, and to check the other side's proof. A proof covers `text`, in which
- * are both nonces, both names and the role: it is worth nothing in another handshake, or for another role.
+ * Creates one side's proof in a challenge-response handshake, and verifies the other side's. A proof covers `text`, which
+ * contains both nonces, both names and the role, so it cannot be replayed in another handshake or for another role.
  */
 export interface Credential {
   readonly proving: Proving;
@@ -32,14 +32,14 @@ export interface Credential {
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 
-/** Where nobody asks for a secret. */
+/** The credential used when no secret is configured. */
 export const noCredential: Credential = {
   proving: "none",
   prove: () => NOTHING,
   check: (_side, _text, proof) => proof.length === 0,
 };
 
-/** Both sides know `secret`. It is never sent. */
+/** Authenticates both sides with an HMAC of the shared `secret`, which is never sent. */
 export function sharedSecret(secret: string | Uint8Array): Credential {
   const prove = (side: Side, text: Uint8Array): Uint8Array =>
     createHmac("sha256", secret).update(`${side}\n`).update(text).digest();
@@ -53,7 +53,7 @@ export function sharedSecret(secret: string | Uint8Array): Credential {
   };
 }
 
-/** Each side signs with a key of its own (Ed25519) and knows the public half of the other's. */
+/** Authenticates with Ed25519 signatures: each side has its own private key and the other's public key. */
 function keyPair(own: KeyObject, theirs: KeyObject): Credential {
   const signed = (side: Side, text: Uint8Array): Buffer => Buffer.concat([Buffer.from(`${side}\n`), text]);
   return {
@@ -66,7 +66,7 @@ function keyPair(own: KeyObject, theirs: KeyObject): Credential {
 // ---- users ------------------------------------------------------------------------------------------------------------------
 
 const SEED_BYTES = 32;
-/** What stands before the 32 bytes of a key in the formats that Node reads. */
+/** The DER prefixes that turn a raw 32-byte key into PKCS #8 and SPKI, the formats that Node reads. */
 const PRIVATE_HEAD = Buffer.from("302e020100300506032b657004220420", "hex");
 const PUBLIC_HEAD = Buffer.from("302a300506032b6570032100", "hex");
 
@@ -77,7 +77,7 @@ const publicKey = (bytes: Uint8Array): KeyObject =>
 const publicBytes = (key: KeyObject): Uint8Array =>
   new Uint8Array(createPublicKey(key).export({ format: "der", type: "spki" }).subarray(PUBLIC_HEAD.length));
 
-/** The key with which all nodes sign. Whoever knows their secret has it. */
+/** Derives the signing key that all nodes share from the node secret. */
 const nodesKey = (secret: Secret): KeyObject =>
   privateKey(createHmac("sha256", secretOfNodes(secret)).update("the nodes' signing key").digest());
 
@@ -88,8 +88,8 @@ export const secretOfClients = (secret: Secret): string | Uint8Array =>
   typeof secret === "string" || secret instanceof Uint8Array ? secret : secret.client;
 
 /**
- * A user's secret: the name, a seed that only the user knows, and the nodes' public key, so that nobody but a node can pose as
- * one.
+ * A user's secret: the name, the seed of the user's private key, and the nodes' public key, with which the user verifies
+ * that a server is a real node.
  */
 export interface UserSecret {
   readonly name: string;
@@ -99,16 +99,14 @@ export interface UserSecret {
 
 const USER_SECRET = /^([\w.@-]{1,64}):([\w-]{43}):([\w-]{43})$/;
 
-/** Null for any other secret. */
+/** Parses a user's secret. Returns null for any other kind of secret. */
 export function parseUserSecret(secret: unknown): UserSecret | null {
   const [, name, seed, nodes] = (typeof secret === "string" && USER_SECRET.exec(secret)) || [];
   if (name === undefined) return null;
   return { name, seed: Buffer.from(seed as string, "base64url"), nodes: Buffer.from(nodes as string, "base64url") };
 }
 
-/**
- * Draws a secret for a user. `by` is that of the nodes, or of another user. `verifier` is all that the nodes must keep of it.
- */
+/** Generates a user's secret. `by` is the node secret or another user's. The nodes need to store only `verifier`. */
 export function randomUserSecret(runtime: Runtime, name: string, by: Secret): { secret: string; verifier: Uint8Array } {
   const seed = randomBytes(runtime, SEED_BYTES);
   const nodes = parseUserSecret(by)?.nodes ?? publicBytes(nodesKey(by));
@@ -117,9 +115,9 @@ export function randomUserSecret(runtime: Runtime, name: string, by: Secret): { 
   return { secret, verifier: publicBytes(privateKey(seed)) };
 }
 
-/** What a user holds. */
+/** Returns the credential with which a user authenticates to the nodes. */
 export const userCredential = ({ seed, nodes }: UserSecret): Credential => keyPair(privateKey(seed), publicKey(nodes));
 
-/** What the nodes hold for a user. */
+/** Returns the credential with which a node verifies a user and authenticates to that user. */
 export const credentialForUser = (secret: Secret, verifier: Uint8Array): Credential =>
   keyPair(nodesKey(secret), publicKey(verifier));

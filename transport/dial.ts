@@ -18,45 +18,45 @@ import {
 import type { Role, Welcome } from "./handshake.js";
 import { clientTls, type Endpoint } from "./settings.js";
 
-/** Whom to call, and as whom. */
+/** The server to call, and the identity with which to call it. */
 export interface DialTarget extends Endpoint {
   readonly host: string;
   readonly port: number;
   readonly role: Role;
-  /** The id of a node, or the name of a user; "" for a client that has none. */
+  /** The caller's node id or user name, or "" for an anonymous client. */
   readonly name: string;
   readonly credential: Credential;
-  /** "" for any. */
+  /** The node id that the server must have, or "" to accept any. */
   readonly expectNodeId: string;
 }
 
-/** What comes of an attempt: first `onReady` or `onLost`; after `onReady` any number of frames, and then `onLost`. */
+/** Receives the events of one attempt: either `onLost` alone, or `onReady`, any number of frames, and then `onLost`. */
 export interface DialOwner {
-  /** `nodeId` is the called node's. */
+  /** Called when the handshake has succeeded. `nodeId` is the server's id. */
   onReady(channel: Channel, welcome: Welcome, nodeId: string): void;
   onFrame(kind: number, id: number, body: Buffer): void;
   onLost(error: Error): void;
 }
 
-/** How OpenSSL and Node call it when one side does not believe the other's certificate. */
+/** Matches the error codes with which OpenSSL and Node report a rejected certificate. */
 const TLS_CODE = /^ERR_(TLS|SSL)|^(CERT|SELF_SIGNED|UNABLE_TO|DEPTH_ZERO|INVALID_CA)|_CERT|CERT_/;
 
 function connectionError(cause: NodeJS.ErrnoException, wasReady: boolean): Error {
-  // Several addresses were tried: the error of errors has no message of its own.
+  // If several addresses were tried, the AggregateError has an empty message.
   const what = cause.message === "" ? (cause.code ?? cause.name) : cause.message;
   if (TLS_CODE.test(cause.code ?? ""))
     return new RefusedError("auth", `TLS: ${what}; both sides need certificates of ca`);
   return new DisconnectedError(wasReady ? `the connection failed: ${what}` : `cannot connect: ${what}`, { cause });
 }
 
-/** The calling side of one connection: one attempt, from the first packet to the end. */
+/** The client side of one connection attempt: connects, performs the handshake, and then forwards frames. */
 export class Dial implements ChannelOwner {
   readonly #target: DialTarget;
   readonly #owner: DialOwner;
   readonly #socket: Socket;
   #channel: Channel | null = null;
   #helloBytes: Uint8Array = new Uint8Array(0);
-  /** What the proofs of this handshake cover; null before the challenge of the called node. */
+  /** The bytes that the handshake's proofs cover, or null until the server's challenge arrives. */
   #transcript: Uint8Array | null = null;
   #calledNodeId = "";
   #isReady = false;
@@ -84,7 +84,7 @@ export class Dial implements ChannelOwner {
     this.#socket.once("close", () => this.close(new DisconnectedError("the connection ended")));
   }
 
-  /** Gives up, at whatever stage. `onLost` gets the error, unless it was called before. */
+  /** Aborts the connection at any stage. `onLost` receives the error, unless it has been called already. */
   close(error: Error): void {
     if (this.#channel !== null) this.#channel.destroy(error);
     else this.#socket.destroy();
@@ -97,7 +97,8 @@ export class Dial implements ChannelOwner {
     this.#target.runtime.clock.clearTimeout(this.#timer);
     const isRejected = this.#channel !== null && this.#transcript === null && error instanceof DisconnectedError;
     if (isRejected && this.#target.tls !== undefined) {
-      // In TLS 1.3 the caller is through before the server has looked at its certificate, and Node's servers only hang up.
+      // In TLS 1.3 the client finishes its handshake before the server checks the client's certificate, and a Node server that
+      // rejects it just hangs up.
       const message = `${error.message} before it said who it is; does its ca accept our certificate?`;
       this.#owner.onLost(new DisconnectedError(message, { cause: error }));
     } else this.#owner.onLost(error);
@@ -136,7 +137,7 @@ export class Dial implements ChannelOwner {
       else throw new FrameError(`a frame of kind ${kind} does not belong into a handshake`);
     } catch (error) {
       if (!(error instanceof RefusedError)) throw error;
-      // Tell the other side, so that both logs say it.
+      // Send the refusal to the server, so that both sides log the reason.
       channel.send(FrameKind.refused, 0, null, encodeRefusal(error));
       channel.finish(error);
     }
@@ -152,7 +153,7 @@ export class Dial implements ChannelOwner {
     if (expectNodeId !== "" && challenge.nodeId !== expectNodeId) {
       throw new RefusedError("node", `the called node is "${challenge.nodeId}", not "${expectNodeId}"`);
     }
-    // Otherwise a server that does not know the secret could simply not ask for it.
+    // Both sides must agree on using a secret. Otherwise an impostor server could simply not ask for one.
     const hasSecret = credential.proving !== "none";
     if ((challenge.proving === "secret") !== hasSecret) throw new RefusedError("auth", secretMismatch(!hasSecret));
     this.#calledNodeId = challenge.nodeId;

@@ -14,52 +14,53 @@ import { hostAndPort } from "./text.js";
 export interface ConnectOptions extends EndpointOptions {
   host: string;
   port: number;
-  /** A node of the cluster, by its id, or one of its clients. */
+  /** The caller's identity: a node of the cluster, or a client. */
   as: { readonly nodeId: string } | "client";
-  /** The node that should be there. Another one is refused: a wrong address must not mix up two nodes. */
+  /** The id that the server must have. Any other node is refused, so that a wrong address cannot mix up two nodes. */
   expectNodeId?: string;
   /**
-   * Methods whose requests always take the second connection, however small, and wait for their replies as long as it lasts:
-   * who sends a lot must not send it again because the answer is slow. Default: none, and size decides.
+   * Selects methods whose requests always use the bulk connection and have no RPC timeout, so that a slow reply does not
+   * make the caller resend a lot of data. By default, only a request's size selects the connection.
    */
   isBulk?: (method: string) => boolean;
 }
 
 export interface EndState {
-  /** "waiting": the last attempt failed; the next one follows after a pause of at most `backoffMaxMs`. */
+  /** The status of the main connection. "waiting" means backing off, for at most `backoffMaxMs`, after a failed attempt. */
   readonly status: Exclude<ConnectionStatus, "idle">;
-  /** Why there is no connection: RefusedError where somebody must change something. Null while there is one. */
+  /** The last connection error, or null while connected. A RefusedError usually means that the configuration must change. */
   readonly error: Error | null;
-  /** The node that answered last, and where it wants to be called. */
+  /** The id and advertised address of the node that last completed a handshake. */
   readonly node: { readonly nodeId: string; readonly advertised: string } | null;
-  /** How long the other side takes to answer a ping; 0 where it is not known yet. */
+  /** The round-trip time of a ping, or 0 if it is not known yet. */
   readonly roundTripMs: number;
-  /** Calls without reply. */
+  /** The number of calls that wait for a reply. */
   readonly inFlight: number;
   readonly queuedBytes: number;
 }
 
 /**
- * A ClientEnd over TCP. A call answers null where the contract says so: no connection (at once, or after `connectWaitMs`
- * while one is being made), connection lost, limits reached here or there, no reply within `patienceMs`.
+ * A ClientEnd over TCP. A call resolves with null if there is no connection (at once, or after `connectWaitMs` while
+ * connecting), if the connection is lost, if either side reaches a limit, or if no reply arrives within `patienceMs`.
  */
 export interface TcpEnd extends ClientEnd {
   /**
-   * Waits for the connection; calls need not. @throws RefusedError (REFUSED) as soon as one of the two refuses, TimeoutError
-   * (TIMEOUT) with the last failure in its message, AbortError (ABORTED), DisconnectedError (DISCONNECTED) after close().
+   * Waits until the connection is ready. Calls can be made without waiting for this.
+   * @throws RefusedError (REFUSED) as soon as either side refuses, TimeoutError (TIMEOUT) with the last failure in its
+   * message, AbortError (ABORTED), DisconnectedError (DISCONNECTED) after close().
    */
   ready(options?: CallOptions): Promise<void>;
   state(): EndState;
   about(): { readonly name: string; readonly trouble: string | null };
-  /** Closes the connections. Calls answer null from now on. */
+  /** Closes the connections. Pending and later calls resolve with null. */
   close(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/** One method as this end calls it. */
+/** The cached encoding and routing state of one method. */
 interface Route {
   readonly bytes: Uint8Array;
-  /** How many of its requests are on the bulk lane; while there are any, the others follow them there. Starts at 1 where all do. */
+  /** The method's requests in flight on the bulk connection. While above 0, new ones go there too. Starts at 1 if `isBulk`. */
   bulk: number;
   readonly onBulkSettled: () => void;
 }
@@ -70,22 +71,23 @@ interface Waiter {
 }
 
 const MAX_ROUTE_BYTES = 65_535;
-/** The connection itself ends when the other side is silent. */
+/** Effectively no RPC timeout. The idle timeout still closes the connection if the server goes silent. */
 const FOR_EVER_MS = 2 ** 31 - 1;
-/** An end remembers this many methods; programs have some ten. */
+/** The size of the route cache. A typical program calls about ten methods. */
 const MAX_ROUTES = 1000;
 /** With more requests than this in flight on the main connection, urgent calls take a dedicated one. */
 const BACKLOG_REQUESTS = 16;
 const NO_OWNER = { onReady: (): void => {}, onLost: (): void => {} };
 
 /**
- * The way to one server: two connections. Large requests, and those of `isBulk`, take the second one, made when it is
- * first needed, so that heartbeats and votes never stand behind them in a queue, ours or the system's. Chunks
- * on a shared connection would not do: what the system has buffered, some megabytes on a slow link, cannot be overtaken.
+ * A client of one server that uses separate connections to avoid head-of-line blocking. Large requests and `isBulk` methods
+ * use the bulk connection, so heartbeats and votes never queue behind them. Chunking on one connection would not help:
+ * nothing can overtake the kernel's send buffer, which holds megabytes on a slow link.
  *
- * Requests of one method keep their order: while a large one is on its way, small ones follow it. One that overtakes the one
- * before it might be refused, and sent again. Calls with a hint keep no order: long polls beyond their share of the main
- * connection, and urgent calls behind a backlog, each take a further connection, which is made when it is first needed.
+ * Requests of one method stay in order: while a large one is in flight, small ones follow it on the bulk connection, because
+ * a request that overtakes its predecessor might be rejected and resent. Calls with a hint are unordered: long polls beyond
+ * their share of the main connection, and urgent calls behind a backlog, each get a further connection. All connections but
+ * the main one are opened on first use.
  */
 class TwoLaneEnd implements TcpEnd {
   readonly #target: DialTarget;
@@ -138,7 +140,10 @@ class TwoLaneEnd implements TcpEnd {
     }) as Promise<Reply | null>;
   }
 
-  /** A server queues fairly between connections, but in order within one. The main connection serves until the other is ready. */
+  /**
+   * Picks the connection for an urgent call. A server queues fairly across connections but FIFO within one, so a backlog
+   * opens a dedicated connection. The main connection is used until that one is ready.
+   */
   #forUrgent(): Connection {
     const requests = this.#fast.inFlight - this.#longPolls.onMain;
     if (requests > Math.min(BACKLOG_REQUESTS, this.#target.limits.maxInFlight / 2)) this.#urgent.open();
@@ -236,9 +241,9 @@ function closed(): DisconnectedError {
 }
 
 /**
- * The way to one server, as a ClientEnd. It connects at once, and again whenever the connection is lost, with growing
- * pauses; nothing of this disturbs the caller: see `state()`, `ready()` and the logger.
- * @throws InvalidArgumentError for wrong options.
+ * Returns a ClientEnd for one server. It connects at once and reconnects with exponential backoff. Connection errors are not
+ * thrown: see `state()`, `ready()` and the logger.
+ * @throws InvalidArgumentError for invalid options.
  */
 export function connectTo(options: ConnectOptions): TcpEnd {
   const { host, port, as, expectNodeId = "", isBulk } = options;
@@ -256,7 +261,7 @@ export function connectTo(options: ConnectOptions): TcpEnd {
   return new TwoLaneEnd({ ...party, ...caller, credential, host, port, expectNodeId }, isBulk);
 }
 
-/** Who knows more than one secret uses that of the nodes, which opens every door. */
+/** Picks the caller's credential. A caller that has both secrets uses the node secret, which grants every permission. */
 function credentialOf(secret: Secret | undefined, user: UserSecret | null): Credential {
   if (secret === undefined) return noCredential;
   return user === null ? sharedSecret(secretOfNodes(secret)) : userCredential(user);

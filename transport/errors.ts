@@ -1,12 +1,12 @@
 import { decode, DecodeError, errorOf, KvraftError } from "../runtime/index.js";
 
 /**
- * The other side, or this one, sent what the protocol does not know: a wrong length, an unknown kind, bytes that do not
- * decode, silence. The connection is closed; nothing else is harmed. Code `BAD_FRAME`.
+ * A protocol violation: a wrong length, an unknown frame kind, undecodable bytes or a stalled frame. Only the affected
+ * connection is closed. Code `BAD_FRAME`.
  */
 export class FrameError extends errorOf("BAD_FRAME") {}
 
-/** The value that the other side has sent. @throws FrameError with the words of `wrong` where the bytes hold none */
+/** Decodes a value received from the remote side. @throws FrameError with the message `wrong` if the bytes are malformed. */
 export function decodeSent(bytes: Uint8Array, wrong: string): unknown {
   try {
     return decode(bytes);
@@ -16,13 +16,12 @@ export function decodeSent(bytes: Uint8Array, wrong: string): unknown {
   }
 }
 
-/** Why two nodes do not talk to each other. */
+/** The reason why a handshake was refused. */
 export type RefusalReason = "version" | "cluster" | "role" | "node" | "engine" | "auth" | "busy";
 
 /**
- * The handshake ended in a refusal, by this side or by the other; both sides get the same reason and message. Code
- * `REFUSED`. `reason` says what to change: the version, the cluster id, the role, the node id, the engine, the secret or
- * certificate; "busy": try again later.
+ * One side refused the handshake; both sides get the same reason and message. Code `REFUSED`. `reason` says what to change:
+ * the version, cluster id, role, node id, engine, or the secret or certificate. "busy" means retry later.
  */
 export class RefusedError extends KvraftError {
   readonly reason: RefusalReason;
@@ -33,7 +32,7 @@ export class RefusedError extends KvraftError {
   }
 }
 
-/** A server would be reachable from other machines without knowing who calls. Code `UNSAFE_BIND`. */
+/** The server would be reachable from other machines without authentication. Code `UNSAFE_BIND`. */
 export class UnsafeBindError extends KvraftError {
   constructor(host: string) {
     super(
@@ -57,5 +56,5 @@ export class ListenError extends KvraftError {
   }
 }
 
-/** A connection could not be made, or ended; `cause` is the system's error where there is one. Code `DISCONNECTED`. */
+/** A connection could not be made, or was lost. `cause` is the system error, if any. Code `DISCONNECTED`. */
 export class DisconnectedError extends errorOf("DISCONNECTED") {}

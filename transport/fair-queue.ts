@@ -1,26 +1,29 @@
 import type { Clock, TimerHandle } from "../runtime/index.js";
 
-/** What a request costs beside its bytes and those of its answer, in bytes that cost as much ... */
+/** The fixed cost of a request, in byte equivalents, on top of the bytes of the request and its reply. */
 const REQUEST_COST = 2 << 10;
-/** ... and for each value in it: one may carry a hundred commands. */
+/** The cost of each decoded value in a request, since one request may carry a hundred commands. */
 const VALUE_COST = 256;
-/** So much may always be in service, whoever it belongs to: some thirty small requests ... */
+/** The smallest window: about thirty small requests may always be in progress. */
 const LEAST_WINDOW = 128 << 10;
-/** ... and never more than this, some 16,000 small requests: a flood must not keep the node from everything else. */
+/** The largest window, about 16,000 small requests, so that a flood cannot starve the node's other work. */
 const MOST_WINDOW = 64 << 20;
-/** How often the window is set anew. */
+/** The interval at which demand is sampled and the window is resized. */
 const LOOK_MS = 250;
-/** A connection that wants little now and then is remembered for so many looks without a request. */
+/** A light flow still counts as active for this many samples after its last request. */
 const REMEMBERED_LOOKS = 8;
 const LITTLE = LEAST_WINDOW / 4;
-/** After one to two times as many looks a request waits for something else than this node: a lock, a change, a majority. */
+/**
+ * A request in progress for one to two times this many samples stops counting as load: it is waiting for a lock, a change or
+ * a majority, not for this node.
+ */
 const STALE_LOOKS = 4;
-/** Those that have waited begin for so long in a row; then everything else gets its turn. */
+/** The longest time spent dispatching queued requests before yielding to the event loop. */
 const STREAK_MS = 5;
-/** A new average of what is hidden holds so much of the last one. */
+/** The weight of the newest sample in the moving average `hiddenCost`. */
 const NEW_PART = 1 / 4;
 
-/** What is in service, but for what has been there for long. */
+/** The cost of the requests in progress, kept in two generations so that stale requests drop out. */
 class Load {
   #young = 0;
   #old = 0;
@@ -33,7 +36,7 @@ class Load {
     this.#young += cost;
   }
 
-  /** `age`: how often `grow` was called since it came. */
+  /** Subtracts a request's cost. `age` is the number of `nextGeneration` calls since it was added. */
   remove(cost: number, age: number): void {
     if (age === 0) this.#young -= cost;
     else if (age === 1) this.#old -= cost;
@@ -45,27 +48,27 @@ class Load {
   }
 }
 
-/** A request of a client. */
+/** A client request as the fair queue sees it. */
 export interface QueuedRequest {
   readonly bytes: number;
-  /** Set by `FairQueue`. */
+  /** `FairQueue` sets the request's cost, and the generation (`age`) in which it was admitted. */
   cost: number;
   age: number;
-  /** Set where it has to wait, and called when its turn has come. It must not throw. */
+  /** Set by the caller if the request is queued, and called when it is admitted. It must not throw. */
   begin: (() => void) | null;
 }
 
-/** A user, with all its connections. */
+/** The queuing state that all connections of one user share. */
 class User {
   readonly name: string;
   readonly load = new Load();
   readonly visitors = new Set<Flow>();
-  /** Grows with all that it has been given after a wait: whoever has least is next. */
+  /** The total cost of the user's requests that were admitted from the queue. The user with the lowest goes next. */
   virtualTime = 0;
-  /** Of its connection that was next last. */
+  /** The virtual time of this user's most recently dispatched flow. */
   reached = 0;
   waiting = 0;
-  /** Its connections that want something. */
+  /** The number of this user's flows that have demand. */
   active = 1;
 
   constructor(name: string) {
@@ -80,11 +83,11 @@ export class Flow {
   readonly queue: QueuedRequest[] = [];
   queuedCost = 0;
   virtualTime = 0;
-  /** The most that it had open at a time: lately, and since the last look. */
+  /** The peak cost of outstanding requests: in the last busy sample interval (`demand`) and in the current one (`peak`). */
   demand = 0;
   peak = 0;
   idleLooks = 0;
-  /** About so much more its requests cost than their bytes say. */
+  /** A moving average of the cost that a request's size does not show: its reply bytes and decoded values. */
   hiddenCost = 0;
 
   constructor(user: User) {
@@ -93,15 +96,14 @@ export class Flow {
 }
 
 /**
- * Lets the requests of clients in, so that nobody who wants much keeps others waiting.
+ * Admission control with start-time fair queuing across users, then across each user's connections (flows).
  *
- * What a node has begun it works off in the order of its log, and nothing can overtake it. So whoever wants much more than
- * others has to wait before that: while somebody wants little, only a window of work is in service. Everybody may always have
- * an even share of it there. What goes beyond the window waits here, and goes next where its user, and then its connection, has
- * been given least. Where all want about the same, or there is only one, nobody waits, short of a flood.
+ * A node executes admitted requests in log order, so a heavy client can only be held back before admission. While a light
+ * client is active, the work in progress is capped by a window, of which every flow may always use an equal share. Requests
+ * beyond the window are queued, and the user and then the flow with the lowest virtual time goes next. If all clients have
+ * about the same demand, or there is only one, requests are queued only in a flood.
  *
- * Costs are in bytes. What travels between the nodes keeps none of them busy, and so does not count: over long links the
- * window is larger.
+ * Costs are in bytes. Work in transit between nodes keeps no node busy, so the window grows by the bandwidth-delay product.
  */
 export class FairQueue {
   readonly #clock: Clock;
@@ -110,28 +112,28 @@ export class FairQueue {
   readonly #load = new Load();
   readonly #waiting = new Set<Flow>();
   #window = MOST_WINDOW;
-  /** Users that want something. */
+  /** The number of users that have demand. */
   #active = 1;
-  /** Look again when there is so much in service. */
+  /** The load at which the window is resized without waiting for the next sample. */
   #lookAt = LEAST_WINDOW;
   #looks = 0;
   #age = 0;
-  /** `given` of the user that was next last. */
+  /** The virtual time of the most recently dispatched user. */
   #reached = 0;
-  /** Finished since the last look. */
+  /** The cost of the requests completed since the last sample. */
   #done = 0;
   #speed = 0;
   #isCalling = false;
   #timer: TimerHandle | undefined;
   #callTimer: TimerHandle | undefined;
 
-  /** `roundTripMs`: how long a message takes to enough of the other nodes and back. */
+  /** `roundTripMs` returns the round-trip time to enough other nodes for a majority. */
   constructor(clock: Clock, roundTripMs: () => number) {
     this.#clock = clock;
     this.#roundTripMs = roundTripMs;
   }
 
-  /** A connection of the user of that name. */
+  /** Adds a flow for a new connection of the user `name`. */
   visit(name: string): Flow {
     let user = this.#users.get(name);
     if (user === undefined) this.#users.set(name, (user = new User(name)));
@@ -140,7 +142,7 @@ export class FairQueue {
     return visitor;
   }
 
-  /** The connection is gone. What still waits is forgotten. */
+  /** Removes the flow of a closed connection and drops its queued requests. */
   removeFlow(visitor: Flow): void {
     const { user } = visitor;
     visitor.queue.length = 0;
@@ -149,7 +151,7 @@ export class FairQueue {
     if (user.visitors.size === 0) this.#users.delete(user.name);
   }
 
-  /** Whether it may begin now. If not, its `begin` is called later. */
+  /** Returns true if the request may start at once. Otherwise queues it and calls its `begin` later. */
   tryAdmit(visitor: Flow, turn: QueuedRequest): boolean {
     turn.cost = REQUEST_COST + turn.bytes + visitor.hiddenCost;
     if (visitor.queue.length === 0 && (this.#load.cost < this.#window || this.#isWithinShare(visitor, turn))) {
@@ -163,7 +165,7 @@ export class FairQueue {
     return false;
   }
 
-  /** It has begun, and its answer comes later. Others are answered at once, and never in anybody's way. */
+  /** Records that an admitted request will reply asynchronously. Requests that reply at once delay no other request. */
   stays(visitor: Flow): void {
     const isNew = visitor.demand === 0 && visitor.peak === 0;
     this.#note(visitor);
@@ -172,23 +174,23 @@ export class FairQueue {
     this.#timer ??= this.#clock.setTimeout(this.#onTimer, LOOK_MS);
   }
 
-  /** From now on it only waits, and keeps the node from nothing. */
+  /** Stops counting a request as load, because it only waits from here on, as a long poll does. */
   rest(visitor: Flow, turn: QueuedRequest): void {
     this.#remove(visitor, turn);
     turn.age = -Infinity;
     if (this.#waiting.size > 0) this.#call(visitor);
   }
 
-  /** It was answered, with so many bytes, and had so many values. */
+  /** Completes a request, given the size of its reply and the number of values in its arguments. */
   end(visitor: Flow, turn: QueuedRequest, answerBytes: number, values: number): void {
     this.#remove(visitor, turn);
     this.#done += turn.cost;
-    // A whole number: sums of others would never be 0 again.
+    // Round to an integer: with fractional costs, the load would never return to exactly 0.
     visitor.hiddenCost += Math.round((answerBytes + values * VALUE_COST - visitor.hiddenCost) * NEW_PART);
     if (this.#waiting.size > 0) this.#call(visitor);
   }
 
-  /** Leaves no timer behind. */
+  /** Cancels the timers. */
   close(): void {
     for (const timer of [this.#timer, this.#callTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
   }
@@ -204,7 +206,7 @@ export class FairQueue {
     for (const load of [this.#load, visitor.user.load, visitor.load]) load.remove(cost, this.#age - age);
   }
 
-  /** Together, such requests fit into the least window. */
+  /** Whether the request fits in its flow's equal share of the smallest window. */
   #isWithinShare({ user, load }: Flow, { cost }: QueuedRequest): boolean {
     return (load.cost + cost) * this.#active * user.active <= LEAST_WINDOW;
   }
@@ -213,9 +215,9 @@ export class FairQueue {
     visitor.peak = Math.max(visitor.peak, visitor.load.cost + visitor.queuedCost);
   }
 
-  // ---- those who wait -----------------------------------------------------------------------------------------------------
+  // ---- queued requests ----------------------------------------------------------------------------------------------------
 
-  /** Who has not waited for a while does not get all at once what it did not want then. */
+  /** Marks a flow as backlogged. An idle flow earns no credit: its virtual time advances to the current one. */
   #beginWait(visitor: Flow): void {
     const { user } = visitor;
     if (user.waiting++ === 0) user.virtualTime = Math.max(user.virtualTime, this.#reached);
@@ -228,9 +230,9 @@ export class FairQueue {
     visitor.queuedCost = 0;
   }
 
-  /** Calls those for whom there is room. `last` has just finished something. */
+  /** Admits queued requests while there is capacity. `last` is the flow that has just freed some. */
   #call(last: Flow | null): void {
-    // What begins may end at once, and come here again.
+    // An admitted request may complete synchronously and re-enter this method.
     if (this.#isCalling) return;
     this.#isCalling = true;
     const begun = this.#clock.now();
@@ -303,7 +305,7 @@ export class FairQueue {
     this.#call(null);
   };
 
-  /** Sets the window to what there would be if everybody wanted as little as whoever wants least. */
+  /** Sets the window to the load that there would be if every user had the demand of the lightest one. */
   #look(): void {
     let active = 0;
     let total = 0;

@@ -1,49 +1,49 @@
 import { FrameError } from "./errors.js";
 
 /**
- * A frame: four bytes of length, big-endian; one byte of kind; four of request id; the body. The length counts what comes
- * after it. Bodies, after the method of a request, are values as `encode` of runtime/ writes them (MessagePack).
+ * A frame is a 4-byte big-endian length, a 1-byte kind, a 4-byte request id and the body. The length counts the bytes after
+ * it. Bodies, apart from a request's method name, are MessagePack values written by `encode` of runtime/.
  */
 export const FrameKind = {
-  /** The handshake, in this order; `refused` takes the place of any of them. */
+  /** The handshake frames, in order. `refused` can replace any of them. */
   hello: 1,
   challenge: 2,
   proof: 3,
   welcome: 4,
   refused: 5,
-  /** Length of the method's name (two bytes), the name "Service.Method", the arguments. */
+  /** The body is a 2-byte name length, the name "Service.Method", and the arguments. */
   request: 6,
-  /** The reply. */
+  /** The body is the handler's result. */
   reply: 7,
-  /** [code, message] of a RemoteError. */
+  /** The body is [code, message] of a RemoteError. */
   error: 8,
-  /** No answer will come: some limit is reached. */
+  /** The server has reached a limit and will not reply to this request. */
   busy: 9,
   ping: 10,
   pong: 11,
 } as const;
 
 export const LENGTH_BYTES = 4;
-/** Kind and id, which the length counts. */
+/** The bytes of kind and id, which a frame's length includes. */
 export const HEAD_BYTES = 5;
 export const PREFIX_BYTES = LENGTH_BYTES + HEAD_BYTES;
 
 const FIRST_PARTIAL_BYTES = 1024;
-/** A buffer up to this size is kept for the next frame that comes in pieces. */
+/** A reassembly buffer up to this size is reused for the next fragmented frame. */
 const KEPT_PARTIAL_BYTES = 64 << 10;
 
 /**
- * Called for each frame. The body is a view that is valid only during the call. Returns whether to go on: false where
- * the connection has been closed.
+ * Handles one frame. `body` is a view that is valid only during the call. Returns false to stop decoding, because the
+ * connection has been closed.
  */
 export type OnFrame = (kind: number, id: number, body: Buffer) => boolean;
 
 /**
- * Cuts a stream of bytes into frames. Frames that lie whole in a chunk, nearly all, are not copied. A frame that comes in
- * pieces is put together in a buffer that grows with what has arrived, never with what a length claims.
+ * Splits a byte stream into frames. A frame that lies within one chunk, as nearly all do, is not copied. A fragmented frame
+ * is reassembled in a buffer that grows with the bytes received, never with the length that the sender claims.
  */
 export class FrameDecoder {
-  /** The largest length that is accepted; it may change between frames. */
+  /** The largest frame length accepted. It may change between frames. */
   maxBytes: number;
   #partial: Buffer | null = null;
   #used = 0;
@@ -53,22 +53,22 @@ export class FrameDecoder {
     this.maxBytes = maxBytes;
   }
 
-  /** Bytes kept of a frame that has not arrived completely. */
+  /** The bytes received of an incomplete frame. */
   get pendingBytes(): number {
     return this.#used;
   }
 
-  /** Memory that is taken for it. */
+  /** The size of the buffer allocated for an incomplete frame. */
   get heldBytes(): number {
     return this.#used === 0 ? 0 : (this.#partial as Buffer).length;
   }
 
-  /** The number of that frame, unlike those before it; 0 where there is none. */
+  /** A sequence number that identifies the incomplete frame, or 0 if there is none. */
   get unfinished(): number {
     return this.#used === 0 ? 0 : this.#begun;
   }
 
-  /** @throws FrameError where a length is out of bounds; nothing may be pushed after that. */
+  /** Decodes a chunk. @throws FrameError if a length is out of bounds; the decoder must not be used after that. */
   push(chunk: Buffer, onFrame: OnFrame): void {
     let at = 0;
     if (this.#used > 0) {
@@ -86,7 +86,7 @@ export class FrameDecoder {
     if (at < end) this.#keep(chunk, at, end);
   }
 
-  /** Goes on with the frame of which a part is there. Returns where the chunk goes on, or -1 for no further. */
+  /** Continues the incomplete frame. Returns the offset in `chunk` after that frame, or -1 if decoding stops here. */
   #complete(chunk: Buffer, onFrame: OnFrame): number {
     let at = 0;
     if (this.#used < LENGTH_BYTES) {
@@ -105,7 +105,7 @@ export class FrameDecoder {
     return emit(whole, 0, total, onFrame) ? end : -1;
   }
 
-  /** `total`: of the frame, as far as it is known. */
+  /** Appends bytes to the reassembly buffer. `total` is the frame's full size, if known. */
   #keep(chunk: Buffer, start: number, end: number, total = Infinity): void {
     if (this.#used === 0) this.#begun++;
     const needed = this.#used + end - start;

@@ -1,12 +1,12 @@
 import type { Socket } from "../runtime/index.js";
 import { hostAndPort } from "./text.js";
 
-/** What the lobby needs of a socket: also those of an HTTP server fit. */
+/** The socket members that the limiter uses. The sockets of an HTTP server have them too. */
 type Guest = Pick<Socket, "remoteAddress" | "remotePort" | "destroy"> & {
   once(event: "close", listener: () => void): unknown;
 };
 
-/** Where a connection comes from. No two open ones share it. */
+/** Returns the remote "host:port", which is unique among open connections. */
 export function addressOf({
   remoteAddress = "?",
   remotePort = 0,
@@ -15,19 +15,19 @@ export function addressOf({
 }
 
 /**
- * Connections of which nobody knows yet what they are worth. They cannot keep others outside: when there are too many, the
- * oldest is closed, and never the newest. Who comes from one machine with most of them loses its own ones first.
+ * Limits the connections that have not authenticated yet, so that they cannot lock others out. At the limit it closes the
+ * oldest connection from the host that has the most, and never the newest.
  */
 export class HandshakeLimiter {
   readonly #maxGuests: number;
-  /** By address, the oldest first. */
+  /** The unauthenticated sockets by remote address, oldest first. */
   readonly #guests = new Map<string, Guest>();
 
   constructor(maxGuests: number) {
     this.#maxGuests = maxGuests;
   }
 
-  /** Returns whether another one had to be closed for it. */
+  /** Tracks a new socket. Returns true if another one was closed to stay within the limit. */
   enter(guest: Guest): boolean {
     const address = addressOf(guest);
     this.#guests.set(address, guest);
@@ -39,12 +39,12 @@ export class HandshakeLimiter {
     return true;
   }
 
-  /** It has said who it is. */
+  /** Stops tracking a socket that has authenticated. */
   leave(address: string): void {
     this.#guests.delete(address);
   }
 
-  /** Of the machine that has most of them. */
+  /** Closes the oldest unauthenticated socket of the host that has the most. */
   closeOldest(): void {
     const counts = new Map<string | undefined, number>();
     for (const { remoteAddress } of this.#guests.values()) {

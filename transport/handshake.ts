@@ -11,26 +11,26 @@ import { clip, inWords } from "./text.js";
 export const PROTOCOL_VERSION = 5;
 export const MIN_PROTOCOL_VERSION = 4;
 const MAGIC = "kvraft";
-/** The same in every protocol version. */
+/** The prefix of the transcript. It is the same in every protocol version. */
 const PROOF_LABEL = "kvraft 4";
 const NONCE_BYTES = 32;
 const MAX_NAME_LENGTH = 256;
 const MAX_QUOTED_LENGTH = 60;
 
 export type Role = "peer" | "client";
-/** What the calling side says first. */
+/** The first handshake message, from caller to server. */
 export interface Hello {
   readonly clusterId: string;
   readonly role: Role;
-  /** The id of a node, or the name of a user; "" for a client that has none. */
+  /** The caller's node id or user name, or "" for an anonymous client. */
   readonly name: string;
-  /** The node that the caller believes to call; "" for any. */
+  /** The node id that the server must have, or "" to accept any. */
   readonly expectNodeId: string;
   readonly proving: Proving;
-  /** The largest reply that it takes. */
+  /** The largest reply that the caller accepts. */
   readonly maxFrameBytes: number;
   readonly nonce: Uint8Array;
-  /** The consensus algorithm of a peer. Those who do not say come from a time when there was one. */
+  /** A peer's consensus algorithm. A hello without this field means Raft, the only engine of the versions that omit it. */
   readonly engine: string;
   /** The protocol version of the connection. Set by `decodeHello`. */
   readonly protocol?: number;
@@ -38,25 +38,25 @@ export interface Hello {
 
 export const FIRST_ENGINE = "raft";
 
-/** What the called side answers. */
+/** The server's response to a hello. */
 export interface Challenge {
   readonly clusterId: string;
   readonly nodeId: string;
-  /** "none" or "secret": a user's own secret is as good where one is wanted. */
+  /** "secret" if the server requires a secret, shared or per-user; otherwise "none". */
   readonly proving: Proving;
   readonly nonce: Uint8Array;
   /** The protocol version of the connection. Set by `decodeChallenge`. */
   readonly protocol?: number;
 }
 
-/** What the called side says last. */
+/** The last handshake message, in which the server accepts the caller and proves its own identity. */
 export interface Welcome {
   readonly proof: Uint8Array;
-  /** "host:port" under which others should call this node; "" where it is not known. */
+  /** The "host:port" at which others should call this node, or "" if it is unknown. */
   readonly advertised: string;
-  /** The largest request that it takes. */
+  /** The largest request that the server accepts. */
   readonly maxFrameBytes: number;
-  /** It closes connections that are silent for so long. */
+  /** The server closes a connection that is silent for this long. */
   readonly idleMs: number;
 }
 
@@ -64,7 +64,7 @@ export function makeNonce(runtime: Runtime): Uint8Array {
   return randomBytes(runtime, NONCE_BYTES);
 }
 
-/** What the proofs of a handshake cover: the exact bytes of hello and challenge, and where one ends. */
+/** Returns the bytes that the proofs cover: the exact hello and challenge, with a length that marks their boundary. */
 export function transcript(hello: Uint8Array, challenge: Uint8Array): Uint8Array {
   return Buffer.concat([Buffer.from(`${PROOF_LABEL} ${hello.length}\n`), hello, challenge]);
 }
@@ -75,7 +75,7 @@ export function encodeHello(hello: Hello): Uint8Array {
   return encode([MAGIC, MIN_PROTOCOL_VERSION, ...names, maxFrameBytes, nonce, engine, PROTOCOL_VERSION]);
 }
 
-/** @throws FrameError for what is no hello at all; RefusedError for another version or an unknown role. */
+/** @throws FrameError if the body is not a hello; RefusedError for an unsupported version or an unknown role. */
 export function decodeHello(body: Uint8Array): Hello {
   const fields = tuple("hello", body);
   if (fields[0] !== MAGIC) throw new FrameError("the caller does not speak this protocol");
@@ -101,7 +101,7 @@ export function encodeChallenge({ clusterId, nodeId, proving, nonce }: Challenge
   return encode([MAGIC, MIN_PROTOCOL_VERSION, clusterId, nodeId, proving, nonce, PROTOCOL_VERSION]);
 }
 
-/** @throws FrameError for what is no challenge at all; RefusedError for another version. */
+/** @throws FrameError if the body is not a challenge; RefusedError for an unsupported version. */
 export function decodeChallenge(body: Uint8Array): Challenge {
   const fields = tuple("challenge", body);
   if (fields[0] !== MAGIC) throw new FrameError("the server does not speak this protocol");
@@ -127,7 +127,7 @@ export function decodeWelcome(body: Uint8Array): Welcome {
   return { proof, advertised: name(fields, 2), maxFrameBytes: size(fields, 3), idleMs: size(fields, 4) };
 }
 
-/** The words for one side having a secret and the other none. */
+/** Returns the error message for when only one side has a secret. */
 export function secretMismatch(calledHasOne: boolean): string {
   return calledHasOne
     ? "the called node wants a shared secret, and the caller has none; give it the cluster's secret"
@@ -155,7 +155,7 @@ export function decodeRefusal(body: Uint8Array, who: string): RefusedError {
   return new RefusedError(known, `${who} refuses: ${inWords(message, MAX_REFUSAL_LENGTH)}`);
 }
 
-/** Bytes of the other side: everything about them may be wrong. */
+/** Decodes a handshake message into its fields, which are untrusted and still need validation. */
 function tuple(what: string, body: Uint8Array): readonly unknown[] {
   const value = decodeSent(body, `a ${what} that does not decode`);
   if (!Array.isArray(value)) throw new FrameError(`a ${what} must be an array`);

@@ -9,56 +9,59 @@ import {
 
 const limit = (standard: number): Setting<number, number> => setting(positive(2 ** 31 - 1), standard);
 
-/** A bound on everything that another machine could make grow. Times in milliseconds, sizes in bytes. */
+/** Limits on every resource that a remote machine could exhaust. Times are in milliseconds, sizes in bytes. */
 export const transportLimits = {
-  /** The largest message between nodes, and the largest reply. One unfinished frame can take as much memory. */
+  /** The largest message between nodes, and the largest reply. An incomplete frame can take this much memory. */
   maxFrameBytes: limit(17 << 20),
-  /** The largest request of a client. Smaller than `maxFrameBytes`, so that what a client wrote fits into what nodes send each other. */
+  /** The largest client request. It is below `maxFrameBytes` so that a client's write fits in a message between nodes. */
   maxClientFrameBytes: limit(16 << 20),
-  /** Bytes waiting to be sent on a connection. Beyond that calls answer null, and a server stops reading from a caller that does not read. */
+  /**
+   * Maximum bytes queued for sending on one connection. Beyond it, calls resolve with null, and a server applies
+   * backpressure: it stops reading from a caller that does not read its replies.
+   */
   maxQueuedBytes: limit(32 << 20),
   /**
-   * Bytes that all connections of a node keep in its memory: unfinished frames, requests, and what waits to be sent. Beyond
-   * that the client is cut off that has held most for longest, and further requests of clients answer null.
+   * Maximum bytes buffered by all connections of a node: incomplete frames, requests and outgoing data. Beyond it, the node
+   * disconnects the client that has held the most for longest, and further client requests resolve with null.
    */
   maxBufferedBytes: limit(256 << 20),
-  /** Connections to a server, of all kinds. */
+  /** Maximum connections to a server, from nodes and clients together. */
   maxConnections: limit(1024),
   /**
-   * Connections that have not finished their handshake. For a further one the oldest is closed, first of the machine that has
-   * most of them; the same where there are `maxConnections`.
+   * Maximum connections that have not finished their handshake. At this limit, or at `maxConnections`, the server closes the
+   * oldest such connection from the host that has the most.
    */
   maxHandshakes: limit(128),
-  /** Connections of clients. The rest is kept for nodes, which no crowd of clients can lock out. */
+  /** Maximum client connections. The remainder is reserved for nodes, so that clients cannot lock them out. */
   maxClientConnections: limit(896),
-  /** Requests without reply on a connection. Further calls answer null. A server does not count the long polls that it holds. */
+  /** Maximum requests in flight on a connection. Further calls resolve with null. A server does not count parked long polls. */
   maxInFlight: limit(4096),
-  /** Long polls that a client has at one server, cancelled ones included. The client queues further ones; a server refuses them. */
+  /** Maximum long polls of a client at one server, cancelled ones included. The client queues more; a server refuses them. */
   maxLongPolls: limit(8192),
-  /** Time for connection, TLS and handshake together. */
+  /** The timeout for TCP connect, TLS and handshake together. */
   handshakeMs: limit(3000),
-  /** A call waits this long for a connection that is being made, then it answers null. */
+  /** How long a call waits for a connection attempt in progress before it resolves with null. */
   connectWaitMs: limit(100),
   /** A call waits this long for its reply, then it answers null. Longer than a Clerk waits for one server (16 s). */
   patienceMs: limit(20_000),
-  /** The pause between two signs of life. */
+  /** The interval between keep-alive pings. */
   pingMs: limit(1000),
-  /** A connection that is silent, or takes nothing, for this long is closed and made again. */
+  /** The idle timeout: a connection that receives nothing, or cannot send, for this long is closed and reopened. */
   idleMs: limit(5000),
-  /** The first pause before connecting again. Each pause is twice as long as the last, less up to half of it at random. */
+  /** The initial reconnect backoff. It doubles with each attempt, and jitter subtracts up to half of it. */
   backoffMinMs: limit(50),
-  /** The longest pause. */
+  /** The maximum reconnect backoff. */
   backoffMaxMs: limit(1000),
-  /** Larger requests take the second connection to a node, so that small ones never wait behind them. */
+  /** Requests larger than this use the bulk connection, so that small ones never wait behind them. */
   bulkBytes: limit(32 << 10),
 };
 
 export type TransportLimits = Resolved<typeof transportLimits>;
 
-/** The largest frame of a handshake that is accepted of a caller: all that a stranger can make a server keep. */
+/** The largest handshake frame accepted from a caller, and so all that an unauthenticated peer can make a server buffer. */
 export const HANDSHAKE_FRAME_BYTES = 8192;
 
-/** Fills in the defaults and refuses limits that could not work. @throws InvalidArgumentError naming the limit. */
+/** Applies the defaults and validates the limits. @throws InvalidArgumentError naming the invalid limit. */
 export function resolveLimits(given?: Partial<TransportLimits>): TransportLimits {
   const limits = resolveSettings(transportLimits, given, "limits");
   if (limits.maxFrameBytes < HANDSHAKE_FRAME_BYTES) {

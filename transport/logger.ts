@@ -3,7 +3,7 @@ import { clip } from "./text.js";
 
 type LogMethod = (details: object, message: string) => void;
 
-/** Of pino's shape: a pino logger fits as it is. */
+/** A structured logger. A pino logger satisfies this interface. */
 export interface Logger {
   debug: LogMethod;
   info: LogMethod;
@@ -13,18 +13,18 @@ export interface Logger {
 
 const nothing: LogMethod = () => {};
 
-/** What is used where no logger is given. */
+/** The default logger, which discards everything. */
 export const silentLogger: Logger = { debug: nothing, info: nothing, warn: nothing, error: nothing };
 
-/** Of one kind, in one minute; further lines are only counted. */
+/** Maximum log lines per kind and minute. The rest are counted. */
 const MAX_LINES = 10;
 const MINUTE_MS = 60_000;
-/** So much of what outsiders say is quoted: a name, an address, a reason. */
+/** Maximum length of an untrusted string in a log line, such as a name, address or reason. */
 export const MAX_QUOTED_LENGTH = 100;
-/** An error has words of its own around what it quotes. */
+/** Maximum length of a logged error message, which has its own text around the strings that it quotes. */
 const MAX_ERROR_LENGTH = 400;
 
-/** Lines with the same level and text up to what it quotes, about the same user, with the same code and reason of their error. */
+/** A rate-limit bucket: lines with the same level, text before the first quote, user, error code and error reason. */
 interface Kind {
   readonly log: LogMethod;
   readonly text: string;
@@ -33,8 +33,8 @@ interface Kind {
 }
 
 /**
- * A logger for everything that outsiders can cause, so that nobody can fill a disk through it. Ten lines of one kind in a
- * minute are written. Of further ones there is a single line with their count. Long texts are cut off.
+ * Rate-limits the log lines that remote callers can trigger, so that they cannot fill the disk. It writes ten lines per kind
+ * and minute, then one line with the count of the rest. Long strings are truncated.
  */
 export class RateLimitedLogger implements Logger {
   readonly #inner: Logger;
@@ -52,7 +52,7 @@ export class RateLimitedLogger implements Logger {
   readonly warn: LogMethod = (details, message) => this.#add("warn", details, message);
   readonly error: LogMethod = (details, message) => this.#add("error", details, message);
 
-  /** Writes the counts that are open, and leaves no timer behind. */
+  /** Logs the pending counts of suppressed lines and cancels the timer. */
   close(): void {
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
     this.#sumUp();
@@ -95,7 +95,7 @@ function tellCount({ log, text, lines }: Kind): void {
   if (count > 0) log({ count }, `${text}: ${count} more times within a minute`);
 }
 
-/** The same with texts of bounded length. */
+/** Returns a copy of `details` with long strings and errors truncated. */
 function shortened(details: object): object {
   return Object.fromEntries(
     Object.entries(details).map(([name, value]: [string, unknown]) => [
@@ -105,7 +105,7 @@ function shortened(details: object): object {
   );
 }
 
-/** The error itself where it is short: a logger may want to show more of it than its message. */
+/** Truncates an error. A short one without a cause is returned as it is, since a logger may show more than its message. */
 function brief(error: Error): Error {
   if (error.message.length <= MAX_ERROR_LENGTH && error.cause === undefined) return error;
   const { code, reason } = error as { code?: unknown; reason?: unknown };

@@ -3,7 +3,7 @@ import type { LongPoll } from "../labrpc/index.js";
 import { SentRequest, type Connection } from "./connection.js";
 import type { TransportLimits } from "./limits.js";
 
-/** Long polls may take this part of the main connection's `maxInFlight`, so most clients never need a second connection. */
+/** Long polls may use this fraction of the main connection's `maxInFlight`, so most clients never need a second connection. */
 const SHARED_PART = 1 / 4;
 /** A larger long poll never takes the main connection, whose `maxQueuedBytes` it would hold for seconds. */
 const MAX_SHARED_BYTES = 1024;
@@ -51,7 +51,7 @@ export class LongPolls {
     this.#queue.push(call);
   }
 
-  /** Answers the queued polls with null. Close the connections first. */
+  /** Resolves the queued polls with null. Close the connections first. */
   close(): void {
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
     this.#timer = undefined;

@@ -1,8 +1,8 @@
-/** The bytes that all connections of a node keep in its memory, and the most that there may be. */
+/** The memory budget that the buffers of all connections of a node share. */
 export class Memory {
   bytes = 0;
   readonly maxBytes: number;
-  /** Called when there are more. It may make some room. */
+  /** Called when `bytes` grows beyond `maxBytes`. It may free memory by closing connections. */
   onFull: () => void = () => {};
 
   constructor(maxBytes: number) {
@@ -15,7 +15,7 @@ export class Memory {
   }
 }
 
-/** Bytes of one connection that came together: an unfinished frame, or what the other side does not take. */
+/** One buffer's charge against the memory budget, with its age: an incomplete frame, or a queue that is not draining. */
 export class Held {
   bytes = 0;
   #memory: Memory;
@@ -25,7 +25,7 @@ export class Held {
     this.#memory = memory;
   }
 
-  /** Now there are so many. `sinceMs`: other ones than before, since then. */
+  /** Sets the buffer's size. If `sinceMs` is given, the content is new and its age counts from that time. */
   set(bytes: number, sinceMs?: number): void {
     if (sinceMs !== undefined) this.#sinceMs = sinceMs;
     const by = bytes - this.bytes;
@@ -33,7 +33,7 @@ export class Held {
     if (by !== 0) this.#memory.change(by);
   }
 
-  /** Bytes times milliseconds. */
+  /** Returns the buffer's size multiplied by its age in milliseconds. */
   costAt(nowMs: number): number {
     return this.bytes * (nowMs - this.#sinceMs);
   }

@@ -1,46 +1,46 @@
 import type { Socket } from "../runtime/index.js";
 import { HEAD_BYTES, PREFIX_BYTES } from "./frames.js";
 
-/** Frames are copied into slabs; what is larger than a quarter of one is handed on as it is. */
+/** Frames are copied into slabs of this size. A payload above a quarter of a slab is written without copying. */
 const SLAB_BYTES = 32 << 10;
 const LARGE_BYTES = SLAB_BYTES / 4;
-/** As much is handed to the socket at a time; then it must drain. Also the size of the pieces of a large frame. */
+/** The bytes written to the socket per flush, after which it must drain. Large payloads are split into chunks of this size. */
 const HANDOVER_BYTES = 256 << 10;
 
 /**
- * What waits to be sent on one connection. All frames of one turn of the event loop go out in one write: a system call
- * costs as much as some ten small frames. While the socket does not take more, they wait here, where they are counted.
+ * The send queue of one connection. It coalesces all frames of one event-loop tick into one write, because a system call
+ * costs as much as about ten small frames. Under backpressure, frames wait here, where their bytes are counted.
  */
 export class Outbox {
   readonly #socket: Socket;
   readonly #atTurnEnd: ((fn: () => void) => void) | null;
   readonly #onFlushed: () => void;
   #chunks: Uint8Array[] = [];
-  /** How many of the chunks were handed over; they are cut off when all are. */
+  /** The number of `#chunks` written to the socket. The array is cleared once all are written. */
   #handed = 0;
-  /** Of #chunks that were not handed over, and of the slab. */
+  /** The unwritten bytes in `#chunks` and in the current slab. */
   #bytes = 0;
   #slab: Buffer | null = null;
   #slabStart = 0;
   #slabEnd = 0;
   #isScheduled = false;
   #isClosed = false;
-  /** The socket has not taken all of the last write. */
+  /** Whether the socket has signalled backpressure and has not drained yet. */
   isBlocked = false;
 
-  /** Without `atTurnEnd` each frame goes out by itself. */
+  /** If `atTickEnd` is null, each frame is written separately. */
   constructor(socket: Socket, atTurnEnd: ((fn: () => void) => void) | null, onFlushed: () => void) {
     this.#socket = socket;
     this.#atTurnEnd = atTurnEnd;
     this.#onFlushed = onFlushed;
   }
 
-  /** Bytes that the system has not taken. */
+  /** The bytes that the kernel has not accepted yet. */
   get queuedBytes(): number {
     return this.#bytes + this.#socket.writableLength;
   }
 
-  /** Neither `head` nor `payload` may be written to afterwards. */
+  /** Queues a frame. The caller must not modify `head` or `payload` afterwards. */
   add(kind: number, id: number, head: Uint8Array | null, payload: Uint8Array | null): void {
     if (this.#isClosed) return;
     const headLength = head === null ? 0 : head.length;
@@ -68,7 +68,7 @@ export class Outbox {
   #reserve(bytes: number): Buffer {
     if (this.#slab === null || this.#slabEnd + bytes > this.#slab.length) {
       this.#finishChunk();
-      // Written once and then left to the collector: the socket may hold on to any part of it.
+      // A slab is never reused, because the socket may still reference any part of it.
       this.#slab = Buffer.allocUnsafeSlow(Math.max(SLAB_BYTES, bytes));
       this.#slabStart = this.#slabEnd = 0;
     }
@@ -104,7 +104,7 @@ export class Outbox {
     if (!this.isBlocked) this.flush();
   };
 
-  /** Hands over what the socket takes. Call it when the socket has drained. */
+  /** Writes as much as the socket accepts. Call it when the socket has drained. */
   flush(): void {
     this.isBlocked = false;
     if (this.#isClosed) return;
@@ -113,7 +113,7 @@ export class Outbox {
     const socket = this.#socket;
     let bytes = 0;
     if (this.#handed < chunks.length) {
-      // For a single chunk Node's cork() costs as much as it saves for several.
+      // Corking pays off only for several chunks; for a single one it is pure overhead.
       const isSingle = chunks.length - this.#handed === 1;
       if (!isSingle) socket.cork();
       while (this.#handed < chunks.length && bytes < HANDOVER_BYTES) {
@@ -134,7 +134,7 @@ export class Outbox {
     this.#onFlushed();
   }
 
-  /** Forgets everything. */
+  /** Discards everything that is queued. */
   close(): void {
     this.#isClosed = true;
     this.#chunks = [];

@@ -10,14 +10,14 @@ import type { QueuedRequest, FairQueue, Flow } from "./fair-queue.js";
 
 const MAX_ERROR_LENGTH = 2000;
 /**
- * Values in one request of a client, keys included. The store's largest request holds some 700; a frame of 16 MiB could
- * hold 16 million, which keep the node busy for seconds.
+ * Maximum decoded values in one client request, keys included. The store's largest request has about 700. A 16 MiB frame
+ * could hold 16 million, which would block the node for seconds.
  */
 const MAX_CLIENT_VALUES = 65_536;
 
 let lastRoute = "";
 
-/** Reads the route of a request. Most name the same one as the last, and a string that is known is quicker to look up. */
+/** Reads a request's method name. It usually equals the previous one, and reusing that string makes the lookup faster. */
 function routeIn(body: Buffer, end: number): string {
   let isSame = end - 2 === lastRoute.length;
   for (let at = 2; isSame && at < end; at++)
@@ -26,22 +26,22 @@ function routeIn(body: Buffer, end: number): string {
   return lastRoute;
 }
 
-/** What the requests of all connections share. */
+/** The server state that the requests of all connections share. */
 export interface RequestHost {
   readonly party: Endpoint;
   readonly nodeId: string;
   readonly turns: FairQueue;
-  /** Requests are refused from now on: the server is closing. */
+  /** Whether the server is shutting down and refuses new requests. */
   readonly isClosing: boolean;
-  /** A request was answered, or nobody waits for its answer any more. */
+  /** Called when a request has completed, even if its connection has closed meanwhile. */
   onAnswered(): void;
 }
 
-/** The other side, as it has proven to be. */
+/** The authenticated remote side of a connection. */
 export interface Sender {
   readonly caller: Caller;
   readonly services: Services;
-  /** The largest reply that it takes. */
+  /** The largest reply that the sender accepts. */
   readonly maxFrameBytes: number;
 }
 
@@ -51,13 +51,13 @@ interface LongPollBudget {
   hold(request: Request): void;
 }
 
-/** A request that was taken, and has no reply yet. To its handler it is the caller. */
+/** An accepted request that has no reply yet. It is also the `Caller` that its handler receives. */
 class Request implements QueuedRequest, Caller {
   readonly id: number;
   readonly route: string;
   readonly handler: Handler;
   readonly bytes: number;
-  /** Once it is decoded. */
+  /** The number of values in the arguments, set once they are decoded. */
   values = 0;
   cost = 0;
   age = 0;
@@ -65,7 +65,7 @@ class Request implements QueuedRequest, Caller {
   readonly role: Caller["role"];
   readonly name: string;
   readonly address: string;
-  /** It is a long poll that waits. */
+  /** Whether the request is a parked long poll. */
   isHeld = false;
   readonly #budget: LongPollBudget;
 
@@ -101,17 +101,17 @@ class Request implements QueuedRequest, Caller {
   }
 }
 
-/** Carries out what one connection asks for. Requests of nodes begin at once; those of clients may have to wait their turn. */
+/** Executes the requests of one connection. Requests from nodes start at once; those from clients pass the fair queue. */
 export class Requests {
   readonly #host: RequestHost;
   readonly #channel: Channel;
   readonly #sender: Sender;
-  /** Null: a node, whose requests take no turns. */
+  /** The connection's flow in the fair queue, or null for a node, whose requests bypass the queue. */
   readonly #visitor: Flow | null;
-  /** Without a reply, and the bytes of their arguments: those that wait included. */
+  /** The number and total size of the requests without a reply, queued ones included. */
   count = 0;
   bytes = 0;
-  /** The long polls among them, which count against `maxLongPolls` instead of `maxInFlight`. */
+  /** The parked long polls, which count against `maxLongPolls` instead of `maxInFlight`. */
   #longPolls = 0;
   #longPollBytes = 0;
   readonly #waiting: Held;
@@ -125,12 +125,12 @@ export class Requests {
     this.#waiting = new Held(host.party.memory);
   }
 
-  /** Of those that wait: bytes times milliseconds. */
+  /** Returns the bytes of the queued requests multiplied by their age in milliseconds. */
   costAt(nowMs: number): number {
     return this.#waiting.costAt(nowMs);
   }
 
-  /** The connection is gone. What waits is forgotten, as if it had not arrived; what has begun is carried out. */
+  /** Drops the queued requests of a closed connection, as if they had never arrived. Started requests run to completion. */
   close(): void {
     if (this.#visitor === null) return;
     for (const { bytes } of this.#visitor.queue) {
@@ -141,7 +141,7 @@ export class Requests {
     this.#host.turns.removeFlow(this.#visitor);
   }
 
-  /** `body` is valid only during the call. @throws FrameError */
+  /** Accepts a request frame. `body` is valid only during the call. @throws FrameError if it is malformed. */
   take(id: number, body: Buffer): void {
     if (body.length < 2) throw new FrameError("a request without a route");
     const routeEnd = 2 + body.readUInt16BE(0);
@@ -152,7 +152,7 @@ export class Requests {
       return;
     }
     const route = routeIn(body, routeEnd);
-    // Before anything is decoded: what nobody serves must cost nothing.
+    // Look up the handler before decoding, so that a request for an unknown method costs nothing.
     const handler = this.#sender.services.accept(route);
     if (handler instanceof RemoteError) {
       this.#sendError(id, handler);
@@ -177,7 +177,8 @@ export class Requests {
   #wait(request: Request, args: Uint8Array): void {
     const copy = Uint8Array.from(args);
     const { clock } = this.#host.party.runtime;
-    // A constant first: V8 would keep a function that is written straight into a property, and its bytes, until a full collection.
+    // Assign to a constant first: V8 keeps a function literal assigned directly to a property, and the bytes that it captures,
+    // alive until a full garbage collection.
     const begin = (): void => {
       this.#waiting.set(this.#waiting.bytes - request.bytes, clock.now());
       try {
@@ -215,13 +216,13 @@ export class Requests {
   readonly #budget: LongPollBudget = {
     hasCapacity: ({ bytes }) => {
       const { maxLongPolls, maxQueuedBytes } = this.#host.party.limits;
-      // The first one may have any size, or it could never be served.
+      // The first long poll may have any size; otherwise a large one could never be served.
       const fits = this.#longPolls === 0 || this.#longPollBytes + bytes <= maxQueuedBytes / 2;
       return this.#longPolls < maxLongPolls && fits;
     },
     hold: (request) => {
       if (request.isHeld) return;
-      // A handler that waits without asking for capacity must stay within some limit.
+      // If a handler parks without checking for capacity, its request keeps counting against `maxInFlight`.
       if (this.#budget.hasCapacity(request)) this.#countLongPoll(request, 1);
       if (this.#visitor !== null) this.#host.turns.rest(this.#visitor, request);
     },
@@ -250,7 +251,7 @@ export class Requests {
       const message = `the reply of "${route}" takes ${reply.length} bytes; the caller's maxFrameBytes allows ${maxBytes}`;
       this.#sendError(id, new RemoteError("BAD_REPLY", message));
     } else if (this.#channel.queuedBytes + reply.length > this.#host.party.limits.maxQueuedBytes) {
-      // The caller does not read what it asked for. It hears that there is no answer, when it reads again.
+      // The caller is not reading its replies. Drop this one and queue a small `busy` frame instead.
       this.#channel.send(FrameKind.busy, id, null, null);
     } else this.#channel.send(FrameKind.reply, id, null, reply);
   }

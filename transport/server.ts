@@ -17,50 +17,50 @@ import { FairQueue } from "./fair-queue.js";
 export interface ListenOptions extends EndpointOptions {
   /** The address to bind to. Default 127.0.0.1. An address that other machines can reach needs `tls` or `secret`. */
   host?: string;
-  /** Default 0: the system chooses one. */
+  /** The port to bind to. The default, 0, lets the system choose. */
   port?: number;
-  /** The address under which others reach this node, where that is another one. */
+  /** The address at which others reach this node, if it differs from the bound address. */
   advertise?: { host: string; port?: number };
   nodeId: string;
-  /** What callers reach by "Service.Method": the same for everybody, or less for clients. */
+  /** The services that callers reach by "Service.Method": one set for all callers, or one per role. */
   server: Services | Readonly<Record<Role, Services>>;
-  /** The ids of the other nodes. Default: whoever proves to be a node is one. */
+  /** The ids of the other nodes. By default, any caller that authenticates as a node is accepted. */
   members?: readonly string[];
-  /** Default: all clients are equal. */
+  /** The cluster's users. By default, all clients are the same user. */
   users?: Users | undefined;
-  /** Accept everyone who can reach an address that is not loopback. */
+  /** Allows binding to a non-loopback address without `tls` or `secret`. */
   allowUnauthenticated?: boolean;
-  /** How long a message takes to enough other nodes for a majority, and back. Default 0. See `FairQueue`. */
+  /** Returns the round-trip time to enough other nodes for a majority. Default 0. See `FairQueue`. */
   roundTripMs?: () => number;
 }
 
 export interface ConnectionInfo {
   readonly role: Role;
-  /** The id of a node, or the name of a user; "" for a client that has none. */
+  /** The caller's node id or user name, or "" for an anonymous client. */
   readonly name: string;
   readonly remoteAddress: string;
   /** The protocol version that the handshake agreed on. */
   readonly protocol: number;
   readonly ageMs: number;
-  /** Requests that wait or are being worked on. */
+  /** The number of requests queued or in progress. */
   readonly running: number;
-  /** Of unfinished frames, of requests, and of what waits to be sent. */
+  /** The bytes buffered for incomplete frames, requests and outgoing data. */
   readonly queuedBytes: number;
 }
 
-/** A node's open door, for peers and clients. */
+/** A node's listening server, for peers and clients. */
 export interface TransportServer {
-  /** Where it listens. */
+  /** The bound address. */
   readonly address: { readonly host: string; readonly port: number };
-  /** Where others should call it. */
+  /** The address at which others should call this node. */
   readonly advertised: { readonly host: string; readonly port: number };
-  /** Those that have finished their handshake. A peer that sends bulk data has two. */
+  /** Lists the connections that have finished their handshake. A peer that sends bulk data has two. */
   connections(): ConnectionInfo[];
-  /** Closes the connections of callers whose right to be here has ended. They may come back as who they are now. */
+  /** Disconnects the callers for which `isOver` returns true, such as removed users. They may authenticate again. */
   dismiss(isOver: (caller: Caller) => boolean): void;
   /**
-   * Takes no more connections and requests, waits for the replies of those in progress until `timeoutMs` (default 1000)
-   * or `signal`, then cuts what is left. Never fails; every call waits for the same end.
+   * Shuts down gracefully: refuses new connections and requests, waits for requests in progress until `timeoutMs` (default
+   * 1000) or `signal`, then destroys the remaining sockets. It never rejects, and repeated calls share one promise.
    */
   close(options?: CallOptions): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
@@ -68,7 +68,10 @@ export interface TransportServer {
 
 const DEFAULT_HOST = "127.0.0.1";
 const CLOSE_TIMEOUT_MS = 1000;
-/** The most that Linux allows by itself. Who finds no place there tries again after a second, and so would clients among strangers. */
+/**
+ * The listen backlog, at Linux's default maximum. If it overflows, as in a flood of unauthenticated connections, legitimate
+ * clients wait a second for their retry.
+ */
 const BACKLOG = 4096;
 const DISMISSED = new DisconnectedError("this user was changed or removed");
 const CLOSING = new DisconnectedError("this node is closing");
@@ -83,9 +86,9 @@ class TcpServer implements TransportServer, SessionHost {
   address = { host: "", port: 0 };
   readonly #options: ListenOptions;
   readonly #listener: Listener;
-  /** Every connection from its first moment, those in a TLS handshake included. */
+  /** All open sockets, including those still in the TLS handshake. */
   readonly #sockets = new Set<Socket>();
-  /** Those that have not finished their handshake. */
+  /** Tracks the sockets that have not finished their handshake. */
   readonly #lobby: HandshakeLimiter;
   readonly #logger: RateLimitedLogger;
   readonly #sessions = new Set<Session>();
@@ -141,7 +144,7 @@ class TcpServer implements TransportServer, SessionHost {
       this.#listener.on("error", onError);
       this.#listener.listen({ host, port, backlog: BACKLOG }, () => {
         this.#listener.off("error", onError);
-        // For instance too many open files: this connection is lost, the next one may succeed.
+        // An accept error, such as too many open files, loses one connection. The next accept may succeed.
         this.#listener.on("error", (error) => this.#logger.error({ err: error }, "accepting a connection failed"));
         const bound = this.#listener.address() as AddressInfo;
         this.address = { host: bound.address, port: bound.port };
@@ -201,16 +204,17 @@ class TcpServer implements TransportServer, SessionHost {
     } else {
       const server = createTlsServer({ ...serverTls(tls, handshakeMs), noDelay: true }, onSocket);
       server.on("tlsClientError", (error: Error, socket: TLSSocket) => {
-        // Set where the certificate was the reason; Node then hangs up without telling the caller.
+        // `authorizationError` is set if the certificate was rejected. Node then hangs up without telling the caller.
         const reason = socket.authorizationError ?? null;
         this.#logger.warn({ err: error, reason, remoteAddress: addressOf(socket) }, "a TLS handshake failed");
         socket.destroy();
       });
       listener = server;
     }
-    // With TLS this comes before the TLS handshake, and what comes above after it.
+    // With TLS, this event fires before the TLS handshake, and `onSocket` runs after it.
     listener.on("connection", (socket: Socket) => this.#onSocket(socket));
-    // Which one is closed for a further one is decided there. These places are for those that are just being closed.
+    // `#onSocket` enforces the real limit and picks the socket to close. The extra slots are for sockets that are still
+    // closing.
     listener.maxConnections = maxConnections + maxHandshakes;
     return listener;
   }
@@ -229,7 +233,7 @@ class TcpServer implements TransportServer, SessionHost {
     this.#logger.warn(details, "too many connections: dropped the oldest that had not finished its handshake");
   }
 
-  /** Where memory runs short, the client goes that has kept most of it for longest. Nodes never do. */
+  /** Disconnects clients until the memory budget is met, starting with the highest bytes times age. Nodes are exempt. */
   #makeRoom(): void {
     const { memory, runtime } = this.party;
     while (memory.bytes > memory.maxBytes) {
@@ -292,9 +296,9 @@ function servicesOf(server: ListenOptions["server"]): Readonly<Record<Role, Serv
 }
 
 /**
- * Listens, and serves labrpc services to whoever proves to belong to the cluster.
- * @throws InvalidArgumentError for wrong options; UnsafeBindError (UNSAFE_BIND) for an address that others can reach
- * without tls, secret or `allowUnauthenticated`; ListenError (LISTEN_FAILED) where the address cannot be had.
+ * Starts a server that offers labrpc services to authenticated callers.
+ * @throws InvalidArgumentError for invalid options; UnsafeBindError (UNSAFE_BIND) for a non-loopback address without `tls`,
+ * `secret` or `allowUnauthenticated`; ListenError (LISTEN_FAILED) if the address cannot be bound.
  */
 export async function listen(options: ListenOptions): Promise<TransportServer> {
   if (parseUserSecret(options.secret) !== null) {

@@ -22,17 +22,17 @@ import { MAX_QUOTED_LENGTH } from "./logger.js";
 import { Requests, type RequestHost } from "./requests.js";
 import { clip, hostAndPort } from "./text.js";
 
-/** What all connections of one server share. */
+/** The server state that all incoming connections share. */
 export interface SessionHost extends RequestHost {
   readonly guests: AuthPolicy;
   readonly services: Readonly<Record<Role, Services>>;
   readonly advertised: { readonly host: string; readonly port: number };
-  /** Why this caller, whose claims are proven, cannot be served now; null where it can. */
+  /** Admits an authenticated caller and returns null, or returns the reason why it cannot be served at the moment. */
   admit(session: Session): RefusedError | null;
   onClose(session: Session, error: Error): void;
 }
 
-/** The called side of one connection. */
+/** The server side of one connection: performs the handshake, and then passes requests on. */
 export class Session implements ChannelOwner {
   readonly #host: SessionHost;
   readonly #socket: Socket;
@@ -41,11 +41,11 @@ export class Session implements ChannelOwner {
   readonly sinceMs: number;
   hello: Hello | null = null;
   isReady = false;
-  /** Who it is, once that is proven. */
+  /** The caller's identity, once authenticated. */
   caller: Caller | undefined;
-  /** Null until the first one comes. */
+  /** Created when the first request arrives. */
   #requests: Requests | null = null;
-  /** What the proofs of this handshake cover. */
+  /** The bytes that the handshake's proofs cover. */
   #transcript: Uint8Array = new Uint8Array(0);
   #handshakeTimer: TimerHandle | undefined;
 
@@ -69,27 +69,27 @@ export class Session implements ChannelOwner {
     return this.isReady ? (this.hello as Hello).role : null;
   }
 
-  /** Requests that wait or are being worked on. */
+  /** The number of requests queued or in progress. */
   get running(): number {
     return this.#requests?.count ?? 0;
   }
 
-  /** Of unfinished frames, of requests, and of what waits to be sent. */
+  /** The bytes buffered for incomplete frames, requests and outgoing data. */
   get heldBytes(): number {
     return this.#channel.heldBytes + (this.#requests?.bytes ?? 0);
   }
 
-  /** A client that sends slowly costs memory. What nodes send may take its time: the links between them are known. */
+  /** Clients must send at a minimum rate, because a slow frame holds memory. Nodes are exempt: their links are known. */
   get isHurried(): boolean {
     return this.role === "client";
   }
 
-  /** Bytes that closing this connection would free, times how long it has kept them in milliseconds. */
+  /** Returns the bytes that closing this connection would free, multiplied by their age in milliseconds. */
   costAt(nowMs: number): number {
     return this.#channel.costAt(nowMs) + (this.#requests?.costAt(nowMs) ?? 0);
   }
 
-  /** Hangs up. */
+  /** Closes the connection at once, discarding queued data. */
   cut(error: Error): void {
     this.#channel.destroy(error);
   }
@@ -134,7 +134,7 @@ export class Session implements ChannelOwner {
     } else if (kind === FrameKind.proof && this.hello !== null && !this.isReady) {
       this.#onProof(this.hello, body);
     } else if (kind === FrameKind.refused) {
-      // The caller found out that we are not whom it wants. It has said why, so both logs can say it.
+      // The caller has refused this node and sent its reason, so that both sides can log it.
       const { reason, message } = decodeRefusal(body, "the caller");
       this.#channel.destroy(new RefusedError(reason, clip(message, MAX_QUOTED_LENGTH)));
     } else {
@@ -164,7 +164,7 @@ export class Session implements ChannelOwner {
     }
     const wantsSecret = party.secret !== undefined;
     if ((hello.proving !== "none") !== wantsSecret) throw new RefusedError("auth", secretMismatch(wantsSecret));
-    // Refuses early. The proof is checked against the users of its own moment.
+    // Refuse early if no authentication method fits. `#onProof` looks them up again, because users may change meanwhile.
     this.#entrances(hello);
     this.hello = hello;
     const challenge = encodeChallenge({

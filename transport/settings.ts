@@ -12,9 +12,9 @@ import { nodeSockets } from "./sockets.js";
 type Pem = string | Buffer | (string | Buffer)[];
 
 /**
- * Mutual TLS: each side shows a certificate, and believes those that `ca` has signed, no others. A peer's certificate
- * must name its node id, and a server's the node id that the caller expects, or else the host that it calls (as a DNS or
- * IP subject alternative name, or as common name where there is none).
+ * Mutual TLS: each side presents a certificate and trusts only those signed by `ca`. A peer's certificate must name its node
+ * id. A server's must name the node id that the caller expects, or else the host that it calls. The name is a DNS or IP
+ * subject alternative name, or the common name if there is none.
  */
 export interface TransportTls {
   readonly ca: Pem;
@@ -22,28 +22,28 @@ export interface TransportTls {
   readonly key: Pem;
 }
 
-/** What both sides of a connection are told. */
+/** The options that clients and servers have in common. */
 export interface EndpointOptions {
   runtime: Runtime;
-  /** Default: the TCP of this machine. TLS always uses that. */
+  /** The socket implementation. The default is real TCP, which TLS always uses. */
   sockets?: Sockets | undefined;
-  /** Two sides of different clusters refuse each other. */
+  /** The cluster's id. Two sides with different ids refuse each other. */
   clusterId: string;
-  /** The consensus algorithm of a node. Nodes with different ones refuse each other; clients need not know it. Default "raft". */
+  /** A node's consensus algorithm, by default "raft". Nodes with different ones refuse each other. Clients can omit it. */
   engine?: string | undefined;
   tls?: TransportTls | undefined;
-  /** Shared by all nodes and clients, or one for nodes and one for clients; a client needs its own only. At least 16 bytes. */
+  /** One secret for nodes and clients, or one for each; a client needs only its own. A secret has at least 16 bytes. */
   secret?: Secret | undefined;
   limits?: Partial<TransportLimits> | undefined;
-  /** Default: silence. */
+  /** Receives connection events. By default nothing is logged. */
   logger?: Logger | undefined;
-  /** Counts what all connections keep in memory. Default: one of its own. */
+  /** The memory budget for connection buffers, which endpoints can share. By default each has its own. */
   memory?: Memory | undefined;
-  /** Default true. False writes each frame by itself: a system call for each message. */
+  /** Whether to coalesce the frames of one tick into one write. Default true; false costs a system call per message. */
   coalesce?: boolean;
 }
 
-/** The same, checked, with defaults. */
+/** Validated `EndpointOptions` with the defaults applied. */
 export interface Endpoint {
   readonly runtime: Runtime;
   readonly sockets: Sockets;
@@ -72,7 +72,7 @@ export function resolveEndpoint(options: EndpointOptions): Endpoint {
 const MIN_SECRET_BYTES = 16;
 const MAX_NAME_LENGTH = 256;
 
-/** Whatever else is in the object is left behind: no option may switch the checks off. */
+/** Copies only `ca`, `cert` and `key`, so that no other property of `tls` can turn verification off. */
 export function serverTls(tls: TransportTls, handshakeMs: number): TlsOptions {
   const { ca, cert, key } = tls;
   return {
@@ -93,7 +93,7 @@ export function clientTls(tls: TransportTls, expectNodeId: string): ConnectionOp
   return options;
 }
 
-/** @throws InvalidArgumentError where a part is missing: the world's certificate authorities must not be believed instead. */
+/** @throws InvalidArgumentError if a field is missing. Without `ca`, Node would trust the public certificate authorities. */
 function checkTls(tls: TransportTls | undefined): void {
   if (tls === undefined) return;
   for (const part of ["ca", "cert", "key"] as const) {

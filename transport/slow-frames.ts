@@ -1,18 +1,18 @@
-/** A frame is given so long to get going ... */
+/** The grace period before a frame's average rate is checked. */
 const GRACE_MS = 5000;
-/** ... and then must have come at this speed, in bytes a millisecond, since it began ... */
+/** The minimum rate at which a frame must arrive, in bytes per millisecond. */
 const LEAST_SPEED = 16;
-/** ... and also in each time of this length: most of a frame could come at once, and the rest never. */
+/** The minimum rate also applies in each span of this length, or a sender could send most of a frame at once and stall. */
 const SPAN_MS = 10_000;
 
-/** Whether an unfinished frame still gets anywhere. Look at it about once a second: no timer of its own is needed. */
+/** Enforces a minimum read rate on an incomplete frame (a Slowloris defence). It has no timer: poll it about once a second. */
 export class SlowFrameDetector {
   #frame = 0;
   #begunMs = 0;
   #spanMs = 0;
   #spanBytes = 0;
 
-  /** `frame`: the number of the one that is unfinished, of which `bytes` are there; 0 for none. */
+  /** `frame` is the sequence number of the incomplete frame, or 0 if there is none. `bytes` is how much of it has arrived. */
   isTooSlow(frame: number, bytes: number, nowMs: number): boolean {
     if (frame !== this.#frame) {
       this.#frame = frame;

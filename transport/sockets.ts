@@ -3,12 +3,12 @@ import { connect, createServer, type Socket } from "node:net";
 import type { Sockets } from "../runtime/index.js";
 
 /**
- * Receives the data of all sockets that we open, where Node would allocate memory for each read. Listeners may use the bytes only
- * until they return. Node has no such option for sockets that others open.
+ * The read buffer that all outgoing connections share, which saves Node's allocation per read. A listener may use the bytes
+ * only until it returns. Node has no such option for accepted sockets.
  */
 const buffer = Buffer.allocUnsafeSlow(64 << 10);
 
-/** The TCP of this machine. */
+/** Real TCP sockets. */
 export const nodeSockets: Sockets = {
   connect: ({ host, port }) => {
     const callback = (bytes: number): boolean => socket.emit("data", buffer.subarray(0, bytes));

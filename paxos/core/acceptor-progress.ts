@@ -1,8 +1,8 @@
 import { Progress } from "../../consensus/core/index.js";
 
-/** What the leader knows of one acceptor. `acks` in the state says in which instances it has voted. */
+/** The leader's replication progress for one acceptor. `PaxosState.acks` records the instances in which it has voted. */
 export class AcceptorProgress extends Progress {
-  /** Stands for this acceptor in `acks`. */
+  /** The bit that represents this acceptor in `acks`. */
   readonly bit: number;
   #hasVoted = false;
 
@@ -25,13 +25,13 @@ export class AcceptorProgress extends Progress {
     if (at >= 0) this.remove(at);
   }
 
-  /** It has voted under this leader in the instances from `first` to `last`. `seq`: the last request so far. */
+  /** Records votes for this leader in instances `first` to `last`. `seq` is the number of the latest request sent. */
   voted(first: number, last: number, seq: number): void {
     this.#hasVoted = true;
     if (first <= this.matchIndex + 1) this.learned(last, seq);
   }
 
-  /** It has the chosen value of every instance up to here. */
+  /** Records that the acceptor has the chosen value of every instance up to `index`. */
   learned(index: number, seq: number): void {
     if (index <= this.matchIndex) return;
     this.matchIndex = index;

@@ -1,11 +1,11 @@
 import { MAX_SERVER_ID } from "../../consensus/core/index.js";
 
-/** So many proposers have room in a round. Decimal, so that people can read a ballot: 700002 is the seventh of server 2. */
+/** The number of proposer ids per round. It is decimal to keep ballots readable: 700002 is round 7 of server 2. */
 const ROOM = MAX_SERVER_ID + 1;
 
 /**
- * A ballot (n, proposerId) as one number: the same order, and it fits where Raft has its term, in messages, logs and answers
- * to clients. No two proposers share one. 0 is lower than all: nothing was promised yet.
+ * Packs a ballot (n, proposerId) into one number with the same order, so that it can stand in for Raft's term in messages,
+ * logs and replies. No two proposers share a ballot. 0 is lower than all and means that nothing was promised.
  */
 export function ballotOf(n: number, proposerId: number): number {
   return n * ROOM + proposerId;
@@ -15,7 +15,7 @@ export function proposerOf(ballot: number): number {
   return ballot % ROOM;
 }
 
-/** The lowest ballot of `proposerId` above `seen`'s round. */
+/** Returns the ballot of `proposerId` in the round after that of `seen`. */
 export function nextBallot(seen: number, proposerId: number): number {
   return ballotOf(Math.floor(seen / ROOM) + 1, proposerId);
 }

@@ -1,20 +1,20 @@
 import type { PaxosState } from "./state.js";
 
-/** The server with this bit has voted, durably, in these instances. Each is chosen by its own majority, in whatever order. */
+/** Counts an acceptor's durable votes in instances `first` to `last`. Each instance is chosen separately, in any order. */
 export function countVotes(state: PaxosState, bit: number, first: number, last: number): void {
   const { acks } = state;
   for (let i = Math.max(first, state.commitIndex + 1); i <= last; i++) acks.set(i, (acks.get(i) ?? 0) | bit);
   maybeCommit(state);
 }
 
-/** Instances are committed in order, once chosen, and once their values are here. */
+/** Advances the commit index, in order, over the instances that are chosen and whose values this server has. */
 export function maybeCommit(state: PaxosState): void {
   const { acks, chosenBefore, durableIndex, log, members } = state;
   const ownBit = members.bitOf(state.me);
   let index = state.commitIndex;
   while (index < log.lastIndex && index >= chosenBefore) {
     const votes = acks.get(index + 1) ?? 0;
-    // The leader's own vote counts once it is durable, like anybody's.
+    // The leader's own vote, like any other, counts only once it is durable.
     if (!members.hasMajority(index < durableIndex ? votes | ownBit : votes)) break;
     index++;
     acks.delete(index);

@@ -2,10 +2,10 @@ import { assert, ChunkedArray } from "../../runtime/index.js";
 import type { Entry, EntryType, ServerLog } from "../../consensus/core/index.js";
 import type { InstanceVote, Vote } from "./messages.js";
 
-/** What a vote adds to a message besides the bytes of its value, roughly. */
+/** The approximate bytes that a vote adds to a message, apart from its value. */
 export const VOTE_OVERHEAD_BYTES = 16;
 
-/** The votes of one acceptor by instance, from the end of the snapshot on. There may be holes. */
+/** An acceptor's log: its votes by instance, starting after the snapshot. It may have holes. */
 export class Instances implements ServerLog {
   readonly #votes: ChunkedArray<InstanceVote>;
   #lastIncludedTerm: number;
@@ -20,7 +20,7 @@ export class Instances implements ServerLog {
     this.#lastIndex = lastIncludedIndex;
   }
 
-  /** Instances up to here are chosen and in the snapshot. */
+  /** The last instance in the snapshot. All instances up to it are chosen. */
   get lastIncludedIndex(): number {
     return this.#votes.base;
   }
@@ -39,7 +39,7 @@ export class Instances implements ServerLog {
     return this.#lastIndex;
   }
 
-  /** There is no empty place up to here. */
+  /** The highest instance up to which the log has no holes. */
   get wholeTo(): number {
     let index = Math.max(this.#wholeTo, this.lastIncludedIndex);
     while (this.#votes.at(index + 1) !== undefined) index++;
@@ -51,7 +51,7 @@ export class Instances implements ServerLog {
     return this.voteAt(this.#lastIndex)?.entry.term ?? this.#lastIncludedTerm;
   }
 
-  /** Of the entry at `instance`, which is here, or the last one of the snapshot. */
+  /** Returns the author's ballot of `instance`, which must have a vote or be the snapshot's last instance. */
   termAt(instance: number): number {
     return instance === this.lastIncludedIndex ? this.#lastIncludedTerm : this.entryAt(instance).term;
   }
@@ -74,7 +74,7 @@ export class Instances implements ServerLog {
     return vote.entry;
   }
 
-  /** An acceptor never votes twice in a ballot, and never in a lower one again. */
+  /** Records a vote. Its ballot must be higher than that of any earlier vote in the same instance. */
   set(vote: InstanceVote): void {
     const { ballot, instance } = vote;
     const before = this.#votes.at(instance);
@@ -83,12 +83,12 @@ export class Instances implements ServerLog {
     this.extendTo(instance);
   }
 
-  /** Instances up to here are in use elsewhere. */
+  /** Records that the instances up to `instance` are in use, even if this server has no votes for them. */
   extendTo(instance: number): void {
     if (instance > this.#lastIndex) this.#lastIndex = instance;
   }
 
-  /** Drops the votes up to `instance`, which a snapshot now holds; `ballot` is the highest that is in it. */
+  /** Drops the votes up to `instance`, which a snapshot covers. `ballot` is the highest ballot in that snapshot. */
   compactTo(instance: number, term: number, ballot: number): void {
     this.#votes.drop(instance);
     this.#lastIncludedTerm = term;
@@ -96,7 +96,7 @@ export class Instances implements ServerLog {
     this.extendTo(instance);
   }
 
-  /** The votes that are here, in order of instance, from `from` up to `to`, about `maxBytes` of them but always one. */
+  /** Returns the votes in instances `from` to `to`, in order, up to about `maxBytes` but at least one if there is any. */
   votesFrom(from: number, to: number, maxBytes: number): InstanceVote[] {
     const votes: InstanceVote[] = [];
     let bytes = 0;

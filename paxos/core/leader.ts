@@ -11,9 +11,9 @@ const NO_ENTRIES: readonly Entry[] = [];
 const NO_DATA = new Uint8Array(0);
 
 /**
- * Phase 1 is over, for all instances at once: from now on each value takes phase 2 alone. Instances in which a vote was
- * told of get that value again; those without one, among others that have one, get a no-op, for nothing can have been
- * chosen there, and nothing behind them could be applied otherwise.
+ * Completes phase 1 for all instances, so that each new value needs only phase 2. The leader proposes again every value that
+ * the promises reported. It fills the gaps with no-ops: nothing can have been chosen there, and a gap would block all later
+ * instances from being applied.
  */
 export function becomeLeader(state: PaxosState): void {
   state.preparedAt = -Infinity;
@@ -21,7 +21,7 @@ export function becomeLeader(state: PaxosState): void {
   const chosenBefore = Math.max(state.chosenBefore, state.commitIndex);
   state.lead();
   state.chosenBefore = chosenBefore;
-  // Also where an earlier leadership of ours was told of chosen values that it never got.
+  // `log.lastIndex` also covers instances that this server, as an earlier leader, knew to be chosen but never received.
   let last = Math.max(chosenBefore, log.lastIndex);
   for (const instance of adopted.keys()) if (instance > last) last = instance;
   log.extendTo(last);
@@ -41,7 +41,7 @@ function voteAsLeader(state: PaxosState, first: number, entries: readonly Entry[
   state.persistVotes(votes);
 }
 
-/** New values take the instances behind all that are in use. Returns the first. */
+/** Proposes new values in the next unused instances. Returns the first of those instances. */
 export function append(state: PaxosState, type: EntryType, data: readonly Uint8Array[]): number {
   const first = state.log.lastIndex + 1;
   const { term } = state;
@@ -58,12 +58,12 @@ export function heartbeat(state: PaxosState): void {
   askForChosen(state);
   for (const acceptor of state.followers) {
     sendAccepts(state, acceptor);
-    // Without entries, so that it can find out what it lacks.
+    // An empty Accept makes the acceptor request the chosen values that it lacks.
     sendHeartbeat(state, acceptor);
   }
 }
 
-/** Phase 2a: asks for votes in the instances that are not chosen yet, while there is room. False where nothing was sent. */
+/** Phase 2a: sends Accepts for unchosen instances while the in-flight window has capacity. Returns whether it sent any. */
 export function sendAccepts(state: PaxosState, acceptor: AcceptorProgress): boolean {
   const { config, log } = state;
   let sent = false;
@@ -86,7 +86,7 @@ export function sendAccepts(state: PaxosState, acceptor: AcceptorProgress): bool
   return sent;
 }
 
-/** What is chosen the acceptor gets by learning; in what it has voted in it is not asked again. */
+/** Skips chosen instances, which the acceptor fetches as a learner, and instances in which it has already voted. */
 function firstToSend(state: PaxosState, acceptor: AcceptorProgress): number {
   let first = Math.max(acceptor.nextIndex, state.commitIndex + 1, state.chosenBefore + 1);
   while (first <= state.log.lastIndex && hasVoted(state, acceptor, first)) first++;
@@ -117,12 +117,12 @@ function send(state: PaxosState, to: number, first: number, entries: readonly En
 }
 
 export function handleAcceptReply(state: PaxosState, from: number, message: AcceptReply): void {
-  // In a higher ballot: whoever asked for that promise may have told others already, and this leader is deposed.
+  // A reply with a higher ballot deposes this leader, because that ballot's proposer may already have more promises.
   const acceptor = state.acceptAnswer(from, message.ballot, message.seq);
   if (acceptor === undefined) return;
   acceptor.answered(message.seq);
   if (message.readContext > acceptor.readContext) acceptor.readContext = message.readContext;
-  // No acceptor ever drops a vote, but for a snapshot that covers it.
+  // An acceptor drops votes only when a snapshot covers them, so a shorter log suggests data loss.
   const isShort = message.wholeTo < acceptor.matchIndex;
   if (isShort && state.noteAmnesia(acceptor, message.seq)) forgetVotes(state, acceptor);
   if (!isShort) acceptor.learned(message.commitIndex, state.seq);
@@ -134,7 +134,7 @@ export function handleAcceptReply(state: PaxosState, from: number, message: Acce
   sendAccepts(state, acceptor);
 }
 
-/** The acceptor no longer has them, and is asked again wherever nothing is chosen yet. */
+/** Discards the votes of an acceptor that has lost its data, and resends all instances that are not chosen yet. */
 function forgetVotes({ acks, commitIndex }: PaxosState, acceptor: AcceptorProgress): void {
   for (const [instance, votes] of acks) acks.set(instance, votes & ~acceptor.bit);
   acceptor.retreat();
@@ -142,8 +142,8 @@ function forgetVotes({ acks, commitIndex }: PaxosState, acceptor: AcceptorProgre
 }
 
 /**
- * Once everything that was proposed is chosen: the successor might not find a value that few have voted for. It needs no
- * more than that, for phase 1 brings what it lacks.
+ * Returns the leadership transfer request once all proposals are chosen, because the successor might miss a value that only
+ * a minority has voted for. The successor need not be up to date: phase 1 brings what it lacks.
  */
 export function handOver(state: PaxosState): Request | null {
   if (state.commitIndex < state.log.lastIndex) return null;

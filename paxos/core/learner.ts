@@ -4,34 +4,38 @@ import { maybeCommit } from "./commit.js";
 import type { PaxosState } from "./state.js";
 import type { Accept, InstanceVote, Learn, LearnReply, SnapshotChunk } from "./messages.js";
 
-/** The largest `scale` of a question: the size itself has a limit too. */
+// The learner: catches up on chosen values that this server lacks. The leader's commit index reveals the gap. The learner
+// then pulls the values with Learn requests, doubling the batch size after each useful reply. If the source has compacted
+// them, it sends its snapshot in pipelined chunks instead. After a failure the learner tries the next server.
+
+/** The maximum `scale` of a Learn request. `maxInflightBytes` also caps the reply's size. */
 const MAX_SCALE = 1024;
 
-/** A question without answer for so long a part of the election timeout is lost, whether the network says so or not. */
+/** On a lossy network, a Learn request counts as lost after this fraction of the election timeout. */
 const PATIENCE = 0.5;
 
 /**
- * The leader tells with every message what is chosen. Of an instance in which this server has voted in the leader's own
- * ballot it has the value: a ballot has only one. Any older vote may be for a value that was never chosen.
+ * Advances the commit index from the leader's, which every Accept carries. A vote in the leader's ballot is for the chosen
+ * value, because a ballot has one value per instance. An older vote may be for a value that was never chosen.
  */
 export function learnFromLeader(state: PaxosState, { ballot, commitIndex, entries, sender }: Accept): void {
   let index = state.commitIndex;
   while (index < commitIndex && state.log.voteAt(index + 1)?.ballot === ballot) index++;
   if (index > state.commitIndex) state.advanceCommit(index);
   noteChosen(state, commitIndex, sender);
-  // What is on its way need not be asked for; what a heartbeat finds missing must be.
+  // Request missing values only on a heartbeat. While entries are arriving, the missing ones may be in flight.
   if (entries.length === 0) askForChosen(state);
 }
 
-/** Server `from` knows what was chosen up to `index`. */
+/** Records that server `from` knows the chosen values up to `index`. */
 export function noteChosen(state: PaxosState, index: number, from: number): void {
   if (index > state.knownCommit) state.knownCommit = index;
   state.learnFrom = from;
 }
 
 /**
- * Asks for what is known to be missing: the next range of chosen values, or as many chunks of the snapshot that is arriving as
- * the window has room for.
+ * Requests missing data: the next range of chosen values, or as many chunks of the incoming snapshot as the in-flight window
+ * allows.
  */
 export function askForChosen(state: PaxosState): void {
   const { config, now, questions } = state;
@@ -42,7 +46,7 @@ export function askForChosen(state: PaxosState): void {
   const incoming = state.incomingSnapshot?.source === learnFrom ? state.incomingSnapshot : null;
   const received = incoming?.received ?? 0;
   if (learnFrom !== state.learnAsked || received !== questions.offset) {
-    // Another server has been asked, and may still answer.
+    // Wait for the requests in flight, which another server may still answer.
     if (questions.inflightMessages > 0) return;
     questions.restartAt(received);
   }
@@ -58,19 +62,19 @@ function ask(state: PaxosState, learnFrom: number, incoming: IncomingSnapshot | 
   const seq = state.nextSeq();
   const [snapshotIndex, offset] = [incoming?.index ?? 0, questions.nextOffset];
   state.send(learnFrom, { type: "learn", sender, seq, from: commitIndex + 1, snapshotIndex, offset, scale });
-  // All chunks are as large as the first, but for the last.
+  // All chunks but the last have the size of the first.
   questions.sentChunk(seq, incoming?.parts[0]?.length ?? 0, state.now);
 }
 
 /**
- * Another server may know more; asked at heartbeat pace. Who is amid a snapshot gets a second chance, for with another
- * server it begins anew.
+ * Switches to the next server after a failed Learn request; the next heartbeat sends the retry. The source of a partly
+ * received snapshot gets a second attempt, because switching would restart the transfer.
  */
 function askElsewhere(state: PaxosState): void {
   state.questions.restartAt(state.questions.offset);
   state.learnFailures++;
   state.learnScale = 1;
-  // Meanwhile another server has said that it knows.
+  // Another server has meanwhile reported that it has the values, so try that one.
   if (state.learnFrom !== state.learnAsked) return;
   if (state.incomingSnapshot?.source === state.learnFrom && state.learnFailures % 2 === 1) return;
   const { others } = state.members;
@@ -79,9 +83,8 @@ function askElsewhere(state: PaxosState): void {
 }
 
 /**
- * A new leader was told that instances up to `chosenBefore` are chosen, and nobody who answers has their values: the one
- * who said so is gone, or has started again and forgotten. The votes are still there, with a majority of the acceptors;
- * another phase 1 finds them.
+ * Whether a new leader has failed to fetch the values up to `chosenBefore` from any server: the one that reported them as
+ * chosen is down, or has restarted with a lower commit index. A majority still has the votes, so a new phase 1 finds them.
  */
 export function isLearningInVain(state: PaxosState): boolean {
   return state.commitIndex < state.chosenBefore && state.learnFailures >= state.members.others.length;
@@ -105,7 +108,7 @@ function chunkFor(
   { offset, sender, snapshotIndex }: Learn,
 ): { readonly snapshot: SnapshotChunk; readonly slice: Chunk["slice"] } {
   const served = state.served.get(sender)?.snapshot;
-  // A learner that has a part gets the rest of it, even if there is a newer snapshot: otherwise it might never get a whole one.
+  // Finish a transfer in progress even if there is a newer snapshot. Otherwise the learner might never get a complete one.
   const isUnderWay = offset > 0 && served?.index === snapshotIndex && !served.data.isGone;
   const found = isUnderWay ? served : state.snapshot;
   assert(found !== null, "values are gone but there is no snapshot");
@@ -139,8 +142,8 @@ export function handleLearnUnanswered(state: PaxosState, seq: number): void {
 }
 
 /**
- * Chosen values are votes like any: they were proposed in the ballots that come with them. To promise those first is what
- * makes this server refuse whatever an earlier leader may still want in their place.
+ * Stores chosen values as votes in the ballots that come with them. Promising those ballots first makes this server reject
+ * an earlier leader's proposals for the same instances.
  */
 function takeChosen(state: PaxosState, chosen: readonly InstanceVote[]): void {
   const { log } = state;
@@ -151,7 +154,7 @@ function takeChosen(state: PaxosState, chosen: readonly InstanceVote[]): void {
     if (instance !== index + 1) break;
     const own = log.voteAt(instance);
     const isVoted = own !== undefined && own.ballot >= ballot;
-    // What was chosen is proposed in all later ballots: no correct server teaches this.
+    // Every later ballot proposes the chosen value, so a correct server never sends a conflicting one.
     if (isVoted && own.entry.term !== entry.term) break;
     index = instance;
     state.observeTerm(ballot);
@@ -164,7 +167,7 @@ function takeChosen(state: PaxosState, chosen: readonly InstanceVote[]): void {
   if (index > state.commitIndex) state.advanceCommit(index);
 }
 
-/** Keeps the chunk that question `seq` asked for. False where it is of no use. */
+/** Stores the snapshot chunk that request `seq` returned, and installs a complete snapshot. Returns false if it is useless. */
 function receiveChunk(state: PaxosState, from: number, seq: number, chunk: SnapshotChunk): boolean {
   const { ballot, data, index, members, offset, size, term } = chunk;
   const { incomingSnapshot: before, questions } = state;
@@ -173,7 +176,7 @@ function receiveChunk(state: PaxosState, from: number, seq: number, chunk: Snaps
     return false;
   }
   const incoming = state.incomingFrom(from, index, size);
-  // The other questions were about a snapshot that is gone.
+  // The other requests in flight are for a snapshot that has been replaced.
   if (incoming !== before) questions.restartAt(0);
   if (!incoming.add(offset, data, state.config.maxInflightBytes)) return false;
   questions.acknowledgeChunk(seq, incoming.received);

@@ -21,9 +21,9 @@ import {
 } from "../../consensus/core/index.js";
 
 /**
- * An acceptor's vote in one instance (vrnd and vval). `entry` is the value; its term is the ballot of its
- * author, who proposed it first. A later leader that takes the value over proposes it under its own ballot, but the
- * author stays: (instance, author) names a command, and servers that learn it in different ballots agree on that name.
+ * An acceptor's vote in one instance (vrnd and vval). `entry` is the value, and its term is the author: the ballot in which
+ * it was first proposed. A later leader proposes an adopted value in its own ballot but keeps the author, so (instance,
+ * author) identifies a command even on servers that learn it in different ballots.
  */
 export interface Vote {
   readonly ballot: number;
@@ -34,7 +34,7 @@ export interface InstanceVote extends Vote {
   readonly instance: number;
 }
 
-/** In order of instance, each once; flat, because that is cheaper both ways than a tuple each. */
+/** The codec for votes in strictly ascending instance order. A flat array is cheaper to encode and decode than tuples. */
 const votes: Part<readonly InstanceVote[]> = (value, name) => {
   const flat = list(value, name);
   const found: InstanceVote[] = [];
@@ -51,7 +51,7 @@ const votes: Part<readonly InstanceVote[]> = (value, name) => {
 votes.write = (sent) =>
   sent.flatMap(({ ballot, entry, instance }) => [instance, ballot, entry.term, entry.type, entry.data]);
 
-/** Phase 2a for consecutive instances, and the leader's word on what is chosen. Without entries it is a heartbeat. */
+/** Phase 2a for consecutive instances, with the leader's commit index. Without entries it is a heartbeat. */
 export interface Accept {
   readonly type: "accept";
   readonly ballot: number;
@@ -65,7 +65,7 @@ export interface Accept {
   readonly readContext: number;
 }
 
-/** Most of the traffic, and so written out by hand. */
+/** Accept messages are most of the traffic, so their codec is specialized for speed. */
 const accept: MessageKind<Accept> = {
   type: "accept",
   encode: (m) => [m.ballot, m.sender, m.seq, m.first, m.commitIndex, m.readContext, flatten(m.entries)],
@@ -74,7 +74,7 @@ const accept: MessageKind<Accept> = {
     const ballot = positive(w[0], "ballot");
     const flat = list(w[6], "entries");
     const entries: Entry[] = [];
-    // An author's ballot is never above that in which its value is proposed.
+    // A value's author ballot is never higher than the ballot in which it is proposed.
     for (let i = 0; i < flat.length; i += 3) entries.push(entryAt(flat, i, 1, ballot));
     return {
       type: "accept",
@@ -92,17 +92,17 @@ const accept: MessageKind<Accept> = {
 /** Phase 2b. */
 export interface AcceptReply {
   readonly type: "acceptReply";
-  /** The highest ballot that the acceptor has promised; where it has voted, that in which it was asked. */
+  /** The highest ballot that the acceptor has promised. If it voted, this is the request's ballot. */
   readonly ballot: number;
   readonly seq: number;
   readonly readContext: number;
-  /** The instances in which it has voted as it was asked: from `first`, `count` of them; none where it refused. */
+  /** The acceptor voted in `count` instances, starting at `first`. `count` is 0 if it refused. */
   readonly first: number;
   readonly count: number;
   readonly commitIndex: number;
   /**
-   * The acceptor has a vote, or a snapshot, for every instance up to here. It is below what was acknowledged only where data
-   * were lost. In answers to heartbeats some of it may not be durable yet.
+   * The acceptor has a vote or a snapshot for every instance up to this one. A value below what it acknowledged earlier
+   * means data loss. In a heartbeat reply, some of these votes may not be durable yet.
    */
   readonly wholeTo: number;
 }
@@ -125,16 +125,16 @@ const acceptReply: MessageKind<AcceptReply> = {
   },
 };
 
-/** Phase 1a, at once for all instances from `from` on: the sender knows what was chosen before. */
+/** Phase 1a for all instances starting at `from`. The sender knows the chosen values before that. */
 const prepare = message("prepare", {
-  /** Nobody asks in ballot 0, which stands for none. */
+  /** The proposer's ballot. It is never 0, which means no ballot. */
   ballot: positive,
   sender: count,
   seq: count,
   from: positive,
-  /** Only asks whether a majority would promise, and changes nothing: a server that was cut off deposes no leader in vain. */
+  /** A pre-vote: asks whether the acceptor would promise and changes nothing, so a partitioned server deposes no leader. */
   probe: flag,
-  /** Sent at the wish of this ballot's leader: acceptors do not protect it. 0: at nobody's. */
+  /** The ballot of the leader that requested a leadership transfer, or 0. Acceptors do not protect that leader. */
   handover: count,
 });
 
@@ -145,29 +145,29 @@ const prepareReply = message("prepareReply", {
   requestBallot: count,
   probe: flag,
   granted: flag,
-  /** Up to here the acceptor knows what was chosen; it tells votes only for instances beyond. */
+  /** The acceptor's commit index. The reply holds only the votes after it. */
   commitIndex: count,
-  /** Not 0: there are more votes, from this instance on; ask again from there. */
+  /** If not 0, there are more votes, and the proposer must request them starting at this instance. */
   next: count,
   votes,
 });
 
-/** A learner that lags asks for what was chosen from `from` on. */
+/** A lagging learner's request for the chosen values starting at instance `from`. */
 const learn = message("learn", {
   sender: count,
   seq: count,
   from: positive,
-  /** Of the snapshot that is under way: its instance, and the first byte of the chunk that is asked for. */
+  /** The index of the snapshot being transferred. `offset` is the first byte of the requested chunk. */
   snapshotIndex: count,
   offset: count,
-  /** So many times the usual size an answer with values may have: it grows while answers come. */
+  /** The reply may be this many times the usual batch size. The factor grows while replies keep arriving. */
   scale: positive,
 });
 
 const chunk = tuple({
   index: positive,
   term: count,
-  /** The highest ballot of what is in it. */
+  /** The highest ballot of the votes in the snapshot. */
   ballot: count,
   /** Bytes of the whole snapshot. */
   size: count,
@@ -181,11 +181,11 @@ const learnReply = message("learnReply", {
   commitIndex: count,
   /** Chosen values of consecutive instances, each with a ballot in which it was proposed. */
   chosen: votes,
-  /** Instead of them, where they are gone: a part of the snapshot. */
+  /** A snapshot chunk, sent instead of `chosen` if the requested values have been compacted. */
   snapshot: orNull(chunk),
 });
 
-/** The leader asks the receiver to take over at once. */
+/** Leadership transfer: the leader tells the receiver to start phase 1 at once. */
 const takeOver = message("takeOver", { ballot: positive, sender: count, seq: count });
 const takeOverReply = message("takeOverReply", { ballot: count });
 

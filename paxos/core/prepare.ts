@@ -3,12 +3,12 @@ import { MAX_PATIENCE, type PaxosState } from "./state.js";
 import type { InstanceVote, PrepareReply, TakeOver } from "./messages.js";
 
 /**
- * Phase 1a: a ballot higher than all seen, promised to oneself first, and durably, so that it is never used again.
- * `handover` is the ballot whose leader wishes that; 0: nobody does.
+ * Starts phase 1a with a ballot higher than any seen. The proposer first promises it to itself durably, so that it never
+ * reuses the ballot. `handover` is the ballot of the leader that requested a leadership transfer, or 0.
  */
 export function prepare(state: PaxosState, handover = 0): void {
   if (state.isLeader()) state.becomeFollower(state.term, null);
-  // Only a pre-vote shows that a majority is willing.
+  // An attempt counts as timed out only if a pre-vote has shown that a majority would promise.
   const isRepeated = state.config.preVote && handover === 0 && state.lastLeaderContact < state.preparedAt;
   state.unheardBallots = isRepeated ? state.unheardBallots + 1 : 0;
   state.preparedAt = state.now;
@@ -42,7 +42,7 @@ export function requestPromise(state: PaxosState, id: number): void {
 
 export function handlePrepareReply(state: PaxosState, from: number, message: PrepareReply): void {
   if (message.ballot > state.term) {
-    // The highest ballot that anybody has seen: with the next attempt we are above it.
+    // Adopt the higher ballot, so that the next attempt exceeds it.
     state.unheardBallots = 0;
     state.preparedAt = -Infinity;
     state.becomeFollower(message.ballot, null);
@@ -53,7 +53,7 @@ export function handlePrepareReply(state: PaxosState, from: number, message: Pre
   state.votes.set(from, message.granted);
 }
 
-/** A promise counts once all the votes that it tells of are here. False while some are missing; then it asks for them. */
+/** Processes one page of a promise. Returns true once all its votes have arrived; otherwise requests the next page. */
 function takePromise(state: PaxosState, from: number, message: PrepareReply): boolean {
   adopt(state, message.votes);
   if (message.commitIndex > state.chosenBefore) {
@@ -61,17 +61,17 @@ function takePromise(state: PaxosState, from: number, message: PrepareReply): bo
     state.learnFrom = from;
   }
   if (message.next === 0) return true;
-  // An answer that comes twice asks no second time.
+  // A duplicate reply must not request the same page again.
   if (message.next > (state.missingFrom.get(from) ?? 0)) {
     state.missingFrom.set(from, message.next);
-    // This campaign makes progress: to begin anew in a higher ballot would only take as long again.
+    // Extend the timeout while pages keep arriving. Restarting in a higher ballot would take just as long again.
     state.waitForPromises(MAX_PATIENCE);
     requestPromise(state, from);
   }
   return false;
 }
 
-/** "Paxos Made Simple" P2c: of all votes told of in an instance the one of the highest ballot binds the proposer. */
+/** "Paxos Made Simple" P2c: in each instance, the proposer must adopt the reported vote with the highest ballot. */
 function adopt(state: PaxosState, votes: readonly InstanceVote[]): void {
   for (const { ballot, entry, instance } of votes) {
     const known = state.adopted.get(instance);
@@ -79,7 +79,7 @@ function adopt(state: PaxosState, votes: readonly InstanceVote[]): void {
   }
 }
 
-/** Any acceptor can take over at once: what it lacks it gets in phase 1. */
+/** Handles a leadership transfer. Any acceptor can take over at once, because phase 1 brings what it lacks. */
 export function handleTakeOver(state: PaxosState, request: number, message: TakeOver): void {
   checkProposer(message.ballot, message.sender);
   const isCurrent = state.followLeader(message.ballot, message.sender);

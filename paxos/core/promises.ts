@@ -4,13 +4,13 @@ import { learnFromLeader } from "./learner.js";
 import { MAX_PATIENCE, type PaxosState } from "./state.js";
 import type { Accept, AcceptReply, InstanceVote, Prepare, PrepareReply } from "./messages.js";
 
-/** A ballot belongs to one proposer: in the name of another nobody can ask. */
+/** Rejects a message whose ballot belongs to a proposer other than its sender. */
 export function checkProposer(ballot: number, sender: number): void {
   if (proposerOf(ballot) === sender) return;
   throw new RefusedMessageError(`server ${sender} uses ballot ${ballot}, which is server ${proposerOf(ballot)}'s`);
 }
 
-/** Phase 1b: promise not to vote in lower ballots, and tell what was voted for so far. */
+/** Phase 1b: promises not to vote in lower ballots, and reports the votes cast so far. */
 export function handlePrepare(state: PaxosState, request: number, message: Prepare): void {
   checkProposer(message.ballot, message.sender);
   const granted = decidePromise(state, message);
@@ -19,13 +19,13 @@ export function handlePrepare(state: PaxosState, request: number, message: Prepa
   if (granted && !message.probe) {
     const isNew = message.ballot > state.term;
     if (isNew) state.becomeFollower(message.ballot, null);
-    // What is chosen the proposer gets from a learner; beyond that it needs every vote.
+    // The proposer fetches chosen values as a learner. It needs every vote after the commit index.
     const from = Math.max(message.from, state.commitIndex + 1);
     votes = state.log.votesFrom(from, state.log.lastIndex, state.config.maxAppendBytes);
     const last = votes.at(-1)?.instance ?? state.log.lastIndex;
     if (last < state.log.lastIndex) next = last + 1;
-    // The candidate needs time, also for each further part of a promise that takes several messages. Otherwise two servers whose
-    // promises take long would interrupt each other with new ballots for ever.
+    // Give the candidate time, also for each further page of a promise. Otherwise two servers with slow promises would
+    // livelock, preempting each other with new ballots forever.
     if (isNew || next !== 0) state.waitForPromises(MAX_PATIENCE / 4);
   }
   state.reply(request, answer(state, message, granted, votes, next));
@@ -44,15 +44,15 @@ function answer(
 
 function decidePromise(state: PaxosState, { ballot, from, handover, probe, sender }: Prepare): boolean {
   if (ballot < state.term) return false;
-  // To refuse is always safe. Who hears from a leader keeps it, unless that leader itself wants another ballot, or had
-  // asked the sender to take over: a wish of an earlier ballot, which comes late, is not this leader's.
+  // Refusing is always safe. An acceptor with a live leader refuses higher ballots, unless they come from that leader or from
+  // its leadership transfer. A delayed transfer from an earlier ballot does not count.
   const isWished = sender === state.leader || (handover !== 0 && handover === state.term);
   if (ballot > state.term && !isWished && state.leaderIsAlive()) return false;
-  // Who would first need our snapshot had better not lead: somebody else can at once.
+  // Deny the pre-vote of a candidate that would first need this server's snapshot. Another server can lead sooner.
   return !probe || (ballot > state.term && from > state.log.lastIncludedIndex);
 }
 
-/** Phase 2b: vote, unless a higher ballot was promised. No prepare need have come here before. */
+/** Phase 2b: votes unless a higher ballot was promised. The acceptor need not have received this ballot's Prepare. */
 export function handleAccept(state: PaxosState, request: number, message: Accept): void {
   const { ballot, sender, seq, first, entries } = message;
   checkProposer(ballot, sender);
@@ -70,7 +70,7 @@ export function handleAccept(state: PaxosState, request: number, message: Accept
     seq,
     readContext: isAccepted ? message.readContext : 0,
     first,
-    // The asker may lead again by now, in the very ballot that is told here: only votes that were given may look so.
+    // The sender may meanwhile lead in the ballot that this reply carries, so a refusal must not look like votes.
     count: isAccepted ? entries.length : 0,
     commitIndex: isHeartbeat ? Math.min(state.commitIndex, state.durableIndex) : state.commitIndex,
     wholeTo: state.log.wholeTo,
@@ -80,12 +80,12 @@ export function handleAccept(state: PaxosState, request: number, message: Accept
 }
 
 /**
- * An acceptor that lags by more than this learns before it votes again: nobody could walk over a log with any number of
- * empty places.
+ * An acceptor that lags by more instances than this must catch up before it votes. This bounds the holes in its log, which
+ * other code iterates over.
  */
 const MAX_AHEAD = 2 ** 20;
 
-/** A ballot has one value in an instance, and once one is chosen all later ballots have that. */
+/** Rejects an Accept that is too far ahead, or that conflicts with a chosen value or with a vote in the same ballot. */
 function checkValues({ commitIndex, log }: PaxosState, { ballot, entries, first }: Accept): void {
   if (entries.length > 0 && first > commitIndex + MAX_AHEAD) {
     throw new RefusedMessageError(
@@ -108,7 +108,7 @@ function vote(state: PaxosState, { ballot, entries, first }: Accept): void {
   for (let i = 0; i < entries.length; i++) {
     const instance = first + i;
     const entry = entries[i] as Entry;
-    // Chosen, and in the snapshot: the leader of a higher ballot can only propose the same again.
+    // This instance is chosen and in the snapshot, so the leader can only be proposing the same value again.
     if (instance <= log.lastIncludedIndex) continue;
     const before = log.voteAt(instance);
     if (before !== undefined && (before.ballot >= ballot || instance <= state.commitIndex)) continue;

@@ -2,9 +2,9 @@ import { entryOf } from "../../consensus/core/index.js";
 import { fieldsOf, type Row, type StorageWrite } from "../../storage/index.js";
 import type { InstanceVote } from "./messages.js";
 
-// Storage keeps the vote in an instance as the row at that index: the ballot, and the entry behind it.
+// Storage holds each vote as the row at its instance's index: the ballot, followed by the entry's fields.
 
-/** From the first one's instance on; in order. */
+/** Converts ascending votes to rows, starting at the first vote's instance and leaving holes for missing instances. */
 export function rowsOf(votes: readonly InstanceVote[]): readonly (Row | undefined)[] {
   const rows: Row[] = [];
   const first = votes[0]?.instance ?? 0;
@@ -12,7 +12,7 @@ export function rowsOf(votes: readonly InstanceVote[]): readonly (Row | undefine
   return rows;
 }
 
-/** @throws InvariantError where another engine wrote them */
+/** Converts stored rows to votes. @throws InvariantError if another engine wrote the rows. */
 export function votesIn(firstIndex: number, rows: StorageWrite["rows"]): InstanceVote[] {
   const votes: InstanceVote[] = [];
   for (const [i, row] of rows.entries()) {

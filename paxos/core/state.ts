@@ -7,7 +7,7 @@ import { Instances } from "./instances.js";
 import { rowsOf, votesIn } from "./rows.js";
 import type { InstanceVote, Reply, Request, Vote } from "./messages.js";
 
-/** So many election timeouts a campaign lasts at most. */
+/** The maximum duration of phase 1, in election timeouts. */
 export const MAX_PATIENCE = 32;
 
 /**
@@ -22,37 +22,37 @@ export const MAX_PATIENCE = 32;
 export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, Instances> {
   // Learners: the server that reported `knownCommit`.
   learnFrom: number | null = null;
-  /** One for values, or several for chunks of a snapshot; and whom the last one went to. */
+  /** The Learn requests in flight: one for values, or several for snapshot chunks. `learnAsked` is their recipient. */
   readonly questions = new Window();
   learnAsked: number | null = null;
-  /** Questions in a row that brought nothing. */
+  /** The number of consecutive Learn requests that made no progress. */
   learnFailures = 0;
-  /** Of the next question: see `Learn`. */
+  /** The `scale` of the next Learn request. */
   learnScale = 1;
-  /** By learner: the snapshot of which it has a part, and when it last asked. There may be a newer one by now. */
+  /** For each learner, the snapshot being sent to it, which may not be the newest, and the time of its last request. */
   readonly served = new Map<number, { readonly snapshot: Snapshot; readonly at: number }>();
 
   // Proposers in phase 1.
-  /** For each instance the vote of the highest ballot that the promises told of. */
+  /** For each instance, the vote with the highest ballot that the promises reported. */
   readonly adopted = new Map<number, Vote>();
-  /** From which instance on the acceptor's votes are still to come. */
+  /** For each acceptor, the first instance of the next page of its promise. */
   readonly missingFrom = new Map<number, number>();
-  /** Ballots in a row for which a majority was willing and not heard in time: the votes that it tells of may be large. */
+  /** Consecutive ballots that won the pre-vote but timed out in phase 1, which happens if the promises are large. */
   unheardBallots = 0;
-  /** When it last began phase 1. */
+  /** The time at which this server last started phase 1. */
   preparedAt = -Infinity;
-  /** The ballot whose leader wishes this server to take over; 0: none. */
+  /** The ballot of the leader that is transferring leadership to this server, or 0. */
   handover = 0;
 
   // Leaders, in phase 2.
-  /** By instance, for those not known to be chosen: which other servers have voted in this ballot, a bit each. */
+  /** For each instance not known to be chosen, a bit mask of the other servers that have voted in this ballot. */
   readonly acks = new Map<number, number>();
-  /** Up to here instances were chosen under earlier leaders: the learner brings their values. */
+  /** Instances up to this one were chosen under earlier leaders. The learner fetches their values. */
   chosenBefore = 0;
-  /** What phase 1 found reaches up to here. */
+  /** The highest instance that phase 1 found to be in use. */
   recoveredTo = 0;
 
-  /** The commit index that the last write brought along. */
+  /** The commit index in the last hard state written. */
   #storedCommit = 0;
 
   constructor(options: CoreOptions) {
@@ -71,8 +71,8 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   }
 
   /**
-   * A promise that tells of large votes may need several election timeouts. A new ballot would only ask for the same votes again.
-   * `most`: so many timeouts are waited for.
+   * Extends the election timer with exponential backoff, up to `maxTimeouts` election timeouts. A large promise may take
+   * several timeouts to arrive, and a new ballot would only request the same votes again.
    */
   waitForPromises(most: number): void {
     this.resetElectionTimer();
@@ -104,12 +104,12 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     super.meetFollowers();
   }
 
-  /** The lowest ballot of this server's own above all that it has seen. */
+  /** Returns this server's next ballot, which is above all that it has seen. */
   nextTerm(): number {
     return nextBallot(this.term, this.me);
   }
 
-  /** A ballot belongs to one proposer: to promise it is to vote for that server. */
+  /** A ballot belongs to one proposer, so promising it is a vote for that server. */
   override setTerm(ballot: number): void {
     super.setTerm(ballot, proposerOf(ballot));
   }
@@ -139,8 +139,8 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   }
 
   /**
-   * Also up to where the values are those that were chosen: a server that starts again need not learn them again. The news
-   * comes along with other writes, for the values are in earlier ones.
+   * Returns the hard state, including the commit index so that a restarted server need not learn chosen values again. The
+   * commit index piggybacks on other writes, and the values that it covers are in earlier ones.
    */
   protected override head(isChanged: boolean): Row | null {
     if (!isChanged && this.commitIndex === this.#storedCommit) return null;

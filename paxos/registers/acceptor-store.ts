@@ -7,10 +7,10 @@ import { decodeRow, decodeSnapshot, encodeRow, encodeSnapshot, type JournalRecor
 import type { AcceptReply, LookReply, PrepareReply, Proposal, Register, Sighting, VersionsReply } from "./messages.js";
 
 export interface AcceptorStats {
-  /** Registers that it has promised or voted something for and that were not trimmed, and the keys that they belong to. */
+  /** The number of untrimmed registers that have a promise or a vote. `keys` is the number of their keys. */
   readonly registers: number;
   readonly keys: number;
-  /** Of the journal, beside the snapshot. */
+  /** The size of the journal, without the snapshot. */
   readonly journalBytes: number;
   readonly snapshotBytes: number;
 }
@@ -18,10 +18,10 @@ export interface AcceptorStats {
 /** All registers of a key. */
 class KeyRegisters {
   trimmedBelow = 0;
-  /** The highest version that it has voted for; -1: none. */
+  /** The highest version with a vote, or -1 if there is none. */
   top = -1;
   readonly acceptors = new Map<number, Acceptor>();
-  /** Versions whose vote is known to be for what is chosen. Not stored: it can always be found out again. */
+  /** The versions whose vote is known to be chosen. This is not persisted, because a proposer can always determine it again. */
   readonly chosen = new Set<number>();
 
   note(version: number, { votedBallot }: AcceptorState): void {
@@ -41,22 +41,21 @@ class KeyRegisters {
 }
 
 /**
- * The acceptors of all registers in one storage. No answer leaves before all that it rests on is durable: promises and
- * votes first of all, but an answer that only shows a vote waits for it as well. Storage is used as a journal of the
- * requests that changed something, with a snapshot in its place when it has grown.
+ * The acceptors of all registers, in one storage. A reply is sent only when all the state behind it is durable, even if it
+ * only reads a vote. The storage holds a journal of the requests that changed state, which is compacted into a snapshot.
  */
 export class AcceptorStore {
   readonly #storage: Storage;
   readonly #snapshotFrom: number;
   readonly #keys = new Map<string, KeyRegisters>();
-  /** Of the last record in the journal. */
+  /** The index of the last journal record. */
   #index = 0;
   #snapshotBytes = 0;
-  /** Settles when the last write has, and with it all before. */
+  /** Settles when the last write, and so every earlier one, has completed. */
   #lastWrite: Promise<void> | null = null;
   #failure: AcceptorFailedError | null = null;
 
-  /** `snapshotFrom`: bytes of journal at which a snapshot takes its place, if it is twice as long as the last snapshot too. */
+  /** The journal is compacted when it exceeds both `snapshotFrom` bytes and twice the size of the last snapshot. */
   constructor(storage: Storage, snapshotFrom: number) {
     this.#storage = storage;
     this.#snapshotFrom = snapshotFrom;
@@ -78,14 +77,14 @@ export class AcceptorStore {
     return reply;
   }
 
-  /** A quorum has voted in `ballot`. A vote in it or in a later one is for the same value, which is chosen. */
+  /** Records that a quorum has voted in `ballot`. A vote in that ballot or a later one is for the chosen value. */
   learn({ key, version }: Register, ballot: Ballot): void {
     const registers = this.#keys.get(key);
     const state = registers?.acceptors.get(version)?.state;
     if (state && compareBallots(state.votedBallot, ballot) >= 0) registers?.chosen.add(version);
   }
 
-  /** Remembers nothing. Without a version: the highest that it has voted for. */
+  /** Reads a register's vote without changing any state. `version` defaults to the highest one with a vote. */
   async look(key: string, version?: number): Promise<LookReply> {
     const registers = this.#keys.get(key);
     const at = version ?? registers?.top ?? -1;
@@ -123,7 +122,7 @@ export class AcceptorStore {
     return version < trimmedBelow ? { trimmedBelow } : null;
   }
 
-  // ---- changes: tried on the acceptor, and written down where they made a difference --------------------------------------
+  // ---- changes: applied to the acceptor, and journaled if its state changed -----------------------------------------------
 
   #prepare(register: Register, ballot: Ballot): AcceptorState {
     const acceptor = this.#find(register);
@@ -146,7 +145,7 @@ export class AcceptorStore {
     this.#write({ kind: "trim", key, below });
   }
 
-  /** An acceptor that is kept only if it changes: a refusal remembers nothing. */
+  /** Returns a register's acceptor. A new one is kept only once it changes, so a refusal stores nothing. */
   #find({ key, version }: Register): Acceptor {
     return this.#keys.get(key)?.acceptors.get(version) ?? new Acceptor();
   }
@@ -190,11 +189,11 @@ export class AcceptorStore {
     this.#lastWrite = new Promise((resolve, reject) => {
       this.#storage.write(write, (error) => (error === null ? resolve() : reject((this.#failure ??= failed(error)))));
     });
-    // Who needs it hears of it; and whoever asks later, too.
+    // Avoid an unhandled rejection. `#durable` reports the failure to current and later requests.
     this.#lastWrite.catch(() => {});
   }
 
-  /** Storage keeps the order of writes: when the last is durable, all are. */
+  /** Waits for the last write. Storage completes writes in order, so all earlier ones are then durable too. */
   async #durable(): Promise<void> {
     await this.#lastWrite;
     if (this.#failure) throw this.#failure;
@@ -208,7 +207,7 @@ export class AcceptorStore {
     }
   }
 
-  /** Does again what was done before the last write of an earlier life. */
+  /** Reapplies a journal record at startup. */
   #replay(record: JournalRecord): void {
     if (record.kind === "trim") return this.#registersOf(record.key).trim(record.below);
     const acceptor = this.#find(record);

@@ -1,20 +1,20 @@
 import { compareBallots, NO_BALLOT, type Ballot } from "./ballot.js";
 
-/** All that an acceptor knows of one register. It must survive a crash: an acceptor that forgets breaks its word. */
+/** An acceptor's state for one register. It must survive a crash, or the acceptor could break its promises. */
 export interface AcceptorState {
-  /** "last_rnd": it has promised to take part in no round below this one. */
+  /** "last_rnd": the acceptor has promised not to vote in any lower ballot. */
   readonly lastBallot: Ballot;
-  /** "vrnd": the round of its last vote; NO_BALLOT where it has not voted. */
+  /** "vrnd": the ballot of the last vote, or NO_BALLOT if the acceptor has not voted. */
   readonly votedBallot: Ballot;
-  /** "v": what it voted for. */
+  /** "v": the value of the last vote. */
   readonly votedValue: unknown;
-  /** The ballot under which that value was first proposed: equal values of two writers stay distinct. */
+  /** The ballot in which `votedValue` was first proposed. It distinguishes equal values from two writers. */
   readonly author: Ballot;
 }
 
 /**
- * The acceptor of one register. Each answer is what it knew before: the proposer sees from `lastBallot` whether the
- * acceptor went along. State is replaced, never changed in place, so an answer does not change later.
+ * The acceptor of one register. Each reply is the state before the request, so `lastBallot` tells the proposer whether it
+ * succeeded. The state is immutable, so a reply never changes later.
  */
 export class Acceptor {
   #state: AcceptorState = { lastBallot: NO_BALLOT, votedBallot: NO_BALLOT, votedValue: null, author: NO_BALLOT };
@@ -28,8 +28,8 @@ export class Acceptor {
   }
 
   /**
-   * Phase 1b. Promises if `ballot` is higher than all before. Higher, not equal: each ballot is promised once, so of two
-   * proposers that share an id at most one gets a ballot past a quorum, and only that one may propose a value under it.
+   * Phase 1b. Promises only if `ballot` is strictly higher than all earlier ones. Each ballot is promised once, so even if
+   * two proposers share an id, at most one of them wins a quorum and may propose in that ballot.
    */
   prepare(ballot: Ballot): AcceptorState {
     const before = this.#state;
@@ -38,8 +38,8 @@ export class Acceptor {
   }
 
   /**
-   * Phase 2b. Votes unless it has promised a higher ballot. It need not have promised this one: that a quorum has is
-   * enough, and the vote is a promise as well.
+   * Phase 2b. Votes unless a higher ballot was promised. This acceptor need not have promised `ballot`: a quorum's promises
+   * suffice, and the vote is also a promise.
    */
   accept(ballot: Ballot, votedValue: unknown, author = ballot): Ballot {
     const { lastBallot } = this.#state;

@@ -6,22 +6,22 @@ import { QuorumFailedError, TrimmedError } from "./errors.js";
 import { nameOf, type Method, type Register, type Trimmed } from "./messages.js";
 import { isReplyTo } from "./replies.js";
 
-/** An acceptor that has not answered for so long is taken for dead, for this request. */
+/** A request stops waiting for an acceptor after this long. */
 const PATIENCE_MS = 1000;
 
-/** What came of asking: the answers in the order in which they came, and the errors that came in place of some. */
+/** The outcome of a broadcast: the replies in order of arrival, and the errors that other acceptors returned. */
 export interface Answers<Reply> {
   readonly replies: readonly Reply[];
   readonly errors: readonly Error[];
 }
 
-/** The acceptors of a system, and how many of them are a quorum: so many that any two quorums have one in common. */
+/** Sends requests to a set of acceptors and waits for a quorum. Any two quorums intersect. */
 export class Acceptors {
   readonly ends: readonly ClientEnd[];
   readonly quorum: number;
   readonly #clock: Clock;
 
-  /** @throws InvalidArgumentError for no acceptors, and for quorums that need not meet or cannot be reached. */
+  /** @throws InvalidArgumentError if there are no acceptors, or the quorum is not a majority or exceeds their number. */
   constructor(ends: readonly ClientEnd[], clock: Clock, quorum = Math.floor(ends.length / 2) + 1) {
     checkEnds(ends);
     if (!Number.isSafeInteger(quorum) || quorum > ends.length || 2 * quorum <= ends.length) {
@@ -37,8 +37,9 @@ export class Acceptors {
   }
 
   /**
-   * Asks all at once and waits until `isDecided`, which is asked after each answer and told how many may still come; or
-   * until nobody is left. Who is slow or gone holds nobody up. Null, the network's "no answer", is none here either.
+   * Sends a request to all acceptors, and waits until `isDecided`, until none is outstanding, or until the RPC timeout.
+   * `isDecided` is called after each response with the number outstanding, so a slow acceptor need not delay the result. A
+   * null from the network is not a reply.
    */
   ask<Reply>(
     method: Method,
@@ -73,15 +74,15 @@ export class Acceptors {
     });
   }
 
-  /** Asks all, and waits for the answers of a quorum. */
+  /** Sends a request to all acceptors and waits for a quorum of replies. */
   askQuorum<Reply>(method: Method, args: unknown): Promise<Answers<Reply>> {
     return this.ask<Reply>(method, args, (replies) => replies.length >= this.quorum);
   }
 
   /**
-   * The replies, none of which says that the register was trimmed.
-   * @throws TrimmedError; QuorumFailedError where errors alone make a quorum impossible: they are of programs, not of
-   * networks, and do not pass.
+   * Returns the replies after checking them for permanent failures.
+   * @throws TrimmedError if the register was trimmed; QuorumFailedError if errors alone rule out a quorum. Those errors come
+   * from the acceptors, not the network, so a retry would not help.
    */
   untrimmed<Reply>(register: string, answers: Answers<Reply | Trimmed>, maybeApplied: boolean): Reply[] {
     const { replies, errors } = answers;
@@ -93,7 +94,7 @@ export class Acceptors {
     return replies as Reply[];
   }
 
-  /** Asks for something about a register until a quorum agrees, or cannot any more. */
+  /** Sends a request about a register, and waits until a quorum agrees or no longer can. */
   async askToAgree<Reply>(
     method: Method,
     args: Register & { readonly ballot: Ballot },
@@ -104,14 +105,15 @@ export class Acceptors {
     const { quorum } = this;
     const isDecided = (replies: readonly (Reply | Trimmed)[], left: number): boolean => {
       const agreed = replies.filter((reply) => !isTrimmed(reply) && agrees(reply)).length;
-      // Where they refuse, a quorum knows every ballot that has got a quorum: so the next try is not too low again.
+      // Even after a refusal, wait for a quorum of replies. It knows every ballot that won a quorum, so the next attempt is
+      // high enough.
       return agreed >= quorum || (agreed + left < quorum && replies.length >= quorum) || replies.some(isTrimmed);
     };
     const answers = await this.ask(method, args, isDecided, ends);
     return this.untrimmed<Reply>(nameOf(args), answers, maybeApplied);
   }
 
-  /** Says something to all; it may get lost. */
+  /** Sends a best-effort message to all acceptors without waiting for replies. */
   tell(method: Method, args: unknown): void {
     for (const end of this.ends) end.call(method, args).catch(() => {});
   }
@@ -125,7 +127,7 @@ function strange(method: Method): BadMessageError {
   return new BadMessageError(`what came is no answer to ${method}; is there an acceptor of this version?`);
 }
 
-/** Each once: otherwise the vote of one would count twice. */
+/** Validates the list of acceptors. A duplicate would have its vote counted twice. */
 function checkEnds(ends: readonly ClientEnd[]): void {
   if (!Array.isArray(ends) || ends.length === 0) {
     throw new InvalidArgumentError("acceptors must be a list of at least one");

@@ -1,16 +1,16 @@
 /**
- * The number of a round: "rnd" in the tutorial, the proposal number of "Paxos Made Simple". Ordered by `n`, then by
- * `proposerId`, so that two proposers never mean the same round unless they share an id, which phase 1 finds out.
+ * A round number: "rnd" in the tutorial, the proposal number of "Paxos Made Simple". Ballots are ordered by `n`, then by
+ * `proposerId`, so two proposers use the same ballot only if they share an id, which phase 1 detects.
  */
 export interface Ballot {
   readonly n: number;
   readonly proposerId: number;
 }
 
-/** Before all ballots of proposers, whose ids begin at 1: nothing promised, nothing voted for. */
+/** Means no promise or no vote. It is lower than every proposer's first ballot, because proposer ids start at 1. */
 export const NO_BALLOT: Ballot = { n: 0, proposerId: 0 };
 
-/** Below 0, 0 or above 0, as `a` is lower than `b`, equal or higher. */
+/** Returns a negative number, 0 or a positive number if `a` is lower than, equal to or higher than `b`. */
 export function compareBallots(a: Ballot, b: Ballot): number {
   return a.n !== b.n ? a.n - b.n : a.proposerId - b.proposerId;
 }

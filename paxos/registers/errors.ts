@@ -1,6 +1,6 @@
 import { KvraftError } from "../../runtime/index.js";
 
-/** The version was dropped by `trim`, and is not decided again. Code `TRIMMED`; write and read versions from `below` on. */
+/** `trim` dropped the version, which can never be decided again. Code `TRIMMED`. Use versions of at least `below`. */
 export class TrimmedError extends KvraftError {
   /** The lowest version of the key that is left. */
   readonly below: number;
@@ -13,8 +13,8 @@ export class TrimmedError extends KvraftError {
 }
 
 /**
- * So many acceptors answer with an error that the others are no quorum, and trying again would not help. Code
- * `QUORUM_FAILED`; `cause` is the first of their errors.
+ * Too many acceptors returned an error for the others to form a quorum, and a retry would not help. Code `QUORUM_FAILED`;
+ * `cause` is the first of their errors.
  */
 export class QuorumFailedError extends KvraftError {
   constructor(errors: readonly Error[], acceptors: number, maybeApplied: boolean) {
@@ -28,7 +28,7 @@ export class QuorumFailedError extends KvraftError {
   }
 }
 
-/** An acceptor could not write to its storage and answers no more; `cause` says why. Code `STORAGE_FAILED`. */
+/** An acceptor's storage failed, so it has stopped serving. `cause` is the storage error. Code `STORAGE_FAILED`. */
 export class AcceptorFailedError extends KvraftError {
   constructor(cause: Error) {
     super("STORAGE_FAILED", `this acceptor stopped: its storage failed (${cause.message}); mend it and start again`, {

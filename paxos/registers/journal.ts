@@ -4,7 +4,7 @@ import type { AcceptorState } from "./acceptor.js";
 import type { Ballot } from "./ballot.js";
 import type { Register } from "./messages.js";
 
-/** What an acceptor writes down: the requests that changed what it knows. Done again in order, they lead to the same. */
+/** A journaled request that changed an acceptor's state. Replaying the records in order restores that state. */
 export type JournalRecord =
   | (Register & { readonly kind: "promise"; readonly ballot: Ballot })
   | (Register & { readonly kind: "vote"; readonly ballot: Ballot; readonly value: unknown; readonly author: Ballot })
@@ -17,7 +17,7 @@ export interface StoredKey {
   readonly registers: readonly (readonly [version: number, state: AcceptorState])[];
 }
 
-// In the storage: rows that begin with one of these. A value is bytes of its own, so that it may be as deep as in a message.
+// Each stored row starts with one of these tags. A value is encoded separately, so it may nest as deeply as in a message.
 const PROMISE = 0;
 const VOTE = 1;
 const TRIM = 2;
@@ -43,8 +43,8 @@ export function encodeRow(record: JournalRecord): Row {
 }
 
 /**
- * Of a row that `encodeRow` made; in version 0.1 it was bytes in the last place of another.
- * @throws InvariantError where the storage is somebody else's.
+ * Decodes a row of `encodeRow`, or one of version 0.1, which wrapped the encoded tuple in the last field of another row.
+ * @throws InvariantError if the storage does not belong to an acceptor.
  */
 export function decodeRow(row: Row): JournalRecord {
   const old = row[2];

@@ -3,20 +3,20 @@ import { compareBallots, highestBallot } from "./ballot.js";
 import { METHODS, nameOf, type LookReply, type Proposal, type Sighting } from "./messages.js";
 
 export interface Look {
-  /** -1 where the highest version was asked for, and a quorum has voted for none. */
+  /** The version that was read, or -1 if the highest was requested and a quorum has no vote for the key. */
   readonly version: number;
-  /** What was voted for last; null: a quorum has not voted, so nothing was chosen when the look began. */
+  /** The latest vote, or null if a quorum has not voted, which means that nothing was chosen when the read began. */
   readonly proposal: Proposal | null;
-  /** The proposal is chosen; or it is null. Otherwise it may be chosen or not: only Paxos can tell. */
+  /** True if `proposal` is null or known to be chosen. Otherwise only a round of Paxos can decide it. */
   readonly isSettled: boolean;
 }
 
 /**
- * Looks at one register, or at the highest version of a key that anybody has voted for, without asking for promises: an
- * acceptor remembers nothing for it, so that reading creates no registers. Null where no quorum answered.
+ * A quorum read of one register, or of a key's highest version with a vote. It requests no promises, so it creates no state
+ * on the acceptors. Returns null if no quorum replied.
  *
- * What was chosen before it began has votes of a quorum, of which one is among those that answer; so it is never missed.
- * And a value is chosen for sure where one acceptor has learned that, or where a quorum has voted in the same ballot.
+ * It never misses a value chosen before it began, because quorums intersect. A value is known to be chosen if one acceptor
+ * has learned that, or if a quorum has voted for it in the same ballot.
  */
 export async function look(
   acceptors: Acceptors,

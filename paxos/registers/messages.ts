@@ -1,10 +1,10 @@
 import type { AcceptorState } from "./acceptor.js";
 import type { Ballot } from "./ballot.js";
 
-/** What one instance of Paxos decides: the value of `key` at `version`, for ever. */
+/** One instance of Paxos, which permanently decides the value of `key` at `version`. */
 export interface Register {
   readonly key: string;
-  /** A whole number from 0 on. */
+  /** A non-negative integer. */
   readonly version: number;
 }
 
@@ -14,25 +14,25 @@ export interface Proposal {
   readonly author: Ballot;
 }
 
-/** The service of an acceptor. */
+/** The RPC methods of an acceptor. */
 export const METHODS = {
-  /** Register and `ballot`: asks for a promise (phase 1a). */
+  /** Phase 1a: requests a promise. Takes a register and `ballot`. */
   prepare: "Acceptor.Prepare",
-  /** Register, `ballot`, `value`, `author`: asks for a vote (phase 2a). */
+  /** Phase 2a: requests a vote. Takes a register, `ballot`, `value` and `author`. */
   accept: "Acceptor.Accept",
-  /** Register and `ballot`: a quorum has voted in this ballot. Nobody waits for the answer. */
+  /** Announces that a quorum has voted in `ballot` for a register. The proposer does not wait for the reply. */
   learn: "Acceptor.Learn",
-  /** Register, or `key` alone for the highest version that the acceptor has voted for: changes nothing. */
+  /** Reads the vote of a register or, given only `key`, of the highest version that has one. */
   look: "Acceptor.Look",
-  /** `key`: all versions that the acceptor has voted for: changes nothing. */
+  /** Lists the versions of `key` that the acceptor has voted for. */
   versions: "Acceptor.Versions",
-  /** `key`, `below`: asks to drop lower versions, for ever. */
+  /** Permanently drops the versions of `key` that are lower than `below`. */
   trim: "Acceptor.Trim",
 } as const;
 
 export type Method = (typeof METHODS)[keyof typeof METHODS];
 
-/** The state of the register before the request; or that it was trimmed: then nothing has happened. */
+/** The register's state before the request, or `Trimmed`, in which case the request had no effect. */
 export type PrepareReply = AcceptorState | Trimmed;
 
 export type AcceptReply = { readonly lastBallot: Ballot } | Trimmed;
@@ -43,9 +43,9 @@ export interface Trimmed {
 }
 
 export interface Sighting {
-  /** The version that was looked at; -1 where the highest was asked for and there is none. */
+  /** The version that was read, or -1 if the highest was requested and there is none. */
   readonly version: number;
-  /** NO_BALLOT: no vote. */
+  /** The ballot of the vote, or NO_BALLOT if there is none. */
   readonly votedBallot: Ballot;
   readonly votedValue: unknown;
   readonly author: Ballot;
@@ -55,14 +55,14 @@ export interface Sighting {
 
 export type LookReply = Sighting | Trimmed;
 
-/** Without the values. */
+/** The versions of a key that have a vote, without their values. */
 export interface VersionsReply {
-  /** Lower versions were trimmed. */
+  /** Versions below this one were trimmed. */
   readonly floor: number;
   readonly versions: readonly Pick<Sighting, "version" | "votedBallot" | "isChosen">[];
 }
 
-/** How a register is called in messages for people. */
+/** Describes a register for error messages. */
 export function nameOf({ key, version }: Register): string {
   return `version ${version} of ${JSON.stringify(key)}`;
 }

@@ -18,7 +18,7 @@ import { proposerBackoff, withinLimits } from "./waiting.js";
 
 export interface PaxosKVOptions {
   readonly runtime: Runtime;
-  /** Of its ballots; from 1 on. Default: by chance. Stores that share one are safe, but stand in each other's way. */
+  /** The id in this store's ballots: at least 1, random by default. Sharing an id is safe, but causes more conflicts. */
   readonly proposerId?: number;
   /** Default: a majority of the acceptors. */
   readonly quorum?: number;
@@ -30,40 +30,40 @@ export interface Versioned {
 }
 
 /**
- * A store of registers: a version of a key has no value at first, and keeps for ever the first that it gets. Values are
- * plain data (see `encode`), null included, but not undefined.
+ * A store of write-once registers: each version of a key keeps the first value that is chosen for it. Values are plain data
+ * (see `encode`), including null but not undefined.
  *
- * All calls retry until a quorum of acceptors has answered; `signal` and `timeoutMs` end them sooner, with AbortError or
- * TimeoutError. They throw InvalidArgumentError for a key that is no string or a version that is no whole number from 0
- * on (the model allowed negative ones; then there would be no first), EncodeError for values that cannot be carried,
- * QuorumFailedError where acceptors answer with errors, TrimmedError for versions that were dropped.
+ * All calls retry until a quorum of acceptors replies; `signal` and `timeoutMs` end them sooner, with AbortError or
+ * TimeoutError. They throw InvalidArgumentError if the key is not a string or the version is not a non-negative integer
+ * (with negative ones there would be no first version), EncodeError for values that cannot be encoded, QuorumFailedError if
+ * acceptors return errors, and TrimmedError for dropped versions.
  */
 export interface PaxosKV {
-  /** Gives a version its value, if it has none yet. `value`: what it has now; `ours`: whether this call gave it. */
+  /** Sets a version's value unless it has one. Returns the chosen `value`, and in `ours` whether this call proposed it. */
   set(key: string, version: number, value: unknown, options?: CallOptions): Promise<Outcome>;
-  /** Null where the version has no value. Linearizable; an attempt that another store left half-done is finished. */
+  /** Reads a version, or returns null if it has no value. It is linearizable, and completes another store's unfinished write. */
   get(key: string, version: number, options?: CallOptions): Promise<Versioned | null>;
   /**
-   * Writes the version after the latest one, 0 where there is none, and returns which. It is higher than every version
-   * that had a value when the call began, and two puts never get the same. A TrimmedError says that others have written
-   * and dropped the version while votes for this value were asked for: it may have been the one that was dropped.
+   * Writes the version after the latest, or version 0, and returns its number. That is higher than every version that had a
+   * value when the call began, and no two puts get the same. A TrimmedError means that others wrote and dropped the version
+   * during phase 2, so this value may have been the one dropped.
    */
   put(key: string, value: unknown, options?: CallOptions): Promise<number>;
-  /** The highest version that has a value; null where none has. Linearizable. */
+  /** Returns the highest version that has a value, or null if there is none. It is linearizable. */
   latest(key: string, options?: CallOptions): Promise<Versioned | null>;
   /**
-   * The versions that have values, in ascending order: all that had one when the call began, and none that has none when
-   * it ends.
+   * Lists the versions that have values, in ascending order. It includes all that had one when the call began, and none that
+   * has none when it ends.
    */
   versions(key: string, options?: CallOptions): Promise<number[]>;
   /**
-   * Drops all versions lower than `below`, for ever: whoever writes or reads one after this gets a TrimmedError.
-   * @throws InvalidArgumentError where no version from `below` on has a value: the latest must stay.
+   * Permanently drops all versions lower than `below`. Reading or writing one afterwards throws TrimmedError.
+   * @throws InvalidArgumentError if that would drop the latest version, or the key has none.
    */
   trim(key: string, below: number, options?: CallOptions): Promise<void>;
 }
 
-/** @throws InvalidArgumentError for no acceptors, a wrong quorum or id. */
+/** Creates a client of the given acceptors. @throws InvalidArgumentError for no acceptors, or an invalid quorum or id. */
 export function makePaxosKV(acceptors: readonly ClientEnd[], options: PaxosKVOptions): PaxosKV {
   return new Store(acceptors, options);
 }
@@ -99,7 +99,7 @@ class Store implements PaxosKV {
     let proposer: Proposer | null = null;
     const work = async (signal: AbortSignal): Promise<number> => {
       for (;;) {
-        // The latest is settled first: versions that are put have no gaps, so the next one is higher than all.
+        // Decide the latest version first. Then `put` leaves no gaps, and the next version is higher than all others.
         const top = await this.#look(key, signal);
         if (top.proposal !== null && (await this.#settle(key, top, signal)) === null) continue;
         const version = top.version + 1;
@@ -154,7 +154,7 @@ class Store implements PaxosKV {
     return withinLimits(this.#runtime.clock, what, options, maybeApplied, work);
   }
 
-  /** Tries again, with pauses, until an attempt comes to something. */
+  /** Retries with backoff until an attempt returns a result other than null. */
   async #until<T>(signal: AbortSignal, attempt: () => Promise<T | null>): Promise<T> {
     const backoff = proposerBackoff(this.#random);
     for (; ; await this.#runtime.clock.sleep(backoff.next(), signal)) {
@@ -173,9 +173,9 @@ class Store implements PaxosKV {
   }
 
   /**
-   * The latest version at the moment when the last look began: it had its value already, for the look before it or a
-   * repair had settled that; and no higher one had, for a quorum would have shown it. One look is not enough: while it is
-   * under way, a higher version may be chosen first and this one after it.
+   * Returns the latest version as of the start of the last quorum read. An earlier read or repair had already decided it,
+   * and a quorum would have shown any higher one. One read is not enough: while it is in flight, a higher version may be
+   * chosen first and this one after it.
    */
   async #latest(key: string, signal: AbortSignal): Promise<Versioned | null> {
     let settled: Versioned | null = null;
@@ -186,7 +186,7 @@ class Store implements PaxosKV {
     }
   }
 
-  /** Finishes what a look saw, unless that is chosen for sure. Null where the version was trimmed meanwhile. */
+  /** Read repair: completes a proposal that is not known to be chosen. Returns null if the version was trimmed meanwhile. */
   async #settle(key: string, { version, proposal, isSettled }: Look, signal: AbortSignal): Promise<Versioned | null> {
     if (isSettled) return { version, value: proposal?.value };
     const outcome = await orTrimmed(this.#proposer(key, version).finish(proposal, { signal }));
@@ -221,7 +221,7 @@ class Store implements PaxosKV {
   }
 }
 
-/** Null where the register was trimmed, and nothing of this call can have been chosen in it. */
+/** Turns a TrimmedError into null if this call's value cannot have been chosen. */
 function orTrimmed(outcome: Promise<Outcome | null>): Promise<Outcome | null> {
   return outcome.catch((error: unknown) => {
     if (error instanceof TrimmedError && !error.maybeApplied) return null;

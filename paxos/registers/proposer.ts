@@ -16,43 +16,43 @@ import {
 } from "./settings.js";
 import { proposerBackoff, withinLimits } from "./waiting.js";
 
-/** `ok`: a quorum went along. `highest`: the highest ballot that an acceptor knew before; a next try must be higher. */
+/** The result of a phase. `ok` means that a quorum agreed. A retry must exceed `highest`, the highest ballot reported. */
 export interface Phase {
   readonly ok: boolean;
   readonly highest: Ballot;
 }
 
-/** `found`: of all votes that the quorum had cast, the one in the highest ballot. It may be chosen: no other may be proposed. */
+/** `found` is the quorum's vote with the highest ballot. It may be chosen, so no other value may be proposed. */
 export interface Phase1 extends Phase {
   readonly found: Proposal | null;
 }
 
 export interface Outcome {
-  /** What is chosen for the register, for ever. */
+  /** The value that is permanently chosen for the register. */
   readonly value: unknown;
-  /** Whether this call proposed it; not, where somebody else proposed an equal value. */
+  /** Whether this call proposed the chosen value. It is false if another proposer's equal value was chosen. */
   readonly ours: boolean;
 }
 
-/** What `finish` is to propose; `author` null: in its caller's own name. */
+/** The value for `finish` to propose. A null `author` makes this proposer the author. */
 interface Own {
   readonly value: unknown;
   readonly author: Ballot | null;
 }
 
-/** The proposer of one register, for one caller at a time. `phase1` and `phase2` are the steps, `runPaxos` is the whole. */
+/** The proposer of one register, for one call at a time. `runPaxos` runs the protocol; `phase1` and `phase2` are its steps. */
 export class Proposer {
   readonly register: Register;
   readonly #acceptors: Acceptors;
   readonly #runtime: Runtime;
   readonly #random: Random;
   #ballot: Ballot;
-  /** A quorum has promised this ballot. `value`, encoded, is the only one to propose under it; null while it is free. */
+  /** The ballot that a quorum has promised, and the only encoded value allowed in it, or null while any is allowed. */
   #promised: { readonly ballot: Ballot; value: Uint8Array | null; author: Ballot | null } | null = null;
   #hasProposed = false;
   #isBusy = false;
 
-  /** @throws InvalidArgumentError for a wrong register, quorum, ballot, or no acceptors. */
+  /** @throws InvalidArgumentError for an invalid register, quorum or ballot, or if there are no acceptors. */
   constructor({ register, acceptors, runtime, ballot = {}, quorum }: ProposerOptions) {
     checkRegister(register);
     this.register = { key: register.key, version: register.version };
@@ -68,12 +68,12 @@ export class Proposer {
     return this.#ballot;
   }
 
-  /** Whether a value of its own may have reached an acceptor. */
+  /** Whether this proposer's own value may have reached an acceptor. */
   get hasProposed(): boolean {
     return this.#hasProposed;
   }
 
-  /** Goes on with the lowest ballot of its own that is higher than `seen` and than the present one. */
+  /** Moves to this proposer's ballot in the round after both `seen` and its current ballot. */
   outbid(seen: Ballot): void {
     const { n } = highestBallot([seen, this.#ballot]);
     assert(Number.isSafeInteger(n + 1), () => `the ballots of ${nameOf(this.register)} are used up`);
@@ -101,9 +101,9 @@ export class Proposer {
   }
 
   /**
-   * Phase 2: asks for votes. With a quorum of them the value is chosen.
-   * @throws InvalidArgumentError where no quorum has promised this ballot to this proposer, or the ballot is for another
-   * value: one that phase 1 found, or that was proposed under it before. A ballot is used again only to finish its value.
+   * Phase 2: requests votes. The value is chosen once a quorum has voted.
+   * @throws InvalidArgumentError if no quorum has promised this ballot to this proposer, or if the ballot is bound to
+   * another value, which phase 1 found or an earlier call proposed. A ballot can be reused only for the same value.
    */
   async phase2(value: unknown, ends?: readonly ClientEnd[], author = this.#ballot): Promise<Phase> {
     const promised = this.#promised;
@@ -123,9 +123,9 @@ export class Proposer {
   }
 
   /**
-   * With a value: gets one chosen, this one unless another may be chosen already, and returns what is chosen. Without:
-   * reads; finishes what another proposer may have left half-done, and returns null where nothing was chosen when it began.
-   * Tries until it is done, or a limit is met.
+   * Given a value, proposes it unless another may already be chosen, and returns the chosen one. Without a value, reads the
+   * register: it completes another proposer's unfinished write, and returns null if nothing was chosen when it began. It
+   * retries until it succeeds, times out or is aborted.
    * @throws TimeoutError, AbortError (whose `maybeApplied` says whether the value may be chosen, now or later),
    * TrimmedError, QuorumFailedError, EncodeError.
    */
@@ -135,9 +135,9 @@ export class Proposer {
     return this.finish(value === undefined ? null : { value, author: null }, options);
   }
 
-  /** `runPaxos` for a proposal: with an author, on behalf of somebody who got a vote for it. */
+  /** Like `runPaxos`, but a proposal with an author is completed on behalf of that original proposer. */
   async finish(own: Own | null, options: CallOptions = {}): Promise<Outcome | null> {
-    // A copy: what its caller does to the value meanwhile does not change what is proposed.
+    // Copy the value, so that the caller's later mutations do not change the proposal.
     const copy = own && { value: copyOf(own.value), author: own.author };
     if (this.#isBusy) throw new InvalidArgumentError("a proposer carries on one call at a time: make one for each");
     this.#hasProposed = false;
@@ -183,5 +183,5 @@ export class Proposer {
   }
 }
 
-/** In each answer: the highest ballot that the acceptor had promised or voted in before. */
+/** Every reply carries the highest ballot that the acceptor had promised or voted in before the request. */
 type Known = Pick<AcceptorState, "lastBallot">;

@@ -5,8 +5,8 @@ import { METHODS, type Method } from "./messages.js";
 type Fields = Readonly<Record<string, unknown>>;
 
 /**
- * Whether `reply` is an answer to `method`. What answers may be something else than an acceptor, or an acceptor of another
- * version: that counts as an error of its own, and must not bring down who asked.
+ * Validates a reply to `method`. The remote side may not be an acceptor, or may run another version. A malformed reply
+ * counts as an error of that acceptor, and must not crash the proposer.
  */
 export function isReplyTo(method: Method, reply: unknown): boolean {
   if (typeof reply !== "object" || reply === null) return false;
@@ -37,7 +37,7 @@ function isSighting(fields: unknown): boolean {
   return (version === -1 || isCount(version)) && isBallot(votedBallot) && typeof isChosen === "boolean";
 }
 
-/** NO_BALLOT is one. */
+/** Whether `value` is a well-formed ballot. NO_BALLOT is valid. */
 function isBallot(value: unknown): boolean {
   const { n, proposerId } = (value ?? {}) as Partial<Ballot>;
   return Number.isSafeInteger(n) && isCount(proposerId);

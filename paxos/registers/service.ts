@@ -6,15 +6,15 @@ import { AcceptorStore, type AcceptorStats } from "./acceptor-store.js";
 import { checkKey, checkVersion } from "./settings.js";
 
 export interface AcceptorOptions {
-  /** Of its own: a `Persister`, or what `openStorage` gives. Promises and votes are there before they are told. */
+  /** A dedicated `Persister` or result of `openStorage`. Promises and votes are stored before they are acknowledged. */
   readonly storage: Storage;
-  /** Bytes of journal from which on a snapshot takes its place. From 1 on, default 1 MiB. */
+  /** The journal size in bytes above which it is compacted into a snapshot. At least 1; default 1 MiB. */
   readonly snapshotFrom?: number;
 }
 
-/** One acceptor of all registers. */
+/** A server that acts as one acceptor for all registers. */
 export interface AcceptorServer {
-  /** Register it on a labrpc Server; its name is "Acceptor". */
+  /** The service "Acceptor", to be registered on a labrpc Server. */
   readonly service: Service;
   stats(): AcceptorStats;
 }
@@ -31,8 +31,8 @@ const sight = allOf({ key: checkKey }, { version: checkVersion });
 const trimming = allOf({ key: checkKey, below: checkVersion });
 
 /**
- * Starts an acceptor on what its storage holds. It has nothing to close but the storage, which is its caller's. After a
- * failed write it answers each call with an error (STORAGE_FAILED).
+ * Starts an acceptor from the state in its storage. Only the storage needs closing, which is up to the caller. After a
+ * failed write, the acceptor replies to each call with an error (STORAGE_FAILED).
  */
 export function startAcceptor({ storage, snapshotFrom = 1 << 20 }: AcceptorOptions): AcceptorServer {
   if (!(snapshotFrom >= 1)) {
@@ -58,7 +58,7 @@ export function startAcceptor({ storage, snapshotFrom = 1 << 20 }: AcceptorOptio
 
 const DONE = { done: true };
 
-/** Looks at all of a message before anything is done: what is not of this protocol changes nothing. */
+/** Wraps a handler so that the whole message is validated first, and a malformed one changes nothing. */
 function on<T, R>(check: Check<T>, act: (message: T) => R): (args: unknown) => R {
   return (args) => {
     let message: T;

@@ -8,7 +8,7 @@ export interface ProposerOptions {
   /** All acceptors of the system. */
   readonly acceptors: readonly ClientEnd[];
   readonly runtime: Runtime;
-  /** Its first ballot. Default: n = 0, and a `proposerId` from 1 to 2^48 by chance. */
+  /** The first ballot. Default: n = 0, and a random `proposerId` from 1 to 2^48. */
   readonly ballot?: Partial<Ballot>;
   /** Default: a majority of the acceptors. */
   readonly quorum?: number;
@@ -30,8 +30,8 @@ export function checkRegister({ key, version }: Register): void {
 }
 
 /**
- * A value as it travels: within a message, which takes one level of what `encode` can carry.
- * @throws InvalidArgumentError for undefined, EncodeError for what cannot be carried.
+ * Encodes a value nested in an object, as in a message, so that the depth limit of `encode` applies equally.
+ * @throws InvalidArgumentError for undefined; EncodeError for a value that cannot be encoded.
  */
 export function encodeValue(value: unknown): Uint8Array {
   if (value === undefined) throw new InvalidArgumentError("a value cannot be undefined; null is one");
@@ -42,7 +42,7 @@ export function copyOf(value: unknown): unknown {
   return (decode(encodeValue(value)) as { value: unknown }).value;
 }
 
-/** Chance keeps the ids of two proposers apart that were never told of each other. */
+/** Returns a random id, so that proposers get distinct ids without coordination. */
 export function drawProposerId(random: Random): number {
   return random.int(1, 2 ** 48);
 }

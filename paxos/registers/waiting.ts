@@ -4,16 +4,16 @@ const FIRST_PAUSE_MS = 10;
 const MAX_PAUSE_MS = 320;
 
 /**
- * The pauses between the attempts of a proposer. Proposers can outbid each other for ever ("Paxos Made Simple", section 2.4).
- * With pauses drawn from 0 on they try at different times, and one gets through.
+ * Returns a proposer's retry backoff, with full jitter. Duelling proposers can outbid each other forever ("Paxos Made
+ * Simple", section 2.4); random delays let one of them finish.
  */
 export function proposerBackoff(random: Random): Backoff {
   return new Backoff(random, FIRST_PAUSE_MS, MAX_PAUSE_MS, 0);
 }
 
 /**
- * Runs `work` until it ends or a limit of the call is met: then the call ends at once, and `work`, which must look at its
- * signal before it sends anything, soon after.
+ * Runs `work` with the call's timeout and abort signal. When either fires, the call rejects at once and `work` stops soon
+ * after, because it must check its signal before it sends anything.
  */
 export function withinLimits<T>(
   clock: Clock,
