@@ -79,9 +79,13 @@ const SHORTAGES: Readonly<Record<string, string>> = {
 export class DiskFullError extends KvraftError {
   constructor(directory: string, cause: unknown) {
     const { code = "" } = cause as NodeJS.ErrnoException;
-    super("DISK_FULL", `cannot write to ${directory} (${code}): ${SHORTAGES[code]}; writing then resumes by itself`, {
-      cause,
-    });
+    super(
+      "DISK_FULL",
+      `cannot write to ${directory} (${code}): ${SHORTAGES[code]}; writing then resumes automatically`,
+      {
+        cause,
+      },
+    );
   }
 }
 

@@ -3,7 +3,7 @@ import { DiskFullError, isDiskFull, isOutOfFiles } from "./errors.js";
 import { TEMPORARY } from "./format.js";
 
 /** Large writes are split into chunks of this size, so that none blocks the event loop or the disk for long. */
-export const PIECE_BYTES = 1024 * 1024;
+export const CHUNK_BYTES = 1024 * 1024;
 
 /** Crash-safe file operations in a data directory. */
 export class Directory {
@@ -29,7 +29,7 @@ export class Directory {
    */
   async remove(names: readonly string[]): Promise<void> {
     for (const name of names) {
-      await this.patiently(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));
+      await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));
       await this.syncNames();
     }
   }
@@ -37,17 +37,17 @@ export class Directory {
   /** Syncs the directory, which makes created, renamed and removed names durable. @throws DiskFullError; retry later. */
   async syncNames(): Promise<void> {
     // Only opening the directory can be retried. A failed fsync is fatal.
-    await this.patiently(() => this.disk.syncDirectory(this.path), isOutOfFiles);
+    await this.retryable(() => this.disk.syncDirectory(this.path), isOutOfFiles);
   }
 
   /**
    * Creates a file atomically: after a crash it is either complete or absent. Returns the open file.
    * @throws DiskFullError after removing the partial file. Any other error means that the disk failed.
    */
-  async create(name: string, pieces: Iterable<Uint8Array>): Promise<DiskFile> {
+  async create(name: string, chunks: Iterable<Uint8Array>): Promise<DiskFile> {
     const file = await NewFile.begin(this, name);
     try {
-      for (const piece of joined(pieces)) await file.append(piece);
+      for (const chunk of coalesce(chunks)) await file.append(chunk);
       return await file.finish();
     } catch (error) {
       if (error instanceof DiskFullError) await file.abandon();
@@ -56,7 +56,7 @@ export class Directory {
   }
 
   /** Runs a step that is safe to repeat, and converts resource exhaustion into a DiskFullError so that the caller can retry. */
-  async patiently<T>(step: () => Promise<T>, isShortage = isDiskFull): Promise<T> {
+  async retryable<T>(step: () => Promise<T>, isShortage = isDiskFull): Promise<T> {
     try {
       return await step();
     } catch (error) {
@@ -89,13 +89,13 @@ export class NewFile {
   static async begin(directory: Directory, name: string, mark = ""): Promise<NewFile> {
     const temporary = name + mark + TEMPORARY;
     const open = (): Promise<DiskFile> => directory.disk.open(directory.pathOf(temporary), "create");
-    return new NewFile(directory, name, temporary, await directory.patiently(open));
+    return new NewFile(directory, name, temporary, await directory.retryable(open));
   }
 
   /** Appends a chunk. @throws DiskFullError; the same chunk can be appended again. */
-  async append(piece: Uint8Array): Promise<void> {
-    await this.#directory.patiently(() => writeAll(this.file, piece, this.#position));
-    this.#position += piece.length;
+  async append(chunk: Uint8Array): Promise<void> {
+    await this.#directory.retryable(() => writeAll(this.file, chunk, this.#position));
+    this.#position += chunk.length;
   }
 
   /** Syncs and renames the file. @throws DiskFullError; retry later. Any other error means that the disk failed. */
@@ -104,7 +104,7 @@ export class NewFile {
     const [from, to] = [this.#temporary, this.#name].map((name) => this.#directory.pathOf(name)) as [string, string];
     if (!this.#hasName) {
       await this.file.sync();
-      await this.#directory.patiently(() => disk.rename(from, to));
+      await this.#directory.retryable(() => disk.rename(from, to));
       this.#hasName = true;
     }
     await this.#directory.syncNames();
@@ -127,26 +127,26 @@ export class NewFile {
 export async function writeAll(file: Pick<DiskFile, "write">, bytes: Uint8Array, position: number): Promise<void> {
   let written = 0;
   while (written < bytes.length) {
-    const isWhole = written === 0 && bytes.length <= PIECE_BYTES;
-    const piece = isWhole ? bytes : bytes.subarray(written, written + PIECE_BYTES);
-    const count = await file.write(piece, position + written);
-    if (count <= 0) throw new Error(`the disk took ${count} of ${piece.length} bytes`);
+    const isWhole = written === 0 && bytes.length <= CHUNK_BYTES;
+    const chunk = isWhole ? bytes : bytes.subarray(written, written + CHUNK_BYTES);
+    const count = await file.write(chunk, position + written);
+    if (count <= 0) throw new Error(`the disk wrote ${count} of ${chunk.length} bytes`);
     written += count;
   }
 }
 
 /** Coalesces small chunks, because each write to a new file may cost a sync. */
-function* joined(pieces: Iterable<Uint8Array>): Generator<Uint8Array> {
+function* coalesce(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
   let waiting: Uint8Array[] = [];
   let bytes = 0;
-  for (const piece of pieces) {
-    if (bytes + piece.length > PIECE_BYTES && bytes > 0) {
+  for (const chunk of chunks) {
+    if (bytes + chunk.length > CHUNK_BYTES && bytes > 0) {
       yield Buffer.concat(waiting);
       waiting = [];
       bytes = 0;
     }
-    waiting.push(piece);
-    bytes += piece.length;
+    waiting.push(chunk);
+    bytes += chunk.length;
   }
   yield Buffer.concat(waiting);
 }

@@ -65,8 +65,7 @@ export function encodeHeader(kind: keyof typeof MAGIC, number: number, salt: num
 export function versionOf(kind: keyof typeof MAGIC, file: string, bytes: Buffer): number {
   if (bytes.length < HEADER_BYTES)
     throw new CorruptLogError(file, bytes.length, `its header has ${bytes.length} of ${HEADER_BYTES} bytes`);
-  if (!bytes.subarray(0, 8).equals(MAGIC[kind]))
-    throw new CorruptLogError(file, 0, "it does not begin like a file of this kind");
+  if (!bytes.subarray(0, 8).equals(MAGIC[kind])) throw new CorruptLogError(file, 0, "it has the wrong magic number");
   const version = bytes.readUInt32LE(8);
   if (version > FORMAT_VERSION) throw new FormatTooNewError(file, version, FORMAT_VERSION);
   return version;
@@ -91,11 +90,10 @@ export function decodeHeader(
 //
 //   length 4 | crc of the payload 4 | syncedEnd 4 | crc of these twelve bytes 4 | payload | zeros up to a multiple of 8
 //
-// The header's crc starts from the segment's salt and the frame's place: bytes of another file, of another place, or
-// within a value that a client made up never pass for a frame. `syncedEnd` is how far the segment was known to be durable
-// when the frame was written. It tells a torn tail from damage: of what is written between two syncs any part may reach
-// the disk, also the end without the beginning; but where a good frame says that a bad one was durable before, the
-// bad one was damaged later.
+// The header's CRC is seeded with the segment's salt and the frame's offset, so bytes from another file, another offset or a
+// client's value never pass for a frame. `syncedEnd` is the segment's durable length when the frame was written, and
+// distinguishes a torn tail from corruption. Bytes written between two syncs may reach the disk in any order, so a good frame
+// after a bad one proves nothing by itself. But if its `syncedEnd` covers the bad frame, that frame was corrupted later.
 
 export const FRAME_HEADER_BYTES = 16;
 const ALIGNMENT = 8;
@@ -106,7 +104,7 @@ export const frameBytes = (payloadBytes: number): number => aligned(FRAME_HEADER
 /** Encodes `payloads` as frames to be written at `position` of a segment whose first `syncedEnd` bytes are durable. */
 export function encodeFrames(
   payloads: readonly Uint8Array[],
-  place: { position: number; syncedEnd: number; salt: number },
+  location: { position: number; syncedEnd: number; salt: number },
   check: Checksum,
 ): Buffer {
   let total = 0;
@@ -116,8 +114,8 @@ export function encodeFrames(
   for (const payload of payloads) {
     bytes.writeUInt32LE(payload.length, at);
     bytes.writeUInt32LE(check(payload, 0), at + 4);
-    bytes.writeUInt32LE(place.syncedEnd, at + 8);
-    bytes.writeUInt32LE(check(bytes.subarray(at, at + 12), frameSeed(place.salt, place.position + at)), at + 12);
+    bytes.writeUInt32LE(location.syncedEnd, at + 8);
+    bytes.writeUInt32LE(check(bytes.subarray(at, at + 12), frameSeed(location.salt, location.position + at)), at + 12);
     bytes.set(payload, at + FRAME_HEADER_BYTES);
     const end = at + frameBytes(payload.length);
     bytes.fill(0, at + FRAME_HEADER_BYTES + payload.length, end);
@@ -141,7 +139,7 @@ export function decodeFrame(bytes: Buffer, position: number, salt: number, check
   const length = bytes.readUInt32LE(position);
   const syncedEnd = bytes.readUInt32LE(position + 8);
   // Do the cheap checks first, because `findProofOfDamage` calls this for many offsets.
-  if (length === 0 || syncedEnd > position) return "the header of the record is not one";
+  if (length === 0 || syncedEnd > position) return "the header of the record is invalid";
   const headerCheck = check(bytes.subarray(position, position + 12), frameSeed(salt, position));
   if (headerCheck !== bytes.readUInt32LE(position + 12)) return "the checksum of the record's header does not match";
   const end = position + frameBytes(length);

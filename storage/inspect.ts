@@ -130,7 +130,7 @@ function rangeOf(numbers: readonly number[]): Range | null {
   return [numbers.reduce((a, b) => Math.min(a, b)), numbers.reduce((a, b) => Math.max(a, b))];
 }
 
-const words = ([first, last]: Range): string => (first === last ? `${first}` : `${first}-${last}`);
+const formatRange = ([first, last]: Range): string => (first === last ? `${first}` : `${first}-${last}`);
 
 /** Formats an inspection as human-readable lines. */
 export function formatInspection(inspection: Findings): string {
@@ -142,7 +142,8 @@ export function formatInspection(inspection: Findings): string {
     );
   }
   for (const { file, bytes, records, entries, indices, terms, torn, problem: bad } of segments) {
-    const log = indices && terms && `entries ${words(indices)} of ${of}s ${words(terms)} (${entries} written)`;
+    const log =
+      indices && terms && `entries ${formatRange(indices)} of ${of}s ${formatRange(terms)} (${entries} written)`;
     const content = bad ? `  BAD: ${bad.message}` : `, ${records} records, ${log ?? "no entries"}`;
     lines.push(`${file}  ${bytes} bytes${content}`);
     if (torn) lines.push(`  torn at byte ${torn.offset}: ${torn.reason}; ${torn.bytes} bytes will be cut off`);
@@ -151,7 +152,8 @@ export function formatInspection(inspection: Findings): string {
   if (wasOld) lines.push("written by version 0.1: the next start converts it");
   if (state !== null) {
     const { head, firstIndex, lastIndex } = state;
-    const log = lastIndex < firstIndex ? `no entries behind ${lastIndex}` : `entries ${words([firstIndex, lastIndex])}`;
+    const log =
+      lastIndex < firstIndex ? `no entries after ${lastIndex}` : `entries ${formatRange([firstIndex, lastIndex])}`;
     lines.push(`usable: ${head === null ? "" : `${head}, `}${log}`);
   }
   if (problem !== null) lines.push(`NOT USABLE: ${problem.message}`);

@@ -23,9 +23,9 @@ const { O_CREAT, O_RDONLY, O_RDWR, O_TRUNC } = fs.constants;
 const FLAGS = { create: O_RDWR | O_CREAT | O_TRUNC | SYNCED, existing: O_RDWR | SYNCED, read: O_RDONLY } as const;
 
 /** The bounds of one preallocation step. Between them, a step is about the file's current size. */
-const LEAST_AHEAD = 16 << 10;
-const MOST_AHEAD = 512 << 10;
-const ZEROS = new Uint8Array(MOST_AHEAD);
+const MIN_PREALLOCATION = 16 << 10;
+const MAX_PREALLOCATION = 512 << 10;
+const ZEROS = new Uint8Array(MAX_PREALLOCATION);
 
 const ZERO_FLAGS = fs.constants.O_WRONLY | SYNCED;
 
@@ -43,18 +43,18 @@ class NodeFile implements DiskFile {
 
   constructor(fd: number) {
     this.#fd = fd;
-    if (SYNCED !== 0) this.writeSynced = (bytes, position) => this.#writeAhead(bytes, position);
+    if (SYNCED !== 0) this.writeSynced = (bytes, position) => this.#writePreallocated(bytes, position);
   }
 
   /**
    * Writes durably and preallocates the following blocks with zeros. A synced write to unallocated blocks takes two to three
    * times as long, because the file system must also sync the allocation.
    */
-  #writeAhead(bytes: Uint8Array, position: number): Promise<number> {
+  #writePreallocated(bytes: Uint8Array, position: number): Promise<number> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
     const end = position + bytes.length;
     if (this.#isFull || end <= this.#filled) {
-      this.#fillAhead(end);
+      this.#preallocate(end);
       return this.write(bytes, position);
     }
     return this.#catchUp(end).then(() => this.write(bytes, position));
@@ -66,11 +66,11 @@ class NodeFile implements DiskFile {
     if (this.#failure !== null) throw this.#failure;
     if (this.#filled < 0) this.#filled = await this.size();
     this.#filled = Math.max(this.#filled, end);
-    this.#fillAhead(end);
+    this.#preallocate(end);
   }
 
-  #fillAhead(end: number): void {
-    const ahead = Math.min(Math.max(end, LEAST_AHEAD), MOST_AHEAD);
+  #preallocate(end: number): void {
+    const ahead = Math.min(Math.max(end, MIN_PREALLOCATION), MAX_PREALLOCATION);
     if (this.#isFull || this.#filling !== null || this.#filled - end > ahead / 2) return;
     this.#filling = this.#fill(ahead).finally(() => (this.#filling = null));
   }
@@ -146,14 +146,14 @@ const PRIVATE = 0o700;
 const SHARED = 0o777;
 
 /** Restricts a directory to its owner. It stays unchanged if another user owns it or the file system has no permissions. */
-async function narrow(path: string): Promise<void> {
+async function restrictToOwner(path: string): Promise<void> {
   await call((callback) => fs.chmod(path, PRIVATE, callback)).catch(() => {});
 }
 
 class NodeDisk implements Disk {
   /** Avoids mkdir's `recursive`, which in Node 20 hangs if the parent cannot have subdirectories, as with /proc. */
   async makeDirectory(path: string, isPrivate = false): Promise<void> {
-    if (await isDirectory(path)) return isPrivate ? narrow(path) : undefined;
+    if (await isDirectory(path)) return isPrivate ? restrictToOwner(path) : undefined;
     const parent = dirname(path);
     const make = (): Promise<void> => call((callback) => fs.mkdir(path, isPrivate ? PRIVATE : SHARED, callback));
     try {

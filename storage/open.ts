@@ -68,7 +68,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
   const random = forkRandom(runtime.random, "storage");
   const tools: WalTools = {
     now: () => runtime.clock.now(),
-    drawSalt: () => random.int(0, 2 ** 32 - 1),
+    randomSalt: () => random.int(0, 2 ** 32 - 1),
     checksum: check,
     noteSegment: (sequence) => witness.note(sequence),
   };
@@ -109,15 +109,15 @@ async function recover(
   if (problem !== null) throw problem;
   if (log === null) {
     const state = oldSegments.length === 0 ? EMPTY : upgrade(await readVersion1(directory, found));
-    await begin(directory, tools, found, state);
+    await createLog(directory, tools, found, state);
     return recover(directory, tools, upgrade, witness);
   }
   // All checks have passed. Only from here on does recovery modify an existing log.
-  const removed = await tidy(directory, found);
+  const removed = await removeObsolete(directory, found);
   const last = segments.at(-1) as Found<ScannedSegment>;
   const { file: name, end, tail } = last.content as ScannedSegment;
   const file = await directory.disk.open(name, "existing");
-  await settleEnd(file, last);
+  await syncTail(file, last);
   const cut = tail === null ? null : { file: name, offset: end, bytes: last.bytes.length - end, reason: tail };
   const wal = new Wal(directory, tools, log, file);
   if (log.awaited !== null) await wal.append([log.awaited === "arrived" ? encodeArrival() : encodeRevocation()]);
@@ -136,7 +136,7 @@ async function recover(
  * Creates a log that holds `state`, which may come from files of format version 1. Creating the segment commits the
  * conversion and makes the old files obsolete. A crash before that leaves them intact.
  */
-async function begin(directory: Directory, tools: WalTools, { names }: Survey, state: StoredState): Promise<void> {
+async function createLog(directory: Directory, tools: WalTools, { names }: Survey, state: StoredState): Promise<void> {
   const { head, snapshot } = state;
   // Remove the snapshots that an interrupted conversion left behind.
   await directory.remove(names.snapshots.map(snapshotName));
@@ -153,7 +153,7 @@ async function begin(directory: Directory, tools: WalTools, { names }: Survey, s
  * its sync may have failed, after which the kernel marks the pages clean and no later sync writes them. So the records of
  * the last group commit are written again.
  */
-async function settleEnd(file: DiskFile, { bytes, content }: Found<ScannedSegment>): Promise<void> {
+async function syncTail(file: DiskFile, { bytes, content }: Found<ScannedSegment>): Promise<void> {
   const { syncedEnd, end } = content as ScannedSegment;
   await writeAll(file, bytes.subarray(syncedEnd, end), syncedEnd);
   if (end < bytes.length) await file.truncate(end);
@@ -161,7 +161,7 @@ async function settleEnd(file: DiskFile, { bytes, content }: Found<ScannedSegmen
 }
 
 /** Removes temporary files, superseded snapshots and files in the old format. */
-async function tidy(directory: Directory, { names, oldSegments }: Survey): Promise<string[]> {
+async function removeObsolete(directory: Directory, { names, oldSegments }: Survey): Promise<string[]> {
   // A rename by the previous process may not be durable yet.
   await directory.disk.syncDirectory(directory.path);
   const removed = [

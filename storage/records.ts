@@ -83,7 +83,7 @@ export function* encodeWrites(
 export function decodeBase(payload: Uint8Array): Base {
   const [lastIndex, previousEnd, head] = listIn(decode(payload));
   if (isCount(lastIndex) && isCount(previousEnd) && isHead(head)) return { lastIndex, previousEnd, head };
-  throw new Error("the record is not the first one of a segment");
+  throw new Error("the record is not a segment's base record");
 }
 
 /** Decodes a record, or returns null for a revocation of the previous one. @throws Error if the payload is malformed. */

@@ -91,7 +91,7 @@ export class Replay {
       this.contents.lastIndex = lastIndex;
     } else if (this.#previous.end !== previousEnd) {
       const { file: before, end, tail } = this.#previous;
-      const reason = `${tail ?? "it ends here"}, but it had ${previousEnd} bytes when the next segment was begun`;
+      const reason = `${tail ?? "it ends here"}, but it had ${previousEnd} bytes when the next segment was created`;
       throw new CorruptLogError(before, end, reason);
     }
     this.#previous = segment;
@@ -140,6 +140,6 @@ export class Replay {
   #needSnapshot(index: number, file: string, offset: number): void {
     if (index <= this.#snapshotIndex) return;
     const found = this.#snapshotIndex === 0 ? "there is none" : `the newest one reaches ${this.#snapshotIndex}`;
-    throw new CorruptLogError(file, offset, `the log continues behind a snapshot up to ${index}, but ${found}`);
+    throw new CorruptLogError(file, offset, `the log continues after a snapshot up to ${index}, but ${found}`);
   }
 }

@@ -1,6 +1,6 @@
 import { SnapshotBlob, decode, encode, type BlobFile, type DiskFile } from "../runtime/index.js";
 import { CorruptLogError } from "./errors.js";
-import { NewFile, PIECE_BYTES, type Directory } from "./files.js";
+import { NewFile, CHUNK_BYTES, type Directory } from "./files.js";
 import {
   checksum,
   decodeFrame,
@@ -18,7 +18,7 @@ import type { Row, StoredSnapshot } from "./types.js";
 //
 // The frame is a trailer because the data is streamed to disk before its length is known.
 
-const PLACE = { position: 0, syncedEnd: 0, salt: 0 };
+const TRAILER_LOCATION = { position: 0, syncedEnd: 0, salt: 0 };
 const LENGTH_BYTES = 4;
 
 /** Reads the data section of a snapshot file. */
@@ -51,7 +51,7 @@ class NewSnapshot {
   readonly file: DataFile;
   readonly #out: NewFile;
   readonly #crc: number;
-  #isWhole = false;
+  #hasTrailer = false;
 
   constructor(out: NewFile, index: number, length: number, crc: number) {
     this.index = index;
@@ -63,13 +63,13 @@ class NewSnapshot {
 
   /** Appends the trailer, then syncs and renames the file. @throws DiskFullError; retry later. */
   async finish(about: Row): Promise<void> {
-    if (!this.#isWhole) {
-      const frame = encodeFrames([encode([about, this.#crc])], PLACE, checksum);
+    if (!this.#hasTrailer) {
+      const frame = encodeFrames([encode([about, this.#crc])], TRAILER_LOCATION, checksum);
       const end = Buffer.alloc(LENGTH_BYTES);
       end.writeUInt32LE(frame.length);
       await this.#out.append(Buffer.concat([frame, end]));
     }
-    this.#isWhole = true;
+    this.#hasTrailer = true;
     await this.#out.finish();
   }
 
@@ -98,8 +98,8 @@ export class Snapshots {
   }
 
   /** Streams a snapshot to a temporary file for `save` to commit. @throws DiskFullError after removing the file. */
-  async take(index: number, pieces: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
-    const taken = await receive(this.#directory, index, pieces, `-${++this.#count}`);
+  async take(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
+    const taken = await receive(this.#directory, index, chunks, `-${++this.#count}`);
     // A snapshot from another server was installed meanwhile, so this one will never be saved.
     if (index <= (this.newest?.index ?? 0)) await taken.abandon();
     else this.#taken.push(taken);
@@ -110,7 +110,7 @@ export class Snapshots {
   async save(snapshot: StoredSnapshot): Promise<void> {
     const { index, about, data } = snapshot;
     const taken = this.#taken.find((one) => one.data === data);
-    const file = taken ?? (await receive(this.#directory, index, piecesOf(data), ""));
+    const file = taken ?? (await receive(this.#directory, index, chunksOf(data), ""));
     try {
       await file.finish(about);
     } catch (error) {
@@ -120,7 +120,7 @@ export class Snapshots {
     if (taken === undefined) data.movedTo(file.file);
     if (this.newest !== null) this.#old.push(snapshotName(this.newest.index));
     this.newest = snapshot;
-    await this.#forgetTaken(index, taken);
+    await this.#discardTaken(index, taken);
     const before = this.#files;
     this.#files = [file.file];
     for (const old of before) {
@@ -132,7 +132,7 @@ export class Snapshots {
   }
 
   /** Discards the temporary snapshots up to `index`, except for `saved`. None of them can be saved any more. */
-  async #forgetTaken(index: number, saved?: NewSnapshot): Promise<void> {
+  async #discardTaken(index: number, saved?: NewSnapshot): Promise<void> {
     const passed = this.#taken.filter((one) => one.index <= index);
     this.#taken = this.#taken.filter((one) => one.index > index);
     for (const one of passed) if (one !== saved) await one.abandon();
@@ -147,7 +147,7 @@ export class Snapshots {
   }
 
   async close(): Promise<void> {
-    await this.#forgetTaken(Infinity);
+    await this.#discardTaken(Infinity);
     for (const file of this.#files) await file.close();
   }
 }
@@ -155,18 +155,18 @@ export class Snapshots {
 async function receive(
   directory: Directory,
   index: number,
-  pieces: AsyncIterable<Uint8Array>,
+  chunks: AsyncIterable<Uint8Array>,
   mark: string,
 ): Promise<NewSnapshot> {
   const file = await NewFile.begin(directory, snapshotName(index), mark);
   try {
-    await file.append(encodeHeader("snapshot", index, PLACE.salt));
+    await file.append(encodeHeader("snapshot", index, TRAILER_LOCATION.salt));
     let length = 0;
     let crc = 0;
-    for await (const piece of pieces) {
-      await file.append(piece);
-      crc = checksum(piece, crc);
-      length += piece.length;
+    for await (const chunk of chunks) {
+      await file.append(chunk);
+      crc = checksum(chunk, crc);
+      length += chunk.length;
     }
     return new NewSnapshot(file, index, length, crc);
   } catch (error) {
@@ -175,8 +175,8 @@ async function receive(
   }
 }
 
-async function* piecesOf(data: SnapshotBlob): AsyncGenerator<Uint8Array> {
-  for (let at = 0; at < data.length; at += PIECE_BYTES) yield data.read(at, PIECE_BYTES);
+async function* chunksOf(data: SnapshotBlob): AsyncGenerator<Uint8Array> {
+  for (let at = 0; at < data.length; at += CHUNK_BYTES) yield data.read(at, CHUNK_BYTES);
 }
 
 export interface FoundSnapshot {
@@ -200,16 +200,21 @@ export async function openSnapshot(directory: Directory, index: number): Promise
     decodeHeader("snapshot", path, await read(0, HEADER_BYTES), index);
     const frameEnd = size - LENGTH_BYTES;
     const end = frameEnd - (frameEnd < HEADER_BYTES ? 0 : (await read(frameEnd, LENGTH_BYTES)).readUInt32LE());
-    if (end < HEADER_BYTES) throw new CorruptLogError(path, size, "it does not end like a snapshot");
-    const frame = decodeFrame(await read(end, frameEnd - end), PLACE.position, PLACE.salt, checksum);
+    if (end < HEADER_BYTES) throw new CorruptLogError(path, size, "its trailer is invalid");
+    const frame = decodeFrame(
+      await read(end, frameEnd - end),
+      TRAILER_LOCATION.position,
+      TRAILER_LOCATION.salt,
+      checksum,
+    );
     if (typeof frame === "string") throw new CorruptLogError(path, end, frame);
     const [about, expected] = decode(frame.payload) as [Row, number];
     const parts: Uint8Array[] = [];
     let crc = 0;
-    for (let at = HEADER_BYTES; at < end; at += PIECE_BYTES) {
-      const part = await file.read(at, Math.min(PIECE_BYTES, end - at));
-      crc = checksum(part, crc);
-      parts.push(part);
+    for (let at = HEADER_BYTES; at < end; at += CHUNK_BYTES) {
+      const chunk = await file.read(at, Math.min(CHUNK_BYTES, end - at));
+      crc = checksum(chunk, crc);
+      parts.push(chunk);
     }
     if (crc !== expected) throw new CorruptLogError(path, HEADER_BYTES, "the checksum of its data does not match");
     const data = new SnapshotBlob(parts);

@@ -101,7 +101,7 @@ interface PendingWrite {
 const hasSnapshot = (writes: readonly PendingWrite[]): boolean => writes.some(({ write }) => write.snapshot !== null);
 
 /** After a snapshot, a segment of at least this fraction of `segmentBytes` is rotated, so that compaction can remove it. */
-const ROTATE_PART = 1 / 8;
+const ROTATE_FRACTION = 1 / 8;
 
 export class WalStorage implements DurableStorage {
   readonly recovery: RecoveryReport;
@@ -124,7 +124,7 @@ export class WalStorage implements DurableStorage {
   /** The writes of the group commit in flight. */
   #group: PendingWrite[] = [];
   #writing: Promise<void> | null = null;
-  #tidying: Promise<void> = Promise.resolve();
+  #cleaning: Promise<void> = Promise.resolve();
   #saving: Promise<void> | null = null;
   #taking: Promise<unknown> | null = null;
   #rotateSoon = false;
@@ -205,7 +205,7 @@ export class WalStorage implements DurableStorage {
     const bytes = this.#contents.note(write);
     this.#loaded = null;
     this.#queue.push({ write, done, bytes, since: this.#runtime.clock.now() });
-    this.#writing ??= this.#turnEnd().then(() => this.#writeAll());
+    this.#writing ??= this.#tickEnd().then(() => this.#writeAll());
   }
 
   close(): Promise<void> {
@@ -223,7 +223,7 @@ export class WalStorage implements DurableStorage {
    * Waits for the end of the event-loop tick, so that its writes share one group commit. On a leader this also sends the
    * messages first, which have the longer path.
    */
-  #turnEnd(): Promise<void> {
+  #tickEnd(): Promise<void> {
     const { atTurnEnd } = this.#runtime;
     return atTurnEnd === undefined ? Promise.resolve() : new Promise((resolve) => atTurnEnd(resolve));
   }
@@ -239,11 +239,11 @@ export class WalStorage implements DurableStorage {
         this.#queue = [...this.#group, ...this.#queue];
         this.#group = [];
         this.#setHealth({ state: "full", error });
-        if (!(await this.#waitForSpace())) return this.#refuseWaiting(error);
-        await this.#tidy();
+        if (!(await this.#waitForSpace())) return this.#rejectPending(error);
+        await this.#cleanUp();
         continue;
       }
-      if (this.#health.state === "failed") return this.#refuseWaiting(this.#health.error);
+      if (this.#health.state === "failed") return this.#rejectPending(this.#health.error);
       if (this.#health.state === "full") this.#setHealth({ state: "ok" });
       const group = this.#group;
       this.#group = [];
@@ -271,7 +271,7 @@ export class WalStorage implements DurableStorage {
   async #writeGroup(): Promise<void> {
     const writes = this.#group.map(({ write }) => write);
     const [first] = writes as [StorageWrite];
-    if (first.isForeign && first.snapshot !== null) return this.#takeOver(first, first.snapshot);
+    if (first.isForeign && first.snapshot !== null) return this.#installSnapshot(first, first.snapshot);
     await this.#append(encodeWrites(writes, this.#limits.recordBytes));
     this.#wal.note(writes);
     const snapshot = writes.findLast((write) => write.snapshot !== null)?.snapshot;
@@ -292,7 +292,7 @@ export class WalStorage implements DurableStorage {
    * Installs a snapshot from another server atomically, in three steps: log an intent record, save the snapshot, log a
    * confirmation. After a crash before the snapshot is saved, the intent record has no effect.
    */
-  async #takeOver(write: StorageWrite, snapshot: StoredSnapshot): Promise<void> {
+  async #installSnapshot(write: StorageWrite, snapshot: StoredSnapshot): Promise<void> {
     this.#nextSnapshot = null;
     await this.#saving;
     if (this.#health.state === "failed") throw this.#health.error;
@@ -304,21 +304,21 @@ export class WalStorage implements DurableStorage {
     // Do not rotate here: the base record of a new segment would not include the snapshot yet.
     await this.#wal.append([encodeArrival()]);
     this.#wal.note([write]);
-    await this.#adopt();
+    await this.#compact();
     this.#announced = null;
   }
 
-  take(index: number, pieces: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
-    const taken = this.#take(index, pieces);
+  take(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
+    const taken = this.#take(index, chunks);
     this.#taking = taken.catch(() => {});
     return taken;
   }
 
-  async #take(index: number, pieces: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
+  async #take(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
     await this.#taking;
     const source: { error?: unknown } = {};
     try {
-      return await this.#snapshots.take(index, this.#whileOpen(pieces, source));
+      return await this.#snapshots.take(index, this.#whileOpen(chunks, source));
     } catch (error) {
       if (error instanceof DiskFullError || error === source.error) throw error;
       this.#fail(error);
@@ -327,12 +327,12 @@ export class WalStorage implements DurableStorage {
   }
 
   /** Forwards chunks until the storage closes or fails. `source` records errors that are not the disk's. */
-  async *#whileOpen(pieces: AsyncIterable<Uint8Array>, source: { error?: unknown }): AsyncGenerator<Uint8Array> {
+  async *#whileOpen(chunks: AsyncIterable<Uint8Array>, source: { error?: unknown }): AsyncGenerator<Uint8Array> {
     try {
-      for await (const piece of pieces) {
+      for await (const chunk of chunks) {
         if (this.#closing !== null) throw new StorageClosedError(this.#directory.path);
         if (this.#health.state === "failed") throw this.#health.error;
-        yield piece;
+        yield chunk;
       }
     } catch (error) {
       source.error = error;
@@ -358,7 +358,7 @@ export class WalStorage implements DurableStorage {
           continue;
         }
         if (this.#nextSnapshot === snapshot) this.#nextSnapshot = null;
-        await this.#adopt();
+        await this.#compact();
       }
     } catch (error) {
       this.#fail(error);
@@ -368,15 +368,15 @@ export class WalStorage implements DurableStorage {
   }
 
   /** Removes the files that a newly saved snapshot supersedes, and schedules a rotation if that is worthwhile. */
-  async #adopt(): Promise<void> {
-    this.#rotateSoon ||= this.#wal.active.bytes >= this.#limits.segmentBytes * ROTATE_PART;
-    await this.#tidy();
+  async #compact(): Promise<void> {
+    this.#rotateSoon ||= this.#wal.active.bytes >= this.#limits.segmentBytes * ROTATE_FRACTION;
+    await this.#cleanUp();
   }
 
   /** Serializes cleanups, because the write loop and the snapshot saver both start them, and each removes the oldest files. */
-  #tidy(): Promise<void> {
-    this.#tidying = this.#tidying.then(() => this.#removeReplaced());
-    return this.#tidying;
+  #cleanUp(): Promise<void> {
+    this.#cleaning = this.#cleaning.then(() => this.#removeReplaced());
+    return this.#cleaning;
   }
 
   async #removeReplaced(): Promise<void> {
@@ -422,10 +422,10 @@ export class WalStorage implements DurableStorage {
     this.#setHealth({ state: "failed", error });
     // Wake the waits for disk space. Other work in flight ends when its disk operations do.
     this.#wakeAll();
-    this.#refuseWaiting((this.#health as { error: DiskFailedError }).error);
+    this.#rejectPending((this.#health as { error: DiskFailedError }).error);
   }
 
-  #refuseWaiting(error: Error): void {
+  #rejectPending(error: Error): void {
     const waiting = [...this.#group, ...this.#queue];
     this.#group = [];
     this.#queue = [];

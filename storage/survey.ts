@@ -90,8 +90,7 @@ function replay(
   snapshot: StoredSnapshot | null,
   segments: readonly Found<ScannedSegment>[],
 ): FoundLog {
-  if (segments.length === 0)
-    throw new CorruptLogError(directory.path, 0, "there is a snapshot, but no file of the log");
+  if (segments.length === 0) throw new CorruptLogError(directory.path, 0, "there is a snapshot, but no log segment");
   const log = new Replay(snapshot?.index ?? 0);
   const files = segments.map(({ number, content, problem }) => {
     if (content === null) throw problem;

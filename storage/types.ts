@@ -84,7 +84,7 @@ export interface Storage {
    * blob commits it; a later call or a restart discards it.
    * @throws DiskFullError after discarding the partial snapshot.
    */
-  take?(index: number, pieces: AsyncIterable<Uint8Array>): Promise<SnapshotBlob>;
+  take?(index: number, chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob>;
 }
 
 /** Wraps a storage and replaces its `write` method. */

@@ -19,7 +19,7 @@ export interface Segment {
 /** The WAL's injected dependencies, which keep it free of its own clock and randomness. */
 export interface WalTools {
   readonly now: () => number;
-  readonly drawSalt: () => number;
+  readonly randomSalt: () => number;
   readonly checksum: Checksum;
   /** Records outside the log that this segment exists. It is called before any write in the segment is acknowledged. */
   readonly noteSegment: (sequence: number) => Promise<void>;
@@ -63,15 +63,15 @@ export class Wal {
     const { active } = this;
     const start = active.bytes;
     // Everything before `start` is durable, because each append ends with a sync, and so does recovery.
-    const place = { position: start, syncedEnd: start, salt: active.salt };
-    const frames = encodeFrames(payloads, place, this.#tools.checksum);
+    const location = { position: start, syncedEnd: start, salt: active.salt };
+    const frames = encodeFrames(payloads, location, this.#tools.checksum);
     const { writeSynced } = this.#file;
     let begun = this.#tools.now();
     try {
       await writeAll(writeSynced === undefined ? this.#file : { write: writeSynced }, frames, start);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
-      await cutFile(this.#file, start);
+      await truncateDurably(this.#file, start);
       throw new DiskFullError(this.#directory.path, error);
     }
     if (writeSynced === undefined) {
@@ -136,9 +136,9 @@ export async function createSegment(
   base: Base,
   records: Iterable<Uint8Array> = [],
 ): Promise<{ segment: Segment; file: DiskFile }> {
-  const segment: Segment = { sequence, salt: tools.drawSalt(), bytes: HEADER_BYTES, start: base.lastIndex };
-  const pieces = contentOf(segment, [[encodeBase(base)], records], tools.checksum);
-  return { segment, file: await directory.create(segmentName(sequence), pieces) };
+  const segment: Segment = { sequence, salt: tools.randomSalt(), bytes: HEADER_BYTES, start: base.lastIndex };
+  const chunks = contentOf(segment, [[encodeBase(base)], records], tools.checksum);
+  return { segment, file: await directory.create(segmentName(sequence), chunks) };
 }
 
 /**
@@ -164,7 +164,7 @@ function* contentOf(
  * Truncates a file durably. This must finish before the next append, or a crash could leave the new records followed by
  * valid records of the truncated write.
  */
-async function cutFile(file: DiskFile, size: number): Promise<void> {
+async function truncateDurably(file: DiskFile, size: number): Promise<void> {
   await file.truncate(size);
   await file.sync();
 }

@@ -21,7 +21,9 @@ export interface Users {
 
 /** The user name of callers that authenticate to the cluster without a name. */
 export const DEFAULT_USER = "default";
-const ANYBODY: Users = { find: (name) => (name === DEFAULT_USER ? { role: "client", verifier: null } : undefined) };
+const DEFAULT_USERS: Users = {
+  find: (name) => (name === DEFAULT_USER ? { role: "client", verifier: null } : undefined),
+};
 
 /** The settings from which a server decides which callers to accept. */
 export interface AuthPolicy {
@@ -45,22 +47,25 @@ const OWNER = { role: "operator", name: "" } as const;
 /** Returns the authentication methods that match a caller's hello and certificate. @throws RefusedError if none does. */
 export function authMethodsFor(
   hello: Hello,
-  guests: AuthPolicy,
+  authPolicy: AuthPolicy,
   certificate: X509Certificate | undefined,
 ): AuthMethod[] {
-  const { secret, members } = guests;
+  const { secret, members } = authPolicy;
   const { role, name, proving } = hello;
   if (role === "peer") {
     if (members?.includes(name) === false) throw new RefusedError("node", `there is no node "${name}" in this cluster`);
     if (certificate !== undefined && !namesNode(certificate, name)) {
-      throw new RefusedError("auth", `the caller's certificate does not name node "${name}"; give that name to it`);
+      throw new RefusedError(
+        "auth",
+        `the caller's certificate does not name node "${name}"; issue a certificate with that name`,
+      );
     }
     const credential = secret === undefined ? noCredential : sharedSecret(secretOfNodes(secret));
     return [{ credential, caller: { role: "node", name } }];
   }
   if (proving === "user" && secret !== undefined) {
-    if (guests.users?.isCurrent?.() === false) throw notCurrent();
-    const user = guests.users?.find(name);
+    if (authPolicy.users?.isCurrent?.() === false) throw notCurrent();
+    const user = authPolicy.users?.find(name);
     if (user?.verifier) {
       return [{ credential: credentialForUser(secret, user.verifier), caller: { role: user.role, name } }];
     }
@@ -68,26 +73,29 @@ export function authMethodsFor(
   }
   if (secret === undefined) {
     const isOwner = certificate === undefined || members?.some((id) => namesNode(certificate, id)) === true;
-    return [{ credential: noCredential, caller: isOwner ? OWNER : nameless(guests, certificate) }];
+    return [{ credential: noCredential, caller: isOwner ? OWNER : identifyClient(authPolicy, certificate) }];
   }
-  const entrances: AuthMethod[] = [{ credential: sharedSecret(secretOfNodes(secret)), caller: OWNER }];
+  const methods: AuthMethod[] = [{ credential: sharedSecret(secretOfNodes(secret)), caller: OWNER }];
   if (secretOfClients(secret) !== secretOfNodes(secret)) {
-    entrances.push({ credential: sharedSecret(secretOfClients(secret)), caller: nameless(guests, certificate) });
+    methods.push({
+      credential: sharedSecret(secretOfClients(secret)),
+      caller: identifyClient(authPolicy, certificate),
+    });
   }
-  return entrances;
+  return methods;
 }
 
 /** Identifies a caller without a user secret: the user named in its certificate, or else the default user. */
-function nameless({ users = ANYBODY }: AuthPolicy, certificate: X509Certificate | undefined): AuthMethod["caller"] {
+function identifyClient(
+  { users = DEFAULT_USERS }: AuthPolicy,
+  certificate: X509Certificate | undefined,
+): AuthMethod["caller"] {
   if (users.isCurrent?.() === false) return notCurrent();
   for (const name of [...(certificate === undefined ? [] : namesIn(certificate)), DEFAULT_USER]) {
     const user = users.find(name);
     if (user !== undefined) return { role: user.role, name };
   }
-  return new RefusedError(
-    "auth",
-    "this cluster serves users with a name only; ask an operator for a secret of your own",
-  );
+  return new RefusedError("auth", "this cluster accepts only named users; ask an operator for a user secret");
 }
 
 function notCurrent(): RefusedError {

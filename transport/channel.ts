@@ -7,11 +7,11 @@ import { SlowFrameDetector } from "./slow-frames.js";
 
 const LINGER_MS = 1000;
 /** After reading this many bytes, a connection yields to other connections and timers. Node alone would read 2 MB. */
-const TURN_BYTES = 256 << 10;
+const YIELD_BYTES = 256 << 10;
 
 /** If the runtime has no `atTurnEnd`, a microtask stands in for the end of the event-loop tick. */
 const SETTLED = Promise.resolve();
-const afterPromises = (fn: () => void): void => void SETTLED.then(fn);
+const inMicrotask = (fn: () => void): void => void SETTLED.then(fn);
 
 /** The frame id of a ping and of its pong. An unsolicited pong has id 0. */
 const PING = 1;
@@ -23,7 +23,7 @@ const UNCOUNTED = new Memory(Infinity);
 /** Receives the frames and the close event of a channel. */
 export interface ChannelOwner {
   /** Whether the remote side must send its frames at a minimum rate. See slow-frames.ts. */
-  readonly isHurried?: boolean;
+  readonly hasMinReadRate?: boolean;
   /** Handles any frame but ping and pong. Throwing closes the channel. `body` is valid only during the call. */
   onFrame(kind: number, id: number, body: Buffer): void;
   /** Called once, when the channel can neither send nor receive any more. */
@@ -40,17 +40,17 @@ export class Channel {
   readonly #decoder: FrameDecoder;
   readonly #outbox: Outbox;
   readonly #clock: Clock;
-  readonly #atTurnEnd: (fn: () => void) => void;
+  readonly #atTickEnd: (fn: () => void) => void;
   #isClosed = false;
   #isPaused = false;
   /** Bytes read since this channel last yielded to the event loop. */
-  #turnBytes = 0;
+  #bytesSinceYield = 0;
   /** Backpressure: reading pauses when this many outgoing bytes are queued. Infinity on the side that sends no replies. */
   #pauseAtBytes = Infinity;
   /** Whether data arrived, and whether the socket drained, since the last idle check. */
-  #heard = false;
+  #received = false;
   #drained = false;
-  #heardAtMs: number;
+  #receivedAtMs: number;
   #drainedAtMs: number;
   /** The total time for which this process was stalled while the channel was open. */
   #stalledMs = 0;
@@ -58,7 +58,7 @@ export class Channel {
   #pingedAtMs = 0;
   /** The estimated round-trip time of a ping. It falls at once but rises slowly, because a busy process replies late. */
   roundTripMs = 0;
-  readonly #pace = new SlowFrameDetector();
+  readonly #slowFrames = new SlowFrameDetector();
   /** The memory held by an incomplete incoming frame. `#queue` is the same for outgoing bytes that the socket has not taken. */
   #frame = new Held(UNCOUNTED);
   /** The sequence number of the incomplete frame that `#frame` accounts for. */
@@ -66,14 +66,14 @@ export class Channel {
   #queue = new Held(UNCOUNTED);
 
   constructor(socket: Socket, owner: ChannelOwner, runtime: Runtime, maxFrameBytes: number, coalesce: boolean) {
-    const { clock, atTurnEnd = afterPromises } = runtime;
+    const { clock, atTurnEnd = inMicrotask } = runtime;
     this.#socket = socket;
     this.#owner = owner;
     this.#clock = clock;
-    this.#atTurnEnd = atTurnEnd;
+    this.#atTickEnd = atTurnEnd;
     this.#decoder = new FrameDecoder(maxFrameBytes);
     this.#outbox = new Outbox(socket, coalesce ? atTurnEnd : null, () => this.#onFlushed());
-    this.#heardAtMs = this.#drainedAtMs = clock.now();
+    this.#receivedAtMs = this.#drainedAtMs = clock.now();
     socket.on("data", this.#onData);
     socket.on("drain", this.#onDrain);
     socket.once("end", () => this.destroy(this.#ended()));
@@ -125,15 +125,15 @@ export class Channel {
     this.#watch = this.#clock.setTimeout(() => {
       const nowMs = this.#clock.now();
       if (nowMs - dueMs > intervalMs) this.#discountStall(nowMs - dueMs);
-      if (this.#heard) this.#heardAtMs = nowMs;
+      if (this.#received) this.#receivedAtMs = nowMs;
       if (this.#drained || !this.#outbox.isBlocked) this.#drainedAtMs = nowMs;
-      this.#heard = this.#drained = false;
+      this.#received = this.#drained = false;
       if (nowMs - this.#drainedAtMs >= idleMs) {
         this.destroy(new DisconnectedError(`the other side took no data for ${idleMs} ms`));
-      } else if (nowMs - this.#heardAtMs >= idleMs && !this.#isPaused) {
+      } else if (nowMs - this.#receivedAtMs >= idleMs && !this.#isPaused) {
         this.destroy(new DisconnectedError(`the other side was silent for ${idleMs} ms`));
       } else if (this.#isTooSlow(nowMs - this.#stalledMs)) {
-        this.destroy(new FrameError(`${this.#decoder.pendingBytes} bytes into a frame the rest came too slowly`));
+        this.destroy(new FrameError(`${this.#decoder.pendingBytes} bytes into a frame, the rest arrived too slowly`));
       } else {
         if (pingMs !== null) this.#ping(nowMs);
         // The remote side's pings are stuck behind the large frame that it is sending, so send an unsolicited pong.
@@ -145,7 +145,7 @@ export class Channel {
 
   /** A stalled process neither reads nor pings, and its timers fire before it reads again. That time is not the peer's silence. */
   #discountStall(ms: number): void {
-    this.#heardAtMs = Math.min(this.#heardAtMs + ms, this.#clock.now());
+    this.#receivedAtMs = Math.min(this.#receivedAtMs + ms, this.#clock.now());
     this.#drainedAtMs += ms;
     this.#stalledMs += ms;
   }
@@ -163,9 +163,9 @@ export class Channel {
   }
 
   #isTooSlow(nowMs: number): boolean {
-    if (this.#owner.isHurried !== true) return false;
+    if (this.#owner.hasMinReadRate !== true) return false;
     // While reading is paused, the delay is not the sender's fault.
-    return this.#pace.isTooSlow(this.#isPaused ? 0 : this.#decoder.unfinished, this.#decoder.pendingBytes, nowMs);
+    return this.#slowFrames.isTooSlow(this.#isPaused ? 0 : this.#decoder.unfinished, this.#decoder.pendingBytes, nowMs);
   }
 
   /** Closes gracefully: first flushes as much as the socket takes at once, so that a final frame such as a refusal arrives. */
@@ -195,7 +195,7 @@ export class Channel {
 
   readonly #onData = (chunk: Uint8Array): void => {
     if (this.#isClosed) return;
-    this.#heard = true;
+    this.#received = true;
     try {
       this.#decoder.push(asBuffer(chunk), this.#onFrame);
     } catch (error) {
@@ -207,8 +207,8 @@ export class Channel {
       this.#isPaused = true;
       this.#socket.pause();
     }
-    this.#turnBytes += chunk.length;
-    if (this.#turnBytes >= TURN_BYTES) this.#giveWay();
+    this.#bytesSinceYield += chunk.length;
+    if (this.#bytesSinceYield >= YIELD_BYTES) this.#yield();
   };
 
   #countFrame(): void {
@@ -230,10 +230,10 @@ export class Channel {
   }
 
   /** Yields to the event loop. Otherwise large values from many clients would delay a leader's heartbeats and depose it. */
-  #giveWay(): void {
-    this.#turnBytes = 0;
+  #yield(): void {
+    this.#bytesSinceYield = 0;
     this.#socket.pause();
-    this.#atTurnEnd(() => {
+    this.#atTickEnd(() => {
       if (!this.#isPaused) this.#socket.resume();
     });
   }
@@ -256,7 +256,7 @@ export class Channel {
     this.#countQueue();
     if (!this.#isPaused || this.#outbox.queuedBytes >= this.#pauseAtBytes / 2) return;
     this.#isPaused = false;
-    this.#heardAtMs = this.#clock.now();
+    this.#receivedAtMs = this.#clock.now();
     this.#socket.resume();
   }
 

@@ -74,7 +74,7 @@ export class Connection implements DialOwner {
   /** Calls that wait for their reply, by id, in the order of their deadlines. */
   readonly #calls = new RingMap<SentRequest>();
   #nextId = 0;
-  #patienceTimer: TimerHandle | undefined;
+  #rpcTimer: TimerHandle | undefined;
   #maxRequestBytes: number;
   #reported = "";
 
@@ -122,7 +122,7 @@ export class Connection implements DialOwner {
     } else if (this.status === "connecting") {
       this.#unsent.push(call);
       this.#unsentBytes += call.bytes;
-      this.#connectWaitTimer ??= this.#clock.setTimeout(() => this.#giveUpUnsent(), connectWaitMs);
+      this.#connectWaitTimer ??= this.#clock.setTimeout(() => this.#abandonUnsent(), connectWaitMs);
     } else {
       call.resolve(null);
     }
@@ -135,7 +135,7 @@ export class Connection implements DialOwner {
     const error = new DisconnectedError("this end was closed");
     this.#dial?.close(error);
     this.#dial = null;
-    this.#answerAll();
+    this.#abandonCalls();
   }
 
   #tooLarge(call: SentRequest): EncodeError {
@@ -175,14 +175,14 @@ export class Connection implements DialOwner {
       // Reset the backoff only if the connection lasted. A server that accepts and hangs up must not cause a reconnect storm.
       if (wasReady && this.#clock.now() - this.#readyAtMs >= this.#target.limits.backoffMaxMs) this.#backoff.reset();
       this.status = "waiting";
-      this.#backoffTimer = this.#clock.setTimeout(() => this.#afterPause(), this.#backoff.next());
+      this.#backoffTimer = this.#clock.setTimeout(() => this.#afterBackoff(), this.#backoff.next());
       this.#report(error, wasReady);
       this.#owner.onLost(error);
     }
-    this.#answerAll();
+    this.#abandonCalls();
   }
 
-  #afterPause(): void {
+  #afterBackoff(): void {
     this.#backoffTimer = undefined;
     if (this.#isEager) this.#connect();
     else this.status = "idle";
@@ -198,16 +198,16 @@ export class Connection implements DialOwner {
   }
 
   /** Resolves all pending calls with null. */
-  #answerAll(): void {
-    this.#giveUpUnsent();
-    if (this.#patienceTimer !== undefined) this.#clock.clearTimeout(this.#patienceTimer);
-    this.#patienceTimer = undefined;
+  #abandonCalls(): void {
+    this.#abandonUnsent();
+    if (this.#rpcTimer !== undefined) this.#clock.clearTimeout(this.#rpcTimer);
+    this.#rpcTimer = undefined;
     const calls = [...this.#calls];
     this.#calls.clear();
     for (const [, call] of calls) call.resolve(null);
   }
 
-  #giveUpUnsent(): void {
+  #abandonUnsent(): void {
     for (const call of this.#takeUnsent()) call.resolve(null);
   }
 
@@ -228,17 +228,17 @@ export class Connection implements DialOwner {
     const { patienceMs } = this.#target.limits;
     call.deadlineMs = this.#clock.now() + patienceMs;
     this.#calls.set(id, call);
-    this.#patienceTimer ??= this.#clock.setTimeout(this.#onPatience, patienceMs);
+    this.#rpcTimer ??= this.#clock.setTimeout(this.#onRpcTimeout, patienceMs);
     channel.send(FrameKind.request, id, call.route, call.payload);
   }
 
   /** One timer serves all calls: it fires at the oldest call's deadline, and is then set for the next oldest. */
-  readonly #onPatience = (): void => {
-    this.#patienceTimer = undefined;
+  readonly #onRpcTimeout = (): void => {
+    this.#rpcTimer = undefined;
     const nowMs = this.#clock.now();
     for (const [id, call] of this.#calls) {
       if (call.deadlineMs > nowMs) {
-        this.#patienceTimer = this.#clock.setTimeout(this.#onPatience, call.deadlineMs - nowMs);
+        this.#rpcTimer = this.#clock.setTimeout(this.#onRpcTimeout, call.deadlineMs - nowMs);
         return;
       }
       this.#calls.delete(id);
@@ -263,7 +263,7 @@ export class Connection implements DialOwner {
         this.#take(id)?.resolve(null);
         return;
       default:
-        throw new FrameError(`a frame of kind ${kind} is no answer`);
+        throw new FrameError(`expected a reply, got a frame of kind ${kind}`);
     }
   }
 
@@ -275,7 +275,7 @@ export class Connection implements DialOwner {
   }
 }
 
-const decodeBody = (body: Buffer): unknown => decodeSent(body, "an answer does not decode");
+const decodeBody = (body: Buffer): unknown => decodeSent(body, "a reply cannot be decoded");
 
 const REMOTE_CODES: readonly string[] = [
   "BAD_METHOD",

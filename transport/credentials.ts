@@ -67,15 +67,15 @@ function keyPair(own: KeyObject, theirs: KeyObject): Credential {
 
 const SEED_BYTES = 32;
 /** The DER prefixes that turn a raw 32-byte key into PKCS #8 and SPKI, the formats that Node reads. */
-const PRIVATE_HEAD = Buffer.from("302e020100300506032b657004220420", "hex");
-const PUBLIC_HEAD = Buffer.from("302a300506032b6570032100", "hex");
+const PKCS8_PREFIX = Buffer.from("302e020100300506032b657004220420", "hex");
+const SPKI_PREFIX = Buffer.from("302a300506032b6570032100", "hex");
 
 const privateKey = (seed: Uint8Array): KeyObject =>
-  createPrivateKey({ key: Buffer.concat([PRIVATE_HEAD, seed]), format: "der", type: "pkcs8" });
+  createPrivateKey({ key: Buffer.concat([PKCS8_PREFIX, seed]), format: "der", type: "pkcs8" });
 const publicKey = (bytes: Uint8Array): KeyObject =>
-  createPublicKey({ key: Buffer.concat([PUBLIC_HEAD, bytes]), format: "der", type: "spki" });
+  createPublicKey({ key: Buffer.concat([SPKI_PREFIX, bytes]), format: "der", type: "spki" });
 const publicBytes = (key: KeyObject): Uint8Array =>
-  new Uint8Array(createPublicKey(key).export({ format: "der", type: "spki" }).subarray(PUBLIC_HEAD.length));
+  new Uint8Array(createPublicKey(key).export({ format: "der", type: "spki" }).subarray(SPKI_PREFIX.length));
 
 /** Derives the signing key that all nodes share from the node secret. */
 const nodesKey = (secret: Secret): KeyObject =>
@@ -111,7 +111,10 @@ export function randomUserSecret(runtime: Runtime, name: string, by: Secret): { 
   const seed = randomBytes(runtime, SEED_BYTES);
   const nodes = parseUserSecret(by)?.nodes ?? publicBytes(nodesKey(by));
   const secret = [name, Buffer.from(seed).toString("base64url"), Buffer.from(nodes).toString("base64url")].join(":");
-  if (parseUserSecret(secret) === null) throw new InvalidArgumentError(`"${name}" is no name for a user`);
+  if (parseUserSecret(secret) === null)
+    throw new InvalidArgumentError(
+      `"${name}" is not a valid user name; use 1 to 64 letters, digits or the characters _.@-`,
+    );
   return { secret, verifier: publicBytes(privateKey(seed)) };
 }
 

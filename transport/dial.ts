@@ -45,7 +45,7 @@ function connectionError(cause: NodeJS.ErrnoException, wasReady: boolean): Error
   // If several addresses were tried, the AggregateError has an empty message.
   const what = cause.message === "" ? (cause.code ?? cause.name) : cause.message;
   if (TLS_CODE.test(cause.code ?? ""))
-    return new RefusedError("auth", `TLS: ${what}; both sides need certificates of ca`);
+    return new RefusedError("auth", `TLS: ${what}; both sides need certificates signed by ca`);
   return new DisconnectedError(wasReady ? `the connection failed: ${what}` : `cannot connect: ${what}`, { cause });
 }
 
@@ -99,7 +99,7 @@ export class Dial implements ChannelOwner {
     if (isRejected && this.#target.tls !== undefined) {
       // In TLS 1.3 the client finishes its handshake before the server checks the client's certificate, and a Node server that
       // rejects it just hangs up.
-      const message = `${error.message} before it said who it is; does its ca accept our certificate?`;
+      const message = `${error.message} before the server identified itself; does its ca accept our certificate?`;
       this.#owner.onLost(new DisconnectedError(message, { cause: error }));
     } else this.#owner.onLost(error);
   }
@@ -134,7 +134,7 @@ export class Dial implements ChannelOwner {
     try {
       if (kind === FrameKind.challenge && this.#transcript === null) this.#onChallenge(channel, body);
       else if (kind === FrameKind.welcome && this.#transcript !== null) this.#onWelcome(channel, body);
-      else throw new FrameError(`a frame of kind ${kind} does not belong into a handshake`);
+      else throw new FrameError(`unexpected frame of kind ${kind} during the handshake`);
     } catch (error) {
       if (!(error instanceof RefusedError)) throw error;
       // Send the refusal to the server, so that both sides log the reason.

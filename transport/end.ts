@@ -72,7 +72,7 @@ interface Waiter {
 
 const MAX_ROUTE_BYTES = 65_535;
 /** Effectively no RPC timeout. The idle timeout still closes the connection if the server goes silent. */
-const FOR_EVER_MS = 2 ** 31 - 1;
+const NO_TIMEOUT_MS = 2 ** 31 - 1;
 /** The size of the route cache. A typical program calls about ten methods. */
 const MAX_ROUTES = 1000;
 /** With more requests than this in flight on the main connection, urgent calls take a dedicated one. */
@@ -89,9 +89,9 @@ const NO_OWNER = { onReady: (): void => {}, onLost: (): void => {} };
  * their share of the main connection, and urgent calls behind a backlog, each get a further connection. All connections but
  * the main one are opened on first use.
  */
-class TwoLaneEnd implements TcpEnd {
+class MultiConnectionEnd implements TcpEnd {
   readonly #target: DialTarget;
-  readonly #fast: Connection;
+  readonly #main: Connection;
   readonly #bulk: Connection;
   readonly #urgent: Connection;
   readonly #connections: readonly Connection[];
@@ -105,16 +105,16 @@ class TwoLaneEnd implements TcpEnd {
   constructor(target: DialTarget, isBulk: ConnectOptions["isBulk"]) {
     this.#target = target;
     this.#isBulk = isBulk ?? (() => false);
-    const patient =
-      isBulk === undefined ? target : { ...target, limits: { ...target.limits, patienceMs: FOR_EVER_MS } };
-    this.#bulk = new Connection(patient, false, NO_OWNER);
-    this.#fast = new Connection(target, true, this);
+    const bulkTarget =
+      isBulk === undefined ? target : { ...target, limits: { ...target.limits, patienceMs: NO_TIMEOUT_MS } };
+    this.#bulk = new Connection(bulkTarget, false, NO_OWNER);
+    this.#main = new Connection(target, true, this);
     this.#urgent = new Connection(target, false, NO_OWNER);
     const { limits, runtime } = target;
     const pollLimits = { ...limits, maxInFlight: limits.maxLongPolls, connectWaitMs: limits.handshakeMs };
     const polls = new Connection({ ...target, limits: pollLimits }, false, NO_OWNER);
-    this.#longPolls = new LongPolls(runtime.clock, limits, this.#fast, polls);
-    this.#connections = [this.#fast, this.#bulk, this.#urgent, polls];
+    this.#longPolls = new LongPolls(runtime.clock, limits, this.#main, polls);
+    this.#connections = [this.#main, this.#bulk, this.#urgent, polls];
   }
 
   call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null> {
@@ -132,7 +132,7 @@ class TwoLaneEnd implements TcpEnd {
       } else if (hint !== undefined) {
         this.#longPolls.send({ route: route.bytes, payload, resolve, reject, poll: hint });
       } else if (route.bulk === 0 && payload.length <= this.#target.limits.bulkBytes) {
-        this.#fast.send(new SentRequest(route.bytes, payload, resolve, reject, null));
+        this.#main.send(new SentRequest(route.bytes, payload, resolve, reject, null));
       } else {
         route.bulk++;
         this.#bulk.send(new SentRequest(route.bytes, payload, resolve, reject, route.onBulkSettled));
@@ -145,16 +145,19 @@ class TwoLaneEnd implements TcpEnd {
    * opens a dedicated connection. The main connection is used until that one is ready.
    */
   #forUrgent(): Connection {
-    const requests = this.#fast.inFlight - this.#longPolls.onMain;
+    const requests = this.#main.inFlight - this.#longPolls.onMain;
     if (requests > Math.min(BACKLOG_REQUESTS, this.#target.limits.maxInFlight / 2)) this.#urgent.open();
-    return this.#urgent.status === "ready" ? this.#urgent : this.#fast;
+    return this.#urgent.status === "ready" ? this.#urgent : this.#main;
   }
 
   #addRoute(method: string): Route {
     checkMethod(method);
     const name = Buffer.from(method);
     if (name.length > MAX_ROUTE_BYTES) {
-      throw new RemoteError("BAD_METHOD", `a method's name has at most ${MAX_ROUTE_BYTES} bytes, not ${name.length}`);
+      throw new RemoteError(
+        "BAD_METHOD",
+        `a method name may have at most ${MAX_ROUTE_BYTES} bytes, got ${name.length}`,
+      );
     }
     const bytes = Buffer.allocUnsafeSlow(2 + name.length);
     bytes.writeUInt16BE(name.length, 0);
@@ -181,10 +184,10 @@ class TwoLaneEnd implements TcpEnd {
   }
 
   async ready(options: CallOptions = {}): Promise<void> {
-    if (this.#fast.status === "closed") throw closed();
+    if (this.#main.status === "closed") throw closed();
     const refused = refusal("ready", options);
     if (refused !== undefined) throw refused;
-    if (this.#fast.status === "ready") return;
+    if (this.#main.status === "ready") return;
     let waiter: Waiter | undefined;
     const connected = new Promise<void>((resolve, reject) => {
       waiter = { resolve, reject };
@@ -208,10 +211,10 @@ class TwoLaneEnd implements TcpEnd {
 
   state(): EndState {
     return {
-      status: this.#fast.status as EndState["status"],
+      status: this.#main.status as EndState["status"],
       error: this.#error,
       node: this.#node,
-      roundTripMs: this.#fast.roundTripMs,
+      roundTripMs: this.#main.roundTripMs,
       inFlight: this.#connections.reduce((sum, { inFlight }) => sum + inFlight, 0),
       queuedBytes: this.#connections.reduce((sum, { queuedBytes }) => sum + queuedBytes, 0),
     };
@@ -251,14 +254,14 @@ export function connectTo(options: ConnectOptions): TcpEnd {
   if (expectNodeId !== "") checkName("expectNodeId", expectNodeId);
   if (typeof host !== "string" || host === "") throw new InvalidArgumentError("host must be a name or an address");
   integer(1, 65_535)(port, "port");
-  const party = resolveEndpoint(options);
-  const user = parseUserSecret(party.secret);
+  const endpoint = resolveEndpoint(options);
+  const user = parseUserSecret(endpoint.secret);
   const caller =
     as === "client"
       ? ({ role: "client", name: user?.name ?? "" } as const)
       : ({ role: "peer", name: as.nodeId } as const);
-  const credential = credentialOf(party.secret, user);
-  return new TwoLaneEnd({ ...party, ...caller, credential, host, port, expectNodeId }, isBulk);
+  const credential = credentialOf(endpoint.secret, user);
+  return new MultiConnectionEnd({ ...endpoint, ...caller, credential, host, port, expectNodeId }, isBulk);
 }
 
 /** Picks the caller's credential. A caller that has both secrets uses the node secret, which grants every permission. */

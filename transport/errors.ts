@@ -38,7 +38,7 @@ export class UnsafeBindError extends KvraftError {
     super(
       "UNSAFE_BIND",
       `binding to "${host}" without authentication would let everyone on the network read and write; ` +
-        "give tls or secret, or bind to 127.0.0.1, or say allowUnauthenticated: true",
+        "set tls or secret, bind to 127.0.0.1, or set allowUnauthenticated: true",
     );
   }
 }

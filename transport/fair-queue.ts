@@ -5,23 +5,23 @@ const REQUEST_COST = 2 << 10;
 /** The cost of each decoded value in a request, since one request may carry a hundred commands. */
 const VALUE_COST = 256;
 /** The smallest window: about thirty small requests may always be in progress. */
-const LEAST_WINDOW = 128 << 10;
+const MIN_WINDOW = 128 << 10;
 /** The largest window, about 16,000 small requests, so that a flood cannot starve the node's other work. */
-const MOST_WINDOW = 64 << 20;
+const MAX_WINDOW = 64 << 20;
 /** The interval at which demand is sampled and the window is resized. */
-const LOOK_MS = 250;
+const SAMPLE_INTERVAL_MS = 250;
 /** A light flow still counts as active for this many samples after its last request. */
-const REMEMBERED_LOOKS = 8;
-const LITTLE = LEAST_WINDOW / 4;
+const MAX_IDLE_SAMPLES = 8;
+const LIGHT_DEMAND = MIN_WINDOW / 4;
 /**
  * A request in progress for one to two times this many samples stops counting as load: it is waiting for a lock, a change or
  * a majority, not for this node.
  */
-const STALE_LOOKS = 4;
+const STALE_SAMPLES = 4;
 /** The longest time spent dispatching queued requests before yielding to the event loop. */
-const STREAK_MS = 5;
+const DISPATCH_SLICE_MS = 5;
 /** The weight of the newest sample in the moving average `hiddenCost`. */
-const NEW_PART = 1 / 4;
+const SMOOTHING_FACTOR = 1 / 4;
 
 /** The cost of the requests in progress, kept in two generations so that stale requests drop out. */
 class Load {
@@ -42,7 +42,7 @@ class Load {
     else if (age === 1) this.#old -= cost;
   }
 
-  grow(): void {
+  nextGeneration(): void {
     this.#old = this.#young;
     this.#young = 0;
   }
@@ -62,11 +62,11 @@ export interface QueuedRequest {
 class User {
   readonly name: string;
   readonly load = new Load();
-  readonly visitors = new Set<Flow>();
+  readonly flows = new Set<Flow>();
   /** The total cost of the user's requests that were admitted from the queue. The user with the lowest goes next. */
   virtualTime = 0;
   /** The virtual time of this user's most recently dispatched flow. */
-  reached = 0;
+  dispatchedTime = 0;
   waiting = 0;
   /** The number of this user's flows that have demand. */
   active = 1;
@@ -86,7 +86,7 @@ export class Flow {
   /** The peak cost of outstanding requests: in the last busy sample interval (`demand`) and in the current one (`peak`). */
   demand = 0;
   peak = 0;
-  idleLooks = 0;
+  idleSamples = 0;
   /** A moving average of the cost that a request's size does not show: its reply bytes and decoded values. */
   hiddenCost = 0;
 
@@ -111,21 +111,21 @@ export class FairQueue {
   readonly #users = new Map<string, User>();
   readonly #load = new Load();
   readonly #waiting = new Set<Flow>();
-  #window = MOST_WINDOW;
+  #window = MAX_WINDOW;
   /** The number of users that have demand. */
   #active = 1;
   /** The load at which the window is resized without waiting for the next sample. */
-  #lookAt = LEAST_WINDOW;
-  #looks = 0;
+  #resizeAt = MIN_WINDOW;
+  #samples = 0;
   #age = 0;
   /** The virtual time of the most recently dispatched user. */
-  #reached = 0;
+  #dispatchedTime = 0;
   /** The cost of the requests completed since the last sample. */
   #done = 0;
-  #speed = 0;
-  #isCalling = false;
+  #throughput = 0;
+  #isDispatching = false;
   #timer: TimerHandle | undefined;
-  #callTimer: TimerHandle | undefined;
+  #dispatchTimer: TimerHandle | undefined;
 
   /** `roundTripMs` returns the round-trip time to enough other nodes for a majority. */
   constructor(clock: Clock, roundTripMs: () => number) {
@@ -134,209 +134,209 @@ export class FairQueue {
   }
 
   /** Adds a flow for a new connection of the user `name`. */
-  visit(name: string): Flow {
+  addFlow(name: string): Flow {
     let user = this.#users.get(name);
     if (user === undefined) this.#users.set(name, (user = new User(name)));
-    const visitor = new Flow(user);
-    user.visitors.add(visitor);
-    return visitor;
+    const flow = new Flow(user);
+    user.flows.add(flow);
+    return flow;
   }
 
   /** Removes the flow of a closed connection and drops its queued requests. */
-  removeFlow(visitor: Flow): void {
-    const { user } = visitor;
-    visitor.queue.length = 0;
-    this.#endWait(visitor);
-    user.visitors.delete(visitor);
-    if (user.visitors.size === 0) this.#users.delete(user.name);
+  removeFlow(flow: Flow): void {
+    const { user } = flow;
+    flow.queue.length = 0;
+    this.#endWait(flow);
+    user.flows.delete(flow);
+    if (user.flows.size === 0) this.#users.delete(user.name);
   }
 
   /** Returns true if the request may start at once. Otherwise queues it and calls its `begin` later. */
-  tryAdmit(visitor: Flow, turn: QueuedRequest): boolean {
-    turn.cost = REQUEST_COST + turn.bytes + visitor.hiddenCost;
-    if (visitor.queue.length === 0 && (this.#load.cost < this.#window || this.#isWithinShare(visitor, turn))) {
-      this.#add(visitor, turn);
+  tryAdmit(flow: Flow, request: QueuedRequest): boolean {
+    request.cost = REQUEST_COST + request.bytes + flow.hiddenCost;
+    if (flow.queue.length === 0 && (this.#load.cost < this.#window || this.#isWithinShare(flow, request))) {
+      this.#add(flow, request);
       return true;
     }
-    if (visitor.queue.length === 0) this.#beginWait(visitor);
-    visitor.queue.push(turn);
-    visitor.queuedCost += turn.cost;
-    this.#note(visitor);
+    if (flow.queue.length === 0) this.#beginWait(flow);
+    flow.queue.push(request);
+    flow.queuedCost += request.cost;
+    this.#updatePeak(flow);
     return false;
   }
 
   /** Records that an admitted request will reply asynchronously. Requests that reply at once delay no other request. */
-  stays(visitor: Flow): void {
-    const isNew = visitor.demand === 0 && visitor.peak === 0;
-    this.#note(visitor);
+  markAsync(flow: Flow): void {
+    const isNew = flow.demand === 0 && flow.peak === 0;
+    this.#updatePeak(flow);
     const { cost } = this.#load;
-    if (cost >= this.#lookAt || (isNew && cost > LEAST_WINDOW)) this.#look();
-    this.#timer ??= this.#clock.setTimeout(this.#onTimer, LOOK_MS);
+    if (cost >= this.#resizeAt || (isNew && cost > MIN_WINDOW)) this.#resizeWindow();
+    this.#timer ??= this.#clock.setTimeout(this.#onTimer, SAMPLE_INTERVAL_MS);
   }
 
   /** Stops counting a request as load, because it only waits from here on, as a long poll does. */
-  rest(visitor: Flow, turn: QueuedRequest): void {
-    this.#remove(visitor, turn);
-    turn.age = -Infinity;
-    if (this.#waiting.size > 0) this.#call(visitor);
+  park(flow: Flow, request: QueuedRequest): void {
+    this.#remove(flow, request);
+    request.age = -Infinity;
+    if (this.#waiting.size > 0) this.#dispatch(flow);
   }
 
   /** Completes a request, given the size of its reply and the number of values in its arguments. */
-  end(visitor: Flow, turn: QueuedRequest, answerBytes: number, values: number): void {
-    this.#remove(visitor, turn);
-    this.#done += turn.cost;
+  end(flow: Flow, request: QueuedRequest, replyBytes: number, values: number): void {
+    this.#remove(flow, request);
+    this.#done += request.cost;
     // Round to an integer: with fractional costs, the load would never return to exactly 0.
-    visitor.hiddenCost += Math.round((answerBytes + values * VALUE_COST - visitor.hiddenCost) * NEW_PART);
-    if (this.#waiting.size > 0) this.#call(visitor);
+    flow.hiddenCost += Math.round((replyBytes + values * VALUE_COST - flow.hiddenCost) * SMOOTHING_FACTOR);
+    if (this.#waiting.size > 0) this.#dispatch(flow);
   }
 
   /** Cancels the timers. */
   close(): void {
-    for (const timer of [this.#timer, this.#callTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
+    for (const timer of [this.#timer, this.#dispatchTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
   }
 
-  #add(visitor: Flow, turn: QueuedRequest): void {
-    turn.age = this.#age;
-    this.#load.add(turn.cost);
-    visitor.user.load.add(turn.cost);
-    visitor.load.add(turn.cost);
+  #add(flow: Flow, request: QueuedRequest): void {
+    request.age = this.#age;
+    this.#load.add(request.cost);
+    flow.user.load.add(request.cost);
+    flow.load.add(request.cost);
   }
 
-  #remove(visitor: Flow, { cost, age }: QueuedRequest): void {
-    for (const load of [this.#load, visitor.user.load, visitor.load]) load.remove(cost, this.#age - age);
+  #remove(flow: Flow, { cost, age }: QueuedRequest): void {
+    for (const load of [this.#load, flow.user.load, flow.load]) load.remove(cost, this.#age - age);
   }
 
   /** Whether the request fits in its flow's equal share of the smallest window. */
   #isWithinShare({ user, load }: Flow, { cost }: QueuedRequest): boolean {
-    return (load.cost + cost) * this.#active * user.active <= LEAST_WINDOW;
+    return (load.cost + cost) * this.#active * user.active <= MIN_WINDOW;
   }
 
-  #note(visitor: Flow): void {
-    visitor.peak = Math.max(visitor.peak, visitor.load.cost + visitor.queuedCost);
+  #updatePeak(flow: Flow): void {
+    flow.peak = Math.max(flow.peak, flow.load.cost + flow.queuedCost);
   }
 
   // ---- queued requests ----------------------------------------------------------------------------------------------------
 
   /** Marks a flow as backlogged. An idle flow earns no credit: its virtual time advances to the current one. */
-  #beginWait(visitor: Flow): void {
-    const { user } = visitor;
-    if (user.waiting++ === 0) user.virtualTime = Math.max(user.virtualTime, this.#reached);
-    visitor.virtualTime = Math.max(visitor.virtualTime, user.reached);
-    this.#waiting.add(visitor);
+  #beginWait(flow: Flow): void {
+    const { user } = flow;
+    if (user.waiting++ === 0) user.virtualTime = Math.max(user.virtualTime, this.#dispatchedTime);
+    flow.virtualTime = Math.max(flow.virtualTime, user.dispatchedTime);
+    this.#waiting.add(flow);
   }
 
-  #endWait(visitor: Flow): void {
-    if (this.#waiting.delete(visitor)) visitor.user.waiting--;
-    visitor.queuedCost = 0;
+  #endWait(flow: Flow): void {
+    if (this.#waiting.delete(flow)) flow.user.waiting--;
+    flow.queuedCost = 0;
   }
 
   /** Admits queued requests while there is capacity. `last` is the flow that has just freed some. */
-  #call(last: Flow | null): void {
+  #dispatch(last: Flow | null): void {
     // An admitted request may complete synchronously and re-enter this method.
-    if (this.#isCalling) return;
-    this.#isCalling = true;
-    const begun = this.#clock.now();
+    if (this.#isDispatching) return;
+    this.#isDispatching = true;
+    const startMs = this.#clock.now();
     while (this.#waiting.size > 0) {
       const own = last?.queue[0];
       if (own !== undefined && this.#isWithinShare(last as Flow, own)) this.#begin(last as Flow);
       else if (this.#load.cost < this.#window) this.#begin(this.#next());
       else break;
-      if (this.#clock.now() - begun < STREAK_MS) continue;
-      this.#callTimer ??= this.#clock.setTimeout(this.#onCallTimer, 0);
+      if (this.#clock.now() - startMs < DISPATCH_SLICE_MS) continue;
+      this.#dispatchTimer ??= this.#clock.setTimeout(this.#onDispatchTimer, 0);
       break;
     }
-    this.#isCalling = false;
+    this.#isDispatching = false;
   }
 
-  readonly #onCallTimer = (): void => {
-    this.#callTimer = undefined;
-    this.#call(null);
+  readonly #onDispatchTimer = (): void => {
+    this.#dispatchTimer = undefined;
+    this.#dispatch(null);
   };
 
   #next(): Flow {
     let next: Flow | null = null;
-    for (const visitor of this.#waiting) {
-      const { user, virtualTime } = visitor;
+    for (const flow of this.#waiting) {
+      const { user, virtualTime } = flow;
       if (
         next === null ||
         user.virtualTime < next.user.virtualTime ||
         (user === next.user && virtualTime < next.virtualTime)
       )
-        next = visitor;
+        next = flow;
     }
     const { user, virtualTime } = next as Flow;
-    this.#reached = user.virtualTime;
-    user.reached = virtualTime;
+    this.#dispatchedTime = user.virtualTime;
+    user.dispatchedTime = virtualTime;
     return next as Flow;
   }
 
-  #begin(visitor: Flow): void {
-    const turn = visitor.queue.shift() as QueuedRequest;
-    visitor.queuedCost -= turn.cost;
-    visitor.virtualTime += turn.cost;
-    visitor.user.virtualTime += turn.cost;
-    if (visitor.queue.length === 0) this.#endWait(visitor);
-    this.#add(visitor, turn);
-    turn.begin?.();
+  #begin(flow: Flow): void {
+    const request = flow.queue.shift() as QueuedRequest;
+    flow.queuedCost -= request.cost;
+    flow.virtualTime += request.cost;
+    flow.user.virtualTime += request.cost;
+    if (flow.queue.length === 0) this.#endWait(flow);
+    this.#add(flow, request);
+    request.begin?.();
   }
 
   // ---- the window ---------------------------------------------------------------------------------------------------------
 
   readonly #onTimer = (): void => {
     this.#timer = undefined;
-    this.#speed = this.#done / LOOK_MS;
+    this.#throughput = this.#done / SAMPLE_INTERVAL_MS;
     this.#done = 0;
-    const isOld = ++this.#looks % STALE_LOOKS === 0;
+    const isOld = ++this.#samples % STALE_SAMPLES === 0;
     if (isOld) {
       this.#age++;
-      this.#load.grow();
+      this.#load.nextGeneration();
     }
-    let isAnybodyHere = false;
+    let hasDemand = false;
     for (const user of this.#users.values()) {
-      if (isOld) user.load.grow();
-      for (const visitor of user.visitors) {
-        if (isOld) visitor.load.grow();
-        forgetSlowly(visitor);
-        isAnybodyHere ||= visitor.demand > 0;
+      if (isOld) user.load.nextGeneration();
+      for (const flow of user.flows) {
+        if (isOld) flow.load.nextGeneration();
+        sampleDemand(flow);
+        hasDemand ||= flow.demand > 0;
       }
     }
-    this.#look();
-    if (isAnybodyHere) this.#timer = this.#clock.setTimeout(this.#onTimer, LOOK_MS);
-    this.#call(null);
+    this.#resizeWindow();
+    if (hasDemand) this.#timer = this.#clock.setTimeout(this.#onTimer, SAMPLE_INTERVAL_MS);
+    this.#dispatch(null);
   };
 
   /** Sets the window to the load that there would be if every user had the demand of the lightest one. */
-  #look(): void {
+  #resizeWindow(): void {
     let active = 0;
     let total = 0;
-    let leastOfUsers = Infinity;
+    let minUserDemand = Infinity;
     for (const user of this.#users.values()) {
       user.active = 0;
-      let least = Infinity;
-      for (const { demand, peak } of user.visitors) {
-        const most = Math.max(demand, peak);
-        if (most === 0) continue;
+      let minFlowDemand = Infinity;
+      for (const { demand, peak } of user.flows) {
+        const flowDemand = Math.max(demand, peak);
+        if (flowDemand === 0) continue;
         user.active++;
-        total += most;
-        least = Math.min(least, most);
+        total += flowDemand;
+        minFlowDemand = Math.min(minFlowDemand, flowDemand);
       }
       if (user.active === 0) continue;
       active++;
-      leastOfUsers = Math.min(leastOfUsers, user.active * least);
+      minUserDemand = Math.min(minUserDemand, user.active * minFlowDemand);
     }
-    const even = active * leastOfUsers;
-    const travelling = 2 * this.#speed * this.#roundTripMs();
+    const fairLoad = active * minUserDemand;
+    const inTransit = 2 * this.#throughput * this.#roundTripMs();
     this.#active = active;
-    this.#window = active === 0 || 2 * even >= total ? MOST_WINDOW : Math.max(LEAST_WINDOW + travelling, even);
-    this.#lookAt = Math.max(LEAST_WINDOW, 2 * this.#load.cost);
+    this.#window = active === 0 || 2 * fairLoad >= total ? MAX_WINDOW : Math.max(MIN_WINDOW + inTransit, fairLoad);
+    this.#resizeAt = Math.max(MIN_WINDOW, 2 * this.#load.cost);
   }
 }
 
-function forgetSlowly(visitor: Flow): void {
-  const { peak } = visitor;
+function sampleDemand(flow: Flow): void {
+  const { peak } = flow;
   if (peak > 0) {
-    visitor.demand = peak;
-    visitor.idleLooks = 0;
-  } else if (visitor.demand > LITTLE || ++visitor.idleLooks >= REMEMBERED_LOOKS) visitor.demand = 0;
-  visitor.peak = visitor.load.cost + visitor.queuedCost;
+    flow.demand = peak;
+    flow.idleSamples = 0;
+  } else if (flow.demand > LIGHT_DEMAND || ++flow.idleSamples >= MAX_IDLE_SAMPLES) flow.demand = 0;
+  flow.peak = flow.load.cost + flow.queuedCost;
 }

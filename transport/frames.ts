@@ -99,10 +99,10 @@ export class FrameDecoder {
     const end = Math.min(at + total - this.#used, chunk.length);
     this.#keep(chunk, at, end, total);
     if (this.#used < total) return -1;
-    const whole = this.#partial as Buffer;
+    const frame = this.#partial as Buffer;
     this.#used = 0;
-    if (whole.length > KEPT_PARTIAL_BYTES) this.#partial = null;
-    return emit(whole, 0, total, onFrame) ? end : -1;
+    if (frame.length > KEPT_PARTIAL_BYTES) this.#partial = null;
+    return emit(frame, 0, total, onFrame) ? end : -1;
   }
 
   /** Appends bytes to the reassembly buffer. `total` is the frame's full size, if known. */
@@ -110,8 +110,8 @@ export class FrameDecoder {
     if (this.#used === 0) this.#begun++;
     const needed = this.#used + end - start;
     if (this.#partial === null || this.#partial.length < needed) {
-      const room = Math.min(Math.max(needed, 2 * this.#used), total);
-      const grown = Buffer.allocUnsafeSlow(Math.max(room, FIRST_PARTIAL_BYTES));
+      const capacity = Math.min(Math.max(needed, 2 * this.#used), total);
+      const grown = Buffer.allocUnsafeSlow(Math.max(capacity, FIRST_PARTIAL_BYTES));
       if (this.#partial !== null) this.#partial.copy(grown, 0, 0, this.#used);
       this.#partial = grown;
     }

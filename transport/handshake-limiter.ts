@@ -2,7 +2,7 @@ import type { Socket } from "../runtime/index.js";
 import { hostAndPort } from "./text.js";
 
 /** The socket members that the limiter uses. The sockets of an HTTP server have them too. */
-type Guest = Pick<Socket, "remoteAddress" | "remotePort" | "destroy"> & {
+type PendingSocket = Pick<Socket, "remoteAddress" | "remotePort" | "destroy"> & {
   once(event: "close", listener: () => void): unknown;
 };
 
@@ -10,7 +10,7 @@ type Guest = Pick<Socket, "remoteAddress" | "remotePort" | "destroy"> & {
 export function addressOf({
   remoteAddress = "?",
   remotePort = 0,
-}: Pick<Guest, "remoteAddress" | "remotePort">): string {
+}: Pick<PendingSocket, "remoteAddress" | "remotePort">): string {
   return hostAndPort(remoteAddress, remotePort);
 }
 
@@ -19,42 +19,42 @@ export function addressOf({
  * oldest connection from the host that has the most, and never the newest.
  */
 export class HandshakeLimiter {
-  readonly #maxGuests: number;
+  readonly #maxSockets: number;
   /** The unauthenticated sockets by remote address, oldest first. */
-  readonly #guests = new Map<string, Guest>();
+  readonly #sockets = new Map<string, PendingSocket>();
 
-  constructor(maxGuests: number) {
-    this.#maxGuests = maxGuests;
+  constructor(maxSockets: number) {
+    this.#maxSockets = maxSockets;
   }
 
   /** Tracks a new socket. Returns true if another one was closed to stay within the limit. */
-  enter(guest: Guest): boolean {
-    const address = addressOf(guest);
-    this.#guests.set(address, guest);
-    guest.once("close", () => {
-      if (this.#guests.get(address) === guest) this.#guests.delete(address);
+  enter(socket: PendingSocket): boolean {
+    const address = addressOf(socket);
+    this.#sockets.set(address, socket);
+    socket.once("close", () => {
+      if (this.#sockets.get(address) === socket) this.#sockets.delete(address);
     });
-    if (this.#guests.size <= this.#maxGuests) return false;
+    if (this.#sockets.size <= this.#maxSockets) return false;
     this.closeOldest();
     return true;
   }
 
   /** Stops tracking a socket that has authenticated. */
   leave(address: string): void {
-    this.#guests.delete(address);
+    this.#sockets.delete(address);
   }
 
   /** Closes the oldest unauthenticated socket of the host that has the most. */
   closeOldest(): void {
     const counts = new Map<string | undefined, number>();
-    for (const { remoteAddress } of this.#guests.values()) {
+    for (const { remoteAddress } of this.#sockets.values()) {
       counts.set(remoteAddress, (counts.get(remoteAddress) ?? 0) + 1);
     }
     const most = Math.max(...counts.values());
-    for (const [address, guest] of this.#guests) {
-      if (counts.get(guest.remoteAddress) !== most) continue;
-      this.#guests.delete(address);
-      guest.destroy();
+    for (const [address, socket] of this.#sockets) {
+      if (counts.get(socket.remoteAddress) !== most) continue;
+      this.#sockets.delete(address);
+      socket.destroy();
       return;
     }
   }

@@ -1,7 +1,7 @@
 import { encode, isCount, randomBytes, type Runtime } from "../runtime/index.js";
 import { PROVINGS, type Proving } from "./credentials.js";
 import { decodeSent, FrameError, RefusedError, type RefusalReason } from "./errors.js";
-import { clip, inWords } from "./text.js";
+import { clip, describeValue } from "./text.js";
 
 /**
  * Each side names the range of protocol versions that it speaks, and the connection uses the highest common one. The proofs cover
@@ -82,7 +82,10 @@ export function decodeHello(body: Uint8Array): Hello {
   const protocol = negotiate(fields[1], fields[10], "the caller");
   const role = fields[3];
   if (role !== "peer" && role !== "client") {
-    throw new RefusedError("role", `the role must be "peer" or "client", not ${inWords(role, MAX_QUOTED_LENGTH)}`);
+    throw new RefusedError(
+      "role",
+      `the role must be "peer" or "client", not ${describeValue(role, MAX_QUOTED_LENGTH)}`,
+    );
   }
   return {
     clusterId: name(fields, 2),
@@ -152,12 +155,12 @@ export function encodeRefusal(error: RefusedError): Uint8Array {
 export function decodeRefusal(body: Uint8Array, who: string): RefusedError {
   const [reason, message] = tuple("refused", body);
   const known = typeof reason === "string" && REASONS.includes(reason) ? (reason as RefusalReason) : "version";
-  return new RefusedError(known, `${who} refuses: ${inWords(message, MAX_REFUSAL_LENGTH)}`);
+  return new RefusedError(known, `${who} refuses: ${describeValue(message, MAX_REFUSAL_LENGTH)}`);
 }
 
 /** Decodes a handshake message into its fields, which are untrusted and still need validation. */
 function tuple(what: string, body: Uint8Array): readonly unknown[] {
-  const value = decodeSent(body, `a ${what} that does not decode`);
+  const value = decodeSent(body, `a ${what} cannot be decoded`);
   if (!Array.isArray(value)) throw new FrameError(`a ${what} must be an array`);
   return value;
 }
@@ -166,7 +169,9 @@ function tuple(what: string, body: Uint8Array): readonly unknown[] {
 function negotiate(min: unknown, max: unknown = min, who: string): number {
   const common = isCount(min) && isCount(max) ? Math.min(max, PROTOCOL_VERSION) : 0;
   if (common >= MIN_PROTOCOL_VERSION && common >= (min as number)) return common;
-  const theirs = (min === max ? [min] : [min, max]).map((bound) => inWords(bound, MAX_QUOTED_LENGTH)).join(" to ");
+  const theirs = (min === max ? [min] : [min, max])
+    .map((bound) => describeValue(bound, MAX_QUOTED_LENGTH))
+    .join(" to ");
   const ours = `${MIN_PROTOCOL_VERSION} to ${PROTOCOL_VERSION}`;
   throw new RefusedError(
     "version",
@@ -177,7 +182,7 @@ function negotiate(min: unknown, max: unknown = min, who: string): number {
 function name(fields: readonly unknown[], at: number): string {
   const value = fields[at];
   if (typeof value !== "string" || value.length > MAX_NAME_LENGTH) {
-    throw new FrameError(`field ${at} of a handshake must be a name of at most ${MAX_NAME_LENGTH} characters`);
+    throw new FrameError(`field ${at} of a handshake must be a string of at most ${MAX_NAME_LENGTH} characters`);
   }
   return value;
 }

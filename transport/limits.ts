@@ -7,7 +7,7 @@ import {
   type Resolved,
 } from "../runtime/index.js";
 
-const limit = (standard: number): Setting<number, number> => setting(positive(2 ** 31 - 1), standard);
+const limit = (defaultValue: number): Setting<number, number> => setting(positive(2 ** 31 - 1), defaultValue);
 
 /** Limits on every resource that a remote machine could exhaust. Times are in milliseconds, sizes in bytes. */
 export const transportLimits = {

@@ -55,19 +55,19 @@ export class RateLimitedLogger implements Logger {
   /** Logs the pending counts of suppressed lines and cancels the timer. */
   close(): void {
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
-    this.#sumUp();
+    this.#flushCounts();
   }
 
   #add(level: keyof Logger, details: object, message: string): void {
     const kind = this.#kindOf(level, details, message);
     const nowMs = this.#clock.now();
     if (nowMs - kind.sinceMs >= MINUTE_MS) {
-      tellCount(kind);
+      logSuppressed(kind);
       kind.sinceMs = nowMs;
       kind.lines = 0;
     }
     if (++kind.lines <= MAX_LINES) kind.log(shortened(details), message);
-    else this.#timer ??= this.#clock.setTimeout(this.#sumUp, MINUTE_MS);
+    else this.#timer ??= this.#clock.setTimeout(this.#flushCounts, MINUTE_MS);
   }
 
   #kindOf(level: keyof Logger, details: object, message: string): Kind {
@@ -83,14 +83,14 @@ export class RateLimitedLogger implements Logger {
     return kind;
   }
 
-  readonly #sumUp = (): void => {
+  readonly #flushCounts = (): void => {
     this.#timer = undefined;
-    for (const kind of this.#kinds.values()) tellCount(kind);
+    for (const kind of this.#kinds.values()) logSuppressed(kind);
     this.#kinds.clear();
   };
 }
 
-function tellCount({ log, text, lines }: Kind): void {
+function logSuppressed({ log, text, lines }: Kind): void {
   const count = lines - MAX_LINES;
   if (count > 0) log({ count }, `${text}: ${count} more times within a minute`);
 }

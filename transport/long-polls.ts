@@ -4,7 +4,7 @@ import { SentRequest, type Connection } from "./connection.js";
 import type { TransportLimits } from "./limits.js";
 
 /** Long polls may use this fraction of the main connection's `maxInFlight`, so most clients never need a second connection. */
-const SHARED_PART = 1 / 4;
+const SHARED_FRACTION = 1 / 4;
 /** A larger long poll never takes the main connection, whose `maxQueuedBytes` it would hold for seconds. */
 const MAX_SHARED_BYTES = 1024;
 /** The most queued long polls that are sent or dropped in one tick of the event loop. */
@@ -63,7 +63,7 @@ export class LongPolls {
   }
 
   #transmit({ route, payload, resolve, reject }: Queued): void {
-    if (this.#onMain + 1 <= this.#limits.maxInFlight * SHARED_PART && payload.length <= MAX_SHARED_BYTES) {
+    if (this.#onMain + 1 <= this.#limits.maxInFlight * SHARED_FRACTION && payload.length <= MAX_SHARED_BYTES) {
       this.#onMain++;
       this.#main.send(new SentRequest(route, payload, resolve, reject, this.#onMainSettled));
     } else {

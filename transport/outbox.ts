@@ -5,7 +5,7 @@ import { HEAD_BYTES, PREFIX_BYTES } from "./frames.js";
 const SLAB_BYTES = 32 << 10;
 const LARGE_BYTES = SLAB_BYTES / 4;
 /** The bytes written to the socket per flush, after which it must drain. Large payloads are split into chunks of this size. */
-const HANDOVER_BYTES = 256 << 10;
+const FLUSH_BYTES = 256 << 10;
 
 /**
  * The send queue of one connection. It coalesces all frames of one event-loop tick into one write, because a system call
@@ -13,11 +13,11 @@ const HANDOVER_BYTES = 256 << 10;
  */
 export class Outbox {
   readonly #socket: Socket;
-  readonly #atTurnEnd: ((fn: () => void) => void) | null;
+  readonly #atTickEnd: ((fn: () => void) => void) | null;
   readonly #onFlushed: () => void;
   #chunks: Uint8Array[] = [];
   /** The number of `#chunks` written to the socket. The array is cleared once all are written. */
-  #handed = 0;
+  #written = 0;
   /** The unwritten bytes in `#chunks` and in the current slab. */
   #bytes = 0;
   #slab: Buffer | null = null;
@@ -29,9 +29,9 @@ export class Outbox {
   isBlocked = false;
 
   /** If `atTickEnd` is null, each frame is written separately. */
-  constructor(socket: Socket, atTurnEnd: ((fn: () => void) => void) | null, onFlushed: () => void) {
+  constructor(socket: Socket, atTickEnd: ((fn: () => void) => void) | null, onFlushed: () => void) {
     this.#socket = socket;
-    this.#atTurnEnd = atTurnEnd;
+    this.#atTickEnd = atTickEnd;
     this.#onFlushed = onFlushed;
   }
 
@@ -83,23 +83,23 @@ export class Outbox {
 
   #addLarge(payload: Uint8Array): void {
     this.#finishChunk();
-    for (let at = 0; at < payload.length; at += HANDOVER_BYTES) {
-      this.#chunks.push(payload.subarray(at, at + HANDOVER_BYTES));
+    for (let at = 0; at < payload.length; at += FLUSH_BYTES) {
+      this.#chunks.push(payload.subarray(at, at + FLUSH_BYTES));
     }
     this.#bytes += payload.length;
   }
 
   #schedule(): void {
     if (this.isBlocked || this.#isScheduled) return;
-    if (this.#atTurnEnd === null) {
+    if (this.#atTickEnd === null) {
       this.flush();
       return;
     }
     this.#isScheduled = true;
-    this.#atTurnEnd(this.#onTurnEnd);
+    this.#atTickEnd(this.#onTickEnd);
   }
 
-  readonly #onTurnEnd = (): void => {
+  readonly #onTickEnd = (): void => {
     this.#isScheduled = false;
     if (!this.isBlocked) this.flush();
   };
@@ -112,12 +112,12 @@ export class Outbox {
     const chunks = this.#chunks;
     const socket = this.#socket;
     let bytes = 0;
-    if (this.#handed < chunks.length) {
+    if (this.#written < chunks.length) {
       // Corking pays off only for several chunks; for a single one it is pure overhead.
-      const isSingle = chunks.length - this.#handed === 1;
+      const isSingle = chunks.length - this.#written === 1;
       if (!isSingle) socket.cork();
-      while (this.#handed < chunks.length && bytes < HANDOVER_BYTES) {
-        const chunk = chunks[this.#handed++] as Uint8Array;
+      while (this.#written < chunks.length && bytes < FLUSH_BYTES) {
+        const chunk = chunks[this.#written++] as Uint8Array;
         bytes += chunk.length;
         socket.write(chunk);
       }
@@ -125,9 +125,9 @@ export class Outbox {
       this.#bytes -= bytes;
       this.isBlocked = socket.writableNeedDrain;
     }
-    if (this.#handed === chunks.length) {
+    if (this.#written === chunks.length) {
       this.#chunks = [];
-      this.#handed = 0;
+      this.#written = 0;
     } else {
       this.#schedule();
     }
@@ -140,7 +140,7 @@ export class Outbox {
     this.#chunks = [];
     this.#slab = null;
     this.#slabStart = this.#slabEnd = 0;
-    this.#handed = 0;
+    this.#written = 0;
     this.#bytes = 0;
   }
 }

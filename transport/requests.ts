@@ -28,13 +28,13 @@ function routeIn(body: Buffer, end: number): string {
 
 /** The server state that the requests of all connections share. */
 export interface RequestHost {
-  readonly party: Endpoint;
+  readonly endpoint: Endpoint;
   readonly nodeId: string;
-  readonly turns: FairQueue;
+  readonly fairQueue: FairQueue;
   /** Whether the server is shutting down and refuses new requests. */
   readonly isClosing: boolean;
   /** Called when a request has completed, even if its connection has closed meanwhile. */
-  onAnswered(): void;
+  onCompleted(): void;
 }
 
 /** The authenticated remote side of a connection. */
@@ -66,7 +66,7 @@ class Request implements QueuedRequest, Caller {
   readonly name: string;
   readonly address: string;
   /** Whether the request is a parked long poll. */
-  isHeld = false;
+  isParked = false;
   readonly #budget: LongPollBudget;
 
   constructor(
@@ -107,7 +107,7 @@ export class Requests {
   readonly #channel: Channel;
   readonly #sender: Sender;
   /** The connection's flow in the fair queue, or null for a node, whose requests bypass the queue. */
-  readonly #visitor: Flow | null;
+  readonly #flow: Flow | null;
   /** The number and total size of the requests without a reply, queued ones included. */
   count = 0;
   bytes = 0;
@@ -121,8 +121,8 @@ export class Requests {
     this.#host = host;
     this.#channel = channel;
     this.#sender = sender;
-    this.#visitor = role === "node" ? null : host.turns.visit(`${role} ${name}`);
-    this.#waiting = new Held(host.party.memory);
+    this.#flow = role === "node" ? null : host.fairQueue.addFlow(`${role} ${name}`);
+    this.#waiting = new Held(host.endpoint.memory);
   }
 
   /** Returns the bytes of the queued requests multiplied by their age in milliseconds. */
@@ -132,22 +132,22 @@ export class Requests {
 
   /** Drops the queued requests of a closed connection, as if they had never arrived. Started requests run to completion. */
   close(): void {
-    if (this.#visitor === null) return;
-    for (const { bytes } of this.#visitor.queue) {
+    if (this.#flow === null) return;
+    for (const { bytes } of this.#flow.queue) {
       this.count--;
       this.bytes -= bytes;
     }
     this.#waiting.set(0);
-    this.#host.turns.removeFlow(this.#visitor);
+    this.#host.fairQueue.removeFlow(this.#flow);
   }
 
   /** Accepts a request frame. `body` is valid only during the call. @throws FrameError if it is malformed. */
   take(id: number, body: Buffer): void {
-    if (body.length < 2) throw new FrameError("a request without a route");
+    if (body.length < 2) throw new FrameError("a request has no method name");
     const routeEnd = 2 + body.readUInt16BE(0);
-    if (routeEnd > body.length) throw new FrameError("a request whose route is longer than itself");
+    if (routeEnd > body.length) throw new FrameError("a request's method name is longer than the request");
     const bytes = body.length;
-    if (this.#isTooMuch(bytes)) {
+    if (this.#isOverLimit(bytes)) {
       this.#channel.send(FrameKind.busy, id, null, null);
       return;
     }
@@ -162,21 +162,21 @@ export class Requests {
     this.bytes += bytes;
     const args = body.subarray(routeEnd);
     const request = new Request(id, route, handler, bytes, this.#sender.caller, this.#budget);
-    if (this.#visitor !== null && !this.#host.turns.tryAdmit(this.#visitor, request)) this.#wait(request, args);
+    if (this.#flow !== null && !this.#host.fairQueue.tryAdmit(this.#flow, request)) this.#wait(request, args);
     else this.#begin(request, args);
   }
 
-  #isTooMuch(bytes: number): boolean {
-    const { isClosing, party } = this.#host;
-    const { limits, memory } = party;
+  #isOverLimit(bytes: number): boolean {
+    const { isClosing, endpoint } = this.#host;
+    const { limits, memory } = endpoint;
     const inFlight = this.count - this.#longPolls;
     if (isClosing || inFlight >= limits.maxInFlight || this.bytes + bytes > limits.maxQueuedBytes) return true;
-    return this.#visitor !== null && memory.bytes + bytes > memory.maxBytes;
+    return this.#flow !== null && memory.bytes + bytes > memory.maxBytes;
   }
 
   #wait(request: Request, args: Uint8Array): void {
     const copy = Uint8Array.from(args);
-    const { clock } = this.#host.party.runtime;
+    const { clock } = this.#host.endpoint.runtime;
     // Assign to a constant first: V8 keeps a function literal assigned directly to a property, and the bytes that it captures,
     // alive until a full garbage collection.
     const begin = (): void => {
@@ -192,65 +192,65 @@ export class Requests {
   }
 
   #begin(request: Request, bytes: Uint8Array): void {
-    const { nodeId, party, turns } = this.#host;
-    const visitor = this.#visitor;
-    party.memory.change(request.bytes);
+    const { nodeId, endpoint, fairQueue } = this.#host;
+    const flow = this.#flow;
+    endpoint.memory.change(request.bytes);
     let args: unknown;
     try {
-      args = decode(bytes, visitor === null ? Infinity : MAX_CLIENT_VALUES);
+      args = decode(bytes, flow === null ? Infinity : MAX_CLIENT_VALUES);
       request.values = valuesDecoded();
     } catch (cause) {
       this.#end(request, 0);
       if (!(cause instanceof DecodeError)) throw cause;
       throw new FrameError(`the arguments of a request do not decode: ${cause.message}`, { cause });
     }
-    const answer = (reply: Uint8Array | RemoteError): void => {
-      if (!this.#channel.isClosed) this.#answer(request, reply);
+    const onReply = (reply: Uint8Array | RemoteError): void => {
+      if (!this.#channel.isClosed) this.#reply(request, reply);
       this.#end(request, reply instanceof RemoteError ? 0 : reply.length);
-      this.#host.onAnswered();
+      this.#host.onCompleted();
     };
-    const isLater = carryOut(request.handler, request.route, args, nodeId, answer, request);
-    if (isLater && visitor !== null) turns.stays(visitor);
+    const isAsync = carryOut(request.handler, request.route, args, nodeId, onReply, request);
+    if (isAsync && flow !== null) fairQueue.markAsync(flow);
   }
 
   readonly #budget: LongPollBudget = {
     hasCapacity: ({ bytes }) => {
-      const { maxLongPolls, maxQueuedBytes } = this.#host.party.limits;
+      const { maxLongPolls, maxQueuedBytes } = this.#host.endpoint.limits;
       // The first long poll may have any size; otherwise a large one could never be served.
       const fits = this.#longPolls === 0 || this.#longPollBytes + bytes <= maxQueuedBytes / 2;
       return this.#longPolls < maxLongPolls && fits;
     },
     hold: (request) => {
-      if (request.isHeld) return;
+      if (request.isParked) return;
       // If a handler parks without checking for capacity, its request keeps counting against `maxInFlight`.
       if (this.#budget.hasCapacity(request)) this.#countLongPoll(request, 1);
-      if (this.#visitor !== null) this.#host.turns.rest(this.#visitor, request);
+      if (this.#flow !== null) this.#host.fairQueue.park(this.#flow, request);
     },
   };
 
   #countLongPoll(request: Request, change: 1 | -1): void {
-    request.isHeld = change > 0;
+    request.isParked = change > 0;
     this.#longPolls += change;
     this.#longPollBytes += change * request.bytes;
   }
 
-  #end(request: Request, answerBytes: number): void {
-    const { party, turns } = this.#host;
-    if (request.isHeld) this.#countLongPoll(request, -1);
+  #end(request: Request, replyBytes: number): void {
+    const { endpoint, fairQueue } = this.#host;
+    if (request.isParked) this.#countLongPoll(request, -1);
     this.count--;
     this.bytes -= request.bytes;
-    party.memory.change(-request.bytes);
-    if (this.#visitor !== null) turns.end(this.#visitor, request, answerBytes, request.values);
+    endpoint.memory.change(-request.bytes);
+    if (this.#flow !== null) fairQueue.end(this.#flow, request, replyBytes, request.values);
   }
 
-  #answer({ id, route }: Request, reply: Uint8Array | RemoteError): void {
+  #reply({ id, route }: Request, reply: Uint8Array | RemoteError): void {
     const maxBytes = this.#sender.maxFrameBytes - HEAD_BYTES;
     if (reply instanceof RemoteError) {
       this.#sendError(id, reply);
     } else if (reply.length > maxBytes) {
       const message = `the reply of "${route}" takes ${reply.length} bytes; the caller's maxFrameBytes allows ${maxBytes}`;
       this.#sendError(id, new RemoteError("BAD_REPLY", message));
-    } else if (this.#channel.queuedBytes + reply.length > this.#host.party.limits.maxQueuedBytes) {
+    } else if (this.#channel.queuedBytes + reply.length > this.#host.endpoint.limits.maxQueuedBytes) {
       // The caller is not reading its replies. Drop this one and queue a small `busy` frame instead.
       this.#channel.send(FrameKind.busy, id, null, null);
     } else this.#channel.send(FrameKind.reply, id, null, reply);

@@ -77,11 +77,11 @@ const DISMISSED = new DisconnectedError("this user was changed or removed");
 const CLOSING = new DisconnectedError("this node is closing");
 
 class TcpServer implements TransportServer, SessionHost {
-  readonly party: Endpoint;
+  readonly endpoint: Endpoint;
   readonly nodeId: string;
-  readonly guests: AuthPolicy;
+  readonly authPolicy: AuthPolicy;
   readonly services: Readonly<Record<Role, Services>>;
-  readonly turns: FairQueue;
+  readonly fairQueue: FairQueue;
   isClosing = false;
   address = { host: "", port: 0 };
   readonly #options: ListenOptions;
@@ -89,7 +89,7 @@ class TcpServer implements TransportServer, SessionHost {
   /** All open sockets, including those still in the TLS handshake. */
   readonly #sockets = new Set<Socket>();
   /** Tracks the sockets that have not finished their handshake. */
-  readonly #lobby: HandshakeLimiter;
+  readonly #handshakes: HandshakeLimiter;
   readonly #logger: RateLimitedLogger;
   readonly #sessions = new Set<Session>();
   #closed: Promise<void> | undefined;
@@ -99,15 +99,15 @@ class TcpServer implements TransportServer, SessionHost {
     const { nodeId, server, members, users, port = 0 } = options;
     checkName("nodeId", nodeId);
     portNumber(port, "port");
-    this.party = resolveEndpoint(options);
-    const { runtime, limits, logger, memory } = this.party;
-    memory.onFull = () => this.#makeRoom();
-    this.turns = new FairQueue(runtime.clock, options.roundTripMs ?? (() => 0));
-    this.#lobby = new HandshakeLimiter(limits.maxHandshakes);
+    this.endpoint = resolveEndpoint(options);
+    const { runtime, limits, logger, memory } = this.endpoint;
+    memory.onFull = () => this.#evictClients();
+    this.fairQueue = new FairQueue(runtime.clock, options.roundTripMs ?? (() => 0));
+    this.#handshakes = new HandshakeLimiter(limits.maxHandshakes);
     this.#logger = new RateLimitedLogger(logger, runtime.clock);
     this.#options = options;
     this.nodeId = nodeId;
-    this.guests = { secret: this.party.secret, members, users };
+    this.authPolicy = { secret: this.endpoint.secret, members, users };
     this.services = servicesOf(server);
     this.#listener = this.#makeListener();
   }
@@ -119,7 +119,7 @@ class TcpServer implements TransportServer, SessionHost {
   }
 
   connections(): ConnectionInfo[] {
-    const nowMs = this.party.runtime.clock.now();
+    const nowMs = this.endpoint.runtime.clock.now();
     const infos: ConnectionInfo[] = [];
     for (const session of this.#sessions) {
       if (session.role === null) continue;
@@ -156,8 +156,8 @@ class TcpServer implements TransportServer, SessionHost {
   close(options: CallOptions = {}): Promise<void> {
     const { signal, timeoutMs = CLOSE_TIMEOUT_MS } = options;
     this.#closed ??= this.#close(timeoutMs);
-    if (signal?.aborted) this.#cut();
-    else signal?.addEventListener("abort", () => this.#cut(), { once: true });
+    if (signal?.aborted) this.#destroySockets();
+    else signal?.addEventListener("abort", () => this.#destroySockets(), { once: true });
     return this.#closed;
   }
 
@@ -168,25 +168,25 @@ class TcpServer implements TransportServer, SessionHost {
   async #close(timeoutMs: number): Promise<void> {
     this.isClosing = true;
     const listenerClosed = new Promise<void>((resolve) => this.#listener.close(() => resolve()));
-    const timer = this.party.runtime.clock.setTimeout(() => this.#cut(), timeoutMs);
-    if (this.#isWorking()) {
+    const timer = this.endpoint.runtime.clock.setTimeout(() => this.#destroySockets(), timeoutMs);
+    if (this.#hasRequests()) {
       await new Promise<void>((resolve) => {
         this.#onIdle = resolve;
       });
     }
     for (const session of this.#sessions) session.finish(CLOSING);
     await listenerClosed;
-    this.party.runtime.clock.clearTimeout(timer);
-    this.turns.close();
+    this.endpoint.runtime.clock.clearTimeout(timer);
+    this.fairQueue.close();
     this.#logger.close();
   }
 
-  #isWorking(): boolean {
+  #hasRequests(): boolean {
     for (const session of this.#sessions) if (session.running > 0) return true;
     return false;
   }
 
-  #cut(): void {
+  #destroySockets(): void {
     for (const socket of this.#sockets) socket.destroy();
     this.#onIdle?.();
   }
@@ -195,11 +195,11 @@ class TcpServer implements TransportServer, SessionHost {
 
   #makeListener(): Listener {
     const { tls } = this.#options;
-    const { handshakeMs, maxConnections, maxHandshakes } = this.party.limits;
+    const { handshakeMs, maxConnections, maxHandshakes } = this.endpoint.limits;
     const onSocket = (socket: Socket): void => this.#onConnection(socket);
     let listener: Listener;
     if (tls === undefined) {
-      listener = this.party.sockets.makeListener();
+      listener = this.endpoint.sockets.makeListener();
       listener.on("connection", onSocket);
     } else {
       const server = createTlsServer({ ...serverTls(tls, handshakeMs), noDelay: true }, onSocket);
@@ -222,20 +222,20 @@ class TcpServer implements TransportServer, SessionHost {
   #onSocket(socket: Socket): void {
     this.#sockets.add(socket);
     socket.once("close", () => this.#sockets.delete(socket));
-    const { maxConnections, maxHandshakes } = this.party.limits;
-    let isCrowded = this.#lobby.enter(socket);
-    if (!isCrowded && this.#sockets.size > maxConnections) {
-      this.#lobby.closeOldest();
-      isCrowded = true;
+    const { maxConnections, maxHandshakes } = this.endpoint.limits;
+    let isOverLimit = this.#handshakes.enter(socket);
+    if (!isOverLimit && this.#sockets.size > maxConnections) {
+      this.#handshakes.closeOldest();
+      isOverLimit = true;
     }
-    if (!isCrowded) return;
+    if (!isOverLimit) return;
     const details = { remoteAddress: addressOf(socket), maxConnections, maxHandshakes };
     this.#logger.warn(details, "too many connections: dropped the oldest that had not finished its handshake");
   }
 
   /** Disconnects clients until the memory budget is met, starting with the highest bytes times age. Nodes are exempt. */
-  #makeRoom(): void {
-    const { memory, runtime } = this.party;
+  #evictClients(): void {
+    const { memory, runtime } = this.endpoint;
     while (memory.bytes > memory.maxBytes) {
       const nowMs = runtime.clock.now();
       let worst: Session | null = null;
@@ -246,7 +246,9 @@ class TcpServer implements TransportServer, SessionHost {
       }
       if (worst === null) return;
       const { maxBytes } = memory;
-      worst.cut(new FrameError(`all connections together keep more than ${maxBytes} bytes, and this one most of them`));
+      worst.destroy(
+        new FrameError(`connections buffer more than ${maxBytes} bytes in total, and this one holds the most`),
+      );
     }
   }
 
@@ -259,7 +261,7 @@ class TcpServer implements TransportServer, SessionHost {
   }
 
   admit(session: Session): RefusedError | null {
-    const { maxClientConnections } = this.party.limits;
+    const { maxClientConnections } = this.endpoint.limits;
     if (this.isClosing) return new RefusedError("busy", "this node is closing");
     const { role } = session.hello as Hello;
     if (role === "client") {
@@ -269,18 +271,18 @@ class TcpServer implements TransportServer, SessionHost {
         return new RefusedError("busy", `this node serves ${maxClientConnections} clients already; try another node`);
       }
     }
-    this.#lobby.leave(session.remoteAddress);
+    this.#handshakes.leave(session.remoteAddress);
     this.#logger.debug({ ...session.caller }, "a connection was accepted");
     return null;
   }
 
-  onAnswered(): void {
-    if (this.isClosing && !this.#isWorking()) this.#onIdle?.();
+  onCompleted(): void {
+    if (this.isClosing && !this.#hasRequests()) this.#onIdle?.();
   }
 
   onClose(session: Session, error: Error): void {
     this.#sessions.delete(session);
-    this.onAnswered();
+    this.onCompleted();
     const { remoteAddress } = session;
     const details = { err: error, role: session.hello?.role, name: session.hello?.name, remoteAddress };
     if (error instanceof RefusedError) this.#logger.warn(details, "a connection was refused");
@@ -302,9 +304,7 @@ function servicesOf(server: ListenOptions["server"]): Readonly<Record<Role, Serv
  */
 export async function listen(options: ListenOptions): Promise<TransportServer> {
   if (parseUserSecret(options.secret) !== null) {
-    throw new InvalidArgumentError(
-      "this is the secret of a user, with which nobody can be a node; nodes share another one",
-    );
+    throw new InvalidArgumentError("a node cannot use the secret of a user; set the secret that the nodes share");
   }
   const isAuthenticated = options.tls !== undefined || options.secret !== undefined;
   checkBind(options.host ?? DEFAULT_HOST, isAuthenticated, options.allowUnauthenticated === true);

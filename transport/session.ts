@@ -24,7 +24,7 @@ import { clip, hostAndPort } from "./text.js";
 
 /** The server state that all incoming connections share. */
 export interface SessionHost extends RequestHost {
-  readonly guests: AuthPolicy;
+  readonly authPolicy: AuthPolicy;
   readonly services: Readonly<Record<Role, Services>>;
   readonly advertised: { readonly host: string; readonly port: number };
   /** Admits an authenticated caller and returns null, or returns the reason why it cannot be served at the moment. */
@@ -53,12 +53,12 @@ export class Session implements ChannelOwner {
     this.#host = host;
     this.#socket = socket;
     this.remoteAddress = remoteAddress;
-    const { runtime, limits, coalesce } = host.party;
+    const { runtime, limits, coalesce } = host.endpoint;
     const { clock } = runtime;
     const { handshakeMs } = limits;
     this.sinceMs = clock.now();
     this.#channel = new Channel(socket, this, runtime, HANDSHAKE_FRAME_BYTES, coalesce);
-    this.#channel.countIn(host.party.memory);
+    this.#channel.countIn(host.endpoint.memory);
     this.#handshakeTimer = clock.setTimeout(
       () => this.#channel.destroy(new DisconnectedError(`no handshake within ${handshakeMs} ms`)),
       handshakeMs,
@@ -80,7 +80,7 @@ export class Session implements ChannelOwner {
   }
 
   /** Clients must send at a minimum rate, because a slow frame holds memory. Nodes are exempt: their links are known. */
-  get isHurried(): boolean {
+  get hasMinReadRate(): boolean {
     return this.role === "client";
   }
 
@@ -90,7 +90,7 @@ export class Session implements ChannelOwner {
   }
 
   /** Closes the connection at once, discarding queued data. */
-  cut(error: Error): void {
+  destroy(error: Error): void {
     this.#channel.destroy(error);
   }
 
@@ -100,7 +100,7 @@ export class Session implements ChannelOwner {
   }
 
   onClose(error: Error): void {
-    if (this.#handshakeTimer !== undefined) this.#host.party.runtime.clock.clearTimeout(this.#handshakeTimer);
+    if (this.#handshakeTimer !== undefined) this.#host.endpoint.runtime.clock.clearTimeout(this.#handshakeTimer);
     this.#requests?.close();
     this.#host.onClose(this, error);
   }
@@ -138,13 +138,13 @@ export class Session implements ChannelOwner {
       const { reason, message } = decodeRefusal(body, "the caller");
       this.#channel.destroy(new RefusedError(reason, clip(message, MAX_QUOTED_LENGTH)));
     } else {
-      throw new FrameError(`a frame of kind ${kind} does not belong here`);
+      throw new FrameError(`unexpected frame of kind ${kind}`);
     }
   }
 
   #onHello(body: Buffer): void {
-    const { party, nodeId } = this.#host;
-    const { clusterId, engine } = party;
+    const { endpoint, nodeId } = this.#host;
+    const { clusterId, engine } = endpoint;
     const hello = decodeHello(body);
     if (hello.clusterId !== clusterId) {
       const message = `this node belongs to cluster "${clusterId}", the caller to "${hello.clusterId}"`;
@@ -155,53 +155,56 @@ export class Session implements ChannelOwner {
       throw new RefusedError("node", message);
     }
     if (hello.role === "peer" && (hello.name === "" || hello.name === nodeId)) {
-      const message = `a peer of node "${nodeId}" must have a node id of its own, not "${hello.name}"`;
+      const message = `a peer of node "${nodeId}" must have a different node id, got "${hello.name}"`;
       throw new RefusedError("node", message);
     }
     if (hello.role === "peer" && hello.engine !== engine) {
-      const message = `this node runs the engine "${engine}", the caller "${hello.engine}"; all nodes must run the same`;
+      const message = `this node runs the engine "${engine}", the caller "${hello.engine}"; all nodes must run the same engine`;
       throw new RefusedError("engine", message);
     }
-    const wantsSecret = party.secret !== undefined;
+    const wantsSecret = endpoint.secret !== undefined;
     if ((hello.proving !== "none") !== wantsSecret) throw new RefusedError("auth", secretMismatch(wantsSecret));
     // Refuse early if no authentication method fits. `#onProof` looks them up again, because users may change meanwhile.
-    this.#entrances(hello);
+    this.#authMethods(hello);
     this.hello = hello;
     const challenge = encodeChallenge({
       clusterId,
       nodeId,
       proving: wantsSecret ? "secret" : "none",
-      nonce: makeNonce(party.runtime),
+      nonce: makeNonce(endpoint.runtime),
     });
     this.#transcript = transcript(body, challenge);
     this.#channel.send(FrameKind.challenge, 0, null, challenge);
   }
 
-  #entrances(hello: Hello): readonly AuthMethod[] {
+  #authMethods(hello: Hello): readonly AuthMethod[] {
     const certificate = this.#socket instanceof TLSSocket ? this.#socket.getPeerX509Certificate() : undefined;
-    return authMethodsFor(hello, this.#host.guests, certificate);
+    return authMethodsFor(hello, this.#host.authPolicy, certificate);
   }
 
   #onProof(hello: Hello, body: Buffer): void {
-    const { party, advertised } = this.#host;
-    const { limits } = party;
+    const { endpoint, advertised } = this.#host;
+    const { limits } = endpoint;
     const text = this.#transcript;
-    const entrance = this.#entrances(hello).find(({ credential }) => credential.check("caller", text, body));
-    if (entrance === undefined) {
+    const method = this.#authMethods(hello).find(({ credential }) => credential.check("caller", text, body));
+    if (method === undefined) {
       const whose = hello.proving === "user" ? `user "${hello.name}"` : `a ${hello.role}`;
-      throw new RefusedError("auth", `the caller does not know the secret of ${whose}; give both sides the same`);
+      throw new RefusedError(
+        "auth",
+        `the caller does not know the secret of ${whose}; give both sides the same secret`,
+      );
     }
-    if (entrance.caller instanceof RefusedError) throw entrance.caller;
-    this.caller = { ...entrance.caller, address: this.remoteAddress };
+    if (method.caller instanceof RefusedError) throw method.caller;
+    this.caller = { ...method.caller, address: this.remoteAddress };
     const refusal = this.#host.admit(this);
     if (refusal !== null) throw refusal;
     this.isReady = true;
-    this.#host.party.runtime.clock.clearTimeout(this.#handshakeTimer as TimerHandle);
+    this.#host.endpoint.runtime.clock.clearTimeout(this.#handshakeTimer as TimerHandle);
     const maxFrameBytes = hello.role === "peer" ? limits.maxFrameBytes : limits.maxClientFrameBytes;
     this.#channel.acceptFrames(maxFrameBytes, limits.maxQueuedBytes);
     this.#channel.watch(limits.idleMs, null);
     const welcome = encodeWelcome({
-      proof: entrance.credential.prove("called", text),
+      proof: method.credential.prove("called", text),
       advertised: hostAndPort(advertised.host, advertised.port),
       maxFrameBytes,
       idleMs: limits.idleMs,

@@ -96,19 +96,20 @@ export function clientTls(tls: TransportTls, expectNodeId: string): ConnectionOp
 /** @throws InvalidArgumentError if a field is missing. Without `ca`, Node would trust the public certificate authorities. */
 function checkTls(tls: TransportTls | undefined): void {
   if (tls === undefined) return;
-  for (const part of ["ca", "cert", "key"] as const) {
-    if (tls[part] === undefined || tls[part].length === 0) {
-      throw new InvalidArgumentError(`tls needs ${part} in PEM form; both sides show a certificate that ca has signed`);
+  for (const field of ["ca", "cert", "key"] as const) {
+    if (tls[field] === undefined || tls[field].length === 0) {
+      throw new InvalidArgumentError(
+        `tls needs ${field} in PEM form; both sides must present a certificate signed by ca`,
+      );
     }
   }
 }
 
 function checkSecret(secret: Secret | undefined): void {
   if (secret === undefined) return;
-  const parts = typeof secret === "string" || secret instanceof Uint8Array ? [secret] : [secret.peer, secret.client];
-  for (const part of parts) {
-    if ((typeof part === "string" || part instanceof Uint8Array) && Buffer.byteLength(part) >= MIN_SECRET_BYTES)
-      continue;
+  const secrets = typeof secret === "string" || secret instanceof Uint8Array ? [secret] : [secret.peer, secret.client];
+  for (const one of secrets) {
+    if ((typeof one === "string" || one instanceof Uint8Array) && Buffer.byteLength(one) >= MIN_SECRET_BYTES) continue;
     throw new InvalidArgumentError(
       `a secret must have at least ${MIN_SECRET_BYTES} bytes, or it can be guessed; make one with: openssl rand -hex 32`,
     );

@@ -1,7 +1,7 @@
 /** The grace period before a frame's average rate is checked. */
 const GRACE_MS = 5000;
 /** The minimum rate at which a frame must arrive, in bytes per millisecond. */
-const LEAST_SPEED = 16;
+const MIN_BYTES_PER_MS = 16;
 /** The minimum rate also applies in each span of this length, or a sender could send most of a frame at once and stall. */
 const SPAN_MS = 10_000;
 
@@ -21,10 +21,10 @@ export class SlowFrameDetector {
     }
     if (frame === 0) return false;
     const tookMs = nowMs - this.#begunMs;
-    if (tookMs >= GRACE_MS && bytes < tookMs * LEAST_SPEED) return true;
+    if (tookMs >= GRACE_MS && bytes < tookMs * MIN_BYTES_PER_MS) return true;
     const spanMs = nowMs - this.#spanMs;
     if (spanMs < SPAN_MS) return false;
-    const isStuck = bytes - this.#spanBytes < spanMs * LEAST_SPEED;
+    const isStuck = bytes - this.#spanBytes < spanMs * MIN_BYTES_PER_MS;
     this.#spanMs = nowMs;
     this.#spanBytes = bytes;
     return isStuck;

@@ -6,7 +6,7 @@ export function clip(text: string, length: number): string {
 }
 
 /** Formats an untrusted value for a message. Objects are not converted, because `String()` can throw on them. */
-export function inWords(value: unknown, length: number): string {
+export function describeValue(value: unknown, length: number): string {
   return typeof value === "object" && value !== null ? "an object" : clip(String(value), length);
 }
 

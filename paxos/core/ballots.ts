@@ -1,21 +1,21 @@
 import { MAX_SERVER_ID } from "../../consensus/core/index.js";
 
 /** The number of proposer ids per round. It is decimal to keep ballots readable: 700002 is round 7 of server 2. */
-const ROOM = MAX_SERVER_ID + 1;
+const IDS_PER_ROUND = MAX_SERVER_ID + 1;
 
 /**
  * Packs a ballot (n, proposerId) into one number with the same order, so that it can stand in for Raft's term in messages,
  * logs and replies. No two proposers share a ballot. 0 is lower than all and means that nothing was promised.
  */
 export function ballotOf(n: number, proposerId: number): number {
-  return n * ROOM + proposerId;
+  return n * IDS_PER_ROUND + proposerId;
 }
 
 export function proposerOf(ballot: number): number {
-  return ballot % ROOM;
+  return ballot % IDS_PER_ROUND;
 }
 
 /** Returns the ballot of `proposerId` in the round after that of `seen`. */
 export function nextBallot(seen: number, proposerId: number): number {
-  return ballotOf(Math.floor(seen / ROOM) + 1, proposerId);
+  return ballotOf(Math.floor(seen / IDS_PER_ROUND) + 1, proposerId);
 }

@@ -2,7 +2,7 @@ import { makeEntry, type Entry, EntryType } from "../../consensus/core/index.js"
 import type { AcceptorProgress } from "./acceptor-progress.js";
 import { countVotes } from "./commit.js";
 import { VOTE_OVERHEAD_BYTES } from "./instances.js";
-import { askForChosen, isLearningInVain, noteChosen } from "./learner.js";
+import { requestChosen, isLearningStuck, noteChosen } from "./learner.js";
 import { prepare } from "./prepare.js";
 import type { PaxosState } from "./state.js";
 import type { AcceptReply, InstanceVote, Request } from "./messages.js";
@@ -54,8 +54,8 @@ export function append(state: PaxosState, type: EntryType, data: readonly Uint8A
 }
 
 export function heartbeat(state: PaxosState): void {
-  if (isLearningInVain(state)) return prepare(state);
-  askForChosen(state);
+  if (isLearningStuck(state)) return prepare(state);
+  requestChosen(state);
   for (const acceptor of state.followers) {
     sendAccepts(state, acceptor);
     // An empty Accept makes the acceptor request the chosen values that it lacks.

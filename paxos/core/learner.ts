@@ -12,7 +12,7 @@ import type { Accept, InstanceVote, Learn, LearnReply, SnapshotChunk } from "./m
 const MAX_SCALE = 1024;
 
 /** On a lossy network, a Learn request counts as lost after this fraction of the election timeout. */
-const PATIENCE = 0.5;
+const LEARN_TIMEOUT_FRACTION = 0.5;
 
 /**
  * Advances the commit index from the leader's, which every Accept carries. A vote in the leader's ballot is for the chosen
@@ -24,7 +24,7 @@ export function learnFromLeader(state: PaxosState, { ballot, commitIndex, entrie
   if (index > state.commitIndex) state.advanceCommit(index);
   noteChosen(state, commitIndex, sender);
   // Request missing values only on a heartbeat. While entries are arriving, the missing ones may be in flight.
-  if (entries.length === 0) askForChosen(state);
+  if (entries.length === 0) requestChosen(state);
 }
 
 /** Records that server `from` knows the chosen values up to `index`. */
@@ -37,41 +37,41 @@ export function noteChosen(state: PaxosState, index: number, from: number): void
  * Requests missing data: the next range of chosen values, or as many chunks of the incoming snapshot as the in-flight window
  * allows.
  */
-export function askForChosen(state: PaxosState): void {
-  const { config, now, questions } = state;
+export function requestChosen(state: PaxosState): void {
+  const { config, now, learnRequests } = state;
   if (state.commitIndex >= state.knownCommit || state.learnFrom === null) return;
-  const isLate = now - questions.oldestSentAt >= config.electionTimeoutMinMs * PATIENCE;
-  if (isLate && config.lossyNetwork) askElsewhere(state);
+  const isLate = now - learnRequests.oldestSentAt >= config.electionTimeoutMinMs * LEARN_TIMEOUT_FRACTION;
+  if (isLate && config.lossyNetwork) tryNextSource(state);
   const { learnFrom } = state;
   const incoming = state.incomingSnapshot?.source === learnFrom ? state.incomingSnapshot : null;
   const received = incoming?.received ?? 0;
-  if (learnFrom !== state.learnAsked || received !== questions.offset) {
+  if (learnFrom !== state.learnAsked || received !== learnRequests.offset) {
     // Wait for the requests in flight, which another server may still answer.
-    if (questions.inflightMessages > 0) return;
-    questions.restartAt(received);
+    if (learnRequests.inflightMessages > 0) return;
+    learnRequests.restartAt(received);
   }
   state.learnAsked = learnFrom;
-  while (questions.canSend(config.maxInflightMessages, config.maxInflightBytes)) {
-    if (incoming !== null && questions.nextOffset >= incoming.size) return;
-    ask(state, learnFrom, incoming);
+  while (learnRequests.canSend(config.maxInflightMessages, config.maxInflightBytes)) {
+    if (incoming !== null && learnRequests.nextOffset >= incoming.size) return;
+    sendLearn(state, learnFrom, incoming);
   }
 }
 
-function ask(state: PaxosState, learnFrom: number, incoming: IncomingSnapshot | null): void {
-  const { commitIndex, learnScale: scale, me: sender, questions } = state;
+function sendLearn(state: PaxosState, learnFrom: number, incoming: IncomingSnapshot | null): void {
+  const { commitIndex, learnScale: scale, me: sender, learnRequests } = state;
   const seq = state.nextSeq();
-  const [snapshotIndex, offset] = [incoming?.index ?? 0, questions.nextOffset];
+  const [snapshotIndex, offset] = [incoming?.index ?? 0, learnRequests.nextOffset];
   state.send(learnFrom, { type: "learn", sender, seq, from: commitIndex + 1, snapshotIndex, offset, scale });
   // All chunks but the last have the size of the first.
-  questions.sentChunk(seq, incoming?.parts[0]?.length ?? 0, state.now);
+  learnRequests.sentChunk(seq, incoming?.parts[0]?.length ?? 0, state.now);
 }
 
 /**
  * Switches to the next server after a failed Learn request; the next heartbeat sends the retry. The source of a partly
  * received snapshot gets a second attempt, because switching would restart the transfer.
  */
-function askElsewhere(state: PaxosState): void {
-  state.questions.restartAt(state.questions.offset);
+function tryNextSource(state: PaxosState): void {
+  state.learnRequests.restartAt(state.learnRequests.offset);
   state.learnFailures++;
   state.learnScale = 1;
   // Another server has meanwhile reported that it has the values, so try that one.
@@ -86,7 +86,7 @@ function askElsewhere(state: PaxosState): void {
  * Whether a new leader has failed to fetch the values up to `chosenBefore` from any server: the one that reported them as
  * chosen is down, or has restarted with a lower commit index. A majority still has the votes, so a new phase 1 finds them.
  */
-export function isLearningInVain(state: PaxosState): boolean {
+export function isLearningStuck(state: PaxosState): boolean {
   return state.commitIndex < state.chosenBefore && state.learnFailures >= state.members.others.length;
 }
 
@@ -109,9 +109,9 @@ function chunkFor(
 ): { readonly snapshot: SnapshotChunk; readonly slice: Chunk["slice"] } {
   const served = state.served.get(sender)?.snapshot;
   // Finish a transfer in progress even if there is a newer snapshot. Otherwise the learner might never get a complete one.
-  const isUnderWay = offset > 0 && served?.index === snapshotIndex && !served.data.isGone;
-  const found = isUnderWay ? served : state.snapshot;
-  assert(found !== null, "values are gone but there is no snapshot");
+  const isInProgress = offset > 0 && served?.index === snapshotIndex && !served.data.isGone;
+  const found = isInProgress ? served : state.snapshot;
+  assert(found !== null, "values were compacted but there is no snapshot");
   state.served.set(sender, { snapshot: found, at: state.now });
   const { index, members, term } = found;
   const size = found.data.length;
@@ -122,23 +122,23 @@ function chunkFor(
 }
 
 export function handleLearnReply(state: PaxosState, from: number, message: LearnReply): void {
-  if (!state.questions.isInflight(message.seq)) return;
+  if (!state.learnRequests.isInflight(message.seq)) return;
   const before = state.commitIndex;
   if (message.snapshot !== null) {
-    if (!receiveChunk(state, from, message.seq, message.snapshot)) return askElsewhere(state);
+    if (!receiveChunk(state, from, message.seq, message.snapshot)) return tryNextSource(state);
   } else {
-    state.questions.restartAt(0);
+    state.learnRequests.restartAt(0);
     takeChosen(state, message.chosen);
-    if (state.commitIndex === before) return askElsewhere(state);
+    if (state.commitIndex === before) return tryNextSource(state);
   }
   state.learnScale = Math.min(state.learnScale * 2, MAX_SCALE);
   if (message.commitIndex > state.knownCommit) noteChosen(state, message.commitIndex, from);
   if (state.isLeader()) maybeCommit(state);
-  askForChosen(state);
+  requestChosen(state);
 }
 
 export function handleLearnUnanswered(state: PaxosState, seq: number): void {
-  if (state.questions.isInflight(seq)) askElsewhere(state);
+  if (state.learnRequests.isInflight(seq)) tryNextSource(state);
 }
 
 /**
@@ -170,20 +170,20 @@ function takeChosen(state: PaxosState, chosen: readonly InstanceVote[]): void {
 /** Stores the snapshot chunk that request `seq` returned, and installs a complete snapshot. Returns false if it is useless. */
 function receiveChunk(state: PaxosState, from: number, seq: number, chunk: SnapshotChunk): boolean {
   const { ballot, data, index, members, offset, size, term } = chunk;
-  const { incomingSnapshot: before, questions } = state;
+  const { incomingSnapshot: before, learnRequests } = state;
   if (index <= state.commitIndex) {
     state.incomingSnapshot = null;
     return false;
   }
   const incoming = state.incomingFrom(from, index, size);
   // The other requests in flight are for a snapshot that has been replaced.
-  if (incoming !== before) questions.restartAt(0);
+  if (incoming !== before) learnRequests.restartAt(0);
   if (!incoming.add(offset, data, state.config.maxInflightBytes)) return false;
-  questions.acknowledgeChunk(seq, incoming.received);
+  learnRequests.acknowledgeChunk(seq, incoming.received);
   state.learnFailures = 0;
   if (!incoming.isWhole) return true;
   state.incomingSnapshot = null;
-  questions.restartAt(0);
+  learnRequests.restartAt(0);
   state.observeTerm(ballot);
   install(state, { index, term, data: new SnapshotBlob(incoming.parts), members }, ballot);
   return true;

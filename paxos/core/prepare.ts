@@ -1,5 +1,5 @@
 import { checkProposer } from "./promises.js";
-import { MAX_PATIENCE, type PaxosState } from "./state.js";
+import { MAX_PREPARE_TIMEOUTS, type PaxosState } from "./state.js";
 import type { InstanceVote, PrepareReply, TakeOver } from "./messages.js";
 
 /**
@@ -13,7 +13,7 @@ export function prepare(state: PaxosState, handover = 0): void {
   state.unheardBallots = isRepeated ? state.unheardBallots + 1 : 0;
   state.preparedAt = state.now;
   state.campaign();
-  state.waitForPromises(MAX_PATIENCE);
+  state.waitForPromises(MAX_PREPARE_TIMEOUTS);
   state.handover = handover;
   state.missingFrom.clear();
   state.adopted.clear();
@@ -65,7 +65,7 @@ function takePromise(state: PaxosState, from: number, message: PrepareReply): bo
   if (message.next > (state.missingFrom.get(from) ?? 0)) {
     state.missingFrom.set(from, message.next);
     // Extend the timeout while pages keep arriving. Restarting in a higher ballot would take just as long again.
-    state.waitForPromises(MAX_PATIENCE);
+    state.waitForPromises(MAX_PREPARE_TIMEOUTS);
     requestPromise(state, from);
   }
   return false;

@@ -1,7 +1,7 @@
 import { RefusedMessageError, type Entry } from "../../consensus/core/index.js";
 import { proposerOf } from "./ballots.js";
 import { learnFromLeader } from "./learner.js";
-import { MAX_PATIENCE, type PaxosState } from "./state.js";
+import { MAX_PREPARE_TIMEOUTS, type PaxosState } from "./state.js";
 import type { Accept, AcceptReply, InstanceVote, Prepare, PrepareReply } from "./messages.js";
 
 /** Rejects a message whose ballot belongs to a proposer other than its sender. */
@@ -26,12 +26,12 @@ export function handlePrepare(state: PaxosState, request: number, message: Prepa
     if (last < state.log.lastIndex) next = last + 1;
     // Give the candidate time, also for each further page of a promise. Otherwise two servers with slow promises would
     // livelock, preempting each other with new ballots forever.
-    if (isNew || next !== 0) state.waitForPromises(MAX_PATIENCE / 4);
+    if (isNew || next !== 0) state.waitForPromises(MAX_PREPARE_TIMEOUTS / 4);
   }
-  state.reply(request, answer(state, message, granted, votes, next));
+  state.reply(request, makePrepareReply(state, message, granted, votes, next));
 }
 
-function answer(
+function makePrepareReply(
   state: PaxosState,
   { ballot: requestBallot, probe }: Prepare,
   granted: boolean,
@@ -46,8 +46,8 @@ function decidePromise(state: PaxosState, { ballot, from, handover, probe, sende
   if (ballot < state.term) return false;
   // Refusing is always safe. An acceptor with a live leader refuses higher ballots, unless they come from that leader or from
   // its leadership transfer. A delayed transfer from an earlier ballot does not count.
-  const isWished = sender === state.leader || (handover !== 0 && handover === state.term);
-  if (ballot > state.term && !isWished && state.leaderIsAlive()) return false;
+  const isLeaderApproved = sender === state.leader || (handover !== 0 && handover === state.term);
+  if (ballot > state.term && !isLeaderApproved && state.leaderIsAlive()) return false;
   // Deny the pre-vote of a candidate that would first need this server's snapshot. Another server can lead sooner.
   return !probe || (ballot > state.term && from > state.log.lastIncludedIndex);
 }
@@ -88,9 +88,7 @@ const MAX_AHEAD = 2 ** 20;
 /** Rejects an Accept that is too far ahead, or that conflicts with a chosen value or with a vote in the same ballot. */
 function checkValues({ commitIndex, log }: PaxosState, { ballot, entries, first }: Accept): void {
   if (entries.length > 0 && first > commitIndex + MAX_AHEAD) {
-    throw new RefusedMessageError(
-      `instance ${first} is too far ahead of ${commitIndex}, up to where this server has learned`,
-    );
+    throw new RefusedMessageError(`instance ${first} is too far ahead of ${commitIndex}, this server's commit index`);
   }
   for (const [i, { term }] of entries.entries()) {
     const before = log.voteAt(first + i);

@@ -8,7 +8,7 @@ import { rowsOf, votesIn } from "./rows.js";
 import type { InstanceVote, Reply, Request, Vote } from "./messages.js";
 
 /** The maximum duration of phase 1, in election timeouts. */
-export const MAX_PATIENCE = 32;
+export const MAX_PREPARE_TIMEOUTS = 32;
 
 /**
  * The state of a server that is acceptor, learner and, at times, proposer. One ballot serves all instances. In the words of
@@ -23,7 +23,7 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   // Learners: the server that reported `knownCommit`.
   learnFrom: number | null = null;
   /** The Learn requests in flight: one for values, or several for snapshot chunks. `learnAsked` is their recipient. */
-  readonly questions = new Window();
+  readonly learnRequests = new Window();
   learnAsked: number | null = null;
   /** The number of consecutive Learn requests that made no progress. */
   learnFailures = 0;
@@ -55,6 +55,11 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   /** The commit index in the last hard state written. */
   #storedCommit = 0;
 
+  /** @deprecated Use `learnRequests`. */
+  get questions(): Window {
+    return this.learnRequests;
+  }
+
   constructor(options: CoreOptions) {
     const { head, rows } = options.stored;
     super(options, (snapshot, promised) => {
@@ -74,9 +79,9 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
    * Extends the election timer with exponential backoff, up to `maxTimeouts` election timeouts. A large promise may take
    * several timeouts to arrive, and a new ballot would only request the same votes again.
    */
-  waitForPromises(most: number): void {
+  waitForPromises(maxTimeouts: number): void {
     this.resetElectionTimer();
-    this.electionDeadline += (Math.min(2 ** this.unheardBallots, most) - 1) * this.config.electionTimeoutMaxMs;
+    this.electionDeadline += (Math.min(2 ** this.unheardBallots, maxTimeouts) - 1) * this.config.electionTimeoutMaxMs;
   }
 
   /** What phase 1 found may have been chosen and acknowledged under an earlier leader. */

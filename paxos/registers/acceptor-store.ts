@@ -4,7 +4,15 @@ import { Acceptor, type AcceptorState } from "./acceptor.js";
 import { compareBallots, type Ballot } from "./ballot.js";
 import { AcceptorFailedError } from "./errors.js";
 import { decodeRow, decodeSnapshot, encodeRow, encodeSnapshot, type JournalRecord, type StoredKey } from "./journal.js";
-import type { AcceptReply, LookReply, PrepareReply, Proposal, Register, Sighting, VersionsReply } from "./messages.js";
+import type {
+  AcceptReply,
+  ReadReply,
+  PrepareReply,
+  Proposal,
+  Register,
+  VoteReport,
+  VersionsReply,
+} from "./messages.js";
 
 export interface AcceptorStats {
   /** The number of untrimmed registers that have a promise or a vote. `keys` is the number of their keys. */
@@ -85,17 +93,17 @@ export class AcceptorStore {
   }
 
   /** Reads a register's vote without changing any state. `version` defaults to the highest one with a vote. */
-  async look(key: string, version?: number): Promise<LookReply> {
+  async read(key: string, version?: number): Promise<ReadReply> {
     const registers = this.#keys.get(key);
     const at = version ?? registers?.top ?? -1;
-    const reply = (version === undefined ? null : this.#trimmed({ key, version })) ?? sightingOf(registers, at);
+    const reply = (version === undefined ? null : this.#trimmed({ key, version })) ?? reportOf(registers, at);
     await this.#durable();
     return reply;
   }
 
   async versions(key: string): Promise<VersionsReply> {
     const registers = this.#keys.get(key);
-    const voted = [...(registers?.acceptors.keys() ?? [])].map((version) => sightingOf(registers, version));
+    const voted = [...(registers?.acceptors.keys() ?? [])].map((version) => reportOf(registers, version));
     const versions = voted.filter(({ votedBallot }) => votedBallot.proposerId > 0);
     await this.#durable();
     const floor = registers?.trimmedBelow ?? 0;
@@ -219,7 +227,7 @@ export class AcceptorStore {
 
 const failed = (error: Error): AcceptorFailedError => new AcceptorFailedError(error);
 
-function sightingOf(registers: KeyRegisters | undefined, version: number): Sighting {
+function reportOf(registers: KeyRegisters | undefined, version: number): VoteReport {
   const { votedBallot, votedValue, author } = (registers?.acceptors.get(version) ?? new Acceptor()).state;
   return { version, votedBallot, votedValue, author, isChosen: registers?.chosen.has(version) ?? false };
 }

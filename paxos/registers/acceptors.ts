@@ -7,10 +7,10 @@ import { nameOf, type Method, type Register, type Trimmed } from "./messages.js"
 import { isReplyTo } from "./replies.js";
 
 /** A request stops waiting for an acceptor after this long. */
-const PATIENCE_MS = 1000;
+const RPC_TIMEOUT_MS = 1000;
 
 /** The outcome of a broadcast: the replies in order of arrival, and the errors that other acceptors returned. */
-export interface Answers<Reply> {
+export interface Responses<Reply> {
   readonly replies: readonly Reply[];
   readonly errors: readonly Error[];
 }
@@ -41,12 +41,12 @@ export class Acceptors {
    * `isDecided` is called after each response with the number outstanding, so a slow acceptor need not delay the result. A
    * null from the network is not a reply.
    */
-  ask<Reply>(
+  broadcast<Reply>(
     method: Method,
     args: unknown,
     isDecided: (replies: readonly Reply[], left: number) => boolean,
     ends = this.ends,
-  ): Promise<Answers<Reply>> {
+  ): Promise<Responses<Reply>> {
     checkEnds(ends);
     return new Promise((resolve) => {
       const replies: Reply[] = [];
@@ -57,8 +57,8 @@ export class Acceptors {
         left = -1;
         resolve({ replies, errors });
       };
-      const timer = this.#clock.setTimeout(finish, PATIENCE_MS);
-      const hear = (reply: Reply | null, error?: Error): void => {
+      const timer = this.#clock.setTimeout(finish, RPC_TIMEOUT_MS);
+      const onResponse = (reply: Reply | null, error?: Error): void => {
         if (left < 0) return;
         left--;
         if (error) errors.push(error);
@@ -67,16 +67,17 @@ export class Acceptors {
       };
       for (const end of ends) {
         end.call<Reply>(method, args).then(
-          (reply) => (reply === null || isReplyTo(method, reply) ? hear(reply) : hear(null, strange(method))),
-          (error: unknown) => hear(null, error as Error),
+          (reply) =>
+            reply === null || isReplyTo(method, reply) ? onResponse(reply) : onResponse(null, malformedReply(method)),
+          (error: unknown) => onResponse(null, error as Error),
         );
       }
     });
   }
 
   /** Sends a request to all acceptors and waits for a quorum of replies. */
-  askQuorum<Reply>(method: Method, args: unknown): Promise<Answers<Reply>> {
-    return this.ask<Reply>(method, args, (replies) => replies.length >= this.quorum);
+  callQuorum<Reply>(method: Method, args: unknown): Promise<Responses<Reply>> {
+    return this.broadcast<Reply>(method, args, (replies) => replies.length >= this.quorum);
   }
 
   /**
@@ -84,8 +85,8 @@ export class Acceptors {
    * @throws TrimmedError if the register was trimmed; QuorumFailedError if errors alone rule out a quorum. Those errors come
    * from the acceptors, not the network, so a retry would not help.
    */
-  untrimmed<Reply>(register: string, answers: Answers<Reply | Trimmed>, maybeApplied: boolean): Reply[] {
-    const { replies, errors } = answers;
+  untrimmed<Reply>(register: string, responses: Responses<Reply | Trimmed>, maybeApplied: boolean): Reply[] {
+    const { replies, errors } = responses;
     const trimmed = replies.find(isTrimmed);
     if (trimmed) throw new TrimmedError(register, trimmed.trimmedBelow, maybeApplied);
     if (this.ends.length - errors.length < this.quorum) {
@@ -95,7 +96,7 @@ export class Acceptors {
   }
 
   /** Sends a request about a register, and waits until a quorum agrees or no longer can. */
-  async askToAgree<Reply>(
+  async seekQuorum<Reply>(
     method: Method,
     args: Register & { readonly ballot: Ballot },
     agrees: (reply: Reply) => boolean,
@@ -109,12 +110,12 @@ export class Acceptors {
       // high enough.
       return agreed >= quorum || (agreed + left < quorum && replies.length >= quorum) || replies.some(isTrimmed);
     };
-    const answers = await this.ask(method, args, isDecided, ends);
-    return this.untrimmed<Reply>(nameOf(args), answers, maybeApplied);
+    const responses = await this.broadcast(method, args, isDecided, ends);
+    return this.untrimmed<Reply>(nameOf(args), responses, maybeApplied);
   }
 
   /** Sends a best-effort message to all acceptors without waiting for replies. */
-  tell(method: Method, args: unknown): void {
+  notify(method: Method, args: unknown): void {
     for (const end of this.ends) end.call(method, args).catch(() => {});
   }
 }
@@ -123,14 +124,14 @@ export function isTrimmed(reply: unknown): reply is Trimmed {
   return (reply as Partial<Trimmed>).trimmedBelow !== undefined;
 }
 
-function strange(method: Method): BadMessageError {
-  return new BadMessageError(`what came is no answer to ${method}; is there an acceptor of this version?`);
+function malformedReply(method: Method): BadMessageError {
+  return new BadMessageError(`malformed reply to ${method}; check that the server is an acceptor of this version`);
 }
 
 /** Validates the list of acceptors. A duplicate would have its vote counted twice. */
 function checkEnds(ends: readonly ClientEnd[]): void {
   if (!Array.isArray(ends) || ends.length === 0) {
-    throw new InvalidArgumentError("acceptors must be a list of at least one");
+    throw new InvalidArgumentError("acceptors must be a non-empty array");
   }
-  if (new Set(ends).size < ends.length) throw new InvalidArgumentError("acceptors must be a list that holds each once");
+  if (new Set(ends).size < ends.length) throw new InvalidArgumentError("acceptors must not contain duplicates");
 }

@@ -31,8 +31,12 @@ export class QuorumFailedError extends KvraftError {
 /** An acceptor's storage failed, so it has stopped serving. `cause` is the storage error. Code `STORAGE_FAILED`. */
 export class AcceptorFailedError extends KvraftError {
   constructor(cause: Error) {
-    super("STORAGE_FAILED", `this acceptor stopped: its storage failed (${cause.message}); mend it and start again`, {
-      cause,
-    });
+    super(
+      "STORAGE_FAILED",
+      `this acceptor stopped: its storage failed (${cause.message}); repair it and restart the acceptor`,
+      {
+        cause,
+      },
+    );
   }
 }

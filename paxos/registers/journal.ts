@@ -50,7 +50,7 @@ export function decodeRow(row: Row): JournalRecord {
   const old = row[2];
   const tuple = old instanceof Uint8Array ? decode(old) : row;
   const isOurs = Array.isArray(tuple) && LENGTHS[tuple[0] as number] === tuple.length && typeof tuple[1] === "string";
-  assert(isOurs, "this storage holds no acceptor's journal; give each acceptor a storage of its own");
+  assert(isOurs, "this storage holds no acceptor's journal; give each acceptor its own storage");
   const [kind, key, version, n, proposerId, value, authorN, authorId] = tuple as StoredRecord;
   if (kind === TRIM) return { kind: "trim", key, below: version };
   const at = { key, version, ballot: ballotOf(n, proposerId) };

@@ -1,14 +1,14 @@
 import type { Acceptors } from "./acceptors.js";
 import { compareBallots, highestBallot } from "./ballot.js";
-import { METHODS, nameOf, type LookReply, type Proposal, type Sighting } from "./messages.js";
+import { METHODS, nameOf, type ReadReply, type Proposal, type VoteReport } from "./messages.js";
 
-export interface Look {
+export interface QuorumRead {
   /** The version that was read, or -1 if the highest was requested and a quorum has no vote for the key. */
   readonly version: number;
   /** The latest vote, or null if a quorum has not voted, which means that nothing was chosen when the read began. */
   readonly proposal: Proposal | null;
   /** True if `proposal` is null or known to be chosen. Otherwise only a round of Paxos can decide it. */
-  readonly isSettled: boolean;
+  readonly isDecided: boolean;
 }
 
 /**
@@ -18,26 +18,26 @@ export interface Look {
  * It never misses a value chosen before it began, because quorums intersect. A value is known to be chosen if one acceptor
  * has learned that, or if a quorum has voted for it in the same ballot.
  */
-export async function look(
+export async function quorumRead(
   acceptors: Acceptors,
   { key, version }: { key: string; version?: number },
-): Promise<Look | null> {
+): Promise<QuorumRead | null> {
   const { quorum } = acceptors;
-  const answers = await acceptors.askQuorum<LookReply>(
+  const responses = await acceptors.callQuorum<ReadReply>(
     METHODS.look,
     version === undefined ? { key } : { key, version },
   );
-  const sightings = acceptors.untrimmed<Sighting>(nameOf({ key, version: version ?? -1 }), answers, false);
-  if (sightings.length < quorum) return null;
-  const highest = Math.max(...sightings.map((sighting) => sighting.version));
-  const votes = sightings.filter((sighting) => sighting.version === highest);
+  const reports = acceptors.untrimmed<VoteReport>(nameOf({ key, version: version ?? -1 }), responses, false);
+  if (reports.length < quorum) return null;
+  const highest = Math.max(...reports.map((report) => report.version));
+  const votes = reports.filter((report) => report.version === highest);
   const ballot = highestBallot(votes.map(({ votedBallot }) => votedBallot));
   const last = votes.filter(({ votedBallot }) => compareBallots(votedBallot, ballot) === 0);
-  const vote = (votes.find(({ isChosen }) => isChosen) ?? last[0]) as Sighting;
+  const vote = (votes.find(({ isChosen }) => isChosen) ?? last[0]) as VoteReport;
   const hasVote = vote.votedBallot.proposerId > 0;
   return {
     version: highest,
     proposal: hasVote ? { value: vote.votedValue, author: vote.author } : null,
-    isSettled: !hasVote || vote.isChosen || last.length >= quorum,
+    isDecided: !hasVote || vote.isChosen || last.length >= quorum,
   };
 }

@@ -42,7 +42,7 @@ export interface Trimmed {
   readonly trimmedBelow: number;
 }
 
-export interface Sighting {
+export interface VoteReport {
   /** The version that was read, or -1 if the highest was requested and there is none. */
   readonly version: number;
   /** The ballot of the vote, or NO_BALLOT if there is none. */
@@ -53,13 +53,13 @@ export interface Sighting {
   readonly isChosen: boolean;
 }
 
-export type LookReply = Sighting | Trimmed;
+export type ReadReply = VoteReport | Trimmed;
 
 /** The versions of a key that have a vote, without their values. */
 export interface VersionsReply {
   /** Versions below this one were trimmed. */
   readonly floor: number;
-  readonly versions: readonly Pick<Sighting, "version" | "votedBallot" | "isChosen">[];
+  readonly versions: readonly Pick<VoteReport, "version" | "votedBallot" | "isChosen">[];
 }
 
 /** Describes a register for error messages. */

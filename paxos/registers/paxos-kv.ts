@@ -2,7 +2,7 @@ import { forkRandom, InvalidArgumentError, type CallOptions, type Random, type R
 import type { ClientEnd } from "../../labrpc/index.js";
 import { Acceptors } from "./acceptors.js";
 import { TrimmedError } from "./errors.js";
-import { look, type Look } from "./look.js";
+import { quorumRead, type QuorumRead } from "./look.js";
 import { METHODS, type Method, type VersionsReply } from "./messages.js";
 import { Proposer, type Outcome } from "./proposer.js";
 import {
@@ -11,10 +11,10 @@ import {
   checkRegister,
   checkVersion,
   copyOf,
-  drawProposerId,
+  randomProposerId,
   encodeValue,
 } from "./settings.js";
-import { proposerBackoff, withinLimits } from "./waiting.js";
+import { proposerBackoff, runWithDeadline } from "./waiting.js";
 
 export interface PaxosKVOptions {
   readonly runtime: Runtime;
@@ -80,7 +80,7 @@ class Store implements PaxosKV {
     this.#ends = [...ends];
     this.#random = forkRandom(runtime.random, "paxos-kv");
     this.#runtime = { clock: runtime.clock, random: this.#random };
-    this.#proposerId = checkProposerId(proposerId ?? drawProposerId(this.#random));
+    this.#proposerId = checkProposerId(proposerId ?? randomProposerId(this.#random));
   }
 
   async set(key: string, version: number, value: unknown, options: CallOptions = {}): Promise<Outcome> {
@@ -100,13 +100,11 @@ class Store implements PaxosKV {
     const work = async (signal: AbortSignal): Promise<number> => {
       for (;;) {
         // Decide the latest version first. Then `put` leaves no gaps, and the next version is higher than all others.
-        const top = await this.#look(key, signal);
-        if (top.proposal !== null && (await this.#settle(key, top, signal)) === null) continue;
+        const top = await this.#readLatest(key, signal);
+        if (top.proposal !== null && (await this.#repair(key, top, signal)) === null) continue;
         const version = top.version + 1;
         if (!Number.isSafeInteger(version)) {
-          throw new InvalidArgumentError(
-            `${JSON.stringify(key)} has the highest version that there is, and no next one`,
-          );
+          throw new InvalidArgumentError(`${JSON.stringify(key)} has reached the maximum version; use another key`);
         }
         proposer = this.#proposer(key, version);
         const outcome = await orTrimmed(proposer.runPaxos(copy, { signal }));
@@ -140,7 +138,7 @@ class Store implements PaxosKV {
         throw new InvalidArgumentError(`${what} below ${below} would leave no version of it: ${kept}`);
       }
       isSent = true;
-      await this.#askQuorum(METHODS.trim, { key, below }, signal);
+      await this.#callQuorum(METHODS.trim, { key, below }, signal);
     };
     return this.#within(what, options, work, () => isSent);
   }
@@ -151,7 +149,7 @@ class Store implements PaxosKV {
     work: (signal: AbortSignal) => Promise<T>,
     maybeApplied = (): boolean => false,
   ): Promise<T> {
-    return withinLimits(this.#runtime.clock, what, options, maybeApplied, work);
+    return runWithDeadline(this.#runtime.clock, what, options, maybeApplied, work);
   }
 
   /** Retries with backoff until an attempt returns a result other than null. */
@@ -180,25 +178,29 @@ class Store implements PaxosKV {
   async #latest(key: string, signal: AbortSignal): Promise<Versioned | null> {
     let settled: Versioned | null = null;
     for (;;) {
-      const top = await this.#look(key, signal);
+      const top = await this.#readLatest(key, signal);
       if (top.proposal === null || (settled !== null && top.version <= settled.version)) return settled;
-      settled = (await this.#settle(key, top, signal)) ?? settled;
+      settled = (await this.#repair(key, top, signal)) ?? settled;
     }
   }
 
   /** Read repair: completes a proposal that is not known to be chosen. Returns null if the version was trimmed meanwhile. */
-  async #settle(key: string, { version, proposal, isSettled }: Look, signal: AbortSignal): Promise<Versioned | null> {
-    if (isSettled) return { version, value: proposal?.value };
+  async #repair(
+    key: string,
+    { version, proposal, isDecided }: QuorumRead,
+    signal: AbortSignal,
+  ): Promise<Versioned | null> {
+    if (isDecided) return { version, value: proposal?.value };
     const outcome = await orTrimmed(this.#proposer(key, version).finish(proposal, { signal }));
     return outcome && { version, value: outcome.value };
   }
 
-  #look(key: string, signal: AbortSignal): Promise<Look> {
-    return this.#until(signal, () => look(this.#acceptors, { key }));
+  #readLatest(key: string, signal: AbortSignal): Promise<QuorumRead> {
+    return this.#until(signal, () => quorumRead(this.#acceptors, { key }));
   }
 
   async #versions(key: string, signal: AbortSignal): Promise<number[]> {
-    const replies = await this.#askQuorum<VersionsReply>(METHODS.versions, { key }, signal);
+    const replies = await this.#callQuorum<VersionsReply>(METHODS.versions, { key }, signal);
     const floor = Math.max(...replies.map((reply) => reply.floor));
     const seen = new Map<number, boolean>();
     for (const { version, isChosen } of replies.flatMap(({ versions }) => versions)) {
@@ -212,10 +214,10 @@ class Store implements PaxosKV {
     return found;
   }
 
-  #askQuorum<R>(method: Method, args: { key: string; below?: number }, signal: AbortSignal): Promise<readonly R[]> {
+  #callQuorum<R>(method: Method, args: { key: string; below?: number }, signal: AbortSignal): Promise<readonly R[]> {
     return this.#until(signal, async () => {
-      const answers = await this.#acceptors.askQuorum<R>(method, args);
-      const replies = this.#acceptors.untrimmed<R>(JSON.stringify(args.key), answers, false);
+      const responses = await this.#acceptors.callQuorum<R>(method, args);
+      const replies = this.#acceptors.untrimmed<R>(JSON.stringify(args.key), responses, false);
       return replies.length >= this.#acceptors.quorum ? replies : null;
     });
   }

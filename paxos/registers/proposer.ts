@@ -4,17 +4,17 @@ import type { ClientEnd } from "../../labrpc/index.js";
 import type { AcceptorState } from "./acceptor.js";
 import { Acceptors } from "./acceptors.js";
 import { compareBallots, highestBallot, type Ballot } from "./ballot.js";
-import { look } from "./look.js";
+import { quorumRead } from "./look.js";
 import { METHODS, nameOf, type Proposal, type Register } from "./messages.js";
 import {
   checkProposerId,
   checkRegister,
   copyOf,
-  drawProposerId,
+  randomProposerId,
   encodeValue,
   type ProposerOptions,
 } from "./settings.js";
-import { proposerBackoff, withinLimits } from "./waiting.js";
+import { proposerBackoff, runWithDeadline } from "./waiting.js";
 
 /** The result of a phase. `ok` means that a quorum agreed. A retry must exceed `highest`, the highest ballot reported. */
 export interface Phase {
@@ -59,8 +59,8 @@ export class Proposer {
     this.#acceptors = new Acceptors(acceptors, runtime.clock, quorum);
     this.#runtime = runtime;
     this.#random = forkRandom(runtime.random, "proposer");
-    const { n = 0, proposerId = drawProposerId(this.#random) } = ballot;
-    if (!Number.isSafeInteger(n)) throw new InvalidArgumentError(`n must be a whole number, not ${String(n)}`);
+    const { n = 0, proposerId = randomProposerId(this.#random) } = ballot;
+    if (!Number.isSafeInteger(n)) throw new InvalidArgumentError(`n must be an integer, got ${String(n)}`);
     this.#ballot = { n, proposerId: checkProposerId(proposerId) };
   }
 
@@ -84,7 +84,7 @@ export class Proposer {
   async phase1(ends?: readonly ClientEnd[]): Promise<Phase1> {
     const ballot = this.#ballot;
     const isPromise = ({ lastBallot }: AcceptorState): boolean => compareBallots(ballot, lastBallot) > 0;
-    const replies = await this.#acceptors.askToAgree(
+    const replies = await this.#acceptors.seekQuorum(
       METHODS.prepare,
       { ...this.register, ballot },
       isPromise,
@@ -117,7 +117,7 @@ export class Proposer {
     }
     const isVote = ({ lastBallot }: Known): boolean => compareBallots(ballot, lastBallot) >= 0;
     const request = { ...this.register, ballot, value, author: promised.author };
-    const replies = await this.#acceptors.askToAgree(METHODS.accept, request, isVote, this.#hasProposed, ends);
+    const replies = await this.#acceptors.seekQuorum(METHODS.accept, request, isVote, this.#hasProposed, ends);
     const ok = replies.filter(isVote).length >= this.#acceptors.quorum;
     return { ok, highest: highestBallot(replies.map(({ lastBallot }) => lastBallot)) };
   }
@@ -139,11 +139,12 @@ export class Proposer {
   async finish(own: Own | null, options: CallOptions = {}): Promise<Outcome | null> {
     // Copy the value, so that the caller's later mutations do not change the proposal.
     const copy = own && { value: copyOf(own.value), author: own.author };
-    if (this.#isBusy) throw new InvalidArgumentError("a proposer carries on one call at a time: make one for each");
+    if (this.#isBusy)
+      throw new InvalidArgumentError("a proposer handles one call at a time; create one for each concurrent call");
     this.#hasProposed = false;
     const what = `${own === null ? "reading" : "writing"} ${nameOf(this.register)}`;
     const maybeApplied = (): boolean => this.#hasProposed;
-    return withinLimits(this.#runtime.clock, what, options, maybeApplied, (signal) => {
+    return runWithDeadline(this.#runtime.clock, what, options, maybeApplied, (signal) => {
       this.#isBusy = true;
       return this.#run(copy, signal).finally(() => (this.#isBusy = false));
     });
@@ -156,8 +157,8 @@ export class Proposer {
     for (; ; await this.#runtime.clock.sleep(backoff.next(), signal)) {
       signal.throwIfAborted();
       if (own === null) {
-        const seen = await look(this.#acceptors, this.register);
-        if (seen?.isSettled) return seen.proposal && { value: seen.proposal.value, ours: false };
+        const seen = await quorumRead(this.#acceptors, this.register);
+        if (seen?.isDecided) return seen.proposal && { value: seen.proposal.value, ours: false };
         if (seen === null) continue;
         signal.throwIfAborted();
       }
@@ -175,7 +176,7 @@ export class Proposer {
       const { value, author } = promises.found ?? (own as Own);
       const votes = await this.phase2(value, undefined, author ?? this.#ballot);
       if (votes.ok) {
-        this.#acceptors.tell(METHODS.learn, { ...this.register, ballot: this.#ballot });
+        this.#acceptors.notify(METHODS.learn, { ...this.register, ballot: this.#ballot });
         return { value, ours: authored.some((ballot) => compareBallots(ballot, author ?? this.#ballot) === 0) };
       }
       this.outbid(votes.highest);

@@ -18,10 +18,10 @@ export function isReplyTo(method: Method, reply: unknown): boolean {
     case METHODS.accept:
       return isBallot(fields["lastBallot"]);
     case METHODS.look:
-      return isSighting(fields) && isVote(fields);
+      return isVoteReport(fields) && isVote(fields);
     case METHODS.versions: {
       const { floor, versions } = fields;
-      return isCount(floor) && Array.isArray(versions) && versions.every(isSighting);
+      return isCount(floor) && Array.isArray(versions) && versions.every(isVoteReport);
     }
     default:
       return true;
@@ -32,7 +32,7 @@ function isVote({ author, votedValue }: Fields): boolean {
   return isBallot(author) && votedValue !== undefined;
 }
 
-function isSighting(fields: unknown): boolean {
+function isVoteReport(fields: unknown): boolean {
   const { isChosen, version, votedBallot } = (fields ?? {}) as Fields;
   return (version === -1 || isCount(version)) && isBallot(votedBallot) && typeof isChosen === "boolean";
 }

@@ -27,7 +27,7 @@ const aBallot = allOf({ n: integer(Number.MIN_SAFE_INTEGER), proposerId: integer
 const aRegister = { key: checkKey, version: checkVersion };
 const inBallot = allOf({ ...aRegister, ballot: aBallot });
 const proposal = allOf({ ...aRegister, ballot: aBallot, value: something, author: aBallot });
-const sight = allOf({ key: checkKey }, { version: checkVersion });
+const readRequest = allOf({ key: checkKey }, { version: checkVersion });
 const trimming = allOf({ key: checkKey, below: checkVersion });
 
 /**
@@ -36,7 +36,7 @@ const trimming = allOf({ key: checkKey, below: checkVersion });
  */
 export function startAcceptor({ storage, snapshotFrom = 1 << 20 }: AcceptorOptions): AcceptorServer {
   if (!(snapshotFrom >= 1)) {
-    throw new InvalidArgumentError(`snapshotFrom must be a number of bytes from 1 on, not ${String(snapshotFrom)}`);
+    throw new InvalidArgumentError(`snapshotFrom must be at least 1 byte, got ${String(snapshotFrom)}`);
   }
   const store = new AcceptorStore(storage, snapshotFrom);
   const service = makeService("Acceptor", {
@@ -46,7 +46,7 @@ export function startAcceptor({ storage, snapshotFrom = 1 << 20 }: AcceptorOptio
       store.learn(register, ballot);
       return DONE;
     }),
-    Look: on(sight, ({ key, version }) => store.look(key, version)),
+    Look: on(readRequest, ({ key, version }) => store.read(key, version)),
     Versions: on(allOf({ key: checkKey }), ({ key }) => store.versions(key)),
     Trim: on(trimming, async ({ below, key }) => {
       await store.trim(key, below);
@@ -65,7 +65,7 @@ function on<T, R>(check: Check<T>, act: (message: T) => R): (args: unknown) => R
     try {
       message = check(args, "");
     } catch (error) {
-      throw new BadMessageError(`the acceptor did not act on this message: ${(error as Error).message}`);
+      throw new BadMessageError(`the acceptor rejected an invalid message: ${(error as Error).message}`);
     }
     return act(message);
   };

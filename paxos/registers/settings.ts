@@ -16,7 +16,7 @@ export interface ProposerOptions {
 
 export function checkKey(key: unknown): string {
   if (typeof key !== "string" || !(key as string & { isWellFormed(): boolean }).isWellFormed()) {
-    throw new InvalidArgumentError("a key must be a string, without half a surrogate pair");
+    throw new InvalidArgumentError("a key must be a string without unpaired surrogates");
   }
   return key;
 }
@@ -34,7 +34,7 @@ export function checkRegister({ key, version }: Register): void {
  * @throws InvalidArgumentError for undefined; EncodeError for a value that cannot be encoded.
  */
 export function encodeValue(value: unknown): Uint8Array {
-  if (value === undefined) throw new InvalidArgumentError("a value cannot be undefined; null is one");
+  if (value === undefined) throw new InvalidArgumentError("a value cannot be undefined; use null instead");
   return encode({ value }, "arguments");
 }
 
@@ -43,7 +43,7 @@ export function copyOf(value: unknown): unknown {
 }
 
 /** Returns a random id, so that proposers get distinct ids without coordination. */
-export function drawProposerId(random: Random): number {
+export function randomProposerId(random: Random): number {
   return random.int(1, 2 ** 48);
 }
 

@@ -22,7 +22,7 @@ class Acceptor {
 
   ask(message: Request): { effects: readonly Effect[]; answer: Reply; after: number } {
     const request = ++this.#requests;
-    // As wished by the leader of the present ballot, whom the acceptor would protect otherwise.
+    // Pose as a leadership transfer from the current leader, which the acceptor would otherwise protect.
     const wished = message.type === "prepare" ? { ...message, handover: this.core.state.term } : message;
     this.core.step(this.core.state.now, { type: "request", request, message: wished });
     const effects = this.core.takeEffects();
@@ -60,7 +60,7 @@ test("a promise waits for the disk, and so does a vote", () => {
   expect(voted.after).toBeGreaterThan(promised.after);
 });
 
-test("a refusal is no vote, though its ballot be the one in which the leader came back", () => {
+test("a refusal is not a vote, even if it carries the ballot in which the sender leads again", () => {
   const acceptor = new Acceptor();
   acceptor.ask(prepare(100_001));
   acceptor.ask(prepare(200_001));
@@ -70,7 +70,7 @@ test("a refusal is no vote, though its ballot be the one in which the leader cam
   expect(acceptor.core.state.log.voteAt(1)).toBeUndefined();
 });
 
-test("a promise tells of every vote, each with the ballot and the value of its instance", () => {
+test("a promise reports every vote, each with the ballot and the value of its instance", () => {
   const acceptor = new Acceptor();
   acceptor.ask(accept(100_001, 1, [value(100_001, "a"), value(100_001, "b")]));
   acceptor.ask(accept(100_002, 2, [value(100_002, "c")]));
@@ -92,7 +92,7 @@ test("a vote of an earlier ballot is not taken for what the leader says is chose
   expect(acceptor.core.state.commitIndex).toBe(2);
 });
 
-test("votes stand at their instances, and how far values are known to be chosen comes with the next write", () => {
+test("votes are stored at their instances, and the commit index piggybacks on the next write", () => {
   const acceptor = new Acceptor();
   const writes = (effects: readonly Effect[]) => effects.filter((effect) => effect.type === "persist");
   const values = [value(100_001, "b"), value(100_001, "c")];
@@ -109,7 +109,7 @@ test("votes stand at their instances, and how far values are known to be chosen 
   expect(next).toMatchObject({ head: [100_001, 1, 2], firstIndex: 4 });
 });
 
-test("a snapshot takes the place of the votes up to it, and of no others", () => {
+test("a snapshot replaces the votes up to its index, and no others", () => {
   const acceptor = new Acceptor();
   acceptor.ask(accept(100_001, 1, [value(100_001, "a"), value(100_001, "b"), value(100_001, "c")], 2));
   acceptor.persisted();
@@ -125,7 +125,7 @@ test("a snapshot takes the place of the votes up to it, and of no others", () =>
   expect(acceptor.core.state.log.voteAt(3)).toMatchObject({ ballot: 100_001 });
 });
 
-test("a snapshot from another server must be durable before anything rests on it", () => {
+test("a snapshot from another server must be durable before anything depends on it", () => {
   const acceptor = new Acceptor();
   acceptor.ask(accept(100_001, 9, [], 8));
   const chunk = {
@@ -176,7 +176,7 @@ test("with leases, an acceptor that starts again protects the leader whom it may
   expect(grants(new Acceptor(EMPTY, { leaseReads: true }), 0)).toBe(true);
 });
 
-test("who has campaigned in vain, because promises take long, gives others that time too", () => {
+test("a server whose campaigns timed out on slow promises gives other candidates more time too", () => {
   const waits = [0, 1, 2, 9].map((unheardBallots) => {
     const acceptor = new Acceptor();
     acceptor.core.state.unheardBallots = unheardBallots;

@@ -47,7 +47,7 @@ test("a read waits until what phase 1 found is chosen: it may have been acknowle
   expect(cluster.reads.get(read)).toBe(1);
 });
 
-test("answers of an earlier ballot confirm no read", () => {
+test("replies from an earlier ballot confirm no read", () => {
   const cluster = PaxosCluster.led(3, { config: { preVote: false } });
   cluster.read(0);
   cluster.deliver({ type: "accept" });
@@ -64,7 +64,7 @@ test("answers of an earlier ballot confirm no read", () => {
   expect(cluster.reads.get(read)).toBe("waiting");
 });
 
-test("a handover loses no command: what was proposed is chosen first", () => {
+test("a leadership transfer loses no command: all proposals are chosen first", () => {
   const cluster = PaxosCluster.led();
   cluster.propose(0, "a");
   cluster.propose(0, "b");
@@ -80,7 +80,7 @@ test("a handover loses no command: what was proposed is chosen first", () => {
   cluster.expectAllCommitted("a", "b", "d");
 });
 
-test("a handover that is lost is asked for again, and given up after an election timeout", () => {
+test("a lost transfer request is retried, and abandoned after an election timeout", () => {
   const cluster = PaxosCluster.led();
   cluster.act(0, (core) => core.transfer(cluster.now, 1));
   cluster.drop();
@@ -93,7 +93,7 @@ test("a handover that is lost is asked for again, and given up after an election
   expect(cluster.propose(0, "again")).toBeGreaterThan(0);
 });
 
-test("a wish to hand over that comes late, of an earlier ballot, deposes nobody who has a lease", () => {
+test("a delayed transfer request from an earlier ballot does not depose a leader with a lease", () => {
   const cluster = PaxosCluster.led(3, { config: { leaseReads: true } });
   // Leader 0 asks server 1 to take over, and the message is slow; it gives up, and leads again in a higher ballot.
   cluster.act(0, (core) => core.transfer(cluster.now, 1));
@@ -104,7 +104,7 @@ test("a wish to hand over that comes late, of an earlier ballot, deposes nobody 
   cluster.elect(0, [2]);
   cluster.run(300);
   expect(cluster.leader()).toBe(0);
-  // Now server 1 stands up for the earlier ballot, higher than the present one; server 2 protects its leader all the same.
+  // Server 1 campaigns on the earlier transfer request, in a higher ballot. Server 2 still protects its leader.
   cluster.heal();
   cluster.drop();
   cluster.arriveLate(slow);
@@ -115,7 +115,7 @@ test("a wish to hand over that comes late, of an earlier ballot, deposes nobody 
   expect(cluster.reads.get(read)).toBe(0);
 });
 
-test("a leader itself may raise its ballot at once; others may not while it is heard of", () => {
+test("a leader may raise its own ballot at once; others may not while it is alive", () => {
   const cluster = PaxosCluster.led(3, { config: { preVote: false } });
   cluster.commit(0, "a");
   cluster.act(2, (core) => {
@@ -135,9 +135,9 @@ test("a leader itself may raise its ballot at once; others may not while it is h
   expect(cluster.core(0).state.isLeader()).toBe(true);
 });
 
-test("dueling proposers come to an end", () => {
+test("dueling proposers do not livelock", () => {
   const cluster = new PaxosCluster(5, { config: { preVote: false } });
-  // All stand up at the same moment, again and again, until chance parts them.
+  // All servers campaign at the same moment, repeatedly, until random timeouts separate them.
   cluster.silence();
   for (const n of cluster.all) cluster.tick(n);
   cluster.run(5000);
@@ -146,7 +146,7 @@ test("dueling proposers come to an end", () => {
   for (const n of cluster.all) expect(cluster.core(n).state.leader).toBe(leader);
 });
 
-test("a dead server causes no storm", () => {
+test("a dead server causes no message storm", () => {
   const cluster = PaxosCluster.led();
   cluster.crash(2);
   cluster.sent.length = 0;
@@ -160,7 +160,7 @@ test("a dead server causes no storm", () => {
   expect(cluster.count({ to: 2 })).toBeLessThanOrEqual(22);
 });
 
-test("a promise that takes several messages counts with the last, and each asks on from where the one before ended", () => {
+test("a paged promise counts with its last page, and each request continues from the previous page", () => {
   const cluster = PaxosCluster.led(3, { config: { preVote: false, maxAppendBytes: 60 } });
   // Server 1 has voted for nine values, which fill three messages, and knows nothing of their being chosen.
   const commands = Array.from({ length: 9 }, (_, i) => `c${i}`);
@@ -174,7 +174,7 @@ test("a promise that takes several messages counts with the last, and each asks 
   cluster.tick(2);
   cluster.drop({ to: 0 });
   cluster.carry(2, 1);
-  // Three questions, each from where the last answer ended; only then server 2 leads.
+  // Server 2 leads only after three requests, each continuing from the previous reply.
   const asked = cluster.sent.flatMap(({ message, to }) =>
     message.type === "prepare" && to === 1 ? [message.from] : [],
   );
@@ -186,7 +186,7 @@ test("a promise that takes several messages counts with the last, and each asks 
   cluster.expectAllCommitted(...commands);
 });
 
-test("a promise that takes longer than an election timeout, in several messages, is waited for by both sides", () => {
+test("both sides wait for a paged promise that takes longer than an election timeout", () => {
   const cluster = PaxosCluster.led(3, { config: { preVote: false, maxAppendBytes: 60 } });
   const commands = Array.from({ length: 9 }, (_, i) => `c${i}`);
   for (const command of commands) cluster.propose(0, command);
@@ -198,7 +198,7 @@ test("a promise that takes longer than an election timeout, in several messages,
   cluster.tick(2);
   const ballot = cluster.ballot(2);
   const began = cluster.now;
-  // Each way takes most of the shortest wait; whoever runs out of patience meanwhile stands for election.
+  // Each direction takes most of the shortest election timeout. A server that times out meanwhile starts an election.
   for (let way = 0; way < 6; way++) {
     cluster.drop({ to: 0 });
     cluster.now += Math.floor(cluster.config.electionTimeoutMinMs * 0.45);

@@ -10,7 +10,7 @@ const value = (term: number, text: string): Entry => makeEntry(term, EntryType.c
 
 const textOf = ({ data, type }: Entry): string => (type === EntryType.noop ? "no-op" : new TextDecoder().decode(data));
 
-/** Server 0 of `size`, which has just stood for the first time, in ballot 100000. */
+/** Returns server 0 of `size`, which has just started its first campaign, in ballot 100000. */
 class Proposer {
   readonly core: PaxosCore;
   constructor(size = 3, preVote = false) {
@@ -100,7 +100,7 @@ test("a hole between votes is filled with a no-op, and nothing moves to another 
   ]);
 });
 
-test("a promise counts once all of its votes are there", () => {
+test("a promise counts once all of its votes have arrived", () => {
   const proposer = new Proposer();
   proposer.persisted();
   proposer.promise(1, [vote(1, 1, "a")], { next: 2 });
@@ -109,18 +109,18 @@ test("a promise counts once all of its votes are there", () => {
   expect(proposer.asked().map(({ text }) => text)).toEqual(["a", "b"]);
 });
 
-test.each([false, true])("how far a promise had come is forgotten with its ballot, preVote: %s", (preVote) => {
+test.each([false, true])("a partly received promise is discarded with its ballot, preVote: %s", (preVote) => {
   const proposer = new Proposer(3, preVote);
   proposer.promise(2, [], { ballot: 0, probe: true });
   proposer.promise(1, [vote(1, 1, "a")], { next: 2 });
-  // Somebody else leads for a while, and what it has chosen goes into a snapshot.
+  // Another server leads for a while, and its chosen values go into a snapshot.
   const entries = [value(100_001, "b"), value(100_001, "c"), value(100_001, "d")];
   const accept = { type: "accept", sender: 1, seq: 1, ballot: 100_001, first: 1, entries, commitIndex: 3 } as const;
   proposer.core.step(5000, { type: "request", request: 1, message: { ...accept, readContext: 0 } });
   proposer.core.takeEffects();
   proposer.core.step(20_000, { type: "tick" });
   const asked = proposer.core.takeEffects().flatMap((effect) => (effect.type === "send" ? [effect.message] : []));
-  // An acceptor refuses whoever would need its snapshot: this server does not.
+  // An acceptor refuses a candidate that would need its snapshot. This server does not need it.
   expect(asked).toMatchObject([1, 2].map(() => ({ type: "prepare", probe: preVote, from: 4 })));
 });
 
@@ -134,7 +134,7 @@ test("its own vote counts once it is durable", () => {
   expect(proposer.core.state.commitIndex).toBe(1);
 });
 
-test("a leader that is refused leads no more", () => {
+test("a leader that is refused steps down", () => {
   const proposer = new Proposer();
   proposer.persisted();
   proposer.promise(1);
@@ -143,7 +143,7 @@ test("a leader that is refused leads no more", () => {
   expect(proposer.core.state).toMatchObject({ role: "follower", term: 200_001, leader: null });
 });
 
-test("votes in an earlier ballot of its own count for nothing in this one", () => {
+test("votes in its own earlier ballot do not count in the current one", () => {
   const proposer = new Proposer();
   proposer.persisted();
   proposer.promise(1, [vote(1, 1, "a")]);

@@ -151,7 +151,7 @@ describe("PaxosKV", () => {
       expect(await kv.put("k", "c")).toBe(2);
     }));
 
-  test("latest is not misled by a version that is chosen after a higher one, while it looks", () =>
+  test("latest is not misled by a version that is chosen after a higher one during its read", () =>
     inShop(async ({ kv, cluster, runtime }) => {
       await kv.put("k", "a");
       const ends = cluster.ends() as [ClientEnd, ClientEnd, ClientEnd];
@@ -161,10 +161,10 @@ describe("PaxosKV", () => {
       await low.phase1();
       await low.phase2("low", [ends[0]]);
 
-      // The reader's question to acceptor 1 is long under way, the one to acceptor 2 is lost.
+      // The reader's request to acceptor 1 is delayed, and the one to acceptor 2 is lost.
       let arrive = (): void => {};
-      const underWay = new Promise<void>((resolve) => void (arrive = resolve));
-      const slow: ClientEnd = { call: (method, args) => underWay.then(() => ends[1].call(method, args)) };
+      const delayed = new Promise<void>((resolve) => void (arrive = resolve));
+      const slow: ClientEnd = { call: (method, args) => delayed.then(() => ends[1].call(method, args)) };
       const reader = makePaxosKV([ends[0], slow, { call: () => Promise.resolve(null) }], { runtime });
       const latest = reader.latest("k");
       await runtime.clock.sleep(10);
@@ -189,7 +189,7 @@ describe("PaxosKV", () => {
       expect(cluster.acceptors.map((acceptor) => acceptor.stats().keys)).toEqual([0, 0, 0]);
     }));
 
-  test("trim drops old versions; whoever comes late for one gets an error, and decides nothing", () =>
+  test("trim drops old versions; a late call for one gets an error, and decides nothing", () =>
     inShop(async ({ kv, other, cluster, runtime }) => {
       for (let i = 0; i < 5; i++) await kv.put("k", i);
       const register = { key: "k", version: 1 };
@@ -217,7 +217,7 @@ describe("PaxosKV", () => {
       expect(await kv.put("k", "next")).toBe(5);
     }));
 
-  test("a put goes on where others write and trim the version that it chose, unless its value may be the one", () =>
+  test("a put retries if others write and trim its version, unless its value may have been chosen", () =>
     inShop(async ({ kv, other, cluster, runtime }) => {
       await kv.put("k", "a");
       /** Ends that stop at the first request of a kind until what happens meanwhile is over. */
@@ -238,7 +238,7 @@ describe("PaxosKV", () => {
       expect(await kv.versions("k")).toEqual([5]);
     }));
 
-  test("a trim that only a quorum heard of holds for all", () =>
+  test("a trim that only a quorum received holds for all", () =>
     inShop(async ({ kv, cluster }) => {
       for (let i = 0; i < 3; i++) await kv.put("k", i);
       cluster.stop(0);
@@ -262,7 +262,7 @@ describe("PaxosKV", () => {
       expect(await kv.latest("k")).toEqual({ version: 0, value: "a" });
     }));
 
-  test("every call has its limits, and a write says whether it may have happened", () =>
+  test("every call honours its timeout and signal, and a write says whether it may have happened", () =>
     inShop(async ({ kv, cluster, runtime }) => {
       await kv.put("k", "a");
       cluster.stop(0);
@@ -306,7 +306,7 @@ describe("PaxosKV", () => {
       expect(await kv.latest("k")).toEqual({ version: 0, value: "a" });
     }));
 
-  test("what is too large for its acceptors is told so, and not tried for ever", () =>
+  test("a value that is too large for the acceptors fails, and is not retried forever", () =>
     inShop(async ({ cluster, runtime, kv }) => {
       // As an end over TCP refuses what fits into no frame.
       const narrow = cluster.ends().map((end): ClientEnd => ({
@@ -332,7 +332,7 @@ describe("PaxosKV", () => {
       await kv.set("k", Number.MAX_SAFE_INTEGER, "last");
       await expect(kv.put("k", "more")).rejects.toMatchObject({
         code: "INVALID_ARGUMENT",
-        message: '"k" has the highest version that there is, and no next one',
+        message: '"k" has reached the maximum version; use another key',
       });
       expect(await kv.latest("k")).toEqual({ version: Number.MAX_SAFE_INTEGER, value: "last" });
     }));
@@ -343,7 +343,7 @@ describe("PaxosKV", () => {
         [kv.set("k", -1, 1), "version must be a whole number, 0 or more, not -1"],
         [kv.set("k", 1.5, 1), "not 1.5"],
         [kv.set("k", 2 ** 53, 1), "not 9007199254740992"],
-        [kv.set("k", 0, undefined), "a value cannot be undefined; null is one"],
+        [kv.set("k", 0, undefined), "a value cannot be undefined; use null instead"],
         [kv.put("k", undefined), "undefined"],
         [kv.set(5 as never, 0, 1), "a key must be a string"],
         [kv.get("\ud800", 0), "a key must be a string"],
@@ -358,7 +358,7 @@ describe("PaxosKV", () => {
       await expect(kv.set("k", 0, { f: () => 1 })).rejects.toMatchObject({ code: "ENCODE" });
       await expect(kv.put("k", new Map())).rejects.toMatchObject({ code: "ENCODE" });
       expect(cluster.calls).toBe(0);
-      expect(() => makePaxosKV([], { runtime })).toThrow("at least one");
+      expect(() => makePaxosKV([], { runtime })).toThrow("non-empty array");
       expect(() => makePaxosKV(cluster.ends(), { runtime, proposerId: 0 })).toThrow("1 or more, not 0");
       expect(() => makePaxosKV(cluster.ends(), { runtime, quorum: 1 })).toThrow("from 2 to 3, not 1");
     }));

@@ -54,7 +54,7 @@ function mindOf({ log, term, commitIndex }: PaxosState) {
   return { term, votes, commitIndex, included: log.lastIncludedIndex };
 }
 
-test("from every state of its disk an acceptor starts with promise, votes and choices that were there at the time", () => {
+test("from every crash state, an acceptor recovers a promise, votes and commit index that it really had", () => {
   const step = fc.oneof(
     fc.record({
       type: fc.constant("accept"),

@@ -19,7 +19,7 @@ function proposerOf(runtime: SimRuntime, cluster: AcceptorCluster, proposerId: n
 }
 
 describe("a proposer", () => {
-  test("is told the highest ballot that was seen, not the last", () =>
+  test("reports the highest ballot seen, not the last", () =>
     inWorld(async (runtime, cluster) => {
       const ends = cluster.ends();
       const at = (n: number): Proposer =>
@@ -52,7 +52,7 @@ describe("a proposer", () => {
         const limits = { timeoutMs: 10_000 };
         const late = proposerOf(runtime, cluster, 1, 5).runPaxos("b", limits);
         await expect(late).rejects.toMatchObject({ code: "TIMEOUT", maybeApplied: false });
-        // A round takes until the network, or patience, says that nobody answers.
+        // A round lasts until the network returns null or the RPC timeout expires.
         expect(cluster.calls - calls, others).toBeLessThan(600);
         const counted = cluster.calls;
         await runtime.clock.sleep(10_000);
@@ -107,7 +107,7 @@ describe("a proposer", () => {
       expect(asked).not.toContain(METHODS.accept);
     }));
 
-  test("a limit ends a call: nothing more is sent, and it says whether the value may be chosen", () =>
+  test("a timeout or abort ends a call: nothing more is sent, and the error says whether the value may be chosen", () =>
     inWorld(async (runtime, cluster) => {
       const refused = proposerOf(runtime, cluster, 1).runPaxos(1, { signal: AbortSignal.abort("why") });
       await expect(refused).rejects.toMatchObject({ code: "ABORTED", maybeApplied: false, cause: "why" });
@@ -140,7 +140,7 @@ describe("a proposer", () => {
       expect(cluster.calls).toBe(calls);
     }));
 
-  test("what its caller does to a value meanwhile does not change what is proposed", () =>
+  test("mutating a value during the call does not change the proposal", () =>
     inWorld(async (runtime, cluster) => {
       const value = { text: "as it was" };
       cluster.network.reliable(false);
@@ -157,7 +157,7 @@ describe("a proposer", () => {
       expect(await steps.phase2({ text: "changed" })).toMatchObject({ ok: true });
     }));
 
-  test("carries on one call at a time", () =>
+  test("handles one call at a time", () =>
     inWorld(async (runtime, cluster) => {
       const proposer = proposerOf(runtime, cluster, 1);
       const first = proposer.runPaxos(1);
@@ -166,7 +166,7 @@ describe("a proposer", () => {
       expect(await proposer.runPaxos(2)).toEqual({ value: 1, ours: false });
     }));
 
-  test("errors of a minority are passed over; of a majority they end the call and are its cause", () =>
+  test("ignores errors of a minority; errors of a majority end the call and are its cause", () =>
     inWorld(async (runtime, cluster) => {
       cluster.network.addServer("acceptor 0", new Server(makeService("Other", {})));
       expect(await proposerOf(runtime, cluster, 1).runPaxos(1)).toEqual({ value: 1, ours: true });
@@ -181,7 +181,7 @@ describe("a proposer", () => {
       }
     }));
 
-  test("what answers as no acceptor does counts as an error of its own", () =>
+  test("a malformed reply counts as an error of that acceptor", () =>
     inWorld(async (runtime, cluster) => {
       const ends = cluster.ends();
       const state = { lastBallot: NO_BALLOT, votedBallot: NO_BALLOT, votedValue: null, author: NO_BALLOT };
@@ -218,8 +218,8 @@ describe("a proposer", () => {
       const acceptors = cluster.ends();
       const good = { register, acceptors, runtime };
       const wrong: readonly (readonly [object, string])[] = [
-        [{ acceptors: [] }, "at least one"],
-        [{ acceptors: [acceptors[0], acceptors[1], acceptors[0]] }, "each once"],
+        [{ acceptors: [] }, "non-empty array"],
+        [{ acceptors: [acceptors[0], acceptors[1], acceptors[0]] }, "duplicates"],
         [{ quorum: 4 }, "from 2 to 3, not 4"],
         [{ quorum: 1 }, "must have an acceptor in common"],
         [{ quorum: 2.5 }, "from 2 to 3, not 2.5"],
@@ -237,8 +237,8 @@ describe("a proposer", () => {
       }
       const proposer = new Proposer(good);
       await expect(proposer.phase2(1)).rejects.toThrow("phase 2 needs a phase 1");
-      await expect(proposer.phase1([])).rejects.toThrow("at least one");
-      await expect(proposer.phase1([acceptors[0], acceptors[0]] as ClientEnd[])).rejects.toThrow("each once");
+      await expect(proposer.phase1([])).rejects.toThrow("non-empty array");
+      await expect(proposer.phase1([acceptors[0], acceptors[0]] as ClientEnd[])).rejects.toThrow("duplicates");
       await expect(proposer.runPaxos(() => 1)).rejects.toMatchObject({ code: "ENCODE" });
       expect(cluster.calls).toBe(0);
       expect(new Proposer({ ...good, quorum: 3 }).ballot.n).toBe(0);
@@ -249,7 +249,7 @@ describe("an acceptor in the network", () => {
   const ballot = { n: 3, proposerId: 1 };
   const at = { key: "k", version: 2 };
 
-  test("answers what is not of its protocol with an error, and does not change", () =>
+  test("rejects an invalid message with an error, and keeps its state", () =>
     inWorld(async (_, cluster) => {
       const [end] = cluster.ends() as [ClientEnd];
       await end.call(METHODS.accept, { ...at, ballot, value: "v", author: ballot });
@@ -341,10 +341,10 @@ describe("an acceptor in the network", () => {
     const storage = new Persister();
     storage.write({ ...NO_CHANGE, firstIndex: 1, rows: [[1, 0, encode(["put", "k", "v"])]] }, () => {});
     expect(() => startAcceptor({ storage })).toThrow("holds no acceptor's journal");
-    expect(() => startAcceptor({ storage: new Persister(), snapshotFrom: 0 })).toThrow("from 1 on, not 0");
+    expect(() => startAcceptor({ storage: new Persister(), snapshotFrom: 0 })).toThrow("at least 1 byte, got 0");
   });
 
-  test("answers nothing before it is durable, and nothing any more after a failed write", () =>
+  test("replies only once its state is durable, and fails every call after a failed write", () =>
     inWorld(async (runtime, cluster) => {
       const waiting: ((error: Error | null) => void)[] = [];
       class SlowPersister extends Persister {

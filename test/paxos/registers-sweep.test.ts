@@ -7,7 +7,7 @@ import { soakCount } from "../harness/soak.js";
 const SEEDS = Number(process.env["PAXOS_SEEDS"] ?? soakCount(400));
 const only = process.env["PAXOS_SEED"];
 
-test("single-decree Paxos, seed after seed: one value is chosen for a register, for ever", async () => {
+test("single-decree Paxos, seed after seed: one value is chosen for a register, forever", async () => {
   const counts = noCounts();
   const begin = performance.now();
   const seeds = only === undefined ? Array.from({ length: SEEDS }, (_, i) => i + 1) : [Number(only)];

@@ -127,7 +127,7 @@ test("a store over TCP: an acceptor is down, comes back with what it promised, a
   await expect(kv.get("k", 7, limits)).rejects.toMatchObject({ code: "TRIMMED", below: 29 });
 }, 60_000);
 
-test("nonsense over TCP is answered with RemoteError, and the acceptor goes on", async () => {
+test("an invalid message over TCP gets a RemoteError, and the acceptor keeps serving", async () => {
   await using acceptors = await TcpAcceptors.start();
   const [end] = acceptors.ends() as [TcpEnd];
   for (const args of [null, [], { key: "k" }, { key: "k", version: 0, ballot: { n: "1", proposerId: 1 } }]) {

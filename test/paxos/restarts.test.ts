@@ -4,7 +4,7 @@ import { acceptOf, PaxosCluster, prepareOf, value } from "../harness/paxos-clust
 
 const many = (count: number): string[] => Array.from({ length: count }, (_, i) => `c${i}`);
 
-test("an acceptor that starts again has its promise and its votes", () => {
+test("a restarted acceptor has its promise and its votes", () => {
   const cluster = PaxosCluster.led();
   cluster.propose(0, "a");
   cluster.deliver({ to: 1 });
@@ -17,7 +17,7 @@ test("an acceptor that starts again has its promise and its votes", () => {
   expect(cluster.vote(1, 1)).toBe(vote);
 });
 
-test("a promise is durable before it is given: after a crash in between nobody was promised anything", () => {
+test("a promise is durable before it is sent: a crash in between has promised nothing", () => {
   for (const reachedDisk of [0, 1]) {
     const cluster = new PaxosCluster(3);
     cluster.holdDisk(1);
@@ -73,7 +73,7 @@ test("a probe leaves no trace, neither in memory nor on the disk", () => {
     ballot: 0,
   });
   expect([cluster.disk(1).load(), cluster.ballot(1), cluster.core(1).state.electionDeadline]).toEqual(before);
-  // Who was cut off and comes back probes, and the leader stays.
+  // A server that returns from a partition sends a pre-vote, and the leader stays.
   const led = PaxosCluster.led();
   led.isolate(2);
   led.run(5000);
@@ -109,7 +109,7 @@ test("a restart takes a time that does not depend on history: ten thousand chose
   expect(costs[1]!.values).toBeLessThanOrEqual(40);
 });
 
-test("a leader that starts again proposes on behind what it had, whoever of the others it asks", () => {
+test("a restarted leader proposes after its earlier instances, whichever servers it asks", () => {
   const cluster = PaxosCluster.led();
   cluster.commit(0, "a", "b", "c");
   cluster.propose(0, "d");
@@ -174,7 +174,7 @@ test("what is stored is small after a compaction, however much went through it",
   expect(cluster.commitIndex(2)).toBe(2001);
 });
 
-test("who is taught a value promises the ballot that comes with it, and keeps that over a restart", () => {
+test("a learner promises the ballot that comes with a value, and keeps that promise over a restart", () => {
   const cluster = PaxosCluster.led();
   cluster.isolate(2);
   cluster.commit(0, "a");
@@ -182,7 +182,7 @@ test("who is taught a value promises the ballot that comes with it, and keeps th
   // Server 2 asks leader 0 for what it lacks; before that arrives server 1 takes over, and server 0 learns "b" of it.
   cluster.tick(0);
   cluster.deliver({ to: 2 });
-  const question = cluster.take({ type: "learn" });
+  const request = cluster.take({ type: "learn" });
   cluster.stepDown(0);
   cluster.drop();
   cluster.elect(1, [0]);
@@ -193,7 +193,7 @@ test("who is taught a value promises the ballot that comes with it, and keeps th
   cluster.drop();
   // The answer tells of both, and of a ballot that server 2 has never heard of.
   expect(cluster.ballot(2)).toBeLessThan(cluster.ballot(1));
-  cluster.arriveLate(question);
+  cluster.arriveLate(request);
   cluster.deliver({ type: "learnReply" });
   cluster.expectCommitted(2, "a", "b");
   expect(cluster.ballot(2)).toBe(cluster.ballot(1));
@@ -201,7 +201,7 @@ test("who is taught a value promises the ballot that comes with it, and keeps th
   expect(cluster.vote(2, 2)).toBe(cluster.vote(1, 2));
 });
 
-test("an acceptor that has lost votes is told of, and asked for them again; an answer that is only late changes nothing", () => {
+test("an acceptor that has lost votes is reported and asked again; a merely late reply changes nothing", () => {
   const cluster = PaxosCluster.led(5);
   for (const command of ["a", "b", "c"]) cluster.commit(0, command);
   cluster.run(200);

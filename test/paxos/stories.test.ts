@@ -12,7 +12,7 @@ for (const [size, others] of [
 ] as const) {
   test(`the first submit to ${size} servers takes one prepare to each of the others, all later ones accepts alone`, () => {
     const cluster = new PaxosCluster(size, { config: { preVote: false } });
-    // One question for all later instances to each other server, and the news of the leader; then the command.
+    // Each other server gets one Prepare for all later instances, the leader's announcement, and then the command.
     cluster.tick(0);
     cluster.deliverAll();
     cluster.propose(0, "first");
@@ -31,7 +31,7 @@ for (const [size, others] of [
       cluster.deliverAll();
       expect(cluster.counts()).toEqual(round);
     }
-    // A hundred in one turn are one round, too.
+    // A hundred commands in one tick also take one round.
     cluster.sent.length = 0;
     cluster.propose(0, ...many(100));
     cluster.deliverAll();
@@ -61,29 +61,29 @@ test("one prepare recovers a thousand instances", () => {
   cluster.crash(0);
   cluster.sent.length = 0;
   cluster.elect(1, [2]);
-  // One question of probing and one prepare; all values come with the answers or are here already.
+  // One pre-vote and one Prepare suffice: all values come with the replies or are here already.
   expect(cluster.count({ type: "prepare", to: 2 })).toBe(2);
   cluster.expectCommitted(1, ...many(1000));
 });
 
 // ---- what may be chosen
 
-test("what only a minority voted for is kept where the successor hears of it, and dropped where not: never both", () => {
-  for (const heard of [true, false]) {
+test("a minority's value is kept if the successor learns of it, and dropped otherwise, never both", () => {
+  for (const isReported of [true, false]) {
     const cluster = PaxosCluster.led(5);
     // Of five only leader 0 and server 1 have voted for "x".
     cluster.proposeTo(0, [1], "x");
     cluster.expectCommitted(0);
     cluster.isolate(0);
     // The successor asks server 1, or does not.
-    cluster.elect(2, heard ? [1, 3] : [3, 4]);
+    cluster.elect(2, isReported ? [1, 3] : [3, 4]);
     cluster.propose(2, "y");
     cluster.deliverAll();
-    cluster.expectCommitted(2, ...(heard ? ["x", "y"] : ["y"]));
-    // Whoever comes back later learns the same.
+    cluster.expectCommitted(2, ...(isReported ? ["x", "y"] : ["y"]));
+    // Servers that return later learn the same value.
     cluster.heal();
     cluster.run(3000);
-    cluster.expectAllCommitted(...(heard ? ["x", "y"] : ["y"]));
+    cluster.expectAllCommitted(...(isReported ? ["x", "y"] : ["y"]));
   }
 });
 
@@ -119,7 +119,7 @@ test("an acceptor takes an accept in a higher ballot than it promised, without a
   cluster.expectCommitted(1, "a", "b");
 });
 
-test("the refusal of a slow accept, told in the asker's own later ballot, is not a vote in it", () => {
+test("a late refusal that carries the sender's own later ballot is not a vote in that ballot", () => {
   const cluster = PaxosCluster.led(3, { config: { preVote: false } });
   // The accept of "x" to server 1 is slow. Leader 0 steps down, and leads again in a ballot that server 1 has promised.
   cluster.propose(0, "x");
@@ -151,7 +151,7 @@ test("two proposers at once lose nothing: six rounds of two values, each acknowl
       cluster.elect(n, n === 0 ? [1, 2] : [2]);
       values.push([n, `${n} of round ${round}`, cluster.propose(n, `${n} of round ${round}`)]);
     }
-    // Both accepts are under way at once, and arrive in turn.
+    // Both Accepts are in flight at once, and arrive one after the other.
     cluster.deliverAll();
     for (const [n, command, index] of values) {
       const committed = cluster.committed(n);
@@ -230,7 +230,7 @@ test("a learner does not take its own old vote for the value that was chosen", (
   cluster.expectCommitted(4, "new");
 });
 
-test("a learner catches up by ranges: ten thousand instances take as many questions as messages are full", () => {
+test("a learner catches up by ranges: ten thousand instances take one request per full message", () => {
   const cluster = PaxosCluster.led(3, { config: { maxAppendBytes: 50_000, maxInflightBytes: 1 } });
   cluster.isolate(2);
   cluster.propose(0, ...many(10_000));
@@ -248,7 +248,7 @@ test("a learner catches up by ranges: ten thousand instances take as many questi
   expect(values).toEqual([]);
 });
 
-test("a learner that is behind the snapshot gets it in parts, and then what came after it", () => {
+test("a learner that is behind the snapshot gets it in chunks, and then the later values", () => {
   const cluster = PaxosCluster.led(3, { config: { snapshotChunkBytes: 10 } });
   cluster.isolate(2);
   cluster.commit(0, "a", "b", "c");
@@ -257,7 +257,7 @@ test("a learner that is behind the snapshot gets it in parts, and then what came
   cluster.heal();
   cluster.sent.length = 0;
   cluster.run(1000);
-  // Four parts, and one range.
+  // The transfer takes four chunks and one range.
   expect(cluster.count({ type: "learnReply", to: 2 })).toBe(5);
   expect(cluster.restores).toBe(1);
   expect(cluster.core(2).state.log.lastIncludedIndex).toBe(3);
@@ -265,7 +265,7 @@ test("a learner that is behind the snapshot gets it in parts, and then what came
   expect(cluster.appliedIndex(2)).toBe(4);
 });
 
-test("parts of a snapshot may come in any order, and a lost one is asked for again", () => {
+test("snapshot chunks may arrive in any order, and a lost one is requested again", () => {
   const cluster = PaxosCluster.led(3, { config: { snapshotChunkBytes: 10 } });
   cluster.isolate(2);
   cluster.commit(0, "a");
@@ -285,12 +285,12 @@ test("parts of a snapshot may come in any order, and a lost one is asked for aga
   cluster.tellLoss(second!);
   cluster.sent.length = 0;
   cluster.run(300);
-  // One part was missing. The oracle compares every byte.
+  // One chunk was missing. The oracle compares every byte.
   expect(cluster.appliedIndex(2)).toBe(1);
   expect(cluster.count({ to: 2, type: "learnReply" })).toBe(1);
 });
 
-test("parts of two servers' snapshots are never put together", () => {
+test("chunks of two servers' snapshots are never mixed", () => {
   const cluster = PaxosCluster.led(3, { config: { snapshotChunkBytes: 10 } });
   cluster.isolate(2);
   cluster.commit(0, "a");
@@ -298,7 +298,7 @@ test("parts of two servers' snapshots are never put together", () => {
   cluster.compact(0, new Uint8Array(35).fill(1));
   cluster.compact(1, new Uint8Array(31).fill(2));
   cluster.heal();
-  // Server 2 has a part of the first, and has asked for the others, when the leader is gone.
+  // Server 2 has one chunk of the first snapshot, and has requested the others, when the leader fails.
   cluster.tick(0);
   cluster.deliver({ to: 2 });
   for (let i = 0; i < 2; i++) cluster.deliver({ with: 2, where: ({ message }) => message.type.startsWith("learn") });
@@ -339,7 +339,7 @@ test("a leader that is the one behind learns what was chosen before, by snapshot
   expect(cluster.restores).toBe(1);
 });
 
-test("where the one who knew what is chosen is gone before it told, another phase 1 finds the values", () => {
+test("if the only server that knows the chosen values fails, another phase 1 finds them", () => {
   const cluster = PaxosCluster.led(3, { config: { preVote: false } });
   // Server 2 has the votes but never heard that they are chosen.
   cluster.propose(0, "a", "b");

@@ -134,7 +134,7 @@ describe("two proposers with the same id", () => {
       expect(await b.runPaxos(2)).toEqual({ value: 1, ours: false });
     }));
 
-  test("whichever acceptors hear of which first, at most one gets a quorum of promises", async () => {
+  test("in any order of delivery, at most one gets a quorum of promises", async () => {
     for (let first = 0; first < 8; first++) {
       await onStage(async ({ proposer, only }) => {
         const [a, b] = [proposer(1, 7), proposer(1, 7)];
@@ -148,7 +148,7 @@ describe("two proposers with the same id", () => {
     }
   });
 
-  test("over many interleavings both end with the same value, and only one is told that it is its own", async () => {
+  test("over many interleavings both end with the same value, and only one sees it as its own", async () => {
     for (let seed = 1; seed <= 100; seed++) {
       await simulate({ seed, limitMs: 60_000 }, async (runtime) => {
         const cluster = new AcceptorCluster(runtime);
@@ -165,7 +165,7 @@ describe("two proposers with the same id", () => {
     }
   });
 
-  test("ids are drawn where none is given", () =>
+  test("ids are random by default", () =>
     onStage(async ({ cluster, runtime }) => {
       const register = { key: "i", version: 0 };
       const draw = (): number => new Proposer({ register, acceptors: cluster.ends(), runtime }).ballot.proposerId;

@@ -74,7 +74,7 @@ test("a stranger cannot freeze a node", async () => {
       expect(await speak(port, [FrameKind.hello, arraysOfArrays(levels)])).toEqual([]);
     }
     await until(() => warningsIn(log).length === 3, "each node logs why it hung up");
-    for (const line of warningsIn(log)) expect(line).toContain("a hello that does not decode");
+    for (const line of warningsIn(log)) expect(line).toContain("a hello cannot be decoded");
   }
   await using client = connect({ nodes: nodes.addresses, secret: SECRET });
   await client.clerk.put("k", "v", { timeoutMs: 5000 });

@@ -9,15 +9,15 @@ import { Model, type Shape } from "./model.js";
 
 export interface BootsOptions {
   shape: Shape;
-  /** A mistake between the storage and its disk. */
+  /** Injects a bug between the storage and its disk. */
   wrap?: (disk: Disk) => Disk;
   check?: Checksum;
   syncErrorRate?: number;
 }
 
-/** What happened in some lives: a run that never tears a record proves nothing about torn records. */
+/** Coverage counters over several boots: a run that never tears a record proves nothing about torn records. */
 export interface Marks {
-  lives: number;
+  boots: number;
   cutTails: number;
   lostSnapshots: number;
   removedFiles: number;
@@ -29,7 +29,7 @@ export interface Marks {
 
 export function noMarks(): Marks {
   return {
-    lives: 0,
+    boots: 0,
     cutTails: 0,
     lostSnapshots: 0,
     removedFiles: 0,
@@ -40,7 +40,7 @@ export function noMarks(): Marks {
   };
 }
 
-const MOST_LIVES = 4;
+const MAX_BOOTS = 4;
 /** One record of one entry of the fixed shape: what the power loss takes or leaves by itself. */
 const FIXED_RECORD_BYTES = 48;
 
@@ -57,8 +57,8 @@ export function runBoots(seed: number, options: BootsOptions, marks = noMarks())
     });
     if (random.next() < 0.2) disk.faults.shortWriteRate = 0.3;
     const model = new Model(random, options.shape);
-    const lives = random.int(1, MOST_LIVES);
-    for (let life = 0; life < lives; life++) {
+    const boots = random.int(1, MAX_BOOTS);
+    for (let boot = 0; boot < boots; boot++) {
       disk.faults.syncErrorRate = options.syncErrorRate ?? 0;
       fillDisk(disk, runtime);
       await live(disk, model, runtime, options, marks);
@@ -68,7 +68,7 @@ export function runBoots(seed: number, options: BootsOptions, marks = noMarks())
     const storage = await open(disk, runtime, options, marks);
     noteRecovery(storage, marks);
     model.recovered(storage.load());
-    marks.lives += lives;
+    marks.boots += boots;
   });
 }
 
@@ -123,7 +123,7 @@ async function live(
   else disk.losePower();
 }
 
-/** A sync that fails, or a full disk, while the storage is being opened ends that life. */
+/** A failed sync or a full disk during recovery ends that boot. */
 function ignoreDiskFailure(error: unknown): null {
   const { code } = error as { code?: string };
   if (code !== "DISK_FAILED" && code !== "DISK_FULL") throw error;

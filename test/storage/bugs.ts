@@ -16,7 +16,7 @@ function wrapFiles(
 
 const nothing = (): Promise<void> => Promise.resolve();
 
-/** No mistake: a disk as Linux offers it. */
+/** Not a bug: a disk with synced writes, as on Linux. */
 export const writesAndSyncsAtOnce = (disk: Disk): Disk =>
   wrapFiles(disk, (file) => ({
     writeSynced: async (bytes, position) => {
@@ -36,7 +36,7 @@ export const ackBeforeSync = (disk: Disk): Disk =>
 
 export const noDirectorySync = (disk: Disk): Disk => ({ ...disk, syncDirectory: nothing });
 
-/** What is cut off stays, and new records go behind it. */
+/** Truncation has no effect, and new records follow the bytes that it should have removed. */
 export const appendAfterTornTail = (disk: Disk): Disk =>
   wrapFiles(disk, (file, path) => {
     let shift = 0;
@@ -94,5 +94,5 @@ export const noRewriteOfWhatWasRead = (disk: Disk): Disk =>
     };
   });
 
-/** Everything passes for whole. */
+/** A checksum that accepts everything. */
 export const noChecksum = (): number => 0;

@@ -4,11 +4,11 @@ import { encodeFrames } from "../../storage/format.js";
 import { encodeArrival } from "../../storage/records.js";
 import { change, inWorld, save, SEGMENT, snapshotAt, write } from "./world.js";
 
-/** The record which says that a snapshot has arrived. */
+/** The record that confirms a snapshot's installation. */
 const ARRIVAL_BYTES = encodeFrames([encodeArrival()], { position: 0, syncedEnd: 0, salt: 0 }, () => 0).length;
 
 test.each([false, true])(
-  "a foreign snapshot that gets lost is missed; a crash when it had just arrived: %s",
+  "the loss of an installed snapshot is detected; crash right after the installation: %s",
   (crashed) =>
     inWorld(async (world) => {
       const storage = await world.open();
@@ -27,7 +27,7 @@ test.each([false, true])(
       await disk.remove("/data/snapshot-0000000000000005.data");
       await expect(world.open()).rejects.toMatchObject({
         code: "CORRUPT_LOG",
-        message: expect.stringMatching(/behind a snapshot up to 5, but there is none/) as string,
+        message: expect.stringMatching(/after a snapshot up to 5, but there is none/) as string,
       });
     }),
 );

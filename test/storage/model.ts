@@ -106,7 +106,7 @@ export class Model {
     return { ...NO_CHANGE, snapshot: stored };
   }
 
-  /** A foreign snapshot, maybe with an end of the rows behind it and a new head: all of it or nothing. */
+  /** Installs a snapshot atomically, possibly with a truncation and a new hard state. */
   #takeOver(index: number): StorageWrite {
     const { stored, ...snapshot } = this.#draft(index);
     const { rows } = this.#now;
@@ -117,7 +117,7 @@ export class Model {
     return { ...NO_CHANGE, head, snapshot: stored, isForeign: true, cutFrom: isCut ? index + 1 : 0 };
   }
 
-  /** Takes over what was recovered. @throws Error where it is none of the possible states */
+  /** Adopts the recovered state. @throws Error if it is none of the possible states. */
   recovered(stored: StoredState): void {
     for (let i = this.#states.length - 1; i >= this.#acknowledged; i--) {
       const state = this.#states[i] as State;

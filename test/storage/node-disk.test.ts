@@ -71,7 +71,7 @@ describe("the real disk", () => {
     expect(again.load().rows.map((row) => row?.[0])).toEqual(Array.from({ length: 20 }, (_, i) => i + 1));
   });
 
-  test("zeros that were written ahead are neither data nor damage", async () => {
+  test("preallocated zeros are neither data nor corruption", async () => {
     const [dir, copy] = [join(root, "data"), join(root, "copy")];
     await using storage = await openStorage({ dir });
     for (let i = 1; i <= 50; i++) await append(storage, i, i * 97);
@@ -87,7 +87,7 @@ describe("the real disk", () => {
     }
   });
 
-  test("a directory has one owner, also where both come at once and where its path is long", async () => {
+  test("a directory has one owner, even with simultaneous contenders or a long path", async () => {
     const dir = join(root, "x".repeat(120));
     const both = await Promise.allSettled([openStorage({ dir }), openStorage({ dir })]);
     const owners = both.filter((one) => one.status === "fulfilled");

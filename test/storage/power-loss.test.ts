@@ -15,11 +15,11 @@ import {
 } from "./bugs.js";
 import { soakCount } from "../harness/soak.js";
 
-/** Runs seed after seed until `lives` lives are over; STORAGE_SEED replays one. A failure names its seed. */
-async function survive(lives: number, firstSeed: number, options: BootsOptions): Promise<Marks> {
+/** Runs seeds until `boots` boots have completed. STORAGE_SEED replays one. A failure names its seed. */
+async function survive(boots: number, firstSeed: number, options: BootsOptions): Promise<Marks> {
   const marks = noMarks();
   const only = process.env["STORAGE_SEED"];
-  for (let seed = only === undefined ? firstSeed : Number(only); marks.lives < lives; seed++) {
+  for (let seed = only === undefined ? firstSeed : Number(only); marks.boots < boots; seed++) {
     try {
       await runBoots(seed, options, marks);
     } catch (error) {
@@ -38,8 +38,8 @@ async function survive(lives: number, firstSeed: number, options: BootsOptions):
   return marks;
 }
 
-/** What the first seed that shows the mistake says, and its number from 1; null where none of `budget` does. */
-async function catchMistake(budget: number, options: BootsOptions): Promise<{ run: number; error: Error } | null> {
+/** Returns the error and the number (from 1) of the first seed that exposes the bug, or null if none of `budget` does. */
+async function catchBug(budget: number, options: BootsOptions): Promise<{ run: number; error: Error } | null> {
   for (let run = 1; run <= budget; run++) {
     try {
       await runBoots(run, options);
@@ -51,27 +51,27 @@ async function catchMistake(budget: number, options: BootsOptions): Promise<{ ru
 }
 
 describe("power loss", () => {
-  test("thousands of lives lose nothing that was acknowledged and recover nothing that was not written", async () => {
+  test("thousands of boots lose nothing that was acknowledged and recover nothing that was not written", async () => {
     const marks = await survive(soakCount(8000), 1, { shape: "mixed" });
     for (const name of ["cutTails", "lostSnapshots", "removedFiles", "severalSegments", "droppedSegments"] as const) {
       expect(marks[name], name).toBeGreaterThan(process.env["STORAGE_SEED"] === undefined ? soakCount(100) : -1);
     }
   });
 
-  test("lives with records of one size", async () => {
+  test("boots with records of one size", async () => {
     await survive(soakCount(5000), 1_000_000, { shape: "fixed" });
   });
 
-  test("lives on a disk that writes and syncs in one operation", async () => {
+  test("boots on a disk that writes and syncs in one operation", async () => {
     await survive(soakCount(3000), 3_000_000, { shape: "mixed", wrap: writesAndSyncsAtOnce });
   });
 
-  test("lives on a disk whose syncs fail", async () => {
+  test("boots on a disk whose syncs fail", async () => {
     await survive(soakCount(2000), 2_000_000, { shape: "mixed", syncErrorRate: 0.05 });
   });
 });
 
-const MISTAKES: readonly (readonly [name: string, budget: number, options: BootsOptions])[] = [
+const BUGS: readonly (readonly [name: string, budget: number, options: BootsOptions])[] = [
   ["acknowledged before the sync", 100, { shape: "mixed", wrap: ackBeforeSync }],
   ["no sync of the directory", 100, { shape: "mixed", wrap: noDirectorySync }],
   ["append after the torn tail", 300, { shape: "mixed", wrap: appendAfterTornTail }],
@@ -87,14 +87,14 @@ const MISTAKES: readonly (readonly [name: string, budget: number, options: Boots
   ],
 ];
 
-describe("mistakes put back on purpose are caught", () => {
-  test.each(MISTAKES)("%s, within %i runs", async (name, budget, options) => {
-    const caught = await catchMistake(budget, options);
+describe("injected bugs are caught", () => {
+  test.each(BUGS)("%s, within %i runs", async (name, budget, options) => {
+    const caught = await catchBug(budget, options);
     console.log(`${name}: run ${caught?.run} of ${budget}: ${caught?.error.message.split("\n")[0]?.slice(0, 100)}`);
     expect(caught).not.toBeNull();
   });
 
-  test("and no mistake is not", async () => {
-    expect(await catchMistake(soakCount(500), { shape: "mixed", syncErrorRate: 0.02 })).toBeNull();
+  test("reports nothing when no bug is injected", async () => {
+    expect(await catchBug(soakCount(500), { shape: "mixed", syncErrorRate: 0.02 })).toBeNull();
   });
 });

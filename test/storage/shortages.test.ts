@@ -4,7 +4,7 @@ import { SnapshotBlob, type Disk, type DiskFile } from "../../runtime/index.js";
 import { simulate, SimDisk } from "../../sim/index.js";
 import { NO_CHANGE, openStorage, type DurableStorage, type StorageWrite } from "../../storage/index.js";
 
-/** What a system can be short of at each step. None of them has harmed anything when it says so. */
+/** The resources that can run out at each step. None of these errors harms any data. */
 const SHORTAGES = {
   open: ["EMFILE", "ENFILE", "ENOMEM", "ENOSPC", "EDQUOT"],
   write: ["ENOSPC", "EDQUOT", "EFBIG", "ENOMEM"],
@@ -65,7 +65,7 @@ async function live(storage: DurableStorage): Promise<void> {
 }
 
 describe.each(Object.entries(SHORTAGES))("a shortage at %s", (step, codes) => {
-  test.each(codes)("%s: the storage waits and goes on, whenever it comes", async (code) => {
+  test.each(codes)("%s: the storage waits and resumes, whenever it occurs", async (code) => {
     let refusals = 0;
     for (let at = 1; refusals === 2 * (at - 1); at++) {
       await simulate({ seed: 1 }, async (runtime) => {
@@ -94,7 +94,7 @@ describe.each(Object.entries(SHORTAGES))("a shortage at %s", (step, codes) => {
   });
 });
 
-test("a shortage at the start is an error that says what to do, and the next start goes on", async () => {
+test("a shortage at startup is an error that says what to do, and the next start succeeds", async () => {
   for (const code of ["EMFILE", "ENOSPC"]) {
     let refused = 0;
     for (let at = 1; refused === at - 1; at++) {

@@ -19,7 +19,7 @@ async function withFile(runtime: SimRuntime): Promise<SimDisk> {
 }
 
 describe("the simulated disk", () => {
-  test("what is synced stays; of what is not, the whole, a part, zeros or nothing does, as often as promised", async () => {
+  test("synced data survives; unsynced data survives whole, in part, as zeros or not at all, at the stated rates", async () => {
     const counts = { dropped: 0, whole: 0, torn: 0, zeros: 0 };
     for (let seed = 1; seed <= 1000; seed++) {
       await simulate({ seed }, async (runtime) => {
@@ -75,7 +75,7 @@ describe("the simulated disk", () => {
       await machine.mount().lock("/d");
     }));
 
-  test("after a failed sync what was written is seen, but no later sync saves it", async () => {
+  test("after a failed sync the data is readable, but no later sync makes it durable", async () => {
     let lost = 0;
     for (let seed = 1; seed <= 40; seed++) {
       await simulate({ seed }, async (runtime) => {

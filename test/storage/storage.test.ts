@@ -5,7 +5,7 @@ import { writesAndSyncsAtOnce } from "./bugs.js";
 import { change, inWorld, save, SEGMENT, snapshotAt, texts, type World, write } from "./world.js";
 
 describe("durable storage", () => {
-  test("takes the pieces of a snapshot to the disk, also where somebody watches its writes", () =>
+  test("streams a snapshot's chunks to disk, also when its writes are wrapped", () =>
     inWorld(async (world) => {
       const storage = await world.open();
       let writes = 0;
@@ -29,7 +29,7 @@ describe("durable storage", () => {
       expect(withWrite(new Persister(), () => {}).take).toBeUndefined();
     }));
 
-  test("nothing is left of a snapshot that was overtaken by another server's while it was made", () =>
+  test("discards a snapshot in progress when another server's is installed", () =>
     inWorld(async (world) => {
       const storage = await world.open();
       await save(storage, write(1, "a", "b"));
@@ -49,7 +49,7 @@ describe("durable storage", () => {
       await storage.close();
     }));
 
-  test("keeps rows by index, the head, and the snapshot", () =>
+  test("stores entries by index, the hard state and the snapshot", () =>
     inWorld(async (world) => {
       const storage = await world.open();
       expect(storage.load()).toEqual({ head: null, snapshot: null, rows: [] });
@@ -66,7 +66,7 @@ describe("durable storage", () => {
       expect(again.recovery).toEqual({ cut: null, removed: [], lostSnapshot: false, finishedSnapshot: false });
     }));
 
-  test("a foreign snapshot takes the place of rows up to its index, and of those that are cut off", () =>
+  test("an installed snapshot replaces the entries up to its index, and the truncated ones", () =>
     inWorld(async (world) => {
       const storage = await world.open();
       await save(storage, write(1, "a", "b", "c", "d"));
@@ -95,7 +95,7 @@ describe("durable storage", () => {
       expect(storage.stats()).toMatchObject({ syncs: before + 2, writes: 150, largestGroup: 100, lastSyncMs: 1 });
     }));
 
-  test("where a disk writes and syncs in one operation, an append is one", () =>
+  test("an append is one operation on a disk with synced writes", () =>
     inWorld(async (world) => {
       const storage = await world.open({ disk: writesAndSyncsAtOnce(world.machine.mount()) });
       // What it is made of here: a write and a sync of a millisecond each.
@@ -108,7 +108,7 @@ describe("durable storage", () => {
       expect(texts(await world.reopen())).toEqual(["1", "2"]);
     }));
 
-  test("appends do not wait for a snapshot, nor does it for the next; old segments go", () =>
+  test("neither appends nor a newer snapshot wait for a snapshot; old segments are removed", () =>
     inWorld(async (world) => {
       const storage = await world.open({ segmentBytes: 1024 });
       for (let i = 1; i <= 20; i++) await save(storage, write(i, "x".repeat(200)));
@@ -126,7 +126,7 @@ describe("durable storage", () => {
       expect(again.stats().segments).toBeLessThan(segments);
     }));
 
-  test("a snapshot is read in pieces: Node reads no file above 2 GiB as a whole", () =>
+  test("a snapshot is read in chunks, because Node cannot read a file above 2 GiB at once", () =>
     inWorld(async (world) => {
       const storage = await world.open();
       await save(storage, write(1, "a"));
@@ -139,7 +139,7 @@ describe("durable storage", () => {
       expect(snapshot?.data.length).toBe(3 << 20);
     }));
 
-  test("its size is that of the log behind the snapshot, at once", () =>
+  test("its size immediately reflects only the log after the snapshot", () =>
     inWorld(async (world) => {
       const storage = await world.open();
       const empty = storage.stateSize();
@@ -149,7 +149,7 @@ describe("durable storage", () => {
       expect(storage.stateSize()).toBe(empty);
     }));
 
-  test("refuses snapshots that go back, or stand for rows that were never written", () =>
+  test("refuses snapshots that are older, or cover entries that were never written", () =>
     inWorld(async (world) => {
       const storage = await world.open();
       expect(() => storage.write(change({ snapshot: snapshotAt(1) }), () => {})).toThrow(/ahead/);
@@ -177,14 +177,14 @@ describe("durable storage", () => {
     }));
 });
 
-describe("damage", () => {
+describe("corruption", () => {
   async function threeRecords(world: World): Promise<void> {
     const storage = await world.open();
     for (let i = 1; i <= 3; i++) await save(storage, write(i, `${i}`.repeat(20)));
     await storage.close();
   }
 
-  test("a bad record with good ones behind it is refused, and nothing is changed", () =>
+  test("a bad record followed by good ones is refused, and nothing is changed", () =>
     inWorld(async (world) => {
       await threeRecords(world);
       const before = await world.machine.mount().read(SEGMENT);
@@ -197,14 +197,14 @@ describe("damage", () => {
       expect(await world.machine.mount().read(SEGMENT)).toEqual(damaged);
     }));
 
-  test("a length of garbage does not hide the good records behind it", () =>
+  test("a corrupt length does not hide the good records after it", () =>
     inWorld(async (world) => {
       await threeRecords(world);
       world.machine.flipBit(SEGMENT, 56 + 2, 7);
       await expect(world.open()).rejects.toMatchObject({ code: "CORRUPT_LOG", offset: 56 });
     }));
 
-  test("a bad record at the very end is a torn tail: cut off, reported, and gone for good", () =>
+  test("a bad last record is a torn tail: it is truncated for good and reported", () =>
     inWorld(async (world) => {
       await threeRecords(world);
       const bytes = Buffer.from(await world.machine.mount().read(SEGMENT));
@@ -239,9 +239,9 @@ describe("damage", () => {
     [/under a wrong name/, ({ machine }, [first, second]) => machine.mount().rename(second!, first!)],
     [/file is missing/, ({ machine }, segments) => machine.mount().remove(segments[1]!)],
     [/checksum of its data/, ({ machine }, _, [snapshot]) => machine.flipBit(snapshot!, 35, 1)],
-    [/behind a snapshot up to .* but there is none/, ({ machine }, _, [snapshot]) => machine.mount().remove(snapshot!)],
+    [/after a snapshot up to .* but there is none/, ({ machine }, _, [snapshot]) => machine.mount().remove(snapshot!)],
     [
-      /wal-0+\d\.log is damaged .* it had \d+ bytes when the next segment was begun/,
+      /wal-0+\d\.log is damaged .* it had \d+ bytes when the next segment was created/,
       async ({ machine }, [first]) => {
         const file = await machine.mount().open(first!, "existing");
         await file.truncate(64);
@@ -260,7 +260,7 @@ describe("damage", () => {
     ],
   ];
 
-  test.each(damage)("files that do not go together are refused: %s", (message, harm) =>
+  test.each(damage)("inconsistent files are refused: %s", (message, harm) =>
     inWorld(async (world) => {
       const storage = await world.open({ segmentBytes: 1024 });
       for (let i = 1; i <= 30; i++) await save(storage, write(i, "x".repeat(200)));
@@ -288,8 +288,8 @@ describe("damage", () => {
     }));
 });
 
-describe("a disk in trouble", () => {
-  test("full: nothing fails, nothing is lost, and it goes on when there is space", () =>
+describe("disk errors", () => {
+  test("full: nothing fails or is lost, and writing resumes when there is space", () =>
     inWorld(async (world) => {
       const seen: StorageHealth["state"][] = [];
       const storage = await world.open({ onHealth: ({ state }) => seen.push(state), recordBytes: 1 });
@@ -306,7 +306,7 @@ describe("a disk in trouble", () => {
       expect(texts(await world.reopen())).toEqual(["a", "b", "c", "d", "e", "f", "g"]);
     }));
 
-  test("full while a snapshot's old segments are removed: none is forgotten", () =>
+  test("full during compaction: every old segment is removed eventually", () =>
     inWorld(async (world) => {
       const { machine, runtime } = world;
       const segments = (): string[] => machine.names("/data").filter((name) => name.startsWith("wal-"));
@@ -345,7 +345,7 @@ describe("a disk in trouble", () => {
       expect(again.load().rows).toHaveLength(5);
     }));
 
-  test("a failed sync is final: all that waits and all that comes fails with one error, and no sync follows", () =>
+  test("a failed sync is fatal: pending and later writes fail with one error, and no sync follows", () =>
     inWorld(async (world) => {
       const seen: StorageHealth["state"][] = [];
       const storage = await world.open({ onHealth: ({ state }) => seen.push(state) });

@@ -4,7 +4,7 @@ import { EntryType } from "../../consensus/index.js";
 import { engines } from "../../server/engines.js";
 import { SnapshotBlob } from "../../runtime/index.js";
 
-// Version 0.1 named servers by their place in the list of nodes, and ballots depended on how many there were.
+// Version 0.1 identified servers by their index in the node list, and its ballots depended on the number of nodes.
 const IDS = [3, 5, 9];
 
 /** A record of the journal in which acceptors of 0.1 kept their votes. */
@@ -15,14 +15,14 @@ function record(kind: number, chosen: number, ...numbers: [number, number, numbe
   return bytes;
 }
 
-test("a vote of Raft is for a node, not for a place", () => {
+test("a Raft vote is converted from a list index to a node id", () => {
   const old = { snapshot: null, rows: [] };
   expect(engines.raft.upgrade({ ...old, head: [7, 0] }, IDS).head).toEqual([7, 3]);
   expect(engines.raft.upgrade({ ...old, head: [7, null] }, IDS).head).toEqual([7, null]);
   expect(engines.raft.upgrade({ ...old, head: null }, IDS).head).toEqual([0, null]);
 });
 
-test("ballots of Paxos get the proposer's id, in the promise, in votes, and in what names their authors", () => {
+test("Paxos ballots get the proposer's id in the promise, in votes and in authors", () => {
   // Ballots 4 and 8 of three servers: the first round of the second node, the second round of the third.
   const rows = [
     [4, 0, record(2, 1, 1, 1, 4)],

@@ -22,7 +22,7 @@ async function putOldFiles(machine: SimDisk): Promise<void> {
   await disk.syncDirectory("/data");
 }
 
-/** An engine may keep its rows in other places than version 0.1 did. */
+/** An engine's upgrade may move entries to other indices than they had in version 0.1. */
 const upgrade = ({ head, snapshot, rows }: StoredState): StoredState => ({
   head,
   snapshot: snapshot && { ...snapshot, index: snapshot.index - 10 },
@@ -58,7 +58,7 @@ test("a directory of version 0.1 is converted when it is opened, and inspected b
     expect(await machine.mount().list("/data")).toEqual(["snapshot-0000000000000014.data", "wal-0000000000000007.log"]);
   }));
 
-/** Ends the life at an operation of the disk while the directory is opened; false where it was open before. */
+/** Crashes at a disk operation while the directory is being opened. Returns false if opening finished first. */
 function crashAt(operation: number, how: "losePower" | "killProcess"): Promise<boolean> {
   return simulate({ seed: operation }, async (runtime) => {
     const machine = new SimDisk(runtime, { latencyMs: [0.1, 1], blockBytes: 256 });
@@ -80,7 +80,7 @@ test.each(["losePower", "killProcess"] as const)("a crash while it is converted 
   expect(points).toBeGreaterThan(40);
 });
 
-test("damage in an old directory is refused as it was", () =>
+test("corruption in an old directory is refused", () =>
   simulate({ seed: 1 }, async (runtime) => {
     const harms: readonly (readonly [file: string, byte: number, message: RegExp])[] = [
       ["wal-0000000000000004.log", 700, /checksum of the record/],

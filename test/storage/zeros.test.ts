@@ -10,7 +10,7 @@ type Write = typeof import("node:fs").write;
 
 const disk = vi.hoisted(() => ({ fails: false }));
 
-/** Zeros take longer than anything else here, and may meet a bad place. */
+/** Preallocation is the slowest operation here, and may hit a bad block. */
 vi.mock("node:fs", async (load) => {
   const real = await load<typeof import("node:fs")>();
   const write = (fd: number, bytes: Uint8Array, ...rest: unknown[]): void => {
@@ -28,7 +28,7 @@ vi.resetModules();
 const { nodeDisk } = await import("../../storage/node-disk.js");
 afterAll(() => void vi.resetModules());
 
-test("what is written stays whole beside the zeros, whatever its size", async () => {
+test("preallocation never overwrites data, whatever its size", async () => {
   const random = new SeededRandom(1);
   const directory = mkdtempSync(join(tmpdir(), "kvraft-zeros-"));
   const path = join(directory, "file");
@@ -54,7 +54,7 @@ test("what is written stays whole beside the zeros, whatever its size", async ()
   }
 });
 
-test("a disk that fails under the zeros takes no further records", async () => {
+test("after an I/O error during preallocation, no further records are written", async () => {
   const directory = mkdtempSync(join(tmpdir(), "kvraft-zeros-"));
   const file = await nodeDisk.open(join(directory, "file"), "create");
   const write = (position: number): Promise<number> =>

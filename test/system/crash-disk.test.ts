@@ -19,7 +19,7 @@ async function fillFor({ cluster, load }: Scene, disk: SmallDisk, role: "leader"
   }
   await load.progress(400);
   expect(cluster.running(victim).errors).toMatch(/"the disk is full"/);
-  expect(cluster.running(victim).errors).toMatch(/node-\d\/kv[^"]*(space|size)[^"]*writing then resumes by itself/);
+  expect(cluster.running(victim).errors).toMatch(/node-\d\/kv[^"]*(space|size)[^"]*writing then resumes automatically/);
   expect(await cluster.until(victim, "reports its status", () => true)).toMatchObject({
     failure: null,
     disk: { health: "full" },

@@ -46,7 +46,7 @@ function decodeAll(chunks: Iterable<Buffer>, decoder = new FrameDecoder(1 << 20)
 }
 
 describe("frames", () => {
-  test("one that is announced takes no memory", () => {
+  test("a length prefix alone does not allocate the frame", () => {
     const decoder = new FrameDecoder(1 << 30);
     const before = process.memoryUsage().arrayBuffers;
     decodeAll([Buffer.of(0x3f, 0, 0, 0), Buffer.alloc(10)], decoder);
@@ -54,7 +54,7 @@ describe("frames", () => {
     expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(1 << 20);
   });
 
-  test("nothing comes out after the owner has closed", () => {
+  test("no frame is delivered after the owner has closed", () => {
     const decoder = new FrameDecoder(1000);
     const frame = Buffer.of(0, 0, 0, 5, 9, 0, 0, 0, 1);
     let count = 0;
@@ -64,7 +64,7 @@ describe("frames", () => {
 });
 
 describe("outbox", () => {
-  test("all frames of one turn go out in one write", async () => {
+  test("all frames of one tick go out in one write", async () => {
     const sink = new Sink();
     const outbox = new Outbox(sink, atTurnEnd, () => {});
     for (let id = 0; id < 1000; id++) {
@@ -83,7 +83,7 @@ describe("outbox", () => {
     expect(sink.writes).toHaveLength(10);
   });
 
-  test("what the socket does not take waits, is counted, and keeps its order", async () => {
+  test("under backpressure frames are queued, counted and kept in order", async () => {
     const sink = new Sink();
     sink.isHolding = true;
     const outbox = new Outbox(sink, atTurnEnd, () => {});
@@ -100,7 +100,7 @@ describe("outbox", () => {
   });
 });
 
-test("backoff doubles up to its limit, with jitter, and starts again", () => {
+test("backoff doubles up to its limit, with jitter, and can be reset", () => {
   const backoff = new Backoff(new SeededRandom(7), 50, 1000);
   const pauses = Array.from({ length: 10 }, () => backoff.next());
   for (const [i, pause] of pauses.entries()) {

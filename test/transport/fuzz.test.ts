@@ -37,7 +37,7 @@ const turn = (): Promise<void> => new Promise((resolve) => void setImmediate(res
 class Mute extends Duplex {
   static written = 0;
   isDeaf = false;
-  /** What the node said since somebody has looked. */
+  /** The bytes that the node has sent since they were last taken. */
   said: Uint8Array[] = [];
   isRecorded = false;
 
@@ -54,7 +54,7 @@ const nonce = new Uint8Array(32);
 const helloWith = (proving: string): Uint8Array =>
   encode(["kvraft", PROTOCOL_VERSION, CLUSTER, "peer", "n2", "", proving, 1 << 20, nonce]);
 const HELLO = helloWith("none");
-/** What the strangers say: it gets them a challenge, and no further. */
+/** The hello of an unauthenticated peer, which gets it a challenge and nothing more. */
 const SECRET_HELLO = helloWith("secret");
 const EMPTY = Buffer.alloc(0);
 
@@ -89,7 +89,7 @@ const BAD_ROUTES = [
   "é/😀",
 ];
 
-/** Makes frames of every kind of badness; some hold a well-formed head, so that they get further. */
+/** Generates malformed frames of every kind. Some have a valid header, so that they reach deeper code. */
 class BadFrames {
   readonly #random: SeededRandom;
 
@@ -114,7 +114,7 @@ class BadFrames {
     return this.#random.next() < 0.2 ? bytes.subarray(0, this.#random.int(0, bytes.length)) : bytes;
   }
 
-  /** For a server that has not met us yet. */
+  /** Returns a frame for a server before the handshake. */
   first(): Buffer {
     switch (this.#random.int(0, 6)) {
       case 0:
@@ -143,7 +143,7 @@ class BadFrames {
     return bytes;
   }
 
-  /** For a server that has welcomed us. */
+  /** Returns a frame for a server after the handshake. */
   later(): Buffer {
     const next = this.#random.next();
     const id = this.#random.int(0, 2 ** 32 - 1);
@@ -176,15 +176,15 @@ function makeFeeder(secret?: string, world = runtime): Feeder {
   // Not larger, or a single length that happens to be allowed swallows thousands of frames.
   const limits = { maxFrameBytes: 1 << 16, maxClientFrameBytes: 1 << 16 };
   feeder.host = {
-    turns: new FairQueue(runtime.clock, () => 0),
-    party: resolveEndpoint({ runtime: world, clusterId: CLUSTER, secret, limits }),
+    fairQueue: new FairQueue(runtime.clock, () => 0),
+    endpoint: resolveEndpoint({ runtime: world, clusterId: CLUSTER, secret, limits }),
     nodeId: "n1",
-    guests: { secret },
+    authPolicy: { secret },
     services,
     advertised: { host: "127.0.0.1", port: 1 },
     isClosing: false,
     admit: () => null,
-    onAnswered: () => {},
+    onCompleted: () => {},
     onClose: () => void feeder.closed++,
   };
   return feeder;
@@ -196,29 +196,33 @@ describe("a flood of bad frames", () => {
   beforeAll(() => void (Error.stackTraceLimit = 0));
   afterAll(() => void (Error.stackTraceLimit = stackTraceLimit));
 
-  test("from strangers: thousands of connections end, nothing else happens", { timeout: 120_000 }, async () => {
-    const bad = new BadFrames(1);
-    const feeder = makeFeeder("a secret of the cluster");
-    let opened = 0;
-    let before = 0;
-    for (let i = 0; i < soakCount(80_000); i++) {
-      if (i === soakCount(30_000)) before = await heapBytes();
-      const socket = new Mute();
-      const session = new Session(feeder.host, socket, "fuzz");
-      opened++;
-      socket.emit("data", bad.first());
-      expectQuiet(session.isReady, "a stranger got in");
-      // The stream ends in the middle of whatever it was.
-      socket.emit("end");
-      if (i % 500 === 0) await turn();
-    }
-    await turn();
-    expect(feeder.closed).toBe(opened);
-    expect((await heapBytes()) - before).toBeLessThan(4 << 20);
-  });
+  test(
+    "from unauthenticated peers: thousands of connections close, with no other effect",
+    { timeout: 120_000 },
+    async () => {
+      const bad = new BadFrames(1);
+      const feeder = makeFeeder("a secret of the cluster");
+      let opened = 0;
+      let before = 0;
+      for (let i = 0; i < soakCount(80_000); i++) {
+        if (i === soakCount(30_000)) before = await heapBytes();
+        const socket = new Mute();
+        const session = new Session(feeder.host, socket, "fuzz");
+        opened++;
+        socket.emit("data", bad.first());
+        expectQuiet(session.isReady, "an unauthenticated peer was accepted");
+        // The stream ends in the middle of whatever it was.
+        socket.emit("end");
+        if (i % 500 === 0) await turn();
+      }
+      await turn();
+      expect(feeder.closed).toBe(opened);
+      expect((await heapBytes()) - before).toBeLessThan(4 << 20);
+    },
+  );
 
   test(
-    "from those who were let in: for any frame an error reply or a closed connection",
+    "from authenticated peers: any frame gets an error reply or closes the connection",
     { timeout: 120_000 },
     async () => {
       const bad = new BadFrames(2);
@@ -248,10 +252,10 @@ describe("a flood of bad frames", () => {
     },
   );
 
-  test("who knows our format learns nothing of what others have sent: an answer depends on its question alone", async () => {
+  test("leaks no data of other callers: a reply depends only on its own request", async () => {
     const strange = fc.sample(strangeBytes, { numRuns: soakCount(6000), seed: 5 });
     const fillers = ["A", "B"].map((letter) => request("g/Test.Echo", encode(letter.repeat(4000))));
-    // Two answers to the same hello must not differ by chance.
+    // Two replies to the same hello must not differ by their random nonce.
     const world = { ...runtime, randomBytes: (count: number) => new Uint8Array(count) };
     const [open, closed] = [makeFeeder(undefined, world), makeFeeder("a secret of the cluster", world)];
     const client = new Mute();
@@ -290,9 +294,9 @@ describe("a flood of bad frames", () => {
     other.finish(new Error("enough"));
   });
 
-  test("from who sends and never reads: it is not read any more", async () => {
+  test("from a caller that never reads: the server stops reading from it", async () => {
     const feeder = makeFeeder();
-    const { limits } = feeder.host.party;
+    const { limits } = feeder.host.endpoint;
     limits.maxQueuedBytes = 1 << 16;
     const socket = new Mute();
     socket.isDeaf = true;
@@ -328,45 +332,49 @@ describe("a flood of bad frames", () => {
     },
   );
 
-  test("from servers: an end that calls a madman answers null, and lives", { timeout: 120_000 }, async () => {
-    await using world = new World();
-    const bad = new BadFrames(4);
-    let connections = 0;
-    const port = await world.bare((socket) => {
-      connections++;
-      const decoder = new FrameDecoder(1 << 20);
-      const isPolite = connections % 2 === 0;
-      if (!isPolite) {
-        socket.end(bad.first());
-        return;
+  test(
+    "from servers: calls to a server that sends garbage resolve with null, and the client survives",
+    { timeout: 120_000 },
+    async () => {
+      await using world = new World();
+      const bad = new BadFrames(4);
+      let connections = 0;
+      const port = await world.bare((socket) => {
+        connections++;
+        const decoder = new FrameDecoder(1 << 20);
+        const isPolite = connections % 2 === 0;
+        if (!isPolite) {
+          socket.end(bad.first());
+          return;
+        }
+        const welcome = encode([new Uint8Array(0), ["g"], "", 1 << 20, 5000]);
+        socket.on("data", (chunk) =>
+          decoder.push(chunk, (kind, id) => {
+            if (kind === FrameKind.hello) {
+              const challenge = encode(["kvraft", PROTOCOL_VERSION, CLUSTER, "n1", "none", nonce]);
+              decodeChallenge(challenge);
+              socket.write(frame(FrameKind.challenge, 0, challenge));
+            } else if (kind === FrameKind.proof) socket.write(frame(FrameKind.welcome, 0, welcome));
+            else if (kind === FrameKind.request) {
+              const answer = bad.random.int(FrameKind.reply, FrameKind.pong);
+              socket.write(frame(answer, bad.random.next() < 0.5 ? id : id + 1, bad.noise(20)));
+              if (bad.random.next() < 0.3) socket.write(bad.hugeLength());
+            }
+            return true;
+          }),
+        );
+      });
+      const limits = { backoffMinMs: 1, backoffMaxMs: 2, patienceMs: 5 };
+      const end = world.connect(port, { limits });
+      const isEnough = (calls: number): boolean => calls >= 200 && connections > 20;
+      for (let i = 0; i < 2000 && !isEnough(i); i++) {
+        // Noise may decode, but then it is a value; nothing else may come out.
+        await end.call("Test.Echo", i).catch((error: Error) => expect(error.name).toBe("RemoteError"));
+        await runtime.clock.sleep(1);
       }
-      const welcome = encode([new Uint8Array(0), ["g"], "", 1 << 20, 5000]);
-      socket.on("data", (chunk) =>
-        decoder.push(chunk, (kind, id) => {
-          if (kind === FrameKind.hello) {
-            const challenge = encode(["kvraft", PROTOCOL_VERSION, CLUSTER, "n1", "none", nonce]);
-            decodeChallenge(challenge);
-            socket.write(frame(FrameKind.challenge, 0, challenge));
-          } else if (kind === FrameKind.proof) socket.write(frame(FrameKind.welcome, 0, welcome));
-          else if (kind === FrameKind.request) {
-            const answer = bad.random.int(FrameKind.reply, FrameKind.pong);
-            socket.write(frame(answer, bad.random.next() < 0.5 ? id : id + 1, bad.noise(20)));
-            if (bad.random.next() < 0.3) socket.write(bad.hugeLength());
-          }
-          return true;
-        }),
-      );
-    });
-    const limits = { backoffMinMs: 1, backoffMaxMs: 2, patienceMs: 5 };
-    const end = world.connect(port, { limits });
-    const isEnough = (calls: number): boolean => calls >= 200 && connections > 20;
-    for (let i = 0; i < 2000 && !isEnough(i); i++) {
-      // Noise may decode, but then it is a value; nothing else may come out.
-      await end.call("Test.Echo", i).catch((error: Error) => expect(error.name).toBe("RemoteError"));
-      await runtime.clock.sleep(1);
-    }
-    expect(connections).toBeGreaterThan(20);
-  });
+      expect(connections).toBeGreaterThan(20);
+    },
+  );
 });
 
 /** `expect` takes longer than all the rest of such a loop. */

@@ -12,7 +12,7 @@ import { LogBook, say, serverOf, speak, until, World } from "./world.js";
 const SECRET = "0123456789abcdef-secret";
 const OTHER = "fedcba9876543210-secret";
 
-/** Both sides refuse, each in its own words or in the other's, and a call answers null. */
+/** Expects that both sides report the refusal, and that a call resolves with null. */
 async function expectRefusal(
   listening: Partial<ListenOptions>,
   calling: Partial<ConnectOptions>,
@@ -31,13 +31,13 @@ async function expectRefusal(
   expect(server.connections()).toEqual([]);
 }
 
-describe("a stranger is refused, and both sides say why:", () => {
+describe("a mismatched caller is refused, and both sides report why:", () => {
   test("another cluster", () =>
     expectRefusal({}, { clusterId: "other" }, "cluster", /cluster "test-cluster".*"other"/));
   test("another node than expected", () =>
     expectRefusal({}, { expectNodeId: "n7" }, "node", /this is node "n1", not "n7"/));
   test("a peer with the node's own id", () =>
-    expectRefusal({}, { as: { nodeId: "n1" } }, "node", /must have a node id of its own/));
+    expectRefusal({}, { as: { nodeId: "n1" } }, "node", /must have a different node id/));
   test("a peer of another engine", () =>
     expectRefusal(
       { engine: "paxos" },
@@ -59,7 +59,7 @@ describe("a stranger is refused, and both sides say why:", () => {
     ));
 });
 
-describe("by hand", () => {
+describe("with raw frames", () => {
   const nonce = new Uint8Array(32);
   const hello = (version: unknown, role: string): Uint8Array =>
     encode(["kvraft", version, "test-cluster", role, "n2", "", "none", 1 << 20, nonce]);
@@ -96,7 +96,7 @@ describe("by hand", () => {
     }
   });
 
-  test("the proof covers the range, so a connection cannot be downgraded on its way", () => {
+  test("the proof covers the version range, which prevents a downgrade attack", () => {
     const [wide, narrow] = [5, 4].map((max) =>
       encode(["kvraft", 4, "c", "peer", "", "", "none", 1, nonce, "raft", max]),
     );
@@ -177,7 +177,7 @@ describe("by hand", () => {
     await until(() => log.lines.filter((line) => line.includes("no handshake within 200 ms")).length === 2, "logged");
   });
 
-  test("a proof is worth nothing in another handshake, direction or role", () => {
+  test("a proof cannot be replayed in another handshake, direction or role", () => {
     const a = encode(["hello", 1]);
     const b = encode(["challenge", 1]);
     const prove = (secret: string, side: "caller" | "called", ...texts: [Uint8Array, Uint8Array]): Uint8Array =>
@@ -197,7 +197,7 @@ describe("by hand", () => {
 });
 
 describe("with a shared secret", () => {
-  test("peers and clients get in, each with its own", async () => {
+  test("peers and clients authenticate, each with their own secret", async () => {
     await using world = new World();
     const server = await world.listen({ secret: { peer: SECRET, client: Buffer.from(OTHER) } });
     const peer = world.connect(server.address.port, { as: { nodeId: "n2" }, expectNodeId: "n1", secret: SECRET });
@@ -228,7 +228,7 @@ describe("with TLS", () => {
   const authority = new Authority("test authority");
   const n1 = authority.issue("n1", "127.0.0.1");
 
-  test("certificates of the authority get in, over both connections", async () => {
+  test("certificates signed by the authority are accepted on both connections", async () => {
     await using world = new World();
     const server = await world.listen({ tls: n1, host: "0.0.0.0", secret: SECRET });
     const peer = world.connect(server.address.port, {
@@ -262,13 +262,13 @@ describe("with TLS", () => {
     await expect(end.ready({ timeoutMs: 2000 })).rejects.toMatchObject({ code: "REFUSED", reason: "auth" });
   });
 
-  test("strangers are refused: another authority, no certificate, no TLS at all; the server goes on", async () => {
+  test("refuses another authority, no certificate and no TLS, and keeps serving", async () => {
     await using world = new World();
     const log = new LogBook();
     const { address } = await world.listen({ tls: n1, logger: log });
-    const stranger = new Authority("another authority");
-    const foreign = world.connect(address.port, { tls: { ...stranger.issue("n2"), ca: authority.certificate } });
-    const deceived = world.connect(address.port, { tls: stranger.issue("n2") });
+    const untrusted = new Authority("another authority");
+    const foreign = world.connect(address.port, { tls: { ...untrusted.issue("n2"), ca: authority.certificate } });
+    const deceived = world.connect(address.port, { tls: untrusted.issue("n2") });
     const plain = world.connect(address.port, { limits: { handshakeMs: 500 } });
     await until(
       () => /does its ca accept our certificate/.test(foreign.state().error?.message ?? ""),
@@ -283,7 +283,7 @@ describe("with TLS", () => {
     expect(await world.connect(address.port, { tls: authority.issue("c") }).call("Test.Echo", 1)).toEqual({ args: 1 });
   });
 
-  test("a TLS caller of a server without TLS is told", async () => {
+  test("a TLS caller of a server without TLS gets an error", async () => {
     await using world = new World();
     const { address } = await world.listen();
     const end = world.connect(address.port, { tls: authority.issue("c") });
@@ -291,7 +291,7 @@ describe("with TLS", () => {
     await until(() => end.state().error !== null, "it failed");
   });
 
-  test("a part that is missing is named", async () => {
+  test("a missing TLS field is named in the error", async () => {
     await using world = new World();
     const { cert, key } = n1;
     await expect(world.listen({ tls: { cert, key, ca: "" } })).rejects.toThrow(/tls needs ca/);

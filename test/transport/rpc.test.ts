@@ -7,7 +7,7 @@ import { track } from "../harness/waiting.js";
 import { CLUSTER, freePort, LogBook, runtime, serverOf, timed, until, World } from "./world.js";
 
 describe("a call", () => {
-  test("gets its reply, a copy of its own, whatever the size", async () => {
+  test("gets its own copy of the reply, whatever the size", async () => {
     await using world = new World();
     const { address } = await world.listen();
     const end = world.connect(address.port);
@@ -75,7 +75,7 @@ describe("a call", () => {
     expect(end.state().status).toBe("ready");
   });
 
-  test("rejects with EncodeError what cannot be carried, or is too large for the other side", async () => {
+  test("rejects with EncodeError if the arguments cannot be encoded or are too large for the server", async () => {
     await using world = new World();
     const { address } = await world.listen({ limits: { maxClientFrameBytes: 10_000 } });
     const end = world.connect(address.port);
@@ -108,7 +108,7 @@ test("clients may be offered less than peers", async () => {
 });
 
 describe("a peer that does not answer", () => {
-  test("never started: calls answer null at once, and it is found when it starts", async () => {
+  test("never started: calls resolve with null at once, and the client connects when it starts", async () => {
     await using world = new World();
     const port = await freePort();
     const logger = new LogBook();
@@ -116,7 +116,7 @@ describe("a peer that does not answer", () => {
     const { value, ms } = await timed(() => end.call("Test.Echo", 1));
     expect(value).toBeNull();
     expect(ms).toBeLessThan(500);
-    // Nobody waits for an attempt that is not being made.
+    // A call does not wait while no connection attempt is in progress.
     const again = await timed(() => end.call("Test.Echo", 1));
     expect(again.value).toBeNull();
     expect(again.ms).toBeLessThan(50);
@@ -127,7 +127,7 @@ describe("a peer that does not answer", () => {
     expect(logger.lines).toHaveLength(1);
   });
 
-  test("accepts and says nothing: calls answer null after connectWaitMs, and it delays nobody else", async () => {
+  test("accepts and stays silent: calls resolve with null after connectWaitMs, and other calls are not delayed", async () => {
     await using world = new World();
     const port = await world.bare(() => {});
     const { address } = await world.listen();
@@ -145,7 +145,7 @@ describe("a peer that does not answer", () => {
     expect(silent.state().error?.message).toContain("no connection within 250 ms");
   });
 
-  test("a handler that never returns: null after patienceMs, while others are served", async () => {
+  test("a handler that never returns: null after the RPC timeout, while others are served", async () => {
     await using world = new World();
     const { address } = await world.listen({
       server: serverOf({ Never: () => new Promise(() => {}), Now: () => ({}) }),
@@ -162,7 +162,7 @@ describe("a peer that does not answer", () => {
     expect(end.state().inFlight).toBe(0);
   });
 
-  test("killed and started again: what was under way answers null, and it is found again", async () => {
+  test("killed and restarted: calls in flight resolve with null, and the client reconnects", async () => {
     await using world = new World();
     const server = serverOf({ Never: () => new Promise(() => {}) });
     const first = await world.listen({ server });
@@ -178,14 +178,14 @@ describe("a peer that does not answer", () => {
     expect(await end.call("Test.Echo", 2)).toEqual({ args: 2 });
   });
 
-  test("a pulled cable: both sides notice within the idle limit, and it is found again", async () => {
+  test("a pulled cable: both sides notice within the idle timeout, and the client reconnects", async () => {
     await using world = new World();
     const limits = { pingMs: 20, idleMs: 100 };
     const server = await world.listen({ limits });
     const proxy = await world.proxy(server.address.port);
     const end = world.connect(proxy.port, { limits });
     await end.ready();
-    // Longer than the limit: pings keep a healthy connection that nobody uses.
+    // Wait longer than the idle timeout: pings keep an unused connection open.
     await runtime.clock.sleep(150);
     expect(end.state().status).toBe("ready");
     proxy.block();
@@ -256,14 +256,14 @@ describe("limits", () => {
       expect(queued()).toBeLessThan(1.1 * limits.maxQueuedBytes);
     }
     proxy.heal();
-    // Every call is answered, the ones that found no room with null.
+    // Every call settles; those beyond the limit resolve with null.
     const replies = await Promise.all(calls);
     expect(replies.some((reply) => reply !== null)).toBe(true);
     expect(replies.some((reply) => reply === null)).toBe(true);
     expect(end.state().status).toBe("ready");
   });
 
-  test("connections: clients leave room for peers, and nobody gets beyond the last", async () => {
+  test("connections: clients leave capacity for peers, and the total is capped", async () => {
     await using world = new World();
     const logger = new LogBook();
     const { address } = await world.listen({ logger, limits: { maxConnections: 3, maxClientConnections: 2 } });
@@ -279,13 +279,13 @@ describe("limits", () => {
     expect(await fourth.call("Test.Echo", 0)).toBeNull();
     await until(() => logger.lines.some((line) => line.includes("dropped")), "dropped");
     await fourth.close();
-    // Room again: a client that waited gets in.
+    // With capacity again, a waiting client connects.
     await clients[0]?.close();
     const later = world.connect(address.port);
     await later.ready({ timeoutMs: 3000 });
   });
 
-  test("unknown and impossible limits are named", async () => {
+  test("unknown and invalid limits are named in the error", async () => {
     await using world = new World();
     await expect(world.listen({ limits: { maxFrame: 1 } as object })).rejects.toThrow(
       /unknown setting limits\.maxFrame; /,
@@ -315,7 +315,7 @@ describe("opening and closing", () => {
     expect(await end.call("Test.Echo", 1)).toBeNull();
   });
 
-  test("closing an end answers null to what is under way", async () => {
+  test("closing an end resolves calls in flight with null", async () => {
     await using world = new World();
     const server = await world.listen({ server: serverOf({ Never: () => new Promise(() => {}) }) });
     const end = world.connect(server.address.port);
@@ -342,7 +342,7 @@ describe("opening and closing", () => {
     expect((await timed(() => closing)).ms).toBeLessThan(500);
   });
 
-  test("closing a server is bounded, by its time and by a signal", async () => {
+  test("closing a server is bounded by its timeout and by a signal", async () => {
     await using world = new World();
     const never = serverOf({ Never: () => new Promise(() => {}) });
     for (const options of [{ timeoutMs: 50 }, { signal: AbortSignal.timeout(50), timeoutMs: 60_000 }]) {
@@ -370,7 +370,7 @@ describe("opening and closing", () => {
     }
   });
 
-  test("the advertised address is its own thing, and callers learn it", async () => {
+  test("the advertised address can differ from the bound one, and callers learn it", async () => {
     await using world = new World();
     const server = await world.listen({ advertise: { host: "db1.example" } });
     expect(server.address.host).toBe("127.0.0.1");

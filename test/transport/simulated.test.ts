@@ -85,7 +85,7 @@ function run(seed: number, tell: Tell): Promise<string> {
 const story = async (tell: Tell): Promise<void> => void (await run(1, tell));
 
 describe("the transport over simulated TCP", () => {
-  test("answers calls of any size, and does the same again for the same seed", async () => {
+  test("replies to calls of any size, deterministically for a seed", async () => {
     const tell: Tell = async (_, end) => {
       expect(await end.call("Test.Echo", { a: 1 })).toEqual({ args: { a: 1 } });
       const large = "x".repeat(3_000_000);
@@ -97,18 +97,18 @@ describe("the transport over simulated TCP", () => {
     expect(other).not.toBe(one);
   });
 
-  test("refuses who does not know the secret, and finds who starts late", () =>
+  test("refuses a caller without the secret, and connects to a server that starts late", () =>
     simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {
       const world = new SimWorld(runtime);
       const logger = new LogBook();
       const end = world.connect({ logger });
-      const stranger = world.connect({ secret: "sixteen other bytes" });
+      const intruder = world.connect({ secret: "sixteen other bytes" });
       expect(await end.call("Test.Echo", 1)).toBeNull();
       expect(logger.lines.join()).toContain("cannot connect: connect ECONNREFUSED s0:7000");
       await world.serve();
       await end.ready();
       expect(await end.call("Test.Echo", 1)).toEqual({ args: 1 });
-      await expect(stranger.ready()).rejects.toMatchObject({ code: "REFUSED", reason: "auth" });
+      await expect(intruder.ready()).rejects.toMatchObject({ code: "REFUSED", reason: "auth" });
     }));
 });
 
@@ -118,7 +118,7 @@ describe("a server", () => {
     ...{ nodeId: "n1", host: "s0", server: serverOf({ Echo: (args: unknown) => ({ args }) }) },
   });
 
-  test("cannot have a port that another one has, and gets a free one where it asks for any", () =>
+  test("cannot bind a port in use, and gets a free one for port 0", () =>
     story(async (world) => {
       const refused = { code: "LISTEN_FAILED", message: expect.stringContaining("another process uses it") as string };
       await expect(listen({ ...options(world), port: PORT })).rejects.toMatchObject(refused);
@@ -127,7 +127,7 @@ describe("a server", () => {
       expect(await end.call("Test.Echo", 1)).toEqual({ args: 1 });
     }));
 
-  test("closes what goes beyond its limit of connections, and answers what is open when it ends", () =>
+  test("closes connections beyond its limit, and completes open requests at shutdown", () =>
     story(async (world) => {
       const server = await listen({ ...options(world), limits: { maxConnections: 1, maxClientConnections: 1 } });
       const { port } = server.address;
@@ -145,7 +145,7 @@ describe("a server", () => {
 });
 
 describe("a slow link", () => {
-  test("takes its time for each byte, and small requests pass large ones", () =>
+  test("delays each byte, and small requests overtake large ones", () =>
     story(async (world, end) => {
       world.speed = 1000;
       const large = world.timed(() => end.call("Test.Size", "x".repeat(2_000_000)));
@@ -157,7 +157,7 @@ describe("a slow link", () => {
       expect(ms).toBeLessThan(2100);
     }));
 
-  test("blocks whoever writes more than the buffers hold, until the other program reads", () =>
+  test("applies backpressure when the buffers are full, until the other side reads", () =>
     simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {
       const world = new SimWorld(runtime);
       const [server, client] = world.processes as [Process, Process];
@@ -190,7 +190,7 @@ describe("a slow link", () => {
     }));
 });
 
-test("a program that always has something to read still hears its timers", () =>
+test("timers still fire in a process that always has data to read", () =>
   simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {
     const MB = 1 << 20;
     const writers = 4;
@@ -222,13 +222,13 @@ test("a program that always has something to read still hears its timers", () =>
       socket.once("connect", () => void socket.write(Buffer.alloc(4 * MB)));
     }
     await allRead;
-    // Each connection has one turn before a timer, with as much as its buffer holds.
+    // Each connection reads one full buffer before a timer can fire.
     expect(longestMs).toBeGreaterThan(100);
     expect(longestMs).toBeLessThan(100 * (writers + 1));
   }));
 
 describe("a cut link", () => {
-  test("delays what was sent, by the pauses of TCP, and the connection lives on", () =>
+  test("delays data by TCP's retransmission backoff, and the connection survives", () =>
     story(async (world, end) => {
       const { node } = end.state();
       world.cut();
@@ -247,7 +247,7 @@ describe("a cut link", () => {
     ["both ways", [0, 1]],
     ["for answers", [0]],
     ["for requests", [1]],
-  ])("%s ends a connection that hears nothing for five seconds, and there is another after it", (_, ways) =>
+  ])("%s closes a connection that is idle for five seconds, and a new one follows", (_, ways) =>
     story(async (world, end) => {
       for (const way of ways) world.links[way]!.cut();
       const { value, ms } = await world.timed(() => end.call("Test.Echo", 1));
@@ -263,7 +263,7 @@ describe("a cut link", () => {
   );
 });
 
-describe("the end of the other side", () => {
+describe("failure of the other side", () => {
   test("a process that dies resets its connections; a machine without power says nothing", () =>
     story(async (world, end) => {
       for (const power of [false, true]) {
@@ -281,7 +281,7 @@ describe("the end of the other side", () => {
       }
     }));
 
-  test("a machine that comes back knows nothing of old connections", () =>
+  test("a rebooted machine does not know its old connections", () =>
     story(async (world, end) => {
       world.cluster.machine(0).crash(true);
       world.cluster.machine(0).start();
@@ -290,7 +290,7 @@ describe("the end of the other side", () => {
       expect(ms).toBeLessThan(10);
     }));
 
-  test("a process that sleeps answers when it wakes", () =>
+  test("a paused process replies when it resumes", () =>
     story(async (world, end) => {
       world.cluster.machine(0).pause();
       const call = world.timed(() => end.call("Test.Echo", 1));
@@ -302,7 +302,7 @@ describe("the end of the other side", () => {
       expect(ms).toBeLessThan(2010);
     }));
 
-  test("a caller that dies is gone for the server too", () =>
+  test("the server drops the connection of a caller that dies", () =>
     story(async (world) => {
       const { sockets, clock } = world.processes[0]!;
       const server = await listen({

@@ -13,7 +13,7 @@ import { stallFreeRuntime } from "../harness/stalls.js";
 export const runtime = stallFreeRuntime();
 export const CLUSTER = "test-cluster";
 
-/** A log that can be asked what it holds. */
+/** A logger that records its lines. */
 export class LogBook implements Logger {
   readonly lines: string[] = [];
   readonly debug = (details: object, message: string): void => this.#add("debug", details, message);
@@ -87,7 +87,7 @@ export class World implements AsyncDisposable {
   }
 }
 
-/** A port on which nobody listens. */
+/** Returns an unused port. */
 export async function freePort(): Promise<number> {
   const [port] = await freePorts(1);
   return port as number;
@@ -100,7 +100,7 @@ export function say(socket: Socket, kind: number, body: Uint8Array): void {
   socket.write(Buffer.concat([head, body]));
 }
 
-/** Speaks the protocol by hand. Resolves to the frames that come back until the other side hangs up. */
+/** Sends raw frames. Resolves to the frames received until the other side hangs up. */
 export function speak(port: number, ...frames: [number, Uint8Array][]): Promise<{ kind: number; body: Buffer }[]> {
   return new Promise((resolve) => {
     const answers: { kind: number; body: Buffer }[] = [];

@@ -5,7 +5,7 @@ import { concatBytes } from "../../../runtime/index.js";
 import type { Row, StorageWrite, StoredState } from "../../../storage/index.js";
 import type { NetMessage } from "../../../sim/net/index.js";
 
-/** A rule of single-decree Paxos, or of the store above it, does not hold. */
+/** An invariant of single-decree Paxos, or of the store above it, does not hold. */
 export class Violation extends Error {
   readonly rule: string;
 
@@ -51,7 +51,7 @@ const nameOf = (key: string, version: number): string => `${key}@${version}`;
 const ballotText = ({ n, proposerId }: Ballot): string => `(${n},${proposerId})`;
 const textOf = (value: unknown): string => JSON.stringify(value);
 
-/** Judges a run from the durable state of its acceptors, from their answers, and from what callers are told. */
+/** Checks a run against the acceptors' durable state, their replies, and the callers' results. */
 export class Oracle {
   readonly #quorum: number;
   readonly #memories: Memory[];
@@ -60,7 +60,7 @@ export class Oracle {
   readonly #fail: (violation: Violation) => void;
   /** Counts what happens, so that "before" has a meaning. */
   #now = 0;
-  /** Keys that somebody has begun to trim: nothing can be said of what is missing there. */
+  /** Keys for which a trim has started, so that any of their versions may be missing. */
   readonly #trimmed = new Set<string>();
   choices = 0;
 
@@ -134,7 +134,7 @@ export class Oracle {
     );
   }
 
-  /** What a restarted acceptor finds: all that was acknowledged, and maybe writes that were under way. */
+  /** Checks a restarted acceptor's state: all acknowledged writes, and possibly those that were in flight. */
   recovered(acceptor: number, { snapshot, rows }: StoredState): void {
     const before = this.#memories[acceptor] as Memory;
     const found: Memory = { registers: new Map(), floors: new Map() };

@@ -23,9 +23,9 @@ const KEYS = ["a", "b"];
 const VERSIONS = 3;
 
 /**
- * One world, drawn from its seed: acceptors on disks that lose their power, callers that write and read a few registers
- * at once, some under one id, and a network that loses, doubles, delays and cuts. At the end all is healed, and each
- * register must be readable. Rejects with a Violation where a rule is broken.
+ * Runs one scenario generated from a seed: acceptors on disks that lose power, concurrent callers on a few registers (some
+ * sharing an id), and a network that loses, duplicates, delays and partitions. At the end all faults are healed, and each
+ * register must be readable. Rejects with a Violation if an invariant is broken.
  */
 export function runRegisters(seed: number, counts = noCounts()): Promise<void> {
   return simulate({ seed, limitMs: 600_000 }, (runtime) => new RegisterWorld(runtime, counts).run());

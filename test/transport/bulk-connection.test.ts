@@ -27,7 +27,7 @@ async function arrivedBeforeHeartbeat(bulkBytes: number): Promise<number> {
   return (await heartbeat)!.arrived;
 }
 
-describe("lanes", () => {
+describe("the bulk connection", () => {
   test("heartbeats do not wait behind bulk data; on one connection they would", async () => {
     expect(await arrivedBeforeHeartbeat(32 << 10)).toBeLessThanOrEqual(BULK_CALLS / 2);
     expect(await arrivedBeforeHeartbeat(1 << 30)).toBe(BULK_CALLS);
@@ -52,13 +52,13 @@ describe("lanes", () => {
     expect(arrived.filter((n) => n < 100)).toEqual([0, 1, 2, 3, 4, 5]);
     expect(arrived.indexOf(100)).toBeLessThan(2);
     expect(server.connections()).toHaveLength(2);
-    // When the bulk is through, small ones go the short way again.
+    // Once the bulk data has arrived, small requests use the main connection again.
     proxy.heal();
     await end.call("Test.Append", [200, new Uint8Array(0)]);
     expect(arrived.at(-1)).toBe(200);
   });
 
-  test("the second connection is made only when it is needed, and again when it is lost", async () => {
+  test("is opened on first use, and reopened when it is lost", async () => {
     await using world = new World();
     const server = await world.listen({ limits: { pingMs: 20, idleMs: 80 } });
     const proxy = await world.proxy(server.address.port);
