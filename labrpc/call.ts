@@ -4,13 +4,13 @@ import { encodeRequest, serve } from "./serve.js";
 import type { Server } from "./server.js";
 import type { ClientEnd } from "./types.js";
 
-// The labs' figures. Whole milliseconds, both ends included.
+// The delays of the labs' network, in integer milliseconds. The bounds are inclusive.
 const SHORT_DELAY_MAX_MS = 26;
 const NOWHERE_DELAY_MAX_MS = 99;
 const LONG_DELAY_MAX_MS = 6999;
-/** Of 1,000 requests, and again of 1,000 replies, an unreliable network drops so many. */
+/** An unreliable network drops this many of 1,000 requests, and this many of 1,000 replies. */
 const DROPPED_IN_1000 = 100;
-/** Of 900 replies, long reordering delays so many. */
+/** Long reordering delays this many of 900 replies. */
 const REORDERED_IN_900 = 600;
 const REORDER_DELAY_MIN_MS = 200;
 const REORDER_DELAY_SPREAD_MS = 2000;
@@ -21,11 +21,11 @@ export interface Slot {
   readonly name: string;
   /** Null before addServer and after deleteServer. */
   server: Server | null;
-  /** The server added last, deleted or not: it keeps the count. */
+  /** The most recently added server, even if it was deleted since. `getCount` reads its request count. */
   lastServer: Server | null;
 }
 
-/** A call, as an observer knows it: the same object at each station. */
+/** A call as an observer sees it. Every event of one call gets the same object. */
 export interface ObservedCall {
   readonly end: { readonly name: string };
   readonly method: string;
@@ -33,19 +33,19 @@ export interface ObservedCall {
   readonly request: Uint8Array;
 }
 
-/** Told of each call at each station of its way. It watches, and changes nothing. */
+/** Receives an event at each stage of every call. An observer must not change anything. */
 export interface CallObserver {
   sent(call: ObservedCall): void;
-  /** Its handler begins. */
+  /** Called when the request reaches the server and its handler starts. */
   arrived(call: ObservedCall): void;
-  /** Its handler is done: the encoded reply leaves the server. */
+  /** Called when the handler has finished and the encoded reply leaves the server. */
   replied(call: ObservedCall, reply: Uint8Array | RemoteError): void;
   answered(call: ObservedCall): void;
-  /** The caller gets null. */
+  /** Called when the request or reply is lost, so that the caller gets null. */
   lost(call: ObservedCall, why: string): void;
 }
 
-/** What the ends and calls of one network share. */
+/** The state that all endpoints and calls of one network share. */
 export class NetworkState {
   readonly clock: Clock;
   readonly random: Random;
@@ -92,7 +92,7 @@ export class End implements ClientEnd {
       if (this.enabled && this.slot && server) {
         new LabCall(state, this, this.slot, server, method, request, resolve, reject).send();
       } else {
-        // Nobody there: the caller cannot tell this from a slow server.
+        // The server is unreachable. Fail after a delay, so that the caller cannot tell this from a slow server.
         const delayMs = state.random.int(0, state.longDelays ? LONG_DELAY_MAX_MS : NOWHERE_DELAY_MAX_MS);
         state.clock.setTimeout(() => resolve(null), delayMs);
         if (state.observer !== null) {
@@ -106,8 +106,8 @@ export class End implements ClientEnd {
 }
 
 /**
- * One call that found its end enabled and a server there. The network's modes were read once, when it was made.
- * (TypeScript's `private`: with #-fields a call takes 5 % longer, and calls are most of what a simulation does.)
+ * One call through an enabled endpoint to an existing server. It uses the network's modes as they were when it was made. Its
+ * fields use TypeScript's `private`, because #-fields make a call 5 % slower and calls dominate a simulation.
  */
 export class LabCall {
   readonly end: End;
@@ -169,9 +169,9 @@ export class LabCall {
   }
 
   /**
-   * The labs look every 100 ms whether the end was disabled or the server taken away while its handler runs, and then
-   * give up the call. It is enough to look at the next such moment after a cut: one that is healed by then goes
-   * unnoticed, as it would in the labs.
+   * Schedules a check for a disconnection. While a handler runs, the labs' network polls every 100 ms whether the endpoint was
+   * disabled or the server removed, and then fails the call. Checking only at the next such instant after a disconnection is
+   * equivalent: one that has healed by then goes unnoticed, as in the labs.
    */
   checkSoon(): void {
     if (this.checkPending) return;
@@ -199,7 +199,7 @@ export class LabCall {
     else this.arrive(reply);
   }
 
-  /** A server that was cut off or replaced while it worked has done the work, but its answer gets nowhere. */
+  /** Decides whether the reply is lost. A server that was disconnected or replaced has run the handler, but cannot reply. */
   private isReplyLost(): boolean {
     return this.isCut() || (!this.reliable && this.state.random.int(0, 999) < DROPPED_IN_1000);
   }
@@ -226,7 +226,7 @@ export class LabCall {
     this.resolve(decode(bytes));
   }
 
-  /** For the report of a world that stands still. */
+  /** Describes this call for the deadlock report of a simulation. */
   describe(): string {
     const ms = this.state.clock.now() - this.dispatchedMs;
     return `a call of "${this.method}" through end "${this.end.name}": the handler on server "${this.slot.name}" has not returned for ${ms} ms`;

@@ -4,34 +4,34 @@ import type { Server } from "./server.js";
 import type { ClientEnd } from "./types.js";
 
 /**
- * The lossy network of the labs. An end is a one-directional channel of one caller to one server, dead until it is
- * connected and enabled; a link is cut one way by disabling the ends of one direction.
+ * The simulated lossy network of the labs. An end (endpoint) is a one-way channel from one caller to one server, which works
+ * only once it is connected and enabled. To cut a link in one direction, disable the ends of that direction.
  *
- * What a call meets is decided when it is made; a mode changed later does not touch it:
- * - reliable: no delay. Not reliable: 0-26 ms, a tenth of the requests dropped, then a tenth of the replies; the caller
- *   of a dropped one gets null at once.
- * - end disabled or not connected, or no server: null after 0-99 ms, with longDelays 0-6999 ms.
- * - end disabled, or server deleted or replaced, while the handler works: null within 100 ms, or when the handler
- *   returns, although it did its work.
- * - longReordering: two thirds of the replies take 200-2199 ms more, and then arrive whatever has happened meanwhile.
+ * A call uses the modes that are set when it is made:
+ * - Reliable: no delay. Unreliable: a delay of 0-26 ms, and a tenth of the requests and a tenth of the replies are dropped. The
+ * caller then gets null at once.
+ * - If the end is disabled or not connected, or there is no server: null after 0-99 ms, or 0-6999 ms with longDelays.
+ * - If the end is disabled, or the server deleted or replaced, while the handler runs: null within 100 ms or when the handler
+ * returns, although the handler has taken effect.
+ * - With longReordering, two thirds of the replies take another 200-2199 ms, and then arrive whatever has happened meanwhile.
  *
- * Arguments and replies travel as bytes, so that the two sides never share an object. An error that comes out at the
- * server (RemoteError) travels and gets lost as a reply does.
+ * Arguments and replies are serialized, so the two sides never share an object. A RemoteError from the server is delayed and
+ * dropped like a reply.
  */
 export class Network {
   readonly #state: NetworkState;
   readonly #ends = new Map<string, End>();
   readonly #slots = new Map<string, Slot>();
 
-  /** Reliable at first. Takes time and chance from `runtime`, its chance from a stream of its own. */
+  /** Creates a reliable network. It uses the clock of `runtime` and its own fork of the runtime's random stream. */
   constructor(runtime: Runtime) {
     this.#state = new NetworkState(runtime.clock, forkRandom(runtime.random, "network"));
     runtime.describeWaiting?.(() => [...this.#state.running].map((call) => call.describe()));
   }
 
   /**
-   * Makes an end, which reaches nobody before `connect` and `enable`. With `serverName` it is connected and enabled.
-   * @throws InvalidArgumentError when there is an end of that name.
+   * Creates an end, which reaches no server before `connect` and `enable`. With `serverName` it is connected and enabled.
+   * @throws InvalidArgumentError if an end of that name exists.
    */
   makeEnd(name: string, serverName?: string): ClientEnd {
     if (this.#ends.has(name))
@@ -45,7 +45,7 @@ export class Network {
     return end;
   }
 
-  /** Calls through the end meet nobody from now on. @throws InvalidArgumentError when there is none of that name. */
+  /** Removes an end, so that later calls through it get null. @throws InvalidArgumentError for an unknown end. */
   deleteEnd(name: string): void {
     const end = this.#end(name);
     this.#ends.delete(name);
@@ -57,21 +57,21 @@ export class Network {
     this.#end(endName).slot = this.#slot(serverName);
   }
 
-  /** Lets an end through, or cuts it. @throws InvalidArgumentError for an unknown end. */
+  /** Enables or disables an end. @throws InvalidArgumentError for an unknown end. */
   enable(endName: string, on: boolean): void {
     const end = this.#end(endName);
     if (on) end.enabled = true;
     else this.#disable(end);
   }
 
-  /** Calls to `name` reach this server from now on; it takes the place of another of that name. */
+  /** Registers a server under `name`, replacing any other server of that name. */
   addServer(name: string, server: Server): void {
     const slot = this.#slot(name);
     slot.lastServer = server;
     this.#put(slot, server);
   }
 
-  /** Calls to `name` meet nobody until a server of that name is added; it need not exist. */
+  /** Removes the server `name`, if it exists. Calls to it get null until another server of that name is added. */
   deleteServer(name: string): void {
     const slot = this.#slots.get(name);
     if (slot) this.#put(slot, null);
@@ -108,7 +108,7 @@ export class Network {
     return server.getCount();
   }
 
-  /** How many calls were made, those to nowhere and those dropped included. */
+  /** Returns the number of calls made, including dropped calls and those to unreachable servers. */
   getTotalCount(): number {
     return this.#state.totalCount;
   }
@@ -118,12 +118,12 @@ export class Network {
     return this.#state.totalBytes;
   }
 
-  /** `observer` is told of every call from now on. */
+  /** Reports every later call to `observer`. */
   observe(observer: CallObserver): void {
     this.#state.observer = observer;
   }
 
-  /** Closes the network: later calls get null at once and count nowhere. */
+  /** Closes the network. Later calls get null at once and are not counted. */
   cleanup(): void {
     this.#state.closed = true;
   }

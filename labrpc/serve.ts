@@ -3,12 +3,12 @@ import { RemoteError } from "./errors.js";
 import type { Server } from "./server.js";
 import type { Caller, Handler } from "./types.js";
 
-/** Finds the handler of "Service.Method", or says why there is none. A Server does. */
+/** Looks up the handler of "Service.Method", or returns an error if there is none. `Server` implements it. */
 export type Services = Pick<Server, "accept">;
 
 /**
- * The bytes of a call's arguments.
- * @throws EncodeError where they cannot be carried, RemoteError where `method` is not "Service.Method".
+ * Encodes the arguments of a call.
+ * @throws EncodeError if they cannot be encoded; RemoteError if `method` is not "Service.Method".
  */
 export function encodeRequest(method: string, args: unknown): Uint8Array {
   const bytes = encode(args, "args");
@@ -16,7 +16,7 @@ export function encodeRequest(method: string, args: unknown): Uint8Array {
   return bytes;
 }
 
-/** @throws RemoteError */
+/** @throws RemoteError if `method` does not have the form "Service.Method". */
 export function checkMethod(method: unknown): asserts method is string {
   const dot = typeof method === "string" ? method.lastIndexOf(".") : -1;
   if (dot >= 1 && dot < (method as string).length - 1) return;
@@ -29,8 +29,8 @@ const MAX_QUOTED_LENGTH = 100;
 type Answer = (reply: Uint8Array | RemoteError) => void;
 
 /**
- * Carries out one request. `answer` gets the bytes of the reply, or the error that the caller hears of: at once, or
- * later where the handler returns a promise. Returns whether it is later. `server`: its name, for errors.
+ * Dispatches one request. `respond` gets the encoded reply or the error for the caller: synchronously, or later if the handler
+ * returns a promise. Returns true in the latter case. `server` is the server's name, for error messages.
  */
 export function serve(
   services: Services,
@@ -46,7 +46,7 @@ export function serve(
   return false;
 }
 
-/** The same where the handler is known. */
+/** Like `serve`, for a handler that has already been looked up. */
 export function carryOut(
   handler: Handler,
   method: string,
@@ -70,7 +70,7 @@ export function carryOut(
   return false;
 }
 
-/** By callbacks: an async function makes three promises more for each request. */
+/** Responds once the handler's promise settles. It uses callbacks, because an async function costs three more promises. */
 function answerLater(result: PromiseLike<unknown>, method: string, server: string, answer: Answer): void {
   Promise.resolve(result).then(
     (reply) => answer(encodeReply(method, server, reply)),

@@ -26,10 +26,10 @@ function checkName(what: string, name: string): void {
   }
 }
 
-/** What listens under one name in a network: a set of services. */
+/** An RPC server: the set of services that are reachable under one name in a network. */
 export class Server {
   readonly #services = new Map<string, Service>();
-  /** By "Service.Method", so that a call costs one look-up. */
+  /** The handlers by "Service.Method", so that a call costs one lookup. */
   readonly #handlers = new Map<string, Handler>();
   #count = 0;
 
@@ -52,7 +52,7 @@ export class Server {
     return this.#count;
   }
 
-  /** Counts a request for "Service.Method" and returns its handler; or says, uncounted, why there is none. */
+  /** Counts a request for "Service.Method" and returns its handler. An unknown method returns an error and is not counted. */
   accept(method: string): Handler | RemoteError {
     const handler = this.#handlers.get(method);
     if (handler === undefined) return this.#unknown(method);

@@ -9,29 +9,29 @@ export interface LongPoll {
 /** Tells an end how to schedule a call, which it may ignore. An "urgent" call is small, and should overtake a backlog. */
 export type CallHint = "urgent" | LongPoll;
 
-/** One caller's channel to one server. */
+/** An RPC endpoint: one caller's channel to one server. */
 export interface ClientEnd {
   /**
-   * Calls `"Service.Method"`. Resolves to the reply, or to null when the network gave no answer (what Go's Call returns
-   * as false): the call may or may not have been carried out.
-   * @throws RemoteError where service or method do not exist or the handler threw; EncodeError where `args` cannot be carried.
+   * Calls `"Service.Method"`. Resolves to the reply, or to null if none arrived (where Go's Call returns false). In that case
+   * the handler may or may not have run.
+   * @throws RemoteError if the service or method does not exist or the handler threw; EncodeError if `args` cannot be encoded.
    */
   call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null>;
-  /** Offered over a real network: who is there, and why calls get no answer now, where that is known. For errors. */
+  /** Optional. Returns the server's name and the current connection problem, if one is known, for error messages. */
   about?(): { readonly name: string; readonly trouble: string | null };
 }
 
-/** Who calls, as the connection has proven it. */
+/** The authenticated identity of a caller. */
 export interface Caller {
   /** An operator may run a cluster's commands; a client may only use its stores. */
   readonly role: "node" | "operator" | "client";
-  /** The id of a node, or the name of a user; "" for an operator who has the secret of the nodes. */
+  /** The id of a node or the name of a user. It is "" for an operator who authenticated with the nodes' shared secret. */
   readonly name: string;
-  /** Where the connection comes from, for logs. */
+  /** The remote address of the connection, for logs. */
   readonly address?: string;
   /**
-   * A handler calls it when its answer waits for something that may never happen, so that the request takes no room from others
-   * that are worked on.
+   * A handler calls this when it parks a request, such as a long poll, that may wait indefinitely. The request then stops
+   * counting against the limit of requests in progress.
    */
   readonly onParked?: () => void;
   /** @deprecated Use `onParked`. */
@@ -41,8 +41,8 @@ export interface Caller {
 }
 
 /**
- * A handler gets its own copy of the arguments and returns an object, never null or undefined. `caller` is absent where nobody
- * has proven anything: in the labs' network, and within a process.
+ * A handler gets its own copy of the arguments and returns an object, never null or undefined. `caller` is absent if there is
+ * no authentication: in the labs' network, and within a process.
  */
 // eslint-disable-next-line typescript/no-explicit-any -- the contract: a handler names the type that it expects
 export type Handler = (args: any, caller?: Caller) => unknown | Promise<unknown>;

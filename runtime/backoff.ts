@@ -1,8 +1,8 @@
 import type { Random } from "./types.js";
 
 /**
- * The pauses of one who tries again. Their limit doubles each time, from `minMs` to `maxMs`. Each pause is drawn at random
- * between a part of the limit and all of it, so that many who failed together do not come back together.
+ * Exponential backoff with jitter. The upper bound doubles with each retry, from `minMs` to `maxMs`. Each delay is random
+ * between a fraction of the bound and the full bound, so that callers that failed together do not retry together.
  */
 export class Backoff {
   readonly #random: Random;
@@ -11,7 +11,7 @@ export class Backoff {
   readonly #leastPart: number;
   #limitMs: number;
 
-  /** `leastPart`: the shortest pause as a part of the limit, 0 to 1. */
+  /** `minFraction` is the shortest delay as a fraction of the upper bound, from 0 to 1. */
   constructor(random: Random, minMs: number, maxMs: number, leastPart = 0.5) {
     this.#random = random;
     this.#minMs = this.#limitMs = minMs;
@@ -19,7 +19,7 @@ export class Backoff {
     this.#leastPart = leastPart;
   }
 
-  /** How long to wait now, in milliseconds. */
+  /** Returns the next delay, in milliseconds. */
   next(): number {
     const pauseMs = this.#limitMs * (this.#leastPart + this.#random.next() * (1 - this.#leastPart));
     this.#limitMs = Math.min(this.#limitMs * 2, this.#maxMs);

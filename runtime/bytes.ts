@@ -14,19 +14,19 @@ export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
   return whole;
 }
 
-/** How many bytes the text takes as UTF-8. */
+/** Returns the length of a string in UTF-8 bytes. */
 export function utf8Length(text: string): number {
   return Buffer.byteLength(text);
 }
 
-/** V8 takes 300 ns to make an ArrayBuffer, and 30 for a view of one. */
+/** The size of a slab. Pooling pays because V8 takes 300 ns to allocate an ArrayBuffer, but only 30 ns for a view of one. */
 const POOL_BYTES = 8192;
 const LARGEST_POOLED = 1024;
 
 /**
- * Gives bytes memory of their own, so that they hold on to no message or buffer that they came in. Short ones of one pool
- * share pieces of 8 KiB, and each piece lives as long as any of them. So use one pool for bytes that are dropped at about the same
- * time, such as the entries of a log.
+ * A slab allocator that copies bytes, so that they do not retain the message or buffer that they came from. Short copies share
+ * slabs of 8 KiB, and a slab lives as long as any copy in it. So use one pool for bytes with similar lifetimes, such as the
+ * entries of a log.
  */
 export class BytePool {
   #piece = new ArrayBuffer(0);

@@ -1,32 +1,32 @@
 import { InvalidArgumentError } from "./errors.js";
 
-/** Checks a value from outside and returns it. `field` names it in the error. @throws InvalidArgumentError */
+/** Validates an untrusted value and returns it. `field` names it in the error. @throws InvalidArgumentError */
 export interface Check<T> {
   (value: unknown, field: string): T;
-  /** The value that a text of the command line or the environment stands for, not checked yet. Absent: the text itself. */
+  /** Parses a command-line or environment string, without validating it. If absent, the string itself is the value. */
   readonly fromText?: (text: string) => unknown;
-  /** The only values that it accepts, where they are few. */
+  /** The accepted values, if the check is an enumeration. */
   readonly words?: readonly string[];
-  /** The checks of the fields, where the value is an object. */
+  /** The checks of the fields, if the value is an object. */
   readonly fields?: Checks;
 }
 
 export type Checks = Readonly<Record<string, Check<unknown>>>;
 export type Checked<C extends Checks> = { -readonly [N in keyof C]: ReturnType<C[N]> };
 
-/** The value that a text of the command line or the environment stands for. @throws InvalidArgumentError */
+/** Parses and validates a command-line or environment string. @throws InvalidArgumentError */
 export function readText<T>(check: Check<T>, given: string, field: string): T {
   return check(check.fromText ? check.fromText(given) : given, field);
 }
 
-/** A whole number from 0 on: an index, a version, a number of something. */
+/** Returns whether a value is a non-negative safe integer, such as an index, a version or a count. */
 export function isCount(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
 const MAX_SHOWN_LENGTH = 60;
 
-/** The error of a value that is not what `expected` says. */
+/** Returns the error for a field whose value does not match the description `expected`. */
 export function mustBe(field: string, expected: string, value: unknown): InvalidArgumentError {
   if (value === undefined) return new InvalidArgumentError(`${field} is missing; it must be ${expected}`, field);
   const shown = typeof value === "number" ? String(value) : (JSON.stringify(value) ?? String(value));
@@ -34,7 +34,7 @@ export function mustBe(field: string, expected: string, value: unknown): Invalid
   return new InvalidArgumentError(`${field} must be ${expected}, not ${found}`, field, expected);
 }
 
-/** The same check for a secret, or for what people take for one: its errors do not show what was given. */
+/** Wraps a check for a value that is or may be a secret, so that its errors do not show the value. */
 export function hidden<T>(check: Check<T>): Check<T> {
   const quiet = (value: unknown, field: string): T => {
     try {
@@ -50,7 +50,7 @@ export function hidden<T>(check: Check<T>): Check<T> {
 const boundsOf = (least: number, most: number): string =>
   most === Number.MAX_SAFE_INTEGER ? `, ${least} or more` : ` from ${least} to ${most}`;
 
-/** A whole number; `unit`: of what, for the error. */
+/** Returns a check for an integer within inclusive bounds. `unit` appears in the error message. */
 export function integer(least = 0, most = Number.MAX_SAFE_INTEGER, unit = ""): Check<number> {
   const expected = `a whole number${unit && ` of ${unit}`}${boundsOf(least, most)}`;
   const check = (value: unknown, field: string): number => {
@@ -60,7 +60,7 @@ export function integer(least = 0, most = Number.MAX_SAFE_INTEGER, unit = ""): C
   return Object.assign(check, { fromText: (given: string) => (/^-?\d+$/.test(given) ? Number(given) : given) });
 }
 
-/** A number above 0, which may have a fraction. */
+/** Returns a check for a number above 0, which need not be an integer. */
 export function positive(most = Number.MAX_VALUE): Check<number> {
   const check = (value: unknown, field: string): number => {
     if (typeof value === "number" && value > 0 && value <= most) return value;
@@ -69,7 +69,7 @@ export function positive(most = Number.MAX_VALUE): Check<number> {
   return Object.assign(check, { fromText: (given: string) => (Number.isNaN(Number(given)) ? given : Number(given)) });
 }
 
-/** A number that may have a fraction. */
+/** Returns a check for a number within inclusive bounds, which need not be an integer. */
 export function number(least: number, most: number): Check<number> {
   return (value, field) => {
     if (typeof value === "number" && value >= least && value <= most) return value;
@@ -103,7 +103,7 @@ export function oneOf<const T extends string>(words: readonly T[]): Check<T> {
   return Object.assign(check, { words });
 }
 
-/** `what`: the items, for the error. */
+/** Returns a check for an array of `item`. `what` names the items in the error message. */
 export function listOf<T>(item: Check<T>, what: string): Check<readonly T[]> {
   const check = (value: unknown, field: string): readonly T[] => {
     if (!Array.isArray(value)) throw mustBe(field, `a list of ${what}`, value);
@@ -112,7 +112,7 @@ export function listOf<T>(item: Check<T>, what: string): Check<readonly T[]> {
   return Object.assign(check, { fromText: (given: string) => given.split(",").filter((each) => each !== "") });
 }
 
-/** An object with all of these fields, perhaps some of the `others`, and no more. */
+/** Returns a check for an object with the required `fields`, the optional `others`, and no other fields. */
 export function allOf<C extends Checks, O extends Checks = {}>(
   fields: C,
   others?: O,
@@ -120,14 +120,14 @@ export function allOf<C extends Checks, O extends Checks = {}>(
   const checkPresent = someOf({ ...fields, ...others });
   return (value, field) => {
     const found = checkPresent(value, field);
-    // The check of a missing field words the error.
+    // Calling the check of a missing field with undefined throws that field's own error message.
     for (const name of Object.keys(fields))
       if (found[name] === undefined) fields[name]!(undefined, within(field, name));
     return found as Checked<C> & Partial<Checked<O>>;
   };
 }
 
-/** An object with some of these fields and no others. A field that is undefined counts as absent. */
+/** Returns a check for an object whose `fields` are all optional, and that has no others. Undefined counts as absent. */
 export function someOf<C extends Checks>(fields: C): Check<Partial<Checked<C>>> {
   const check = (value: unknown, field: string): Partial<Checked<C>> => {
     if (typeof value !== "object" || value === null || Array.isArray(value)) {
@@ -151,10 +151,10 @@ function unknownField(field: string, name: string, known: readonly string[]): In
   return new InvalidArgumentError(`unknown setting ${field}; ${hint}`, field);
 }
 
-/** Shorter beginnings of a name say too little. */
+/** A shorter prefix is too ambiguous for a suggestion. */
 const LEAST_PREFIX = 3;
 
-/** The known name that `typed` most likely stands for: its beginning, or a slip of the fingers. Undefined where none is near. */
+/** Returns a "did you mean" suggestion: the known name of which `typed` is a unique prefix or a typo, or else undefined. */
 export function nearest(typed: string, known: readonly string[]): string | undefined {
   const wanted = plain(typed);
   const begun = known.filter((candidate) => wanted.length >= LEAST_PREFIX && plain(candidate).startsWith(wanted));
@@ -172,7 +172,7 @@ export function nearest(typed: string, known: readonly string[]): string | undef
 
 const plain = (name: string): string => name.toLowerCase().replace(/[-_]/g, "");
 
-/** How many letters must be added, removed, changed, or swapped with the next one. */
+/** Returns the Damerau-Levenshtein distance: the number of insertions, deletions, substitutions and adjacent swaps. */
 function editDistance(a: string, b: string): number {
   let before: number[] = [];
   let row = Array.from({ length: b.length + 1 }, (_, j) => j);

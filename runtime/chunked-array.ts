@@ -1,18 +1,18 @@
 import { assert } from "./errors.js";
 
-/** A power of two: the place of an index comes from its bits. */
+/** The number of slots in a chunk. It is a power of two, so that shifts and masks can locate an index. */
 const PIECE = 1024;
 
 /**
- * The end of a log: values by index, behind those that were dropped. They lie in pieces, so that a change moves one piece at
- * most, however long the log is. There may be holes.
+ * A sparse array for the uncompacted tail of a log, addressed by log index. The values are stored in fixed-size chunks, so that
+ * a change moves at most one chunk, however long the log is.
  */
 export class ChunkedArray<T> {
-  /** Values up to here were dropped. */
+  /** The values up to and including this index have been dropped. */
   base: number;
-  /** The highest index with a value; `base` where there is none. */
+  /** The highest index with a value, or `base` if there is none. */
   last: number;
-  /** The index of the first place in the first piece. */
+  /** The index of the first slot in the first chunk. */
   #start: number;
   #pieces: (T | undefined)[][] = [];
 
@@ -36,7 +36,7 @@ export class ChunkedArray<T> {
     if (index > this.last) this.last = index;
   }
 
-  /** From `from` up to `to` included, as far as there are any. */
+  /** Returns the values from `from` to `to` inclusive, clamped to the stored range. */
   slice(from: number, to: number): (T | undefined)[] {
     const first = Math.max(from, this.base + 1);
     const end = Math.min(to, this.last);
@@ -52,7 +52,7 @@ export class ChunkedArray<T> {
     const place = index + 1 - this.#start;
     const whole = place >>> 10;
     if (whole > 0) this.#pieces.splice(0, whole);
-    // Dropping values one at a time must not clear the places before them again.
+    // Skip the slots that are already cleared, so that dropping values one at a time stays cheap.
     const first = whole > 0 ? 0 : this.base + 1 - this.#start;
     const piece = this.#pieces[0] ?? [];
     for (let at = Math.min(place & (PIECE - 1), piece.length) - 1; at >= first; at--) piece[at] = undefined;

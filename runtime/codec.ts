@@ -1,41 +1,43 @@
-// "msgpackr" alone would load its native part, which only helps to decode.
+// Importing "msgpackr" itself would load its native addon, which only speeds up decoding.
 import { addExtension, Packr, RESET_BUFFER_MODE } from "msgpackr/pack";
 import type { Packr as TypedPackr } from "msgpackr";
 
 import { MAX_DEPTH } from "./decode.js";
 import { errorOf } from "./errors.js";
 
-/** A value cannot be carried; the message names the place. Code `ENCODE`. */
+/** A value cannot be encoded. The message gives the path to the offending field. Code `ENCODE`. */
 export class EncodeError extends errorOf("ENCODE") {}
 
-/** msgpackr writes into an arena, and makes the next one as large as the last. After a large message it must get a small one. */
+/**
+ * msgpackr writes into an arena and makes each new one as large as the last, so a large arena is replaced by one of this size.
+ */
 const ARENA_BYTES = 64 << 10;
 const LARGEST_ARENA = 1 << 20;
 
 /**
- * `useRecords: false`: no state is kept between messages, so the bytes depend on the value alone. `variableMapSize`:
- * objects of more than 65,535 keys, and two bytes less for every small one. `useToJSON`: a field of that name is data.
+ * `useRecords: false` keeps no state between messages, so the bytes depend on the value alone. `variableMapSize` allows objects
+ * with more than 65,535 keys, and saves two bytes on small ones. `useToJSON: false` treats a field named toJSON as data.
  */
 const packr: TypedPackr = new Packr({ useRecords: false, variableMapSize: true, useToJSON: false });
 
 let sawNegativeZero = false;
 
 /**
- * Turns plain data into bytes (MessagePack): null, booleans, numbers, bigints of 64 bits, strings, Uint8Array, and arrays
- * and plain objects of these. A top-level undefined arrives as undefined. `what` names the value in an error.
+ * Encodes plain data as MessagePack: null, booleans, numbers, 64-bit bigints, strings, Uint8Array, and arrays and plain objects
+ * of these. A top-level undefined is decoded as undefined. `what` names the value in an error.
  *
- * Nobody writes to the result again, but it is a slice of an arena with other messages, up to a megabyte, that lives as long
- * as any of its slices. Give what you keep memory of its own: see `BytePool`.
+ * The result is never overwritten, but it is a slice of a shared arena of up to a megabyte, which lives as long as any of its
+ * slices. Copy bytes that you keep: see `BytePool`.
  *
- * @throws EncodeError for everything that would not arrive as it was: functions, symbols, bigints outside of -2^63 to
- * 2^64 - 1, class instances (Date, Map and Set among them), undefined inside an object or array, strings with half a
- * surrogate pair, `__proto__` and symbol keys, values that contain themselves, more than 100 levels.
+ * @throws EncodeError for everything that would not survive a round trip: functions, symbols, bigints outside of -2^63 to 2^64
+ * - 1, class instances (including Date, Map and Set), undefined inside an object or array, strings with a lone surrogate,
+ * `__proto__` and symbol keys, circular references, and nesting deeper than 100 levels.
  */
 export function encode(value: unknown, what = "value"): Uint8Array {
   return pack(value, what, 0);
 }
 
-/** The same for callers that copy the result at once: the next value is written over it. Large values then cost no memory. */
+/** Like `encode`, but the next call overwrites the result, so copy it at once. Large values then need no new allocation. */
 export function encodeBriefly(value: unknown, what = "value"): Uint8Array {
   return pack(value, what, RESET_BUFFER_MODE);
 }
@@ -90,17 +92,17 @@ function isContainerCarried(value: object, depth: number): boolean {
   return Object.getOwnPropertySymbols(value).length === 0;
 }
 
-/** MessagePack's int 64 and uint 64. Numbers never take these forms, so what arrives in one was a bigint. */
+/** Returns whether a bigint fits MessagePack's int 64 or uint 64. Numbers never use these types, so they decode as bigints. */
 function fits64Bits(value: bigint): boolean {
   return value >= -(2n ** 63n) && value < 2n ** 64n;
 }
 
-/** V8 answers at once for strings of one-byte characters. (ES2024, in Node since 20.) */
+/** Returns whether a string has no lone surrogate (ES2024, Node 20). V8 takes constant time for one-byte strings. */
 export function isWellFormed(text: string): boolean {
   return (text as string & { isWellFormed(): boolean }).isWellFormed();
 }
 
-/** The slow twin of `isCarried`: the first problem in words, or null. */
+/** The slow path of `isEncodable`: describes the first value that cannot be encoded, or returns null. */
 function findProblem(value: unknown, at: string, inside: object[]): string | null {
   switch (typeof value) {
     case "number":
@@ -147,16 +149,16 @@ function findContainerProblem(value: object, at: string, inside: object[]): stri
   return symbol === undefined ? null : `${at} has the key ${String(symbol)}; symbols cannot be carried`;
 }
 
-/** Stands for -0, which msgpackr writes as 0: an extension may write what bytes it likes, here a plain float 64. */
+/** A placeholder for -0, which msgpackr would write as 0. Its extension writes a plain float 64 instead. */
 class NegativeZero {}
 const NEGATIVE_ZERO_BYTES = Uint8Array.of(0xcb, 0x80, 0, 0, 0, 0, 0, 0, 0);
 let negativeZeroKnown = false;
 
-/** A copy of checked data that msgpackr writes with its negative zeros. Rare, so it may be slow. */
+/** Copies validated data, replacing each -0 with a `NegativeZero`. This is rare, so it may be slow. */
 function markNegativeZeros(value: unknown): unknown {
   if (!negativeZeroKnown) {
     negativeZeroKnown = true;
-    // Only now, because msgpackr asks every extension whether a byte string belongs to it.
+    // Register the extension lazily, because msgpackr tests every byte string against every extension.
     const extension = { Class: NegativeZero, type: 0x7f, pack: writeNegativeZero };
     addExtension(extension);
   }

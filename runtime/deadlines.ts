@@ -1,7 +1,7 @@
 import { AbortError, InvalidArgumentError, KvraftError, TimeoutError, type LastReply } from "./errors.js";
 import type { CallOptions, Clock } from "./types.js";
 
-/** All that must happen when a signal is aborted. */
+/** The single abort listener of a signal, which runs all callbacks registered for it. */
 class Listener {
   readonly acts = new Set<() => void>();
 
@@ -13,8 +13,8 @@ class Listener {
 const listeners = new WeakMap<AbortSignal, Listener>();
 
 /**
- * Calls `act` once `signal` is aborted, unless what this returns is called first. Each signal has one listener, however many calls
- * share it: Node takes more than ten for a leak, and says so.
+ * Calls `callback` when `signal` is aborted, and returns a function that unregisters it. All callbacks of a signal share one
+ * listener, because Node warns of a leak at more than ten.
  */
 export function onAbort(signal: AbortSignal, act: () => void): () => void {
   const listener = listeners.get(signal) ?? new Listener();
@@ -29,7 +29,7 @@ export function onAbort(signal: AbortSignal, act: () => void): () => void {
   };
 }
 
-/** Makes the error of a call that met its limit, once the call says whether it may have happened, and whom it asked. */
+/** Builds the error of a timed-out or aborted call, given whether it may have been applied and the servers' last replies. */
 export type LimitError = (maybeApplied: boolean, heard?: readonly LastReply[]) => TimeoutError | AbortError;
 
 function timedOut(what: string, timeoutMs: number): LimitError {
@@ -41,7 +41,7 @@ function aborted(what: string, signal: AbortSignal): LimitError {
   return (maybeApplied) => new AbortError(`${what} was aborted`, maybeApplied, signal.reason);
 }
 
-/** The error of a call that must not even begin: wrong options, a signal aborted before, no time at all. */
+/** Returns the error for a call that must not start: its timeout is invalid or 0, or its signal is already aborted. */
 export function refusal(what: string, options: CallOptions): Error | undefined {
   const { signal, timeoutMs } = options;
   if (timeoutMs !== undefined && !(typeof timeoutMs === "number" && timeoutMs >= 0)) {
@@ -53,8 +53,8 @@ export function refusal(what: string, options: CallOptions): Error | undefined {
 }
 
 /**
- * Watches the limits of a call that has begun, and calls `onLimit` at most once, when the first of them is met.
- * Returns what must be called when the call ends otherwise, or undefined where there is nothing to watch.
+ * Watches the timeout and the abort signal of a call, and calls `onCancel` at most once, when the first of them fires. Returns
+ * a cleanup function to call if the call ends otherwise, or undefined if there is nothing to watch.
  */
 export function watchDeadline(
   clock: Clock,
@@ -86,9 +86,8 @@ export function watchDeadline(
 }
 
 /**
- * Waits for `promise`, but no longer than the limits of the call allow: then rejects with what `errorOf` makes of the limit
- * that was met. By default that says that the operation may have happened; whoever knows better, or has a better message,
- * gives another one.
+ * Waits for `promise`, but rejects with the result of `errorOf` if the call times out or is aborted first. The default error
+ * says that the operation may have been applied. A caller that knows more can pass its own `errorOf`.
  */
 export function withDeadline<T>(
   clock: Clock,
@@ -107,8 +106,9 @@ export function withDeadline<T>(
 }
 
 /**
- * Runs work that takes several calls. They get `limits`, whose signal is aborted when the first limit of the whole is met. The call
- * that was under way then says whether the work may have happened. Unlimited work gets no signal, which Node is slow to make.
+ * Runs an operation of several calls under one deadline. `work` gets options whose signal is aborted when the operation times
+ * out or is aborted. The call in flight at that time determines `maybeApplied`. Without a timeout or a signal, `work` gets no
+ * signal, because Node is slow to create one.
  */
 export function within<T>(
   clock: Clock,
@@ -142,7 +142,7 @@ async function withSignal<T>(
   }
 }
 
-/** Closes something, and does not mind where that takes longer. */
+/** Closes a resource with a timeout, and ignores the timeout error and any other KvraftError. */
 export async function closeWithin(
   what: { close(options: CallOptions): Promise<void> },
   timeoutMs: number,

@@ -1,25 +1,25 @@
 import { BytePool } from "./bytes.js";
 import { errorOf } from "./errors.js";
 
-/** Bytes that `encode` did not write, or not all of them. Code `DECODE`. */
+/** The bytes are truncated, or were not written by `encode`. Code `DECODE`. */
 export class DecodeError extends errorOf("DECODE") {}
 
 export const MAX_DEPTH = 100;
 
-/** Up to so many characters a text is made faster here than by Node. */
+/** Up to this length, building an ASCII string in JavaScript is faster than calling Node's decoder. */
 const SHORT_TEXT = 16;
-/** Its characters, for each length: to make an array for each text costs more than the text. */
+/** One reusable array of character codes per length, because allocating an array costs more than building the string. */
 const UNITS = Array.from({ length: SHORT_TEXT + 1 }, (_, length) => new Array<number>(length).fill(0));
-/** What Buffer.toString calls. It takes any Uint8Array, so no Buffer need be made of each message. */
+/** The internal function behind Buffer.toString. It accepts any Uint8Array, which saves wrapping each message in a Buffer. */
 const { utf8Slice } = Buffer.prototype as unknown as {
   utf8Slice: (this: Uint8Array, start: number, end: number) => string;
 };
 
-// The message that is being read. Reading never nests.
+// The message being decoded. Module-level state is safe, because `decode` is never reentered.
 let source: Uint8Array;
-/** Where the next byte is. */
+/** The offset of the next byte to read. */
 let at = 0;
-/** So many more values may come. An array or a map takes its share as soon as it says how long it is. */
+/** The remaining budget of values. An array or a map is charged as soon as its length is read. */
 let valuesLeft = 0;
 let valuesAllowed = 0;
 
@@ -27,14 +27,14 @@ const eight = new DataView(new ArrayBuffer(8));
 const pool = new BytePool();
 
 /**
- * Turns the bytes of `encode` back into a fresh value that shares nothing with `bytes`: no text and no byte string keeps the
- * message in memory. Byte strings arrive as plain Uint8Array. `maxValues` bounds the values in it, keys included, where the
- * sender is not trusted: an empty map takes one byte in a message and some fifty in memory.
+ * Decodes the output of `encode` into a value that shares no memory with `bytes`, so no string or byte string retains the
+ * message. Byte strings become plain Uint8Arrays. `maxValues` limits the number of values, keys included, for untrusted
+ * senders: an empty map takes one byte in a message but about fifty in memory.
  *
- * msgpackr has a faster reader of texts, whose texts are slices of the whole message; it also does more than `encode` ever
- * asks for, such as references, of which a few hundred bytes build more paths than anybody can walk.
+ * msgpackr's decoder is faster for strings, but they are slices that retain the whole message. It also supports features that
+ * `encode` never uses, such as references, with which a few hundred bytes can expand exponentially.
  *
- * @throws DecodeError for everything that `encode` does not write, bytes left over included.
+ * @throws DecodeError for everything that `encode` does not write, including trailing bytes.
  */
 export function decode(bytes: Uint8Array, maxValues = Infinity): unknown {
   const { length } = bytes;
@@ -43,7 +43,7 @@ export function decode(bytes: Uint8Array, maxValues = Infinity): unknown {
   if (isUndefined(bytes)) return undefined;
   source = bytes;
   at = 0;
-  // Each value takes a byte at least. So whatever the message claims, it gets room for no more than it could hold.
+  // Each value takes at least one byte, so the length bounds the allocation whatever sizes the message claims.
   valuesAllowed = valuesLeft = Math.min(maxValues, length);
   claim(1);
   const value = readValue(0);
@@ -51,7 +51,7 @@ export function decode(bytes: Uint8Array, maxValues = Infinity): unknown {
   return value;
 }
 
-/** How many values the last message had that was decoded, keys included. */
+/** Returns the number of values in the last decoded message, keys included. */
 export const valuesDecoded = (): number => valuesAllowed - valuesLeft;
 
 /** `encode` writes one extension, and only for a top-level undefined. */
@@ -59,7 +59,7 @@ function isUndefined(bytes: Uint8Array): boolean {
   return bytes.length === 3 && bytes[0] === 0xd4 && bytes[1] === 0 && bytes[2] === 0;
 }
 
-/** Before there is any room for them: arrays within arrays could each claim all that is left of the message. */
+/** Charges values to the budget before they are allocated. Otherwise nested arrays could each claim the rest of the message. */
 function claim(values: number): void {
   valuesLeft -= values;
   if (valuesLeft < 0) throw new DecodeError("the bytes hold more values than allowed");
@@ -68,7 +68,7 @@ function claim(values: number): void {
 function readValue(depth: number): unknown {
   if (at >= source.length) throw cutOff();
   const token = source[at++] as number;
-  // Small integers, then short maps, arrays and texts, whose token holds the length too.
+  // The fixint, fixmap, fixarray and fixstr types hold their value or length in the token itself.
   if (token < 0x80) return token;
   if (token >= 0xe0) return token - 0x100;
   if (token < 0x90) return readMap(token & 0x0f, depth);
@@ -81,7 +81,7 @@ function readValue(depth: number): unknown {
       return false;
     case 0xc3:
       return true;
-    // Integers of 8, 16 and 32 bits, without and with a sign
+    // Unsigned and signed integers of 8, 16 and 32 bits.
     case 0xcc:
       return readCount(1);
     case 0xcd:
@@ -94,14 +94,14 @@ function readValue(depth: number): unknown {
       return (readCount(2) << 16) >> 16;
     case 0xd2:
       return readCount(4) | 0;
-    // A float of 64 bits, and bigints
+    // 64-bit floats and bigints.
     case 0xcb:
       return readEight().getFloat64(0);
     case 0xcf:
       return readEight().getBigUint64(0);
     case 0xd3:
       return readEight().getBigInt64(0);
-    // Byte strings and texts, with a length of 1, 2 or 4 bytes
+    // Byte strings and strings, with a length prefix of 1, 2 or 4 bytes.
     case 0xc4:
       return readBytes(readCount(1));
     case 0xc5:
@@ -139,7 +139,7 @@ function cutOff(): DecodeError {
   return new DecodeError(`these ${source.length} bytes end within a value`);
 }
 
-/** An unsigned integer of `width` bytes. */
+/** Reads a big-endian unsigned integer of `width` bytes. */
 function readCount(width: number): number {
   let count = 0;
   for (let i = take(width); i < at; i++) count = count * 256 + (source[i] as number);
@@ -178,7 +178,7 @@ function readArray(length: number, depth: number): unknown[] {
   checkDepth(depth);
   if (length > source.length - at) throw cutOff();
   claim(length);
-  // An array that grows by itself would take room for seventeen.
+  // Preallocate the exact length, because V8 gives an array that grows by `push` a capacity of seventeen.
   const array = new Array<unknown>(length);
   for (let i = 0; i < length; i++) array[i] = readValue(depth + 1);
   return array;

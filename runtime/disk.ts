@@ -1,44 +1,44 @@
 import { KvraftError } from "./errors.js";
 
 /**
- * The little of a file system that durable storage needs. It stands on the ground floor, beside Clock and Random, so that
- * the storage (server/) runs unchanged over the real one and over the simulated one (sim/), and neither room knows the
- * other. Errors carry Node's codes: ENOSPC, EIO and so on.
+ * The subset of a file system that durable storage needs. It is defined in the lowest layer, like Clock and Random, so that
+ * storage runs unchanged on the real and the simulated disk without depending on either. Errors have Node's codes, such as
+ * ENOSPC and EIO.
  */
 export interface Disk {
   /**
-   * Makes the directory and its parents where they do not exist; they are durable then. `isPrivate`: nobody but the owner may
-   * look into it, even where it is there already.
+   * Durably creates the directory and any missing parents. If `isPrivate` is true, only the owner may access the directory,
+   * even if it already existed.
    */
   makeDirectory(path: string, isPrivate?: boolean): Promise<void>;
-  /** The names in a directory, in no particular order. */
+  /** Returns the names in a directory, in no particular order. */
   list(directory: string): Promise<string[]>;
-  /** The whole content of a file. */
+  /** Returns the whole content of a file. */
   read(path: string): Promise<Uint8Array>;
   /** Opens a file: `create` makes a new, empty one and replaces what was there; `read` is for reading only. */
   open(path: string, mode: "create" | "existing" | "read"): Promise<DiskFile>;
-  /** Gives the file at `from` the name `to`, in place of the file that had it. Durable after `syncDirectory`. */
+  /** Renames `from` to `to`, replacing any existing file. The change is durable after `syncDirectory`. */
   rename(from: string, to: string): Promise<void>;
-  /** Durable after `syncDirectory`. */
+  /** Removes a file. The change is durable after `syncDirectory`. */
   remove(path: string): Promise<void>;
-  /** Makes the names that were made, changed and removed in this directory durable. */
+  /** Makes the creation, renaming and removal of files in this directory durable (fsync of the directory). */
   syncDirectory(path: string): Promise<void>;
   /**
-   * Takes possession of a directory; the death of the process gives it back.
-   * @throws DirectoryLockedError where a living process has it.
+   * Locks a directory exclusively. The lock is released if the process dies.
+   * @throws DirectoryLockedError if a running process holds the lock.
    */
   lock(directory: string): Promise<DiskLock>;
 }
 
 export interface DiskFile {
   size(): Promise<number>;
-  /** The bytes from `position` on, `length` of them; fewer only where the file ends. Also after its name was removed. */
+  /** Reads `length` bytes at `position`, or fewer at the end of the file. It also works after the file has been unlinked. */
   read(position: number, length: number): Promise<Uint8Array>;
-  /** Writes some of `bytes` at `position`, and says how many. What is written is durable after `sync`. */
+  /** Writes at `position` and returns the number of bytes written, which may be short. They are durable after `sync`. */
   write(bytes: Uint8Array, position: number): Promise<number>;
-  /** Offered where the system can do both in one operation: `write`, and what it wrote is durable when it ends. */
+  /** Optional. Like `write`, but the written bytes are durable when it resolves, in a single system call. */
   writeSynced?(bytes: Uint8Array, position: number): Promise<number>;
-  /** Makes content and size durable. After an error nobody knows what is on the disk: never try again (fsyncgate). */
+  /** Makes the content and size durable. After an error the state of the file is unknown, so never retry (fsyncgate). */
   sync(): Promise<void>;
   truncate(size: number): Promise<void>;
   close(): Promise<void>;
@@ -51,7 +51,7 @@ export interface DiskLock {
 /** Another process, or another part of this one, owns the directory. Code `DIRECTORY_LOCKED`. */
 export class DirectoryLockedError extends KvraftError {
   readonly directory: string;
-  /** The process that has the directory. */
+  /** The id of the process that holds the lock. */
   readonly pid: number;
 
   constructor(directory: string, pid: number) {

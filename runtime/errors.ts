@@ -1,7 +1,7 @@
-/** Base of every error this package throws on purpose: `code` is stable, the message says what to do. */
+/** The base class of every error that this package throws on purpose. `code` is stable, and the message says what to do. */
 export class KvraftError extends Error {
   readonly code: string;
-  /** Of a write: whether it may have happened, or may still happen. `false`: it certainly does not. */
+  /** Whether the failed write may have been applied, or may still be. If false, it certainly has no effect. */
   maybeApplied = false;
 
   constructor(code: string, message: string, options?: { cause?: unknown }) {
@@ -15,7 +15,7 @@ export interface PlainError {
   new (message: string, options?: { cause?: unknown }): KvraftError;
 }
 
-/** The base of an error that has one code, and nothing to add to its message. */
+/** Returns a base class for errors that have a fixed code and no extra fields. */
 export function errorOf(code: string): PlainError {
   return class extends KvraftError {
     constructor(message: string, options?: { cause?: unknown }) {
@@ -24,7 +24,7 @@ export function errorOf(code: string): PlainError {
   };
 }
 
-/** What one server said last, in words, or why it said nothing. */
+/** A readable description of one server's last reply, or of why there was none. */
 export interface LastReply {
   readonly server: string;
   readonly said: string;
@@ -36,7 +36,7 @@ export function describeLastReplies(lastReplies: readonly LastReply[]): string {
 
 /** A call's `timeoutMs` passed. Code `TIMEOUT`. The message says what is known of the reason. */
 export class TimeoutError extends KvraftError {
-  /** The servers that were asked, and what each said last; empty where none was. */
+  /** The last reply of each server that the call tried. It is empty if the call tried none. */
   readonly lastReplies: readonly LastReply[];
   /** @deprecated Use `lastReplies`. */
   readonly heard: readonly LastReply[];
@@ -58,9 +58,9 @@ export class AbortError extends KvraftError {
 
 /** An argument or a setting is wrong; the message names it. Code `INVALID_ARGUMENT`. */
 export class InvalidArgumentError extends KvraftError {
-  /** Its name, where the error is about a single field. */
+  /** The name of the invalid field, if the error is about a single one. */
   readonly field: string | undefined;
-  /** What it must be, where the message shows what it is instead. */
+  /** A description of the valid values. It is set only if the message shows the invalid value. */
   readonly expected: string | undefined;
 
   constructor(message: string, field?: string, expected?: string) {
@@ -74,8 +74,8 @@ export class InvalidArgumentError extends KvraftError {
 export class InvariantError extends errorOf("INVARIANT") {}
 
 /**
- * Assertions stay on in production: a wrong state must stop a server before it spreads. Give a message that holds figures
- * as a function: it is put together only for a failure.
+ * Throws an InvariantError unless `condition` holds. Assertions stay on in production, because a corrupt state must stop a
+ * server before it spreads. Pass an interpolated message as a function, so that it is built only on failure.
  */
 export function assert(condition: boolean, message: string | (() => string)): asserts condition {
   if (!condition) throw new InvariantError(typeof message === "string" ? message : message());

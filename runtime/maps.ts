@@ -4,7 +4,7 @@ interface Kept<K, V> {
   set(key: K, value: V): unknown;
 }
 
-/** The value of a key; made and kept where there is none yet. */
+/** Returns the value of a key. If there is none, it creates one with `make` and stores it. */
 export function getOrMake<K, V>(map: Kept<K, V>, key: K, make: () => V): V {
   const known = map.get(key);
   if (known !== undefined) return known;

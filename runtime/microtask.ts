@@ -1,2 +1,2 @@
-/** `MICROTASK.then(act)` runs `act` at the end of the present turn, and costs less than queueMicrotask. */
+/** `MICROTASK.then(fn)` runs `fn` as a microtask, and costs less than queueMicrotask. */
 export const MICROTASK = Promise.resolve();

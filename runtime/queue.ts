@@ -1,11 +1,8 @@
 const FIRST_ROOM = 16;
 
-/**
- * First in, first out. It lies in a ring: a built-in array moves all that wait when the first one leaves, and allocates anew
- * whenever it has been empty.
- */
+/** A FIFO queue in a ring buffer. A built-in array moves all elements on `shift`, and reallocates whenever it has been empty. */
 export class Queue<T> {
-  /** Its length is a power of two. */
+  /** The ring buffer, whose length is a power of two. */
   #ring: (T | undefined)[] = new Array<undefined>(FIRST_ROOM).fill(undefined);
   #first = 0;
   #length = 0;
@@ -14,7 +11,7 @@ export class Queue<T> {
     return this.#length;
   }
 
-  /** Counted from the first one. */
+  /** Returns the item at `index`, counted from the front of the queue. */
   at(place: number): T | undefined {
     return place < this.#length ? this.#ring[(this.#first + place) & (this.#ring.length - 1)] : undefined;
   }
@@ -39,7 +36,7 @@ export class Queue<T> {
     return item;
   }
 
-  /** Takes one out from between the others. */
+  /** Removes the item at `index`, in linear time. */
   remove(place: number): void {
     const later = [...this].slice(place + 1);
     while (this.#length > place) this.#ring[(this.#first + --this.#length) & (this.#ring.length - 1)] = undefined;

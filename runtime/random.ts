@@ -22,13 +22,13 @@ function splitmix32(state: number): () => number {
 }
 
 /**
- * sfc32 (Chris Doty-Humphrey, PractRand), ours rather than a package's: a seed in a bug report must replay for ever.
- * `seed` is any safe integer; `path` is the hash of the names forked on the way here.
+ * The sfc32 generator (Chris Doty-Humphrey, PractRand). It is implemented here and not in a dependency, because a seed in a bug
+ * report must replay forever. `seed` is any safe integer, and `path` is the hash of the fork names that lead to this stream.
  */
 export class SeededRandom implements Random {
   readonly #seed: number;
   readonly #path: number;
-  /** How often each name was forked; null before the first: most streams have no branches. */
+  /** How often each name has been forked. It is allocated lazily, because most streams are never forked. */
   #forks: Map<string, number> | null = null;
   #a: number;
   #b: number;
@@ -79,12 +79,12 @@ export class SeededRandom implements Random {
   }
 }
 
-/** A stream of its own for `name`, also from a foreign `Random` that cannot fork. */
+/** Returns an independent random stream for `name`, even if `random` does not implement `fork`. */
 export function forkRandom(random: Random, name: string): Random {
   return random.fork?.(name) ?? new SeededRandom(random.int(0, 2 ** 48), hashString(name));
 }
 
-/** For secrets and names that must be unique: bytes that nobody can guess. In a simulation they come from its seed. */
+/** Returns cryptographically random bytes, for secrets and unique names. In a simulation they derive from the seed. */
 export function randomBytes(runtime: Runtime, count: number): Uint8Array {
   if (runtime.randomBytes !== undefined) return runtime.randomBytes(count);
   const random = forkRandom(runtime.random, "bytes");

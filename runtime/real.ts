@@ -38,7 +38,7 @@ class RealClock implements Clock {
   }
 }
 
-/** `sleep` in terms of a clock's timers; shared by the real and the virtual clock. */
+/** Implements `sleep` with a clock's timers. The real and the virtual clock share it. */
 export function sleepOn(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
   if (!signal) return new Promise((resolve) => void clock.setTimeout(resolve, ms));
   return new Promise((resolve, reject) => {
@@ -57,7 +57,7 @@ export function sleepOn(clock: Clock, ms: number, signal?: AbortSignal): Promise
 
 let turnEnd: (() => void)[] = [];
 
-/** Once all callbacks of a poll for events have run; also what comes up in `fn` itself, within the same turn. */
+/** Runs `fn` after all I/O callbacks of this event-loop tick. Callbacks that `fn` registers run in the same tick. */
 function atTurnEnd(fn: () => void): void {
   if (turnEnd.push(fn) === 1) setImmediate(endTurn);
 }
@@ -67,7 +67,7 @@ function endTurn(): void {
   try {
     while (done < turnEnd.length) (turnEnd[done++] as () => void)();
   } finally {
-    // One that throws ends the process, if nobody objects. Then the others go on.
+    // If a callback throws and an uncaughtException handler keeps the process alive, the remaining callbacks must still run.
     turnEnd = turnEnd.slice(done);
     if (turnEnd.length > 0) setImmediate(endTurn);
   }
@@ -77,7 +77,7 @@ const DRAWN_BYTES = 4096;
 let drawn: Uint8Array = new Uint8Array(0);
 let drawnUsed = 0;
 
-/** Draws many bytes at a time, because each call to the system takes microseconds. Each byte is handed out once. */
+/** Returns random bytes from a buffer that is refilled in bulk, because each refill takes microseconds. No byte is used twice. */
 function drawBytes(count: number): Uint8Array {
   if (drawnUsed + count > drawn.length) {
     drawn = randomFillSync(new Uint8Array(Math.max(count, DRAWN_BYTES)));
@@ -87,8 +87,8 @@ function drawBytes(count: number): Uint8Array {
 }
 
 /**
- * The runtime of real life: the monotonic clock of the process, and a random source seeded from the system's entropy.
- * `seed` fixes `random` only; time and `randomBytes` stay real.
+ * Returns the production runtime: the monotonic clock of the process, and a random source seeded from the system's entropy.
+ * `seed` fixes only `random`; the time and `randomBytes` stay real.
  */
 export function realRuntime(seed?: number): Runtime {
   return {

@@ -1,4 +1,4 @@
-/** Almost every value is deleted before this many newer ones arrive. A power of two. */
+/** The number of slots in the ring, a power of two. Almost every value is deleted before this many newer ones arrive. */
 const RECENT = 1024;
 const NOBODY = -(2 ** 30);
 
@@ -7,12 +7,12 @@ const NOBODY = -(2 ** 30);
  * hundred changes, and the old tables keep deleted values alive until the next full garbage collection.
  */
 export class RingMap<V> {
-  /** Each value lies at its distance from `#base`, modulo RECENT. */
+  /** The key in each slot of the ring. A key's slot is its distance from `#base`, modulo RING_SIZE. */
   readonly #numbers: number[] = [];
   readonly #recent: (V | undefined)[] = [];
-  /** Values that had to make room for a newer one. */
+  /** The overflow map, for values whose slot was taken by a newer one. */
   readonly #older = new Map<number, V>();
-  /** Moves whenever the map is empty, so that one value at a time always uses the same place in memory. */
+  /** The key of slot 0. It is reset whenever the map is empty, so that one value at a time always reuses the same slot. */
   #base = 0;
   #last = 0;
   #size = 0;

@@ -1,26 +1,26 @@
 import { bytesIn, concatBytes } from "./bytes.js";
 import { assert } from "./errors.js";
 
-/** Where bytes are that are not in memory. */
+/** The file that backs a `SnapshotBlob`. */
 export interface BlobFile {
-  /** False once it was closed: nothing can be read any more. */
+  /** False once the file has been closed and cannot be read any more. */
   readonly isOpen: boolean;
   read(offset: number, length: number): Promise<Uint8Array>;
 }
 
 /**
- * Bytes that may be too many to hold twice, such as a snapshot: in memory, in a file, or in both for a while. They never
- * change.
+ * An immutable byte sequence that may be too large to hold twice, such as a snapshot. It lives in memory, in a file, or
+ * temporarily in both.
  */
 export class SnapshotBlob {
   readonly length: number;
   #parts: readonly Uint8Array[] | null;
-  /** Where each part begins. */
+  /** The offset at which each chunk begins, computed on first use. */
   #starts: readonly number[] = [];
   #file: BlobFile | null = null;
   #isReleased = false;
 
-  /** `parts` are one stream, whose boundaries mean nothing; null: the bytes are in a file, see `movedTo`. */
+  /** The blob is the concatenation of `chunks`, whose boundaries have no meaning. Pass null if it is in a file: see `movedTo`. */
   constructor(parts: readonly Uint8Array[] | null, length = bytesIn(parts ?? [])) {
     this.length = length;
     this.#parts = parts;
@@ -32,18 +32,18 @@ export class SnapshotBlob {
     return bulk;
   }
 
-  /** @throws InvariantError where they are not in memory */
+  /** The chunks in memory. @throws InvariantError if the bytes are only in a file. */
   get parts(): readonly Uint8Array[] {
     assert(this.#parts !== null, "these bytes are in a file only; read them piece by piece");
     return this.#parts;
   }
 
-  /** Its file was closed, and nothing is in memory: somebody needs the successor of what this was. */
+  /** Whether the bytes are unavailable: not in memory, and their file is closed. The reader must switch to the newer snapshot. */
   get isGone(): boolean {
     return this.#parts === null && this.#file?.isOpen !== true;
   }
 
-  /** At most `length` bytes from `offset` on, which must not be changed; null where they must be read from the file. */
+  /** Returns up to `length` bytes at `offset`, which the caller must not modify, or null if they are only in the file. */
   at(offset: number, length: number): Uint8Array | null {
     const parts = this.#parts;
     if (parts === null) return null;
@@ -56,26 +56,26 @@ export class SnapshotBlob {
     return pieces.length === 1 ? (pieces[0] as Uint8Array) : concatBytes(pieces);
   }
 
-  /** The same, wherever they are. */
+  /** Like `at`, but reads from the file if the bytes are not in memory. */
   read(offset: number, length: number): Uint8Array | Promise<Uint8Array> {
     const found = this.at(offset, length);
     if (found !== null) return found;
     return (this.#file as BlobFile).read(offset, Math.min(length, this.length - offset));
   }
 
-  /** A file has them too. */
+  /** Records that `file` holds the bytes, and drops them from memory if `release` has been called. */
   movedTo(file: BlobFile): void {
     this.#file = file;
     if (this.#isReleased) this.#parts = null;
   }
 
-  /** Nobody needs them in memory any more, once a file has them. */
+  /** Drops the bytes from memory as soon as a file holds them. */
   release(): void {
     this.#isReleased = true;
     if (this.#file !== null) this.#parts = null;
   }
 
-  /** The part that holds the byte at `offset`. */
+  /** Returns the index of the chunk that holds the byte at `offset`, by binary search. */
   #partAt(offset: number): number {
     const parts = this.#parts as readonly Uint8Array[];
     if (this.#starts.length < parts.length) {

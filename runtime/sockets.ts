@@ -1,6 +1,6 @@
 /**
- * The little of `node:net` that the transport needs. It stands on the ground floor, beside Disk, so that the same transport
- * runs over real sockets and over simulated ones. A socket of `node:net` or `node:tls` fits as it is.
+ * The subset of `node:net` that the transport needs. It is defined in the lowest layer, like Disk, so that the same transport
+ * runs over real and simulated sockets. A socket of `node:net` or `node:tls` fits without an adapter.
  */
 export interface Sockets {
   /** Connects in the background: "connect" or "error" follows. */
@@ -8,23 +8,23 @@ export interface Sockets {
   makeListener(): Listener;
 }
 
-/** One side of a connection that carries bytes in order. It closes when the other side has ended. */
+/** One side of an ordered byte stream. It closes when the other side has ended. */
 export interface Socket {
   readonly remoteAddress?: string | undefined;
   readonly remotePort?: number | undefined;
-  /** Bytes that were written and that the system has not taken. */
+  /** The number of written bytes that the operating system has not accepted yet. */
   readonly writableLength: number;
-  /** More should be written only after "drain". */
+  /** Backpressure: if true, the writer should wait for "drain" before it writes more. */
   readonly writableNeedDrain: boolean;
-  /** Nobody may write to `chunk` afterwards. */
+  /** Queues `chunk` for sending. The caller must not modify it afterwards. */
   write(chunk: Uint8Array): boolean;
-  /** Holds back what is written, so that it leaves together at `uncork`. */
+  /** Buffers writes, so that they are sent together at `uncork`. */
   cork(): void;
   uncork(): void;
-  /** No "data" until `resume`. What the other side sends meanwhile fills the buffers, and then waits there. */
+  /** Stops "data" events until `resume`. Once the buffers are full, backpressure reaches the sender. */
   pause(): unknown;
   resume(): unknown;
-  /** Nothing more will be written. */
+  /** Closes the writing side. */
   end(): unknown;
   /** Closes at once, in both directions. */
   destroy(): unknown;
@@ -35,16 +35,16 @@ export interface Socket {
 }
 
 export interface Listener {
-  /** Further connections are closed at once, with a "drop". */
+  /** Connections beyond this number are closed at once, with a "drop" event. */
   maxConnections: number;
-  /** `backlog`: so many connections may wait until the program takes them. */
+  /** Starts listening. `backlog` is the maximum number of connections that wait to be accepted. */
   listen(
     at: { readonly host: string; readonly port: number; readonly backlog?: number },
     onListening: () => void,
   ): unknown;
-  /** The bound address; of a pipe, which the transport never uses, its name. */
+  /** Returns the bound address. A string is the name of a pipe, which the transport never uses. */
   address(): { readonly address: string; readonly port: number } | string | null;
-  /** Takes no more connections. `onClosed`: those that there are have ended. */
+  /** Stops accepting connections. `onClosed` is called once the existing ones have ended. */
   close(onClosed: () => void): unknown;
   on(event: "connection", listener: (socket: Socket) => void): unknown;
   on(event: "drop", listener: (info?: object) => void): unknown;

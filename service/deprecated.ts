@@ -1,8 +1,8 @@
-// Support for state machines in the shape of 0.1.0 (39510c9), whose snapshot is one Uint8Array instead of a list of parts.
-// Both shapes have the same method names, and `query` tells nothing: JavaScript allows it to be missing from a current machine,
-// and an old one may have a method of that name. So the shape is taken from what `snapshot()` returns. If a restore comes before
-// the first snapshot, `snapshot()` is called once to find out. One-piece snapshots are stored as a single part, so a machine can
-// move to the current shape and keep its data.
+// Support for state machines in the shape of 0.1.0 (39510c9), whose snapshot is one Uint8Array instead of a list of chunks.
+// Both shapes have the same method names, and `query` does not tell them apart: JavaScript allows it to be missing from a
+// current machine, and an old one may have a method of that name. So the shape is taken from what `snapshot()` returns. If a
+// restore comes before the first snapshot, `snapshot()` is called once to find out. An old snapshot is stored as a single
+// chunk, so a machine can move to the current shape and keep its data.
 
 import { InvalidArgumentError } from "../runtime/index.js";
 import type { LogPosition, StateMachine } from "./state-machine.js";

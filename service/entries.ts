@@ -3,7 +3,7 @@ import { InvalidArgumentError, isCount, randomBytes, type Runtime } from "../run
 import type { WrittenLimits } from "./state-machine.js";
 import { FIRST_CLUSTER_VERSION } from "./versions.js";
 
-/** What an entry of the log does. These numbers are part of the log's format and never change their meaning. */
+/** The kinds of log entries. These values are part of the log's format and never change their meaning. */
 export const EntryKind = {
   open: 0,
   end: 1,
@@ -25,26 +25,26 @@ export type Batch<C> = readonly [
 ];
 
 export type Entry<C> =
-  /** Opens a session, whose id is the index of this entry. The limit rides along so that all servers decide alike. */
+  /** Opens a session, whose id is the index of this entry. The entry includes the limit, so that all replicas decide alike. */
   | readonly [kind: typeof EntryKind.open, token: string, maxSessions: number]
   | readonly [kind: typeof EntryKind.end, session: number, token: Proof]
   | Batch<C>
-  /** Requests that reached the leader in the same turn. They are applied in order, each in its own session. */
+  /** Requests that reached the leader in the same event-loop tick. They are applied in order, each in its own session. */
   | readonly [kind: typeof EntryKind.bundle, batches: readonly Batch<C>[]]
-  /** Changes nothing. A read through the log waits for it. */
+  /** A no-op. In the read mode "log", queries wait until it is applied. */
   | readonly [kind: typeof EntryKind.pass]
-  /** A command without a session: of the server itself, or of version 0.1. */
+  /** A command without a session, proposed by the server itself or written by release 0.1. */
   | readonly [kind: typeof EntryKind.plain, command: C]
-  /** From here on it is this time by the leader's clock, and the state has these limits. */
+  /** Advances the log time to the leader's value, and sets the size limits for later entries. */
   | readonly [kind: typeof EntryKind.settings, timeMs: number, ...limits: WrittenLimits]
-  /** From here on commands are applied by these rules. A name, because before the first rules an entry may be anything. */
+  /** Sets the state machine version. Its kind is a string, because before the first such entry a log may hold any value. */
   | readonly [kind: typeof EntryKind.rules, rules: number]
-  /** The same, from cluster version 2 on. */
+  /** Sets the cluster version and the state machine version. This form is used from cluster version 2 on. */
   | readonly [kind: typeof EntryKind.rules, ...ClusterTag, rules: number];
 
 /**
  * Precedes the state machine version in version entries and snapshots, from cluster version 2 on. A server of version 1 reads
- * `label` as rules that it does not know, so it stops and quotes the label.
+ * `label` as an unknown state machine version, so it stops and quotes the label.
  */
 export type ClusterTag = readonly [label: string, clusterVersion: number];
 
@@ -63,13 +63,13 @@ export function batchesIn<C>(entry: Entry<C>): readonly Batch<C>[] {
   return entry[0] === EntryKind.batch ? [entry] : [];
 }
 
-/** The token that a client has shown; null: the leader knew the session, and has compared the token itself. */
+/** The session token that a client sent, or null if the leader knew the session and has verified the token itself. */
 export type Proof = string | null;
 
-/** A command, or null where its caller has given up. The null keeps its number. */
+/** A command, or null if its caller has cancelled it. The null still uses up its sequence number. */
 export type Slot<C> = C | null;
 
-/** Most commands in one request. */
+/** Maximum commands in one request. */
 export const MAX_COMMANDS = 1024;
 
 /** Arguments of the method "Request". */
@@ -79,18 +79,18 @@ const TOKEN_BYTES = 16;
 const TOKEN_LENGTH = Math.ceil((TOKEN_BYTES * 4) / 3);
 
 /**
- * What a client must show to write in a session: 16 bytes that nobody can guess. As a text, because each request carries it:
- * MessagePack takes three times as long for bytes, and texts compare without help.
+ * Returns a session token: 16 random bytes that a client must present to write in its session. It is a string, because every
+ * request includes it: MessagePack takes three times as long for bytes, and strings compare with `===`.
  */
 export function randomToken(runtime: Runtime): string {
-  // Browsers, which run the simulation too, have no Buffer that could do this.
+  // Use btoa, because the simulation also runs in browsers, which have no Buffer.
   return btoa(String.fromCharCode(...randomBytes(runtime, TOKEN_BYTES))).slice(0, TOKEN_LENGTH);
 }
 
-/** Whether a client may send this. */
+/** Returns whether a value from a client is valid. */
 export type Check = (value: unknown) => boolean;
 
-// Clients may send anything. Nothing but valid requests may reach the log, where every server would have to make sense of it.
+// Client input is untrusted. Only valid requests may reach the log, because every replica has to apply them.
 
 export function parseRequest<C>(args: unknown, isCommand: Check): RequestArgs<C> {
   const [session, token, firstSeq, slots] = parseFields(args, REQUEST) as [number, string, number, unknown];
@@ -107,7 +107,7 @@ export const END_SESSION: readonly Check[] = [isNumber, isToken];
 /** Valid arguments of "EndSession" that name no session, because no log reaches this index. */
 export const NO_SESSION = [Number.MAX_SAFE_INTEGER, "-".repeat(TOKEN_LENGTH)] as const;
 
-/** A list with one element for each of the checks. */
+/** Validates a tuple that has one element for each check. @throws InvalidArgumentError */
 export function parseFields(args: unknown, checks: readonly Check[]): readonly unknown[] {
   if (Array.isArray(args) && args.length === checks.length && checks.every((check, i) => check(args[i]))) return args;
   throw malformed("a session and its token, and numbers from 1 on");

@@ -1,13 +1,13 @@
 import { errorOf, KvraftError } from "../runtime/index.js";
 
 /**
- * The server that took a command lost its leadership before it applied the command. Code `LEADERSHIP_LOST`. Clients send it
- * again under the same number, so it is applied once.
+ * The server that accepted a command lost its leadership before it applied the command. Code `LEADERSHIP_LOST`. Clients retry
+ * with the same sequence number, so the command is applied once.
  */
 export class LeadershipLostError extends KvraftError {
   /**
-   * `true`: a later leader may still commit the command, or this server got its effect within a snapshot.
-   * `false`: another command was committed in its place, so it never happens.
+   * True if a later leader may still commit the command, or a snapshot that this server installed may include it. False if
+   * another command was committed at its index, so that it is never applied.
    */
   override maybeApplied: boolean;
 
@@ -18,8 +18,8 @@ export class LeadershipLostError extends KvraftError {
 }
 
 /**
- * Too many bytes wait to be committed: the disk of this server, or those of a majority, cannot keep up. Nothing was proposed.
- * Code `OVERLOADED`. Clients try again by themselves.
+ * Backpressure: too many bytes are waiting to be committed, because the disk of this server, or those of a majority, are too
+ * slow. Nothing was proposed. Code `OVERLOADED`. Clients retry automatically.
  */
 export class OverloadedError extends KvraftError {
   constructor(pendingBytes: number, maxBytes: number) {
@@ -31,7 +31,7 @@ export class OverloadedError extends KvraftError {
   }
 }
 
-/** The server, node or client was stopped while a call waited; nobody knows whether it was or will be applied. Code `STOPPED`. */
+/** The server, node or client was stopped while a call was pending, so the call's outcome is unknown. Code `STOPPED`. */
 export class StoppedError extends KvraftError {
   override maybeApplied = true;
 
@@ -41,9 +41,9 @@ export class StoppedError extends KvraftError {
 }
 
 /**
- * The state machine threw in apply, snapshot or restore, so its server stopped for good: otherwise it would drift away from
- * the others, or its log would grow without end. Code `STATE_MACHINE`; `cause` is what was thrown. A client throws it once
- * this has happened on a majority of the servers.
+ * The state machine threw in apply, snapshot or restore, so its server has stopped for good. Otherwise the replica would
+ * diverge, or its log would grow without bound. Code `STATE_MACHINE`; `cause` is the thrown value. A client throws this error
+ * once it has happened on a majority of the servers.
  */
 export class StateMachineError extends KvraftError {
   /** The command may be in the log, and other servers may apply it. */
@@ -54,18 +54,18 @@ export class StateMachineError extends KvraftError {
   }
 }
 
-/** This user may not do that, and nothing was done. Code `NOT_PERMITTED`. */
+/** The user lacks permission for the call, and nothing was done. Code `NOT_PERMITTED`. */
 export class NotPermittedError extends errorOf("NOT_PERMITTED") {}
 
 /** The call needs a higher cluster or state machine version than is in force. Nothing was done. Code `VERSION_TOO_LOW`. */
 export class VersionError extends errorOf("VERSION_TOO_LOW") {}
 
 /**
- * The servers have forgotten this client, and with it which of its commands were applied. Code `SESSION_EXPIRED`. Read to
- * find out what this call did; later calls work.
+ * The client's session has expired, and with it the record of which commands were applied. Code `SESSION_EXPIRED`. Read the
+ * state to find out whether this call took effect. Later calls open a new session.
  */
 export class SessionExpiredError extends KvraftError {
-  /** It may have happened, but it does not happen later. */
+  /** The command may already have been applied, but it cannot be applied later. */
   override maybeApplied = true;
 
   constructor() {
@@ -74,7 +74,7 @@ export class SessionExpiredError extends KvraftError {
   }
 }
 
-/** The state machine applied the command, but its answer is no plain data and cannot be carried. Code `BAD_REPLY`. */
+/** The state machine applied the command, but its result is not plain data and cannot be encoded. Code `BAD_REPLY`. */
 export class LostAnswerError extends KvraftError {
   override maybeApplied = true;
 

@@ -1,49 +1,47 @@
-/** The methods that every service offers, behind its own name. */
+/** The RPC methods of every service. The full name of a method is "<service>.<method>". */
 export const Method = {
   /**
-   * Takes `[token]`, answers with the number of the new session, and after how many idle
-   * milliseconds it may be gone. Waits where there is no room for one.
+   * Takes `[token]`, and returns the id of a new session and its idle timeout in milliseconds. It waits while the session limit
+   * is reached.
    */
   register: "Register",
-  /** Takes `RequestArgs`, answers with one `Answer` a command. */
+  /** Takes `RequestArgs`, and returns one `Result` per command. */
   request: "Request",
-  /** Takes `[questions, isAlone]`, answers with one answer a question. */
+  /** Takes `[queries, isLongPoll]`, and returns one result per query. */
   ask: "Ask",
-  /** Takes `[session, token]`, answers with nothing; "expired" where there is no such session any more. */
+  /** Takes `[session, token]`, and returns no results. The status is `expired` if the session does not exist. */
   endSession: "EndSession",
-  /**
-   * Takes `[]` from other servers, or `[true]` from a client, which only the leader answers. Answers with a `VersionReport`.
-   */
+  /** Returns a `VersionReport`. Takes `[]`, which any server answers, or `[true]`, which only the leader answers. */
   rules: "Rules",
 } as const;
 
 export const Status = {
   ok: 0,
-  /** Nothing was done; the body is the number of the server to ask, or null. */
+  /** Nothing was done. The body is the id of the presumed leader, or null. */
   notLeader: 1,
   /** Nothing was done: the session does not exist, and never will again. */
   expired: 2,
-  /** Whether it was done is not known here; the same request can be sent again to any server. */
+  /** The outcome is unknown. The client can resend the same request to any server. */
   retry: 3,
   /** The state machine has stopped on this server; the body says why. Others may still work. */
   stopped: 4,
-  /** Nothing was done, and no server would do it: the log takes no such entry. The body says why. */
+  /** Nothing was done, and no server would accept the request, because the log rejects its entry. The body says why. */
   refused: 5,
-  /** Nothing was done: the caller may not send some of it. Without these parts the request can be sent again. */
+  /** Nothing was done, because some of the calls are not permitted. The client can resend the request without them. */
   denied: 6,
 } as const;
 
-/** The position of a command or query that its caller may not send, and why. `isVersion`: it needs a higher version. */
+/** The index of a denied command or query in its request, and the reason. `isVersion` means that it needs a higher version. */
 export type Denial = readonly [place: number, why: string, isVersion?: boolean];
 
 /**
- * The answer of every method. `server` is the number of the server that answers: a client's ends may stand in any order,
- * so it can follow a hint only once it knows which end leads to which number.
+ * The reply of every method. `server` is the id of the replying server. A client's endpoints may be in any order, so it needs
+ * these ids to map a leader hint to an endpoint.
  */
 export type Reply =
   /**
-   * Fewer answers than were asked for: the rest did not fit. `open`: places of questions that must be asked alone, or LEAVE:
-   * other clients wait for a session, so end this one and open another for the next command.
+   * `answers` is shorter than the request if the remaining results did not fit. For queries, `open` lists the indexes that the
+   * client must resend one by one. For commands, it is LEAVE if the client should release its session.
    */
   | readonly [status: typeof Status.ok, server: number, answers: readonly unknown[], open?: readonly number[]]
   | readonly [status: typeof Status.notLeader, server: number, leader: number | null]
@@ -52,5 +50,8 @@ export type Reply =
   | readonly [status: typeof Status.denied, server: number, denials: readonly Denial[]]
   | readonly [status: typeof Status.stopped, server: number, why: string, servers: readonly number[]];
 
-/** In the place of `open` in the answer to commands. */
+/**
+ * Sent as `open` in a reply to commands: other clients are waiting for a session, so the client should end its own and open
+ * another for its next command.
+ */
 export const LEAVE: readonly number[] = [-1];

@@ -1,25 +1,25 @@
 import { decode, encodeBriefly, EncodeError, isWellFormed, utf8Length } from "../runtime/index.js";
 import type { Field } from "../storage/index.js";
 
-// An answer of a state machine may be a part of its state, and change with it. So it is copied at once.
+// A state machine's result may alias its state and change with it, so every result is copied at once.
 
 /**
- * An answer as a session keeps it: a number as it is, anything else as the bytes of `encode`. null: a command of this number was
- * applied or given up, but its answer is not known any more.
+ * A result as a session caches it: a number as it is, and anything else encoded. Null means that the command was applied or
+ * cancelled, but its result is unavailable.
  */
 export type Result = number | Uint8Array | null;
 
-/** Deeper lists are encoded, which also detects those that contain themselves. */
+/** Arrays nested deeper than this are encoded instead of copied, which also detects circular references. */
 const MAX_COPIED_DEPTH = 5;
 
-/** A single answer may take more; a frame of the transport is much larger. */
+/** Maximum bytes of results in one reply. A single result may exceed it, because the transport's frame limit is much larger. */
 const MAX_REPLY_BYTES = 4 << 20;
 
 const LONG_TEXT = 1024;
 
 /**
- * Returns as many answers as fit into a reply, but always one, and computes at most one more. It stops early once `isEnough` returns
- * true. The client asks again for the rest.
+ * Returns as many results as fit into a reply, but at least one, and computes at most one more. It stops early once `isEnough`
+ * returns true. The client asks again for the rest.
  */
 export function firstResults<T>(
   asked: readonly T[],
@@ -47,13 +47,13 @@ function mostBytesOf(value: Field): number {
   return bytes;
 }
 
-/** Copies the answer to a question. Lists of numbers and texts stay lists, so they are encoded only once. @throws EncodeError */
+/** Copies a query's result. Arrays of primitives stay arrays, so that they are encoded only once. @throws EncodeError */
 export function copyResult(answer: unknown): Field {
   const copy = copyPlain(answer, 0);
   return copy === undefined ? encodeAnswer(answer) : copy;
 }
 
-/** Returns undefined if the value holds anything but lists, texts, numbers, booleans and null. */
+/** Deep-copies a value. Returns undefined if it holds anything but arrays, strings, numbers, booleans and null. */
 function copyPlain(value: unknown, depth: number): Field | undefined {
   if (typeof value === "number" || typeof value === "boolean" || value === null) return value;
   if (typeof value === "string") return isWellFormed(value) ? value : undefined;
@@ -75,7 +75,7 @@ export function decodeResult(answer: unknown): unknown {
   return answer instanceof Uint8Array ? decode(answer) : answer;
 }
 
-/** Copies the answer to a command; null if it cannot be carried. */
+/** Copies a command's result for the session's cache. Returns null if it cannot be encoded. */
 export function keep(answer: unknown): Result {
   try {
     return encodeAnswer(answer);

@@ -1,24 +1,28 @@
 import { SnapshotBlob, concatBytes, InvalidArgumentError, InvariantError, type Runtime } from "../runtime/index.js";
 
-/** Begins every snapshot that holds parts. No MessagePack begins with its first byte, nor did any snapshot of version 0.1. */
+/**
+ * The magic number of a chunked snapshot. Its first byte is invalid MessagePack, and no snapshot of release 0.1 began with it.
+ */
 const MARK = Uint8Array.of(0xc1, 0x6b, 0x76, 0x72);
 const LENGTH_BYTES = 4;
-/** Stands behind the last part, in the place of a length. */
+/** The end marker, which follows the last chunk instead of a length. */
 const END = 0xffff_ffff;
-/** A stream goes out in pieces of about this size: small enough to cost a millisecond, large enough for a disk. */
+/** Chunks are buffered into writes of about this size: small enough to take a millisecond, large enough for a disk. */
 const PIECE_BYTES = 256 << 10;
-/** A piece ends early after this much work. */
+/** The write buffer is flushed early after this much work. */
 const LONGEST_PIECE_MS = 10;
-/** After each piece everything else gets this many times as long as the piece took. */
+/** Throttling: after each write, the stream sleeps this many times as long as the write took. */
 const REST = 6;
-/** A process that slept, or a disk that hung, took long for other reasons: the log must not grow for twice that time. */
+/**
+ * Caps the throttling sleep. A paused process or a stalled disk inflates the measured time, and the log grows during the sleep.
+ */
 const LONGEST_REST_MS = 1000;
-/** A restore works for so long, then everything else gets its turn. */
+/** A restore yields to the event loop after this much work. */
 const SLICE_MS = 5;
-/** So much is restored in a few milliseconds. */
+/** A snapshot up to this size is restored in a few milliseconds, so it need not yield. */
 const FEW_BYTES = 1 << 20;
 
-/** The parts of a snapshot as one stream of bytes, each behind its length. Each is copied once, to its own size. */
+/** Serializes a snapshot's chunks as a length-prefixed stream. Each chunk is copied once, into a buffer of its own size. */
 export function joinChunks(parts: Iterable<Uint8Array>): Uint8Array[] {
   const stream: Uint8Array[] = [MARK];
   for (const part of checkParts(parts)) stream.push(uint32(part.length), concatBytes([part]));
@@ -27,8 +31,8 @@ export function joinChunks(parts: Iterable<Uint8Array>): Uint8Array[] {
 }
 
 /**
- * The same stream, made in slices that hold up nothing else: `parts` must give what they would have given at once. Each piece is
- * valid until the next one is asked for.
+ * Like `joinChunks`, but incremental and throttled, so that it does not block the event loop. `chunks` must be a point-in-time
+ * view that later commands do not change. Each yielded buffer is valid only until the next one is requested.
  */
 export async function* streamChunks(
   parts: Iterable<Uint8Array>,
@@ -42,7 +46,7 @@ export async function* streamChunks(
   for (let next = iterator.next(); !next.done; next = iterator.next()) {
     piece.add(uint32(next.value.length));
     piece.add(next.value);
-    // Parts may be small and still take long to make.
+    // Check the time as well as the size, because small chunks may still be slow to produce.
     if (piece.length < pieceBytes && (atTurnEnd === undefined || clock.now() - begun < LONGEST_PIECE_MS)) continue;
     yield piece.take();
     const workedMs = clock.now() - begun;
@@ -53,12 +57,12 @@ export async function* streamChunks(
   yield piece.take();
 }
 
-/** Bytes that are put together for one write, again and again in the same memory: the collector never sees them. */
+/** Collects the bytes of one write. It reuses its memory, so that it creates no garbage. */
 class Piece {
   length = 0;
   #bytes = new Uint8Array(0);
 
-  /** Copies them. */
+  /** Appends a copy of `bytes`. */
   add(bytes: Uint8Array): void {
     const length = this.length + bytes.length;
     if (length > this.#bytes.length) {
@@ -92,15 +96,15 @@ function* checkParts(parts: unknown): Iterable<Uint8Array> {
 }
 
 function notParts(found: unknown): InvalidArgumentError {
-  // Nobody waits for it: if it fails, that must not end the process.
+  // The promise is never awaited, so its rejection must not end the process.
   if (found instanceof Promise) found.catch(() => {});
   const what = found instanceof Promise ? "a promise" : found === null ? "null" : typeof found;
   return new InvalidArgumentError(`snapshot() of a state machine must give a list of Uint8Arrays, not ${what}`);
 }
 
 /**
- * The parts that a state machine once gave, each a copy that it may keep and change. `for` gives them all at once,
- * `for await` lets everything else have its turn in between. A new loop continues after the last part that was taken.
+ * Iterates over the chunks of a stored snapshot. Each is a copy that the state machine may keep and modify. `for` reads them
+ * synchronously, and `for await` yields to the event loop in between. A new loop resumes after the last chunk that was read.
  */
 export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, AsyncIterable<Uint8Array> {
   readonly #data: SnapshotBlob;
@@ -108,7 +112,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   #at = 0;
   #isOver = false;
   #sliceBegan: number;
-  /** Version 0.1 wrote it: as one part, without a mark. */
+  /** Whether the snapshot has the format of release 0.1: a single chunk without the magic number. */
   readonly isOld: boolean;
 
   constructor(data: SnapshotBlob, runtime?: Pick<Runtime, "atTurnEnd" | "clock">) {
@@ -120,7 +124,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
     if (this.isOld) this.#at = 0;
   }
 
-  /** To restore from them takes long: `for await` is better. */
+  /** Whether the snapshot is large enough that a restore should use `for await`. */
   get areMany(): boolean {
     return this.#runtime?.atTurnEnd !== undefined && this.#data.length > FEW_BYTES;
   }
@@ -137,7 +141,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
     return { done: true, value: undefined };
   }
 
-  /** The next part. @throws InvariantError where there is none */
+  /** Returns the next chunk. @throws InvariantError if there is none. */
   take(): Uint8Array {
     const { value } = this.next();
     if (value === undefined) throw new InvariantError("the snapshot is damaged: it lacks a part");
@@ -157,7 +161,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
     };
   }
 
-  /** @internal Lets other work run if the restore has kept the thread for a slice. */
+  /** @internal Yields to the event loop if the restore has used up its time slice. */
   async pauseIfLong(): Promise<void> {
     const { atTurnEnd, clock } = this.#runtime ?? {};
     if (atTurnEnd === undefined || clock === undefined || clock.now() - this.#sliceBegan < SLICE_MS) return;
@@ -173,7 +177,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   }
 }
 
-/** The parts that `joinChunks` was given, wherever the stream was cut since. */
+/** The inverse of `joinChunks`. The stream may be split at any boundaries. */
 export function splitChunks(stream: readonly Uint8Array[]): Uint8Array[] {
   return [...new SnapshotChunks(new SnapshotBlob(stream))];
 }

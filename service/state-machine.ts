@@ -1,28 +1,28 @@
 import type { SnapshotChunks } from "./snapshot-chunks.js";
 
-/** Where in the log an entry stands: the same on every server. */
+/** The position of an entry in the log, which is the same on every server. */
 export interface LogPosition {
   readonly index: number;
   readonly term: number;
 }
 
 /**
- * How large a state may get. The leader writes its limits into the log, so that each command meets the same ones on every
- * server. Infinity: no limit.
+ * The size limits of a state. The leader writes its limits into the log, so that every replica applies a command under the same
+ * ones. Infinity means no limit.
  */
 export interface StateLimits {
-  /** Of a single value. */
+  /** Maximum bytes of a single value. */
   readonly valueBytes: number;
-  /** Of all keys and values together. */
+  /** Maximum bytes of all keys and values together. */
   readonly stateBytes: number;
   readonly keys: number;
-  /** A state machine may remember this many bytes of its last changes. Default: 0, and 16 MiB with `startKVServer`. */
+  /** Maximum bytes of change history that a state machine may retain. Default: 0, and 16 MiB with `startKVServer`. */
   readonly historyBytes?: number;
 }
 
 export const NO_LIMITS: StateLimits = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity };
 
-/** As limits stand in the log and in snapshots. 0: there is none, and no history. */
+/** The limits as the log and snapshots store them. 0 means no limit, or for `historyBytes` no history. */
 export type WrittenLimits = readonly [valueBytes: number, stateBytes: number, keys: number, historyBytes?: number];
 
 export function writtenLimits({ valueBytes, stateBytes, keys, historyBytes = 0 }: StateLimits): WrittenLimits {
@@ -37,29 +37,30 @@ export function limitsIn([valueBytes, stateBytes, keys, historyBytes = 0]: Writt
 
 export interface ApplyContext extends LogPosition {
   /**
-   * The rules by which the command must be applied. A service whose `apply` changes its meaning raises its `rules`; the log
-   * tells every server from which entry on they hold, so that a server that replays older entries comes to the same state.
+   * The state machine version under which the command must be applied. A service raises its `rules` whenever `apply` changes
+   * its behaviour. The log records where each version starts, so a server that replays older entries reaches the same state.
    */
   readonly rules: number;
-  /** A command that would exceed them must change nothing, and say so in its answer. */
+  /** The size limits in force. A command that would exceed them must change nothing, and report that in its result. */
   readonly limits: StateLimits;
 }
 
 /**
- * The state of a service, the same on every server. Equal commands in equal order must give equal states and answers
- * everywhere: no clock, no randomness, no I/O. A method that throws stops its server, and is never called again there.
+ * The replicated state of a service. It must be deterministic: the same commands in the same order give the same state and
+ * results on every server, so it may use no clock, randomness or I/O. If a method throws, its server stops and never calls the
+ * state machine again.
  */
 export interface StateMachine<C, R, Q = never, A = unknown> {
-  /** Carries out a command and returns its answer: plain data, or undefined. */
+  /** Applies a command and returns its result, which must be plain data or undefined. */
   apply(command: C, context: ApplyContext): R;
   /**
-   * Answers a question and changes nothing. The answer is plain data, or a promise of it where the question must wait for
-   * later commands; it then holds up nobody else.
+   * Answers a query without changing the state. Returns plain data, or a promise of it if the query must wait for later
+   * commands (a long poll). A waiting query blocks no other call.
    */
   query(question: Q): A | Promise<A>;
   /**
-   * Returns whether the answer is right even if other servers have applied later commands, as for a question about the past. The
-   * leader then answers without asking a majority. Default: false.
+   * Returns whether a query is a historical read, whose result is correct even if other servers have applied later commands.
+   * The leader then skips the read barrier. Default: false.
    */
   isHistorical?(question: Q): boolean;
   /** @deprecated Use `isHistorical`. */
@@ -73,27 +74,28 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
   onRules?(rules: number): void;
   /** True for the state machines of kvraft itself: their version is the cluster version. */
   readonly followsClusterVersion?: boolean;
-  /** The whole state in as many parts as it likes. Each is copied before the next one is asked for. */
+  /** Returns the whole state as any number of chunks. Each is copied before the next one is requested. */
   snapshot(): Iterable<Uint8Array>;
   /**
-   * True where later commands do not change the parts that an earlier `snapshot()` still has to give. Then they are asked
-   * for one at a time, while commands go on; otherwise all at once, and everything waits.
+   * Set this to true if `snapshot()` returns a point-in-time view that later commands do not change, for example by
+   * copy-on-write. The server then reads the chunks incrementally while it applies commands. Otherwise it blocks to read them
+   * all at once.
    */
   readonly hasStableSnapshots?: boolean;
   /**
-   * Replaces the whole state by the parts that `snapshot` gave. With many it is better asynchronous: `for await` over them
-   * lets everything else go on. No other method is called until it has ended.
+   * Replaces the whole state with the chunks that `snapshot` returned. For a large state, iterate with `for await`, which
+   * yields to the event loop. No other method is called until the restore has finished.
    */
   restore(parts: Iterable<Uint8Array>): void | Promise<void>;
 }
 
-/** What a log keeps equal on every server: a state machine, or one with the sessions of its clients around it. */
+/** The state that an `Rsm` replicates: a plain state machine, or one wrapped in client sessions. */
 export interface Replicated<E, R> {
   apply(entry: E, place: LogPosition): R;
   snapshot(): Iterable<Uint8Array>;
   readonly hasStableSnapshots?: boolean;
-  /** Stable snapshots go to the disk in pieces of at least this size. Default: 256 KB. */
+  /** Stable snapshots are written to disk in buffers of at least this many bytes. Default: 256 KB. */
   readonly pieceBytes?: number;
-  /** `index`: of the last entry in it. */
+  /** Replaces the state with a snapshot whose last included entry is `index`. */
   restore(parts: SnapshotChunks, index: number): void | Promise<void>;
 }

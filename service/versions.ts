@@ -23,7 +23,7 @@ export interface Versions {
   readonly rules: number;
 }
 
-/** What the other groups of a node know about its cluster. */
+/** The version information that all groups of a node share. */
 export interface ClusterView {
   /** Whether this node started without data, and has seen no sign of an older release or version since. */
   isNew(): boolean;
@@ -31,7 +31,7 @@ export interface ClusterView {
   reachedVersion(): number;
 }
 
-/** The answer to a poll. Servers of cluster version 1 send only the first field. */
+/** The reply to a version poll. Servers of cluster version 1 send only the first field. */
 export type VersionReport = readonly [maxRules: number, maxCluster?: number, isNew?: boolean, rulesInForce?: number];
 
 export interface UpgraderOptions {
@@ -92,7 +92,7 @@ export class Upgrader {
     if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
     this.#timer = undefined;
     if (!log.getState().isLeader) return;
-    // A held leader must keep its timer too: another group may decide on a higher version.
+    // A leader held back by `maxClusterVersion` keeps its timer too, because another group may reach a higher version.
     if (this.#options.inForce().cluster >= CLUSTER_VERSION && !this.#canRise()) return;
     this.#timer = clock.setTimeout(() => this.#poll(), POLL_INTERVAL_MS);
     if (!this.#canRise()) return;

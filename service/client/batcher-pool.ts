@@ -20,18 +20,18 @@ import { Route } from "./route.js";
 import { FIRST_RULES } from "../versions.js";
 
 export interface BatcherPoolOptions {
-  /** Of the service, as its servers have it. */
+  /** The name of the RPC service. It must match the name that the servers use. */
   readonly name: string;
-  /** Ends to its servers, in any order. */
+  /** One RPC endpoint per server, in any order. */
   readonly servers: readonly ClientEnd[];
   readonly runtime: Runtime;
-  /** The most bytes that a command or question may take. Default: what the servers accept. */
+  /** Maximum size of a command or query, in bytes. Default: whatever the servers accept. */
   readonly maxBytes?: number;
   /** @internal False sends each call in its own request. Default: true. */
   readonly isBatching?: boolean;
   /**
-   * Told of calls that have had no answer for three seconds (watches: five), once for each request that carries some, and why.
-   * They are still being tried, until their own limits end them. Default: nobody is told.
+   * Called once per request that has had no reply for three seconds (long polls: five), with the reason. The client keeps
+   * retrying its calls until their own deadlines end them.
    */
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
   /**
@@ -41,29 +41,29 @@ export interface BatcherPoolOptions {
   readonly gate?: VersionGate | undefined;
 }
 
-/** Calls travel together up to so many bytes; a larger one goes alone. */
+/** Maximum bytes of calls in one request. A larger call gets its own request. */
 const MAX_REQUEST_BYTES = 64 << 10;
-/** How many free lanes for single questions are kept. */
+/** Maximum number of idle long pollers that the pool keeps for reuse. */
 const FREE_LANES = 128;
 /**
- * The most lanes of one kind, and so the most of its requests in flight. Further calls queue in the client: more requests would
- * only wait at the server, where they use up the connection's `maxInFlight`.
+ * Maximum batchers of one kind, and therefore requests of that kind in flight. Further calls queue in the client: more requests
+ * would only wait at the server, where they use up the connection's `maxInFlight`.
  */
 export const MAX_BATCHERS = 256;
 
 /**
- * The lanes to the servers of a service. Clients that share them travel together: a request, and an entry of the log, for all that
- * wait costs little more than one for each.
+ * A pool of request batchers for one service. Clients that share a pool have their calls batched together, because one request
+ * and one log entry for many calls cost little more than those for a single call.
  */
 export class BatcherPool {
   readonly #options: BatcherOptions;
   readonly #runtime: Runtime;
-  /** Of each kind, slow ones not counted. */
+  /** The target number of batchers of each kind. Slow and full batchers do not count towards it. */
   readonly #most: number;
   readonly #commands: CommandBatcher[] = [];
   readonly #questions: QueryBatcher[] = [];
   readonly #urgent: QueryBatcher[] = [];
-  /** Those whose question was answered. The next question that needs its own lane reuses one, with its timers. */
+  /** Idle long pollers. The next long poll reuses one, together with its timers. */
   readonly #free: LongPoller[] = [];
   #turn = 0;
 
@@ -87,7 +87,7 @@ export class BatcherPool {
     };
   }
 
-  /** Replaces the servers. The first one is asked first. */
+  /** Replaces the servers. The client tries the first one first. */
   set servers(ends: readonly ClientEnd[]) {
     this.#options.servers = serversOf(ends, this.#options);
   }
@@ -96,7 +96,7 @@ export class BatcherPool {
     return this.#options.servers.lastReplies;
   }
 
-  /** For a command of a client that has no other under way. `last`: where its last one went. */
+  /** Picks a batcher for a client that has no other command in flight. `last` is the batcher of its previous command. */
   forCommand(last: CommandBatcher | undefined, bytes: number): CommandBatcher {
     return this.#choose(this.#commands, last, bytes, () => new CommandBatcher(this.#options, this.#runtime));
   }
@@ -110,23 +110,23 @@ export class BatcherPool {
     return this.#choose(this.#urgent, this.#urgent[0], bytes, () => new UrgentBatcher(this.#options));
   }
 
-  /** For a question whose answer may take long. It holds up no other one there. */
+  /** Returns a dedicated batcher for a long poll, so that the poll delays no other query. */
   forLongPoll(): LongPoller {
     return this.#free.pop() ?? new LongPoller(this.#options);
   }
 
-  /** The question of this lane has ended. */
+  /** Returns a long poller to the pool after its query has ended. */
   free(lane: LongPoller): void {
     if (this.#free.length < FREE_LANES) this.#free.push(lane);
     else lane.close();
   }
 
-  /** Ends all commands that are here. */
+  /** Fails all queued and in-flight commands with the error that `errorOf` returns. */
   abort(errorOf: (maybeApplied: boolean) => Error): void {
     for (const lane of this.#commands) lane.abort(errorOf);
   }
 
-  /** Ends the sessions, and leaves no timer behind. Nothing may be under way. */
+  /** Ends the sessions and clears all timers. No call may be in flight. */
   async close(): Promise<void> {
     try {
       await Promise.all(this.#commands.map((lane) => lane.leave()));
@@ -139,8 +139,9 @@ export class BatcherPool {
   }
 
   /**
-   * The commands of a client follow its first one, so backlogs of many clients can meet in one lane, which would carry only
-   * SHARED_BYTES of them in each round trip. The clients that fit into one request stay; the others move to idle lanes.
+   * Rebalances a backlog across batchers. A client's commands all use the batcher of its first one, so the backlogs of many
+   * clients can pile up in one batcher, which sends only SHARED_BYTES of them per round trip. The clients that fit into one
+   * request stay, and the others move to idle batchers.
    */
   #spread(queue: readonly Call[]): void {
     const byOwner = new Map<CallOwner, Call[]>();
@@ -163,11 +164,14 @@ export class BatcherPool {
     }
   }
 
-  /** The calls of one turn gather in one lane. A call waits behind a request only if all lanes are busy. */
+  /**
+   * Picks a batcher so that the calls of one event-loop tick share a request. A call waits behind another request only if all
+   * batchers are busy.
+   */
   #choose<L extends Batcher>(lanes: L[], last: L | undefined, bytes: number, make: () => L): L {
     const most = this.#most;
     if (last !== undefined && most === 1) return last;
-    // A burst fills one lane after the other, and its calls must not each look at all the full ones.
+    // Fast path: a burst fills one batcher after another, and its calls must not each scan all the full ones.
     if (last !== undefined && lanes.length > most && bytes < LARGE_BYTES && isGathering(last)) return last;
     const open = (): L => {
       if (lanes.length === MAX_BATCHERS) return lanes[this.#turn++ % MAX_BATCHERS] as L;
@@ -179,7 +183,7 @@ export class BatcherPool {
     let idle: L | undefined;
     let seen = 0;
     for (const lane of lanes) {
-      // A burst leaves many lanes behind, and later calls must not pay for looking at them all.
+      // A burst leaves many batchers behind, and later calls must not pay for scanning them all.
       if (++seen > most && idle?.needsSession === false) break;
       if (lane.isBusy || lane.isFull) continue;
       if (!lane.isIdle) return lane;
@@ -192,7 +196,7 @@ export class BatcherPool {
   }
 }
 
-/** Returns whether a lane is collecting calls for a request that has yet to be sent, and has space for another. */
+/** Returns whether a batcher is collecting calls for a request that has yet to be sent, and has space for another. */
 function isGathering(lane: Batcher): boolean {
   return !lane.isBusy && !lane.isFull && !lane.isIdle;
 }

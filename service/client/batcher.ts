@@ -1,3 +1,9 @@
+// The client's request batching and retry loop, shared by commands, queries and long polls.
+//
+// A batcher has at most one request in flight. Calls that arrive meanwhile queue up and form the next request. Each attempt
+// sends a copy of the request to the presumed leader. After a refusal or an adaptive timeout the batcher tries the next server
+// (route.ts), with exponential backoff after each full round, until a server replies or every call has been cancelled.
+
 import pRetry from "p-retry";
 
 import { Backoff, describeLastReplies, Queue, MICROTASK } from "../../runtime/index.js";
@@ -12,28 +18,28 @@ import { Status, type Method, type Reply } from "../messages.js";
 import type { RetryPacer } from "./retry-pacer.js";
 import type { StateMachine } from "../state-machine.js";
 
-/** The calls that travel together, however often it takes. */
+/** A batch of calls that is sent, and retried, as a unit. */
 export interface Request {
   calls: readonly Call[];
-  /** Number of the first command in the session; 0 before it is numbered. */
+  /** The sequence number of the first command in its session, or 0 until the commands are numbered. */
   firstSeq: number;
 }
 
-/** What lanes to the same servers share. */
+/** The settings and state that all batchers of a pool share. */
 export interface BatcherOptions {
   /** The full name of each method. */
   readonly methods: Readonly<Record<keyof typeof Method, string>>;
   readonly clock: Clock;
   readonly random: Random;
   readonly atTurnEnd: Runtime["atTurnEnd"];
-  /** Bytes of one request; a single call may be larger. */
+  /** Maximum bytes of one request. A single call may exceed it. */
   readonly maxBytes: number;
   readonly gate: VersionGate | undefined;
   servers: Servers;
   readonly pollRetries: RetryPacer;
-  /** Hands some commands of a crowded queue to other carriers. */
+  /** Moves some commands of an overfull queue to other batchers. */
   readonly spread: (queue: readonly Call[]) => void;
-  /** Told once of each request that has no answer after WAITING_MS, or a waiting question after SILENCE_MS. */
+  /** Called once for each request that has no reply after WAITING_MS, or after LONG_POLL_TIMEOUT_MS for a long poll. */
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
 }
 
@@ -43,54 +49,59 @@ export interface VersionGate extends Pick<StateMachine<never, unknown>, "minRule
   localRules?(): number;
 }
 
-/** Calls that have had no answer for some time. They are still being tried. */
+/** Describes calls that have had no reply for some time. The client is still retrying them. */
 export interface Waiting {
   readonly waitedMs: number;
-  /** Why, in words: what each server said last. */
+  /** A readable summary of each server's last reply. */
   readonly reason: string;
   readonly lastReplies: readonly LastReply[];
   /** @deprecated Use `lastReplies`. */
   readonly heard: readonly LastReply[];
 }
 
-/** How long one server may keep a request before another is asked; doubled while that happens. */
+/** The initial and minimum time that an attempt waits for one server before it tries another. Each timeout doubles it. */
 const PATIENCE_MS = 1000;
 const MAX_PATIENCE_MS = 16_000;
-/** A leader that had to wait for its majority took long too, and the next one may be quicker. */
+/**
+ * Caps the timeout learned from slow replies: the leader may have been waiting for its quorum, and the next one may be faster.
+ */
 const MAX_LEARNED_MS = 3000;
-/** A healthy server may keep a waiting question for seconds. Its lane waits this long, unless failover.ts finds another leader. */
+/** The attempt timeout of a long poll, which a healthy server may hold for seconds. failover.ts detects a new leader sooner. */
 const SILENCE_MS = 5000;
 
-/** A client that waits for ever says after so long why. */
+/** A request without a reply is reported to `onWaiting` after this time. */
 export const WAITING_MS = 3000;
 
 export const LARGE_BYTES = 64 << 10;
-/** Where no answer is quicker, whoever would have to wait for one to others gets another session. */
+/** If even the fastest round trip takes longer than this, a call gets another batcher and session instead of queuing. */
 const FAR_MS = 25;
-/** How fast the quickest answer is forgotten. */
+/** The weight with which a slower round trip raises the estimate of the fastest one. */
 const FORGOTTEN_PART = 1 / 64;
-/** A request of several clients is full at this size: servers begin one at a time, and others wait for all that is in it. */
+/**
+ * A request shared by several clients is full at this size. A server starts one request at a time, so a large one delays
+ * others.
+ */
 export const SHARED_BYTES = 8 << 10;
 
-/** The pauses after all servers were asked in vain. */
+/** The bounds of the backoff after a round in which no server accepted the request. */
 const FIRST_PAUSE_MS = 5;
 const MAX_PAUSE_MS = 100;
 
-/** What an attempt throws for p-retry to try again; one for all, because nobody sees it. */
+/** An attempt throws this to make p-retry try again. One instance is enough, because it never reaches a caller. */
 const NO_ANSWER = new Error("no server has answered yet");
 
 /**
- * Carries calls of one kind to the servers: one request at a time, made of all calls that have come since the last, sent
- * again until a server answers.
+ * Batches calls of one kind. It sends one request at a time, made of the calls queued since the previous one, and retries it
+ * until a server replies.
  */
 export abstract class Batcher implements CallQueue {
   protected readonly isLongPoll: boolean;
   protected readonly options: BatcherOptions;
-  /** Its requests ask the transport to overtake a backlog. */
+  /** Whether the transport should send this batcher's requests ahead of any backlog. */
   protected isUrgent = false;
   readonly #backoff: Backoff;
   readonly #sender: CopySender;
-  /** Calls that are in no request yet, in order. */
+  /** The calls that are not part of a request yet, oldest first. */
   readonly #queue = new Queue<Call>();
   #queuedBytes = 0;
   /** The queue holds commands of several clients, and more than one request can take. */
@@ -98,23 +109,23 @@ export abstract class Batcher implements CallQueue {
   #request: Request | undefined;
   #patienceMs = PATIENCE_MS;
   #patienceTimer: TimerHandle | undefined;
-  /** Since when the request has been under way; Infinity while there is none. */
+  /** When the current request began, or Infinity if there is none. */
   #begunAt = Infinity;
   #waitingTimer: TimerHandle | undefined;
-  /** The end that it asked last, and the number of the server that this one believes to lead. */
+  /** The endpoint that got the last attempt, and the leader hint in its reply. */
   #asked = 0;
   #hint: number | null = null;
-  /** How often in a row another lane had moved on before this one could. */
+  /** Counts consecutive failed attempts after which another batcher had already changed the shared route. */
   #detours = 0;
   /** Servers whose state machine has stopped. */
   readonly #stopped = new Map<number, boolean>();
-  /** The copy that waits for a reply. */
+  /** The copy of the request whose reply the batcher is waiting for. */
   #open: Copy | null = null;
-  /** A reply to a copy that was given up, which came while no other one waited. */
+  /** A late reply to an abandoned copy, which arrived while no other copy was in flight. */
   #late: { readonly key: unknown; readonly reply: Reply } | null = null;
   #endPause: (() => void) | undefined;
 
-  /** `isLongPoll`: it carries one question at a time, whose answer may take long. */
+  /** If `isLongPoll` is true, the batcher sends one query at a time, which the server may hold for a long time. */
   constructor(options: BatcherOptions, isForOne = false) {
     this.options = options;
     this.isLongPoll = isForOne;
@@ -122,19 +133,19 @@ export abstract class Batcher implements CallQueue {
     this.#sender = { clock: options.clock, isLongPoll: isForOne, giveUp: () => this.#take(null) };
   }
 
-  /** Makes one attempt. Returns whether the request is done with; if not, another server must be asked. */
+  /** Makes one attempt. Resolves to true if the request is finished, and to false if another server must be tried. */
   protected abstract attempt(request: Request): Promise<boolean>;
 
-  /** A call that came now would have to wait for the answer to others, which come together or in order. */
+  /** Whether a new call would have to wait for the reply to an earlier request. */
   get isBusy(): boolean {
     // A request without calls counts too, such as the end of a session.
     if (this.#open !== null) return true;
     const calls = this.#request?.calls ?? [];
-    // One of them may have been given up.
+    // Results arrive together or in order, but either call may have been cancelled, so check the last and the first.
     return calls.at(-1)?.isOver === false || calls[0]?.isOver === false;
   }
 
-  /** Its next request has to open a session first, and may have to wait for a free one. */
+  /** Whether the next request must open a session first, which may mean waiting for a free one. */
   get needsSession(): boolean {
     return false;
   }
@@ -143,12 +154,12 @@ export abstract class Batcher implements CallQueue {
     return this.#queue.length === 0 && !this.isBusy;
   }
 
-  /** A further call would not fit into the next request. */
+  /** Whether the queue already fills the next request. */
   get isFull(): boolean {
     return this.#queuedBytes >= SHARED_BYTES;
   }
 
-  /** What it carries takes long: it is large, or the way is. */
+  /** Whether the current request will take long, because it is large or the link has a high latency. */
   get isSlow(): boolean {
     if (this.#request === undefined) return false;
     return isLarge(this.#request) || this.options.servers.quickestMs > FAR_MS;
@@ -159,25 +170,25 @@ export abstract class Batcher implements CallQueue {
     this.#queue.push(call);
     this.#queuedBytes += call.bytes;
     if (this.#request !== undefined || this.#queue.length > 1) return;
-    // Calls made in the same turn travel together.
+    // Wait for the end of the event-loop tick, so that all calls made in it share one request.
     const { atTurnEnd } = this.options;
     if (atTurnEnd === undefined) void MICROTASK.then(this.#begin);
     else atTurnEnd(this.#begin);
   }
 
-  /** Where nobody waits for the request any more, the next one may go. */
+  /** Abandons the current request if all of its calls have been cancelled, so that the next one can start. */
   onLimit(): void {
     if (this.#request === undefined || !hasEnded(this.#request)) return;
     this.#endPause?.();
     this.#take(null);
   }
 
-  /** Ends all calls that are here. */
+  /** Fails all queued and in-flight calls with the error that `errorOf` returns. */
   abort(errorOf: (maybeApplied: boolean) => Error): void {
     for (const call of [...(this.#request?.calls ?? []), ...this.#queue]) if (!call.isOver) endEarly(call, errorOf);
   }
 
-  /** Leaves no timer behind. */
+  /** Clears the batcher's timers. */
   close(): void {
     const { clock } = this.options;
     if (this.#patienceTimer !== undefined) clock.clearTimeout(this.#patienceTimer);
@@ -185,7 +196,10 @@ export abstract class Batcher implements CallQueue {
     this.#patienceTimer = this.#waitingTimer = undefined;
   }
 
-  /** Sends the next request. Its steps are functions of the lane: an async loop would allocate its frame anew for most requests. */
+  /**
+   * Sends the next request. The steps are preallocated callbacks, because an async loop would allocate a frame for most
+   * requests.
+   */
   readonly #begin = (): void => {
     const request = (this.#request = this.#nextRequest());
     this.options.servers.route.begin();
@@ -195,7 +209,7 @@ export abstract class Batcher implements CallQueue {
     Promise.resolve(this.#isDone(request)).then(this.#onAttempt, this.#onError);
   };
 
-  /** Most requests are answered at once, and need no machinery for retrying. */
+  /** Starts the retry loop only after a failed attempt, because most requests succeed at once. */
   readonly #onAttempt = (isDone: boolean): void => {
     if (isDone) this.#onDone();
     else this.#retry(this.#request as Request).then(this.#onDone, this.#onError);
@@ -213,7 +227,7 @@ export abstract class Batcher implements CallQueue {
       this.#begunAt = Infinity;
       this.#late = null;
     } else if (atTurnEnd === undefined) this.#begin();
-    // A client that has just had its answer may make another call. It joins the queue, or the two would never travel together again.
+    // Wait for the end of the tick: a client that just got its result may call again, and must join this batch to stay in step.
     else atTurnEnd(this.#begin);
   };
 
@@ -223,7 +237,7 @@ export abstract class Batcher implements CallQueue {
     this.#waitingTimer ??= clock.setTimeout(this.#onWaiting, WAITING_MS);
   }
 
-  /** One timer serves all requests, as with #onPatience. */
+  /** Reports a slow request to `onWaiting`. One timer serves all requests, as in `#onAttemptTimeout`. */
   readonly #onWaiting = (): void => {
     this.#waitingTimer = undefined;
     if (this.#begunAt === Infinity) return;
@@ -254,7 +268,7 @@ export abstract class Batcher implements CallQueue {
     let isShared = false;
     for (let call = this.#queue.at(0); call !== undefined; call = this.#queue.at(0)) {
       isShared ||= call.owner !== owner;
-      // The same bound as `isFull`: a call that found room must not wait for a second round trip.
+      // This bound matches `isFull`: a call that was admitted to the batch must not wait for a second round trip.
       if (isShared && bytes >= SHARED_BYTES) break;
       if (calls.length > 0 && (calls.length === MAX_COMMANDS || bytes + call.bytes > maxBytes)) break;
       bytes += call.bytes;
@@ -262,7 +276,7 @@ export abstract class Batcher implements CallQueue {
       this.#queue.shift();
     }
     this.#queuedBytes -= bytes;
-    // Calls that have ended are not sent, and take no number.
+    // Cancelled calls are not sent and get no sequence number.
     return { calls: calls.some((call) => call.isOver) ? calls.filter((call) => !call.isOver) : calls, firstSeq: 0 };
   }
 
@@ -275,14 +289,14 @@ export abstract class Batcher implements CallQueue {
       await this.#turnToNext(request);
       if (!(await this.#isDone(request))) throw NO_ANSWER;
     };
-    // No delay of p-retry's own: it would be a timer of the real world.
+    // Disable p-retry's own delay, which would use a real timer instead of the runtime's clock.
     await pRetry(attempt, { retries: Infinity, minTimeout: 0, shouldRetry: ({ error }) => error === NO_ANSWER });
   }
 
-  /** Turns to the next server; after a round of all of them, pauses first. */
+  /** Moves on to the next server, and backs off after a full round of them. */
   async #turnToNext(request: Request): Promise<void> {
     const { clock } = this.options;
-    // Whoever waited for long and had enough says nothing about the server.
+    // A cancelled long poll is not a server failure, so stay on this server.
     if (this.isLongPoll && hasEnded(request)) return;
     const mustPause = this.tryNextServer(request);
     const admitted = this.isLongPoll ? this.options.pollRetries.admit() : null;
@@ -292,7 +306,7 @@ export abstract class Batcher implements CallQueue {
     await this.#pauseUntil(clock.sleep(this.#backoff.next()));
   }
 
-  /** The pause ends early if all calls of the request end. */
+  /** Waits for `end`, or until all calls of the request have been cancelled. */
   async #pauseUntil(end: Promise<void>): Promise<void> {
     await new Promise<void>((resolve) => {
       this.#endPause = resolve;
@@ -301,17 +315,18 @@ export abstract class Batcher implements CallQueue {
     this.#endPause = undefined;
   }
 
-  /** The server that was asked is of no use. Returns whether it is time to pause. */
+  /** Routes away from the server whose attempt failed. Returns whether it is time to back off. */
   protected tryNextServer(request: Request): boolean {
     const { ends, route } = this.options.servers;
     if (route.target === this.#asked) return route.moveOn(this.#hint, isLarge(request));
-    // Another lane has found a better one, or is as lost as this one.
+    // Another batcher has already changed the route. It may not have found the leader either, so back off after a round.
     return ++this.#detours >= ends.length;
   }
 
   /**
-   * Calls the server in turn; null where it gave no answer, or none in time. `key` is the same for all copies of a request:
-   * an earlier one may still be answered, and its answer is as good. Over a slow link it is the first to arrive.
+   * Sends one RPC to the presumed leader. Resolves to null if no reply arrives within the attempt timeout. `key` identifies all
+   * copies of a request, so that a late reply to an earlier copy is accepted too. Over a slow link that reply is the first to
+   * arrive.
    */
   send(method: string, args: unknown, key: unknown = args): Promise<Reply | null> {
     const late = this.#late;
@@ -326,7 +341,9 @@ export abstract class Batcher implements CallQueue {
     );
   }
 
-  /** Every call of every client passes here, and may wait for long. So a copy holds as few closures as possible. */
+  /**
+   * Transmits one copy. It allocates as few closures as possible, because every call passes here and may wait for a long time.
+   */
   #send(copy: Copy, method: string, args: unknown): void {
     const { servers, target, askedAt } = copy;
     this.#open?.end();
@@ -370,7 +387,7 @@ export abstract class Batcher implements CallQueue {
     else copy?.reject(stopped);
   }
 
-  /** What an answer says about the servers. An error where it is in vain to ask any other. */
+  /** Records a reply's leader hint or stopped state. Returns an error if the state machine has stopped on a majority. */
   #learn(reply: Reply): StateMachineError | null {
     if (reply[0] === Status.notLeader) this.#hint = reply[2];
     if (reply[0] !== Status.stopped) this.#stopped.delete(reply[1]);
@@ -380,17 +397,20 @@ export abstract class Batcher implements CallQueue {
     return null;
   }
 
-  /** Falls slowly, and not below twice what an answer has just taken: who gives up earlier has everything carried again. */
+  /**
+   * Adapts the attempt timeout toward twice the last round trip, at most halving it. Timing out early would resend the whole
+   * batch.
+   */
   #learnPatience(tookMs: number): void {
     const { servers } = this.options;
     const moreMs = tookMs - servers.quickestMs;
     if (!this.isLongPoll) servers.quickestMs += moreMs < 0 ? moreMs : moreMs * FORGOTTEN_PART;
-    // The time for which a server keeps a waiting question says nothing about the link.
+    // The time for which a server holds a long poll says nothing about the link's latency.
     const mostMs = this.isLongPoll && tookMs < SILENCE_MS ? PATIENCE_MS : Math.max(MAX_LEARNED_MS, this.#patienceMs);
     this.#patienceMs = Math.max(this.#patienceMs / 2, Math.min(2 * tookMs, mostMs), PATIENCE_MS);
   }
 
-  /** One timer serves all calls: when it rings for one that is long answered, it is set anew for the present one. */
+  /** Times out the current attempt. One timer serves all attempts: if it was set for an earlier one, it is rearmed. */
   readonly #onPatience = (): void => {
     this.#patienceTimer = undefined;
     if (this.#open === null) return;
@@ -401,18 +421,18 @@ export abstract class Batcher implements CallQueue {
       this.#patienceTimer = clock.setTimeout(this.#onPatience, Math.min(left, patienceMs));
       return;
     }
-    // Not the server but the network may be this slow; then it takes more patience to ever get an answer.
+    // The network may be the slow part, and then only a longer timeout ever gets a reply.
     this.#patienceMs = Math.min(patienceMs * 2, MAX_PATIENCE_MS);
     this.#take(null);
   };
 }
 
-/** Whether it takes long to send over a slow link. */
+/** Returns whether a request takes long to send over a slow link. */
 function isLarge({ calls }: Request): boolean {
   return bytesOf(calls) >= LARGE_BYTES;
 }
 
-/** Whether nobody waits for it any more. */
+/** Returns whether every call of a request has been settled or cancelled. */
 export function hasEnded({ calls }: Request): boolean {
   return calls.every((call) => call.isOver);
 }

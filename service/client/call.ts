@@ -1,17 +1,17 @@
-/** What carries calls of one kind to the servers. */
+/** A queue that sends calls of one kind to the servers. */
 export interface CallQueue {
   add(call: Call): void;
-  /** A call has ended before its time. */
+  /** Called when one of the queue's calls is cancelled or times out. */
   onLimit(): void;
 }
 
-/** The client that a call belongs to, which may share its carriers with others. */
+/** The client that a call belongs to. It may share its batchers with other clients. */
 export interface CallOwner {
-  /** `error`: undefined where the call has its answer. */
+  /** Called when a call ends. `error` is undefined if the call succeeded. */
   onOver(call: Call, error?: Error): void;
-  /** Its answer may take long, or be too large to travel with others. */
+  /** Called when a query must be resent in its own request, because its result may take long or be too large for a batch. */
   onAlone(call: Call): void;
-  /** Offers another carrier for `count` commands that were not sent yet. Returns false if their order would be in danger. */
+  /** Offers another batcher for `count` unsent commands. Returns false if the move could reorder the client's commands. */
   moveTo(carrier: CallQueue, count: number): boolean;
 }
 
@@ -35,13 +35,13 @@ export interface Claim {
   release(): void;
 }
 
-/** One command or question of a client, on its way to an answer or an error. */
+/** One pending command or query of a client. */
 export interface Call {
   carrier: CallQueue;
   readonly owner: CallOwner;
   readonly isCommand: boolean;
   what: unknown;
-  /** Commands of one owner are numbered. */
+  /** The number of commands that the owner had made when this call began, including this call. */
   readonly number: number;
   readonly bytes: number;
   key: string | undefined;
@@ -51,14 +51,14 @@ export interface Call {
   readonly sequence: number;
   /** @internal The state that `KeyOrder` keeps for this call. */
   ticket: object | undefined;
-  /** Use `settle` and `fail`: a call ends once. */
+  /** Only `settle` and `fail` may call `resolve` and `reject`, which ensures that a call ends once. */
   resolve: (answer: never) => void;
   reject: (error: Error) => void;
-  /** Stops watching its limits. */
+  /** Stops watching the call's deadline and abort signal. */
   release: (() => void) | undefined;
-  /** A server may have it, now or later: a network can make copies, and bring one after a server has refused another. */
+  /** Whether a server may receive the call, now or later. The network can deliver a duplicate even after a refusal. */
   wasSent: boolean;
-  /** It waits for earlier calls that name the same key, or for a question that goes first. */
+  /** Whether the call is held back by earlier calls with the same key, or by a query with `goesFirst`. */
   isHeld: boolean;
   isOver: boolean;
 }
@@ -75,7 +75,7 @@ export function fail(call: Call, error: Error): void {
   if (end(call, error)) reject(error);
 }
 
-/** Ends a call before its time. */
+/** Cancels a pending call with the error that `errorOf` returns, and notifies its batcher. */
 export function endEarly(call: Call, errorOf: (maybeApplied: boolean) => Error): void {
   fail(call, errorOf(call.wasSent));
   call.carrier.onLimit();
@@ -85,7 +85,7 @@ function end(call: Call, error?: Error): boolean {
   if (call.isOver) return false;
   call.isOver = true;
   call.release?.();
-  // It may stay in its place for long, and must not keep a large value there.
+  // A finished call may stay in a queue for a long time, so drop its payload.
   call.what = null;
   call.release = undefined;
   call.resolve = call.reject = nothing;

@@ -9,16 +9,16 @@ import { LongPoller, type QueryBatcher } from "./query-batcher.js";
 
 export interface ClientOptions extends BatcherPoolOptions {
   /**
-   * About how many bytes a command or question takes, where nobody changes one after the call. Default: it is copied, and its
-   * bytes are counted.
+   * Estimates the bytes of a command or query. Set it only if callers never mutate one after the call. Default: the client
+   * copies each one and counts its bytes.
    */
   readonly sizeOf?: (what: never) => number;
-  /** Told when it is closed and has nothing under way. */
+  /** Called once the client is closed and has no call in flight. */
   readonly onClosed?: () => void;
 }
 
 export interface ServiceCallOptions extends CallOptions {
-  /** How errors call it. Default: "the call". */
+  /** The name of the call in error messages. Default: "the call". */
   readonly name?: string;
   /** Calls of this client that name the same key take effect in the order in which they were made. */
   readonly key?: string | undefined;
@@ -26,19 +26,19 @@ export interface ServiceCallOptions extends CallOptions {
   readonly span?: Span | undefined;
   /** The call takes this claim's position in the order, and not the last one. */
   readonly claim?: Claim | undefined;
-  /** A question whose answer may take for ever. It travels by itself from the beginning, and ends when the client is closed. */
+  /** Marks a query that may wait forever. It is never batched, and it is cancelled when the client closes. */
   readonly longPoll?: boolean;
   /** @deprecated Use `longPoll`. */
   readonly waits?: boolean;
   /** A small query without a key, such as a keep-alive, that overtakes this client's backlog of other calls. */
   readonly isUrgent?: boolean;
-  /** A question without a key whose answer must show no later command of this client. Those wait until it has ended. */
+  /** Marks a query without a key whose result must not reflect this client's later commands. They wait until it has ended. */
   readonly goesFirst?: boolean;
-  /** It belongs to a `whole` that began before the client was closed, and is not refused. */
+  /** Marks a call of a `track` operation that began before the client was closed. The closing client still accepts it. */
   readonly isTracked?: boolean;
   /** @deprecated Use `isTracked`. */
   readonly isPart?: boolean;
-  /** Gets the call, for `endEarly`. Cheaper than a signal for a caller that asks again and again. */
+  /** Receives the call, so that it can be cancelled with `endEarly`. This is cheaper than a signal for a caller that polls. */
   readonly onBegin?: (call: Call) => void;
 }
 
@@ -49,15 +49,20 @@ function send(calls: readonly Call[]): void {
 }
 
 /**
- * A client of a replicated service. Every call waits until the service has answered, through any number of failures, unless
- * its options limit it; each command then happened exactly once. Many calls may be outstanding. Commands take effect in the
- * order in which they were made, unless one waits for an earlier question: these travel apart, see `key`.
+ * A client of a replicated service. It retries each call through any number of failures, unless the call has a timeout or a
+ * signal, and a successful command was applied exactly once. Many calls may be in flight. Commands take effect in the order in
+ * which they were made, unless one waits for an earlier query (see `key`): queries are sent separately.
  *
- * Calls throw TimeoutError (code TIMEOUT) or AbortError (ABORTED) when a limit ended them; SessionExpiredError when the
- * servers have forgotten this client while the fate of a command was open; StateMachineError (STATE_MACHINE) when the
- * service has stopped on most servers; LostAnswerError (BAD_REPLY); ClosedError (CLOSED) after close(); EncodeError for what
- * cannot be carried or is too large; RemoteError where the servers do not understand them. `maybeApplied` of an error says
- * whether the command may happen all the same.
+ * Calls reject with:
+ * - TimeoutError (code TIMEOUT) or AbortError (ABORTED) if the timeout or the signal ended them.
+ * - SessionExpiredError if the session expired while the outcome of a command was unknown.
+ * - StateMachineError (STATE_MACHINE) if the service has stopped on a majority of the servers.
+ * - LostAnswerError (BAD_REPLY) if the command was applied but its result is unavailable.
+ * - ClosedError (CLOSED) after `close()`.
+ * - EncodeError if the argument cannot be encoded or is too large.
+ * - RemoteError if the servers do not understand the call.
+ *
+ * An error's `maybeApplied` says whether the command may still take effect.
  */
 export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #clock: Clock;
@@ -66,25 +71,28 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #onClosed: ClientOptions["onClosed"];
   protected readonly lanes: BatcherPool;
   readonly #ownsLanes: boolean;
-  /** Where the last command and the last question went. */
+  /** The batchers that took the last command and the last query. */
   #commandLane: CommandBatcher | undefined;
   #questionLane: QueryBatcher | undefined;
-  /** Commands without an answer. */
+  /** The number of pending commands. */
   #commands = 0;
-  /** Number of the newest one, and of the newest when one was given up: a copy of that may be on its way until a later one is answered. */
+  /**
+   * The number of the newest command, and its value when a sent command last failed. A copy of that command may be in flight
+   * until a later one succeeds.
+   */
   #newest = 0;
   #newestInDoubt = 0;
   readonly #order = new KeyOrder();
   #sequence = 0;
   #gate: OrderBarrier | undefined;
-  /** Calls without an answer. */
+  /** The number of pending calls and tracked operations. */
   #waiting = 0;
-  /** Those that `close` does not wait for. */
+  /** The pending long polls, which `close` cancels instead of waiting for them. */
   readonly #endless = new Set<Call>();
   #idleWaiters: (() => void)[] = [];
   #closing: Promise<void> | undefined;
 
-  /** `lanes`: shared with other clients. Whoever has made them closes them. */
+  /** `pool` is a batcher pool shared with other clients. Its creator must close it. */
   constructor(options: ClientOptions, lanes?: BatcherPool) {
     this.#clock = options.runtime.clock;
     this.#maxBytes = options.maxBytes ?? Infinity;
@@ -94,13 +102,13 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#ownsLanes = lanes === undefined;
   }
 
-  /** Has a command applied, and resolves to its answer. */
+  /** Submits a command, and resolves to the result of applying it. */
   submit(command: C, options: ServiceCallOptions = {}): Promise<R> {
     if ((command ?? null) !== null) return this.#call(true, command, options);
     return Promise.reject(new InvalidArgumentError(`a command must not be ${String(command)}`));
   }
 
-  /** Asks a linearizable question: the answer shows every command that was answered before the call. */
+  /** Runs a linearizable query: the result reflects every command that completed before the call. */
   query(question: Q, options: ServiceCallOptions = {}): Promise<A> {
     return this.#call(false, question, options);
   }
@@ -115,7 +123,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return this.track(work);
   }
 
-  /** Several calls that are one to whoever asks: `close` waits for all that `work` does. */
+  /** Runs an operation of several calls as a unit: `close` waits until `work` has finished. */
   async track<T>(work: () => Promise<T>): Promise<T> {
     if (this.#closing !== undefined) throw new ClosedError();
     this.#waiting++;
@@ -131,15 +139,15 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return this.#order.claim(++this.#sequence, onBlocking, send);
   }
 
-  /** Resolves once no call waits. */
+  /** Resolves once no call is pending. */
   idle(): Promise<void> {
     if (this.#waiting === 0) return Promise.resolve();
     return new Promise((resolve) => void this.#idleWaiters.push(resolve));
   }
 
   /**
-   * Refuses further calls, waits for those outstanding, but for questions that may wait for ever, then tells the servers that this client is gone. One that does not
-   * hear it forgets the client in time.
+   * Refuses further calls, cancels long polls, waits for the other pending calls, and then ends the client's sessions. If the
+   * servers miss that message, the sessions expire eventually.
    */
   close(options: CallOptions = {}): Promise<void> {
     const refused = refusal("close", options);
@@ -155,7 +163,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     if (this.#ownsLanes) await this.lanes.close();
   }
 
-  /** close(), giving up after a second: a session that was not ended makes room for others in time. */
+  /** Calls `close()` with a timeout of one second. A session that was not ended expires eventually. */
   [Symbol.asyncDispose](): Promise<void> {
     return closeWithin(this, DISPOSE_TIMEOUT_MS);
   }
@@ -166,7 +174,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     const refused = isOpen ? refusal(name, options) : new ClosedError();
     if (refused) return Promise.reject(refused);
     return new Promise((resolve, reject) => {
-      // A copy: what is given may change before it is sent, or sent again.
+      // Copy the argument, because the caller may mutate it before it is sent or resent.
       const copy = this.#sizeOf === undefined ? encode(what, name) : null;
       const bytes = copy?.length ?? this.#sizeOf?.(what as never) ?? 0;
       if (bytes > this.#maxBytes) {
@@ -206,8 +214,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Commands go where those before them are. So they keep their order, and no copy of one that was given up can be heard after a
-   * later one.
+   * Picks the batcher for a call. A command uses the same batcher as earlier unfinished ones. That keeps their order, and
+   * ensures that no copy of a cancelled command is applied after a later command.
    */
   #carrierFor(isCommand: boolean, bytes: number, { waits, longPoll = waits, isUrgent }: ServiceCallOptions): CallQueue {
     const { lanes } = this;
@@ -225,7 +233,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return this.lanes.lastReplies.describe(this.#clock.now());
   }
 
-  /** The call may go, once those before it that name the same key have ended. */
+  /** Queues the call in its batcher once earlier calls with the same key allow it. */
   protected begin(call: Call): void {
     if (this.#order.enter(call)) call.carrier.add(call);
   }
@@ -244,9 +252,9 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       this.#onLess();
     },
     onAlone: (call) => {
-      // A call that has ended has left its line already.
+      // A finished call has already left the key order.
       if (call.isOver) return;
-      // It may be waiting for a later command with the same key.
+      // The query may be waiting for a later command with the same key, so it must stop blocking that command.
       for (const next of this.#order.leave(call)) next.carrier.add(next);
       call.key = undefined;
       call.carrier = this.lanes.forLongPoll();

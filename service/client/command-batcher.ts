@@ -9,24 +9,24 @@ import { LEAVE, Status, type Denial, type Reply } from "../messages.js";
 import { FIRST_RULES, versionTooLow, type VersionReport } from "../versions.js";
 
 /**
- * A session that was idle for long may have been dropped for others, and a command in it could only end in an error. So after
- * this part of that time the next command opens a new one.
+ * An idle session may have been evicted, and a command sent in it could only fail. So after this fraction of the session's idle
+ * timeout, the next command opens a new session.
  */
 const IDLE_PART = 1 / 3;
 const NOTHING: Request = { calls: [], firstSeq: 0 };
 
-/** Carries commands in a session: each happens exactly once, and in the order in which they came here. */
+/** Batches commands in a client session, so that each is applied exactly once and in the order in which it was added. */
 export class CommandBatcher extends Batcher {
   readonly #runtime: Runtime;
-  /** Id of the session; 0 where there is none. */
+  /** The session id, or 0 if there is no session. */
   #session = 0;
   #token = "";
-  /** Of the session that is being opened: a server that is asked again must know that it is the same. */
+  /** The token of the session being opened. Retries reuse it, so that the server recognizes them as the same registration. */
   #nextToken = "";
   #nextSeq = 1;
-  /** Others wait for it. */
+  /** Whether the leader has asked for this session to be released, because other clients are waiting for one. */
   #isToLeave = false;
-  /** Its last request was answered: no copy of an earlier one has any effect. */
+  /** Whether the last request got its reply, so that no delayed copy of a request can have any effect. */
   #isSettled = true;
   #sessionUsedAt = 0;
   #sessionIdleMs = 0;
@@ -44,7 +44,7 @@ export class CommandBatcher extends Batcher {
     return this.#request(request);
   }
 
-  /** `hasMore`: the rest of the same request follows, in the same session. */
+  /** Makes one attempt to send commands. `hasMore` means that the rest of a split request follows in the same session. */
   async #request(request: Request, hasMore = false): Promise<boolean> {
     if (request.firstSeq === 0) {
       if (request.calls.some(this.#isTooNew) && !(await this.#checkVersions(request))) return false;
@@ -58,7 +58,7 @@ export class CommandBatcher extends Batcher {
     }
     const { calls, firstSeq } = request;
     if (hasEnded(request)) return true;
-    // Ended calls keep their place, or the numbers of those behind them would change.
+    // Cancelled calls are sent as null, because dropping them would change the sequence numbers of later calls.
     const slots = calls.map((call) => (call.isOver ? null : call.what));
     const isCopy = calls.some((call) => call.wasSent);
     for (const call of calls) call.wasSent = true;
@@ -68,7 +68,7 @@ export class CommandBatcher extends Batcher {
     try {
       reply = await this.send(this.options.methods.request, args, calls);
     } catch (error) {
-      // This one may have reached its server and failed there; or an earlier one did, whatever became of this.
+      // The commands may have been applied if this copy failed on the server, or if an earlier copy was sent.
       if (error instanceof KvraftError) error.maybeApplied ||= isCopy || error instanceof RemoteError;
       if (!isAnswerTooLarge(error)) throw error;
       const half = calls.length >> 1;
@@ -76,17 +76,17 @@ export class CommandBatcher extends Batcher {
         fail(calls[0] as Call, error);
         return true;
       }
-      // The servers keep the answers until the next request, and all but a few of them may fit.
+      // The servers cache the results until the next request, so fetch them in halves: most of them may fit into a reply.
       const isDone = await this.#request({ calls: calls.slice(0, half), firstSeq }, true);
       return isDone && this.#request({ calls: calls.slice(half), firstSeq: firstSeq + half }, hasMore);
     }
     if (reply?.[0] === Status.expired) {
-      // This time nothing was done, but a copy of the request may have come before: one that was sent earlier, or made by
-      // the network. So the calls end here.
+      // This copy was not applied, but an earlier attempt or a network duplicate may have been. Retrying in a new session could
+      // apply the commands twice, so the calls fail.
       this.#session = 0;
       throw new SessionExpiredError();
     }
-    // Nor was an earlier copy applied: a leader has every entry that was committed, and this one could not have reached it.
+    // No earlier copy was applied either: a leader has every committed entry, and this entry could not have reached it.
     if (reply?.[0] === Status.refused) throw new EncodeError(reply[2]);
     if (reply?.[0] === Status.denied) {
       deny(calls, reply[2], isCopy);
@@ -99,7 +99,7 @@ export class CommandBatcher extends Batcher {
       if (answer === null) fail(calls[i] as Call, new LostAnswerError());
       else settle(calls[i] as Call, decodeResult(answer));
     }
-    // The servers keep the rest until the next request.
+    // The reply may hold only the first results. The servers cache the rest until the next request.
     const rest = calls.slice(answers.length);
     this.#isToLeave ||= reply[3]?.[0] === LEAVE[0];
     if (rest.length > 0) return this.#request({ calls: rest, firstSeq: firstSeq + answers.length }, hasMore);
@@ -107,7 +107,7 @@ export class CommandBatcher extends Batcher {
     return true;
   }
 
-  /** A command at which `minRules` throws fails by itself, and not with the others of its request. */
+  /** Returns the version that a command needs. If `minRules` throws, only that call fails, not its whole batch. */
   #minRules(call: Call): number {
     try {
       return call.isOver ? 0 : (this.options.gate?.minRules?.(call.what as never) ?? 0);
@@ -146,7 +146,7 @@ export class CommandBatcher extends Batcher {
     return true;
   }
 
-  /** Tells the leader, if one is known, that the session is over: others may wait for one. */
+  /** Ends the session on the leader, if one is known, because other clients may be waiting for a session. */
   async leave(): Promise<void> {
     this.#isToLeave = false;
     if (this.#session === 0) return;
@@ -171,7 +171,10 @@ export class CommandBatcher extends Batcher {
   }
 }
 
-/** `isCopy`: another server may have taken an earlier copy, while the caller still had the right. */
+/**
+ * Fails the calls that the server denied. `isCopy` means that an earlier copy may have been applied while the caller still had
+ * permission.
+ */
 export function deny(calls: readonly Call[], denials: readonly Denial[], isCopy: boolean): void {
   for (const [place, why, isVersion] of denials) {
     const error = isVersion === true ? new VersionError(why) : new NotPermittedError(why);
@@ -180,12 +183,12 @@ export function deny(calls: readonly Call[], denials: readonly Denial[], isCopy:
   }
 }
 
-/** Whether one of several calls may be to blame for it. */
+/** Returns whether a single call of a batch may have caused this error. */
 export function isOfOne(error: unknown): error is RemoteError {
   return isAnswerTooLarge(error) || (error instanceof RemoteError && error.code === "HANDLER_FAILED");
 }
 
-/** Whether what was asked for fits into no message. */
+/** Returns whether the error means that the results do not fit into one message. */
 export function isAnswerTooLarge(error: unknown): error is RemoteError {
   return error instanceof RemoteError && error.code === "BAD_REPLY";
 }

@@ -11,27 +11,27 @@ export interface Servers {
   readonly route: Route;
   readonly failover: Failover;
   readonly lastReplies: LastReplies;
-  /** About how long the quickest answers take of late. */
+  /** A moving estimate of the fastest recent round trip, in milliseconds. */
   quickestMs: number;
   /** The highest state machine version that the servers have reported as in force. */
   rules: number;
 }
 
-/** The lane that sends a copy. */
+/** The batcher that sends a copy. */
 export interface CopySender {
   readonly clock: Clock;
   readonly isLongPoll: boolean;
-  /** Ends the wait for the reply to its open copy. */
+  /** Stops waiting for the reply to the copy in flight. */
   giveUp(): void;
 }
 
 /** One copy of a request, sent to one server. It has no closures, because thousands of long polls each hold one. */
 export class Copy extends Attempt implements LongPoll {
-  /** The same for all copies of a request. */
+  /** Identifies the request. All of its copies have the same key. */
   readonly key: unknown;
   readonly servers: Servers;
   readonly target: number;
-  /** Infinity while the end keeps it in its queue. */
+  /** When the copy was sent, or Infinity while it waits in the endpoint's queue. */
   askedAt: number;
   isCancelled = false;
   readonly resolve: (reply: Reply | null) => void;
@@ -61,7 +61,7 @@ export class Copy extends Attempt implements LongPoll {
     if (!this.isCancelled && this.target !== this.servers.route.target) this.#sender.giveUp();
   }
 
-  /** The sender no longer waits for this copy. */
+  /** Marks the copy as abandoned by its sender, and removes it from the failure detector. */
   end(): void {
     this.isCancelled = true;
     this.unlink();

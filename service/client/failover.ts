@@ -23,7 +23,7 @@ export const REDIRECT_SLICE = 256;
 
 /** A call that has been sent to one server and waits for the reply. */
 export abstract class Attempt extends Linked {
-  /** The position of the server's end. */
+  /** The index of the server's endpoint. */
   abstract readonly target: number;
   abstract readonly isLongPoll: boolean;
   /** Stops waiting, so that the call is sent to the route's target. Does nothing if the attempt has ended. */
@@ -45,13 +45,16 @@ export class Failover {
   readonly #polls = new Linked();
   /** Attempts at a former leader that have yet to be redirected. */
   readonly #stranded = new Queue<Attempt>();
-  /** The end that answered as the leader last. */
+  /** The endpoint that most recently replied as the leader. */
   #leader = 0;
-  /** Whether an attempt has gone to another end since then. */
+  /** Whether an attempt has gone to an endpoint other than `#leader` since that one replied. */
   #hasStrayed = false;
   /** Since when requests have waited without any success. Infinity if none waits. */
   #stalledAt = Infinity;
-  /** By end: when it last replied, when it got the first heartbeat since then, and when its unanswered probe was sent. */
+  /**
+   * For each endpoint: when it last replied, when it got the first heartbeat since then, and when its unanswered probe was
+   * sent.
+   */
   readonly #repliedAt: number[];
   readonly #heartbeatAt: number[];
   readonly #probedAt: number[];

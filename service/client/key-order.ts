@@ -30,7 +30,7 @@ class Link {
   }
 }
 
-/** The queue of its holders. A call passes once no holder has a lower sequence number. */
+/** An ordering barrier, stored as the queue of its holders. A call passes once no holder has a lower sequence number. */
 class Barrier extends SequenceQueue<Link> {
   waiters: SequenceQueue<Link> | undefined;
   readonly table: Table | undefined;
@@ -100,7 +100,7 @@ class PrefixTable extends Table {
 
 /** The barriers that one call or claim holds and waits at. */
 class Ticket {
-  /** These holds end when the command is sent. */
+  /** The chain of holds that end when the command is sent. */
   untilSent: Link | undefined;
   untilOver: Link | undefined;
   waiting: Link | undefined;
@@ -117,9 +117,9 @@ class Ticket {
   }
 }
 
-/** Stands for a ticket that has not been issued yet. */
+/** A placeholder for the ticket of a call whose ticket has not been issued yet. */
 const DEFERRED = new Ticket(0, undefined);
-/** Issuing this many tickets at once takes a few milliseconds. */
+/** Maximum calls with a deferred ticket. Issuing this many tickets at once takes a few milliseconds. */
 const MAX_DEFERRED = 8192;
 
 /** Keeps the order of a client's calls that touch the same key. Calls without a key or a span wait for nothing. */
@@ -147,7 +147,7 @@ export class KeyOrder {
   /** The deferred calls after the first, some of which may have ended. */
   #deferred: Queue<Call> | undefined;
 
-  /** Returns whether the call may go now; if not, `leave` will return it. */
+  /** Registers a call, and returns whether it may be sent now. If not, a later `leave` returns it. */
   enter(call: Call): boolean {
     if (call.key === undefined && call.span === undefined) return true;
     if (this.#defer(call)) return true;
@@ -162,7 +162,7 @@ export class KeyOrder {
     return false;
   }
 
-  /** The call is over, or keeps no order any more. Returns the calls that may go now, in order. */
+  /** Removes a call that has ended or needs no ordering any more. Returns the calls that this unblocks, in order. */
   leave(call: Call): readonly Call[] {
     const ticket = call.ticket as Ticket | undefined;
     if (ticket === undefined) return NONE;
@@ -312,25 +312,25 @@ function unhold(links: Link | undefined, woken: Ticket[] | undefined): Ticket[] 
   return woken;
 }
 
-/** Holds back a client's calls until earlier questions that must go first have ended. Those questions wait for nothing. */
+/** Holds back a client's calls until its earlier `goesFirst` queries have ended. The barrier never blocks those queries. */
 export class OrderBarrier {
-  /** In the order in which they were made. The first one is a question that has not ended. */
+  /** The blocking queries and the held calls, oldest first. The first element is always a pending query. */
   readonly #calls = new Queue<Call>();
 
   close(question: Call): void {
     this.#calls.push(question);
   }
 
-  /** Returns whether the call may go now; if not, `open` will name it. */
+  /** Returns whether the call may be sent now. If not, a later `open` returns it. */
   enter(call: Call): boolean {
-    // A question without a key keeps no order, and the one that keeps a lease up must never wait.
+    // A query without a key needs no ordering, and a lease keep-alive must never wait.
     if (this.#calls.length === 0 || !(call.isCommand || call.key !== undefined)) return true;
     call.isHeld = true;
     this.#calls.push(call);
     return false;
   }
 
-  /** Call it when a call is over. Returns those that may go now. */
+  /** Returns the held calls that may be sent now. Call it whenever a call ends. */
   open(): readonly Call[] {
     if (this.#calls.length === 0) return NONE;
     const released: Call[] = [];

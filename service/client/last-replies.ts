@@ -2,15 +2,15 @@ import type { LastReply } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/index.js";
 import { Status, type Reply } from "../messages.js";
 
-/** After this time without an answer a server counts as silent. */
+/** A server counts as unresponsive after this time without a reply. */
 const LATE_MS = 1000;
 
-/** What the servers of a client said last, for the error of a call that they did not carry out in time. */
+/** Records each server's last reply, so that a timeout error can say why the call did not finish. */
 export class LastReplies {
   readonly #ends: readonly ClientEnd[];
-  /** By end: a refusal, or null for no answer. Undefined: it never ended a request, or served the last one well. */
+  /** For each endpoint: its last refusal, null if the last RPC got no reply, or undefined if it succeeded or none has ended. */
   readonly #last: (Reply | null | undefined)[] = [];
-  /** By end: since when an answer is waited for; undefined where none is. */
+  /** For each endpoint: when the client began to wait for a reply, or undefined if it is not waiting. */
   readonly #askedAt: (number | undefined)[] = [];
 
   constructor(ends: readonly ClientEnd[]) {
@@ -32,7 +32,7 @@ export class LastReplies {
       const waitedMs = nowMs - (this.#askedAt[i] ?? nowMs);
       if (last === undefined && this.#askedAt[i] === undefined) return [];
       const { name, trouble } = end.about?.() ?? { name: `server ${i}`, trouble: null };
-      // What it said before is news for as long as the present answer is not late.
+      // The previous refusal is still worth reporting until the current reply is overdue.
       if (last && waitedMs < LATE_MS) return [{ server: name, said: wordsOf(last) }];
       const silence =
         last === null && waitedMs < LATE_MS ? "gave no answer" : `no answer for ${Math.round(waitedMs)} ms`;

@@ -5,10 +5,10 @@ import { deny, isAnswerTooLarge, isOfOne } from "./command-batcher.js";
 import { hasEnded, Batcher, type BatcherOptions, type Request } from "./batcher.js";
 import { Status, type Reply } from "../messages.js";
 
-/** Carries questions, which change nothing and need no session. */
+/** Batches queries, which change nothing and need no session. */
 export class QueryBatcher extends Batcher {
   protected async attempt(request: Request): Promise<boolean> {
-    // Some have ended, or travel by themselves now.
+    // Skip the calls that have ended or have moved to a long poller.
     const isHere = (call: Call): boolean => !call.isOver && call.carrier === this;
     if (!request.calls.every(isHere)) request.calls = request.calls.filter(isHere);
     if (request.calls.length === 0) return true;
@@ -24,7 +24,7 @@ export class QueryBatcher extends Batcher {
         return true;
       }
       if (half === 0 || !isOfOne(error)) throw error;
-      // One of them may be to blame, and its neighbours must not pay for it.
+      // A single query may have caused the error, so bisect the batch to let the others succeed.
       for (const part of [calls.slice(0, half), calls.slice(half)]) {
         if (!(await this.#askApart({ calls: part, firstSeq: 0 }))) return false;
       }
@@ -56,14 +56,14 @@ export class QueryBatcher extends Batcher {
   }
 }
 
-/** Carries keep-alives and other small queries that must not wait behind a backlog. */
+/** Batches keep-alives and other small queries that must not wait behind a backlog. */
 export class UrgentBatcher extends QueryBatcher {
   protected override isUrgent = true;
 }
 
 /**
- * Carries one question at a time, whose answer may take long or be large. A thousand watches are a thousand waiting questions, and
- * every young garbage collection copies all that they hold. So a waiting question holds no async function and no closure here.
+ * Sends one query at a time, whose result may take long or be large. A thousand watches are a thousand long polls, and every
+ * young-generation garbage collection copies all that they hold. So a pending poll holds no async function and no closure here.
  */
 export class LongPoller extends Batcher {
   #calls: readonly Call[] = [];

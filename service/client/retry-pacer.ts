@@ -1,7 +1,7 @@
 import { Queue, type Clock, type TimerHandle } from "../../runtime/index.js";
 
 const INTERVAL_MS = 25;
-/** The fewest and the most retries in one interval. */
+/** The minimum and maximum number of retries in one interval. */
 const MIN_WINDOW = 8;
 const MAX_WINDOW = 256;
 

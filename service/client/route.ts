@@ -1,15 +1,15 @@
 /**
- * Chooses the server that a Clerk asks next. Each round asks every server once, and at most one of them twice. So two
- * servers whose hints name each other can neither hold the Clerk nor hide a third one.
+ * Leader discovery: chooses the server that a client tries next. Each round tries every server once, and at most one of them
+ * twice. So two servers whose leader hints name each other can neither trap the client nor hide a third server.
  */
 export class Route {
-  /** Position of the end to ask. */
+  /** The index of the endpoint to try next. */
   target = 0;
-  /** The number of the server behind each end, once it has answered. */
+  /** The id of the server behind each endpoint, known once it has replied. */
   readonly #serverAt: (number | undefined)[];
-  /** The round in which each end was last asked. */
+  /** The round in which each endpoint was last tried. */
   readonly #asked: number[];
-  /** The round in which each end last answered without naming a leader. */
+  /** The round in which each endpoint last replied without a leader hint. */
   readonly #undecided: number[];
   #round = 1;
   /** The round in which a server was last asked a second time. */
@@ -21,7 +21,7 @@ export class Route {
     this.#undecided = new Array<number>(ends).fill(0);
   }
 
-  /** The end at `target` turned out to lead to `server`. */
+  /** Records that the endpoint at `target` belongs to `server`. */
   learn(server: number): void {
     this.#serverAt[this.target] = server;
   }
@@ -37,17 +37,17 @@ export class Route {
     this.#undecided[this.target] = this.#round;
   }
 
-  /** A new request: everybody may be asked again. */
+  /** Starts a round for a new request, in which every server may be tried again. */
   begin(): void {
     this.#round++;
   }
 
   /**
-   * The server at `target` was of no use, and believes that server `hint` leads: moves `target` on. Returns whether
-   * everybody has been asked, so that it is time to pause.
+   * Advances `target` after a failed attempt, following the leader hint `hint` if possible. Returns true if every server has
+   * been tried, so that it is time to back off.
    *
-   * `isLarge`: the request takes long to send. If the leader was asked and is only slow, it is better asked again, once, than all
-   * others who cannot use it.
+   * `isLarge` means that the request takes long to send. The leader may only be slow, so it then gets a second attempt before
+   * the request is sent to followers that cannot use it.
    */
   moveOn(hint: number | null, isLarge = false): boolean {
     const ends = this.#asked.length;
@@ -72,7 +72,10 @@ export class Route {
     return true;
   }
 
-  /** Returns where a server is, or -1. For one that has never answered, it guesses that the ends are listed in the servers' order. */
+  /**
+   * Returns a server's endpoint index, or -1. If it has never replied, this guesses that the endpoints are in the servers'
+   * order.
+   */
   #positionOf(server: number): number {
     const known = this.#serverAt.indexOf(server);
     if (known >= 0) return known;

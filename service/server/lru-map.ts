@@ -20,8 +20,8 @@ export class Linked {
 }
 
 /**
- * Keeps values by number, in the order of their last use. A Map could do this by deleting and inserting a value with each use, but it
- * allocates a new table every few hundred times.
+ * An LRU map with numeric keys, built on an intrusive linked list. A Map could keep this order by deleting and inserting a
+ * value on each use, but it allocates a new table every few hundred times.
  */
 export class LruMap<V extends Linked> implements Iterable<V> {
   readonly #values = new Map<number, V>();

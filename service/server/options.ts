@@ -7,12 +7,12 @@ import type { Replicated, StateLimits, StateMachine } from "../state-machine.js"
 import { CLUSTER_VERSION, FIRST_RULES, type ClusterView, type Versions } from "../versions.js";
 
 /**
- * How questions are made linearizable: "barrier" asks a majority whether this server still leads (dissertation §6.4), "log"
- * gives them an entry in the log, which costs a disk write everywhere.
+ * How queries are made linearizable. "barrier" is ReadIndex: the leader confirms its leadership with a majority (dissertation
+ * §6.4). "log" appends a log entry, which costs a disk write on every server.
  */
 export type ReadMode = "barrier" | "log";
 
-/** Says why a caller may not send something; null: it may. The leader asks. */
+/** Authorizes requests on the leader. `command` and `question` return the reason for a denial, or null to allow the call. */
 export interface Guard<C, Q> {
   /** False while the caller's permissions may be out of date. The server then tells it to try again. Default: true. */
   canJudge?(caller: Caller, commands?: readonly (C | null)[], queries?: readonly Q[]): boolean;
@@ -26,21 +26,21 @@ export interface ServiceOptions<C, R, Q, A> extends ServerOptions {
   readonly stateMachine: StateMachine<C, R, Q, A>;
   /** Default "barrier". */
   readonly readMode?: ReadMode;
-  /** How many clients can write at a time; others take turns with them. Default 10,000. */
+  /** Maximum number of client sessions, which writes need. Further clients queue for a free one. Default 10,000. */
   readonly maxSessions?: number;
   /** A session that is idle for this long can be evicted. Must be equal on all servers. Default 30 s. */
   readonly sessionIdleMs?: number;
-  /** How large the state may get. Default: no limits, but for those of the machine. */
+  /** The size limits of the state. Default: none, apart from the state machine's own. */
   readonly limits?: StateLimits;
   /**
-   * Whether the state machine can take what a client sends. A command at which `apply` throws stops all servers, so check
-   * here what strangers can send. Default: everything.
+   * Validates a command from a client before it enters the log. A command that makes `apply` throw stops all servers, so check
+   * untrusted input here. Default: accept everything.
    */
   readonly isCommand?: Check;
   readonly isQuery?: Check;
   /** @deprecated Use `isQuery`. */
   readonly isQuestion?: Check;
-  /** Default: whoever reaches the service may send it everything. */
+  /** Authorizes each command and query. Default: every caller may send everything. */
   readonly guard?: Guard<C, Q> | undefined;
   /**
    * The newest state machine version that this server supports. Raise it with every change to what `apply` does, and let `apply`
@@ -51,10 +51,10 @@ export interface ServiceOptions<C, R, Q, A> extends ServerOptions {
   readonly maxRules?: number | undefined;
   /** Holds the cluster version at this value or below, so that a server can go back to an older release. */
   readonly maxClusterVersion?: number | undefined;
-  /** Given by a node whose groups share one cluster version. */
+  /** Set by a node whose groups share one cluster version. */
   readonly clusterView?: ClusterView;
   readonly old?: OldFormat<C>;
-  /** Puts something around the replicated state that watches it: every call must go through unchanged. */
+  /** Wraps the replicated state in order to observe it. The wrapper must forward every call unchanged. */
   readonly watch?: (state: Replicated<Entry<C>, Results>) => Replicated<Entry<C>, Results>;
 }
 

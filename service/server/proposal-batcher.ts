@@ -4,10 +4,10 @@ import { EntryKind, type Batch, type Entry } from "../entries.js";
 import { Status, type Reply } from "../messages.js";
 import type { Results } from "./sessions.js";
 
-/** A bundle takes about this many bytes at most. Larger ones would save little more. */
+/** Approximate maximum bytes of a proposal batch. Larger batches would save little more. */
 const BUNDLE_BYTES = 16 << 10;
 
-/** Puts an entry through the log. Resolves to what `onAnswers` makes of its result, or to the reason why there is none. */
+/** Proposes an entry. Resolves to what `onResults` returns for its result, or to the refusal if there is no result. */
 export type Propose<C> = <T>(entry: Entry<C>, onAnswers: (answers: Results) => T) => Promise<T | Reply>;
 
 interface Waiter<C> {
@@ -17,8 +17,9 @@ interface Waiter<C> {
 }
 
 /**
- * Makes one entry of the small requests that arrive in one turn, on any connections. Every server handles each entry by itself,
- * and that costs as much as a small command. No request is delayed: the log also waits for the end of the turn.
+ * Combines the small requests that arrive in one event-loop tick, on any connection, into one log entry. Each entry has a fixed
+ * cost on every server, about that of a small command. Batching adds no latency, because the log also waits for the end of the
+ * tick.
  */
 export class ProposalBatcher<C> {
   readonly #atTurnEnd: Runtime["atTurnEnd"];
@@ -60,7 +61,7 @@ export class ProposalBatcher<C> {
       waiters.forEach(({ resolve }, i) => resolve(this.#replyTo(results?.[i] as Results)));
       return null;
     });
-    // The log does not take the bundle, but it may take most of its parts.
+    // If the log refuses the combined entry, it may still accept most of the requests one by one.
     if (refusal?.[0] === Status.refused) this.#proposeEach(waiters);
     else if (refusal !== null) for (const { resolve } of waiters) resolve(refusal);
   }

@@ -5,13 +5,15 @@ import { copyResult, firstResults } from "../results.js";
 import { Status, type Reply } from "../messages.js";
 import { QUERY_WORK, QuerySlices, REPLY_WORK, SLICE_WORK, workOf } from "./query-slices.js";
 
-/** The server that answers. */
+/** The view of the leader that a `QueryHandler` needs. */
 export interface Leader<Q, A> {
   readonly id: number;
   readonly runtime: Runtime;
-  /** Whether its state machine may be called: it has not failed, and restores no snapshot. */
+  /** Returns whether the state machine may be called: it has not failed and is not restoring a snapshot. */
   isReady(): boolean;
-  /** Resolves to null once the state holds every command that was answered before the call, or else to the refusal. */
+  /**
+   * The read barrier. Resolves to null once the state reflects every command completed before the call, or else to the refusal.
+   */
   confirm(): Promise<Reply | null>;
   /** Returns null if the state machine can answer these queries now. Otherwise they start over once the promise resolves. */
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
@@ -26,19 +28,21 @@ export interface Leader<Q, A> {
 }
 
 /**
- * Timeless questions skip the majority for this long after it last confirmed the leader. Their answers are right at any time, but
- * a leader that is cut off would keep its watchers from the new one for ever.
+ * Historical reads skip the read barrier for this long after a majority last confirmed the leader. Their results are always
+ * correct, but without this bound a partitioned leader would keep its watchers from the new leader forever.
  */
 const TRUSTED_MS = 100;
 
-/** Answers the questions of clients from the leader's state machine. */
+/** Answers client queries from the leader's state machine. */
 export class QueryHandler<Q, A> {
   readonly #leader: Leader<Q, A>;
   readonly #slices: QuerySlices;
   #trustedUntil = -Infinity;
-  /** The questions of one turn share a confirmation. None may join one that has begun: it could miss a write. */
+  /** The queries of one tick share a read barrier. A query must not join a barrier that has begun, or it could miss a write. */
   readonly #confirmed: () => Promise<Reply | null>;
-  /** Timeless questions wait for the end of the turn too: the transport limits only clients whose requests stay open. */
+  /**
+   * Historical reads also wait for the end of the tick, because the transport throttles only clients whose requests stay open.
+   */
   readonly #trusted: () => Promise<Reply | null>;
   readonly #turnEnded: () => Promise<void>;
 
@@ -53,7 +57,7 @@ export class QueryHandler<Q, A> {
     );
   }
 
-  /** `isAlone`: there is one question, and its answer may take long. */
+  /** Answers a batch of queries. If `isLongPoll` is true, there is a single query, whose result may take long. */
   handle(questions: readonly Q[], isAlone: boolean, caller: Caller | undefined): Promise<Reply> {
     const isHistorical = this.#leader.isReady() && questions.every(this.#isHistorical);
     return (isHistorical ? this.#trusted() : this.#confirmed()).then((refusal) => {
@@ -95,7 +99,9 @@ export class QueryHandler<Q, A> {
     return answer.then((late) => this.#leader.authorize([question], caller) ?? this.#replyAfterWriters(late));
   }
 
-  /** A command can wake many waiting questions. Its own answer goes first, so its client's next command does not wait for them. */
+  /**
+   * Replies to a long poll. One command can wake many polls, so its own reply goes first and its client need not wait for them.
+   */
   readonly #replyAfterWriters = (answer: A): Promise<Reply> => {
     const reply = this.#replyOne(answer);
     const work = REPLY_WORK + workOf(answer);
@@ -110,7 +116,7 @@ export class QueryHandler<Q, A> {
 
   readonly #replyOne = (answer: A): Reply => [Status.ok, this.#leader.id, [copyResult(answer)]];
 
-  /** Stops after a slice of work. The client asks again for the rest. */
+  /** Answers a batch of queries, but stops after one slice of work. The client asks again for the rest. */
   #answerAll(questions: readonly Q[], caller: Caller | undefined): Reply {
     const open: number[] = [];
     let work = 0;
@@ -125,7 +131,7 @@ export class QueryHandler<Q, A> {
           return copy;
         }
       } catch {
-        // The client who asked this hears of it when it asks alone.
+        // The client resends this query in its own request, and gets the error then.
       }
       open.push(i);
       return null;
@@ -137,7 +143,7 @@ export class QueryHandler<Q, A> {
   }
 }
 
-/** Returns a function whose callers share one run of `work`, which begins at the end of their turn. */
+/** Returns a function whose callers share one run of `work`, which begins at the end of their event-loop tick. */
 function oncePerTurn<T>({ atTurnEnd }: Runtime, work: () => Promise<T>): () => Promise<T> {
   if (atTurnEnd === undefined) return work;
   let next: Promise<T> | null = null;

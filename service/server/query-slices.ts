@@ -2,12 +2,12 @@ import { Queue, type Clock } from "../../runtime/index.js";
 
 /** The work of one slice, in the units of `workOf`. It takes some 10 ms, the encoding of the replies included. */
 export const SLICE_WORK = 32_768;
-/** The work of a reply and of a query beside their values. */
+/** The fixed cost of a reply and of a query, in addition to their values. */
 export const REPLY_WORK = 64;
 export const QUERY_WORK = 8;
 const BYTES_PER_UNIT = 256;
 
-/** Estimates the work of making and sending an answer: one unit for each value, and one for each 256 bytes. */
+/** Estimates the work of building and sending a result: one unit for each value, and one for each 256 bytes. */
 export function workOf(value: unknown): number {
   if (typeof value === "string") return 1 + value.length / BYTES_PER_UNIT;
   if (typeof value !== "object" || value === null) return 1;

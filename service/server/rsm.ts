@@ -1,3 +1,9 @@
+// The replicated state machine layer: it connects a consensus log (Raft or Paxos) to a state machine.
+//
+// `submit` proposes an entry and registers a waiter under its log index. One apply loop consumes the committed entries and
+// snapshots in order, and resolves a waiter if the entry at its index has the waiter's term. The layer also compacts the log by
+// taking snapshots, and applies backpressure when too many proposed bytes are pending.
+
 import {
   assert,
   SnapshotBlob,
@@ -15,10 +21,10 @@ import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError }
 import { joinChunks, SnapshotChunks, streamChunks } from "../snapshot-chunks.js";
 import type { Replicated } from "../state-machine.js";
 
-/** Makes one server of a replicated log: `makeRaft`, `makePaxos`. */
+/** Creates one server of a replicated log, as `makeRaft` and `makePaxos` do. */
 export type MakeLog = (options: LogOptions) => ReplicatedLog;
 
-/** What every server of a replicated service needs. */
+/** The options that every server of a replicated service takes. */
 export interface ServerOptions {
   /** `servers[i]` reaches server i. */
   readonly servers: readonly ClientEnd[];
@@ -26,17 +32,19 @@ export interface ServerOptions {
   /** ids[i] is the id of the server behind `servers[i]`. Default: i. */
   readonly ids?: readonly number[];
   readonly persister: Storage;
-  /** Keep the persisted log around this many bytes by snapshots; -1 = never snapshot. */
+  /** The log size, in bytes, around which snapshots keep the persisted log. -1 disables snapshots. */
   readonly maxRaftState: number;
-  /** The log may grow beyond that until it is as large as the last snapshot: each one costs as much as the whole state. */
+  /**
+   * Lets the log exceed `maxRaftState` until it is as large as the last snapshot, because each snapshot writes the whole state.
+   */
   readonly growsWithState?: boolean;
   /** Also take a snapshot after this many entries, unless `maxRaftState` is -1: each entry takes heap. Default: no limit. */
   readonly maxLogEntries?: number;
   readonly runtime: Runtime;
   readonly config?: Partial<ReplicaConfig>;
-  /** Bytes of commands that may wait here to be applied; beyond that commands are refused. Default 64 MiB. */
+  /** Maximum bytes of commands that are proposed but not yet applied. Beyond it, commands are refused. Default 64 MiB. */
   readonly maxPendingBytes?: number;
-  /** Told why this server stopped by itself. Without it the error is an unhandled rejection, which ends the process. */
+  /** Called with the error that stopped this server. Without it, the error is an unhandled rejection, which ends the process. */
   readonly onFailure?: (error: Error) => void;
   readonly onFollowerDataLoss?: NonNullable<LogOptions["onFollowerDataLoss"]>;
   /** @deprecated Use `onFollowerDataLoss`. */
@@ -47,25 +55,25 @@ export interface ServerOptions {
 
 interface Waiter<R> {
   readonly term: number;
-  /** What it has added to the log. */
+  /** The bytes that the entry added to the log. */
   readonly bytes: number;
   readonly resolve: (result: R) => void;
   readonly reject: (error: Error) => void;
 }
 
-/** Snapshot before the limit is reached, because entries that are not applied yet cannot go into it. */
+/** A snapshot starts at this fraction of `maxRaftState`, because entries that are not applied yet cannot be compacted. */
 const SNAPSHOT_AT = 0.75;
 export const DEFAULT_MAX_PENDING_BYTES = 64 << 20;
-/** Between two snapshots the log grows by at least this part of the limit. */
+/** Between two snapshots the log grows by at least this fraction of `maxRaftState`. */
 const SNAPSHOT_STEP = SNAPSHOT_AT / 2;
 /** The most waiters of an earlier term that are rejected in one tick of the event loop. Each one needs an error with a stack. */
 const REJECT_SLICE = 512;
-/** The disk's own errors: the log ends the server for them, or waits until there is space. */
+/** Disk errors are not state machine failures. The log handles them: it stops the server, or waits for free space. */
 const DISK_ERRORS = ["DISK_FULL", "DISK_FAILED", "STORAGE_CLOSED"];
 
-/** A state kept equal on every server of a group by a replicated log (Figure 1). */
+/** A replicated state machine (Figure 1 of the Raft paper): a log keeps the state identical on every server of a group. */
 export class Rsm<E, R> {
-  /** Its service must be registered with the server's RPC layer. */
+  /** The consensus log. The caller must register its service with the server's RPC layer. */
   readonly log: ReplicatedLog;
   readonly #machine: Replicated<E, R>;
   readonly #runtime: Runtime;
@@ -75,14 +83,17 @@ export class Rsm<E, R> {
   readonly #maxPendingBytes: number;
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #stopListening: () => void;
-  /** Submitted here and not applied yet, by log index. Each also knows its term: an index is reused by later leaders. */
+  /**
+   * The entries proposed here and not yet applied, by log index. Each records its term, because a later leader may reuse an
+   * index.
+   */
   readonly #waiters = new RingMap<Waiter<R>>();
-  /** Of all waiters. */
+  /** The total bytes of all waiters' entries. */
   #pendingBytes = 0;
-  /** Told when there is room for more of them, the first one first. */
+  /** The callers of `drained`, woken in FIFO order when the backpressure ends. */
   readonly #drainWaiters = new Queue<() => void>();
   #lastApplied = 0;
-  /** The least the log has measured since the last snapshot, and the size of that. */
+  /** The smallest size of the log since the last snapshot, and the size of that snapshot. */
   #leastLogBytes = 0;
   #snapshotBytes = 0;
   /** Entries applied since the last snapshot began. */
@@ -90,13 +101,13 @@ export class Rsm<E, R> {
   /** The last snapshot left enough entries for another one, up to this index. Otherwise Infinity. */
   #backlogEnd = Infinity;
   #saving: Promise<void> | null = null;
-  /** Ends when the state is that of the snapshot that this server started with, or received. */
+  /** Resolves when the stored or received snapshot has been restored. Null if no restore is in progress. */
   #restoring: Promise<void> | null = null;
   #failure: Error | null = null;
 
   /**
-   * Starts a server of the log with `machine` on it.
-   * @throws InvalidArgumentError for wrong settings; StateMachineError where the stored snapshot cannot be restored.
+   * Starts a server of the log that applies its entries to `machine`.
+   * @throws InvalidArgumentError if a setting is invalid; StateMachineError if the stored snapshot cannot be restored.
    */
   constructor(machine: Replicated<E, R>, options: ServerOptions) {
     const { servers: peers, persister, maxRaftState, engine = makeRaft } = options;
@@ -117,7 +128,7 @@ export class Rsm<E, R> {
       this.#lastApplied = snapshot.index;
       this.#snapshotBytes = snapshot.data.length;
       this.#restoring = this.#restore(snapshot.data, snapshot.index, "the snapshot this server starts with") ?? null;
-      // Whoever waits for it hears of it; so does the loop below.
+      // Avoid an unhandled rejection: the apply loop and pending reads await this promise and get its error.
       this.#restoring?.catch(() => {});
     }
     this.log = engine({ ...options, peers });
@@ -125,7 +136,7 @@ export class Rsm<E, R> {
     void this.#consume();
   }
 
-  /** Index of the last entry in the state. */
+  /** The index of the last applied entry. */
   get lastApplied(): number {
     return this.#lastApplied;
   }
@@ -135,21 +146,22 @@ export class Rsm<E, R> {
     return { entries: this.#waiters.size, bytes: this.#pendingBytes };
   }
 
-  /** The state machine is restoring a snapshot, and must not be asked anything. */
+  /** Whether the state machine is restoring a snapshot. It must not be queried meanwhile. */
   get isRestoring(): boolean {
     return this.#restoring !== null;
   }
 
-  /** Why the state machine stopped; null while it works. */
+  /** The error that stopped the state machine, or null while it is running. */
   get failure(): Error | null {
     return this.#failure;
   }
 
   /**
    * Proposes an entry and resolves to the result of applying it here, once it is committed.
-   * @throws NotLeaderError: nothing was proposed; ask the server it names. OverloadedError: nothing was proposed, too much
-   * waits already. LeadershipLostError, StoppedError: the fate of the entry is as `maybeApplied` says. StateMachineError: this
-   * server has failed.
+   * @throws NotLeaderError if this server is not the leader. Nothing was proposed; try the server that the error names.
+   * @throws OverloadedError if too many bytes are pending. Nothing was proposed.
+   * @throws LeadershipLostError or StoppedError, whose `maybeApplied` says whether the entry may still be applied.
+   * @throws StateMachineError if this server has failed.
    */
   submit(entry: E): Promise<R> {
     if (this.#failure !== null) return Promise.reject(this.#failure);
@@ -159,13 +171,13 @@ export class Rsm<E, R> {
         const before = this.log.stateSize();
         const { index, term, isLeader } = this.log.start(entry);
         if (!isLeader) return reject(new NotLeaderError(this.log.leaderHint()));
-        // Should an earlier waiter be left at this index, its entry was cut from this log.
+        // If an earlier waiter is left at this index, its entry was truncated from this log.
         this.#reject(index, true);
         const bytes = this.log.stateSize() - before;
         this.#waiters.set(index, { term, bytes, resolve, reject });
         this.#pendingBytes += bytes;
       } finally {
-        // Perhaps there is room for one more.
+        // Wake the next caller of `drained` if there is capacity for another entry.
         this.#wakeDrained();
       }
     });
@@ -183,8 +195,8 @@ export class Rsm<E, R> {
   }
 
   /**
-   * Resolves once entries are taken again after an OverloadedError, or this server does not lead any more. Submit one then:
-   * that tells the next one who waits. Were all told at once, most would come in vain, each time.
+   * Resolves once entries are accepted again after an OverloadedError, or this server stops leading. The caller must then call
+   * `submit`, which wakes the next waiter. Waking one at a time avoids a thundering herd.
    */
   drained(): Promise<void> {
     if (!this.#isOverloaded()) return Promise.resolve();
@@ -192,13 +204,14 @@ export class Rsm<E, R> {
   }
 
   /**
-   * Puts all that is applied here into a snapshot, whatever the size of the log, and drops that part of the log.
-   * @throws what the state machine throws. Its state is what it was, so the server continues. DiskFullError: try again later
+   * Takes a snapshot of everything applied here, whatever the size of the log, and compacts the log up to that index.
+   * @throws whatever the state machine throws. Its state is unchanged, so the server continues.
+   * @throws DiskFullError if the disk has no space. Try again later.
    */
   async snapshot(): Promise<void> {
     if (this.#failure) throw this.#failure;
     const index = this.#lastApplied;
-    // One that is being made already may have begun before the last of these entries.
+    // A snapshot in progress may have begun before `index` was applied, so wait for it and check again.
     if (this.#saving !== null) await this.#saving;
     // The last snapshot holds this state.
     if (index <= this.log.status().lastIncludedIndex) return;
@@ -229,12 +242,12 @@ export class Rsm<E, R> {
     }
   }
 
-  /** Stops the log and this server; every call that waits is rejected. */
+  /** Stops the log and this server, and rejects every pending call. */
   kill(): void {
     this.log.kill();
   }
 
-  /** The only place that touches the state machine: one loop, one message after the other, nothing twice. */
+  /** The apply loop. It alone changes the state machine, and handles each message once and in order. */
   async #consume(): Promise<void> {
     try {
       if (this.#restoring !== null) await this.#restoring;
@@ -279,11 +292,11 @@ export class Rsm<E, R> {
     this.#lastApplied = message.index;
     this.#snapshotBytes = data.length;
     if (this.#backlogEnd <= message.index) this.#backlogEnd = Infinity;
-    // Their commands may be in it or not; the results are gone in either case.
+    // The snapshot may or may not include these waiters' commands, and their results are unavailable either way.
     for (const [index] of this.#waiters) if (index <= message.index) this.#reject(index, true);
   }
 
-  /** A promise only where the state machine takes its time. */
+  /** Restores a snapshot. Returns a promise only if the state machine restores asynchronously. */
   #restore(data: SnapshotBlob, index: number, name: string): void | Promise<void> {
     const fail = (cause: unknown): never => {
       throw failed(`restore ${name}`, cause);
@@ -313,12 +326,12 @@ export class Rsm<E, R> {
 
   #wakeDrained(): void {
     if (this.#drainWaiters.length === 0 || this.#isOverloaded()) return;
-    // Those who cannot submit anything here would not wake the next one, so all are woken.
+    // A waiter that cannot submit here would not wake the next one, so wake them all after a failure or loss of leadership.
     const isOver = this.#failure !== null || !this.log.getState().isLeader;
     for (let left = isOver ? this.#drainWaiters.length : 1; left > 0; left--) this.#drainWaiters.shift()?.();
   }
 
-  /** A leader that is alive but cannot commit must not take in without end what its clients send. */
+  /** Backpressure: a leader that cannot commit must not buffer its clients' commands without bound. */
   #isOverloaded(): boolean {
     return this.#pendingBytes >= this.#maxPendingBytes && this.log.getState().isLeader;
   }
@@ -330,7 +343,10 @@ export class Rsm<E, R> {
     if (++this.#newEntries >= this.#maxLogEntries) this.#beginSnapshot();
   }
 
-  /** A server that catches up takes its first snapshot early. The rest must not stay in the log until that grows again. */
+  /**
+   * A server that is catching up takes its first snapshot early. This takes another afterwards, to compact the rest of the
+   * backlog.
+   */
   #snapshotIfCaughtUp(): void {
     if (this.#backlogEnd === Infinity) return;
     const { appliedIndex, killed } = this.log.status();
@@ -350,17 +366,18 @@ export class Rsm<E, R> {
       if (!DISK_ERRORS.includes((cause as { code?: string }).code ?? "")) {
         this.#fail(failed(`make a snapshot up to entry ${this.#lastApplied}`, cause));
       }
-      // The next try comes when the log has grown again.
+      // Retry only when the log has grown again.
       this.#leastLogBytes = this.log.stateSize();
     });
   }
 
   /**
-   * A waiter of an earlier term is released: this server has seen a newer term, whose leader may or may not have the
-   * entry, and without further commands it might never be known here. Mere loss of leadership within the term releases
-   * nobody: no other leader of this term exists, the entry is still in this log, and followers that have stored it may
-   * yet commit it under the next leader, of whom this server will learn by its term. So a leader that is cut off keeps
-   * its waiters until it is reached again; callers who cannot wait that long set a limit.
+   * Rejects the waiters of earlier terms. The new leader may or may not have their entries, and without further commands this
+   * server might never find out.
+   *
+   * Stepping down within a term rejects no waiter: the term has no other leader, the entry is still in this log, and the next
+   * leader may yet commit it. So a partitioned leader keeps its waiters until it sees a newer term. A caller that cannot wait
+   * for that must set a timeout.
    */
   #onStateChange(): void {
     const { term } = this.log.getState();
@@ -392,7 +409,7 @@ export class Rsm<E, R> {
     this.#wakeDrained();
   }
 
-  /** Nothing is applied after a failed apply or restore: the state would no longer be that of the others. */
+  /** Stops the server for good. Applying entries after a failed apply or restore would make this replica diverge. */
   #fail(error: Error): void {
     this.#failure = error;
     this.log.kill();

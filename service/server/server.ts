@@ -1,3 +1,10 @@
+// The RPC handlers of a replicated service. Followers only redirect clients to the leader.
+//
+// The leader validates and authorizes commands, batches them (proposal-batcher.ts) and proposes them to the log (rsm.ts).
+// Client sessions (sessions.ts) deduplicate retries when the entries are applied. Queries pass a read barrier and then read the
+// local state (queries.ts). The leader also writes versions, its clock and its size limits into the log, so that all replicas
+// agree.
+
 import { InvalidArgumentError, isCount, RingMap, type CallOptions, type Clock } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/index.js";
 import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.js";
@@ -27,24 +34,24 @@ const MIN_POLL_TIMEOUT_MS = 1000;
 /** A server has caught up if its lag is below this, or below an election timeout if that is longer. */
 const MIN_LAG_LIMIT_MS = 1000;
 const ANYTHING: Check = () => true;
-/** The time in the log is at most so much behind the leader's clock, as a part of the time after which sessions are idle. */
+/** The leader refreshes the time in the log before a write if it is older than this fraction of the session idle timeout. */
 const TIME_PART = 1 / 6;
 
-/** A request on its way through the log. */
+/** A client request that has been proposed and has no reply yet. */
 interface UnderWay {
   readonly token: string;
   readonly firstSeq: number;
   readonly count: number;
-  /** Places of commands whose callers have given up. */
+  /** The number of null slots, which stand for cancelled commands. */
   readonly gaps: number;
   readonly reply: Promise<Reply>;
 }
 
 /** One server of a replicated service. */
 export class ReplicatedService<C, R, Q, A> {
-  /** Its replicated log, whose own service must be registered beside `service`. */
+  /** The consensus log. The caller must register the log's own RPC service in addition to `service`. */
   readonly raft: ReplicatedLog;
-  /** What clients and the other servers call. */
+  /** The RPC service that clients and the other servers call. */
   readonly service: Service;
   readonly #machine: StateMachine<C, R, Q, A>;
   readonly #guard: Guard<C, Q> | undefined;
@@ -57,15 +64,15 @@ export class ReplicatedService<C, R, Q, A> {
   readonly #limits: StateLimits;
   readonly #maxSessions: number;
   readonly #idleMs: number;
-  /** The term in which this server has last written settings into the log, and when. */
+  /** The term and the time at which this server last proposed a settings entry. */
   #settledTerm = 0;
   #settledAtMs = 0;
-  /** The last time seen in the log, and when that was. */
+  /** The latest time seen in the log, and the local time at which it was seen. */
   #logTimeMs = 0;
   #logTimeSeenMs = 0;
-  /** By session. */
+  /** The request in flight for each session id. */
   readonly #underWay = new RingMap<UnderWay>();
-  /** Registrations, by token. */
+  /** The registrations in progress, by token. */
   readonly #entering = new Map<string, Promise<Reply>>();
   readonly #queue: SessionQueue;
   readonly #bundler: ProposalBatcher<C>;
@@ -170,12 +177,12 @@ export class ReplicatedService<C, R, Q, A> {
     });
   }
 
-  /** Clients that are remembered. */
+  /** The number of open client sessions. */
   get sessions(): number {
     return this.#state.size;
   }
 
-  /** Those in the log, which hold for the next command. */
+  /** The size limits recorded in the log, which apply to the next command. */
   get limits(): StateLimits {
     return this.#state.limits;
   }
@@ -196,7 +203,7 @@ export class ReplicatedService<C, R, Q, A> {
     return isCurrent && ms <= this.#lagLimitMs && !this.isRestoring;
   }
 
-  /** Index of the last log entry that is in the state. */
+  /** The index of the last applied log entry. */
   get lastApplied(): number {
     return this.#rsm.lastApplied;
   }
@@ -221,12 +228,12 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#rsm.snapshot();
   }
 
-  /** Puts a command of the server's own into the log, if this server leads. Nobody hears what becomes of it. */
+  /** Proposes a command of the server itself, if it is the leader. This is fire-and-forget: errors are ignored. */
   protected propose(command: C): void {
     this.#rsm.submit([EntryKind.plain, command]).catch(() => {});
   }
 
-  /** @internal The same, but resolves once the command is applied. Rejects as `Rsm.submit` does. */
+  /** @internal Like `propose`, but resolves once the command is applied. Rejects as `Rsm.submit` does. */
   protected commit(command: C): Promise<unknown> {
     return this.#rsm.submit([EntryKind.plain, command]);
   }
@@ -254,7 +261,7 @@ export class ReplicatedService<C, R, Q, A> {
   /** @internal Called on the leader with a caller's authorized commands. Returns them as they go into the log. */
   protected annotate?(slots: readonly Slot<C>[], caller: Caller): readonly Slot<C>[];
 
-  /** Stops this server at once; its persister holds what it promised. */
+  /** Stops this server at once, like a crash. Everything that it has acknowledged is in its persister. */
   kill(): void {
     this.#rsm.kill();
   }
@@ -291,8 +298,8 @@ export class ReplicatedService<C, R, Q, A> {
   // ---- commands -----------------------------------------------------------------------------------------------------------
 
   /**
-   * A client that waits longer than it likes asks again. It gets the answer that is on its way, instead of a second entry in
-   * the log: that would only add to what makes the answers late.
+   * Proposes a client's request. A retry of a request that is still in flight shares its pending reply, because a second log
+   * entry would only add to the load that delayed the first.
    */
   #request([session, token, firstSeq, slots]: RequestArgs<C>): Promise<Reply> {
     const count = slots.length;
@@ -300,7 +307,7 @@ export class ReplicatedService<C, R, Q, A> {
     for (const slot of slots) if (slot === null) gaps++;
     const known = this.#underWay.get(session);
     const isRepeated = known?.token === token && known.firstSeq === firstSeq && known.count === count;
-    // A gap that is new must go through the log too.
+    // A retry in which more commands are cancelled must go through the log too.
     if (isRepeated && known.gaps === gaps) return known.reply;
     const forget = (): void => {
       if (this.#underWay.get(session) === one) this.#underWay.delete(session);
@@ -321,23 +328,24 @@ export class ReplicatedService<C, R, Q, A> {
     return reply;
   }
 
-  /** Others may be waiting for a session. */
+  /** Adds a request to release the session to a successful reply, if other clients are waiting for one. */
   #withWish(reply: Reply): Reply {
     if (reply[0] !== Status.ok || !this.#queue.takeReleaseRequest()) return reply;
     return [reply[0], reply[1], reply[2], LEAVE];
   }
 
-  /** What the log must say of a token: mostly nothing, which keeps it short. A new leader may not know the session yet. */
+  /** Returns null if the leader can verify the token, which keeps the entry short. A new leader may not know the session yet. */
   #proofOf(session: number, token: string): Proof {
     return this.#state.isOwner(session, token) ? null : token;
   }
 
   /**
-   * A request that was applied before goes through the log once more and finds its answers there. To look into the
-   * sessions here instead would be a read of the replicated state, and need a read barrier of its own.
+   * Proposes an entry, and turns its result or error into a reply. A request that was already applied goes through the log
+   * again and finds its cached results. Looking them up here would be a read of the replicated state, which needs a read
+   * barrier.
    *
-   * Uses callbacks instead of async functions, because every write passes here. While too much is under way the entry waits: the
-   * client could only try other servers in vain. `isFirst`: the entry has not waited yet.
+   * Under backpressure the entry waits here, because no other server could take it. `isFirst` is false once it has waited. This
+   * uses callbacks instead of async functions, because every write passes here.
    */
   #propose<T>(entry: Entry<C>, onAnswers: (answers: Results) => T, isFirst = true): Promise<T | Reply> {
     const elsewhere = this.#elsewhere();
@@ -354,12 +362,12 @@ export class ReplicatedService<C, R, Q, A> {
   };
 
   /**
-   * The first entry of ours in a log begins the rules by which it must be read; time and limits follow now and then. `isFirst`:
-   * false for an entry that those had left no room for. They must not take its place again.
+   * Submits an entry, preceded by a version entry if the log has none, and by a settings entry (time and limits) if one is due.
+   * `isFirst` is false for an entry that has waited under backpressure: a periodic settings entry must not crowd it out again.
    */
   #submit(entry: Entry<C>, isFirst: boolean): Promise<Results> {
     if (this.#state.rules < FIRST_RULES) {
-      // Not together: with Paxos a later entry can be chosen where an earlier one is not.
+      // Wait until the version entry is applied: with Paxos, a later entry can be chosen even if an earlier one is not.
       return this.#upgrader.begin().then(() => this.#submit(entry, isFirst));
     }
     const now = this.#clock.now();
@@ -374,7 +382,7 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#rsm.submit(entry);
   }
 
-  /** The time that the log would show now. It stands still while there is no leader, and every session gets that time too. */
+  /** Estimates the current log time. That clock stops while there is no leader, so an outage does not age the sessions. */
   #logTime(): number {
     const now = this.#clock.now();
     if (this.#state.timeMs > this.#logTimeMs || this.#logTimeSeenMs === 0) {
@@ -386,7 +394,7 @@ export class ReplicatedService<C, R, Q, A> {
 
   // ---- sessions -----------------------------------------------------------------------------------------------------------
 
-  /** Where all sessions are in use, clients take turns: the first one to come is the first to get a session that ends. */
+  /** Opens a session. If all sessions are in use, clients queue for one in FIFO order. Retries share one registration. */
   #register(token: string): Promise<Reply> {
     const known = this.#entering.get(token);
     if (known !== undefined) return known;
@@ -405,7 +413,7 @@ export class ReplicatedService<C, R, Q, A> {
         // Many sessions may have become idle together.
         if (this.#state.hasRoom(this.#maxSessions, this.#logTime())) this.#queue.callNext();
         if (reply[0] === Status.ok) return [reply[0], reply[1], [reply[2][0], this.#idleMs]];
-        // Another one may have been quicker.
+        // "expired" means that another client took the free session first, so queue again.
         if (reply[0] !== Status.expired) return reply;
       }
       await this.#queue.wait(isNext);
@@ -413,7 +421,7 @@ export class ReplicatedService<C, R, Q, A> {
     }
   }
 
-  // ---- questions ----------------------------------------------------------------------------------------------------------
+  // ---- queries ------------------------------------------------------------------------------------------------------------
 
   #passBarrier(): Promise<Reply | null> {
     return this.#rsm.read(() => null).catch((error: unknown) => replyToError(this.raft, error));
@@ -421,7 +429,7 @@ export class ReplicatedService<C, R, Q, A> {
 
   // ---- refusals -----------------------------------------------------------------------------------------------------------
 
-  /** What most calls to a follower come to, without the cost of an error that says so. */
+  /** Returns the refusal if this server has failed or is not the leader, and otherwise null. It avoids the cost of an Error. */
   #elsewhere(): Reply | null {
     const { failure } = this.#rsm;
     if (failure !== null) return replyToError(this.raft, failure);
@@ -430,8 +438,8 @@ export class ReplicatedService<C, R, Q, A> {
 }
 
 /**
- * Starts one server of a replicated service from what its persister holds.
- * @throws InvalidArgumentError for wrong settings; StateMachineError where the stored snapshot cannot be restored.
+ * Starts one server of a replicated service from the state in its persister.
+ * @throws InvalidArgumentError if a setting is invalid; StateMachineError if the stored snapshot cannot be restored.
  */
 export function startService<C, R, Q, A>(options: ServiceOptions<C, R, Q, A>): ReplicatedService<C, R, Q, A> {
   return new ReplicatedService(options);

@@ -8,12 +8,12 @@ export const WAKE_SLICE = 256;
 /** The queue of clients that wait for a session while all are in use. It has one timer, however many wait. */
 export class SessionQueue {
   readonly #clock: Clock;
-  /** Clients that were woken in vain. They stand before all others, the last one first. */
+  /** Clients that were woken but got no session. They go before all others, in LIFO order. */
   readonly #front: (() => void)[] = [];
   readonly #waiting = new Queue<() => void>();
   /** Clients that `callAll` has yet to wake. */
   readonly #called = new Queue<() => void>();
-  /** How many clients should be asked to leave their sessions. */
+  /** How many clients should be asked to release their sessions. */
   #wanted = 0;
   #lookTimer: TimerHandle | undefined;
   #wakeTimer: TimerHandle | undefined;
@@ -53,7 +53,7 @@ export class SessionQueue {
     if (this.#wakeTimer === undefined) this.#wakeSlice();
   }
 
-  /** Returns whether a client should be asked to leave its session: once for each client that waits. */
+  /** Returns whether a client should be asked to release its session. It returns true once for each waiting client. */
   takeReleaseRequest(): boolean {
     if (this.#wanted === 0) return false;
     this.#wanted--;

@@ -1,3 +1,9 @@
+// Client sessions, which make commands exactly-once (Raft dissertation §6.3).
+//
+// `Sessions` wraps the service's state machine and interprets every log entry. Each session records its last sequence number
+// and caches the results of its last request, so a retry gets the cached results instead of being applied again. Idle sessions
+// are evicted in LRU order by the time recorded in the log, so that all replicas evict the same ones.
+
 import { decode, encode, InvariantError } from "../../runtime/index.js";
 import { bytesOf, keep, type Result } from "../results.js";
 import { LruMap, Linked } from "./lru-map.js";
@@ -16,23 +22,23 @@ import type { SnapshotChunks } from "../snapshot-chunks.js";
 import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, type Versions } from "../versions.js";
 
 /**
- * The result of an entry: answers, or the id of a new session. Null if nothing was done, because there is no such session or no
- * room for a new one. For a bundle, the result of each request.
+ * The result of an entry: the results of its commands, or the id of a new session. Null if nothing was done, because the
+ * session does not exist or the session limit is reached. For a bundle, the result of each request.
  */
 export type Results = readonly (Result | Results)[] | null;
 
-/** One client's memory in the replicated state (dissertation §6.3). */
+/** One client's deduplication record in the replicated state (dissertation §6.3). */
 class Session extends Linked {
   readonly id: number;
-  /** Drawn by the client: no other client can guess it and write in its name. */
+  /** A random secret chosen by the client, so that no other client can write in its session. */
   readonly token: string;
-  /** The number of its last applied command. */
+  /** The sequence number of the session's last applied command. */
   last: number;
-  /** When it was last used, by the time in the log. */
+  /** The log time at which the session was last used. */
   usedAtMs: number;
   /**
-   * Answers to the numbers up to and including `last`, of the last request that applied something. A client has one request
-   * outstanding and numbers its commands upwards, so it can ask for no older answer.
+   * The cached results of the last request that applied a command, ending at sequence number `last`. A client has one request
+   * in flight and its sequence numbers increase, so it never needs an older result.
    */
   answers: readonly Result[] = [];
 
@@ -47,43 +53,43 @@ class Session extends Linked {
 
 export type SessionRow = readonly [id: number, token: string, last: number, usedAtMs: number, ...answers: Result[]];
 
-/** How a service reads what version 0.1 wrote, in a format of its own for each kind of service. */
+/** Converts the entries and snapshots of release 0.1, whose format depends on the kind of service. */
 export interface OldFormat<C> {
   entry(entry: unknown): Entry<C>;
   snapshot(snapshot: Uint8Array): { readonly sessions: readonly SessionRow[]; readonly parts: readonly Uint8Array[] };
 }
 
-/** Of state machines of the user's: commands without sessions, and snapshots as the state machine made them. */
+/** The 0.1 format of user-defined state machines: commands without sessions, and the machine's own snapshot bytes. */
 const PLAIN: OldFormat<never> = {
   entry: (command) => [EntryKind.plain, command as never],
   snapshot: (part) => ({ sessions: [], parts: [part] }),
 };
 
 export interface SessionsOptions<C> {
-  /** The state machine knows the rules up to these. */
+  /** The newest state machine version that this server supports. */
   readonly newestRules?: number;
   readonly old?: OldFormat<C>;
-  /** Beyond so many bytes of kept answers, those of the clients that wrote longest ago are forgotten. Numbers do not count. */
+  /** Maximum bytes of cached results, not counting numbers. Beyond it, results are evicted in LRU order. */
   readonly maxAnswerBytes?: number;
-  /** A session that was not used for so long gives way to a new one. */
+  /** A session that has been idle for this long may be evicted for a new one. */
   readonly idleMs?: number;
 }
 
-/** Longer than a client waits before it opens a new session instead of using its old one. */
+/** The default idle timeout of a session. A client replaces an idle session well before this time. */
 export const SESSION_IDLE_MS = 30_000;
 
 const MAX_ANSWER_BYTES = 64 << 20;
-/** A part of a snapshot holds so many sessions. */
+/** Maximum sessions in one snapshot chunk. */
 const SESSIONS_IN_PART = 4096;
-/** A part ends early once its sessions have this many answers, so that it is quick to encode. */
+/** A chunk ends early once its sessions have this many cached results, so that it is quick to encode. */
 const ANSWERS_IN_PART = 32_768;
 
 /**
- * Makes each command of each client happen once, whatever the state machine is. Part of the replicated state: it changes
- * only in apply, from what stands in the log.
+ * Applies each client command exactly once, for any state machine. The sessions are replicated state: they change only by
+ * applying the log.
  *
- * A session's id is the index of the log entry that opened it. Indexes are never used twice, so a late duplicate of a
- * registration can make a session that nobody uses, but never revive an old one.
+ * A session's id is the index of the log entry that opened it. Indexes are never reused, so a late duplicate of a registration
+ * can create an unused session, but never revive an old one.
  */
 export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   readonly #machine: StateMachine<C, R>;
@@ -114,7 +120,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return this.#sessions.size;
   }
 
-  /** Those that hold for the next entry; 0 for the ones of version 0.1. */
+  /** The state machine version that applies to the next entry. It is 0 for a log in the format of release 0.1. */
   get rules(): number {
     return this.#rules;
   }
@@ -123,7 +129,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return this.#clusterVersion;
   }
 
-  /** The time in the log: that of the leaders' clocks, one after the other, while the service runs. */
+  /** The log time: a replicated clock that each leader advances in turn while the service runs. */
   get timeMs(): number {
     return this.#timeMs;
   }
@@ -132,12 +138,12 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return this.#limits;
   }
 
-  /** Whether the session is there and this is its token. No other client ever gets the session, so that stays true. */
+  /** Returns whether the session exists and has this token. A session never changes its owner, so the check cannot go stale. */
   isOwner(id: number, token: string): boolean {
     return this.#sessions.get(id)?.token === token;
   }
 
-  /** Whether a new session would find room among `maxSessions`, at this time in the log. */
+  /** Returns whether a session could be opened at log time `timeMs`: fewer than `maxSessions` exist, or one can be evicted. */
   hasRoom(maxSessions: number, timeMs = this.#timeMs): boolean {
     if (this.#sessions.size < maxSessions) return true;
     const { oldest } = this.#sessions;
@@ -175,14 +181,14 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
         return [];
       }
       default:
-        // Skipping it would let this server drift away from those that understand it.
+        // Skipping an unknown entry would make this replica diverge from those that understand it.
         throw new InvariantError(`entry ${index} holds a command that this version does not know; ${RUN_THE_SAME}`);
     }
   }
 
   /**
-   * A client that is at work keeps its session: to take it away for another's would only make that one the next to go.
-   * Version 0.1 did so.
+   * Opens a session, evicting only idle ones: evicting an active client would make it evict another in turn. Entries of release
+   * 0.1 (`isOld`) evict active sessions too, as that release did.
    */
   #open(index: number, token: string, maxSessions: number, isOld: boolean): Results {
     if (!isOld) {
@@ -200,8 +206,8 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   /**
-   * A command whose number the session has seen is not applied again; it gets the answer of the first time. So does a place
-   * left empty: whichever copy of a request comes first decides.
+   * Applies the commands of a request. A command whose sequence number the session has seen is not applied again, and gets its
+   * cached result. The same holds for a cancelled (null) slot: the first copy of a request in the log decides.
    */
   #applyAll(session: Session, firstSeq: number, slots: readonly Slot<C>[], context: ApplyContext): readonly Result[] {
     const { last, answers: kept } = session;
@@ -223,7 +229,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return answers;
   }
 
-  /** Who asks again for one of them learns that its command was applied, and nothing more. */
+  /** Evicts cached results in LRU order. A client that retries such a command learns only that it was applied. */
   #forgetAnswers(): void {
     while (this.#answerBytes > this.#maxAnswerBytes) {
       const session = this.#sessions.sweep();
@@ -233,7 +239,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     }
   }
 
-  /** The session, now the most recently used; undefined where it has expired, never was, or belongs to another client. */
+  /** Returns the session and marks it as most recently used. Returns undefined if it does not exist or the token is wrong. */
   #use(id: number, token: Proof): Session | undefined {
     const session = this.#sessions.get(id);
     if (session === undefined || (token !== null && session.token !== token)) return undefined;
@@ -247,9 +253,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     return this.#sessions.delete(id);
   }
 
-  /** Forgets those that were used longest ago: so did version 0.1. */
+  /** Evicts the least recently used sessions, idle or not, as release 0.1 did. */
   #makeRoom(maxSessions: number): void {
-    // The last one stays: it has just come, or has just been answered.
+    // Keep the newest session, which has just been opened or used.
     while (this.#sessions.size > 1) {
       if (this.#sessions.size <= maxSessions && this.#answerBytes <= this.#maxAnswerBytes) break;
       this.#dropOldest();
@@ -261,7 +267,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
     if (oldest !== undefined) this.#drop(oldest.id);
   }
 
-  /** No generator itself: what it gives is the state of this moment, also where it is asked for later. */
+  /** Captures the state at the time of the call. It must not be a generator, which would read the state only when iterated. */
   snapshot(): Iterable<Uint8Array> {
     const parts = partsOf(this.#sessions);
     const head: Head = [this.#rules, parts.length, this.#timeMs, ...writtenLimits(this.#limits)];
@@ -313,11 +319,11 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
 const RUN_THE_SAME = "run the release that the others run";
 
-/** The first part of a snapshot, after its `ClusterTag`. */
+/** The first chunk of a snapshot, after its `ClusterTag`. */
 type Head = [rules: number, sessionParts: number, timeMs: number, ...limits: WrittenLimits];
 const OLD_HEAD: Head = [0, 0, 0, 0, 0, 0];
 
-/** A session at one moment. It shares the list of answers, which is only ever replaced. */
+/** A point-in-time copy of a session. It shares the list of results, which is copy-on-write. */
 type SavedSession = readonly [id: number, token: string, last: number, usedAtMs: number, answers: readonly Result[]];
 
 function partsOf(sessions: Iterable<Session>): SavedSession[][] {
