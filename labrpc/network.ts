@@ -34,8 +34,7 @@ export class Network {
    * @throws InvalidArgumentError if an end of that name exists.
    */
   makeEnd(name: string, serverName?: string): ClientEnd {
-    if (this.#ends.has(name))
-      throw new InvalidArgumentError(`there is an end "${name}" already; ends need names of their own`);
+    if (this.#ends.has(name)) throw new InvalidArgumentError(`an end "${name}" already exists; choose a unique name`);
     const end = new End(name, this.#state);
     this.#ends.set(name, end);
     if (serverName !== undefined) {
@@ -104,7 +103,7 @@ export class Network {
   getCount(name: string): number {
     const server = this.#slots.get(name)?.lastServer;
     if (!server)
-      throw new InvalidArgumentError(`no server "${name}" was ever added; known are ${this.#knownServers()}`);
+      throw new InvalidArgumentError(`no server "${name}" was ever added; known servers: ${this.#knownServers()}`);
     return server.getCount();
   }
 

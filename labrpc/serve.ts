@@ -21,12 +21,12 @@ export function checkMethod(method: unknown): asserts method is string {
   const dot = typeof method === "string" ? method.lastIndexOf(".") : -1;
   if (dot >= 1 && dot < (method as string).length - 1) return;
   const found = typeof method === "string" ? `"${method.slice(0, MAX_QUOTED_LENGTH)}"` : typeof method;
-  throw new RemoteError("BAD_METHOD", `a call names "Service.Method", not ${found}`);
+  throw new RemoteError("BAD_METHOD", `a method name must have the form "Service.Method", not ${found}`);
 }
 
 const MAX_QUOTED_LENGTH = 100;
 
-type Answer = (reply: Uint8Array | RemoteError) => void;
+type Respond = (reply: Uint8Array | RemoteError) => void;
 
 /**
  * Dispatches one request. `respond` gets the encoded reply or the error for the caller: synchronously, or later if the handler
@@ -37,12 +37,12 @@ export function serve(
   method: string,
   args: unknown,
   server: string,
-  answer: Answer,
+  respond: Respond,
   caller?: Caller,
 ): boolean {
   const handler = services.accept(method);
-  if (!(handler instanceof RemoteError)) return carryOut(handler, method, args, server, answer, caller);
-  answer(handler);
+  if (!(handler instanceof RemoteError)) return carryOut(handler, method, args, server, respond, caller);
+  respond(handler);
   return false;
 }
 
@@ -52,29 +52,29 @@ export function carryOut(
   method: string,
   args: unknown,
   server: string,
-  answer: Answer,
+  respond: Respond,
   caller?: Caller,
 ): boolean {
   let reply: Uint8Array | RemoteError;
   try {
     const result: unknown = handler(args, caller);
     if (isThenable(result)) {
-      answerLater(result, method, server, answer);
+      respondLater(result, method, server, respond);
       return true;
     }
     reply = encodeReply(method, server, result);
   } catch (error) {
     reply = failure(method, server, error);
   }
-  answer(reply);
+  respond(reply);
   return false;
 }
 
 /** Responds once the handler's promise settles. It uses callbacks, because an async function costs three more promises. */
-function answerLater(result: PromiseLike<unknown>, method: string, server: string, answer: Answer): void {
+function respondLater(result: PromiseLike<unknown>, method: string, server: string, respond: Respond): void {
   Promise.resolve(result).then(
-    (reply) => answer(encodeReply(method, server, reply)),
-    (error: unknown) => answer(failure(method, server, error)),
+    (reply) => respond(encodeReply(method, server, reply)),
+    (error: unknown) => respond(failure(method, server, error)),
   );
 }
 
@@ -88,10 +88,10 @@ function encodeReply(method: string, server: string, reply: unknown): Uint8Array
   try {
     if (reply !== null && reply !== undefined) return encode(reply, "reply");
   } catch (cause) {
-    const message = `the handler of "${method}" on server "${server}" returned what cannot be carried: `;
+    const message = `the handler of "${method}" on server "${server}" returned a value that cannot be encoded: `;
     return new RemoteError("BAD_REPLY", message + (cause as Error).message, { cause });
   }
-  const advice = "return an object, {} if there is nothing to say";
+  const advice = "return an object, or {} for an empty reply";
   const message = `the handler of "${method}" on server "${server}" returned ${String(reply)}; ${advice}`;
   return new RemoteError("BAD_REPLY", message);
 }

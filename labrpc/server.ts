@@ -20,9 +20,7 @@ export function makeService(name: string, handlers: Record<string, Handler>): Se
 
 function checkName(what: string, name: string): void {
   if (typeof name !== "string" || name === "" || name.includes(".")) {
-    throw new InvalidArgumentError(
-      `the name of ${what} must be a string that is not empty and has no dot, not "${name}"`,
-    );
+    throw new InvalidArgumentError(`the name of ${what} must be a non-empty string without a dot, not "${name}"`);
   }
 }
 
@@ -66,7 +64,7 @@ export class Server {
     const service = this.#services.get(serviceName);
     if (!service) {
       const candidates = [...this.#services.keys()];
-      const message = `no service "${serviceName}" for the call "${name}"; known are ${list(candidates)}`;
+      const message = `no service "${serviceName}" for the call "${name}"; known services: ${list(candidates)}`;
       return new RemoteError("UNKNOWN_SERVICE", message, { candidates });
     }
     const candidates = [...service.handlers.keys()];

@@ -8,22 +8,22 @@ export class Backoff {
   readonly #random: Random;
   readonly #minMs: number;
   readonly #maxMs: number;
-  readonly #leastPart: number;
+  readonly #minFraction: number;
   #limitMs: number;
 
   /** `minFraction` is the shortest delay as a fraction of the upper bound, from 0 to 1. */
-  constructor(random: Random, minMs: number, maxMs: number, leastPart = 0.5) {
+  constructor(random: Random, minMs: number, maxMs: number, minFraction = 0.5) {
     this.#random = random;
     this.#minMs = this.#limitMs = minMs;
     this.#maxMs = maxMs;
-    this.#leastPart = leastPart;
+    this.#minFraction = minFraction;
   }
 
   /** Returns the next delay, in milliseconds. */
   next(): number {
-    const pauseMs = this.#limitMs * (this.#leastPart + this.#random.next() * (1 - this.#leastPart));
+    const delayMs = this.#limitMs * (this.#minFraction + this.#random.next() * (1 - this.#minFraction));
     this.#limitMs = Math.min(this.#limitMs * 2, this.#maxMs);
-    return pauseMs;
+    return delayMs;
   }
 
   reset(): void {

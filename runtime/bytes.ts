@@ -1,17 +1,17 @@
-export function bytesIn(parts: readonly Uint8Array[]): number {
+export function bytesIn(chunks: readonly Uint8Array[]): number {
   let bytes = 0;
-  for (const part of parts) bytes += part.length;
+  for (const chunk of chunks) bytes += chunk.length;
   return bytes;
 }
 
-export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
-  const whole = new Uint8Array(bytesIn(parts));
+export function concatBytes(chunks: readonly Uint8Array[]): Uint8Array {
+  const joined = new Uint8Array(bytesIn(chunks));
   let offset = 0;
-  for (const part of parts) {
-    whole.set(part, offset);
-    offset += part.length;
+  for (const chunk of chunks) {
+    joined.set(chunk, offset);
+    offset += chunk.length;
   }
-  return whole;
+  return joined;
 }
 
 /** Returns the length of a string in UTF-8 bytes. */
@@ -20,7 +20,7 @@ export function utf8Length(text: string): number {
 }
 
 /** The size of a slab. Pooling pays because V8 takes 300 ns to allocate an ArrayBuffer, but only 30 ns for a view of one. */
-const POOL_BYTES = 8192;
+const SLAB_BYTES = 8192;
 const LARGEST_POOLED = 1024;
 
 /**
@@ -29,17 +29,17 @@ const LARGEST_POOLED = 1024;
  * entries of a log.
  */
 export class BytePool {
-  #piece = new ArrayBuffer(0);
+  #slab = new ArrayBuffer(0);
   #used = 0;
 
   own(bytes: Uint8Array): Uint8Array {
     const { length } = bytes;
     if (length > LARGEST_POOLED) return new Uint8Array(bytes);
-    if (this.#used + length > this.#piece.byteLength) {
-      this.#piece = new ArrayBuffer(POOL_BYTES);
+    if (this.#used + length > this.#slab.byteLength) {
+      this.#slab = new ArrayBuffer(SLAB_BYTES);
       this.#used = 0;
     }
-    const copy = new Uint8Array(this.#piece, this.#used, length);
+    const copy = new Uint8Array(this.#slab, this.#used, length);
     copy.set(bytes);
     this.#used += length;
     return copy;

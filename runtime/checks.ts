@@ -47,33 +47,33 @@ export function hidden<T>(check: Check<T>): Check<T> {
   return Object.assign(quiet, check);
 }
 
-const boundsOf = (least: number, most: number): string =>
-  most === Number.MAX_SAFE_INTEGER ? `, ${least} or more` : ` from ${least} to ${most}`;
+const boundsOf = (min: number, max: number): string =>
+  max === Number.MAX_SAFE_INTEGER ? `, ${min} or more` : ` from ${min} to ${max}`;
 
 /** Returns a check for an integer within inclusive bounds. `unit` appears in the error message. */
-export function integer(least = 0, most = Number.MAX_SAFE_INTEGER, unit = ""): Check<number> {
-  const expected = `a whole number${unit && ` of ${unit}`}${boundsOf(least, most)}`;
+export function integer(min = 0, max = Number.MAX_SAFE_INTEGER, unit = ""): Check<number> {
+  const expected = `an integer${unit && ` number of ${unit}`}${boundsOf(min, max)}`;
   const check = (value: unknown, field: string): number => {
-    if (Number.isSafeInteger(value) && (value as number) >= least && (value as number) <= most) return value as number;
+    if (Number.isSafeInteger(value) && (value as number) >= min && (value as number) <= max) return value as number;
     throw mustBe(field, expected, value);
   };
   return Object.assign(check, { fromText: (given: string) => (/^-?\d+$/.test(given) ? Number(given) : given) });
 }
 
 /** Returns a check for a number above 0, which need not be an integer. */
-export function positive(most = Number.MAX_VALUE): Check<number> {
+export function positive(max = Number.MAX_VALUE): Check<number> {
   const check = (value: unknown, field: string): number => {
-    if (typeof value === "number" && value > 0 && value <= most) return value;
-    throw mustBe(field, `a number above 0${most < Number.MAX_VALUE ? `, ${most} at most` : ""}`, value);
+    if (typeof value === "number" && value > 0 && value <= max) return value;
+    throw mustBe(field, `a number above 0${max < Number.MAX_VALUE ? `, ${max} at most` : ""}`, value);
   };
   return Object.assign(check, { fromText: (given: string) => (Number.isNaN(Number(given)) ? given : Number(given)) });
 }
 
 /** Returns a check for a number within inclusive bounds, which need not be an integer. */
-export function number(least: number, most: number): Check<number> {
+export function number(min: number, max: number): Check<number> {
   return (value, field) => {
-    if (typeof value === "number" && value >= least && value <= most) return value;
-    throw mustBe(field, `a number from ${least} to ${most}`, value);
+    if (typeof value === "number" && value >= min && value <= max) return value;
+    throw mustBe(field, `a number from ${min} to ${max}`, value);
   };
 }
 
@@ -92,7 +92,7 @@ export const boolean: Check<boolean> = Object.assign(
 
 export const nonEmpty: Check<string> = (value, field) => {
   if (typeof value === "string" && value !== "") return value;
-  throw mustBe(field, "a string that is not empty", value);
+  throw mustBe(field, "a non-empty string", value);
 };
 
 export function oneOf<const T extends string>(words: readonly T[]): Check<T> {
@@ -147,17 +147,17 @@ const within = (field: string, name: string): string => (field === "" ? name : `
 
 function unknownField(field: string, name: string, known: readonly string[]): InvalidArgumentError {
   const near = nearest(name, known);
-  const hint = near === undefined ? `known are ${known.join(", ")}` : `did you mean ${near}?`;
+  const hint = near === undefined ? `valid settings: ${known.join(", ")}` : `did you mean ${near}?`;
   return new InvalidArgumentError(`unknown setting ${field}; ${hint}`, field);
 }
 
 /** A shorter prefix is too ambiguous for a suggestion. */
-const LEAST_PREFIX = 3;
+const MIN_PREFIX_LENGTH = 3;
 
 /** Returns a "did you mean" suggestion: the known name of which `typed` is a unique prefix or a typo, or else undefined. */
 export function nearest(typed: string, known: readonly string[]): string | undefined {
   const wanted = plain(typed);
-  const begun = known.filter((candidate) => wanted.length >= LEAST_PREFIX && plain(candidate).startsWith(wanted));
+  const begun = known.filter((candidate) => wanted.length >= MIN_PREFIX_LENGTH && plain(candidate).startsWith(wanted));
   if (begun.length === 1) return begun[0];
   let best: string | undefined;
   let bestDistance = Math.max(1, Math.floor(wanted.length / 3)) + 1;

@@ -1,7 +1,7 @@
 import { assert } from "./errors.js";
 
 /** The number of slots in a chunk. It is a power of two, so that shifts and masks can locate an index. */
-const PIECE = 1024;
+const CHUNK_SIZE = 1024;
 
 /**
  * A sparse array for the uncompacted tail of a log, addressed by log index. The values are stored in fixed-size chunks, so that
@@ -14,7 +14,7 @@ export class ChunkedArray<T> {
   last: number;
   /** The index of the first slot in the first chunk. */
   #start: number;
-  #pieces: (T | undefined)[][] = [];
+  #chunks: (T | undefined)[][] = [];
 
   constructor(base: number) {
     this.base = base;
@@ -24,15 +24,15 @@ export class ChunkedArray<T> {
 
   at(index: number): T | undefined {
     if (index <= this.base || index > this.last) return undefined;
-    const place = index - this.#start;
-    return this.#pieces[place >>> 10]?.[place & (PIECE - 1)];
+    const offset = index - this.#start;
+    return this.#chunks[offset >>> 10]?.[offset & (CHUNK_SIZE - 1)];
   }
 
   set(index: number, value: T): void {
-    assert(index > this.base, () => `index ${index} was dropped with all up to ${this.base}`);
-    const place = index - this.#start;
-    const piece = (this.#pieces[place >>> 10] ??= []);
-    piece[place & (PIECE - 1)] = value;
+    assert(index > this.base, () => `index ${index} has been dropped (the array starts after ${this.base})`);
+    const offset = index - this.#start;
+    const chunk = (this.#chunks[offset >>> 10] ??= []);
+    chunk[offset & (CHUNK_SIZE - 1)] = value;
     if (index > this.last) this.last = index;
   }
 
@@ -49,14 +49,14 @@ export class ChunkedArray<T> {
   /** Drops the values up to `index`. */
   drop(index: number): void {
     if (index >= this.last) return this.clear(index);
-    const place = index + 1 - this.#start;
-    const whole = place >>> 10;
-    if (whole > 0) this.#pieces.splice(0, whole);
+    const offset = index + 1 - this.#start;
+    const fullChunks = offset >>> 10;
+    if (fullChunks > 0) this.#chunks.splice(0, fullChunks);
     // Skip the slots that are already cleared, so that dropping values one at a time stays cheap.
-    const first = whole > 0 ? 0 : this.base + 1 - this.#start;
-    const piece = this.#pieces[0] ?? [];
-    for (let at = Math.min(place & (PIECE - 1), piece.length) - 1; at >= first; at--) piece[at] = undefined;
-    this.#start += whole * PIECE;
+    const first = fullChunks > 0 ? 0 : this.base + 1 - this.#start;
+    const chunk = this.#chunks[0] ?? [];
+    for (let at = Math.min(offset & (CHUNK_SIZE - 1), chunk.length) - 1; at >= first; at--) chunk[at] = undefined;
+    this.#start += fullChunks * CHUNK_SIZE;
     this.base = index;
   }
 
@@ -64,16 +64,16 @@ export class ChunkedArray<T> {
   cut(index: number): void {
     if (index > this.last) return;
     if (index <= this.base + 1) return this.clear(this.base);
-    const place = index - this.#start;
-    this.#pieces.length = Math.min(this.#pieces.length, (place >>> 10) + 1);
-    const piece = this.#pieces[place >>> 10];
-    if (piece !== undefined) piece.length = Math.min(piece.length, place & (PIECE - 1));
+    const offset = index - this.#start;
+    this.#chunks.length = Math.min(this.#chunks.length, (offset >>> 10) + 1);
+    const chunk = this.#chunks[offset >>> 10];
+    if (chunk !== undefined) chunk.length = Math.min(chunk.length, offset & (CHUNK_SIZE - 1));
     this.last = index - 1;
   }
 
   /** Drops everything; the next index is the one after `base`. */
   clear(base: number): void {
-    this.#pieces = [];
+    this.#chunks = [];
     this.#start = base + 1;
     this.base = base;
     this.last = base;

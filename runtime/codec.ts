@@ -29,9 +29,9 @@ let sawNegativeZero = false;
  * The result is never overwritten, but it is a slice of a shared arena of up to a megabyte, which lives as long as any of its
  * slices. Copy bytes that you keep: see `BytePool`.
  *
- * @throws EncodeError for everything that would not survive a round trip: functions, symbols, bigints outside of -2^63 to 2^64
- * - 1, class instances (including Date, Map and Set), undefined inside an object or array, strings with a lone surrogate,
- * `__proto__` and symbol keys, circular references, and nesting deeper than 100 levels.
+ * @throws EncodeError for everything that would not survive a round trip: functions, symbols, bigints outside of
+ * -2^63 to 2^64 - 1, class instances (including Date, Map and Set), undefined inside an object or array, strings with a lone
+ * surrogate, `__proto__` and symbol keys, circular references, and nesting deeper than 100 levels.
  */
 export function encode(value: unknown, what = "value"): Uint8Array {
   return pack(value, what, 0);
@@ -44,7 +44,7 @@ export function encodeBriefly(value: unknown, what = "value"): Uint8Array {
 
 function pack(value: unknown, what: string, mode: number): Uint8Array {
   sawNegativeZero = false;
-  if (value !== undefined && !isCarried(value, 0)) {
+  if (value !== undefined && !isEncodable(value, 0)) {
     throw new EncodeError(findProblem(value, what, []) ?? `${what} changed while it was being encoded`);
   }
   const bytes = packr.pack(sawNegativeZero ? markNegativeZeros(value) : value, mode);
@@ -52,7 +52,7 @@ function pack(value: unknown, what: string, mode: number): Uint8Array {
   return bytes;
 }
 
-function isCarried(value: unknown, depth: number): boolean {
+function isEncodable(value: unknown, depth: number): boolean {
   switch (typeof value) {
     case "number":
       if (value === 0 && Object.is(value, -0)) sawNegativeZero = true;
@@ -64,13 +64,13 @@ function isCarried(value: unknown, depth: number): boolean {
     case "bigint":
       return fits64Bits(value);
     case "object":
-      return value === null || isContainerCarried(value, depth);
+      return value === null || isContainerEncodable(value, depth);
     default:
       return false;
   }
 }
 
-function isContainerCarried(value: object, depth: number): boolean {
+function isContainerEncodable(value: object, depth: number): boolean {
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Uint8Array.prototype || prototype === Buffer.prototype) return true;
   if (depth === MAX_DEPTH) return false;
@@ -80,14 +80,14 @@ function isContainerCarried(value: object, depth: number): boolean {
       const element = array[i];
       // Numbers are most of what the protocols send.
       if (typeof element === "number" && element !== 0) continue;
-      if (!isCarried(element, depth + 1)) return false;
+      if (!isEncodable(element, depth + 1)) return false;
     }
     return true;
   }
   if (prototype !== Object.prototype && prototype !== null) return false;
   for (const key of Object.keys(value)) {
     if (key === "__proto__" || !isWellFormed(key)) return false;
-    if (!isCarried((value as Record<string, unknown>)[key], depth + 1)) return false;
+    if (!isEncodable((value as Record<string, unknown>)[key], depth + 1)) return false;
   }
   return Object.getOwnPropertySymbols(value).length === 0;
 }
@@ -109,23 +109,23 @@ function findProblem(value: unknown, at: string, inside: object[]): string | nul
     case "boolean":
       return null;
     case "string":
-      return isWellFormed(value) ? null : `${at} is a string with half a surrogate pair, which UTF-8 cannot carry`;
+      return isWellFormed(value) ? null : `${at} is a string with a lone surrogate, which UTF-8 cannot encode`;
     case "bigint":
-      return fits64Bits(value) ? null : `${at} is a bigint that 64 bits cannot hold`;
+      return fits64Bits(value) ? null : `${at} is a bigint that does not fit into 64 bits`;
     case "undefined":
       return `${at} is undefined; leave it out, or send null`;
     case "object":
       return value === null ? null : findContainerProblem(value, at, inside);
     default:
-      return `${at} is a ${typeof value}; only plain data can be carried`;
+      return `${at} is a ${typeof value}; only plain data can be encoded`;
   }
 }
 
 function findContainerProblem(value: object, at: string, inside: object[]): string | null {
-  if (inside.includes(value)) return `${at} contains itself; only trees can be carried`;
+  if (inside.includes(value)) return `${at} is a circular reference, which cannot be encoded`;
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === Uint8Array.prototype || prototype === Buffer.prototype) return null;
-  if (inside.length === MAX_DEPTH) return `${at} lies more than ${MAX_DEPTH} levels deep`;
+  if (inside.length === MAX_DEPTH) return `${at} is nested more than ${MAX_DEPTH} levels deep`;
   const within = [...inside, value];
   if (prototype === Array.prototype) {
     for (const [i, element] of (value as unknown[]).entries()) {
@@ -136,17 +136,17 @@ function findContainerProblem(value: object, at: string, inside: object[]): stri
   }
   if (prototype !== Object.prototype && prototype !== null) {
     const name: unknown = value.constructor?.name;
-    return `${at} is an instance of ${String(name)}; only plain objects, arrays and Uint8Array can be carried`;
+    return `${at} is an instance of ${String(name)}; only plain objects, arrays and Uint8Array can be encoded`;
   }
   for (const key of Object.keys(value)) {
-    const place = /^[\p{ID_Start}$_][\p{ID_Continue}$]*$/u.test(key) ? `${at}.${key}` : `${at}[${JSON.stringify(key)}]`;
-    if (key === "__proto__") return `${at} has a key "__proto__", which cannot be carried safely`;
-    if (!isWellFormed(key)) return `the key ${place} has half a surrogate pair, which UTF-8 cannot carry`;
-    const problem = findProblem((value as Record<string, unknown>)[key], place, within);
+    const path = /^[\p{ID_Start}$_][\p{ID_Continue}$]*$/u.test(key) ? `${at}.${key}` : `${at}[${JSON.stringify(key)}]`;
+    if (key === "__proto__") return `${at} has a key "__proto__", which cannot be encoded safely`;
+    if (!isWellFormed(key)) return `the key ${path} has a lone surrogate, which UTF-8 cannot encode`;
+    const problem = findProblem((value as Record<string, unknown>)[key], path, within);
     if (problem !== null) return problem;
   }
   const symbol = Object.getOwnPropertySymbols(value)[0];
-  return symbol === undefined ? null : `${at} has the key ${String(symbol)}; symbols cannot be carried`;
+  return symbol === undefined ? null : `${at} has the key ${String(symbol)}; symbols cannot be encoded`;
 }
 
 /** A placeholder for -0, which msgpackr would write as 0. Its extension writes a plain float 64 instead. */

@@ -3,10 +3,10 @@ import type { CallOptions, Clock } from "./types.js";
 
 /** The single abort listener of a signal, which runs all callbacks registered for it. */
 class Listener {
-  readonly acts = new Set<() => void>();
+  readonly callbacks = new Set<() => void>();
 
   handleEvent(): void {
-    for (const act of this.acts) act();
+    for (const callback of this.callbacks) callback();
   }
 }
 
@@ -16,25 +16,25 @@ const listeners = new WeakMap<AbortSignal, Listener>();
  * Calls `callback` when `signal` is aborted, and returns a function that unregisters it. All callbacks of a signal share one
  * listener, because Node warns of a leak at more than ten.
  */
-export function onAbort(signal: AbortSignal, act: () => void): () => void {
+export function onAbort(signal: AbortSignal, callback: () => void): () => void {
   const listener = listeners.get(signal) ?? new Listener();
-  const { acts } = listener;
-  if (acts.size === 0) {
+  const { callbacks } = listener;
+  if (callbacks.size === 0) {
     listeners.set(signal, listener);
     signal.addEventListener("abort", listener);
   }
-  acts.add(act);
+  callbacks.add(callback);
   return () => {
-    if (acts.delete(act) && acts.size === 0) signal.removeEventListener("abort", listener);
+    if (callbacks.delete(callback) && callbacks.size === 0) signal.removeEventListener("abort", listener);
   };
 }
 
 /** Builds the error of a timed-out or aborted call, given whether it may have been applied and the servers' last replies. */
-export type LimitError = (maybeApplied: boolean, heard?: readonly LastReply[]) => TimeoutError | AbortError;
+export type LimitError = (maybeApplied: boolean, lastReplies?: readonly LastReply[]) => TimeoutError | AbortError;
 
 function timedOut(what: string, timeoutMs: number): LimitError {
-  return (maybeApplied, heard) =>
-    new TimeoutError(`${what} did not finish within ${timeoutMs} ms`, maybeApplied, heard);
+  return (maybeApplied, lastReplies) =>
+    new TimeoutError(`${what} did not finish within ${timeoutMs} ms`, maybeApplied, lastReplies);
 }
 
 function aborted(what: string, signal: AbortSignal): LimitError {
@@ -60,7 +60,7 @@ export function watchDeadline(
   clock: Clock,
   what: string,
   options: CallOptions,
-  onLimit: (error: LimitError) => void,
+  onCancel: (error: LimitError) => void,
 ): (() => void) | undefined {
   const { signal, timeoutMs } = options;
   const limited = timeoutMs !== undefined && timeoutMs !== Infinity;
@@ -69,18 +69,18 @@ export function watchDeadline(
   const timer = limited
     ? clock.setTimeout(() => {
         release();
-        onLimit(timedOut(what, timeoutMs));
+        onCancel(timedOut(what, timeoutMs));
       }, timeoutMs)
     : undefined;
   const release = (): void => {
     if (timer) clock.clearTimeout(timer);
-    forget?.();
+    removeListener?.();
   };
-  const forget =
+  const removeListener =
     signal &&
     onAbort(signal, () => {
       release();
-      onLimit(aborted(what, signal));
+      onCancel(aborted(what, signal));
     });
   return release;
 }
@@ -98,9 +98,9 @@ export function withDeadline<T>(
 ): Promise<T> {
   const { signal } = options;
   return new Promise((resolve, reject) => {
-    const onLimit = (limit: LimitError): void => reject(errorOf(limit));
-    if (signal?.aborted) onLimit(aborted(what, signal));
-    const release = signal?.aborted ? undefined : watchDeadline(clock, what, options, onLimit);
+    const onCancel = (limit: LimitError): void => reject(errorOf(limit));
+    if (signal?.aborted) onCancel(aborted(what, signal));
+    const release = signal?.aborted ? undefined : watchDeadline(clock, what, options, onCancel);
     void promise.then(resolve, reject).finally(release);
   });
 }
@@ -127,14 +127,14 @@ async function withSignal<T>(
   options: CallOptions,
   work: (limits: CallOptions) => Promise<T>,
 ): Promise<T> {
-  const over = new AbortController();
+  const controller = new AbortController();
   let limit: LimitError | undefined;
   const release = watchDeadline(clock, what, options, (error) => {
     limit = error;
-    over.abort();
+    controller.abort();
   });
   try {
-    return await work({ signal: over.signal });
+    return await work({ signal: controller.signal });
   } catch (error) {
     throw limit === undefined ? error : limit(error instanceof KvraftError && error.maybeApplied);
   } finally {

@@ -7,9 +7,9 @@ export class DecodeError extends errorOf("DECODE") {}
 export const MAX_DEPTH = 100;
 
 /** Up to this length, building an ASCII string in JavaScript is faster than calling Node's decoder. */
-const SHORT_TEXT = 16;
+const SHORT_STRING = 16;
 /** One reusable array of character codes per length, because allocating an array costs more than building the string. */
-const UNITS = Array.from({ length: SHORT_TEXT + 1 }, (_, length) => new Array<number>(length).fill(0));
+const UNITS = Array.from({ length: SHORT_STRING + 1 }, (_, length) => new Array<number>(length).fill(0));
 /** The internal function behind Buffer.toString. It accepts any Uint8Array, which saves wrapping each message in a Buffer. */
 const { utf8Slice } = Buffer.prototype as unknown as {
   utf8Slice: (this: Uint8Array, start: number, end: number) => string;
@@ -47,7 +47,7 @@ export function decode(bytes: Uint8Array, maxValues = Infinity): unknown {
   valuesAllowed = valuesLeft = Math.min(maxValues, length);
   claim(1);
   const value = readValue(0);
-  if (at !== length) throw new DecodeError(`the value takes ${at} bytes, not ${length}`);
+  if (at !== length) throw new DecodeError(`trailing bytes: the value takes ${at} of ${length} bytes`);
   return value;
 }
 
@@ -66,14 +66,14 @@ function claim(values: number): void {
 }
 
 function readValue(depth: number): unknown {
-  if (at >= source.length) throw cutOff();
+  if (at >= source.length) throw truncated();
   const token = source[at++] as number;
   // The fixint, fixmap, fixarray and fixstr types hold their value or length in the token itself.
   if (token < 0x80) return token;
   if (token >= 0xe0) return token - 0x100;
   if (token < 0x90) return readMap(token & 0x0f, depth);
   if (token < 0xa0) return readArray(token & 0x0f, depth);
-  if (token < 0xc0) return readText(token & 0x1f);
+  if (token < 0xc0) return readString(token & 0x1f);
   switch (token) {
     case 0xc0:
       return null;
@@ -109,11 +109,11 @@ function readValue(depth: number): unknown {
     case 0xc6:
       return readBytes(readCount(4));
     case 0xd9:
-      return readText(readCount(1));
+      return readString(readCount(1));
     case 0xda:
-      return readText(readCount(2));
+      return readString(readCount(2));
     case 0xdb:
-      return readText(readCount(4));
+      return readString(readCount(4));
     case 0xdc:
       return readArray(readCount(2), depth);
     case 0xdd:
@@ -131,12 +131,12 @@ function readValue(depth: number): unknown {
 function take(length: number): number {
   const start = at;
   at += length;
-  if (at > source.length) throw cutOff();
+  if (at > source.length) throw truncated();
   return start;
 }
 
-function cutOff(): DecodeError {
-  return new DecodeError(`these ${source.length} bytes end within a value`);
+function truncated(): DecodeError {
+  return new DecodeError(`the input is truncated: its ${source.length} bytes end inside a value`);
 }
 
 /** Reads a big-endian unsigned integer of `width` bytes. */
@@ -157,9 +157,9 @@ function readBytes(length: number): Uint8Array {
   return pool.own(source.subarray(start, at));
 }
 
-function readText(length: number): string {
+function readString(length: number): string {
   const start = take(length);
-  if (length <= SHORT_TEXT) {
+  if (length <= SHORT_STRING) {
     const units = UNITS[length] as number[];
     let count = 0;
     for (; count < length && (source[start + count] as number) < 0x80; count++) {
@@ -170,13 +170,13 @@ function readText(length: number): string {
   try {
     return utf8Slice.call(source, start, at);
   } catch (cause) {
-    throw new DecodeError(`a text of ${length} bytes is too long for this process`, { cause });
+    throw new DecodeError(`a string of ${length} bytes is too long for this process`, { cause });
   }
 }
 
 function readArray(length: number, depth: number): unknown[] {
   checkDepth(depth);
-  if (length > source.length - at) throw cutOff();
+  if (length > source.length - at) throw truncated();
   claim(length);
   // Preallocate the exact length, because V8 gives an array that grows by `push` a capacity of seventeen.
   const array = new Array<unknown>(length);
@@ -186,7 +186,7 @@ function readArray(length: number, depth: number): unknown[] {
 
 function readMap(size: number, depth: number): Record<string, unknown> {
   checkDepth(depth);
-  if (2 * size > source.length - at) throw cutOff();
+  if (2 * size > source.length - at) throw truncated();
   claim(2 * size);
   const map: Record<string, unknown> = {};
   for (let i = 0; i < size; i++) {

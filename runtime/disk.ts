@@ -57,7 +57,7 @@ export class DirectoryLockedError extends KvraftError {
   constructor(directory: string, pid: number) {
     super(
       "DIRECTORY_LOCKED",
-      `the data directory ${directory} is in use by process ${pid}; stop that process, or give this one a directory of its own`,
+      `the data directory ${directory} is in use by process ${pid}; stop that process, or use another directory`,
     );
     this.directory = directory;
     this.pid = pid;

@@ -1,9 +1,9 @@
-const FIRST_ROOM = 16;
+const INITIAL_CAPACITY = 16;
 
 /** A FIFO queue in a ring buffer. A built-in array moves all elements on `shift`, and reallocates whenever it has been empty. */
 export class Queue<T> {
   /** The ring buffer, whose length is a power of two. */
-  #ring: (T | undefined)[] = new Array<undefined>(FIRST_ROOM).fill(undefined);
+  #ring: (T | undefined)[] = new Array<undefined>(INITIAL_CAPACITY).fill(undefined);
   #first = 0;
   #length = 0;
 
@@ -12,8 +12,8 @@ export class Queue<T> {
   }
 
   /** Returns the item at `index`, counted from the front of the queue. */
-  at(place: number): T | undefined {
-    return place < this.#length ? this.#ring[(this.#first + place) & (this.#ring.length - 1)] : undefined;
+  at(index: number): T | undefined {
+    return index < this.#length ? this.#ring[(this.#first + index) & (this.#ring.length - 1)] : undefined;
   }
 
   push(item: T): void {
@@ -37,9 +37,9 @@ export class Queue<T> {
   }
 
   /** Removes the item at `index`, in linear time. */
-  remove(place: number): void {
-    const later = [...this].slice(place + 1);
-    while (this.#length > place) this.#ring[(this.#first + --this.#length) & (this.#ring.length - 1)] = undefined;
+  remove(index: number): void {
+    const later = [...this].slice(index + 1);
+    while (this.#length > index) this.#ring[(this.#first + --this.#length) & (this.#ring.length - 1)] = undefined;
     for (const item of later) this.push(item);
   }
 
@@ -48,6 +48,6 @@ export class Queue<T> {
   }
 
   *[Symbol.iterator](): Generator<T> {
-    for (let place = 0; place < this.#length; place++) yield this.at(place) as T;
+    for (let index = 0; index < this.#length; index++) yield this.at(index) as T;
   }
 }

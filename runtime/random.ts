@@ -66,7 +66,7 @@ export class SeededRandom implements Random {
 
   int(lo: number, hi: number): number {
     if (!(Number.isSafeInteger(lo) && Number.isSafeInteger(hi) && lo <= hi)) {
-      throw new InvalidArgumentError(`int(lo, hi) needs whole numbers with lo <= hi, not ${lo} and ${hi}`);
+      throw new InvalidArgumentError(`int(lo, hi) needs integers with lo <= hi, not ${lo} and ${hi}`);
     }
     return lo + Math.floor(this.next() * (hi - lo + 1));
   }

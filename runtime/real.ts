@@ -55,35 +55,35 @@ export function sleepOn(clock: Clock, ms: number, signal?: AbortSignal): Promise
   });
 }
 
-let turnEnd: (() => void)[] = [];
+let tickEndCallbacks: (() => void)[] = [];
 
 /** Runs `fn` after all I/O callbacks of this event-loop tick. Callbacks that `fn` registers run in the same tick. */
-function atTurnEnd(fn: () => void): void {
-  if (turnEnd.push(fn) === 1) setImmediate(endTurn);
+function atTickEnd(fn: () => void): void {
+  if (tickEndCallbacks.push(fn) === 1) setImmediate(endTick);
 }
 
-function endTurn(): void {
+function endTick(): void {
   let done = 0;
   try {
-    while (done < turnEnd.length) (turnEnd[done++] as () => void)();
+    while (done < tickEndCallbacks.length) (tickEndCallbacks[done++] as () => void)();
   } finally {
     // If a callback throws and an uncaughtException handler keeps the process alive, the remaining callbacks must still run.
-    turnEnd = turnEnd.slice(done);
-    if (turnEnd.length > 0) setImmediate(endTurn);
+    tickEndCallbacks = tickEndCallbacks.slice(done);
+    if (tickEndCallbacks.length > 0) setImmediate(endTick);
   }
 }
 
-const DRAWN_BYTES = 4096;
-let drawn: Uint8Array = new Uint8Array(0);
-let drawnUsed = 0;
+const ENTROPY_BUFFER_BYTES = 4096;
+let entropy: Uint8Array = new Uint8Array(0);
+let entropyUsed = 0;
 
 /** Returns random bytes from a buffer that is refilled in bulk, because each refill takes microseconds. No byte is used twice. */
-function drawBytes(count: number): Uint8Array {
-  if (drawnUsed + count > drawn.length) {
-    drawn = randomFillSync(new Uint8Array(Math.max(count, DRAWN_BYTES)));
-    drawnUsed = 0;
+function secureRandomBytes(count: number): Uint8Array {
+  if (entropyUsed + count > entropy.length) {
+    entropy = randomFillSync(new Uint8Array(Math.max(count, ENTROPY_BUFFER_BYTES)));
+    entropyUsed = 0;
   }
-  return drawn.slice(drawnUsed, (drawnUsed += count));
+  return entropy.slice(entropyUsed, (entropyUsed += count));
 }
 
 /**
@@ -94,8 +94,8 @@ export function realRuntime(seed?: number): Runtime {
   return {
     clock: new RealClock(),
     random: new SeededRandom(seed ?? randomInt(2 ** 47)),
-    atTurnEnd,
-    randomBytes: drawBytes,
+    atTurnEnd: atTickEnd,
+    randomBytes: secureRandomBytes,
     timeOfDay: () => Date.now(),
     warn: (message) => process.emitWarning(message, "KvraftWarning"),
     pid: process.pid,

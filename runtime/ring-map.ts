@@ -1,6 +1,6 @@
 /** The number of slots in the ring, a power of two. Almost every value is deleted before this many newer ones arrive. */
-const RECENT = 1024;
-const NOBODY = -(2 ** 30);
+const RING_SIZE = 1024;
+const EMPTY = -(2 ** 30);
 
 /**
  * A map for short-lived values whose numbers mostly grow, such as calls by their id. A built-in Map allocates a new table every few
@@ -8,10 +8,10 @@ const NOBODY = -(2 ** 30);
  */
 export class RingMap<V> {
   /** The key in each slot of the ring. A key's slot is its distance from `#base`, modulo RING_SIZE. */
-  readonly #numbers: number[] = [];
-  readonly #recent: (V | undefined)[] = [];
+  readonly #keys: number[] = [];
+  readonly #values: (V | undefined)[] = [];
   /** The overflow map, for values whose slot was taken by a newer one. */
-  readonly #older = new Map<number, V>();
+  readonly #overflow = new Map<number, V>();
   /** The key of slot 0. It is reset whenever the map is empty, so that one value at a time always reuses the same slot. */
   #base = 0;
   #last = 0;
@@ -21,54 +21,54 @@ export class RingMap<V> {
     return this.#size;
   }
 
-  #placeOf(number: number): number {
-    return (number - this.#base) & (RECENT - 1);
+  #slotOf(key: number): number {
+    return (key - this.#base) & (RING_SIZE - 1);
   }
 
-  has(number: number): boolean {
-    return this.#numbers[this.#placeOf(number)] === number || this.#older.has(number);
+  has(key: number): boolean {
+    return this.#keys[this.#slotOf(key)] === key || this.#overflow.has(key);
   }
 
-  get(number: number): V | undefined {
-    const place = this.#placeOf(number);
-    return this.#numbers[place] === number ? this.#recent[place] : this.#older.get(number);
+  get(key: number): V | undefined {
+    const slot = this.#slotOf(key);
+    return this.#keys[slot] === key ? this.#values[slot] : this.#overflow.get(key);
   }
 
-  set(number: number, value: V): void {
-    if (this.#size === 0) this.#base = number;
-    else if (this.has(number)) this.delete(number);
-    const place = this.#placeOf(number);
-    const before = this.#numbers[place] ?? NOBODY;
-    if (before !== NOBODY) this.#older.set(before, this.#recent[place] as V);
-    this.#numbers[place] = number;
-    this.#recent[place] = value;
-    this.#last = number;
+  set(key: number, value: V): void {
+    if (this.#size === 0) this.#base = key;
+    else if (this.has(key)) this.delete(key);
+    const slot = this.#slotOf(key);
+    const before = this.#keys[slot] ?? EMPTY;
+    if (before !== EMPTY) this.#overflow.set(before, this.#values[slot] as V);
+    this.#keys[slot] = key;
+    this.#values[slot] = value;
+    this.#last = key;
     this.#size++;
   }
 
-  delete(number: number): void {
-    const place = this.#placeOf(number);
-    if (this.#numbers[place] === number) {
-      this.#numbers[place] = NOBODY;
-      this.#recent[place] = undefined;
-    } else if (!this.#older.delete(number)) return;
+  delete(key: number): void {
+    const slot = this.#slotOf(key);
+    if (this.#keys[slot] === key) {
+      this.#keys[slot] = EMPTY;
+      this.#values[slot] = undefined;
+    } else if (!this.#overflow.delete(key)) return;
     this.#size--;
   }
 
   clear(): void {
-    this.#numbers.length = this.#recent.length = 0;
-    this.#older.clear();
+    this.#keys.length = this.#values.length = 0;
+    this.#overflow.clear();
     this.#size = 0;
   }
 
   /** Iterates from the oldest value to the newest, if numbers grow. Values may be deleted meanwhile, but none added. */
   *[Symbol.iterator](): Generator<readonly [number, V]> {
     if (this.#size === 0) return;
-    yield* this.#older;
-    for (let i = 1; i <= RECENT; i++) {
-      const place = this.#placeOf(this.#last + i);
-      const number = this.#numbers[place] ?? NOBODY;
-      if (number !== NOBODY) yield [number, this.#recent[place] as V];
+    yield* this.#overflow;
+    for (let i = 1; i <= RING_SIZE; i++) {
+      const slot = this.#slotOf(this.#last + i);
+      const key = this.#keys[slot] ?? EMPTY;
+      if (key !== EMPTY) yield [key, this.#values[slot] as V];
     }
   }
 }

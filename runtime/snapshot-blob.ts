@@ -14,46 +14,46 @@ export interface BlobFile {
  */
 export class SnapshotBlob {
   readonly length: number;
-  #parts: readonly Uint8Array[] | null;
+  #chunks: readonly Uint8Array[] | null;
   /** The offset at which each chunk begins, computed on first use. */
   #starts: readonly number[] = [];
   #file: BlobFile | null = null;
   #isReleased = false;
 
   /** The blob is the concatenation of `chunks`, whose boundaries have no meaning. Pass null if it is in a file: see `movedTo`. */
-  constructor(parts: readonly Uint8Array[] | null, length = bytesIn(parts ?? [])) {
+  constructor(chunks: readonly Uint8Array[] | null, length = bytesIn(chunks ?? [])) {
     this.length = length;
-    this.#parts = parts;
+    this.#chunks = chunks;
   }
 
   static inFile(file: BlobFile, length: number): SnapshotBlob {
-    const bulk = new SnapshotBlob(null, length);
-    bulk.movedTo(file);
-    return bulk;
+    const blob = new SnapshotBlob(null, length);
+    blob.movedTo(file);
+    return blob;
   }
 
   /** The chunks in memory. @throws InvariantError if the bytes are only in a file. */
   get parts(): readonly Uint8Array[] {
-    assert(this.#parts !== null, "these bytes are in a file only; read them piece by piece");
-    return this.#parts;
+    assert(this.#chunks !== null, "this blob is not in memory; use read() to get its bytes from the file");
+    return this.#chunks;
   }
 
   /** Whether the bytes are unavailable: not in memory, and their file is closed. The reader must switch to the newer snapshot. */
   get isGone(): boolean {
-    return this.#parts === null && this.#file?.isOpen !== true;
+    return this.#chunks === null && this.#file?.isOpen !== true;
   }
 
   /** Returns up to `length` bytes at `offset`, which the caller must not modify, or null if they are only in the file. */
   at(offset: number, length: number): Uint8Array | null {
-    const parts = this.#parts;
-    if (parts === null) return null;
+    const chunks = this.#chunks;
+    if (chunks === null) return null;
     const end = Math.min(offset + length, this.length);
-    const pieces: Uint8Array[] = [];
-    for (let i = this.#partAt(offset); i < parts.length && (this.#starts[i] as number) < end; i++) {
+    const slices: Uint8Array[] = [];
+    for (let i = this.#chunkAt(offset); i < chunks.length && (this.#starts[i] as number) < end; i++) {
       const start = this.#starts[i] as number;
-      pieces.push((parts[i] as Uint8Array).subarray(Math.max(0, offset - start), end - start));
+      slices.push((chunks[i] as Uint8Array).subarray(Math.max(0, offset - start), end - start));
     }
-    return pieces.length === 1 ? (pieces[0] as Uint8Array) : concatBytes(pieces);
+    return slices.length === 1 ? (slices[0] as Uint8Array) : concatBytes(slices);
   }
 
   /** Like `at`, but reads from the file if the bytes are not in memory. */
@@ -66,24 +66,24 @@ export class SnapshotBlob {
   /** Records that `file` holds the bytes, and drops them from memory if `release` has been called. */
   movedTo(file: BlobFile): void {
     this.#file = file;
-    if (this.#isReleased) this.#parts = null;
+    if (this.#isReleased) this.#chunks = null;
   }
 
   /** Drops the bytes from memory as soon as a file holds them. */
   release(): void {
     this.#isReleased = true;
-    if (this.#file !== null) this.#parts = null;
+    if (this.#file !== null) this.#chunks = null;
   }
 
   /** Returns the index of the chunk that holds the byte at `offset`, by binary search. */
-  #partAt(offset: number): number {
-    const parts = this.#parts as readonly Uint8Array[];
-    if (this.#starts.length < parts.length) {
+  #chunkAt(offset: number): number {
+    const chunks = this.#chunks as readonly Uint8Array[];
+    if (this.#starts.length < chunks.length) {
       let start = 0;
-      this.#starts = parts.map(({ length }) => (start += length) - length);
+      this.#starts = chunks.map(({ length }) => (start += length) - length);
     }
     let low = 0;
-    let high = parts.length - 1;
+    let high = chunks.length - 1;
     while (low < high) {
       const middle = (low + high + 1) >>> 1;
       if ((this.#starts[middle] as number) <= offset) low = middle;

@@ -22,7 +22,7 @@ export interface OnePieceStateMachine<C, R> {
 type Machine = Pick<StateMachine<never, unknown>, "apply" | "snapshot" | "restore" | "hasStableSnapshots">;
 
 /** "unknown" means that `snapshot()` threw, as it may while the state is still empty. */
-type Shape = "one piece" | "parts" | "unknown";
+type Shape = "single" | "chunks" | "unknown";
 
 const shapes = new WeakMap<Machine, Shape>();
 
@@ -30,7 +30,7 @@ const shapes = new WeakMap<Machine, Shape>();
 export function snapshotOf(machine: Machine): Iterable<Uint8Array> {
   const snapshot = machine.snapshot();
   const isOnePiece = snapshot instanceof Uint8Array;
-  shapes.set(machine, isOnePiece ? "one piece" : "parts");
+  shapes.set(machine, isOnePiece ? "single" : "chunks");
   return isOnePiece ? [snapshot] : snapshot;
 }
 
@@ -38,10 +38,10 @@ export function snapshotOf(machine: Machine): Iterable<Uint8Array> {
  * Restores a machine of either shape.
  * @throws InvalidArgumentError if the snapshot does not fit the shape, or if the shape cannot be determined.
  */
-export function restoreInto(machine: Machine, parts: Iterable<Uint8Array>): void | Promise<void> {
+export function restoreInto(machine: Machine, chunks: Iterable<Uint8Array>): void | Promise<void> {
   const shape = shapeOf(machine);
   const assumed = assumedShapeOf(machine);
-  const restoring = machine.restore(assumed === "parts" ? parts : (onlyPart(parts) as never));
+  const restoring = machine.restore(assumed === "chunks" ? chunks : (onlyChunk(chunks) as never));
   if (shape !== "unknown") return restoring;
   if (restoring instanceof Promise) return restoring.then(() => confirmShape(machine, assumed));
   confirmShape(machine, assumed);
@@ -53,18 +53,18 @@ export function restoreInto(machine: Machine, parts: Iterable<Uint8Array>): void
  */
 export function needsUniqueIndexes(machine: Machine): boolean {
   // The length is 0 for `apply(...args)`, which may read the context too.
-  return machine.apply.length !== 1 && assumedShapeOf(machine) === "one piece";
+  return machine.apply.length !== 1 && assumedShapeOf(machine) === "single";
 }
 
 function assumedShapeOf(machine: Machine): Shape {
   const shape = shapeOf(machine);
   if (shape !== "unknown") return shape;
-  return "query" in machine ? "parts" : "one piece";
+  return "query" in machine ? "chunks" : "single";
 }
 
 function shapeOf(machine: Machine): Shape {
   // Only the current shape has this property. A stable snapshot may hold resources until it is read, so it is never probed.
-  if (machine.hasStableSnapshots !== undefined && !shapes.has(machine)) return "parts";
+  if (machine.hasStableSnapshots !== undefined && !shapes.has(machine)) return "chunks";
   return shapes.get(machine) ?? probe(machine);
 }
 
@@ -81,17 +81,17 @@ function probe(machine: Machine): Shape {
 
 function confirmShape(machine: Machine, assumed: Shape): void {
   if (probe(machine) === assumed) return;
-  const given = assumed === "parts" ? "a list of parts" : "one Uint8Array";
+  const given = assumed === "chunks" ? "a list of chunks" : "one Uint8Array";
   throw new InvalidArgumentError(
     `restore() was given ${given}, but snapshot() does not return that; let snapshot() work on an empty state, ` +
-      `or set hasStableSnapshots to false if restore() takes a list of parts`,
+      `or set hasStableSnapshots to false if restore() takes a list of chunks`,
   );
 }
 
-function onlyPart(parts: Iterable<Uint8Array>): Uint8Array {
-  const all = [...parts];
+function onlyChunk(chunks: Iterable<Uint8Array>): Uint8Array {
+  const all = [...chunks];
   if (all.length <= 1) return all[0] ?? new Uint8Array(0);
   throw new InvalidArgumentError(
-    `the snapshot has ${all.length} parts, but this state machine takes one Uint8Array; run the state machine that wrote it`,
+    `the snapshot has ${all.length} chunks, but this state machine takes one Uint8Array; run the state machine that wrote it`,
   );
 }

@@ -110,14 +110,14 @@ export const NO_SESSION = [Number.MAX_SAFE_INTEGER, "-".repeat(TOKEN_LENGTH)] as
 /** Validates a tuple that has one element for each check. @throws InvalidArgumentError */
 export function parseFields(args: unknown, checks: readonly Check[]): readonly unknown[] {
   if (Array.isArray(args) && args.length === checks.length && checks.every((check, i) => check(args[i]))) return args;
-  throw malformed("a session and its token, and numbers from 1 on");
+  throw malformed("a valid session token, and positive integers as session id and sequence number");
 }
 
 export function parseList(list: unknown, isElement: Check): readonly unknown[] {
   if (Array.isArray(list) && list.length > 0 && list.length <= MAX_COMMANDS && list.every(isElement)) return list;
-  throw malformed(`1 to ${MAX_COMMANDS} elements that this version knows`);
+  throw malformed(`1 to ${MAX_COMMANDS} commands or queries that this server supports`);
 }
 
 function malformed(needed: string): InvalidArgumentError {
-  return new InvalidArgumentError(`malformed request: it needs ${needed}`);
+  return new InvalidArgumentError(`malformed request: expected ${needed}`);
 }

@@ -25,7 +25,7 @@ export class OverloadedError extends KvraftError {
   constructor(pendingBytes: number, maxBytes: number) {
     super(
       "OVERLOADED",
-      `${pendingBytes} bytes of commands wait to be committed, and no more than ${maxBytes} may; nothing was proposed, ` +
+      `${pendingBytes} bytes of commands are waiting to be committed (limit: ${maxBytes}); nothing was proposed, ` +
         `try again later`,
     );
   }
@@ -69,7 +69,7 @@ export class SessionExpiredError extends KvraftError {
   override maybeApplied = true;
 
   constructor() {
-    const what = "read to find out whether this write was applied; more clients than maxSessions are writing";
+    const what = "read to find out whether this write was applied, and raise maxSessions if more clients write at once";
     super("SESSION_EXPIRED", `this client's session has expired: ${what}`);
   }
 }
@@ -79,13 +79,13 @@ export class LostAnswerError extends KvraftError {
   override maybeApplied = true;
 
   constructor() {
-    super("BAD_REPLY", "the command was applied, but its answer cannot be carried; let apply() return plain data");
+    super("BAD_REPLY", "the command was applied, but its result cannot be encoded; return plain data from apply()");
   }
 }
 
 /** The client was closed before this call was made. Code `CLOSED`. */
 export class ClosedError extends KvraftError {
   constructor() {
-    super("CLOSED", "this client is closed; make another one");
+    super("CLOSED", "this client is closed; create a new one");
   }
 }

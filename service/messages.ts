@@ -32,7 +32,7 @@ export const Status = {
 } as const;
 
 /** The index of a denied command or query in its request, and the reason. `isVersion` means that it needs a higher version. */
-export type Denial = readonly [place: number, why: string, isVersion?: boolean];
+export type Denial = readonly [index: number, why: string, isVersion?: boolean];
 
 /**
  * The reply of every method. `server` is the id of the replying server. A client's endpoints may be in any order, so it needs

@@ -15,42 +15,42 @@ const MAX_COPIED_DEPTH = 5;
 /** Maximum bytes of results in one reply. A single result may exceed it, because the transport's frame limit is much larger. */
 const MAX_REPLY_BYTES = 4 << 20;
 
-const LONG_TEXT = 1024;
+const LONG_STRING = 1024;
 
 /**
  * Returns as many results as fit into a reply, but at least one, and computes at most one more. It stops early once `isEnough`
  * returns true. The client asks again for the rest.
  */
 export function firstResults<T>(
-  asked: readonly T[],
-  answerTo: (one: T, place: number) => Field,
+  items: readonly T[],
+  resultOf: (item: T, index: number) => Field,
   isEnough?: () => boolean,
 ): Field[] {
-  if (asked.length === 1) return [answerTo(asked[0] as T, 0)];
-  const answers: Field[] = [];
-  for (let i = 0, bytes = 0; i < asked.length; i++) {
-    const answer = answerTo(asked[i] as T, i);
-    bytes += mostBytesOf(answer);
+  if (items.length === 1) return [resultOf(items[0] as T, 0)];
+  const results: Field[] = [];
+  for (let i = 0, bytes = 0; i < items.length; i++) {
+    const result = resultOf(items[i] as T, i);
+    bytes += maxBytesOf(result);
     if (i > 0 && bytes > MAX_REPLY_BYTES) break;
-    answers.push(answer);
+    results.push(result);
     if (isEnough?.() === true) break;
   }
-  return answers;
+  return results;
 }
 
 /** Returns an upper bound of the bytes that a value takes in a message. */
-function mostBytesOf(value: Field): number {
+function maxBytesOf(value: Field): number {
   let bytes = 9;
-  if (typeof value === "string") bytes += value.length < LONG_TEXT ? 3 * value.length : utf8Length(value);
+  if (typeof value === "string") bytes += value.length < LONG_STRING ? 3 * value.length : utf8Length(value);
   else if (value instanceof Uint8Array) bytes += value.length;
-  else if (Array.isArray(value)) for (const part of value) bytes += mostBytesOf(part);
+  else if (Array.isArray(value)) for (const element of value) bytes += maxBytesOf(element);
   return bytes;
 }
 
 /** Copies a query's result. Arrays of primitives stay arrays, so that they are encoded only once. @throws EncodeError */
-export function copyResult(answer: unknown): Field {
-  const copy = copyPlain(answer, 0);
-  return copy === undefined ? encodeAnswer(answer) : copy;
+export function copyResult(result: unknown): Field {
+  const copy = copyPlain(result, 0);
+  return copy === undefined ? encodeResult(result) : copy;
 }
 
 /** Deep-copies a value. Returns undefined if it holds anything but arrays, strings, numbers, booleans and null. */
@@ -67,26 +67,26 @@ function copyPlain(value: unknown, depth: number): Field | undefined {
   return copy;
 }
 
-function encodeAnswer(answer: unknown): number | Uint8Array {
-  return typeof answer === "number" ? answer : new Uint8Array(encodeBriefly(answer, "the answer"));
+function encodeResult(result: unknown): number | Uint8Array {
+  return typeof result === "number" ? result : new Uint8Array(encodeBriefly(result, "the result"));
 }
 
-export function decodeResult(answer: unknown): unknown {
-  return answer instanceof Uint8Array ? decode(answer) : answer;
+export function decodeResult(result: unknown): unknown {
+  return result instanceof Uint8Array ? decode(result) : result;
 }
 
 /** Copies a command's result for the session's cache. Returns null if it cannot be encoded. */
-export function keep(answer: unknown): Result {
+export function toCachedResult(result: unknown): Result {
   try {
-    return encodeAnswer(answer);
+    return encodeResult(result);
   } catch (error) {
     if (error instanceof EncodeError) return null;
     throw error;
   }
 }
 
-export function bytesOf(answers: readonly Result[]): number {
+export function bytesOf(results: readonly Result[]): number {
   let bytes = 0;
-  for (const answer of answers) if (answer instanceof Uint8Array) bytes += answer.length;
+  for (const result of results) if (result instanceof Uint8Array) bytes += result.length;
   return bytes;
 }

@@ -3,29 +3,29 @@ import { SnapshotBlob, concatBytes, InvalidArgumentError, InvariantError, type R
 /**
  * The magic number of a chunked snapshot. Its first byte is invalid MessagePack, and no snapshot of release 0.1 began with it.
  */
-const MARK = Uint8Array.of(0xc1, 0x6b, 0x76, 0x72);
+const MAGIC = Uint8Array.of(0xc1, 0x6b, 0x76, 0x72);
 const LENGTH_BYTES = 4;
 /** The end marker, which follows the last chunk instead of a length. */
 const END = 0xffff_ffff;
 /** Chunks are buffered into writes of about this size: small enough to take a millisecond, large enough for a disk. */
-const PIECE_BYTES = 256 << 10;
+const WRITE_BYTES = 256 << 10;
 /** The write buffer is flushed early after this much work. */
-const LONGEST_PIECE_MS = 10;
+const MAX_FILL_MS = 10;
 /** Throttling: after each write, the stream sleeps this many times as long as the write took. */
-const REST = 6;
+const THROTTLE_FACTOR = 6;
 /**
  * Caps the throttling sleep. A paused process or a stalled disk inflates the measured time, and the log grows during the sleep.
  */
-const LONGEST_REST_MS = 1000;
+const MAX_THROTTLE_MS = 1000;
 /** A restore yields to the event loop after this much work. */
 const SLICE_MS = 5;
 /** A snapshot up to this size is restored in a few milliseconds, so it need not yield. */
-const FEW_BYTES = 1 << 20;
+const SMALL_SNAPSHOT_BYTES = 1 << 20;
 
 /** Serializes a snapshot's chunks as a length-prefixed stream. Each chunk is copied once, into a buffer of its own size. */
-export function joinChunks(parts: Iterable<Uint8Array>): Uint8Array[] {
-  const stream: Uint8Array[] = [MARK];
-  for (const part of checkParts(parts)) stream.push(uint32(part.length), concatBytes([part]));
+export function joinChunks(chunks: Iterable<Uint8Array>): Uint8Array[] {
+  const stream: Uint8Array[] = [MAGIC];
+  for (const chunk of checkChunks(chunks)) stream.push(uint32(chunk.length), concatBytes([chunk]));
   stream.push(uint32(END));
   return stream;
 }
@@ -35,30 +35,31 @@ export function joinChunks(parts: Iterable<Uint8Array>): Uint8Array[] {
  * view that later commands do not change. Each yielded buffer is valid only until the next one is requested.
  */
 export async function* streamChunks(
-  parts: Iterable<Uint8Array>,
+  chunks: Iterable<Uint8Array>,
   { atTurnEnd, clock }: Pick<Runtime, "atTurnEnd" | "clock">,
-  pieceBytes = PIECE_BYTES,
+  writeBytes = WRITE_BYTES,
 ): AsyncGenerator<Uint8Array> {
-  const piece = new Piece();
-  piece.add(MARK);
-  const iterator = checkParts(parts)[Symbol.iterator]();
+  const buffer = new WriteBuffer();
+  buffer.add(MAGIC);
+  const iterator = checkChunks(chunks)[Symbol.iterator]();
   let begun = clock.now();
   for (let next = iterator.next(); !next.done; next = iterator.next()) {
-    piece.add(uint32(next.value.length));
-    piece.add(next.value);
+    buffer.add(uint32(next.value.length));
+    buffer.add(next.value);
     // Check the time as well as the size, because small chunks may still be slow to produce.
-    if (piece.length < pieceBytes && (atTurnEnd === undefined || clock.now() - begun < LONGEST_PIECE_MS)) continue;
-    yield piece.take();
+    if (buffer.length < writeBytes && (atTurnEnd === undefined || clock.now() - begun < MAX_FILL_MS)) continue;
+    yield buffer.take();
     const workedMs = clock.now() - begun;
-    if (atTurnEnd !== undefined && workedMs > 0) await clock.sleep(Math.min(workedMs * REST, LONGEST_REST_MS));
+    if (atTurnEnd !== undefined && workedMs > 0)
+      await clock.sleep(Math.min(workedMs * THROTTLE_FACTOR, MAX_THROTTLE_MS));
     begun = clock.now();
   }
-  piece.add(uint32(END));
-  yield piece.take();
+  buffer.add(uint32(END));
+  yield buffer.take();
 }
 
 /** Collects the bytes of one write. It reuses its memory, so that it creates no garbage. */
-class Piece {
+class WriteBuffer {
   length = 0;
   #bytes = new Uint8Array(0);
 
@@ -66,7 +67,7 @@ class Piece {
   add(bytes: Uint8Array): void {
     const length = this.length + bytes.length;
     if (length > this.#bytes.length) {
-      const grown = new Uint8Array(Math.max(length, PIECE_BYTES + PIECE_BYTES / 4));
+      const grown = new Uint8Array(Math.max(length, WRITE_BYTES + WRITE_BYTES / 4));
       grown.set(this.#bytes.subarray(0, this.length));
       this.#bytes = grown;
     }
@@ -87,19 +88,19 @@ function uint32(value: number): Uint8Array {
   return bytes;
 }
 
-function* checkParts(parts: unknown): Iterable<Uint8Array> {
-  if (typeof (parts as Iterable<unknown> | undefined)?.[Symbol.iterator] !== "function") throw notParts(parts);
-  for (const part of parts as Iterable<unknown>) {
-    if (!(part instanceof Uint8Array)) throw notParts(part);
-    yield part;
+function* checkChunks(chunks: unknown): Iterable<Uint8Array> {
+  if (typeof (chunks as Iterable<unknown> | undefined)?.[Symbol.iterator] !== "function") throw notChunks(chunks);
+  for (const chunk of chunks as Iterable<unknown>) {
+    if (!(chunk instanceof Uint8Array)) throw notChunks(chunk);
+    yield chunk;
   }
 }
 
-function notParts(found: unknown): InvalidArgumentError {
+function notChunks(found: unknown): InvalidArgumentError {
   // The promise is never awaited, so its rejection must not end the process.
   if (found instanceof Promise) found.catch(() => {});
   const what = found instanceof Promise ? "a promise" : found === null ? "null" : typeof found;
-  return new InvalidArgumentError(`snapshot() of a state machine must give a list of Uint8Arrays, not ${what}`);
+  return new InvalidArgumentError(`snapshot() of a state machine must return a list of Uint8Arrays, not ${what}`);
 }
 
 /**
@@ -119,14 +120,14 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
     this.#data = data;
     this.#runtime = runtime;
     this.#sliceBegan = runtime?.clock.now() ?? 0;
-    const start = this.#take(Math.min(MARK.length, data.length));
-    this.isOld = !MARK.every((byte, i) => start[i] === byte);
+    const start = this.#take(Math.min(MAGIC.length, data.length));
+    this.isOld = !MAGIC.every((byte, i) => start[i] === byte);
     if (this.isOld) this.#at = 0;
   }
 
   /** Whether the snapshot is large enough that a restore should use `for await`. */
   get areMany(): boolean {
-    return this.#runtime?.atTurnEnd !== undefined && this.#data.length > FEW_BYTES;
+    return this.#runtime?.atTurnEnd !== undefined && this.#data.length > SMALL_SNAPSHOT_BYTES;
   }
 
   next(): IteratorResult<Uint8Array, undefined> {
@@ -137,14 +138,14 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
     const size = this.#take(LENGTH_BYTES).reduce((sum, byte) => sum * 256 + byte, 0);
     if (size !== END) return { done: false, value: this.#take(size) };
     this.#isOver = true;
-    if (this.#at < length) throw new InvariantError("the snapshot is damaged: there are bytes after its last part");
+    if (this.#at < length) throw new InvariantError("the snapshot is damaged: there are bytes after its last chunk");
     return { done: true, value: undefined };
   }
 
   /** Returns the next chunk. @throws InvariantError if there is none. */
   take(): Uint8Array {
     const { value } = this.next();
-    if (value === undefined) throw new InvariantError("the snapshot is damaged: it lacks a part");
+    if (value === undefined) throw new InvariantError("the snapshot is damaged: a chunk is missing");
     return value;
   }
 
@@ -170,7 +171,7 @@ export class SnapshotChunks implements IterableIterator<Uint8Array, undefined>, 
   }
 
   #take(length: number): Uint8Array {
-    if (this.#at + length > this.#data.length) throw new InvariantError("the snapshot is damaged: it ends too early");
+    if (this.#at + length > this.#data.length) throw new InvariantError("the snapshot is damaged: it is truncated");
     const found = this.#data.at(this.#at, length);
     this.#at += length;
     return concatBytes(found === null ? [] : [found]);

@@ -57,12 +57,12 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    * Answers a query without changing the state. Returns plain data, or a promise of it if the query must wait for later
    * commands (a long poll). A waiting query blocks no other call.
    */
-  query(question: Q): A | Promise<A>;
+  query(query: Q): A | Promise<A>;
   /**
    * Returns whether a query is a historical read, whose result is correct even if other servers have applied later commands.
    * The leader then skips the read barrier. Default: false.
    */
-  isHistorical?(question: Q): boolean;
+  isHistorical?(query: Q): boolean;
   /** @deprecated Use `isHistorical`. */
   isTimeless?(query: Q): boolean;
   /**
@@ -86,16 +86,16 @@ export interface StateMachine<C, R, Q = never, A = unknown> {
    * Replaces the whole state with the chunks that `snapshot` returned. For a large state, iterate with `for await`, which
    * yields to the event loop. No other method is called until the restore has finished.
    */
-  restore(parts: Iterable<Uint8Array>): void | Promise<void>;
+  restore(chunks: Iterable<Uint8Array>): void | Promise<void>;
 }
 
 /** The state that an `Rsm` replicates: a plain state machine, or one wrapped in client sessions. */
 export interface Replicated<E, R> {
-  apply(entry: E, place: LogPosition): R;
+  apply(entry: E, position: LogPosition): R;
   snapshot(): Iterable<Uint8Array>;
   readonly hasStableSnapshots?: boolean;
   /** Stable snapshots are written to disk in buffers of at least this many bytes. Default: 256 KB. */
   readonly pieceBytes?: number;
   /** Replaces the state with a snapshot whose last included entry is `index`. */
-  restore(parts: SnapshotChunks, index: number): void | Promise<void>;
+  restore(chunks: SnapshotChunks, index: number): void | Promise<void>;
 }

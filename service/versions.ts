@@ -111,12 +111,12 @@ export class Upgrader {
     const { inForce, peers, propose, readBarrier } = this.#options;
     // After a restart the state may lack a version entry that is in the log. Later rounds need no barrier for that.
     if (this.#options.log.lag?.().isCurrent !== true) await readBarrier();
-    const reports = this.#canRise() ? await Promise.all(peers.map((peer) => this.#ask(peer))) : [];
+    const reports = this.#canRise() ? await Promise.all(peers.map((peer) => this.#requestReport(peer))) : [];
     const [now, next] = [inForce(), this.#agreed(reports.filter((report) => report !== null))];
     if (next.cluster > now.cluster || next.rules > now.rules) await propose(next);
   }
 
-  async #ask(peer: ClientEnd): Promise<VersionReport | null> {
+  async #requestReport(peer: ClientEnd): Promise<VersionReport | null> {
     const { clock, method, pollTimeoutMs: timeoutMs } = this.#options;
     const reply = await withDeadline(clock, method, { timeoutMs }, peer.call<Reply>(method, [])).catch(() => null);
     return reply?.[0] === Status.ok && isCount(reply[2][0]) ? (reply[2] as VersionReport) : null;

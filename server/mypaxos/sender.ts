@@ -32,7 +32,7 @@ export class GroupSender extends Client<Command, unknown> {
 
   /** Replaces the nodes. The first one is asked first. */
   set servers(ends: readonly ClientEnd[]) {
-    this.lanes.servers = ends;
+    this.pool.servers = ends;
   }
 
   set bufferSize(size: number) {
@@ -51,7 +51,7 @@ export class GroupSender extends Client<Command, unknown> {
   /** Ends every call that waits. */
   abort(errorOf: (maybeApplied: boolean) => Error): void {
     this.flush();
-    this.lanes.abort(errorOf);
+    this.pool.abort(errorOf);
   }
 
   /** Sends what is in the buffer. */

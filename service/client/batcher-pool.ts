@@ -44,7 +44,7 @@ export interface BatcherPoolOptions {
 /** Maximum bytes of calls in one request. A larger call gets its own request. */
 const MAX_REQUEST_BYTES = 64 << 10;
 /** Maximum number of idle long pollers that the pool keeps for reuse. */
-const FREE_LANES = 128;
+const MAX_IDLE_POLLERS = 128;
 /**
  * Maximum batchers of one kind, and therefore requests of that kind in flight. Further calls queue in the client: more requests
  * would only wait at the server, where they use up the connection's `maxInFlight`.
@@ -59,19 +59,19 @@ export class BatcherPool {
   readonly #options: BatcherOptions;
   readonly #runtime: Runtime;
   /** The target number of batchers of each kind. Slow and full batchers do not count towards it. */
-  readonly #most: number;
+  readonly #targetSize: number;
   readonly #commands: CommandBatcher[] = [];
-  readonly #questions: QueryBatcher[] = [];
+  readonly #queries: QueryBatcher[] = [];
   readonly #urgent: QueryBatcher[] = [];
   /** Idle long pollers. The next long poll reuses one, together with its timers. */
-  readonly #free: LongPoller[] = [];
-  #turn = 0;
+  readonly #idlePollers: LongPoller[] = [];
+  #roundRobin = 0;
 
-  constructor(options: BatcherPoolOptions, most: number) {
+  constructor(options: BatcherPoolOptions, targetSize: number) {
     const { name, servers, runtime, maxBytes = Infinity, isBatching = true, onWaiting, gate } = options;
     if (servers.length === 0) throw new InvalidArgumentError("a client needs at least one server");
     this.#runtime = runtime;
-    this.#most = most;
+    this.#targetSize = targetSize;
     const methods = methodsOf(name);
     this.#options = {
       methods,
@@ -102,7 +102,7 @@ export class BatcherPool {
   }
 
   forQuery(last: QueryBatcher | undefined, bytes: number): QueryBatcher {
-    return this.#choose(this.#questions, last, bytes, () => new QueryBatcher(this.#options));
+    return this.#choose(this.#queries, last, bytes, () => new QueryBatcher(this.#options));
   }
 
   /** For a query that must not wait behind other queries, such as a keep-alive. */
@@ -112,27 +112,42 @@ export class BatcherPool {
 
   /** Returns a dedicated batcher for a long poll, so that the poll delays no other query. */
   forLongPoll(): LongPoller {
-    return this.#free.pop() ?? new LongPoller(this.#options);
+    return this.#idlePollers.pop() ?? new LongPoller(this.#options);
+  }
+
+  /** @deprecated Use `lastReplies`. */
+  get lastWords(): LastReplies {
+    return this.lastReplies;
+  }
+
+  /** @deprecated Use `forQuery`. */
+  forQuestion(last: QueryBatcher | undefined, bytes: number): QueryBatcher {
+    return this.forQuery(last, bytes);
+  }
+
+  /** @deprecated Use `forLongPoll`. */
+  forOne(): LongPoller {
+    return this.forLongPoll();
   }
 
   /** Returns a long poller to the pool after its query has ended. */
-  free(lane: LongPoller): void {
-    if (this.#free.length < FREE_LANES) this.#free.push(lane);
-    else lane.close();
+  free(batcher: LongPoller): void {
+    if (this.#idlePollers.length < MAX_IDLE_POLLERS) this.#idlePollers.push(batcher);
+    else batcher.close();
   }
 
   /** Fails all queued and in-flight commands with the error that `errorOf` returns. */
   abort(errorOf: (maybeApplied: boolean) => Error): void {
-    for (const lane of this.#commands) lane.abort(errorOf);
+    for (const batcher of this.#commands) batcher.abort(errorOf);
   }
 
   /** Ends the sessions and clears all timers. No call may be in flight. */
   async close(): Promise<void> {
     try {
-      await Promise.all(this.#commands.map((lane) => lane.leave()));
+      await Promise.all(this.#commands.map((batcher) => batcher.leave()));
     } finally {
-      for (const lane of [...this.#commands, ...this.#questions, ...this.#urgent, ...this.#free.splice(0)])
-        lane.close();
+      for (const batcher of [...this.#commands, ...this.#queries, ...this.#urgent, ...this.#idlePollers.splice(0)])
+        batcher.close();
       this.#options.servers.failover.close();
       this.#options.pollRetries.close();
     }
@@ -146,20 +161,20 @@ export class BatcherPool {
   #spread(queue: readonly Call[]): void {
     const byOwner = new Map<CallOwner, Call[]>();
     for (const call of queue) if (!call.isOver) getOrMake(byOwner, call.owner, () => []).push(call);
-    let lane: CommandBatcher | undefined;
+    let batcher: CommandBatcher | undefined;
     let takenBytes = 0;
     for (const [owner, calls] of byOwner) {
       const bytes = bytesOf(calls);
       if (takenBytes > 0 && takenBytes + bytes > SHARED_BYTES) {
         if (this.#commands.length === MAX_BATCHERS && !this.#commands.some(({ isIdle }) => isIdle)) return;
-        lane = this.forCommand(undefined, LARGE_BYTES);
+        batcher = this.forCommand(undefined, LARGE_BYTES);
         takenBytes = 0;
       }
       takenBytes += bytes;
-      if (lane === undefined || !owner.moveTo(lane, calls.length)) continue;
+      if (batcher === undefined || !owner.moveTo(batcher, calls.length)) continue;
       for (const call of calls) {
-        call.carrier = lane;
-        lane.add(call);
+        call.carrier = batcher;
+        batcher.add(call);
       }
     }
   }
@@ -168,37 +183,39 @@ export class BatcherPool {
    * Picks a batcher so that the calls of one event-loop tick share a request. A call waits behind another request only if all
    * batchers are busy.
    */
-  #choose<L extends Batcher>(lanes: L[], last: L | undefined, bytes: number, make: () => L): L {
-    const most = this.#most;
-    if (last !== undefined && most === 1) return last;
+  #choose<L extends Batcher>(batchers: L[], last: L | undefined, bytes: number, make: () => L): L {
+    const targetSize = this.#targetSize;
+    if (last !== undefined && targetSize === 1) return last;
     // Fast path: a burst fills one batcher after another, and its calls must not each scan all the full ones.
-    if (last !== undefined && lanes.length > most && bytes < LARGE_BYTES && isGathering(last)) return last;
+    if (last !== undefined && batchers.length > targetSize && bytes < LARGE_BYTES && isGathering(last)) return last;
     const open = (): L => {
-      if (lanes.length === MAX_BATCHERS) return lanes[this.#turn++ % MAX_BATCHERS] as L;
-      const lane = make();
-      lanes.push(lane);
-      return lane;
+      if (batchers.length === MAX_BATCHERS) return batchers[this.#roundRobin++ % MAX_BATCHERS] as L;
+      const batcher = make();
+      batchers.push(batcher);
+      return batcher;
     };
-    if (bytes >= LARGE_BYTES) return last?.isIdle === true ? last : (lanes.find(({ isIdle }) => isIdle) ?? open());
+    if (bytes >= LARGE_BYTES) return last?.isIdle === true ? last : (batchers.find(({ isIdle }) => isIdle) ?? open());
     let idle: L | undefined;
     let seen = 0;
-    for (const lane of lanes) {
+    for (const batcher of batchers) {
       // A burst leaves many batchers behind, and later calls must not pay for scanning them all.
-      if (++seen > most && idle?.needsSession === false) break;
-      if (lane.isBusy || lane.isFull) continue;
-      if (!lane.isIdle) return lane;
-      if (idle === undefined || (idle.needsSession && !lane.needsSession)) idle = lane;
+      if (++seen > targetSize && idle?.needsSession === false) break;
+      if (batcher.isBusy || batcher.isFull) continue;
+      if (!batcher.isIdle) return batcher;
+      if (idle === undefined || (idle.needsSession && !batcher.needsSession)) idle = batcher;
     }
     if (idle !== undefined) return idle;
-    const roomy = lanes.filter(({ isFull, isSlow }) => !isSlow && !isFull);
-    if (roomy.length < most) return open();
-    return last !== undefined && roomy.includes(last) ? last : (roomy[this.#turn++ % roomy.length] as L);
+    const available = batchers.filter(({ isFull, isSlow }) => !isSlow && !isFull);
+    if (available.length < targetSize) return open();
+    return last !== undefined && available.includes(last)
+      ? last
+      : (available[this.#roundRobin++ % available.length] as L);
   }
 }
 
 /** Returns whether a batcher is collecting calls for a request that has yet to be sent, and has space for another. */
-function isGathering(lane: Batcher): boolean {
-  return !lane.isBusy && !lane.isFull && !lane.isIdle;
+function isGathering(batcher: Batcher): boolean {
+  return !batcher.isBusy && !batcher.isFull && !batcher.isIdle;
 }
 
 /** Builds the full name of each method once. The transport looks it up with every call, which takes longer for a new string. */
@@ -210,5 +227,5 @@ function methodsOf(service: string): BatcherOptions["methods"] {
 function serversOf(ends: readonly ClientEnd[], options: FailoverOptions): Servers {
   const route = new Route(ends.length);
   const failover = new Failover(options, ends, route);
-  return { ends, route, failover, lastReplies: new LastReplies(ends), quickestMs: 0, rules: FIRST_RULES };
+  return { ends, route, failover, lastReplies: new LastReplies(ends), fastestRttMs: 0, rules: FIRST_RULES };
 }

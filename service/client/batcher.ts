@@ -60,23 +60,23 @@ export interface Waiting {
 }
 
 /** The initial and minimum time that an attempt waits for one server before it tries another. Each timeout doubles it. */
-const PATIENCE_MS = 1000;
-const MAX_PATIENCE_MS = 16_000;
+const ATTEMPT_TIMEOUT_MS = 1000;
+const MAX_ATTEMPT_TIMEOUT_MS = 16_000;
 /**
  * Caps the timeout learned from slow replies: the leader may have been waiting for its quorum, and the next one may be faster.
  */
-const MAX_LEARNED_MS = 3000;
+const MAX_ADAPTED_TIMEOUT_MS = 3000;
 /** The attempt timeout of a long poll, which a healthy server may hold for seconds. failover.ts detects a new leader sooner. */
-const SILENCE_MS = 5000;
+const LONG_POLL_TIMEOUT_MS = 5000;
 
 /** A request without a reply is reported to `onWaiting` after this time. */
 export const WAITING_MS = 3000;
 
 export const LARGE_BYTES = 64 << 10;
 /** If even the fastest round trip takes longer than this, a call gets another batcher and session instead of queuing. */
-const FAR_MS = 25;
+const SLOW_RTT_MS = 25;
 /** The weight with which a slower round trip raises the estimate of the fastest one. */
-const FORGOTTEN_PART = 1 / 64;
+const RTT_DECAY = 1 / 64;
 /**
  * A request shared by several clients is full at this size. A server starts one request at a time, so a large one delays
  * others.
@@ -84,11 +84,11 @@ const FORGOTTEN_PART = 1 / 64;
 export const SHARED_BYTES = 8 << 10;
 
 /** The bounds of the backoff after a round in which no server accepted the request. */
-const FIRST_PAUSE_MS = 5;
-const MAX_PAUSE_MS = 100;
+const INITIAL_BACKOFF_MS = 5;
+const MAX_BACKOFF_MS = 100;
 
 /** An attempt throws this to make p-retry try again. One instance is enough, because it never reaches a caller. */
-const NO_ANSWER = new Error("no server has answered yet");
+const NO_REPLY = new Error("no server has replied yet");
 
 /**
  * Batches calls of one kind. It sends one request at a time, made of the calls queued since the previous one, and retries it
@@ -107,30 +107,30 @@ export abstract class Batcher implements CallQueue {
   /** The queue holds commands of several clients, and more than one request can take. */
   #isCrowded = false;
   #request: Request | undefined;
-  #patienceMs = PATIENCE_MS;
-  #patienceTimer: TimerHandle | undefined;
+  #attemptTimeoutMs = ATTEMPT_TIMEOUT_MS;
+  #attemptTimer: TimerHandle | undefined;
   /** When the current request began, or Infinity if there is none. */
   #begunAt = Infinity;
   #waitingTimer: TimerHandle | undefined;
   /** The endpoint that got the last attempt, and the leader hint in its reply. */
-  #asked = 0;
+  #lastTarget = 0;
   #hint: number | null = null;
   /** Counts consecutive failed attempts after which another batcher had already changed the shared route. */
   #detours = 0;
   /** Servers whose state machine has stopped. */
   readonly #stopped = new Map<number, boolean>();
   /** The copy of the request whose reply the batcher is waiting for. */
-  #open: Copy | null = null;
+  #inFlight: Copy | null = null;
   /** A late reply to an abandoned copy, which arrived while no other copy was in flight. */
   #late: { readonly key: unknown; readonly reply: Reply } | null = null;
-  #endPause: (() => void) | undefined;
+  #endBackoff: (() => void) | undefined;
 
   /** If `isLongPoll` is true, the batcher sends one query at a time, which the server may hold for a long time. */
-  constructor(options: BatcherOptions, isForOne = false) {
+  constructor(options: BatcherOptions, isLongPoll = false) {
     this.options = options;
-    this.isLongPoll = isForOne;
-    this.#backoff = new Backoff(options.random, FIRST_PAUSE_MS, MAX_PAUSE_MS);
-    this.#sender = { clock: options.clock, isLongPoll: isForOne, giveUp: () => this.#take(null) };
+    this.isLongPoll = isLongPoll;
+    this.#backoff = new Backoff(options.random, INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
+    this.#sender = { clock: options.clock, isLongPoll: isLongPoll, giveUp: () => this.#finishAttempt(null) };
   }
 
   /** Makes one attempt. Resolves to true if the request is finished, and to false if another server must be tried. */
@@ -139,7 +139,7 @@ export abstract class Batcher implements CallQueue {
   /** Whether a new call would have to wait for the reply to an earlier request. */
   get isBusy(): boolean {
     // A request without calls counts too, such as the end of a session.
-    if (this.#open !== null) return true;
+    if (this.#inFlight !== null) return true;
     const calls = this.#request?.calls ?? [];
     // Results arrive together or in order, but either call may have been cancelled, so check the last and the first.
     return calls.at(-1)?.isOver === false || calls[0]?.isOver === false;
@@ -162,7 +162,7 @@ export abstract class Batcher implements CallQueue {
   /** Whether the current request will take long, because it is large or the link has a high latency. */
   get isSlow(): boolean {
     if (this.#request === undefined) return false;
-    return isLarge(this.#request) || this.options.servers.quickestMs > FAR_MS;
+    return isLarge(this.#request) || this.options.servers.fastestRttMs > SLOW_RTT_MS;
   }
 
   add(call: Call): void {
@@ -179,8 +179,8 @@ export abstract class Batcher implements CallQueue {
   /** Abandons the current request if all of its calls have been cancelled, so that the next one can start. */
   onLimit(): void {
     if (this.#request === undefined || !hasEnded(this.#request)) return;
-    this.#endPause?.();
-    this.#take(null);
+    this.#endBackoff?.();
+    this.#finishAttempt(null);
   }
 
   /** Fails all queued and in-flight calls with the error that `errorOf` returns. */
@@ -191,9 +191,9 @@ export abstract class Batcher implements CallQueue {
   /** Clears the batcher's timers. */
   close(): void {
     const { clock } = this.options;
-    if (this.#patienceTimer !== undefined) clock.clearTimeout(this.#patienceTimer);
+    if (this.#attemptTimer !== undefined) clock.clearTimeout(this.#attemptTimer);
     if (this.#waitingTimer !== undefined) clock.clearTimeout(this.#waitingTimer);
-    this.#patienceTimer = this.#waitingTimer = undefined;
+    this.#attemptTimer = this.#waitingTimer = undefined;
   }
 
   /**
@@ -243,7 +243,7 @@ export abstract class Batcher implements CallQueue {
     if (this.#begunAt === Infinity) return;
     const { clock, servers, onWaiting } = this.options;
     const waitedMs = clock.now() - this.#begunAt;
-    const left = (this.isLongPoll ? SILENCE_MS : WAITING_MS) - waitedMs;
+    const left = (this.isLongPoll ? LONG_POLL_TIMEOUT_MS : WAITING_MS) - waitedMs;
     if (left > 0) {
       this.#waitingTimer = clock.setTimeout(this.#onWaiting, left);
       return;
@@ -286,39 +286,39 @@ export abstract class Batcher implements CallQueue {
 
   async #retry(request: Request): Promise<void> {
     const attempt = async (): Promise<void> => {
-      await this.#turnToNext(request);
-      if (!(await this.#isDone(request))) throw NO_ANSWER;
+      await this.#prepareRetry(request);
+      if (!(await this.#isDone(request))) throw NO_REPLY;
     };
     // Disable p-retry's own delay, which would use a real timer instead of the runtime's clock.
-    await pRetry(attempt, { retries: Infinity, minTimeout: 0, shouldRetry: ({ error }) => error === NO_ANSWER });
+    await pRetry(attempt, { retries: Infinity, minTimeout: 0, shouldRetry: ({ error }) => error === NO_REPLY });
   }
 
   /** Moves on to the next server, and backs off after a full round of them. */
-  async #turnToNext(request: Request): Promise<void> {
+  async #prepareRetry(request: Request): Promise<void> {
     const { clock } = this.options;
     // A cancelled long poll is not a server failure, so stay on this server.
     if (this.isLongPoll && hasEnded(request)) return;
-    const mustPause = this.tryNextServer(request);
+    const mustBackOff = this.tryNextServer(request);
     const admitted = this.isLongPoll ? this.options.pollRetries.admit() : null;
-    if (admitted !== null) return this.#pauseUntil(admitted);
-    if (!mustPause || hasEnded(request)) return;
+    if (admitted !== null) return this.#backOffUntil(admitted);
+    if (!mustBackOff || hasEnded(request)) return;
     this.#detours = 0;
-    await this.#pauseUntil(clock.sleep(this.#backoff.next()));
+    await this.#backOffUntil(clock.sleep(this.#backoff.next()));
   }
 
   /** Waits for `end`, or until all calls of the request have been cancelled. */
-  async #pauseUntil(end: Promise<void>): Promise<void> {
+  async #backOffUntil(end: Promise<void>): Promise<void> {
     await new Promise<void>((resolve) => {
-      this.#endPause = resolve;
+      this.#endBackoff = resolve;
       void end.then(resolve);
     });
-    this.#endPause = undefined;
+    this.#endBackoff = undefined;
   }
 
   /** Routes away from the server whose attempt failed. Returns whether it is time to back off. */
   protected tryNextServer(request: Request): boolean {
     const { ends, route } = this.options.servers;
-    if (route.target === this.#asked) return route.moveOn(this.#hint, isLarge(request));
+    if (route.target === this.#lastTarget) return route.moveOn(this.#hint, isLarge(request));
     // Another batcher has already changed the route. It may not have found the leader either, so back off after a round.
     return ++this.#detours >= ends.length;
   }
@@ -333,9 +333,9 @@ export abstract class Batcher implements CallQueue {
     this.#late = null;
     if (late !== null && late.key === key) return Promise.resolve(late.reply);
     const { clock, servers } = this.options;
-    this.#asked = servers.route.target;
+    this.#lastTarget = servers.route.target;
     this.#hint = null;
-    this.#patienceTimer ??= clock.setTimeout(this.#onPatience, this.#patienceMs);
+    this.#attemptTimer ??= clock.setTimeout(this.#onAttemptTimeout, this.#attemptTimeoutMs);
     return new Promise((resolve, reject) =>
       this.#send(new Copy(this.#sender, servers, key, resolve, reject), method, args),
     );
@@ -345,17 +345,17 @@ export abstract class Batcher implements CallQueue {
    * Transmits one copy. It allocates as few closures as possible, because every call passes here and may wait for a long time.
    */
   #send(copy: Copy, method: string, args: unknown): void {
-    const { servers, target, askedAt } = copy;
-    this.#open?.end();
-    this.#open = copy;
-    servers.lastReplies.asked(target, askedAt);
-    servers.failover.add(copy, askedAt);
+    const { servers, target, sentAt } = copy;
+    this.#inFlight?.end();
+    this.#inFlight = copy;
+    servers.lastReplies.onSent(target, sentAt);
+    servers.failover.add(copy, sentAt);
     const hint = this.isLongPoll ? copy : this.isUrgent ? "urgent" : undefined;
     (servers.ends[target] as ClientEnd).call<Reply>(method, args, hint).then(
       (reply) => this.#onReply(copy, reply),
       (error: Error) => {
-        if (this.#open !== copy) return;
-        this.#open = null;
+        if (this.#inFlight !== copy) return;
+        this.#inFlight = null;
         copy.end();
         copy.reject(error);
       },
@@ -365,22 +365,22 @@ export abstract class Batcher implements CallQueue {
   #onReply(copy: Copy, reply: Reply | null): void {
     const { key, target, servers } = copy;
     const nowMs = this.options.clock.now();
-    servers.lastReplies.answered(target, reply);
+    servers.lastReplies.onReply(target, reply);
     if (reply !== null && servers.route.target === target) {
       servers.route.learn(reply[1]);
       if (reply[0] === Status.notLeader && reply[2] === null) servers.route.noteUndecided();
     }
     const isOk = reply?.[0] === Status.ok;
-    if (isOk) this.#learnPatience(nowMs - copy.askedAt);
-    if (this.#open === copy || (isOk && this.#open?.key === key)) this.#take(reply);
+    if (isOk) this.#adaptTimeout(nowMs - copy.sentAt);
+    if (this.#inFlight === copy || (isOk && this.#inFlight?.key === key)) this.#finishAttempt(reply);
     else if (isOk && this.#request !== undefined) this.#late = { key, reply };
     if (reply !== null) servers.failover.onReply(target, reply, nowMs);
   }
 
   /** Ends the wait for a reply, if there is one. */
-  #take(reply: Reply | null): void {
-    const copy = this.#open;
-    this.#open = null;
+  #finishAttempt(reply: Reply | null): void {
+    const copy = this.#inFlight;
+    this.#inFlight = null;
     copy?.end();
     const stopped = reply === null ? null : this.#learn(reply);
     if (stopped === null) copy?.resolve(reply);
@@ -401,29 +401,32 @@ export abstract class Batcher implements CallQueue {
    * Adapts the attempt timeout toward twice the last round trip, at most halving it. Timing out early would resend the whole
    * batch.
    */
-  #learnPatience(tookMs: number): void {
+  #adaptTimeout(rttMs: number): void {
     const { servers } = this.options;
-    const moreMs = tookMs - servers.quickestMs;
-    if (!this.isLongPoll) servers.quickestMs += moreMs < 0 ? moreMs : moreMs * FORGOTTEN_PART;
+    const moreMs = rttMs - servers.fastestRttMs;
+    if (!this.isLongPoll) servers.fastestRttMs += moreMs < 0 ? moreMs : moreMs * RTT_DECAY;
     // The time for which a server holds a long poll says nothing about the link's latency.
-    const mostMs = this.isLongPoll && tookMs < SILENCE_MS ? PATIENCE_MS : Math.max(MAX_LEARNED_MS, this.#patienceMs);
-    this.#patienceMs = Math.max(this.#patienceMs / 2, Math.min(2 * tookMs, mostMs), PATIENCE_MS);
+    const maxMs =
+      this.isLongPoll && rttMs < LONG_POLL_TIMEOUT_MS
+        ? ATTEMPT_TIMEOUT_MS
+        : Math.max(MAX_ADAPTED_TIMEOUT_MS, this.#attemptTimeoutMs);
+    this.#attemptTimeoutMs = Math.max(this.#attemptTimeoutMs / 2, Math.min(2 * rttMs, maxMs), ATTEMPT_TIMEOUT_MS);
   }
 
   /** Times out the current attempt. One timer serves all attempts: if it was set for an earlier one, it is rearmed. */
-  readonly #onPatience = (): void => {
-    this.#patienceTimer = undefined;
-    if (this.#open === null) return;
+  readonly #onAttemptTimeout = (): void => {
+    this.#attemptTimer = undefined;
+    if (this.#inFlight === null) return;
     const { clock } = this.options;
-    const patienceMs = Math.max(this.#patienceMs, this.isLongPoll ? SILENCE_MS : 0);
-    const left = this.#open.askedAt + patienceMs - clock.now();
+    const timeoutMs = Math.max(this.#attemptTimeoutMs, this.isLongPoll ? LONG_POLL_TIMEOUT_MS : 0);
+    const left = this.#inFlight.sentAt + timeoutMs - clock.now();
     if (left > 0) {
-      this.#patienceTimer = clock.setTimeout(this.#onPatience, Math.min(left, patienceMs));
+      this.#attemptTimer = clock.setTimeout(this.#onAttemptTimeout, Math.min(left, timeoutMs));
       return;
     }
     // The network may be the slow part, and then only a longer timeout ever gets a reply.
-    this.#patienceMs = Math.min(patienceMs * 2, MAX_PATIENCE_MS);
-    this.#take(null);
+    this.#attemptTimeoutMs = Math.min(timeoutMs * 2, MAX_ATTEMPT_TIMEOUT_MS);
+    this.#finishAttempt(null);
   };
 }
 

@@ -52,7 +52,7 @@ export interface Call {
   /** @internal The state that `KeyOrder` keeps for this call. */
   ticket: object | undefined;
   /** Only `settle` and `fail` may call `resolve` and `reject`, which ensures that a call ends once. */
-  resolve: (answer: never) => void;
+  resolve: (result: never) => void;
   reject: (error: Error) => void;
   /** Stops watching the call's deadline and abort signal. */
   release: (() => void) | undefined;
@@ -65,9 +65,9 @@ export interface Call {
 
 export const bytesOf = (calls: readonly Call[]): number => calls.reduce((bytes, call) => bytes + call.bytes, 0);
 
-export function settle(call: Call, answer: unknown): void {
+export function settle(call: Call, result: unknown): void {
   const { resolve } = call;
-  if (end(call)) resolve(answer as never);
+  if (end(call)) resolve(result as never);
 }
 
 export function fail(call: Call, error: Error): void {

@@ -69,11 +69,13 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #maxBytes: number;
   readonly #sizeOf: ClientOptions["sizeOf"];
   readonly #onClosed: ClientOptions["onClosed"];
+  protected readonly pool: BatcherPool;
+  /** @deprecated Use `pool`. */
   protected readonly lanes: BatcherPool;
-  readonly #ownsLanes: boolean;
+  readonly #ownsPool: boolean;
   /** The batchers that took the last command and the last query. */
-  #commandLane: CommandBatcher | undefined;
-  #questionLane: QueryBatcher | undefined;
+  #commandBatcher: CommandBatcher | undefined;
+  #queryBatcher: QueryBatcher | undefined;
   /** The number of pending commands. */
   #commands = 0;
   /**
@@ -84,22 +86,22 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   #newestInDoubt = 0;
   readonly #order = new KeyOrder();
   #sequence = 0;
-  #gate: OrderBarrier | undefined;
+  #barrier: OrderBarrier | undefined;
   /** The number of pending calls and tracked operations. */
-  #waiting = 0;
+  #pending = 0;
   /** The pending long polls, which `close` cancels instead of waiting for them. */
-  readonly #endless = new Set<Call>();
+  readonly #longPolls = new Set<Call>();
   #idleWaiters: (() => void)[] = [];
   #closing: Promise<void> | undefined;
 
   /** `pool` is a batcher pool shared with other clients. Its creator must close it. */
-  constructor(options: ClientOptions, lanes?: BatcherPool) {
+  constructor(options: ClientOptions, pool?: BatcherPool) {
     this.#clock = options.runtime.clock;
     this.#maxBytes = options.maxBytes ?? Infinity;
     this.#sizeOf = options.sizeOf;
     this.#onClosed = options.onClosed;
-    this.lanes = lanes ?? new BatcherPool(options, 1);
-    this.#ownsLanes = lanes === undefined;
+    this.pool = this.lanes = pool ?? new BatcherPool(options, 1);
+    this.#ownsPool = pool === undefined;
   }
 
   /** Submits a command, and resolves to the result of applying it. */
@@ -109,8 +111,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   /** Runs a linearizable query: the result reflects every command that completed before the call. */
-  query(question: Q, options: ServiceCallOptions = {}): Promise<A> {
-    return this.#call(false, question, options);
+  query(query: Q, options: ServiceCallOptions = {}): Promise<A> {
+    return this.#call(false, query, options);
   }
 
   /** @deprecated Use `query`. */
@@ -126,11 +128,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   /** Runs an operation of several calls as a unit: `close` waits until `work` has finished. */
   async track<T>(work: () => Promise<T>): Promise<T> {
     if (this.#closing !== undefined) throw new ClosedError();
-    this.#waiting++;
+    this.#pending++;
     try {
       return await work();
     } finally {
-      this.#onLess();
+      this.#onFinished();
     }
   }
 
@@ -141,7 +143,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   /** Resolves once no call is pending. */
   idle(): Promise<void> {
-    if (this.#waiting === 0) return Promise.resolve();
+    if (this.#pending === 0) return Promise.resolve();
     return new Promise((resolve) => void this.#idleWaiters.push(resolve));
   }
 
@@ -157,10 +159,10 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   async #end(): Promise<void> {
-    for (const call of this.#endless) endEarly(call, () => new ClosedError());
+    for (const call of this.#longPolls) endEarly(call, () => new ClosedError());
     await this.idle();
     this.#onClosed?.();
-    if (this.#ownsLanes) await this.lanes.close();
+    if (this.#ownsPool) await this.pool.close();
   }
 
   /** Calls `close()` with a timeout of one second. A session that was not ended expires eventually. */
@@ -170,7 +172,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   #call<T>(isCommand: boolean, what: unknown, options: ServiceCallOptions): Promise<T> {
     const { name = "the call", isTracked = options.isPart === true } = options;
-    const isOpen = this.#closing === undefined || (isTracked && this.#waiting > 0);
+    const isOpen = this.#closing === undefined || (isTracked && this.#pending > 0);
     const refused = isOpen ? refusal(name, options) : new ClosedError();
     if (refused) return Promise.reject(refused);
     return new Promise((resolve, reject) => {
@@ -178,12 +180,14 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       const copy = this.#sizeOf === undefined ? encode(what, name) : null;
       const bytes = copy?.length ?? this.#sizeOf?.(what as never) ?? 0;
       if (bytes > this.#maxBytes) {
-        throw new EncodeError(`${name} takes ${bytes} bytes, and ${this.#maxBytes} are allowed; write less at a time`);
+        throw new EncodeError(
+          `${name} takes ${bytes} bytes, but the limit is ${this.#maxBytes}; send less data per call`,
+        );
       }
       const call: Call = {
         owner: this.#owner,
         isCommand,
-        carrier: this.#carrierFor(isCommand, bytes, options),
+        carrier: this.#batcherFor(isCommand, bytes, options),
         number: this.#newest,
         what: copy === null ? what : decode(copy),
         bytes,
@@ -198,18 +202,18 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
         isHeld: false,
         isOver: false,
       };
-      if (options.signal !== undefined || options.timeoutMs !== undefined) this.#limit(call, name, options);
+      if (options.signal !== undefined || options.timeoutMs !== undefined) this.#watchDeadline(call, name, options);
       options.onBegin?.(call);
-      this.#waiting++;
-      if ((options.longPoll ?? options.waits) === true) this.#endless.add(call);
-      if (options.goesFirst === true) (this.#gate ??= new OrderBarrier()).close(call);
-      if (this.#gate?.enter(call) !== false) this.begin(call);
+      this.#pending++;
+      if ((options.longPoll ?? options.waits) === true) this.#longPolls.add(call);
+      if (options.goesFirst === true) (this.#barrier ??= new OrderBarrier()).close(call);
+      if (this.#barrier?.enter(call) !== false) this.begin(call);
     });
   }
 
-  #limit(call: Call, name: string, options: CallOptions): void {
+  #watchDeadline(call: Call, name: string, options: CallOptions): void {
     call.release = watchDeadline(this.#clock, name, options, (error) =>
-      endEarly(call, (maybeApplied) => error(maybeApplied, this.#heard())),
+      endEarly(call, (maybeApplied) => error(maybeApplied, this.#lastReplies())),
     );
   }
 
@@ -217,20 +221,21 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
    * Picks the batcher for a call. A command uses the same batcher as earlier unfinished ones. That keeps their order, and
    * ensures that no copy of a cancelled command is applied after a later command.
    */
-  #carrierFor(isCommand: boolean, bytes: number, { waits, longPoll = waits, isUrgent }: ServiceCallOptions): CallQueue {
-    const { lanes } = this;
+  #batcherFor(isCommand: boolean, bytes: number, { waits, longPoll = waits, isUrgent }: ServiceCallOptions): CallQueue {
+    const { pool } = this;
     if (!isCommand) {
-      if (isUrgent === true) return lanes.forUrgent(bytes);
-      return longPoll === true ? lanes.forLongPoll() : (this.#questionLane = lanes.forQuery(this.#questionLane, bytes));
+      if (isUrgent === true) return pool.forUrgent(bytes);
+      return longPoll === true ? pool.forLongPoll() : (this.#queryBatcher = pool.forQuery(this.#queryBatcher, bytes));
     }
     this.#newest++;
     const mayMove = this.#commands++ === 0 && this.#newestInDoubt === 0;
-    if (mayMove || this.#commandLane === undefined) this.#commandLane = lanes.forCommand(this.#commandLane, bytes);
-    return this.#commandLane;
+    if (mayMove || this.#commandBatcher === undefined)
+      this.#commandBatcher = pool.forCommand(this.#commandBatcher, bytes);
+    return this.#commandBatcher;
   }
 
-  #heard(): readonly LastReply[] {
-    return this.lanes.lastReplies.describe(this.#clock.now());
+  #lastReplies(): readonly LastReply[] {
+    return this.pool.lastReplies.describe(this.#clock.now());
   }
 
   /** Queues the call in its batcher once earlier calls with the same key allow it. */
@@ -240,16 +245,16 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   readonly #owner: CallOwner = {
     onOver: (call, error) => {
-      if (this.#endless.size > 0) this.#endless.delete(call);
+      if (this.#longPolls.size > 0) this.#longPolls.delete(call);
       if (call.isCommand) {
         this.#commands--;
         if (error !== undefined && call.wasSent) this.#newestInDoubt = this.#newest;
         else if (error === undefined && call.number > this.#newestInDoubt) this.#newestInDoubt = 0;
       }
       for (const next of this.#order.leave(call)) next.carrier.add(next);
-      if (this.#gate !== undefined) for (const next of this.#gate.open()) this.begin(next);
-      if (call.carrier instanceof LongPoller) this.lanes.free(call.carrier);
-      this.#onLess();
+      if (this.#barrier !== undefined) for (const next of this.#barrier.open()) this.begin(next);
+      if (call.carrier instanceof LongPoller) this.pool.free(call.carrier);
+      this.#onFinished();
     },
     onAlone: (call) => {
       // A finished call has already left the key order.
@@ -257,18 +262,18 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       // The query may be waiting for a later command with the same key, so it must stop blocking that command.
       for (const next of this.#order.leave(call)) next.carrier.add(next);
       call.key = undefined;
-      call.carrier = this.lanes.forLongPoll();
+      call.carrier = this.pool.forLongPoll();
       call.carrier.add(call);
     },
-    moveTo: (lane: CommandBatcher, count) => {
+    moveTo: (batcher: CommandBatcher, count) => {
       if (count < this.#commands || this.#newestInDoubt > 0) return false;
-      this.#commandLane = lane;
+      this.#commandBatcher = batcher;
       return true;
     },
   };
 
-  #onLess(): void {
-    if (--this.#waiting > 0 || this.#idleWaiters.length === 0) return;
+  #onFinished(): void {
+    if (--this.#pending > 0 || this.#idleWaiters.length === 0) return;
     for (const resolve of this.#idleWaiters.splice(0)) resolve();
   }
 }

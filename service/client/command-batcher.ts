@@ -12,8 +12,8 @@ import { FIRST_RULES, versionTooLow, type VersionReport } from "../versions.js";
  * An idle session may have been evicted, and a command sent in it could only fail. So after this fraction of the session's idle
  * timeout, the next command opens a new session.
  */
-const IDLE_PART = 1 / 3;
-const NOTHING: Request = { calls: [], firstSeq: 0 };
+const IDLE_FRACTION = 1 / 3;
+const EMPTY_REQUEST: Request = { calls: [], firstSeq: 0 };
 
 /** Batches commands in a client session, so that each is applied exactly once and in the order in which it was added. */
 export class CommandBatcher extends Batcher {
@@ -25,9 +25,9 @@ export class CommandBatcher extends Batcher {
   #nextToken = "";
   #nextSeq = 1;
   /** Whether the leader has asked for this session to be released, because other clients are waiting for one. */
-  #isToLeave = false;
+  #shouldRelease = false;
   /** Whether the last request got its reply, so that no delayed copy of a request can have any effect. */
-  #isSettled = true;
+  #isAcknowledged = true;
   #sessionUsedAt = 0;
   #sessionIdleMs = 0;
 
@@ -50,7 +50,7 @@ export class CommandBatcher extends Batcher {
       if (request.calls.some(this.#isTooNew) && !(await this.#checkVersions(request))) return false;
       if (hasEnded(request)) return true;
       const now = this.options.clock.now();
-      if (now - this.#sessionUsedAt > this.#sessionIdleMs * IDLE_PART && !(await this.#abandon())) return false;
+      if (now - this.#sessionUsedAt > this.#sessionIdleMs * IDLE_FRACTION && !(await this.#abandon())) return false;
       this.#sessionUsedAt = now;
       if (this.#session === 0 && !(await this.#register())) return false;
       request.firstSeq = this.#nextSeq;
@@ -63,14 +63,14 @@ export class CommandBatcher extends Batcher {
     const isCopy = calls.some((call) => call.wasSent);
     for (const call of calls) call.wasSent = true;
     const args = [this.#session, this.#token, firstSeq, slots];
-    this.#isSettled = false;
+    this.#isAcknowledged = false;
     let reply: Reply | null;
     try {
       reply = await this.send(this.options.methods.request, args, calls);
     } catch (error) {
       // The commands may have been applied if this copy failed on the server, or if an earlier copy was sent.
       if (error instanceof KvraftError) error.maybeApplied ||= isCopy || error instanceof RemoteError;
-      if (!isAnswerTooLarge(error)) throw error;
+      if (!isReplyTooLarge(error)) throw error;
       const half = calls.length >> 1;
       if (half === 0) {
         fail(calls[0] as Call, error);
@@ -93,31 +93,31 @@ export class CommandBatcher extends Batcher {
       return this.#request({ calls, firstSeq }, hasMore);
     }
     if (reply?.[0] !== Status.ok) return false;
-    const answers = reply[2] as readonly Result[];
-    this.#isSettled = true;
-    for (const [i, answer] of answers.entries()) {
-      if (answer === null) fail(calls[i] as Call, new LostAnswerError());
-      else settle(calls[i] as Call, decodeResult(answer));
+    const results = reply[2] as readonly Result[];
+    this.#isAcknowledged = true;
+    for (const [i, result] of results.entries()) {
+      if (result === null) fail(calls[i] as Call, new LostAnswerError());
+      else settle(calls[i] as Call, decodeResult(result));
     }
     // The reply may hold only the first results. The servers cache the rest until the next request.
-    const rest = calls.slice(answers.length);
-    this.#isToLeave ||= reply[3]?.[0] === LEAVE[0];
-    if (rest.length > 0) return this.#request({ calls: rest, firstSeq: firstSeq + answers.length }, hasMore);
-    if (this.#isToLeave && !hasMore) await this.leave();
+    const rest = calls.slice(results.length);
+    this.#shouldRelease ||= reply[3]?.[0] === LEAVE[0];
+    if (rest.length > 0) return this.#request({ calls: rest, firstSeq: firstSeq + results.length }, hasMore);
+    if (this.#shouldRelease && !hasMore) await this.leave();
     return true;
   }
 
   /** Returns the version that a command needs. If `minRules` throws, only that call fails, not its whole batch. */
-  #minRules(call: Call): number {
+  #minVersion(call: Call): number {
     try {
       return call.isOver ? 0 : (this.options.gate?.minRules?.(call.what as never) ?? 0);
     } catch (cause) {
-      fail(call, new InvalidArgumentError(`minRules threw at this command, so it was not sent: ${String(cause)}`));
+      fail(call, new InvalidArgumentError(`minRules threw for this command, so it was not sent: ${String(cause)}`));
       return 0;
     }
   }
 
-  readonly #isTooNew = (call: Call): boolean => this.#minRules(call) > this.options.servers.rules;
+  readonly #isTooNew = (call: Call): boolean => this.#minVersion(call) > this.options.servers.rules;
 
   /** Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered. */
   async #checkVersions({ calls }: Request): Promise<boolean> {
@@ -127,7 +127,7 @@ export class CommandBatcher extends Batcher {
     const [, , , rules = FIRST_RULES] = reply[2] as VersionReport;
     servers.rules = Math.max(servers.rules, rules, gate?.localRules?.() ?? 0);
     for (const call of calls.filter(this.#isTooNew)) {
-      const why = versionTooLow(this.#minRules(call), servers.rules, gate?.followsClusterVersion === true);
+      const why = versionTooLow(this.#minVersion(call), servers.rules, gate?.followsClusterVersion === true);
       fail(call, new VersionError(why));
     }
     return true;
@@ -138,7 +138,7 @@ export class CommandBatcher extends Batcher {
    * what is written next, so the session has to end first. Returns false if no server has confirmed that yet.
    */
   async #abandon(): Promise<boolean> {
-    if (this.#session !== 0 && !this.#isSettled) {
+    if (this.#session !== 0 && !this.#isAcknowledged) {
       const reply = await this.send(this.options.methods.endSession, [this.#session, this.#token]);
       if (reply?.[0] !== Status.ok && reply?.[0] !== Status.expired) return false;
     }
@@ -148,14 +148,14 @@ export class CommandBatcher extends Batcher {
 
   /** Ends the session on the leader, if one is known, because other clients may be waiting for a session. */
   async leave(): Promise<void> {
-    this.#isToLeave = false;
+    this.#shouldRelease = false;
     if (this.#session === 0) return;
     const args = [this.#session, this.#token];
     this.#session = 0;
     for (const _ of this.options.servers.ends) {
       const reply = await this.send(this.options.methods.endSession, args);
       if (reply?.[0] !== Status.notLeader || reply[2] === null) return;
-      this.tryNextServer(NOTHING);
+      this.tryNextServer(EMPTY_REQUEST);
     }
   }
 
@@ -176,19 +176,19 @@ export class CommandBatcher extends Batcher {
  * permission.
  */
 export function deny(calls: readonly Call[], denials: readonly Denial[], isCopy: boolean): void {
-  for (const [place, why, isVersion] of denials) {
+  for (const [index, why, isVersion] of denials) {
     const error = isVersion === true ? new VersionError(why) : new NotPermittedError(why);
     error.maybeApplied = isCopy;
-    fail(calls[place] as Call, error);
+    fail(calls[index] as Call, error);
   }
 }
 
 /** Returns whether a single call of a batch may have caused this error. */
-export function isOfOne(error: unknown): error is RemoteError {
-  return isAnswerTooLarge(error) || (error instanceof RemoteError && error.code === "HANDLER_FAILED");
+export function mayBeCausedByOneCall(error: unknown): error is RemoteError {
+  return isReplyTooLarge(error) || (error instanceof RemoteError && error.code === "HANDLER_FAILED");
 }
 
 /** Returns whether the error means that the results do not fit into one message. */
-export function isAnswerTooLarge(error: unknown): error is RemoteError {
+export function isReplyTooLarge(error: unknown): error is RemoteError {
   return error instanceof RemoteError && error.code === "BAD_REPLY";
 }

@@ -12,7 +12,7 @@ export interface Servers {
   readonly failover: Failover;
   readonly lastReplies: LastReplies;
   /** A moving estimate of the fastest recent round trip, in milliseconds. */
-  quickestMs: number;
+  fastestRttMs: number;
   /** The highest state machine version that the servers have reported as in force. */
   rules: number;
 }
@@ -32,7 +32,7 @@ export class Copy extends Attempt implements LongPoll {
   readonly servers: Servers;
   readonly target: number;
   /** When the copy was sent, or Infinity while it waits in the endpoint's queue. */
-  askedAt: number;
+  sentAt: number;
   isCancelled = false;
   readonly resolve: (reply: Reply | null) => void;
   readonly reject: (error: Error) => void;
@@ -44,7 +44,7 @@ export class Copy extends Attempt implements LongPoll {
     this.servers = servers;
     this.key = key;
     this.target = servers.route.target;
-    this.askedAt = sender.clock.now();
+    this.sentAt = sender.clock.now();
     this.resolve = resolve;
     this.reject = reject;
   }
@@ -54,7 +54,7 @@ export class Copy extends Attempt implements LongPoll {
   }
 
   setQueued(isQueued: boolean): void {
-    this.askedAt = isQueued ? Infinity : this.#sender.clock.now();
+    this.sentAt = isQueued ? Infinity : this.#sender.clock.now();
   }
 
   redirect(): void {

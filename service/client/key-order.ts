@@ -317,8 +317,8 @@ export class OrderBarrier {
   /** The blocking queries and the held calls, oldest first. The first element is always a pending query. */
   readonly #calls = new Queue<Call>();
 
-  close(question: Call): void {
-    this.#calls.push(question);
+  close(query: Call): void {
+    this.#calls.push(query);
   }
 
   /** Returns whether the call may be sent now. If not, a later `open` returns it. */

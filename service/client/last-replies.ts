@@ -11,29 +11,29 @@ export class LastReplies {
   /** For each endpoint: its last refusal, null if the last RPC got no reply, or undefined if it succeeded or none has ended. */
   readonly #last: (Reply | null | undefined)[] = [];
   /** For each endpoint: when the client began to wait for a reply, or undefined if it is not waiting. */
-  readonly #askedAt: (number | undefined)[] = [];
+  readonly #sentAt: (number | undefined)[] = [];
 
   constructor(ends: readonly ClientEnd[]) {
     this.#ends = ends;
   }
 
-  asked(end: number, nowMs: number): void {
-    this.#askedAt[end] ??= nowMs;
+  onSent(end: number, nowMs: number): void {
+    this.#sentAt[end] ??= nowMs;
   }
 
-  answered(end: number, reply: Reply | null): void {
-    this.#askedAt[end] = undefined;
+  onReply(end: number, reply: Reply | null): void {
+    this.#sentAt[end] = undefined;
     this.#last[end] = reply?.[0] === Status.ok ? undefined : reply;
   }
 
   describe(nowMs: number): LastReply[] {
     return this.#ends.flatMap((end, i) => {
       const last = this.#last[i];
-      const waitedMs = nowMs - (this.#askedAt[i] ?? nowMs);
-      if (last === undefined && this.#askedAt[i] === undefined) return [];
+      const waitedMs = nowMs - (this.#sentAt[i] ?? nowMs);
+      if (last === undefined && this.#sentAt[i] === undefined) return [];
       const { name, trouble } = end.about?.() ?? { name: `server ${i}`, trouble: null };
       // The previous refusal is still worth reporting until the current reply is overdue.
-      if (last && waitedMs < LATE_MS) return [{ server: name, said: wordsOf(last) }];
+      if (last && waitedMs < LATE_MS) return [{ server: name, said: describeRefusal(last) }];
       const silence =
         last === null && waitedMs < LATE_MS ? "gave no answer" : `no answer for ${Math.round(waitedMs)} ms`;
       return [{ server: name, said: trouble ?? silence }];
@@ -41,8 +41,8 @@ export class LastReplies {
   }
 }
 
-function wordsOf(reply: Reply): string {
+function describeRefusal(reply: Reply): string {
   if (reply[0] === Status.notLeader)
-    return reply[2] === null ? "knows no leader" : `says that server ${reply[2]} leads`;
-  return reply[0] === Status.stopped ? `has stopped: ${reply[2]}` : "could not finish it";
+    return reply[2] === null ? "knows no leader" : `says that the leader is server ${reply[2]}`;
+  return reply[0] === Status.stopped ? `has stopped: ${reply[2]}` : "could not complete the request";
 }

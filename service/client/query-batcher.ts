@@ -1,7 +1,7 @@
 import { RemoteError } from "../../labrpc/index.js";
 import { decodeResult } from "../results.js";
 import { fail, settle, type Call } from "./call.js";
-import { deny, isAnswerTooLarge, isOfOne } from "./command-batcher.js";
+import { deny, isReplyTooLarge, mayBeCausedByOneCall } from "./command-batcher.js";
 import { hasEnded, Batcher, type BatcherOptions, type Request } from "./batcher.js";
 import { Status, type Reply } from "../messages.js";
 
@@ -12,21 +12,21 @@ export class QueryBatcher extends Batcher {
     const isHere = (call: Call): boolean => !call.isOver && call.carrier === this;
     if (!request.calls.every(isHere)) request.calls = request.calls.filter(isHere);
     if (request.calls.length === 0) return true;
-    const questions = request.calls.map(({ what }) => what);
+    const queries = request.calls.map(({ what }) => what);
     let reply: Reply | null;
     try {
-      reply = await this.send(this.options.methods.ask, [questions, false], request.calls);
+      reply = await this.send(this.options.methods.ask, [queries, false], request.calls);
     } catch (error) {
       const { calls } = request;
       const half = calls.length >> 1;
-      if (half === 0 && isAnswerTooLarge(error)) {
+      if (half === 0 && isReplyTooLarge(error)) {
         (calls[0] as Call).owner.onAlone(calls[0] as Call);
         return true;
       }
-      if (half === 0 || !isOfOne(error)) throw error;
+      if (half === 0 || !mayBeCausedByOneCall(error)) throw error;
       // A single query may have caused the error, so bisect the batch to let the others succeed.
-      for (const part of [calls.slice(0, half), calls.slice(half)]) {
-        if (!(await this.#askApart({ calls: part, firstSeq: 0 }))) return false;
+      for (const subset of [calls.slice(0, half), calls.slice(half)]) {
+        if (!(await this.#attemptSubset({ calls: subset, firstSeq: 0 }))) return false;
       }
       return true;
     }
@@ -35,17 +35,17 @@ export class QueryBatcher extends Batcher {
       return hasEnded(request) || this.attempt(request);
     }
     if (reply?.[0] !== Status.ok) return false;
-    const [, , answers, open = []] = reply;
-    for (const [i, answer] of answers.entries()) {
+    const [, , results, open = []] = reply;
+    for (const [i, result] of results.entries()) {
       const call = request.calls[i] as Call;
       if (open.includes(i)) call.owner.onAlone(call);
-      else settle(call, decodeResult(answer));
+      else settle(call, decodeResult(result));
     }
-    request.calls = request.calls.slice(answers.length);
+    request.calls = request.calls.slice(results.length);
     return request.calls.length === 0 || this.attempt(request);
   }
 
-  async #askApart(request: Request): Promise<boolean> {
+  async #attemptSubset(request: Request): Promise<boolean> {
     try {
       return await this.attempt(request);
     } catch (error) {
@@ -74,10 +74,10 @@ export class LongPoller extends Batcher {
 
   protected attempt({ calls }: Request): Promise<boolean> {
     this.#calls = calls;
-    return this.send(this.options.methods.ask, [[calls[0]?.what], true], calls).then(this.#onAnswer);
+    return this.send(this.options.methods.ask, [[calls[0]?.what], true], calls).then(this.#onPollReply);
   }
 
-  readonly #onAnswer = (reply: Reply | null): boolean => {
+  readonly #onPollReply = (reply: Reply | null): boolean => {
     if (reply?.[0] === Status.ok) settle(this.#calls[0] as Call, decodeResult(reply[2][0]));
     else if (reply?.[0] === Status.denied) deny(this.#calls, reply[2], false);
     else return false;

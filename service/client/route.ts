@@ -8,7 +8,7 @@ export class Route {
   /** The id of the server behind each endpoint, known once it has replied. */
   readonly #serverAt: (number | undefined)[];
   /** The round in which each endpoint was last tried. */
-  readonly #asked: number[];
+  readonly #triedInRound: number[];
   /** The round in which each endpoint last replied without a leader hint. */
   readonly #undecided: number[];
   #round = 1;
@@ -17,7 +17,7 @@ export class Route {
 
   constructor(ends: number) {
     this.#serverAt = new Array<undefined>(ends).fill(undefined);
-    this.#asked = new Array<number>(ends).fill(0);
+    this.#triedInRound = new Array<number>(ends).fill(0);
     this.#undecided = new Array<number>(ends).fill(0);
   }
 
@@ -50,10 +50,10 @@ export class Route {
    * the request is sent to followers that cannot use it.
    */
   moveOn(hint: number | null, isLarge = false): boolean {
-    const ends = this.#asked.length;
+    const ends = this.#triedInRound.length;
     const hinted = hint === null ? -1 : this.#positionOf(hint);
-    this.#asked[this.target] = this.#round;
-    const isSecond = hinted >= 0 && this.#asked[hinted] === this.#round;
+    this.#triedInRound[this.target] = this.#round;
+    const isSecond = hinted >= 0 && this.#triedInRound[hinted] === this.#round;
     const isWorthIt = isLarge || (isSecond && this.#undecided[hinted] === this.#round);
     const mayReturn = isWorthIt && hinted !== this.target && this.#returned !== this.#round;
     if (hinted >= 0 && (!isSecond || mayReturn)) {
@@ -63,7 +63,7 @@ export class Route {
     }
     for (let i = 1; i < ends; i++) {
       const position = (this.target + i) % ends;
-      if (this.#asked[position] === this.#round) continue;
+      if (this.#triedInRound[position] === this.#round) continue;
       this.target = position;
       return false;
     }
@@ -80,7 +80,7 @@ export class Route {
     const known = this.#serverAt.indexOf(server);
     if (known >= 0) return known;
     const guess = this.target + server - (this.#serverAt[this.target] ?? this.target);
-    const isOpen = guess >= 0 && guess < this.#asked.length && this.#serverAt[guess] === undefined;
-    return isOpen && this.#asked[guess] !== this.#round ? guess : -1;
+    const isOpen = guess >= 0 && guess < this.#triedInRound.length && this.#serverAt[guess] === undefined;
+    return isOpen && this.#triedInRound[guess] !== this.#round ? guess : -1;
   }
 }

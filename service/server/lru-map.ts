@@ -37,8 +37,8 @@ export class LruMap<V extends Linked> implements Iterable<V> {
     return this.size === 0 ? undefined : (this.#end.newer as V);
   }
 
-  get(number: number): V | undefined {
-    return this.#values.get(number);
+  get(key: number): V | undefined {
+    return this.#values.get(key);
   }
 
   /** Makes the value the most recently used one. */
@@ -54,18 +54,18 @@ export class LruMap<V extends Linked> implements Iterable<V> {
     return (this.#swept = next) as V;
   }
 
-  add(number: number, value: V): void {
-    this.delete(number);
-    this.#values.set(number, value);
+  add(key: number, value: V): void {
+    this.delete(key);
+    this.#values.set(key, value);
     this.touch(value);
   }
 
-  delete(number: number): boolean {
-    const value = this.#values.get(number);
+  delete(key: number): boolean {
+    const value = this.#values.get(key);
     if (value === undefined) return false;
     if (value === this.#swept) this.#swept = value.older;
     value.unlink();
-    return this.#values.delete(number);
+    return this.#values.delete(key);
   }
 
   clear(): void {

@@ -17,7 +17,7 @@ export interface Guard<C, Q> {
   /** False while the caller's permissions may be out of date. The server then tells it to try again. Default: true. */
   canJudge?(caller: Caller, commands?: readonly (C | null)[], queries?: readonly Q[]): boolean;
   command(caller: Caller, command: C): string | null;
-  question(caller: Caller, question: Q): string | null;
+  question(caller: Caller, query: Q): string | null;
 }
 
 export interface ServiceOptions<C, R, Q, A> extends ServerOptions {

@@ -5,10 +5,10 @@ import { Status, type Reply } from "../messages.js";
 import type { Results } from "./sessions.js";
 
 /** Approximate maximum bytes of a proposal batch. Larger batches would save little more. */
-const BUNDLE_BYTES = 16 << 10;
+const MAX_BATCH_BYTES = 16 << 10;
 
 /** Proposes an entry. Resolves to what `onResults` returns for its result, or to the refusal if there is no result. */
-export type Propose<C> = <T>(entry: Entry<C>, onAnswers: (answers: Results) => T) => Promise<T | Reply>;
+export type Propose<C> = <T>(entry: Entry<C>, onResults: (results: Results) => T) => Promise<T | Reply>;
 
 interface Waiter<C> {
   readonly batch: Batch<C>;
@@ -22,24 +22,24 @@ interface Waiter<C> {
  * tick.
  */
 export class ProposalBatcher<C> {
-  readonly #atTurnEnd: Runtime["atTurnEnd"];
+  readonly #atTickEnd: Runtime["atTurnEnd"];
   readonly #propose: Propose<C>;
-  readonly #replyTo: (answers: Results) => Reply;
+  readonly #replyTo: (results: Results) => Reply;
   #waiters: Waiter<C>[] = [];
   #bytes = 0;
 
-  constructor({ atTurnEnd }: Pick<Runtime, "atTurnEnd">, propose: Propose<C>, replyTo: (answers: Results) => Reply) {
-    this.#atTurnEnd = atTurnEnd;
+  constructor({ atTurnEnd }: Pick<Runtime, "atTurnEnd">, propose: Propose<C>, replyTo: (results: Results) => Reply) {
+    this.#atTickEnd = atTurnEnd;
     this.#propose = propose;
     this.#replyTo = replyTo;
   }
 
   add(batch: Batch<C>): Promise<Reply> {
-    if (this.#atTurnEnd === undefined) return this.#propose(batch, this.#replyTo);
+    if (this.#atTickEnd === undefined) return this.#propose(batch, this.#replyTo);
     const bytes = sizeOf(batch);
-    if (this.#bytes + bytes > BUNDLE_BYTES) this.#flush();
-    if (bytes > BUNDLE_BYTES) return this.#propose(batch, this.#replyTo);
-    if (this.#waiters.length === 0) this.#atTurnEnd(this.#flush);
+    if (this.#bytes + bytes > MAX_BATCH_BYTES) this.#flush();
+    if (bytes > MAX_BATCH_BYTES) return this.#propose(batch, this.#replyTo);
+    if (this.#waiters.length === 0) this.#atTickEnd(this.#flush);
     this.#bytes += bytes;
     return new Promise((resolve, reject) => void this.#waiters.push({ batch, resolve, reject }));
   }

@@ -44,39 +44,39 @@ export class QueryHandler<Q, A> {
    * Historical reads also wait for the end of the tick, because the transport throttles only clients whose requests stay open.
    */
   readonly #trusted: () => Promise<Reply | null>;
-  readonly #turnEnded: () => Promise<void>;
+  readonly #tickEnded: () => Promise<void>;
 
   constructor(leader: Leader<Q, A>) {
     this.#leader = leader;
     const { runtime } = leader;
     this.#slices = new QuerySlices(runtime.clock);
-    this.#confirmed = oncePerTurn(runtime, () => this.#confirm());
-    this.#turnEnded = oncePerTurn(runtime, () => MICROTASK);
-    this.#trusted = oncePerTurn(runtime, () =>
+    this.#confirmed = oncePerTick(runtime, () => this.#confirm());
+    this.#tickEnded = oncePerTick(runtime, () => MICROTASK);
+    this.#trusted = oncePerTick(runtime, () =>
       leader.isReady() && runtime.clock.now() < this.#trustedUntil ? Promise.resolve(null) : this.#confirm(),
     );
   }
 
   /** Answers a batch of queries. If `isLongPoll` is true, there is a single query, whose result may take long. */
-  handle(questions: readonly Q[], isAlone: boolean, caller: Caller | undefined): Promise<Reply> {
-    const isHistorical = this.#leader.isReady() && questions.every(this.#isHistorical);
+  handle(queries: readonly Q[], isLongPoll: boolean, caller: Caller | undefined): Promise<Reply> {
+    const isHistorical = this.#leader.isReady() && queries.every(this.#isHistorical);
     return (isHistorical ? this.#trusted() : this.#confirmed()).then((refusal) => {
       if (refusal !== null) return refusal;
-      if (this.#slices.isOpen) return this.#answer(questions, isAlone, caller);
+      if (this.#slices.isOpen) return this.#answer(queries, isLongPoll, caller);
       // A later state is as linearizable as this one, but the caller's permissions may change, and a restore may begin.
       const later = (): Reply | Promise<Reply> =>
-        this.#leader.authorize(questions, caller) ??
-        (this.#leader.isReady() ? this.#answer(questions, isAlone, caller) : this.handle(questions, isAlone, caller));
-      return this.#slices.defer(later, questions.every(this.#isUrgent));
+        this.#leader.authorize(queries, caller) ??
+        (this.#leader.isReady() ? this.#answer(queries, isLongPoll, caller) : this.handle(queries, isLongPoll, caller));
+      return this.#slices.defer(later, queries.every(this.#isUrgent));
     });
   }
 
-  #answer(questions: readonly Q[], isAlone: boolean, caller: Caller | undefined): Reply | Promise<Reply> {
-    this.#slices.charge(REPLY_WORK + questions.length);
+  #answer(queries: readonly Q[], isLongPoll: boolean, caller: Caller | undefined): Reply | Promise<Reply> {
+    this.#slices.charge(REPLY_WORK + queries.length);
     const prepared = this.#leader
-      .prepare?.(questions)
-      ?.then(() => this.#leader.authorize(questions, caller) ?? this.handle(questions, isAlone, caller));
-    return prepared ?? (isAlone ? this.#answerOne(questions[0] as Q, caller) : this.#answerAll(questions, caller));
+      .prepare?.(queries)
+      ?.then(() => this.#leader.authorize(queries, caller) ?? this.handle(queries, isLongPoll, caller));
+    return prepared ?? (isLongPoll ? this.#answerLongPoll(queries[0] as Q, caller) : this.#answerAll(queries, caller));
   }
 
   async #confirm(): Promise<Reply | null> {
@@ -85,28 +85,28 @@ export class QueryHandler<Q, A> {
     return refusal;
   }
 
-  readonly #isHistorical = (question: Q): boolean => this.#leader.isHistorical(question);
+  readonly #isHistorical = (query: Q): boolean => this.#leader.isHistorical(query);
 
   readonly #isUrgent = (query: Q): boolean => this.#leader.isUrgent?.(query) === true;
 
-  #answerOne(question: Q, caller: Caller | undefined): Reply | Promise<Reply> {
+  #answerLongPoll(query: Q, caller: Caller | undefined): Reply | Promise<Reply> {
     // A query that has begun to wait cannot be withdrawn from the state machine, so the budget is checked first.
     if (caller?.canLongPoll?.() === false) return [Status.retry, this.#leader.id];
-    const answer = this.#leader.query(question, caller);
-    if (!(answer instanceof Promise)) return this.#send(this.#replyOne(answer), workOf(answer));
+    const result = this.#leader.query(query, caller);
+    if (!(result instanceof Promise)) return this.#send(this.#replyOne(result), workOf(result));
     (caller?.onParked ?? caller?.onRest)?.call(caller);
     // The caller may lose its permissions while a long poll waits.
-    return answer.then((late) => this.#leader.authorize([question], caller) ?? this.#replyAfterWriters(late));
+    return result.then((late) => this.#leader.authorize([query], caller) ?? this.#replyAfterWriters(late));
   }
 
   /**
    * Replies to a long poll. One command can wake many polls, so its own reply goes first and its client need not wait for them.
    */
-  readonly #replyAfterWriters = (answer: A): Promise<Reply> => {
-    const reply = this.#replyOne(answer);
-    const work = REPLY_WORK + workOf(answer);
+  readonly #replyAfterWriters = (result: A): Promise<Reply> => {
+    const reply = this.#replyOne(result);
+    const work = REPLY_WORK + workOf(result);
     const send = (): Reply => this.#send(reply, work);
-    return this.#turnEnded().then(() => (this.#slices.isOpen ? send() : this.#slices.defer(send)));
+    return this.#tickEnded().then(() => (this.#slices.isOpen ? send() : this.#slices.defer(send)));
   };
 
   #send(reply: Reply, work: number): Reply {
@@ -114,20 +114,20 @@ export class QueryHandler<Q, A> {
     return reply;
   }
 
-  readonly #replyOne = (answer: A): Reply => [Status.ok, this.#leader.id, [copyResult(answer)]];
+  readonly #replyOne = (result: A): Reply => [Status.ok, this.#leader.id, [copyResult(result)]];
 
   /** Answers a batch of queries, but stops after one slice of work. The client asks again for the rest. */
-  #answerAll(questions: readonly Q[], caller: Caller | undefined): Reply {
+  #answerAll(queries: readonly Q[], caller: Caller | undefined): Reply {
     const open: number[] = [];
     let work = 0;
-    const answerTo = (question: Q, i: number): Field => {
+    const resultOf = (query: Q, i: number): Field => {
       work += QUERY_WORK;
       try {
-        const answer = this.#leader.query(question, caller);
-        if (answer instanceof Promise) answer.catch(() => {});
+        const result = this.#leader.query(query, caller);
+        if (result instanceof Promise) result.catch(() => {});
         else {
-          const copy = copyResult(answer ?? null);
-          work += workOf(answer);
+          const copy = copyResult(result ?? null);
+          work += workOf(result);
           return copy;
         }
       } catch {
@@ -136,15 +136,15 @@ export class QueryHandler<Q, A> {
       open.push(i);
       return null;
     };
-    const answers = firstResults(questions, answerTo, () => work >= SLICE_WORK);
+    const results = firstResults(queries, resultOf, () => work >= SLICE_WORK);
     this.#slices.charge(work);
     const { id } = this.#leader;
-    return open.length === 0 ? [Status.ok, id, answers] : [Status.ok, id, answers, open];
+    return open.length === 0 ? [Status.ok, id, results] : [Status.ok, id, results, open];
   }
 }
 
 /** Returns a function whose callers share one run of `work`, which begins at the end of their event-loop tick. */
-function oncePerTurn<T>({ atTurnEnd }: Runtime, work: () => Promise<T>): () => Promise<T> {
+function oncePerTick<T>({ atTurnEnd }: Runtime, work: () => Promise<T>): () => Promise<T> {
   if (atTurnEnd === undefined) return work;
   let next: Promise<T> | null = null;
   return () =>

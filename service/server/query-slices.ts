@@ -13,7 +13,7 @@ export function workOf(value: unknown): number {
   if (typeof value !== "object" || value === null) return 1;
   if (ArrayBuffer.isView(value)) return 1 + value.byteLength / BYTES_PER_UNIT;
   let work = 1;
-  for (const part of Array.isArray(value) ? value : Object.values(value)) work += workOf(part);
+  for (const element of Array.isArray(value) ? value : Object.values(value)) work += workOf(element);
   return work;
 }
 

@@ -23,11 +23,11 @@ export function authorize<C, Q>(
     : guard.canJudge?.(caller, [], list as Q[]);
   if (canJudge === false) return [Status.retry, server];
   const denials: Denial[] = [];
-  for (let place = 0; place < list.length; place++) {
-    const what = list[place];
+  for (let index = 0; index < list.length; index++) {
+    const what = list[index];
     if (areCommands && what === null) continue;
     const why = areCommands ? guard.command(caller, what as C) : guard.question(caller, what as Q);
-    if (why !== null) denials.push([place, why]);
+    if (why !== null) denials.push([index, why]);
   }
   return denials.length === 0 ? null : [Status.denied, server, denials];
 }
@@ -40,10 +40,10 @@ export function refuseTooNew<C>(
   slots: readonly Slot<C>[],
 ): Reply | null {
   const denials: Denial[] = [];
-  for (const [place, slot] of slots.entries()) {
+  for (const [index, slot] of slots.entries()) {
     const needed = slot === null ? 0 : (machine.minRules?.(slot) ?? 0);
     if (needed <= rules) continue;
-    denials.push([place, versionTooLow(needed, rules, machine.followsClusterVersion === true), true]);
+    denials.push([index, versionTooLow(needed, rules, machine.followsClusterVersion === true), true]);
   }
   return denials.length === 0 ? null : [Status.denied, server, denials];
 }

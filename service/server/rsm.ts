@@ -94,7 +94,7 @@ export class Rsm<E, R> {
   readonly #drainWaiters = new Queue<() => void>();
   #lastApplied = 0;
   /** The smallest size of the log since the last snapshot, and the size of that snapshot. */
-  #leastLogBytes = 0;
+  #minLogBytes = 0;
   #snapshotBytes = 0;
   /** Entries applied since the last snapshot began. */
   #newEntries = 0;
@@ -225,20 +225,20 @@ export class Rsm<E, R> {
     this.#newEntries = 0;
     const index = this.#lastApplied;
     const machine = this.#machine;
-    const parts = machine.snapshot();
+    const chunks = machine.snapshot();
     const stream = machine.hasStableSnapshots
-      ? streamChunks(parts, this.#runtime, machine.pieceBytes)
-      : joinChunks(parts);
+      ? streamChunks(chunks, this.#runtime, machine.pieceBytes)
+      : joinChunks(chunks);
     this.#snapshotBytes = 0;
     await this.log.saveSnapshot(index, this.#counted(stream));
-    this.#leastLogBytes = this.log.stateSize();
-    if (this.#isLarge(this.#leastLogBytes, 0)) this.#backlogEnd = this.log.status().lastIndex;
+    this.#minLogBytes = this.log.stateSize();
+    if (this.#isLarge(this.#minLogBytes, 0)) this.#backlogEnd = this.log.status().lastIndex;
   }
 
-  async *#counted(pieces: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-    for await (const piece of pieces) {
-      this.#snapshotBytes += piece.length;
-      yield piece;
+  async *#counted(buffers: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    for await (const buffer of buffers) {
+      this.#snapshotBytes += buffer.length;
+      yield buffer;
     }
   }
 
@@ -257,7 +257,7 @@ export class Rsm<E, R> {
         for (let message: ApplyMsg | undefined = first; message !== undefined; message = applyCh.poll?.()) {
           assert(
             message.index > this.#lastApplied,
-            () => `entry ${message?.index} came after entry ${this.#lastApplied}`,
+            () => `entry ${message?.index} was delivered out of order, after entry ${this.#lastApplied}`,
           );
           if (message.type === "command") this.#apply(message);
           else await this.#install(message);
@@ -280,7 +280,7 @@ export class Rsm<E, R> {
       throw failed(`apply entry ${message.index}`, cause);
     }
     this.#lastApplied = message.index;
-    if (this.#waiters.size > 0) this.#answer(message.index, message.term, result);
+    if (this.#waiters.size > 0) this.#resolve(message.index, message.term, result);
     if (this.#maxRaftState > 0) this.#snapshotIfLarge();
   }
 
@@ -310,15 +310,15 @@ export class Rsm<E, R> {
     }
   }
 
-  #answer(index: number, term: number, result: R): void {
+  #resolve(index: number, term: number, result: R): void {
     const waiter = this.#waiters.get(index);
     if (waiter === undefined) return;
     if (waiter.term !== term) return this.#reject(index, false);
-    this.#forget(index, waiter);
+    this.#removeWaiter(index, waiter);
     waiter.resolve(result);
   }
 
-  #forget(index: number, waiter: Waiter<R>): void {
+  #removeWaiter(index: number, waiter: Waiter<R>): void {
     this.#waiters.delete(index);
     this.#pendingBytes -= waiter.bytes;
     this.#wakeDrained();
@@ -338,8 +338,8 @@ export class Rsm<E, R> {
 
   #snapshotIfLarge(): void {
     const bytes = this.log.stateSize();
-    if (bytes < this.#leastLogBytes) this.#leastLogBytes = bytes;
-    if (this.#isLarge(bytes, this.#leastLogBytes)) this.#beginSnapshot();
+    if (bytes < this.#minLogBytes) this.#minLogBytes = bytes;
+    if (this.#isLarge(bytes, this.#minLogBytes)) this.#beginSnapshot();
     if (++this.#newEntries >= this.#maxLogEntries) this.#beginSnapshot();
   }
 
@@ -364,10 +364,10 @@ export class Rsm<E, R> {
     if (this.#saving !== null) return;
     this.snapshot().catch((cause: unknown) => {
       if (!DISK_ERRORS.includes((cause as { code?: string }).code ?? "")) {
-        this.#fail(failed(`make a snapshot up to entry ${this.#lastApplied}`, cause));
+        this.#fail(failed(`take a snapshot up to entry ${this.#lastApplied}`, cause));
       }
       // Retry only when the log has grown again.
-      this.#leastLogBytes = this.log.stateSize();
+      this.#minLogBytes = this.log.stateSize();
     });
   }
 
@@ -395,10 +395,10 @@ export class Rsm<E, R> {
   #reject(index: number, maybeApplied: boolean): void {
     const waiter = this.#waiters.get(index);
     if (waiter === undefined) return;
-    this.#forget(index, waiter);
-    const fate = maybeApplied ? "may or may not be applied" : "was replaced and is not applied";
+    this.#removeWaiter(index, waiter);
+    const outcome = maybeApplied ? "may or may not be applied" : "was replaced and is not applied";
     waiter.reject(
-      new LeadershipLostError(`leadership was lost: entry ${index} of term ${waiter.term} ${fate}`, maybeApplied),
+      new LeadershipLostError(`leadership was lost: entry ${index} of term ${waiter.term} ${outcome}`, maybeApplied),
     );
   }
 

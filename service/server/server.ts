@@ -35,10 +35,10 @@ const MIN_POLL_TIMEOUT_MS = 1000;
 const MIN_LAG_LIMIT_MS = 1000;
 const ANYTHING: Check = () => true;
 /** The leader refreshes the time in the log before a write if it is older than this fraction of the session idle timeout. */
-const TIME_PART = 1 / 6;
+const TIME_FRACTION = 1 / 6;
 
 /** A client request that has been proposed and has no reply yet. */
-interface UnderWay {
+interface InFlightRequest {
   readonly token: string;
   readonly firstSeq: number;
   readonly count: number;
@@ -57,7 +57,7 @@ export class ReplicatedService<C, R, Q, A> {
   readonly #guard: Guard<C, Q> | undefined;
   readonly #state: Sessions<C, R>;
   readonly #rsm: Rsm<Entry<C>, Results>;
-  readonly #newestRules: number;
+  readonly #newestVersion: number;
   readonly #upgrader: Upgrader;
   readonly #lagLimitMs: number;
   readonly #clock: Clock;
@@ -65,17 +65,17 @@ export class ReplicatedService<C, R, Q, A> {
   readonly #maxSessions: number;
   readonly #idleMs: number;
   /** The term and the time at which this server last proposed a settings entry. */
-  #settledTerm = 0;
-  #settledAtMs = 0;
+  #settingsTerm = 0;
+  #settingsAtMs = 0;
   /** The latest time seen in the log, and the local time at which it was seen. */
   #logTimeMs = 0;
   #logTimeSeenMs = 0;
   /** The request in flight for each session id. */
-  readonly #underWay = new RingMap<UnderWay>();
+  readonly #inFlight = new RingMap<InFlightRequest>();
   /** The registrations in progress, by token. */
-  readonly #entering = new Map<string, Promise<Reply>>();
+  readonly #registrations = new Map<string, Promise<Reply>>();
   readonly #queue: SessionQueue;
-  readonly #bundler: ProposalBatcher<C>;
+  readonly #batcher: ProposalBatcher<C>;
   /** @internal Whether commands may share a log entry. */
   readonly isBatching: boolean;
 
@@ -94,12 +94,12 @@ export class ReplicatedService<C, R, Q, A> {
       throw new InvalidArgumentError(`readMode must be "barrier" or "log", not ${String(readMode)}`);
     }
     if (!(isCount(maxSessions) && maxSessions > 0)) {
-      throw new InvalidArgumentError(`maxSessions must be a whole number from 1 on, not ${String(maxSessions)}`);
+      throw new InvalidArgumentError(`maxSessions must be a positive integer, not ${String(maxSessions)}`);
     }
     const max = maxVersionsOf(options);
     this.#machine = stateMachine;
     this.#guard = guard;
-    this.#newestRules = stateMachine.followsClusterVersion ? CLUSTER_VERSION : newestRules;
+    this.#newestVersion = stateMachine.followsClusterVersion ? CLUSTER_VERSION : newestRules;
     this.#clock = runtime.clock;
     this.#limits = limits;
     this.#maxSessions = maxSessions;
@@ -129,8 +129,8 @@ export class ReplicatedService<C, R, Q, A> {
     this.raft.onStateChange(() => this.#queue.callAll());
     this.isBatching = !needsUniqueIndexes(stateMachine);
     const ticks = this.isBatching ? runtime : {};
-    this.#bundler = new ProposalBatcher(ticks, (entry, onAnswers) => this.#propose(entry, onAnswers), this.#replyTo);
-    const answerer = new QueryHandler<Q, A>({
+    this.#batcher = new ProposalBatcher(ticks, (entry, onResults) => this.#propose(entry, onResults), this.#replyTo);
+    const queryHandler = new QueryHandler<Q, A>({
       id: this.raft.id,
       runtime,
       isReady: () => !this.#rsm.isRestoring && this.#rsm.failure === null,
@@ -144,12 +144,12 @@ export class ReplicatedService<C, R, Q, A> {
     this.service = makeService(name, {
       [Method.register]: (args) => {
         const [token] = parseFields(args, REGISTER) as [string];
-        return this.#elsewhere() ?? this.#register(token);
+        return this.#refuseUnlessLeader() ?? this.#register(token);
       },
       [Method.request]: (args, caller) => {
         const request = parseRequest<C>(args, isCommand);
         // Only the leader decides: a follower may not have applied the caller's latest permissions.
-        const refusal = this.#elsewhere() ?? this.#authorize(request[3], caller, true);
+        const refusal = this.#refuseUnlessLeader() ?? this.#authorize(request[3], caller, true);
         if (refusal !== null) return refusal;
         const [session, token, firstSeq, sent] = request;
         const slots = (caller && this.annotate?.(sent, caller)) ?? sent;
@@ -159,16 +159,17 @@ export class ReplicatedService<C, R, Q, A> {
       [Method.endSession]: async (args) => {
         const [session, token] = parseFields(args, END_SESSION) as [number, string];
         // A client's probe for the leader needs no log entry: see failover.ts.
-        if (session === NO_SESSION[0]) return this.#elsewhere() ?? (await this.#passBarrier()) ?? this.#replyTo(null);
+        if (session === NO_SESSION[0])
+          return this.#refuseUnlessLeader() ?? (await this.#passBarrier()) ?? this.#replyTo(null);
         const reply = await this.#propose([EntryKind.end, session, this.#proofOf(session, token)], this.#replyTo);
         this.#queue.callNext();
         return reply;
       },
       [Method.ask]: (args, caller) => {
-        const [list, isAlone] = Array.isArray(args) ? (args as unknown[]) : [];
-        const questions = parseList(list, isQuery) as readonly Q[];
-        const refusal = this.#elsewhere() ?? this.#authorize(questions, caller, false);
-        return refusal ?? answerer.handle(questions, isAlone === true, caller);
+        const [list, isLongPoll] = Array.isArray(args) ? (args as unknown[]) : [];
+        const queries = parseList(list, isQuery) as readonly Q[];
+        const refusal = this.#refuseUnlessLeader() ?? this.#authorize(queries, caller, false);
+        return refusal ?? queryHandler.handle(queries, isLongPoll === true, caller);
       },
       [Method.rules]: (args) => {
         const report = (): Reply => [Status.ok, this.raft.id, this.#upgrader.report()];
@@ -280,7 +281,7 @@ export class ReplicatedService<C, R, Q, A> {
   #tooNew(slots: readonly Slot<C>[]): Reply | null {
     const machine = this.#machine;
     const rules = Math.max(this.#state.rules, FIRST_RULES);
-    if (machine.minRules === undefined || (machine.followsClusterVersion && rules >= this.#newestRules)) return null;
+    if (machine.minRules === undefined || (machine.followsClusterVersion && rules >= this.#newestVersion)) return null;
     return refuseTooNew(this.raft.id, machine, rules, slots);
   }
 
@@ -305,31 +306,31 @@ export class ReplicatedService<C, R, Q, A> {
     const count = slots.length;
     let gaps = 0;
     for (const slot of slots) if (slot === null) gaps++;
-    const known = this.#underWay.get(session);
+    const known = this.#inFlight.get(session);
     const isRepeated = known?.token === token && known.firstSeq === firstSeq && known.count === count;
     // A retry in which more commands are cancelled must go through the log too.
     if (isRepeated && known.gaps === gaps) return known.reply;
     const forget = (): void => {
-      if (this.#underWay.get(session) === one) this.#underWay.delete(session);
+      if (this.#inFlight.get(session) === pending) this.#inFlight.delete(session);
     };
     const entry = [EntryKind.batch, session, this.#proofOf(session, token), firstSeq, slots] as const;
-    const reply = this.#bundler.add(entry).then(
+    const reply = this.#batcher.add(entry).then(
       (answer) => {
         forget();
-        return this.#withWish(answer);
+        return this.#withReleaseRequest(answer);
       },
       (error: unknown) => {
         forget();
         throw error;
       },
     );
-    const one: UnderWay = { token, firstSeq, count, gaps, reply };
-    this.#underWay.set(session, one);
+    const pending: InFlightRequest = { token, firstSeq, count, gaps, reply };
+    this.#inFlight.set(session, pending);
     return reply;
   }
 
   /** Adds a request to release the session to a successful reply, if other clients are waiting for one. */
-  #withWish(reply: Reply): Reply {
+  #withReleaseRequest(reply: Reply): Reply {
     if (reply[0] !== Status.ok || !this.#queue.takeReleaseRequest()) return reply;
     return [reply[0], reply[1], reply[2], LEAVE];
   }
@@ -347,18 +348,18 @@ export class ReplicatedService<C, R, Q, A> {
    * Under backpressure the entry waits here, because no other server could take it. `isFirst` is false once it has waited. This
    * uses callbacks instead of async functions, because every write passes here.
    */
-  #propose<T>(entry: Entry<C>, onAnswers: (answers: Results) => T, isFirst = true): Promise<T | Reply> {
-    const elsewhere = this.#elsewhere();
-    if (elsewhere !== null) return Promise.resolve(elsewhere);
-    return this.#submit(entry, isFirst).then(onAnswers, (error: unknown) => {
+  #propose<T>(entry: Entry<C>, onResults: (results: Results) => T, isFirst = true): Promise<T | Reply> {
+    const refusal = this.#refuseUnlessLeader();
+    if (refusal !== null) return Promise.resolve(refusal);
+    return this.#submit(entry, isFirst).then(onResults, (error: unknown) => {
       if (!(error instanceof OverloadedError)) return replyToError(this.raft, error);
-      return this.#rsm.drained().then(() => this.#propose(entry, onAnswers, false));
+      return this.#rsm.drained().then(() => this.#propose(entry, onResults, false));
     });
   }
 
-  readonly #replyTo = (answers: Results): Reply => {
-    if (answers === null) return [Status.expired, this.raft.id];
-    return [Status.ok, this.raft.id, firstResults(answers, (answer) => answer)];
+  readonly #replyTo = (results: Results): Reply => {
+    if (results === null) return [Status.expired, this.raft.id];
+    return [Status.ok, this.raft.id, firstResults(results, (answer) => answer)];
   };
 
   /**
@@ -372,10 +373,10 @@ export class ReplicatedService<C, R, Q, A> {
     }
     const now = this.#clock.now();
     const { term } = this.raft.getState();
-    const isLate = isFirst && now - this.#settledAtMs >= this.#idleMs * TIME_PART;
-    if (term !== this.#settledTerm || isLate) {
-      this.#settledTerm = term;
-      this.#settledAtMs = now;
+    const isLate = isFirst && now - this.#settingsAtMs >= this.#idleMs * TIME_FRACTION;
+    if (term !== this.#settingsTerm || isLate) {
+      this.#settingsTerm = term;
+      this.#settingsAtMs = now;
       const settings = [EntryKind.settings, Math.floor(this.#logTime()), ...writtenLimits(this.#limits)] as const;
       this.#rsm.submit(settings).catch(() => {});
     }
@@ -396,19 +397,19 @@ export class ReplicatedService<C, R, Q, A> {
 
   /** Opens a session. If all sessions are in use, clients queue for one in FIFO order. Retries share one registration. */
   #register(token: string): Promise<Reply> {
-    const known = this.#entering.get(token);
+    const known = this.#registrations.get(token);
     if (known !== undefined) return known;
-    const entering = this.#enter(token).finally(() => this.#entering.delete(token));
-    this.#entering.set(token, entering);
-    return entering;
+    const registration = this.#openSession(token).finally(() => this.#registrations.delete(token));
+    this.#registrations.set(token, registration);
+    return registration;
   }
 
-  async #enter(token: string): Promise<Reply> {
+  async #openSession(token: string): Promise<Reply> {
     let isNext = false;
     for (;;) {
-      const elsewhere = this.#elsewhere();
-      if (elsewhere !== null) return elsewhere;
-      if ((isNext || this.#queue.isNobodyWaiting) && this.#state.hasRoom(this.#maxSessions, this.#logTime())) {
+      const refusal = this.#refuseUnlessLeader();
+      if (refusal !== null) return refusal;
+      if ((isNext || this.#queue.isEmpty) && this.#state.hasRoom(this.#maxSessions, this.#logTime())) {
         const reply = await this.#propose([EntryKind.open, token, this.#maxSessions], this.#replyTo);
         // Many sessions may have become idle together.
         if (this.#state.hasRoom(this.#maxSessions, this.#logTime())) this.#queue.callNext();
@@ -430,7 +431,7 @@ export class ReplicatedService<C, R, Q, A> {
   // ---- refusals -----------------------------------------------------------------------------------------------------------
 
   /** Returns the refusal if this server has failed or is not the leader, and otherwise null. It avoids the cost of an Error. */
-  #elsewhere(): Reply | null {
+  #refuseUnlessLeader(): Reply | null {
     const { failure } = this.#rsm;
     if (failure !== null) return replyToError(this.raft, failure);
     return this.raft.getState().isLeader ? null : [Status.notLeader, this.raft.id, this.raft.leaderHint()];

@@ -1,7 +1,7 @@
 import { Queue, type Clock, type TimerHandle } from "../../runtime/index.js";
 
 /** How often the first waiting client checks whether a session has become idle. */
-const LOOK_MS = 250;
+const POLL_INTERVAL_MS = 250;
 /** The most clients that are woken in one tick of the event loop. */
 export const WAKE_SLICE = 256;
 
@@ -14,15 +14,15 @@ export class SessionQueue {
   /** Clients that `callAll` has yet to wake. */
   readonly #called = new Queue<() => void>();
   /** How many clients should be asked to release their sessions. */
-  #wanted = 0;
-  #lookTimer: TimerHandle | undefined;
+  #releasesWanted = 0;
+  #pollTimer: TimerHandle | undefined;
   #wakeTimer: TimerHandle | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  get isNobodyWaiting(): boolean {
+  get isEmpty(): boolean {
     return this.#length + this.#called.length === 0;
   }
 
@@ -34,7 +34,7 @@ export class SessionQueue {
   wait(isNext: boolean): Promise<void> {
     return new Promise((resolve) => {
       (isNext ? this.#front : this.#waiting).push(resolve);
-      this.#wanted = Math.min(this.#wanted + 1, this.#length);
+      this.#releasesWanted = Math.min(this.#releasesWanted + 1, this.#length);
       this.#updateTimer();
     });
   }
@@ -47,7 +47,7 @@ export class SessionQueue {
 
   /** Wakes all clients, because leadership may have changed. */
   callAll(): void {
-    this.#wanted = 0;
+    this.#releasesWanted = 0;
     while (this.#length > 0) this.#called.push(this.#takeFirst() as () => void);
     this.#updateTimer();
     if (this.#wakeTimer === undefined) this.#wakeSlice();
@@ -55,8 +55,8 @@ export class SessionQueue {
 
   /** Returns whether a client should be asked to release its session. It returns true once for each waiting client. */
   takeReleaseRequest(): boolean {
-    if (this.#wanted === 0) return false;
-    this.#wanted--;
+    if (this.#releasesWanted === 0) return false;
+    this.#releasesWanted--;
     return true;
   }
 
@@ -65,15 +65,15 @@ export class SessionQueue {
   }
 
   #updateTimer(): void {
-    if (this.#length > 0) this.#lookTimer ??= this.#clock.setTimeout(this.#look, LOOK_MS);
-    else if (this.#lookTimer !== undefined) {
-      this.#clock.clearTimeout(this.#lookTimer);
-      this.#lookTimer = undefined;
+    if (this.#length > 0) this.#pollTimer ??= this.#clock.setTimeout(this.#poll, POLL_INTERVAL_MS);
+    else if (this.#pollTimer !== undefined) {
+      this.#clock.clearTimeout(this.#pollTimer);
+      this.#pollTimer = undefined;
     }
   }
 
-  readonly #look = (): void => {
-    this.#lookTimer = undefined;
+  readonly #poll = (): void => {
+    this.#pollTimer = undefined;
     this.callNext();
   };
 

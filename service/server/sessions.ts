@@ -5,7 +5,7 @@
 // are evicted in LRU order by the time recorded in the log, so that all replicas evict the same ones.
 
 import { decode, encode, InvariantError } from "../../runtime/index.js";
-import { bytesOf, keep, type Result } from "../results.js";
+import { bytesOf, toCachedResult, type Result } from "../results.js";
 import { LruMap, Linked } from "./lru-map.js";
 import { restoreInto, snapshotOf } from "../deprecated.js";
 import { clusterTag, EntryKind, splitClusterTag, type Batch, type Entry, type Proof, type Slot } from "../entries.js";
@@ -40,7 +40,7 @@ class Session extends Linked {
    * The cached results of the last request that applied a command, ending at sequence number `last`. A client has one request
    * in flight and its sequence numbers increase, so it never needs an older result.
    */
-  answers: readonly Result[] = [];
+  results: readonly Result[] = [];
 
   constructor(id: number, token: string, last: number, usedAtMs: number) {
     super();
@@ -51,7 +51,7 @@ class Session extends Linked {
   }
 }
 
-export type SessionRow = readonly [id: number, token: string, last: number, usedAtMs: number, ...answers: Result[]];
+export type SessionRow = readonly [id: number, token: string, last: number, usedAtMs: number, ...results: Result[]];
 
 /** Converts the entries and snapshots of release 0.1, whose format depends on the kind of service. */
 export interface OldFormat<C> {
@@ -62,7 +62,7 @@ export interface OldFormat<C> {
 /** The 0.1 format of user-defined state machines: commands without sessions, and the machine's own snapshot bytes. */
 const PLAIN: OldFormat<never> = {
   entry: (command) => [EntryKind.plain, command as never],
-  snapshot: (part) => ({ sessions: [], parts: [part] }),
+  snapshot: (chunk) => ({ sessions: [], parts: [chunk] }),
 };
 
 export interface SessionsOptions<C> {
@@ -78,11 +78,11 @@ export interface SessionsOptions<C> {
 /** The default idle timeout of a session. A client replaces an idle session well before this time. */
 export const SESSION_IDLE_MS = 30_000;
 
-const MAX_ANSWER_BYTES = 64 << 20;
+const MAX_RESULT_BYTES = 64 << 20;
 /** Maximum sessions in one snapshot chunk. */
-const SESSIONS_IN_PART = 4096;
+const SESSIONS_PER_CHUNK = 4096;
 /** A chunk ends early once its sessions have this many cached results, so that it is quick to encode. */
-const ANSWERS_IN_PART = 32_768;
+const RESULTS_PER_CHUNK = 32_768;
 
 /**
  * Applies each client command exactly once, for any state machine. The sessions are replicated state: they change only by
@@ -93,22 +93,22 @@ const ANSWERS_IN_PART = 32_768;
  */
 export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   readonly #machine: StateMachine<C, R>;
-  readonly #newestRules: number;
+  readonly #newestVersion: number;
   readonly #old: OldFormat<C>;
-  readonly #maxAnswerBytes: number;
+  readonly #maxResultBytes: number;
   readonly #sessions = new LruMap<Session>();
-  #answerBytes = 0;
+  #resultBytes = 0;
   readonly #idleMs: number;
-  #rules = 0;
+  #machineVersion = 0;
   #clusterVersion = FIRST_CLUSTER_VERSION;
   #timeMs = 0;
   #limits = NO_LIMITS;
 
   constructor(machine: StateMachine<C, R>, options: SessionsOptions<C> = {}) {
     this.#machine = machine;
-    this.#newestRules = machine.followsClusterVersion ? CLUSTER_VERSION : (options.newestRules ?? FIRST_RULES);
+    this.#newestVersion = machine.followsClusterVersion ? CLUSTER_VERSION : (options.newestRules ?? FIRST_RULES);
     this.#old = options.old ?? PLAIN;
-    this.#maxAnswerBytes = options.maxAnswerBytes ?? MAX_ANSWER_BYTES;
+    this.#maxResultBytes = options.maxAnswerBytes ?? MAX_RESULT_BYTES;
     this.#idleMs = options.idleMs ?? SESSION_IDLE_MS;
   }
 
@@ -122,7 +122,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   /** The state machine version that applies to the next entry. It is 0 for a log in the format of release 0.1. */
   get rules(): number {
-    return this.#rules;
+    return this.#machineVersion;
   }
 
   get clusterVersion(): number {
@@ -151,9 +151,9 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   apply(written: Entry<C>, { index, term }: LogPosition): Results {
-    const isOld = this.#rules === 0 && !isRules(written);
+    const isOld = this.#machineVersion === 0 && !isVersionEntry(written);
     const entry = isOld ? this.#old.entry(written) : written;
-    const context = { index, term, rules: this.#rules, limits: this.#limits };
+    const context = { index, term, rules: this.#machineVersion, limits: this.#limits };
     switch (entry[0]) {
       case EntryKind.batch:
         return this.#applyBatch(entry, context);
@@ -162,7 +162,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       case EntryKind.open:
         return this.#open(index, entry[1], entry[2], isOld);
       case EntryKind.end:
-        return this.#use(entry[1], entry[2]) !== undefined && this.#drop(entry[1]) ? [] : null;
+        return this.#touch(entry[1], entry[2]) !== undefined && this.#drop(entry[1]) ? [] : null;
       case EntryKind.pass:
         return [];
       case EntryKind.plain:
@@ -177,12 +177,15 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       case EntryKind.rules: {
         const [cluster, [rules]] = splitClusterTag(entry.slice(1)) as [number, [number]];
         this.#checkVersions({ cluster, rules }, `entry ${index}`);
-        this.#setVersions({ cluster: Math.max(this.#clusterVersion, cluster), rules: Math.max(this.#rules, rules) });
+        this.#setVersions({
+          cluster: Math.max(this.#clusterVersion, cluster),
+          rules: Math.max(this.#machineVersion, rules),
+        });
         return [];
       }
       default:
         // Skipping an unknown entry would make this replica diverge from those that understand it.
-        throw new InvariantError(`entry ${index} holds a command that this version does not know; ${RUN_THE_SAME}`);
+        throw new InvariantError(`entry ${index} has a kind that this release does not support; ${UPGRADE_ADVICE}`);
     }
   }
 
@@ -196,12 +199,12 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
       if (this.#sessions.size >= maxSessions) return null;
     }
     this.#sessions.add(index, new Session(index, token, 0, this.#timeMs));
-    if (isOld) this.#makeRoom(maxSessions);
+    if (isOld) this.#evictSessions(maxSessions);
     return [index];
   }
 
   #applyBatch(batch: Batch<C>, context: ApplyContext): Results {
-    const session = this.#use(batch[1], batch[2]);
+    const session = this.#touch(batch[1], batch[2]);
     return session === undefined ? null : this.#applyAll(session, batch[3], batch[4], context);
   }
 
@@ -210,37 +213,37 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
    * cached result. The same holds for a cancelled (null) slot: the first copy of a request in the log decides.
    */
   #applyAll(session: Session, firstSeq: number, slots: readonly Slot<C>[], context: ApplyContext): readonly Result[] {
-    const { last, answers: kept } = session;
-    const answers = slots.map((command, i) => {
+    const { last, results: cached } = session;
+    const results = slots.map((command, i) => {
       const seq = firstSeq + i;
-      if (seq <= last) return kept[seq - 1 - last + kept.length] ?? null;
-      return command === null ? null : keep(this.#machine.apply(command, context));
+      if (seq <= last) return cached[seq - 1 - last + cached.length] ?? null;
+      return command === null ? null : toCachedResult(this.#machine.apply(command, context));
     });
     const end = firstSeq + slots.length - 1;
     if (end > last) {
-      this.#answerBytes += bytesOf(answers) - bytesOf(kept);
+      this.#resultBytes += bytesOf(results) - bytesOf(cached);
       session.last = end;
-      session.answers = answers;
-      if (this.#answerBytes > this.#maxAnswerBytes) {
-        if (context.rules === 0) this.#makeRoom(Infinity);
-        else this.#forgetAnswers();
+      session.results = results;
+      if (this.#resultBytes > this.#maxResultBytes) {
+        if (context.rules === 0) this.#evictSessions(Infinity);
+        else this.#evictResults();
       }
     }
-    return answers;
+    return results;
   }
 
   /** Evicts cached results in LRU order. A client that retries such a command learns only that it was applied. */
-  #forgetAnswers(): void {
-    while (this.#answerBytes > this.#maxAnswerBytes) {
+  #evictResults(): void {
+    while (this.#resultBytes > this.#maxResultBytes) {
       const session = this.#sessions.sweep();
       if (session === undefined) return;
-      this.#answerBytes -= bytesOf(session.answers);
-      session.answers = [];
+      this.#resultBytes -= bytesOf(session.results);
+      session.results = [];
     }
   }
 
   /** Returns the session and marks it as most recently used. Returns undefined if it does not exist or the token is wrong. */
-  #use(id: number, token: Proof): Session | undefined {
+  #touch(id: number, token: Proof): Session | undefined {
     const session = this.#sessions.get(id);
     if (session === undefined || (token !== null && session.token !== token)) return undefined;
     session.usedAtMs = this.#timeMs;
@@ -249,15 +252,15 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
   }
 
   #drop(id: number): boolean {
-    this.#answerBytes -= bytesOf(this.#sessions.get(id)?.answers ?? []);
+    this.#resultBytes -= bytesOf(this.#sessions.get(id)?.results ?? []);
     return this.#sessions.delete(id);
   }
 
   /** Evicts the least recently used sessions, idle or not, as release 0.1 did. */
-  #makeRoom(maxSessions: number): void {
+  #evictSessions(maxSessions: number): void {
     // Keep the newest session, which has just been opened or used.
     while (this.#sessions.size > 1) {
-      if (this.#sessions.size <= maxSessions && this.#answerBytes <= this.#maxAnswerBytes) break;
+      if (this.#sessions.size <= maxSessions && this.#resultBytes <= this.#maxResultBytes) break;
       this.#dropOldest();
     }
   }
@@ -269,89 +272,89 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   /** Captures the state at the time of the call. It must not be a generator, which would read the state only when iterated. */
   snapshot(): Iterable<Uint8Array> {
-    const parts = partsOf(this.#sessions);
-    const head: Head = [this.#rules, parts.length, this.#timeMs, ...writtenLimits(this.#limits)];
-    return allParts(encode([...clusterTag(this.#clusterVersion), ...head]), parts, snapshotOf(this.#machine));
+    const chunks = chunksOf(this.#sessions);
+    const header: Header = [this.#machineVersion, chunks.length, this.#timeMs, ...writtenLimits(this.#limits)];
+    return allChunks(encode([...clusterTag(this.#clusterVersion), ...header]), chunks, snapshotOf(this.#machine));
   }
 
-  restore(parts: SnapshotChunks): void | Promise<void> {
-    const first = parts.take();
-    const old = parts.isOld ? this.#old.snapshot(first) : undefined;
-    const [cluster, head] = splitClusterTag(old === undefined ? (decode(first) as unknown[]) : OLD_HEAD);
-    const [rules, sessionParts, timeMs, ...limits] = head as Head;
+  restore(chunks: SnapshotChunks): void | Promise<void> {
+    const first = chunks.take();
+    const old = chunks.isOld ? this.#old.snapshot(first) : undefined;
+    const [cluster, header] = splitClusterTag(old === undefined ? (decode(first) as unknown[]) : OLD_HEADER);
+    const [rules, sessionChunks, timeMs, ...limits] = header as Header;
     this.#checkVersions({ cluster, rules }, "the snapshot");
     const rows = [...(old?.sessions ?? [])];
-    for (let i = 0; i < sessionParts; i++) rows.push(...(decode(parts.take()) as SessionRow[]));
+    for (let i = 0; i < sessionChunks; i++) rows.push(...(decode(chunks.take()) as SessionRow[]));
     const adopt = (): void => {
       this.#setVersions({ cluster, rules });
       this.#timeMs = timeMs;
       this.#limits = limitsIn(limits);
       this.#sessions.clear();
-      this.#answerBytes = 0;
-      for (const [id, token, last, usedAtMs, ...answers] of rows) {
+      this.#resultBytes = 0;
+      for (const [id, token, last, usedAtMs, ...results] of rows) {
         const session = new Session(id, token, last, usedAtMs);
-        session.answers = answers;
+        session.results = results;
         this.#sessions.add(id, session);
-        this.#answerBytes += bytesOf(answers);
+        this.#resultBytes += bytesOf(results);
       }
     };
-    const restoring = restoreInto(this.#machine, old?.parts ?? parts);
+    const restoring = restoreInto(this.#machine, old?.parts ?? chunks);
     if (restoring instanceof Promise) return restoring.then(adopt);
     adopt();
   }
 
   #setVersions({ cluster, rules }: Versions): void {
     this.#clusterVersion = cluster;
-    this.#rules = rules > 0 && this.#machine.followsClusterVersion ? cluster : rules;
-    this.#machine.onRules?.(this.#rules);
+    this.#machineVersion = rules > 0 && this.#machine.followsClusterVersion ? cluster : rules;
+    this.#machine.onRules?.(this.#machineVersion);
   }
 
   #checkVersions({ cluster, rules }: Versions, what: string): void {
     if (cluster > CLUSTER_VERSION) {
       const known = `this server supports up to ${CLUSTER_VERSION}`;
-      throw new InvariantError(`${what} needs cluster version ${cluster}, and ${known}; ${RUN_THE_SAME}`);
+      throw new InvariantError(`${what} needs cluster version ${cluster}, and ${known}; ${UPGRADE_ADVICE}`);
     }
-    if (rules <= this.#newestRules) return;
-    const known = `this server knows them up to ${this.#newestRules}`;
-    throw new InvariantError(`${what} follows rules ${rules}, and ${known}; ${RUN_THE_SAME}`);
+    if (rules <= this.#newestVersion) return;
+    const known = `this server supports up to ${this.#newestVersion}`;
+    throw new InvariantError(`${what} needs state machine version ${rules}, and ${known}; ${UPGRADE_ADVICE}`);
   }
 }
 
-const RUN_THE_SAME = "run the release that the others run";
+const UPGRADE_ADVICE = "run the release that the others run";
 
 /** The first chunk of a snapshot, after its `ClusterTag`. */
-type Head = [rules: number, sessionParts: number, timeMs: number, ...limits: WrittenLimits];
-const OLD_HEAD: Head = [0, 0, 0, 0, 0, 0];
+type Header = [rules: number, sessionChunks: number, timeMs: number, ...limits: WrittenLimits];
+const OLD_HEADER: Header = [0, 0, 0, 0, 0, 0];
 
 /** A point-in-time copy of a session. It shares the list of results, which is copy-on-write. */
-type SavedSession = readonly [id: number, token: string, last: number, usedAtMs: number, answers: readonly Result[]];
+type SavedSession = readonly [id: number, token: string, last: number, usedAtMs: number, results: readonly Result[]];
 
-function partsOf(sessions: Iterable<Session>): SavedSession[][] {
-  const parts: SavedSession[][] = [];
-  let part: SavedSession[] = [];
+function chunksOf(sessions: Iterable<Session>): SavedSession[][] {
+  const chunks: SavedSession[][] = [];
+  let chunk: SavedSession[] = [];
   let count = Infinity;
-  for (const { id, token, last, usedAtMs, answers } of sessions) {
-    if (part.length === SESSIONS_IN_PART || count >= ANSWERS_IN_PART) {
-      parts.push((part = []));
+  for (const { id, token, last, usedAtMs, results } of sessions) {
+    if (chunk.length === SESSIONS_PER_CHUNK || count >= RESULTS_PER_CHUNK) {
+      chunks.push((chunk = []));
       count = 0;
     }
-    part.push([id, token, last, usedAtMs, answers]);
-    count += answers.length;
+    chunk.push([id, token, last, usedAtMs, results]);
+    count += results.length;
   }
-  return parts;
+  return chunks;
 }
 
-function* allParts(
-  head: Uint8Array,
-  parts: readonly SavedSession[][],
+function* allChunks(
+  header: Uint8Array,
+  chunks: readonly SavedSession[][],
   state: Iterable<Uint8Array>,
 ): Iterable<Uint8Array> {
-  yield head;
-  for (const part of parts)
-    yield encode(part.map(([id, token, last, usedAtMs, answers]) => [id, token, last, usedAtMs, ...answers]));
+  yield header;
+  for (const chunk of chunks)
+    yield encode(chunk.map(([id, token, last, usedAtMs, results]) => [id, token, last, usedAtMs, ...results]));
   yield* state;
 }
 
-function isRules(entry: unknown): boolean {
+function isVersionEntry(entry: unknown): boolean {
   return Array.isArray(entry) && entry[0] === EntryKind.rules;
 }

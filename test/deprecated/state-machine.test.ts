@@ -135,11 +135,11 @@ describe("shape detection", () => {
   test("checks its guess if snapshot() throws on the empty state", () => {
     expect(restoreArgument({ snapshot: failsWhileEmpty(bytes) })).toBe("400");
     expect(restoreArgument({ ...query, snapshot: failsWhileEmpty([bytes]) })).toEqual(["400"]);
-    expect(() => restoreArgument({ ...query, snapshot: failsWhileEmpty(bytes) })).toThrow(/given a list of parts/);
+    expect(() => restoreArgument({ ...query, snapshot: failsWhileEmpty(bytes) })).toThrow(/given a list of chunks/);
     expect(() => restoreArgument({ snapshot: failsWhileEmpty([bytes]) })).toThrow(/given one Uint8Array/);
   });
 
   test("refuses to give several parts to an old machine", () => {
-    expect(() => restoreArgument({ snapshot: () => bytes }, ["4", "00"])).toThrow(/has 2 parts/);
+    expect(() => restoreArgument({ snapshot: () => bytes }, ["4", "00"])).toThrow(/has 2 chunks/);
   });
 });

@@ -6,7 +6,7 @@ import { InvalidArgumentError } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
 import { echo, inLab, makeServer, remoteErrorOf, slowHandler } from "../harness/junk-lab.js";
 
-describe("labrpc: cuts", () => {
+describe("labrpc: disconnections", () => {
   test("one way: a reaches b, b does not reach a", async () => {
     await simulate({ seed: 1 }, async (runtime) => {
       const network = new Network(runtime);
@@ -43,7 +43,7 @@ describe("labrpc: cuts", () => {
     });
   });
 
-  test("a cut that is healed before the next look goes unnoticed; a second one does not", async () => {
+  test("a disconnection that heals before the next check goes unnoticed; a second one does not", async () => {
     await inLab(slowHandler(350), async (lab) => {
       const { clock } = lab.runtime;
       const healed = lab.timed(lab.end("healed"), "Junk.work", "one");
@@ -65,7 +65,7 @@ describe("labrpc: cuts", () => {
     });
   });
 
-  test("an answer that comes too late counts for nothing, even when the cut is healed by then", async () => {
+  test("a reply to a call that has failed is ignored, even if the link has healed", async () => {
     await inLab(slowHandler(350), async (lab) => {
       const call = lab.timed(lab.end(), "Junk.work", "one");
       await lab.runtime.clock.sleep(50);
@@ -78,7 +78,7 @@ describe("labrpc: cuts", () => {
     });
   });
 
-  test("the last look is when the handler returns", async () => {
+  test("the last connectivity check is when the handler returns", async () => {
     const finished: string[] = [];
     await inLab(slowHandler(250, finished), async (lab) => {
       const call = lab.timed(lab.end(), "Junk.work", "one");
@@ -89,7 +89,7 @@ describe("labrpc: cuts", () => {
     });
   });
 
-  test("a server that is deleted while the request is under way does the work in vain", async () => {
+  test("a server deleted while the request is in flight runs the handler, but its reply is lost", async () => {
     let runs = 0;
     await inLab({ run: () => ({ runs: ++runs }) }, async (lab) => {
       const call = lab.timed(lab.end(), "Junk.run");
@@ -194,7 +194,7 @@ describe("labrpc: nothing is shared", () => {
 });
 
 describe("labrpc: programming errors are loud", () => {
-  test("arguments that cannot be carried reject the call, and nothing is sent", async () => {
+  test("arguments that cannot be encoded reject the call, and nothing is sent", async () => {
     await inLab(echo, async (lab) => {
       const end = lab.end();
       const call = end.call("Junk.echo", { entries: [{ cmd: () => 1 }] });
@@ -256,7 +256,7 @@ describe("labrpc: programming errors are loud", () => {
     });
   });
 
-  test("a handler that returns nothing, or what cannot be carried", async () => {
+  test("a handler that returns nothing, or a value that cannot be encoded", async () => {
     const handlers = { nothing: () => undefined, nil: async () => null, map: () => ({ m: new Map() }) };
     await inLab(handlers, async (lab) => {
       const end = lab.end();
@@ -272,7 +272,7 @@ describe("labrpc: programming errors are loud", () => {
     });
   });
 
-  test("an error travels as a reply does: it is lost where the reply would be", async () => {
+  test("an error can be lost like a reply", async () => {
     const handlers = {
       fail: () => {
         throw new Error("always");
@@ -307,7 +307,7 @@ describe("labrpc: programming errors are loud", () => {
       network.deleteEnd("end");
       expect(() => network.deleteEnd("end")).toThrow(InvalidArgumentError);
       network.makeEnd("end");
-      expect(() => network.getCount("nix")).toThrow('known are "server"');
+      expect(() => network.getCount("nix")).toThrow('known servers: "server"');
       expect(() => server.addService(makeService("Junk", {}))).toThrow('has a service "Junk" already');
       expect(() => makeService("", {})).toThrow(InvalidArgumentError);
       expect(() => makeService("a.b", {})).toThrow("no dot");

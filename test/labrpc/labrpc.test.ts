@@ -5,7 +5,7 @@ import { realRuntime } from "../../runtime/index.js";
 import { simulate } from "../../sim/index.js";
 import { echo, inLab, Lab, slowHandler } from "../harness/junk-lab.js";
 
-/** How long 50 lossy calls take, while somebody else draws from the world's random source, or nobody does. */
+/** Returns how long 50 lossy calls take, with or without another consumer of the simulation's random source. */
 async function timesOfCalls(disturb: boolean): Promise<number[]> {
   const times: number[] = [];
   await inLab(echo, async (lab) => {
@@ -171,7 +171,7 @@ describe("labrpc: the labs' own tests", () => {
   });
 });
 
-describe("labrpc: delays and losses in figures", () => {
+describe("labrpc: delay and loss distributions", () => {
   const CALLS = 10_000;
 
   test("a reliable call takes no time at all", async () => {
@@ -203,33 +203,36 @@ describe("labrpc: delays and losses in figures", () => {
   test.each([
     [false, 99],
     [true, 6999],
-  ])("a call to nobody takes its time: long delays %s, 0-%i ms, all alike", async (longDelays, maxMs) => {
-    await inLab(echo, async (lab) => {
-      lab.network.longDelays(longDelays);
-      const ends = [
-        lab.end("disabled", false),
-        lab.network.makeEnd("bound to nothing"),
-        lab.network.makeEnd("server absent"),
-      ];
-      lab.network.enable("bound to nothing", true);
-      lab.network.enable("server absent", true);
-      lab.network.connect("server absent", "never added");
-      const deleted = lab.end("deleted");
-      lab.network.deleteEnd("deleted");
-      for (const end of [...ends, deleted]) {
-        const results = await Promise.all(Array.from({ length: CALLS }, () => lab.timed(end, "Junk.echo")));
-        const times = results.map(({ ms }) => ms).toSorted((a, b) => a - b);
-        expect(results.every(({ reply }) => reply === null)).toBe(true);
-        expect(times.every(Number.isInteger)).toBe(true);
-        expect(times[0]).toBeLessThanOrEqual(maxMs / 100);
-        expect(times.at(-1)).toBeGreaterThanOrEqual(maxMs * 0.99);
-        expect(times.at(-1)).toBeLessThanOrEqual(maxMs);
-        expect(Math.abs((times[CALLS / 2] ?? 0) / maxMs - 0.5)).toBeLessThan(0.03);
-      }
-      expect(lab.network.getCount("server")).toBe(0);
-      expect(lab.network.getTotalCount()).toBe(4 * CALLS);
-    });
-  });
+  ])(
+    "a call to an unreachable server fails after a uniform delay: long delays %s, 0-%i ms",
+    async (longDelays, maxMs) => {
+      await inLab(echo, async (lab) => {
+        lab.network.longDelays(longDelays);
+        const ends = [
+          lab.end("disabled", false),
+          lab.network.makeEnd("bound to nothing"),
+          lab.network.makeEnd("server absent"),
+        ];
+        lab.network.enable("bound to nothing", true);
+        lab.network.enable("server absent", true);
+        lab.network.connect("server absent", "never added");
+        const deleted = lab.end("deleted");
+        lab.network.deleteEnd("deleted");
+        for (const end of [...ends, deleted]) {
+          const results = await Promise.all(Array.from({ length: CALLS }, () => lab.timed(end, "Junk.echo")));
+          const times = results.map(({ ms }) => ms).toSorted((a, b) => a - b);
+          expect(results.every(({ reply }) => reply === null)).toBe(true);
+          expect(times.every(Number.isInteger)).toBe(true);
+          expect(times[0]).toBeLessThanOrEqual(maxMs / 100);
+          expect(times.at(-1)).toBeGreaterThanOrEqual(maxMs * 0.99);
+          expect(times.at(-1)).toBeLessThanOrEqual(maxMs);
+          expect(Math.abs((times[CALLS / 2] ?? 0) / maxMs - 0.5)).toBeLessThan(0.03);
+        }
+        expect(lab.network.getCount("server")).toBe(0);
+        expect(lab.network.getTotalCount()).toBe(4 * CALLS);
+      });
+    },
+  );
 
   test("long reordering: two thirds of the replies take 200-2199 ms more, about 700 on average", async () => {
     await inLab(echo, async (lab) => {
@@ -260,7 +263,7 @@ describe("labrpc: delays and losses in figures", () => {
     });
   });
 
-  test("the network draws from a stream of its own: others do not change what it does", async () => {
+  test("the network has its own random stream, which other consumers do not affect", async () => {
     expect(await timesOfCalls(true)).toEqual(await timesOfCalls(false));
   });
 });

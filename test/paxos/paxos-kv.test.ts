@@ -340,7 +340,7 @@ describe("PaxosKV", () => {
   test("wrong arguments are refused before anything is sent", () =>
     inShop(async ({ kv, cluster, runtime }) => {
       const wrong: readonly (readonly [Promise<unknown>, string])[] = [
-        [kv.set("k", -1, 1), "version must be a whole number, 0 or more, not -1"],
+        [kv.set("k", -1, 1), "version must be an integer, 0 or more, not -1"],
         [kv.set("k", 1.5, 1), "not 1.5"],
         [kv.set("k", 2 ** 53, 1), "not 9007199254740992"],
         [kv.set("k", 0, undefined), "a value cannot be undefined; use null instead"],
@@ -350,7 +350,7 @@ describe("PaxosKV", () => {
         [kv.get("k", NaN), "not NaN"],
         [kv.latest(null as never), "a key must be a string"],
         [kv.versions(undefined as never), "a key must be a string"],
-        [kv.trim("k", -1), "below must be a whole number"],
+        [kv.trim("k", -1), "below must be an integer"],
       ];
       for (const [call, text] of wrong) {
         await expect(call).rejects.toMatchObject({ code: "INVALID_ARGUMENT", message: expect.stringContaining(text) });

@@ -223,13 +223,13 @@ describe("a proposer", () => {
         [{ quorum: 4 }, "from 2 to 3, not 4"],
         [{ quorum: 1 }, "must have an acceptor in common"],
         [{ quorum: 2.5 }, "from 2 to 3, not 2.5"],
-        [{ register: { key: "i", version: -1 } }, "version must be a whole number, 0 or more"],
+        [{ register: { key: "i", version: -1 } }, "version must be an integer, 0 or more"],
         [{ register: { key: "i", version: 0.5 } }, "not 0.5"],
         [{ register: { key: "i", version: 2 ** 53 } }, "version must be"],
         [{ register: { key: 5, version: 0 } }, "a key must be a string"],
         [{ register: { key: "\ud800", version: 0 } }, "surrogate"],
         [{ ballot: { n: 0.5 } }, "n must be"],
-        [{ ballot: { proposerId: 0 } }, "the id of a proposer must be a whole number, 1 or more"],
+        [{ ballot: { proposerId: 0 } }, "the id of a proposer must be an integer, 1 or more"],
         [{ ballot: { proposerId: 1.5 } }, "not 1.5"],
       ];
       for (const [change, text] of wrong) {

@@ -1,11 +1,11 @@
 import * as fc from "fast-check";
 
-/** One to `most` places of bits in `length` bytes. */
+/** Generates one to `most` bit positions within `length` bytes. */
 export function bitsOf(length: number, most: number): fc.Arbitrary<readonly number[]> {
   return fc.uniqueArray(fc.nat(length * 8 - 1), { minLength: 1, maxLength: most });
 }
 
-/** A copy of `bytes` with these bits turned over. */
+/** Returns a copy of `bytes` with these bits flipped. */
 export function flipped(bytes: Uint8Array, bits: readonly number[]): Buffer {
   const copy = Buffer.from(bytes);
   for (const bit of bits) copy[bit >>> 3]! ^= 1 << (bit & 7);

@@ -10,7 +10,7 @@ import { strangeBytes } from "./strange-bytes.js";
 const known = { a: [1, "two", Uint8Array.of(3)] };
 const knownBytes = encode(known);
 
-/** Bytes that somebody made up are refused by name, or are plain data; and they leave nothing behind. */
+/** Asserts that arbitrary bytes are rejected with a DecodeError or decode to plain data, and leave no state behind. */
 function expectRefusedOrPlain(bytes: Uint8Array): void {
   const value = outcome(() => decode(bytes));
   if (value instanceof Error) expect(value, String(value)).toMatchObject({ name: "DecodeError", code: "DECODE" });
@@ -18,7 +18,7 @@ function expectRefusedOrPlain(bytes: Uint8Array): void {
   expect(decode(knownBytes)).toStrictEqual(known);
 }
 
-test("any plain data comes out as it went in", () => {
+test("any plain data survives a round trip", () => {
   holds(
     fc.property(plainData, (value) => {
       expect(decode(encode(value))).toStrictEqual(value);
@@ -39,7 +39,7 @@ test("equal values have equal bytes, whatever was encoded in between, and again 
   );
 });
 
-test("no beginning of a value's bytes is a value, nor is anything with bytes left over", () => {
+test("truncated bytes and trailing bytes are rejected", () => {
   holds(
     fc.property(plainData, fc.nat(255), (value, byte) => {
       const bytes = encode(value);
@@ -47,7 +47,7 @@ test("no beginning of a value's bytes is a value, nor is anything with bytes lef
         const result = outcome(() => decode(bad));
         if (!(result instanceof DecodeError)) expect(result, `${bad.length} bytes`).toBeInstanceOf(DecodeError);
       };
-      // All short beginnings, and some of the long ones.
+      // Try all short prefixes, and some of the long ones.
       const stride = Math.ceil(bytes.length / 60);
       for (let length = 0; length < bytes.length; length += stride) refuse(bytes.subarray(0, length));
       refuse(bytes.subarray(0, bytes.length - 1));
@@ -57,14 +57,14 @@ test("no beginning of a value's bytes is a value, nor is anything with bytes lef
   );
 });
 
-test("any bytes decode to plain data or are refused, and leave nothing behind", () => {
+test("arbitrary bytes decode to plain data or are rejected, and leave no state behind", () => {
   holds(
     fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => expectRefusedOrPlain(bytes)),
     3000,
   );
 });
 
-test("so do the bytes of a value with some bits turned over", () => {
+test("bytes with flipped bits decode to plain data or are rejected", () => {
   const damaged = plainData.chain((value) => {
     const bytes = encode(value).slice();
     return bitsOf(bytes.length, 4).map((bits) => flipped(bytes, bits));
@@ -75,7 +75,7 @@ test("so do the bytes of a value with some bits turned over", () => {
   );
 });
 
-test("a decoded value depends on its bytes alone, and so do the words of a refusal", () => {
+test("a decoded value or error message depends on the bytes alone", () => {
   const fillers = ["A", "B"].map((letter) => encode(letter.repeat(4000)));
   holds(
     fc.property(strangeBytes, (bytes) => {

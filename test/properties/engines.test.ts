@@ -38,7 +38,7 @@ describe.each(SUBJECTS)("$name", (subject) => {
   const deliver = (server: ReplicatedLog, type: string, args: unknown): unknown =>
     outcome(() => server.service.handlers.get(methodOf(type))!(args));
 
-  test("every request and every reply comes out of the wire as it went in", () => {
+  test("every request and reply survives a round trip through the wire format", () => {
     holds(
       fc.property(request, anyReply, (message, reply) => {
         expect(wire.decodeRequest(message.type, decode(encode(wire.encode(message))))).toEqual(message);
@@ -48,19 +48,19 @@ describe.each(SUBJECTS)("$name", (subject) => {
     );
   });
 
-  test("whatever else arrives is refused by name: junk, nonsense in any field, a message without its last", () => {
+  test("malformed messages are rejected with a typed error: junk, an invalid field, a missing last field", () => {
     const refused = (read: () => unknown): void => expect(outcome(read)).toBeInstanceOf(BadMessageError);
     holds(
       fc.property(request, anyReply, nonsense, fc.nat(), fc.anything(), (message, reply, junk, at, anything) => {
         const [asked, answered] = [wire.encode(message), wire.encode(reply)];
         refused(() => wire.decodeRequest(message.type, asked.with(at % asked.length, junk)));
-        // Only a part that may be missing may be null.
+        // Only an optional field may be null.
         const isFine = junk === null && "snapshot" in reply && at % answered.length === answered.length - 1;
         if (!isFine) refused(() => wire.decodeReply(askedBy(reply.type), answered.with(at % answered.length, junk)));
         refused(() => wire.decodeRequest(message.type, asked.slice(0, at % asked.length)));
         for (const read of ["decodeRequest", "decodeReply"] as const) {
           const result = outcome<unknown>(() => wire[read](message.type, anything));
-          // A list of whole numbers may be a message by chance.
+          // A list of integers may be a valid message by chance.
           if (!(result instanceof BadMessageError)) expect(Array.isArray(anything)).toBe(true);
         }
       }),
@@ -78,7 +78,7 @@ describe.each(SUBJECTS)("$name", (subject) => {
         fc.constantFrom(...types),
         fc.anything().filter((args) => !Array.isArray(args)),
       ),
-      // From this server itself, or from nobody.
+      // The sender is this server itself, or an unknown one.
       anyRequest([0, 3]).map((message) => [message.type, wire.encode(message)] as const),
     );
     await simulate({ seed: 1 }, async (runtime) => {
@@ -95,7 +95,7 @@ describe.each(SUBJECTS)("$name", (subject) => {
     });
   });
 
-  /** Obeys, now and then with another tongue. */
+  /** A peer that complies, but sometimes sends an arbitrary reply instead. */
   function fickle(answers: readonly ({ reply: unknown } | null)[]): ClientEnd {
     let calls = 0;
     return {
@@ -108,7 +108,7 @@ describe.each(SUBJECTS)("$name", (subject) => {
     };
   }
 
-  /** Something arrives from another server, or this one is asked to do something. */
+  /** One step: a message arrives from another server, or this server gets a local call. */
   const event = fc.oneof(
     { weight: 4, arbitrary: fc.constantFrom("propose", "read", "compact") },
     { weight: 1, arbitrary: fc.constant("transfer") },
@@ -120,7 +120,7 @@ describe.each(SUBJECTS)("$name", (subject) => {
     { weight: 1, arbitrary: fc.oneof(plainData, nonsense).map((reply) => ({ reply })) },
   );
 
-  test("whatever others ask and answer, a server works on, as leader too, and breaks no promise on its disk", async () => {
+  test("a server survives any requests and replies, as leader too, and keeps its storage invariants", async () => {
     const reached = { runs: 0, leading: 0, committing: 0, refusing: 0 };
     const events = fc.array(event, { minLength: 1, maxLength: 25, size: "max" });
     await holdsAsync(

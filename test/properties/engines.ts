@@ -11,18 +11,18 @@ import { NO_CHANGE, Persister, type Storage, type StorageWrite, type StoredState
 import * as ofPaxos from "./paxos-messages.js";
 import * as ofRaft from "./raft-messages.js";
 
-/** What the properties of servers need to know of an engine. */
+/** The engine-specific inputs of the server properties. */
 export interface Subject {
   readonly name: string;
   readonly wire: Engine<RequestMessage, Message, never>["wire"];
   anyRequest(senders: readonly number[]): fc.Arbitrary<RequestMessage>;
   readonly anyReply: fc.Arbitrary<Message>;
-  /** Replies with figures near to what a server holds. */
+  /** Replies whose numbers are close to the server's state. */
   readonly nearReply: fc.Arbitrary<Message>;
   make(options: Omit<RaftOptions, "observer">): ReplicatedLog;
-  /** What the disk holds at first. */
+  /** The initial content of the disk. */
   readonly first?: StorageWrite;
-  /** @throws where no server of this engine may write that, whatever it was told */
+  /** @throws if no server of this engine may make this write, whatever messages it received. */
   check(stored: StoredState, write: StorageWrite): void;
   /** Grants every vote and takes every entry. */
   obey(request: RequestMessage): Message;

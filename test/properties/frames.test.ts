@@ -85,7 +85,7 @@ const sizes = fc.array(fc.oneof(fc.integer({ min: 1, max: 12 }), fc.integer({ mi
   maxLength: 8,
 });
 
-test("frames come out as they went in, however the stream is cut, and what lacks its end is kept", () => {
+test("frames survive any chunking of the stream, and an incomplete frame stays buffered", () => {
   holds(
     fc.property(fc.array(frame, { maxLength: 8 }), sizes, fc.nat(), (frames, cuts, lost) => {
       const bytes = bytesOf(frames);
@@ -112,7 +112,7 @@ test("a length out of bounds is refused as soon as it is there, whatever the fra
   );
 });
 
-test("any stream, cut in any way, gives the same frames and is refused at the same place or not at all", () => {
+test("any chunking of any stream gives the same frames and the same error position", () => {
   const damaged = fc.array(frame, { minLength: 1, maxLength: 4 }).chain((frames) => {
     const bytes = bytesOf(frames);
     return bitsOf(bytes.length, 3).map((bits) => flipped(bytes, bits));
@@ -123,7 +123,7 @@ test("any stream, cut in any way, gives the same frames and is refused at the sa
       const whole = read([bytes]);
       const pieces = read(chunksOf(bytes, cuts));
       expect(pieces.frames).toEqual(whole.frames);
-      // In pieces a bad length may show before the frame in front of it is complete, never after.
+      // In a chunked stream, a bad length may be detected before the preceding frame is complete, but never later.
       expect(pieces.isRefused).toBe(whole.isRefused);
       if (!whole.isRefused) expect(pieces.pending).toBe(whole.pending);
     }),
@@ -131,7 +131,7 @@ test("any stream, cut in any way, gives the same frames and is refused at the sa
   );
 });
 
-// ---- the handshake's messages, which strangers send
+// ---- handshake messages, which unauthenticated peers send
 
 const name = fc.string({ maxLength: 20 });
 const nonce = fc.uint8Array({ minLength: 32, maxLength: 32 });
@@ -157,7 +157,7 @@ const welcome = fc.record({
 });
 const refusal = fc.record({ reason: fc.constantFrom("version" as const, "auth" as const), message: name });
 
-test("a handshake's messages come out as they went in", () => {
+test("handshake messages survive a round trip", () => {
   holds(
     fc.property(hello, challenge, welcome, refusal, (a, b, c, { reason, message }) => {
       expect(decodeHello(encodeHello(a))).toEqual({ ...a, protocol: PROTOCOL_VERSION });
@@ -172,7 +172,7 @@ test("a handshake's messages come out as they went in", () => {
   );
 });
 
-test("any bytes in their place are refused by name, or well formed", () => {
+test("arbitrary bytes are rejected with a typed error, or are a well-formed handshake message", () => {
   const damaged = fc
     .oneof(hello.map(encodeHello), challenge.map(encodeChallenge), welcome.map(encodeWelcome))
     .chain((bytes) => bitsOf(bytes.length, 4).map((bits) => flipped(bytes, bits)));

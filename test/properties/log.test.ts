@@ -8,7 +8,7 @@ import { entryOf } from "../harness/core-messages.js";
 import { outcome } from "./bits.js";
 import { holds } from "./property.js";
 
-/** A log as it is drawn on paper: the term at each index; those up to `base` are only remembered by the last. */
+/** The reference model of a log: the term at each index. Of the entries up to `base`, only the last term is kept. */
 interface Model {
   base: number;
   baseTerm: number;
@@ -21,7 +21,7 @@ type Change =
   | { readonly type: "truncateFrom" | "compactTo"; readonly at: number }
   | { readonly type: "reset"; readonly by: number; readonly step: number };
 
-/** Places are relative to the base, so that also places before it and behind the end are tried. */
+/** Positions are relative to the base, so that indexes before it and past the end are tried too. */
 const change: fc.Arbitrary<Change> = fc.oneof(
   { weight: 6, arbitrary: fc.record({ type: fc.constant("append"), step: fc.integer({ min: -1, max: 3 }) }) },
   { weight: 2, arbitrary: fc.record({ type: fc.constant("truncateFrom"), at: fc.integer({ min: -2, max: 12 }) }) },
@@ -33,7 +33,7 @@ const start = fc.record({ base: fc.nat(4), steps: fc.array(fc.nat(2), { maxLengt
 const lastIndexOf = (model: Model): number => model.base + model.terms.length;
 const lastTermOf = (model: Model): number => model.terms.at(-1) ?? model.baseTerm;
 
-/** Does something to the log, and tells the model after it; null where the log must refuse it. */
+/** Applies a change to the log and returns the updated model, or null if the log must reject the change. */
 function changed(log: RaftLog, model: Model, by: Change): { act: () => void; next: Model | null } {
   const { base, baseTerm, terms } = model;
   switch (by.type) {
@@ -78,7 +78,7 @@ const made = start.map(({ base, steps }): { log: RaftLog; model: Model } => {
   return { log: new RaftLog(base, baseTerm, entries), model: { base, baseTerm, terms } };
 });
 
-test("a log is the list on paper, whatever is appended, cut off, compacted or replaced; what it refuses changes nothing", () => {
+test("a log matches its model under append, truncation, compaction and replacement; a rejected change has no effect", () => {
   holds(
     fc.property(made, fc.array(change, { maxLength: 25 }), ({ log, model }, changes) => {
       compare(log, model);
@@ -96,7 +96,7 @@ test("a log is the list on paper, whatever is appended, cut off, compacted or re
   );
 });
 
-test("a slice is as long as its bytes allow, and never empty where there is something", () => {
+test("a slice is as long as its byte limit allows, and never empty if entries exist", () => {
   holds(
     fc.property(made, fc.nat(12), fc.nat(40), fc.nat(300), ({ log, model }, ahead, to, maxBytes) => {
       const from = model.base + 1 + ahead;
@@ -126,7 +126,7 @@ test("lastIndexWithTermAtMost is what a search from the end finds", () => {
 });
 
 // The argument for skipping whole terms (§5.3) rests on this.
-test("two logs that share a history part where the hints of both sides say, or before", () => {
+test("two logs with a common prefix diverge at or before the index that the conflict hints give", () => {
   const tail = fc.array(fc.nat(2), { maxLength: 8 });
   holds(
     fc.property(tail, tail, tail, (common, leaderSteps, followerSteps) => {

@@ -10,7 +10,7 @@ interface Item {
   modified: number;
 }
 
-/** So many keys that they take several blocks. */
+/** Enough keys to fill several blocks. */
 const KEYS = 1000;
 const keyOf = (i: number): string => `k${(i * 7919) % KEYS}`;
 

@@ -5,7 +5,7 @@ import type { InstanceVote, Reply, Request } from "../../paxos/core/index.js";
 import { makeEntry, type Entry } from "../../consensus/core/index.js";
 import { encode } from "../../runtime/index.js";
 
-/** Small figures, so that they meet what a server holds; and now and then one that is far from everything. */
+/** Mostly small numbers, which collide with a server's state, and occasionally a very large one. */
 const figure = fc.oneof(
   { weight: 20, arbitrary: fc.nat(8) },
   { weight: 1, arbitrary: fc.oneof(fc.nat(2 ** 40), fc.constant(2 ** 47)) },
@@ -13,14 +13,14 @@ const figure = fc.oneof(
 /** Ballots that three servers use at first; 0 among them, which stands for none. */
 const nearBallot = fc.tuple(fc.nat(3), fc.nat(2)).map(([n, id]) => (n === 0 ? 0 : ballotOf(n, id)));
 const ballots = fc.oneof({ weight: 20, arbitrary: nearBallot }, { weight: 1, arbitrary: figure });
-const atLeastOne = (drawn: number): number => Math.max(1, drawn);
+const atLeastOne = (generated: number): number => Math.max(1, generated);
 const positive = figure.map(atLeastOne);
 const asked = ballots.map(atLeastOne);
 const command = fc.nat(3).map((value) => Uint8Array.from(encode(value)));
 
-/** Of an author that is not above `ballot`. */
+/** A vote whose author is not above `ballot`. */
 function entryUpTo(ballot: number): fc.Arbitrary<Entry> {
-  const author = asked.map((drawn) => Math.min(drawn, ballot));
+  const author = asked.map((generated) => Math.min(generated, ballot));
   return fc.tuple(author, fc.constantFrom(0, 1), command).map((parts) => makeEntry(...parts));
 }
 
@@ -32,12 +32,12 @@ const votes: fc.Arbitrary<InstanceVote[]> = fc
     fc.tuple(fc.oneof({ weight: 10, arbitrary: fc.integer({ min: 1, max: 2 }) }, fc.integer({ min: 1, max: 9 })), vote),
     { maxLength: 4 },
   )
-  .map((drawn) => {
+  .map((generated) => {
     let instance = 0;
-    return drawn.map(([step, each]) => ({ instance: (instance += step), ...each }));
+    return generated.map(([step, each]) => ({ instance: (instance += step), ...each }));
   });
 
-/** Any figures in well-formed requests from one of `senders`: what gets past the checks at the door. */
+/** Well-formed requests from one of `senders`, with arbitrary numbers: everything that passes input validation. */
 export function anyRequest(senders: readonly number[]): fc.Arbitrary<Request> {
   const sender = fc.constantFrom(...senders);
   const prepare = fc.record({
@@ -74,7 +74,7 @@ export function anyRequest(senders: readonly number[]): fc.Arbitrary<Request> {
   return fc.oneof(prepare, accept, learn, takeOver);
 }
 
-/** Well-formed replies with figures and ballots drawn from these. */
+/** Well-formed replies, with numbers and ballots from the given generators. */
 function replies(figure: fc.Arbitrary<number>, ballots: fc.Arbitrary<number>): fc.Arbitrary<Reply> {
   const chunk = fc.record({
     index: figure.map(atLeastOne),
@@ -124,7 +124,7 @@ function replies(figure: fc.Arbitrary<number>, ballots: fc.Arbitrary<number>): f
   );
 }
 
-/** Any figures in well-formed replies. */
+/** Well-formed replies with arbitrary numbers. */
 export const anyReply = replies(figure, ballots);
-/** Figures that are near to what a server holds. */
+/** Replies whose numbers are close to the server's state. */
 export const nearReply = replies(fc.nat(8), nearBallot);

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 
-/** Everything that `encode` carries. */
+/** Generates every kind of value that `encode` accepts. */
 export const plainData = fc.letrec<{ value: unknown }>((tie) => ({
   value: fc.oneof(
     { depthSize: "small", withCrossShrink: true },

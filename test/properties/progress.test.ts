@@ -7,7 +7,7 @@ import { holds } from "./property.js";
 
 const SNAPSHOT = { index: 5, term: 1, members: [0, 1, 2], data: new SnapshotBlob([new Uint8Array(3)]) };
 
-/** What a leader does with what it knows of one follower. Indices are relative, so that all of them make sense. */
+/** The operations of a leader on one follower's progress. Indexes are relative, so that all of them are valid. */
 type Step =
   | { readonly type: "send"; readonly entries: number; readonly bytes: number }
   | { readonly type: "acknowledge"; readonly share: number }
@@ -16,7 +16,7 @@ type Step =
 
 const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 6, arbitrary: fc.record({ type: fc.constant("send"), entries: fc.nat(3), bytes: fc.nat(60) }) },
-  // Of what was ever sent; 0 is an answer from long ago.
+  // The position is relative to everything ever sent, and 0 stands for a stale reply.
   { weight: 4, arbitrary: fc.record({ type: fc.constant("acknowledge"), share: fc.integer({ min: 0, max: 4 }) }) },
   { weight: 2, arbitrary: fc.record({ type: fc.constantFrom("replicate", "snapshot", "retreat") }) },
   { weight: 1, arbitrary: fc.record({ type: fc.constant("probe"), at: fc.nat(30) }) },
@@ -29,7 +29,7 @@ interface Sent {
   readonly at: number;
 }
 
-test("the window: never more under way than allowed, matchIndex < nextIndex, and matchIndex never falls", () => {
+test("the in-flight window stays within its limit, matchIndex < nextIndex, and matchIndex never falls", () => {
   const limits = fc.record({ messages: fc.integer({ min: 1, max: 5 }), bytes: fc.integer({ min: 1, max: 150 }) });
   holds(
     fc.property(limits, fc.array(step, { maxLength: 60 }), fc.nat(10), (limit, steps, logEnd) => {

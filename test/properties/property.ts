@@ -4,20 +4,20 @@ import * as fc from "fast-check";
 import { expect } from "vitest";
 
 /**
- * Every run draws the same cases unless PROPERTY_SEED says otherwise. PROPERTY_RUNS is how many cases each property gets;
- * for many of them add --testTimeout=0. PROPERTY_PATH leads to one case of one test: failures print it.
+ * Every run generates the same cases unless PROPERTY_SEED is set. PROPERTY_RUNS is the number of cases per property; for a
+ * large number add --testTimeout=0. PROPERTY_PATH selects one case of one test, and failures print it.
  */
-const SEED = wholeNumber("PROPERTY_SEED") ?? 1;
-const RUNS = wholeNumber("PROPERTY_RUNS");
+const SEED = integerFromEnv("PROPERTY_SEED") ?? 1;
+const RUNS = integerFromEnv("PROPERTY_RUNS");
 const PATH = process.env["PROPERTY_PATH"];
-/** Not a single case: what all cases together reach can be expected. */
+/** False when a single case is replayed. Only a full run can assert what its cases cover together. */
 export const isWholeRun = PATH === undefined;
 
-function wholeNumber(name: string): number | undefined {
+function integerFromEnv(name: string): number | undefined {
   const text = process.env[name];
   if (text === undefined) return undefined;
   const value = Number(text);
-  if (text === "" || !Number.isSafeInteger(value)) throw new Error(`${name} must be a whole number, not "${text}"`);
+  if (text === "" || !Number.isSafeInteger(value)) throw new Error(`${name} must be an integer, not "${text}"`);
   return value;
 }
 
@@ -25,7 +25,7 @@ function parameters<T>(runs: number): fc.Parameters<T> {
   return { seed: SEED, numRuns: RUNS ?? runs, ...(PATH !== undefined && { path: PATH, endOnFailure: true }) };
 }
 
-/** What failed, made as small as it gets, and the command that replays it. */
+/** Describes the shrunk counterexample and the command that replays it. */
 function failure<T>(details: fc.RunDetails<T>): Error {
   const { currentTestName = "", testPath = "" } = expect.getState();
   const file = relative(process.cwd(), testPath);
@@ -39,7 +39,7 @@ function failure<T>(details: fc.RunDetails<T>): Error {
   return new Error(`${fc.defaultReportMessage(details)}\n\nreplay: ${replay}`, { cause });
 }
 
-/** Fails where the property does not hold for one of `runs` cases. */
+/** Throws if the property fails for any of `runs` cases. */
 export function holds<T>(property: fc.IProperty<T>, runs: number): void {
   const details: fc.RunDetails<T> = fc.check(property, parameters<T>(runs));
   if (details.failed) throw failure(details);

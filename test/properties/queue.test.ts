@@ -4,7 +4,7 @@ import { Queue } from "../../runtime/index.js";
 
 const change = fc.tuple(fc.constantFrom("push", "push", "shift", "remove", "clear"), fc.nat(20));
 
-test("a queue holds what an array would hold, wherever in its ring it begins", () => {
+test("a Queue behaves like an array, at any offset in its ring buffer", () => {
   fc.assert(
     fc.property(fc.array(change, { maxLength: 60 }), (changes) => {
       const queue = new Queue<number>();

@@ -61,7 +61,7 @@ test("joint forms need both majorities (§6)", () => {
   );
 });
 
-test("the members find the value that a majority reaches, with their own figure among the others'", () => {
+test("the members compute the value that a majority has reached, including their own", () => {
   holds(
     fc.property(
       fc.integer({ min: 1, max: 9 }),

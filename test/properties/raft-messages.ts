@@ -3,10 +3,10 @@ import * as fc from "fast-check";
 import { makeEntry, type Entry, type Reply, type Request } from "../../raft/core/index.js";
 import { encode } from "../../runtime/index.js";
 
-/** Small figures, so that they meet what a server holds; and now and then one that is far from everything. */
+/** Mostly small numbers, which collide with a server's state, and occasionally a very large one. */
 const figure = fc.oneof(
   { weight: 20, arbitrary: fc.nat(8) },
-  // The last is the most that gets past the door.
+  // The last value is the largest that passes input validation.
   { weight: 1, arbitrary: fc.oneof(fc.nat(2 ** 40), fc.constant(2 ** 47)) },
 );
 const data = fc.uint8Array({ maxLength: 3 });
@@ -17,13 +17,13 @@ const command = fc.nat(3).map((value) => Uint8Array.from(encode(value)));
 /** Terms as they may stand in a log: none before `lowest`, none after the sender's. */
 function entriesOf(lowest: number, senderTerm: number): fc.Arbitrary<Entry[]> {
   const entry = fc.record({ step: fc.nat(2), type: fc.constantFrom(0, 1), data: command });
-  return fc.array(entry, { maxLength: 4 }).map((drawn) => {
+  return fc.array(entry, { maxLength: 4 }).map((generated) => {
     let term = lowest;
-    return drawn.map(({ step, type, data }) => makeEntry((term = Math.min(term + step, senderTerm)), type, data));
+    return generated.map(({ step, type, data }) => makeEntry((term = Math.min(term + step, senderTerm)), type, data));
   });
 }
 
-/** Any figures in well-formed requests from one of `senders`: what gets past the checks at the door. */
+/** Well-formed requests from one of `senders`, with arbitrary numbers: everything that passes input validation. */
 export function anyRequest(senders: readonly number[]): fc.Arbitrary<Request> {
   const sender = fc.constantFrom(...senders);
   const requestVote = fc.record({
@@ -68,7 +68,7 @@ export function anyRequest(senders: readonly number[]): fc.Arbitrary<Request> {
   return fc.oneof(requestVote, appendEntries, installSnapshot, timeoutNow);
 }
 
-/** Any figures in well-formed replies. */
+/** Well-formed replies with arbitrary numbers. */
 export const anyReply: fc.Arbitrary<Reply> = fc.oneof(
   fc.record({
     type: fc.constant("requestVoteReply"),
@@ -101,7 +101,7 @@ export const anyReply: fc.Arbitrary<Reply> = fc.oneof(
   fc.record({ type: fc.constant("timeoutNowReply"), term: figure }),
 );
 
-/** What no field of any message can be. */
+/** Values that are invalid in every field of every message. */
 export const nonsense: fc.Arbitrary<unknown> = fc.oneof(
   fc.constantFrom(
     -1,

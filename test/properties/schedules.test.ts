@@ -16,7 +16,7 @@ test.each(ENGINES)(
     const run = runAll();
     if (run === null) return;
     const { total, seeds } = run;
-    // A fuzzer that stirs nothing finds nothing.
+    // Check that the fuzzer exercised something, or it could find nothing.
     expect(total.commits).toBeGreaterThan(seeds * 30);
     expect(total.terms).toBeGreaterThan(seeds * 3);
     expect(total.reads).toBeGreaterThan(seeds * 3);

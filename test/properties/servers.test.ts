@@ -80,7 +80,7 @@ function isGoodSlot(slot: unknown): boolean {
 
 const isFilled = (list: unknown): list is unknown[] => Array.isArray(list) && list.length > 0;
 
-/** By the words of the protocol, not by the code that is tested. */
+/** An independent oracle, written from the protocol's definition and not from the code under test. */
 function isGood(method: string, args: unknown): boolean {
   if (!Array.isArray(args)) return false;
   const [first, second, seq, slots] = args as unknown[];

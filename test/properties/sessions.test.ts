@@ -9,7 +9,7 @@ import { outcome } from "./bits.js";
 import { holds } from "./property.js";
 
 const TOKEN = "token";
-/** null: the leader has compared it. */
+/** Null means that the leader has verified the token. */
 const proof = fc.constantFrom(TOKEN, null);
 const partsOf = (stream: Uint8Array[]): SnapshotChunks => new SnapshotChunks(new SnapshotBlob(stream));
 type KvEntry = Entry<WriteOp>;
@@ -36,7 +36,7 @@ class Replica {
   /** One row a session, in order of use. */
   get rows(): unknown[][] {
     const [head, rows] = this.sessions.snapshot();
-    // Without a session there is no such part.
+    // A snapshot without sessions has no session chunk.
     return (decode(head!) as number[])[1] === 0 ? [] : (decode(rows!) as unknown[][]);
   }
 }
@@ -52,7 +52,7 @@ const write: fc.Arbitrary<Slot<WriteOp>> = fc.oneof(
   fc.constant(null),
 );
 
-/** Numbers near those that a session has reached: repeated, in part repeated, next, skipped. */
+/** Sequence numbers close to a session's last one: repeated, partly repeated, next or skipped. */
 const entry: fc.Arbitrary<KvEntry> = fc.oneof(
   { weight: 2, arbitrary: fc.tuple(fc.constant(EntryKind.open), fc.constant(TOKEN), fc.integer({ min: 2, max: 4 })) },
   { weight: 1, arbitrary: fc.tuple(fc.constant(EntryKind.end), fc.integer({ min: 1, max: 30 }), proof) },
@@ -80,7 +80,7 @@ interface ModelSession {
 /** What this test sends. */
 type KeyOp = Exclude<SimpleOp, readonly [5, ...unknown[]]>;
 
-/** The service as one would write it without a thought for space. */
+/** The reference model: the service without any concern for memory. */
 class Model {
   revision = 0;
   deletedVersion = 0;
@@ -134,7 +134,7 @@ class Model {
   }
 }
 
-test("every write happens once and is answered as the first time, for as long as its client may ask", () => {
+test("every write is applied once, and a retry gets the original result", () => {
   holds(
     fc.property(entries, (list) => {
       const replica = new Replica();
@@ -153,10 +153,10 @@ test("every write happens once and is answered as the first time, for as long as
   );
 });
 
-/** Where there were more sessions, version 0.1 made room by dropping those in use. */
+/** Release 0.1 evicted active sessions when it had more than this many. */
 const MANY = 1000;
 
-/** There a deleted key began again at version 1. */
+/** In release 0.1, a deleted key restarted at version 1. */
 const withoutDeletes = entries.map((list) =>
   list.map((next) =>
     next[0] === EntryKind.batch
@@ -181,7 +181,7 @@ function oldItems({ store }: Replica): (Value | number)[] {
   return Array.from(store.entries(), ({ key: name, value: content, version }) => [name, content, version]).flat();
 }
 
-test("what version 0.1 wrote has the meaning that it had, in the log and in a snapshot", () => {
+test("logs and snapshots of release 0.1 keep their meaning", () => {
   holds(
     fc.property(withoutDeletes, fc.nat(), (list, at) => {
       const replica = new Replica();
@@ -218,7 +218,7 @@ test("a replica that starts from a snapshot, taken anywhere, stays byte for byte
         if (i === at % list.length) {
           const { snapshot } = other;
           other = new Replica();
-          // Nothing of what was there before may shine through.
+          // None of the previous state may survive the restore.
           if (isUsed) for (const old of list) other.apply(old, 1);
           void other.sessions.restore(partsOf([snapshot]));
           expect(other.snapshot).toEqual(snapshot);
@@ -231,7 +231,7 @@ test("a replica that starts from a snapshot, taken anywhere, stays byte for byte
   );
 });
 
-test("no beginning of a snapshot is taken for one, and the state stays as it was", () => {
+test("a truncated snapshot is rejected, and the state stays unchanged", () => {
   holds(
     fc.property(entries, fc.nat(), (list, at) => {
       const replica = new Replica();
@@ -245,7 +245,7 @@ test("no beginning of a snapshot is taken for one, and the state stays as it was
   );
 });
 
-test("the parts of a snapshot are found again wherever its stream was cut", () => {
+test("a snapshot's chunks are recovered wherever its stream is split", () => {
   const part = fc.uint8Array({ maxLength: 20 });
   holds(
     fc.property(fc.array(part, { maxLength: 6 }), fc.integer({ min: 1, max: 30 }), (parts, size) => {

@@ -9,16 +9,16 @@ import { holds, isWholeRun } from "./property.js";
 const LARGE = 150_000;
 const text = fc.oneof(
   { weight: 6, arbitrary: fc.string({ unit: "binary", maxLength: 12 }) },
-  // Halves of surrogate pairs, which must not get through.
+  // Lone surrogates, which must be rejected.
   { weight: 2, arbitrary: fc.constantFrom("\ud83d", "\udca9", "💩", "é", "漢") },
-  // Snapshots with several parts.
+  // These make snapshots with several chunks.
   { weight: 1, arbitrary: fc.constantFrom("a".repeat(LARGE), "漢".repeat(LARGE / 3)) },
 );
 const key = fc.oneof({ weight: 5, arbitrary: fc.constantFrom("a", "b", "c", "") }, { weight: 1, arbitrary: text });
 const value = fc.oneof({ weight: 4, arbitrary: text }, { weight: 1, arbitrary: fc.uint8Array({ maxLength: 20 }) });
 const whatever = fc.oneof(value, fc.integer({ min: -1, max: 5 }), fc.constant(null));
 
-/** What a stranger may send as a write: often right, sometimes not. */
+/** A write from an untrusted client: often valid, sometimes not. */
 const simple = fc.oneof(
   { weight: 8, arbitrary: fc.tuple(fc.constantFrom(1, 2), key, value) },
   { weight: 2, arbitrary: fc.tuple(fc.constant(3), key) },
@@ -101,7 +101,7 @@ test("no command that a client may send makes the store throw, or exceed its lim
   if (isWholeRun) expect(refused).toBeGreaterThan(100);
 });
 
-test("a snapshot holds the state of the moment when it was taken, whatever is written between its parts", () => {
+test("a snapshot is a point-in-time view, whatever is written between its chunks", () => {
   const free = { rules: 1, limits: { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 1e6 } };
   let mostParts = 0;
   holds(

@@ -23,7 +23,7 @@ const pieces = ((): fc.Arbitrary<readonly number[]> => {
 
 const foreign = fc.array(pieces, { minLength: 1, maxLength: 10 }).map((parts) => parts.flat());
 
-/** What we could have sent ourselves, but for some pieces that were put in, perhaps in place of others. */
+/** A valid encoding in which some fragments were inserted or substituted. */
 const mixed = fc
   .tuple(plainData, fc.array(pieces, { minLength: 1, maxLength: 3 }), fc.nat(400), fc.nat(6))
   .map(([value, parts, place, removed]) => {
@@ -39,5 +39,5 @@ const bundled = fc
     return [0xd6, 0x62, 0, 0, 0, 4 + body.length + error, ...body, 0xa0, 0xa0];
   });
 
-/** What somebody would send who knows our messages, MessagePack and msgpackr. */
+/** Hostile input from a sender who knows our messages, MessagePack and msgpackr. */
 export const strangeBytes = fc.oneof(foreign, mixed, bundled).map((bytes) => Uint8Array.from(bytes));

@@ -17,25 +17,25 @@ const BASE = encodeBase({ head: null, lastIndex: 0, previousEnd: 0 });
 
 // ---- records
 
-interface DrawnWrite {
+interface WriteSpec {
   readonly back: number;
-  /** Of the rows; null leaves one out. */
+  /** The sizes of the entries. Null omits an entry. */
   readonly sizes: readonly (number | null)[];
   readonly isCut: boolean;
   readonly hasHead: boolean;
 }
 
-const drawnWrite: fc.Arbitrary<DrawnWrite> = fc.record({
+const writeSpec: fc.Arbitrary<WriteSpec> = fc.record({
   back: fc.integer({ min: -2, max: 3 }),
   sizes: fc.array(fc.option(fc.nat(40), { freq: 8 }), { maxLength: 6 }),
   isCut: fc.boolean(),
   hasHead: fc.boolean(),
 });
 
-/** Rows go on where the last ones end, or a little before or behind. */
-function writesOf(drawn: readonly DrawnWrite[]): StorageWrite[] {
+/** Each write starts where the previous one ended, or slightly before or after. */
+function writesOf(generated: readonly WriteSpec[]): StorageWrite[] {
   let lastIndex = 0;
-  return drawn.map(({ back, sizes, isCut, hasHead }, i) => {
+  return generated.map(({ back, sizes, isCut, hasHead }, i) => {
     const firstIndex = Math.max(1, lastIndex + 1 - back);
     const rows = sizes.map((size, j) => (size === null ? undefined : [i, new Uint8Array(size).fill(j)]));
     lastIndex = firstIndex + rows.length - 1;
@@ -61,17 +61,17 @@ function inMemory(writes: readonly StorageWrite[]): Pick<StoredState, "head" | "
 
 test("records give back what was written, however small they must be", () => {
   holds(
-    fc.property(fc.array(drawnWrite, { maxLength: 8 }), fc.integer({ min: 1, max: 300 }), (drawn, recordBytes) => {
-      const writes = writesOf(drawn);
+    fc.property(fc.array(writeSpec, { maxLength: 8 }), fc.integer({ min: 1, max: 300 }), (generated, recordBytes) => {
+      const writes = writesOf(generated);
       expect(replayed([...encodeWrites(writes, recordBytes)])).toEqual(inMemory(writes));
     }),
     500,
   );
 });
 
-test("any bytes as a record are an error in words, or changes that can be replayed", () => {
-  const nearly = fc.array(drawnWrite, { minLength: 1, maxLength: 3 }).chain((drawn) => {
-    const [bytes = BASE] = encodeWrites(writesOf(drawn), 200);
+test("arbitrary bytes as a record give a descriptive error or replayable changes", () => {
+  const nearly = fc.array(writeSpec, { minLength: 1, maxLength: 3 }).chain((generated) => {
+    const [bytes = BASE] = encodeWrites(writesOf(generated), 200);
     return bitsOf(bytes.length, 3).map((bits) => flipped(bytes, bits));
   });
   holds(
@@ -92,7 +92,7 @@ interface Segment {
   readonly bytes: Buffer;
   /** Where each record ends, the first one, which is always durable, included. */
   readonly ends: readonly number[];
-  /** Up to where all was durable when the record was written. */
+  /** For each record, the offset up to which the segment was durable when it was written. */
   readonly synced: readonly number[];
   readonly payloads: readonly Uint8Array[];
 }
@@ -100,7 +100,7 @@ interface Segment {
 const segment: fc.Arbitrary<Segment> = fc
   .record({
     salt: fc.nat(0xffffffff),
-    groups: fc.array(fc.array(drawnWrite, { minLength: 1, maxLength: 2 }), { maxLength: 4 }),
+    groups: fc.array(fc.array(writeSpec, { minLength: 1, maxLength: 2 }), { maxLength: 4 }),
   })
   .map(({ salt, groups }) => {
     const parts: Uint8Array[] = [encodeHeader("segment", 1, salt)];
@@ -156,7 +156,7 @@ test("a segment cut at any byte gives the records before the cut, and says where
   );
 });
 
-test("turned bits are damage, or the torn end of what was never durable: never other records", () => {
+test("flipped bits are reported as corruption or as a torn tail that was never durable, never as other records", () => {
   const damaged = segment.chain((whole) =>
     fc.record({ whole: fc.constant(whole), bits: bitsOf(whole.bytes.length, 3) }),
   );
@@ -169,7 +169,7 @@ test("turned bits are damage, or the torn end of what was never durable: never o
       }
       const count = scanned.frames.length;
       expectBeginning(scanned, whole, count);
-      // A later record that is whole knew the first bad one to be durable: that must not pass for a torn end.
+      // If a later intact record shows that the first bad one was durable, the damage must not pass for a torn tail.
       const isHurt = (i: number): boolean =>
         bits.some((bit) => bit >>> 3 < whole.ends[i]! && bit >>> 3 >= (whole.ends[i - 1] ?? HEADER_BYTES));
       const later = whole.ends.findIndex((_, i) => i > count && !isHurt(i) && whole.synced[i]! > scanned.end);
@@ -179,7 +179,7 @@ test("turned bits are damage, or the torn end of what was never durable: never o
   );
 });
 
-test("a good frame in another place, of another segment or in a client's value is no record", () => {
+test("a valid frame at another offset, from another segment or inside a value is not a record", () => {
   const moved = fc.record({ whole: segment, which: fc.nat(), salt: fc.nat(0xffffffff), tail: fc.nat(3) });
   holds(
     fc.property(moved, ({ whole, which, salt, tail }) => {
@@ -202,7 +202,7 @@ test("a good frame in another place, of another segment or in a client's value i
   );
 });
 
-test("any bytes as a segment are refused by name", () => {
+test("arbitrary bytes as a segment are rejected with a typed error", () => {
   const headed = fc
     .tuple(fc.nat(0xffffffff), fc.uint8Array({ maxLength: 100 }))
     .map(([salt, noise]) => Buffer.concat([encodeHeader("segment", 1, salt), noise]));
@@ -217,7 +217,7 @@ test("any bytes as a segment are refused by name", () => {
 
 // ---- snapshot files
 
-test("a snapshot's file gives back its bytes; cut, longer or with turned bits it is refused", async () => {
+test("a snapshot file returns its bytes, and is rejected if truncated, extended or bit-flipped", async () => {
   const snapshot = fc.record({
     index: fc.nat(2 ** 40),
     about: fc.tuple(fc.nat(2 ** 40)),
@@ -225,7 +225,7 @@ test("a snapshot's file gives back its bytes; cut, longer or with turned bits it
   });
   const more = fc.uint8Array({ minLength: 1, maxLength: 5 });
   await holdsAsync(
-    fc.asyncProperty(snapshot, fc.infiniteStream(fc.nat()), more, async ({ index, about, parts }, draws, tail) => {
+    fc.asyncProperty(snapshot, fc.infiniteStream(fc.nat()), more, async ({ index, about, parts }, randoms, tail) => {
       const disk = new HandDisk();
       const directory = new Directory("d", disk.mount());
       await writeSnapshot(directory, { index, about, data: new SnapshotBlob(parts) });
@@ -244,7 +244,7 @@ test("a snapshot's file gives back its bytes; cut, longer or with turned bits it
       };
       for (let length = 0; length < bytes.length; length++) await refuse(bytes.subarray(0, length), `${length} bytes`);
       await refuse(Buffer.concat([bytes, tail]), "longer");
-      const bits = [...draws.take(3)].map((draw) => draw % (8 * bytes.length));
+      const bits = [...randoms.take(3)].map((random) => random % (8 * bytes.length));
       await refuse(flipped(bytes, [...new Set(bits)]), `bits ${bits.join(", ")}`);
     }),
     100,

@@ -75,10 +75,10 @@ describe("settings", () => {
     [{ electionTimeoutMaxMs: Infinity }, "config.electionTimeoutMaxMs must be a number above 0"],
     [{ electionTimeoutMinMs: 900, electionTimeoutMaxMs: 800 }, "must not be below electionTimeoutMinMs"],
     [{ heartbeatMs: 300 }, "at least twice heartbeatMs"],
-    [{ snapshotChunkBytes: 0.5 }, "snapshotChunkBytes must be a whole number"],
-    [{ maxInflightMessages: 1.5 }, "maxInflightMessages must be a whole number"],
-    [{ maxAppendBytes: 2 ** 60 }, "maxAppendBytes must be a whole number"],
-    [{ maxInflightBytes: -1 }, "config.maxInflightBytes must be a whole number, 1 or more"],
+    [{ snapshotChunkBytes: 0.5 }, "snapshotChunkBytes must be an integer"],
+    [{ maxInflightMessages: 1.5 }, "maxInflightMessages must be an integer"],
+    [{ maxAppendBytes: 2 ** 60 }, "maxAppendBytes must be an integer"],
+    [{ maxInflightBytes: -1 }, "config.maxInflightBytes must be an integer, 1 or more"],
   ])("%j is refused, by name", (config, message) => {
     expect(() => resolveReplicaConfig(config as unknown as Partial<ReplicaConfig>)).toThrow(message);
   });

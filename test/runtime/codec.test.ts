@@ -8,7 +8,7 @@ function nested(levels: number): unknown {
   return value;
 }
 
-describe("labgob: what goes in comes out", () => {
+describe("labgob: round trips", () => {
   test("nested objects, arrays, strings, numbers and bytes", () => {
     const value = {
       name: "träge 🐢",
@@ -71,12 +71,12 @@ describe("labgob: what goes in comes out", () => {
 });
 
 describe("labgob: nothing is shared", () => {
-  test("encoded bytes stay what they were", () => {
+  test("encoded bytes are never overwritten", () => {
     const kept = Array.from({ length: 5000 }, (_, i) => ({ bytes: encode([i, "x".repeat(i % 50)]), i }));
     for (const { bytes, i } of kept) expect(decode(bytes)).toStrictEqual([i, "x".repeat(i % 50)]);
   });
 
-  test("decoded bytes are plain, of their own, and hold on to no message", () => {
+  test("decoded bytes are a plain copy that does not retain the message", () => {
     for (const size of [10, 1000, 5000]) {
       const message = encode({ data: new Uint8Array(size).fill(7) });
       const { data } = decode(message) as { data: Uint8Array };
@@ -89,7 +89,7 @@ describe("labgob: nothing is shared", () => {
   });
 });
 
-describe("labgob: what cannot be carried is an error that names the place", () => {
+describe("labgob: a value that cannot be encoded is an error that names its path", () => {
   class Point {
     x = 1;
   }
@@ -99,8 +99,8 @@ describe("labgob: what cannot be carried is an error that names the place", () =
   test.each<[string, unknown, string]>([
     ["a function", { entries: [0, { cmd: () => 1 }] }, "args.entries[1].cmd is a function"],
     ["a symbol", [Symbol("s")], "args[0] is a symbol"],
-    ["a bigint beyond 64 bits", { n: 2n ** 64n }, "args.n is a bigint that 64 bits cannot hold"],
-    ["a negative bigint beyond 64 bits", -(2n ** 63n) - 1n, "args is a bigint that 64 bits cannot hold"],
+    ["a bigint beyond 64 bits", { n: 2n ** 64n }, "args.n is a bigint that does not fit into 64 bits"],
+    ["a negative bigint beyond 64 bits", -(2n ** 63n) - 1n, "args is a bigint that does not fit into 64 bits"],
     ["a class instance", { at: new Point() }, "args.at is an instance of Point"],
     ["a Date", new Date(0), "args is an instance of Date"],
     ["a Map", { "two words": new Map() }, 'args["two words"] is an instance of Map'],
@@ -109,11 +109,11 @@ describe("labgob: what cannot be carried is an error that names the place", () =
     ["an undefined field", { a: { b: undefined } }, "args.a.b is undefined"],
     ["an undefined element", [1, undefined], "args[1] is undefined"],
     ["a hole", Array.from({ length: 2 }), "args[0] is undefined"],
-    ["a cycle", cycle, "args.list[0].up contains itself"],
-    ["too many levels", nested(101), "lies more than 100 levels deep"],
+    ["a cycle", cycle, "args.list[0].up is a circular reference"],
+    ["too many levels", nested(101), "is nested more than 100 levels deep"],
     ["a symbol key", { [Symbol("hidden")]: 1 }, "args has the key Symbol(hidden)"],
-    ["half a surrogate pair", { text: "a\ud800" }, "args.text is a string with half a surrogate pair"],
-    ["half a surrogate pair in a key", { "\udc00": 1 }, "has half a surrogate pair"],
+    ["a lone surrogate", { text: "a\ud800" }, "args.text is a string with a lone surrogate"],
+    ["a lone surrogate in a key", { "\udc00": 1 }, "has a lone surrogate"],
     ["__proto__", JSON.parse('{"a":{"__proto__":{"x":1}}}'), 'args.a has a key "__proto__"'],
   ])("%s", (_, value, message) => {
     expect(() => encode(value, "args")).toThrow(EncodeError);
@@ -135,7 +135,7 @@ describe("labgob: memory", () => {
     expect(encode(1).buffer.byteLength).toBeLessThanOrEqual(64 << 10);
   });
 
-  test("a pool gives bytes memory of their own", () => {
+  test("a BytePool copies the bytes that it is given", () => {
     const pool = new BytePool();
     const large = new Uint8Array(1 << 20);
     for (const length of [0, 1, 1000, 1024, 1025, 5000]) {
@@ -150,7 +150,7 @@ describe("labgob: memory", () => {
   });
 });
 
-describe("labgob: bytes from anywhere", () => {
+describe("labgob: untrusted input", () => {
   test("MessagePack that encode never writes is refused", () => {
     const date = Uint8Array.of(0xd6, 0xff, 0, 0, 0, 1);
     const undefinedInside = Uint8Array.of(0x91, 0xd4, 0, 0);

@@ -5,12 +5,12 @@ import { expect, test } from "vitest";
 import { RingMap, SeededRandom } from "../../runtime/index.js";
 import { LruMap, Linked } from "../../service/server/lru-map.js";
 
-test("Numbered answers as a Map does, and keeps the order of growing numbers", () => {
+test("RingMap behaves like a Map, and iterates increasing keys in order", () => {
   for (let seed = 1; seed <= 20; seed++) {
     const random = new SeededRandom(seed);
     const own = new RingMap<string>();
     const map = new Map<number, string>();
-    // Some stay for long, so that their places are needed again.
+    // Some values stay for a long time, so that newer ones need their slots.
     const keptRate = seed % 4 === 0 ? 0.3 : 0.01;
     for (let number = 0; number < 6000; number++) {
       own.set(number, `${number}`);
@@ -33,7 +33,7 @@ test("Numbered answers as a Map does, and keeps the order of growing numbers", (
   }
 });
 
-test("values of a Numbered may be deleted while somebody goes through them", () => {
+test("RingMap allows deletion during iteration", () => {
   const own = new RingMap<number>();
   for (let number = 0; number < 3000; number++) own.set(number, number);
   const seen: number[] = [];
@@ -54,7 +54,7 @@ class Value extends Linked {
   }
 }
 
-test("ByUse has the order of a Map whose values are taken out and put back", () => {
+test("LruMap has the order of a Map whose values are deleted and reinserted on use", () => {
   const random = new SeededRandom(1);
   const own = new LruMap<Value>();
   const map = new Map<number, Value>();

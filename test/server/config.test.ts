@@ -50,15 +50,15 @@ describe("settings of a node", () => {
     [{ nodes: [nodes[0], { id: 1, host: "h", port: 0 }] }, "nodes[1].port", /a port from 1 to 65535, not 0/],
     [{ myid: undefined }, "myid", /myid is missing; it must be the id of one of the nodes \(1, 3\)/],
     [{ myid: 2 }, "myid", /the id of one of the nodes \(1, 3\), not 2/],
-    [{ myid: "1" }, "myid", /a whole number from 0 to 99999, not "1"/],
-    [{ myid: 100_000 }, "myid", /a whole number from 0 to 99999, not 100000/],
-    [{ timeout: 5 }, "timeout", /a whole number of milliseconds from 20 to 60000, not 5/],
+    [{ myid: "1" }, "myid", /an integer from 0 to 99999, not "1"/],
+    [{ myid: 100_000 }, "myid", /an integer from 0 to 99999, not 100000/],
+    [{ timeout: 5 }, "timeout", /an integer number of milliseconds from 20 to 60000, not 5/],
     [{ timeout: 100, learningInterval: 60 }, "learningInterval", /at most half of timeout, 50 ms, not 60/],
     [{ enableDataPersistence: "no" }, "enableDataPersistence", /true or false, not "no"/],
     [{ enableDataPersistance: true }, "enableDataPersistance", /did you mean enableDataPersistence\?/],
     [{ data_dir: "x" }, "data_dir", /did you mean dataDir\?/],
-    [{ colour: "red" }, "colour", /unknown setting colour; known are nodes, clusterId/],
-    [{ dataDir: "" }, "dataDir", /a string that is not empty, not ""/],
+    [{ colour: "red" }, "colour", /unknown setting colour; valid settings: nodes, clusterId/],
+    [{ dataDir: "" }, "dataDir", /a non-empty string, not ""/],
     [{ groups: ["a", "a"] }, "groups[1]", /there is a group "a" already/],
     [{ groups: ["node"] }, "groups[0]", /must not be "node"/],
     [{ groups: ["../x"] }, "groups[0]", /a name of 1 to 64 letters/],
@@ -116,8 +116,8 @@ describe("sources of settings", () => {
   test("an error names the place where the mistake was made", () => {
     const message = (sources: Parameters<typeof combine>[1]): string =>
       configErrorOf(() => combine(nodeSettings, sources)).message;
-    expect(message({ environment: { KVRAFT_MYID: "one" } })).toMatch(/^KVRAFT_MYID: myid must be a whole number/);
-    expect(message({ flags: { timeout: "soon" } })).toMatch(/^--timeout: timeout must be a whole number/);
+    expect(message({ environment: { KVRAFT_MYID: "one" } })).toMatch(/^KVRAFT_MYID: myid must be an integer/);
+    expect(message({ flags: { timeout: "soon" } })).toMatch(/^--timeout: timeout must be an integer/);
     expect(message({ environment: { KVRAFT_NODES: "a:1,b" } })).toMatch(
       /^KVRAFT_NODES: nodes\[1\] must be id=host:port or host:port, not "b"/,
     );

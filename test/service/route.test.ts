@@ -4,7 +4,7 @@ import { Client, Status } from "../../service/index.js";
 import { Route } from "../../service/client/route.js";
 import { simulate } from "../../sim/index.js";
 
-/** Which ends a request is sent to, where the servers answer like this: what they say of the leader, or null. */
+/** Returns the endpoints that a request is sent to, given each server's leader hint (or null). */
 function ask(hints: readonly (number | null)[], isLarge: boolean): number[] {
   const route = new Route(hints.length);
   const asked: number[] = [];
@@ -20,12 +20,12 @@ function ask(hints: readonly (number | null)[], isLarge: boolean): number[] {
   return asked;
 }
 
-test("each server is asked once a round, whatever they say of one another", () => {
+test("tries each server once per round, whatever their leader hints say", () => {
   expect(ask([1, 0, null], false).toSorted()).toEqual([0, 1, 2]);
   expect(ask([null, 0, 0, 0], false).toSorted()).toEqual([0, 1, 2, 3]);
 });
 
-test.each([0, 1])("a client goes straight to a leader that it has never asked, where ids count from %i", (first) => {
+test.each([0, 1])("a client follows a hint to a leader that it has never contacted, when ids start at %i", (first) => {
   const route = new Route(7);
   route.learn(first);
   route.moveOn(first + 5);
@@ -56,13 +56,13 @@ test("a client returns to a candidate as soon as another server names it", () =>
     expect(asked).toEqual([0, 1, 0]);
   }));
 
-test("a large request goes back to the leader that others name, before it goes to all of them", () => {
+test("a large request retries the hinted leader before it tries all other servers", () => {
   expect(ask([null, 0, 0, 0], true).slice(0, 3)).toEqual([0, 1, 0]);
-  // Once: two that name each other cannot hide the third.
+  // It returns only once, so two servers that name each other cannot hide the third.
   expect(ask([1, 0, null], true).toSorted()).toEqual([0, 0, 1, 2]);
 });
 
-test("a client that has seen how slow its server is sends each request once", () =>
+test("a client that has adapted its timeout to a slow server sends each request once", () =>
   simulate({ seed: 1 }, async (runtime) => {
     let calls = 0;
     const call = async <Reply>(): Promise<Reply> => {

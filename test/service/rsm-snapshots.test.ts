@@ -6,7 +6,7 @@ import { FakeLog, rsmOn } from "../harness/fake-log.js";
 import { forSeeds } from "../harness/seeds.js";
 import { track } from "../harness/waiting.js";
 
-/** Adds up; `give` is what it does for a snapshot. */
+/** A state machine that sums numbers. `give` implements its snapshot. */
 class Sum implements Replicated<number, number> {
   value = 0;
   readonly #give: () => unknown;
@@ -37,14 +37,14 @@ const WRONG: readonly (readonly [what: string, give: () => unknown, message: Reg
     },
     /no paper/,
   ],
-  ["returns nothing", () => undefined, /must give a list of Uint8Arrays, not undefined/],
-  ["returns a string", () => "state", /must give a list of Uint8Arrays, not string/],
-  ["returns bytes, not a list of them", () => Uint8Array.of(1), /must give a list of Uint8Arrays, not number/],
-  ["returns a promise", () => Promise.reject(new Error("later")), /must give a list of Uint8Arrays, not a promise/],
+  ["returns nothing", () => undefined, /must return a list of Uint8Arrays, not undefined/],
+  ["returns a string", () => "state", /must return a list of Uint8Arrays, not string/],
+  ["returns bytes, not a list of them", () => Uint8Array.of(1), /must return a list of Uint8Arrays, not number/],
+  ["returns a promise", () => Promise.reject(new Error("later")), /must return a list of Uint8Arrays, not a promise/],
 ];
 
 describe.each(WRONG)("rsm: a state machine whose snapshot %s", (_, give, message) => {
-  test("stops its server when the log asks for one, and whoever waits learns that it may be applied", async () => {
+  test("stops its server on an automatic snapshot, and pending calls fail with maybeApplied", async () => {
     await forSeeds(1, async (runtime) => {
       const log = new FakeLog();
       log.bytesOfEntry = 10;
@@ -61,14 +61,14 @@ describe.each(WRONG)("rsm: a state machine whose snapshot %s", (_, give, message
         expect(error).toMatchObject({ code: "STATE_MACHINE", maybeApplied: true });
       }
       expect(failures).toHaveLength(1);
-      expect(failures[0]?.message).toMatch(/failed to make a snapshot up to entry 1: /);
+      expect(failures[0]?.message).toMatch(/failed to take a snapshot up to entry 1: /);
       expect(failures[0]?.message).toMatch(message);
       expect(log.killed).toBe(true);
       await expect(rsm.submit(4)).rejects.toBe(failures[0]);
     });
   });
 
-  test("fails the caller alone who asked for one: the state is what it was", async () => {
+  test("fails only the caller of a manual snapshot, and keeps its state", async () => {
     await forSeeds(1, async (runtime) => {
       const log = new FakeLog();
       const rsm = rsmOn(log, new Sum(give), { runtime });
@@ -135,7 +135,7 @@ test.each([0, 5])("a backlog that is applied in steps of %i ms does not stay in 
   }),
 );
 
-test("who asks while a snapshot is being made gets one that holds all that was applied", async () => {
+test("a snapshot requested during another one includes everything applied so far", async () => {
   await forSeeds(1, async (runtime) => {
     const log = new FakeLog();
     const save = log.saveSnapshot.bind(log);

@@ -141,7 +141,7 @@ describe.each(ENGINES)("the labs' rsm tests on $name", (engine) => {
     forSeeds(SEEDS, async (runtime) => {
       const cluster = counterCluster(runtime, engine);
       const leader = await cluster.leader();
-      // Cut off, so that the shutdown certainly finds them waiting.
+      // Disconnect the leader, so that the submits are still pending at the shutdown.
       if (runtime.random.next() < 0.5) cluster.isolate(leader);
       const submits = Array.from({ length: 100 }, () => track(cluster.node(leader).rsm.submit("null")));
       await runtime.clock.sleep(20);
@@ -192,7 +192,7 @@ describe.each(ENGINES)("the labs' rsm tests on $name", (engine) => {
 
 /** One RSM on a log that the test moves by hand. */
 async function byHand(
-  story: (world: {
+  story: (context: {
     runtime: Runtime;
     log: FakeLog;
     counter: Counter;
@@ -227,7 +227,7 @@ describe("rsm: waiters", () => {
       expect(log.entries).toEqual([]);
     }));
 
-  test("losing leadership within the term releases nobody: the entry may yet commit", () =>
+  test("stepping down within the term rejects no waiter, because the entry may yet commit", () =>
     byHand(async ({ runtime, log, rsm }) => {
       const submit = track(rsm.submit("inc"));
       log.become(false);
@@ -238,7 +238,7 @@ describe("rsm: waiters", () => {
       expect(submit.value).toBe(1);
     }));
 
-  test("a newer term releases the waiters of older ones, and only these", () =>
+  test("a newer term rejects only the waiters of older terms", () =>
     byHand(async ({ runtime, log, rsm }) => {
       const old = track(rsm.submit("inc"));
       log.become(true, 2);
@@ -251,7 +251,7 @@ describe("rsm: waiters", () => {
       expect(young.value).toBe(1);
     }));
 
-  test("another term's entry at the same index answers nobody", () =>
+  test("another term's entry at the same index does not resolve the waiter", () =>
     byHand(async ({ runtime, log, rsm }) => {
       const submit = track(rsm.submit("inc"));
       log.deliver({ type: "command", index: 1, term: 3, command: "inc" });
@@ -262,7 +262,7 @@ describe("rsm: waiters", () => {
   test("an index that is used again belongs to the new waiter", () =>
     byHand(async ({ runtime, log, rsm }) => {
       const old = track(rsm.submit("null"));
-      // Deposed, cut back and elected again, with the news of it still to come.
+      // The server is deposed, truncated and re-elected before the state change is reported.
       log.entries = [];
       log.term = 5;
       const young = track(rsm.submit("inc"));
@@ -272,7 +272,7 @@ describe("rsm: waiters", () => {
       expect(young.value).toBe(1);
     }));
 
-  test("a snapshot that passes a waiter releases it", () =>
+  test("a snapshot that covers a waiter's index rejects the waiter", () =>
     byHand(async ({ runtime, log, counter, rsm }) => {
       const passed = track(rsm.submit("inc"));
       const beyond = track(rsm.submit("inc"));
@@ -286,7 +286,7 @@ describe("rsm: waiters", () => {
       expect(beyond.value).toBe(8);
     }));
 
-  test("kill releases all waiters, of the log's own accord too", async () => {
+  test("kill rejects all waiters, also when the log stops by itself", async () => {
     for (const kill of ["rsm", "log"] as const) {
       await byHand(async ({ runtime, log, rsm }) => {
         const submit = track(rsm.submit("inc"));
@@ -300,7 +300,7 @@ describe("rsm: waiters", () => {
 });
 
 describe("rsm: snapshots", () => {
-  test("the log is cut at the limit, not before, and not again before it has grown", () =>
+  test("the log is compacted at the limit, and not again until it has grown", () =>
     byHand(async ({ runtime, log, rsm }) => {
       for (let i = 1; i <= 100; i++) {
         void rsm.submit("inc");
@@ -315,7 +315,7 @@ describe("rsm: snapshots", () => {
       expect(decode(splitChunks([snapshot])[0]!)).toBe(index);
     }, 100));
 
-  test("a tail that cannot be cut yet does not cost a snapshot for each entry", () =>
+  test("an unapplied tail does not cause a snapshot for each entry", () =>
     byHand(async ({ runtime, log, rsm }) => {
       // A thousand entries are in the log before the first is applied: whatever is snapshotted, most of it stays.
       log.snapshot = (index, [snapshot]) => {
@@ -330,7 +330,7 @@ describe("rsm: snapshots", () => {
       expect(log.snapshots.length).toBeLessThan(3);
     }, 100));
 
-  test("-1 means never", () =>
+  test("maxRaftState -1 disables snapshots", () =>
     byHand(async ({ runtime, log, rsm }) => {
       log.bytes = 1e9;
       void rsm.submit("inc");
@@ -356,7 +356,7 @@ describe("rsm: reads", () => {
     }));
 });
 
-describe("rsm: too much at once", () => {
+describe("rsm: backpressure", () => {
   test("beyond maxPendingBytes submit refuses and proposes nothing, until entries are applied", () =>
     forSeeds(1, async (runtime) => {
       const log = new FakeLog();
@@ -374,7 +374,7 @@ describe("rsm: too much at once", () => {
       expect(await next).toBe(4);
     }));
 
-  test("of many who wait for room, as many are told as find some; all, where this server leads no more", () =>
+  test("drained wakes only as many waiters as fit, and all of them after a loss of leadership", () =>
     forSeeds(1, async (runtime) => {
       const log = new FakeLog();
       log.bytesOfEntry = 10;
@@ -403,7 +403,7 @@ describe("rsm: too much at once", () => {
 });
 
 describe("rsm: a state machine that fails stops its server", () => {
-  test("apply: never run twice, nothing after it, everybody told", async () => {
+  test("a failed apply is not retried, stops later entries and rejects every waiter", async () => {
     await forSeeds(1, async (runtime) => {
       const log = new FakeLog();
       const counter = new Counter();
@@ -425,7 +425,7 @@ describe("rsm: a state machine that fails stops its server", () => {
     });
   });
 
-  test("restore, of a delivered snapshot and of the one at the start", async () => {
+  test("a failed restore, of an installed or a stored snapshot", async () => {
     await forSeeds(1, async (runtime) => {
       const log = new FakeLog();
       const failures: Error[] = [];

@@ -77,10 +77,10 @@ describe("a leader's queries", () => {
     [1000, 1],
   ])("are answered in slices: %i requests of %i", (requests, size) =>
     story(async (ticks) => {
-      const questions = new QueryHandler(leaderOf(ticks.runtime, () => (ticks.count(VALUES), page)));
+      const handler = new QueryHandler(leaderOf(ticks.runtime, () => (ticks.count(VALUES), page)));
       const askAll = async (): Promise<void> => {
         for (let left = size; left > 0;)
-          left -= ((await questions.handle(batch(left), false, undefined))[2] as []).length;
+          left -= ((await handler.handle(batch(left), false, undefined))[2] as []).length;
       };
       await Promise.all(Array.from({ length: requests }, askAll));
       expect(ticks.most).toBeLessThan(2 * SLICE_WORK + VALUES);
@@ -90,21 +90,21 @@ describe("a leader's queries", () => {
   test("let an urgent one overtake, and check the permissions of those that have waited", () =>
     story(async ({ runtime }) => {
       const leader = leaderOf(runtime, () => page);
-      const questions = new QueryHandler(leader);
-      const replies = Array.from({ length: 20 }, () => questions.handle(batch(100), false, undefined));
+      const handler = new QueryHandler(leader);
+      const replies = Array.from({ length: 20 }, () => handler.handle(batch(100), false, undefined));
       const states = replies.map(track);
-      await questions.handle(["urgent"], false, undefined);
+      await handler.handle(["urgent"], false, undefined);
       expect(states.filter(({ settled }) => settled).length).toBeLessThan(4);
       leader.authorize = () => [Status.denied, 0, []];
       expect((await Promise.all(replies)).at(-1)?.[0]).toBe(Status.denied);
     }));
 
-  test("that one write wakes are sent in slices", () =>
+  test("that one write wakes are answered in slices", () =>
     story(async (ticks) => {
       let wake: (answer: number[]) => void = () => {};
       const woken = new Promise<number[]>((resolve) => (wake = resolve));
-      const questions = new QueryHandler(leaderOf(ticks.runtime, () => woken));
-      const poll = () => questions.handle(["wait"], true, undefined).then(() => ticks.count(VALUES));
+      const handler = new QueryHandler(leaderOf(ticks.runtime, () => woken));
+      const poll = () => handler.handle(["wait"], true, undefined).then(() => ticks.count(VALUES));
       const polls = Array.from({ length: 500 }, poll);
       await ticks.runtime.clock.sleep(10);
       wake(page);
@@ -112,10 +112,10 @@ describe("a leader's queries", () => {
       expect(ticks.most).toBeLessThan(SLICE_WORK + VALUES);
     }));
 
-  test("do not begin to wait beyond the caller's budget", () =>
+  test("are refused beyond the caller's long poll budget", () =>
     story(async ({ runtime }) => {
-      const questions = new QueryHandler(leaderOf(runtime, never));
-      const reply = track(questions.handle(["wait"], true, { role: "client", name: "", canLongPoll: () => false }));
+      const handler = new QueryHandler(leaderOf(runtime, never));
+      const reply = track(handler.handle(["wait"], true, { role: "client", name: "", canLongPoll: () => false }));
       await runtime.clock.sleep(1);
       expect(reply.value).toEqual([Status.retry, 0]);
     }));
@@ -158,7 +158,7 @@ describe("sessions", () => {
     expect(sweep(2)).toEqual([2, undefined]);
   });
 
-  test("a snapshot has small parts however many answers are kept, and restores them all", () => {
+  test("a snapshot has small chunks however many results are cached, and restores them all", () => {
     const machine: StateMachine<number, number> = { ...machineOf(() => null), apply: () => 1 };
     const sessions = new Sessions(machine);
     let index = 0;

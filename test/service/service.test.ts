@@ -11,7 +11,7 @@ import { eventually, track } from "../harness/waiting.js";
 
 type LockCommand = readonly [what: "take" | "leave", lock: string, owner: string];
 
-/** Who holds which lock. */
+/** A state machine that records the holder of each lock. */
 class Locks implements StateMachine<LockCommand, boolean, string, string | null> {
   #owners = new Map<string, string>();
 
@@ -54,7 +54,7 @@ test.each(ENGINES)("a new service is a state machine and three lines, over $name
         if (await client.submit(["take", "door", owner])) {
           expect([++holders, await client.query("door")]).toEqual([1, owner]);
           holders--;
-          // An answer that was lost would be another one the second time.
+          // If a retry were applied again, its result would differ from the lost one.
           expect(await client.submit(["leave", "door", owner])).toBe(true);
           taken++;
         }
@@ -72,7 +72,7 @@ test.each(ENGINES)("a new service is a state machine and three lines, over $name
   }),
 );
 
-/** Adds up numbers. By rules 2 each counts twice. */
+/** A state machine that sums numbers. In version 2 each number counts twice. */
 class Sum implements StateMachine<number, number, number | "fail", number> {
   total = 0;
   readonly #waiting = new Map<number, () => void>();
@@ -83,9 +83,9 @@ class Sum implements StateMachine<number, number, number | "fail", number> {
     return this.total;
   }
 
-  /** The total, once it is no less than that. */
+  /** Returns the total once it has reached the given minimum. */
   query(least: number | "fail"): number | Promise<number> {
-    if (least === "fail") throw new Error("no such question");
+    if (least === "fail") throw new Error("no such query");
     if (least <= this.total) return this.total;
     return new Promise((resolve) => void this.#waiting.set(least, () => resolve(this.total)));
   }
@@ -126,8 +126,8 @@ function sumNode(
 const clientOf = (cluster: ServiceCluster<SumNode>): Client<number, number, number | "fail", number> =>
   new Client({ name: "Sum", servers: cluster.clientEnds(), runtime: cluster.runtime });
 
-describe("questions", () => {
-  test("one that waits for later commands, and one that fails, hold up neither others nor commands", () =>
+describe("queries", () => {
+  test("a long poll or a failing query blocks neither other queries nor commands", () =>
     forSeeds(5, async (runtime) => {
       const cluster = new ServiceCluster<SumNode>(runtime, 3, (context) => sumNode(context, runtime));
       const client = clientOf(cluster);
@@ -136,11 +136,11 @@ describe("questions", () => {
       expect(await client.query(0)).toBe(0);
       expect(await client.submit(4, { key: "a" })).toBe(4);
       expect(await client.query(1)).toBe(4);
-      // Longer than any server is waited for.
+      // This is longer than any attempt timeout.
       await runtime.clock.sleep(40_000);
       expect(failing.error).toMatchObject({
         code: "HANDLER_FAILED",
-        message: expect.stringMatching(/no such question/),
+        message: expect.stringMatching(/no such query/),
       });
       expect(waiting.settled).toBe(false);
       await client.submit(8);
@@ -152,7 +152,7 @@ describe("questions", () => {
       await client.close();
     }));
 
-  test("one that was given up while it travelled with others holds up no later command", () =>
+  test("a query cancelled within a batch blocks no later command", () =>
     forSeeds(3, async (runtime) => {
       const cluster = new ServiceCluster<SumNode>(runtime, 3, (context) => sumNode(context, runtime));
       const servers = cluster.clientEnds().map((end): ClientEnd => ({
@@ -170,7 +170,7 @@ describe("questions", () => {
       expect(await client.submit(1, { key: "a", timeoutMs: 5000 })).toBe(2);
     }));
 
-  test("without a key they wait for nothing; with one they see the commands that were made before", () =>
+  test("a query without a key waits for nothing, and one with a key sees earlier commands", () =>
     forSeeds(3, async (runtime) => {
       const cluster = new ServiceCluster<SumNode>(runtime, 3, (context) => sumNode(context, runtime));
       const client = clientOf(cluster);
@@ -179,7 +179,7 @@ describe("questions", () => {
     }));
 });
 
-/** Adds to its first byte. Keeps and changes the bytes that it is given, and gives away its own. */
+/** A state machine that adds to its first byte. It keeps and mutates the bytes that it gets, and returns its own. */
 function tally(): StateMachine<Uint8Array, Uint8Array, null, Uint8Array> {
   let bytes: Uint8Array = new Uint8Array(1_000_000);
   return {
@@ -190,7 +190,7 @@ function tally(): StateMachine<Uint8Array, Uint8Array, null, Uint8Array> {
   };
 }
 
-test("bytes that go in and out are nobody else's, and come in as many replies as they need", () =>
+test("bytes in commands and results are copied, and large results span several replies", () =>
   forSeeds(2, async (runtime) => {
     const cluster = new ServiceCluster(runtime, 3, (server) =>
       startService({ ...server, name: "Tally", stateMachine: tally(), maxRaftState: 300, runtime }),
@@ -217,14 +217,14 @@ test("bytes that go in and out are nobody else's, and come in as many replies as
     expect(largest).toBeLessThan(8 << 20);
   }));
 
-describe("rules", () => {
-  test("begin at one entry, once every server knows them, and hold for whoever applies the log again", () =>
+describe("state machine versions", () => {
+  test("take effect at one entry once every server supports them, also on replay", () =>
     forSeeds(5, async (runtime) => {
       const versions = [2, 2, 1];
       const cluster = new ServiceCluster<SumNode>(runtime, 3, (context) =>
         sumNode(context, runtime, versions[context.me]),
       );
-      // One server still runs the release before: numbers count once, whoever leads.
+      // One server still runs the previous release, so numbers count once under any leader.
       for (let total = 1; total <= 3; total++) expect(await clientOf(cluster).submit(1)).toBe(total);
       versions[2] = 2;
       cluster.shutdown(2);
@@ -239,7 +239,7 @@ describe("rules", () => {
       await eventually(runtime, () => cluster.nodes.every((node) => node!.sum.total === before + 4));
     }));
 
-  test("a server that does not know them stops, and says what to do", () =>
+  test("a server that does not support the version stops, and says what to do", () =>
     forSeeds(1, async (runtime) => {
       const failures: Error[] = [];
       let rules = 2;
@@ -253,11 +253,13 @@ describe("rules", () => {
       cluster.start(0);
       await eventually(runtime, () => failures.length > 0);
       expect(failures[0]).toMatchObject({ code: "STATE_MACHINE" });
-      expect(failures[0]?.message).toMatch(/follows rules 2, and this server knows them up to 1; run the release/);
+      expect(failures[0]?.message).toMatch(
+        /needs state machine version 2, and this server supports up to 1; run the release/,
+      );
     }));
 });
 
-test("answers of clients that wrote long ago are forgotten beyond so many bytes; the last one stays", () => {
+test("cached results are evicted in LRU order beyond the byte limit, except the newest", () => {
   const machine = { apply: (text: string) => text, query: () => null, snapshot: () => [], restore: () => {} };
   const sessions = new Sessions<string, string>(machine, { maxAnswerBytes: 100 });
   let index = 0;

@@ -6,7 +6,7 @@ import { simulate } from "../../sim/index.js";
 
 const bytes = Uint8Array.of(1, 2, 3);
 
-test("a snapshot does not rest for long because its process slept, or its disk hung", () =>
+test("snapshot throttling is capped after a process pause or a disk stall", () =>
   simulate({ seed: 1 }, async ({ clock }) => {
     const atTurnEnd = (fn: () => void): void => void clock.setTimeout(fn, 0);
     const hour = 3_600_000;
@@ -19,7 +19,7 @@ test("a snapshot does not rest for long because its process slept, or its disk h
     expect(clock.now() - hour).toBeLessThanOrEqual(1000);
   }));
 
-test("a service may change the parts that it is restored from", () => {
+test("a service may mutate the chunks that it is restored from", () => {
   const stored = [concatBytes([...joinChunks([bytes])])];
   splitChunks(stored)[0]!.fill(0);
   expect(splitChunks(stored)).toEqual([bytes]);

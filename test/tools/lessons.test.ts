@@ -301,7 +301,7 @@ const small: Lesson = {
 describe("a lesson that cannot be shown", () => {
   const step = { when: "S0 leads", caption: "It leads." };
   test.each<[changes: object, problem: string]>([
-    [{ servers: 0 }, "servers must be a whole number from 1 to 7, not 0"],
+    [{ servers: 0 }, "servers must be an integer from 1 to 7, not 0"],
     [{ titel: "x" }, "unknown setting titel; did you mean title?"],
     [{ happens: ["S0 crashes"] }, 'happens[0] must be a pair like [500, "S0 times out"], not "S0 crashes"'],
     [

@@ -64,7 +64,7 @@ describe("a call", () => {
       ["Test.Function", "BAD_REPLY", "reply.f is a function"],
       ["Test.Long", "HANDLER_FAILED", "😀"],
       ["Test.Typo", "UNKNOWN_METHOD", '"Throw"'],
-      ["Tset.Throw", "UNKNOWN_SERVICE", 'known are "Test"'],
+      ["Tset.Throw", "UNKNOWN_SERVICE", 'known services: "Test"'],
       ["Test", "BAD_METHOD", "Service.Method"],
     ] as const;
     for (const [method, code, text] of cases) {

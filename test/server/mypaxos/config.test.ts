@@ -74,15 +74,15 @@ describe("the configuration of MyPaxos", () => {
     [{ nodes: [nodes[0], nodes[0]] }, "nodes", /the same id 1/],
     [{ myid: 4 }, "myid", /the id of one of the nodes \(1, 2, 3\), not 4/],
     [{ myid: undefined }, "myid", /myid is missing/],
-    [{ timeout: "1000" }, "timeout", /a whole number of milliseconds from 20 to 60000, not "1000"/],
+    [{ timeout: "1000" }, "timeout", /an integer number of milliseconds from 20 to 60000, not "1000"/],
     [{ timeout: 0 }, "timeout", /from 20 to 60000, not 0/],
     [{ learningInterval: 0 }, "learningInterval", /from 1 to 60000, not 0/],
-    [{ dataDir: 7 }, "dataDir", /a string that is not empty, not 7/],
-    [{ dataDir: "" }, "dataDir", /a string that is not empty, not ""/],
+    [{ dataDir: 7 }, "dataDir", /a non-empty string, not 7/],
+    [{ dataDir: "" }, "dataDir", /a non-empty string, not ""/],
     [{ enableDataPersistence: 1 }, "enableDataPersistence", /true or false, not 1/],
     [{ enableDataPersistance: true }, "enableDataPersistance", /did you mean enableDataPersistence\?/],
     [{ learninginterval: 5 }, "learninginterval", /did you mean learningInterval\?/],
-    [{ groups: ["kv"] }, "groups", /unknown setting groups; known are nodes, myid, timeout/],
+    [{ groups: ["kv"] }, "groups", /unknown setting groups; valid settings: nodes, myid, timeout/],
   ])("%j is a mistake: the error names the field, and the file", (change, field, message) => {
     const { file, resolve } = fromFile(JSON.stringify({ nodes, myid: 1, ...change }));
     const error = configErrorOf(resolve);

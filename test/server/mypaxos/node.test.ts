@@ -342,7 +342,7 @@ describe("a client", () => {
     expect(new Set(await Promise.all(empty))).toEqual(new Set([0]));
     await expect(client.submit(new Uint8Array(most + 1), 1)).rejects.toMatchObject({ code: "ENCODE" });
     const many = Array.from({ length: 2000 }, () => "");
-    await expect(client.submitAll(many, 1)).rejects.toThrow(/takes 10000 bytes, and 9744 are allowed/);
+    await expect(client.submitAll(many, 1)).rejects.toThrow(/takes 10000 bytes, but the limit is 9744/);
     const tooMany = Array.from({ length: 65_001 }, () => "");
     await expect(client.submitAll(tooMany, 1)).rejects.toThrow(/a batch of 65001 items, and 65000 are allowed/);
   });

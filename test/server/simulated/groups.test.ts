@@ -137,7 +137,7 @@ test("a command that fits into no message is refused on the leader's node too, a
         await expect(node.clerk.put("k", "x".repeat(20_000))).rejects.toMatchObject({ code: "ENCODE" });
         await expect(node.rsm("sum").submit("x".repeat(20_000))).rejects.toMatchObject({
           code: "ENCODE",
-          message: expect.stringMatching(/and 10000 are allowed/) as string,
+          message: expect.stringMatching(/but the limit is 10000/) as string,
         });
       }
       await cluster.node(1).clerk.put("k", "v");

@@ -247,7 +247,7 @@ describe("kvraft sweep", () => {
   });
 
   test.each([
-    [["--seeds", "none"], "whole number from 1"],
+    [["--seeds", "none"], "integer from 1"],
     [["--today", "--from", "3"], "--today does not go with --from"],
     [["--engine", "zab"], '--engine must be one of "raft", "paxos", not "zab"'],
     [["--replay", "no-such-plan"], "neither a seed nor a file"],
