@@ -310,8 +310,8 @@ describe("labrpc: programming errors are loud", () => {
       expect(() => network.getCount("nix")).toThrow('known servers: "server"');
       expect(() => server.addService(makeService("Junk", {}))).toThrow('has a service "Junk" already');
       expect(() => makeService("", {})).toThrow(InvalidArgumentError);
-      expect(() => makeService("a.b", {})).toThrow("no dot");
-      expect(() => makeService("A", { "b.c": () => ({}) })).toThrow("no dot");
+      expect(() => makeService("a.b", {})).toThrow("without a dot");
+      expect(() => makeService("A", { "b.c": () => ({}) })).toThrow("without a dot");
       expect(() => makeService("A", { b: 7 as unknown as Handler })).toThrow('"A.b" must be a function');
     });
   });
