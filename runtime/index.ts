@@ -50,6 +50,8 @@ export {
   sourcesOf,
   setting,
   resolveSettings,
+  toCurrentNames,
+  withDeprecatedNames,
   type Setting,
   type Settings,
   type SettingSource,

@@ -1,21 +1,24 @@
 import { someOf, type Check, type Checks } from "./checks.js";
+import { InvalidArgumentError } from "./errors.js";
 
-/** A row in a table of settings: what the value may be, and what people are told of it. */
+/** One entry in a table of settings: its validator, its default and its command-line help. */
 export interface Setting<T, D extends T | undefined = T | undefined> extends Check<T> {
-  /** The value where none is given; undefined: there is none. */
+  /** The default, or undefined if the setting has none. */
   readonly defaultValue: D;
   /**
-   * On the command line, the name of the value: "<ms>". Empty: the flag alone means yes. "<secret>": there is no such flag,
-   * because other users of the machine see the flags of a process; the variable is there.
+   * The placeholder for the flag's value, such as "<ms>". An empty string makes a boolean flag. With "<secret>" the setting has an
+   * environment variable but no flag, because other users of the machine can see the arguments of a process.
    */
   readonly argument: string;
-  /** For --help. Empty: the command line does not have this setting. */
+  /** The text for --help. If it is empty, the setting has neither a flag nor an environment variable. */
   readonly help: string;
+  /** An older name that is still accepted, with its own flag and variable. Settings within objects cannot have one. */
+  readonly deprecatedName?: string | undefined;
 }
 
 export type Settings = Readonly<Record<string, Setting<unknown>>>;
 
-/** The values of all settings in a table. Comments on the rows of the table show up on these fields. */
+/** The values of all settings in a table. Editors show the doc comments of the table's entries on these fields. */
 export type Resolved<S extends Settings> = {
   -readonly [N in keyof S]: ReturnType<S[N]> | Extract<S[N]["defaultValue"], undefined>;
 };
@@ -25,28 +28,72 @@ export function setting<T, const D extends T | undefined>(
   defaultValue: D,
   argument = "",
   help = "",
+  deprecatedName?: string,
 ): Setting<T, D> {
-  const row: Check<T> = (value, field) => check(value, field);
-  return Object.assign(row, check, { defaultValue, argument, help });
+  const copy: Check<T> = (value, field) => check(value, field);
+  return Object.assign(copy, check, { defaultValue, argument, help, deprecatedName });
 }
 
-/** Checks what is given and fills in the rest. `field`: the object that holds it. @throws InvalidArgumentError */
+/**
+ * Validates the given values and fills in the defaults. A setting with a deprecated name can be given under either name, and the
+ * result has it under both. `field` names the enclosing object in errors.
+ * @throws InvalidArgumentError
+ */
 export function resolveSettings<S extends Settings>(settings: S, given: object = {}, field = ""): Resolved<S> {
-  const found = someOf(settings)(given, field);
-  const entries = Object.entries(settings).map(([name, { defaultValue }]) => [name, found[name] ?? defaultValue]);
-  return Object.fromEntries(entries) as Resolved<S>;
+  const checked = someOf(withDeprecatedNames(settings))(given, field);
+  const found = toCurrentNames(settings, checked, (name) => (field === "" ? name : `${field}.${name}`));
+  const resolved: Record<string, unknown> = {};
+  for (const [name, { defaultValue, deprecatedName }] of Object.entries(settings)) {
+    resolved[name] = found[name] ?? defaultValue;
+    if (deprecatedName !== undefined) resolved[deprecatedName] = resolved[name];
+  }
+  return resolved as Resolved<S>;
 }
 
-/** One value in a table of settings. */
+/** Returns the table with an extra entry for each deprecated name. */
+export function withDeprecatedNames(settings: Settings): Settings {
+  const all = { ...settings };
+  for (const [name, each] of Object.entries(settings)) {
+    if (each.deprecatedName === undefined) continue;
+    const help = each.help && `deprecated name of ${flagOf(name)}`;
+    all[each.deprecatedName] = setting(each, undefined, each.argument, help);
+  }
+  return all;
+}
+
+/**
+ * Returns a copy of `values` in which deprecated names are replaced by the current ones. `spell` returns a name as the user wrote
+ * it, for example as a flag.
+ * @throws InvalidArgumentError if the two names of a setting have different values.
+ */
+export function toCurrentNames(
+  settings: Settings,
+  values: Readonly<Record<string, unknown>>,
+  spell = (name: string): string => name,
+): Record<string, unknown> {
+  const result = { ...values };
+  for (const [name, { deprecatedName: old }] of Object.entries(settings)) {
+    if (old === undefined || values[old] === undefined) continue;
+    if (values[name] !== undefined && values[name] !== values[old]) {
+      const both = `${spell(name)} is ${String(values[name])}, but its deprecated name ${spell(old)} is ${String(values[old])}`;
+      throw new InvalidArgumentError(`${both}; remove ${spell(old)}`, spell(old));
+    }
+    result[name] = values[old];
+    delete result[old];
+  }
+  return result;
+}
+
+/** The names of one setting in a configuration file, on the command line and in the environment. */
 export interface SettingSource {
-  /** Where it stands in a configuration file: "tls.caFile". */
+  /** The path in a configuration file, such as "tls.caFile". */
   readonly path: string;
   readonly flag: string;
   readonly variable: string;
   readonly setting: Setting<unknown>;
 }
 
-/** All values in a table of settings, those within objects too. */
+/** Lists the names of every setting in a table, including the settings within objects. */
 export function sourcesOf(settings: Checks, within = ""): SettingSource[] {
   return Object.entries(settings).flatMap(([name, each]) => {
     const path = within + name;
@@ -62,7 +109,7 @@ export function isFlag({ help, argument }: Setting<unknown>): boolean {
   return help !== "" && argument !== "<secret>";
 }
 
-/** "tls.caFile" gives "--tls-ca-file". */
+/** Returns the flag for a setting's path: "tls.caFile" becomes "--tls-ca-file". */
 export function flagOf(path: string): string {
   return `--${path.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`).replaceAll(".", "-")}`;
 }

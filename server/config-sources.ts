@@ -3,7 +3,8 @@ import { dirname, resolve } from "node:path";
 
 import { parse, printParseErrorCode, visit, type ParseError } from "jsonc-parser";
 
-import { mustBe, sourcesOf, readText, someOf, type Settings } from "../runtime/index.js";
+import { mustBe, sourcesOf, readText, someOf, toCurrentNames, withDeprecatedNames } from "../runtime/index.js";
+import type { Settings } from "../runtime/index.js";
 import { ConfigError, configured } from "./config-error.js";
 import { clusterSettings, nodeSettings, type NodeConfig } from "./settings.js";
 
@@ -99,16 +100,22 @@ export function combine(
   sources: { file?: RawConfig; environment?: Environment; flags?: Readonly<Record<string, string>> },
 ): Partial<NodeConfig> {
   const { file = {}, environment = {}, flags = {} } = sources;
-  const config: Record<string, unknown> = configured(() => someOf(nodeSettings)(file, ""));
+  const inFile = configured(() => someOf(withDeprecatedNames(nodeSettings))(file, ""));
+  const config = configured(() => toCurrentNames(nodeSettings, inFile));
+  const all = sourcesOf(withDeprecatedNames(settings));
   for (const source of ["variable", "flag"] as const) {
-    for (const { path: place, setting, ...names } of sourcesOf(settings)) {
-      const text = source === "flag" ? flags[place] : environment[names.variable] || undefined;
+    const given: Record<string, unknown> = {};
+    for (const { path, setting, ...names } of all) {
+      const text = source === "flag" ? flags[path] : environment[names.variable] || undefined;
       if (text === undefined || setting.help === "") continue;
-      // A secret of one source replaces that of another, however each is given.
-      if (place === "secret") delete config["secretFile"];
-      if (place === "secretFile") delete config["secret"];
-      const valueOf = (): unknown => readText(setting, text, place);
-      put(config, place, configured(valueOf, `${names[source]}: `));
+      given[path] = configured(() => readText(setting, text, path), `${names[source]}: `);
+    }
+    const spell = (name: string): string => all.find(({ path }) => path === name)?.[source] ?? name;
+    for (const [path, value] of Object.entries(configured(() => toCurrentNames(settings, given, spell)))) {
+      // A secret from a later source replaces an earlier one, whether each is given inline or as a file.
+      if (path === "secret") delete config["secretFile"];
+      if (path === "secretFile") delete config["secret"];
+      put(config, path, value);
     }
   }
   return config;

@@ -4,7 +4,8 @@ import { createSecureContext } from "node:tls";
 
 import { mustBe, resolveSettings, type Resolved } from "../runtime/index.js";
 import { ConfigError, configured } from "./config-error.js";
-import { clusterSettings, nodeSettings, type ClusterConfig, type NodeAddress } from "./settings.js";
+import { clusterSettings, nodeSettings } from "./settings.js";
+import type { ClusterConfig, DeprecatedNodeSettings, NodeAddress } from "./settings.js";
 
 const LOOPBACK = /^(localhost|::1|127(\.\d{1,3}){3})$/;
 
@@ -21,15 +22,15 @@ export interface ResolvedCluster extends Readonly<Pick<GivenCluster, "clusterId"
 
 type Simple = Exclude<
   keyof GivenNode,
-  keyof GivenCluster | "myid" | "bind" | "learningInterval" | "httpHost" | "httpPort"
+  keyof GivenCluster | "myid" | "bind" | "heartbeatInterval" | "httpHost" | "httpPort"
 >;
 
-export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, Simple>> {
+export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, Simple>>, DeprecatedNodeSettings {
   readonly myid: number;
   /** Of this node, where others call it. */
   readonly address: NodeAddress;
   readonly bind: { readonly host: string; readonly port: number };
-  readonly learningInterval: number;
+  readonly heartbeatInterval: number;
   readonly http: { readonly host: string; readonly port: number } | undefined;
 }
 
@@ -52,14 +53,19 @@ function completed({ nodes, clusterId, secret, secretFile, tls }: GivenCluster):
 export function resolveNode(values: object): ResolvedNode {
   return configured(() => {
     const { httpHost, httpPort, bind, ...config } = resolveSettings(nodeSettings, values);
-    const { myid, timeout, learningInterval = Math.max(1, Math.floor(timeout / 5)), dataDir } = config;
+    const { myid, electionTimeout, heartbeatInterval = Math.max(1, Math.floor(electionTimeout / 5)), dataDir } = config;
     const cluster = completed(config);
     const address = cluster.nodes.find(({ id }) => id === myid);
     if (address === undefined || myid === undefined) {
       throw mustBe("myid", `the id of one of the nodes (${cluster.nodes.map(({ id }) => id).join(", ")})`, myid);
     }
-    if (learningInterval * 2 > timeout) {
-      throw mustBe("learningInterval", `at most half of timeout, ${Math.floor(timeout / 2)} ms`, learningInterval);
+    if (heartbeatInterval * 2 > electionTimeout) {
+      const field = "learningInterval" in values ? "learningInterval" : "heartbeatInterval";
+      throw mustBe(
+        field,
+        `at most half of the election timeout, ${Math.floor(electionTimeout / 2)} ms`,
+        heartbeatInterval,
+      );
     }
     if (config.replaceLostData && cluster.nodes.length === 1) {
       const or = `restore ${join(resolve(dataDir), `node-${myid}`)} from a copy, or remove it and begin anew`;
@@ -71,7 +77,9 @@ export function resolveNode(values: object): ResolvedNode {
       myid,
       address,
       bind: { host: address.host, port: address.port, ...bind },
-      learningInterval,
+      heartbeatInterval,
+      timeout: electionTimeout,
+      learningInterval: heartbeatInterval,
       dataDir: resolve(dataDir),
       http: httpOf(httpHost, httpPort, config.allowUnauthenticated),
     };

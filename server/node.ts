@@ -293,8 +293,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
 
   #open(group: string, gate: AdmissionFilter): Promise<Group> {
     const { groupSettings = {} } = this.#options;
-    const { nodes, myid, timeout, learningInterval, engine, maxRaftState, maxPendingBytes, maxSessions } = this.#config;
-    const { dataDir, enableDataPersistence } = this.#config;
+    const { nodes, myid, engine, maxRaftState, maxPendingBytes, maxSessions } = this.#config;
+    const { dataDir, enableDataPersistence, electionTimeout, heartbeatInterval } = this.#config;
     return Group.open({
       name: group,
       ids: nodes.map(({ id }) => id),
@@ -303,10 +303,10 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       runtime: this.#runtime,
       engine: engines[engine],
       config: {
-        restMs: Math.min(this.#config.followerRest, learningInterval),
-        heartbeatMs: learningInterval,
-        electionTimeoutMinMs: timeout,
-        electionTimeoutMaxMs: 2 * timeout,
+        restMs: Math.min(this.#config.followerRest, heartbeatInterval),
+        heartbeatMs: heartbeatInterval,
+        electionTimeoutMinMs: electionTimeout,
+        electionTimeoutMaxMs: 2 * electionTimeout,
       },
       maxRaftState: this.#options.maxRaftStates?.[group] ?? maxRaftState,
       maxPendingBytes,
@@ -406,7 +406,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     const end = clock.now() + timeoutMs;
     await this.#clients.close(Math.min(timeoutMs, CLERK_CLOSE_MS));
     const left = (): number => Math.max(0, end - clock.now());
-    const handOverMs = Math.min(left() * (1 - DRAIN_PART), 2 * this.#config.timeout);
+    const handOverMs = Math.min(left() * (1 - DRAIN_PART), 2 * this.#config.electionTimeout);
     const hasHeirs = (): boolean => this.#hasHeirs();
     await Promise.all([...this.#groups.values()].map((group) => group.handOver(handOverMs, hasHeirs)));
     await this.#stop(left(), diskTimeoutMs);

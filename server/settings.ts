@@ -184,20 +184,25 @@ export const nodeSettings = {
    */
   allowUnauthenticated: setting(boolean, false, "", "accept everyone on addresses that other machines can reach"),
   /**
-   * A follower that hears nothing from a leader for `timeout` to twice as long stands for election. 20 to 60000. Longer than
-   * the longest pause of process, disk or network; the time without service after a crash grows with it.
+   * A follower starts an election after one to two times this long without a message from the leader. 20 to 60000. Set it above
+   * the longest pause of process, disk or network; failover time grows with it. Deprecated name: `timeout` (`--timeout`,
+   * `KVRAFT_TIMEOUT`).
    */
-  timeout: setting(milliseconds(20), 500, "<ms>", "time without a leader before an election"),
-  /** How often an idle leader sends a sign of life. 1 to half of `timeout`. Default: a fifth of `timeout`. */
-  learningInterval: setting(
+  electionTimeout: setting(milliseconds(20), 500, "<ms>", "election timeout", "timeout"),
+  /**
+   * How often an idle leader sends a heartbeat. 1 to half of `electionTimeout`. Deprecated name: `learningInterval`
+   * (`--learning-interval`, `KVRAFT_LEARNING_INTERVAL`). Default: a fifth of `electionTimeout`.
+   */
+  heartbeatInterval: setting(
     milliseconds(1),
     undefined,
     "<ms>",
-    "pause between a leader's signs of life (default: timeout/5)",
+    "heartbeat interval (default: a fifth of the election timeout)",
+    "learningInterval",
   ),
   /**
    * A nearby follower that the majority does not need hears from the leader only this often: about reads, and with Raft about
-   * writes too. If another node stalls, calls wait up to this long. Capped at `learningInterval`; 0 turns it off.
+   * writes too. If another node stalls, calls wait up to this long. Capped at `heartbeatInterval`; 0 turns it off.
    */
   followerRest: setting(milliseconds(0), 20, "<ms>", "batch messages to followers that the majority does not need"),
   /** This node keeps its data in `<dataDir>/node-<myid>/<group>`. A local file system. */
@@ -292,7 +297,15 @@ export type Given<S extends Settings, R extends keyof S> = Readonly<Checked<Pick
 export type ClusterConfig = Given<typeof clusterSettings, "nodes">;
 export type TlsConfig = NonNullable<ClusterConfig["tls"]>;
 /** The settings of one node, as they stand in a configuration file. Times in milliseconds, sizes in bytes. */
-export type NodeConfig = Given<typeof nodeSettings, "nodes" | "myid">;
+export type NodeConfig = Given<typeof nodeSettings, "nodes" | "myid"> & Partial<DeprecatedNodeSettings>;
+
+/** The deprecated names in `nodeSettings`. They are declared here so that editors can mark them. */
+export type DeprecatedNodeSettings = {
+  /** @deprecated Use `electionTimeout`. */
+  readonly timeout: number;
+  /** @deprecated Use `heartbeatInterval`. */
+  readonly learningInterval: number;
+};
 
 /** How a client of callback groups puts items together. */
 export const sendSettings = {

@@ -225,10 +225,10 @@ export class Connection implements DialOwner {
   #transmit(channel: Channel, call: SentRequest): void {
     const id = this.#nextId;
     this.#nextId = (id + 1) >>> 0;
-    const { patienceMs } = this.#target.limits;
-    call.deadlineMs = this.#clock.now() + patienceMs;
+    const { rpcTimeoutMs } = this.#target.limits;
+    call.deadlineMs = this.#clock.now() + rpcTimeoutMs;
     this.#calls.set(id, call);
-    this.#rpcTimer ??= this.#clock.setTimeout(this.#onRpcTimeout, patienceMs);
+    this.#rpcTimer ??= this.#clock.setTimeout(this.#onRpcTimeout, rpcTimeoutMs);
     channel.send(FrameKind.request, id, call.route, call.payload);
   }
 

@@ -41,7 +41,7 @@ export interface EndState {
 
 /**
  * A ClientEnd over TCP. A call resolves with null if there is no connection (at once, or after `connectWaitMs` while
- * connecting), if the connection is lost, if either side reaches a limit, or if no reply arrives within `patienceMs`.
+ * connecting), if the connection is lost, if either side reaches a limit, or if no reply arrives within `rpcTimeoutMs`.
  */
 export interface TcpEnd extends ClientEnd {
   /**
@@ -106,7 +106,7 @@ class MultiConnectionEnd implements TcpEnd {
     this.#target = target;
     this.#isBulk = isBulk ?? (() => false);
     const bulkTarget =
-      isBulk === undefined ? target : { ...target, limits: { ...target.limits, patienceMs: NO_TIMEOUT_MS } };
+      isBulk === undefined ? target : { ...target, limits: { ...target.limits, rpcTimeoutMs: NO_TIMEOUT_MS } };
     this.#bulk = new Connection(bulkTarget, false, NO_OWNER);
     this.#main = new Connection(target, true, this);
     this.#urgent = new Connection(target, false, NO_OWNER);

@@ -43,7 +43,7 @@ export const transportLimits = {
   /** How long a call waits for a connection attempt in progress before it resolves with null. */
   connectWaitMs: limit(100),
   /** A call waits this long for its reply, then it answers null. Longer than a Clerk waits for one server (16 s). */
-  patienceMs: limit(20_000),
+  rpcTimeoutMs: setting(positive(2 ** 31 - 1), 20_000 as number, "", "", "patienceMs"),
   /** The interval between keep-alive pings. */
   pingMs: limit(1000),
   /** The idle timeout: a connection that receives nothing, or cannot send, for this long is closed and reopened. */
@@ -56,14 +56,17 @@ export const transportLimits = {
   bulkBytes: limit(32 << 10),
 };
 
-export type TransportLimits = Resolved<typeof transportLimits>;
+export type TransportLimits = Resolved<typeof transportLimits> & {
+  /** @deprecated Use `rpcTimeoutMs`. */
+  patienceMs: number;
+};
 
 /** The largest handshake frame accepted from a caller, and so all that an unauthenticated peer can make a server buffer. */
 export const HANDSHAKE_FRAME_BYTES = 8192;
 
 /** Applies the defaults and validates the limits. @throws InvalidArgumentError naming the invalid limit. */
 export function resolveLimits(given?: Partial<TransportLimits>): TransportLimits {
-  const limits = resolveSettings(transportLimits, given, "limits");
+  const limits = resolveSettings(transportLimits, given, "limits") as TransportLimits;
   if (limits.maxFrameBytes < HANDSHAKE_FRAME_BYTES) {
     throw new InvalidArgumentError(`limits.maxFrameBytes must be at least ${HANDSHAKE_FRAME_BYTES}`);
   }

@@ -11,13 +11,13 @@ export const paxosSettings = {
   /** The `id` of this node; usually all in which the files of a cluster differ. */
   myid: nodeSettings.myid,
   /** A node that hears nothing from a leader for `timeout` to twice as long takes over. 20 to 60000. */
-  timeout: setting(nodeSettings.timeout, 1000),
+  timeout: setting(nodeSettings.electionTimeout, 1000),
   /**
    * How often an idle leader tells the others how far the log is decided. 1 to 60000; what is above a third of `timeout`
    * counts as that third, so MyPaxos' sample (1000 and 1000) makes 333. What is decided is told at once: this is no bound on
    * the rate, as it was in MyPaxos.
    */
-  learningInterval: setting(nodeSettings.learningInterval, 1000),
+  learningInterval: setting(nodeSettings.heartbeatInterval, 1000),
   /** The data are in `<dataDir>/node-<myid>/group-<id>`. A relative path in a file starts from the folder of the file. */
   dataDir: setting(nodeSettings.dataDir, "dataDir"),
   /** False keeps everything in memory, with a warning: a node that comes back has forgotten its promises and votes, so a cluster can lose what it acknowledged. MyPaxos' default was false. */

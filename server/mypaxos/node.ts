@@ -14,7 +14,7 @@ import { checkGroupId, groupIdOf, groupName } from "./groups.js";
 /** Settings that MyPaxos did not have, and what only a program can give: as for `startNode`, but `engine` is "paxos". */
 export interface PaxosNodeOptions
   extends
-    Omit<NodeConfig, keyof PaxosConfig | "groups" | "logLevel">,
+    Omit<NodeConfig, keyof PaxosConfig | "electionTimeout" | "heartbeatInterval" | "groups" | "logLevel">,
     Pick<NodeOptions, "measure" | "logger" | "runtime" | "disk" | "sockets" | "limits"> {
   /** Groups by id, as `setGroupId` takes them: the same ids on every node. */
   readonly groups?: Readonly<Record<number, PaxosCallback | PaxosStateMachine>>;

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { addCommands } from "../../tools/cli/index.js";
 import { EXIT_OF, processOutside } from "../../tools/cli/outside.js";
 import { NodeMetrics } from "../../server/metrics.js";
-import { isFlag, sourcesOf } from "../../runtime/index.js";
+import { isFlag, sourcesOf, withDeprecatedNames } from "../../runtime/index.js";
 import { startNode } from "../../server/index.js";
 import { nodeSettings } from "../../server/settings.js";
 import { transportLimits } from "../../transport/index.js";
@@ -35,7 +35,7 @@ describe("docs/operations.md", () => {
     const rows = new Map(table("command").map(([usage, , flags]) => [bare(usage as string).split(" ")[0], flags]));
     expect([...rows.keys()].sort()).toEqual(commands.map((command) => command.name()).sort());
     // What all clients have stands with the first of them; settings of clusters and nodes stand in their own table.
-    const settings = new Set(sourcesOf(nodeSettings).map(({ flag }) => flag));
+    const settings = new Set(sourcesOf(withDeprecatedNames(nodeSettings)).map(({ flag }) => flag));
     const ofClients = new Set(["--config", "--group", "--timeout", "--json"]);
     const alone = new Set(["get", "serve", "cluster", "inspect", "check"]);
     for (const command of commands) {

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 
-import { nonEmpty, sourcesOf, setting } from "../../runtime/index.js";
+import { nonEmpty, sourcesOf, setting, withDeprecatedNames } from "../../runtime/index.js";
 import { resolveNode } from "../../server/config.js";
 import { combine, readConfigFile } from "../../server/config-sources.js";
 import type { KvNode } from "../../server/node.js";
@@ -24,6 +24,7 @@ export interface ReadyMessage {
 const DISK_MS = 1500;
 const GRACE_MS = 2000;
 
+const nodeFlags = withDeprecatedNames(nodeSettings);
 const ownFlags = {
   config: setting(
     nonEmpty,
@@ -35,7 +36,7 @@ const ownFlags = {
 
 export function serveCommand(program: Command, outside: Outside): void {
   const description = "run one node of a cluster, until SIGTERM or SIGINT";
-  const flags = { ...ownFlags, ...nodeSettings };
+  const flags = { ...ownFlags, ...nodeFlags };
   addCommand(program, outside, { usage: "serve", description, flags }, (texts) => serve(texts, outside));
 }
 
@@ -46,7 +47,7 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
   const config = combine(nodeSettings, { file, environment, flags: texts });
   const { myid, logLevel, closeTimeout } = resolveNode(config);
   const logger = jsonLogger(logLevel, { node: myid }, outside.err);
-  const known = new Set(["KVRAFT_CONFIG", ...sourcesOf(nodeSettings).map(({ variable }) => variable)]);
+  const known = new Set(["KVRAFT_CONFIG", ...sourcesOf(nodeFlags).map(({ variable }) => variable)]);
   for (const variable of Object.keys(environment)) {
     if (!variable.startsWith("KVRAFT_") || known.has(variable)) continue;
     logger.warn({ variable }, `${variable} is in the environment, but there is no such setting`);
