@@ -53,7 +53,7 @@ const { values: options } = parseArgs({
   },
 });
 
-const PLAN = { keys: 10_000, valueBytes: Number(options["value-bytes"]), patienceMs: 10_000 };
+const PLAN = { keys: 10_000, valueBytes: Number(options["value-bytes"]), timeoutMs: 10_000 };
 
 interface LoadLine extends LoadFigures {
   readonly round: number;

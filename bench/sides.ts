@@ -36,7 +36,7 @@ export interface Side extends AsyncDisposable {
 }
 
 const NODES = 3;
-const PLAN = { keys: 10_000, valueBytes: 256, patienceMs: 10_000 };
+const PLAN = { keys: 10_000, valueBytes: 256, timeoutMs: 10_000 };
 /** A part of what is measured; so that connections and clients are there. */
 const WARM_UP = 1 / 4;
 

@@ -5,35 +5,35 @@ import { NotPermittedError } from "../service/index.js";
 import { RateLimitedLogger, type Logger } from "../transport/index.js";
 import type { UserStore } from "./users.js";
 
-/** Too many operators' commands wait on this node, or it has not caught up with the users. Code `BUSY`. */
+/** Too many operator commands are queued on this node, or its replica of the users has not caught up. Code `BUSY`. */
 export class BusyError extends errorOf("BUSY") {}
 
-/** After a command everything else gets this many times as long as it took, within these bounds. */
-const REST = 9;
-const SHORTEST_REST_MS = 100;
-const LONGEST_REST_MS = 5000;
+/** After an operator command, the next one waits this many times as long as the command took, within the bounds below. */
+const COOLDOWN_FACTOR = 9;
+const MIN_COOLDOWN_MS = 100;
+const MAX_COOLDOWN_MS = 5000;
 const MAX_WAITING = 16;
 const CATCH_UP_TIMEOUT_MS = 3000;
 const CATCH_UP_POLL_MS = 20;
 
-/** Decides what callers may do on a node, and writes down what operators did and what was denied. */
+/** Authorizes the callers of a node, and writes the audit log of operator commands and denied requests. */
 export class Access {
-  /** Of the key/value groups. */
+  /** Checks each request to a key/value group against the caller's key prefixes. */
   readonly guard: KvGuard = {
     canJudge: (caller) => !isUser(caller) || this.#users.isCurrent(),
     command: (caller, op) => this.#denial(caller, op, touchedByWrite),
-    question: (caller, question) => this.#denial(caller, question, touchedByQuery),
+    question: (caller, query) => this.#denial(caller, query, touchedByQuery),
     writablePrefix: (name, key) =>
       name === "" ? "" : this.#users.find(name)?.write.find((each) => key.startsWith(each)),
   };
   readonly #users: UserStore;
   readonly #clock: Clock;
   readonly #logger: Logger;
-  /** Anybody can cause those. */
+  /** Denials are logged at a limited rate, because any client can cause them. */
   readonly #denials: RateLimitedLogger;
-  /** Ends with the last command that has come. */
-  #last: Promise<void> = Promise.resolve();
-  #restUntilMs = 0;
+  /** Resolves when the last queued operator command has finished. */
+  #queueTail: Promise<void> = Promise.resolve();
+  #cooldownUntilMs = 0;
   #waiting = 0;
 
   constructor(users: UserStore, clock: Clock, logger: Logger) {
@@ -43,37 +43,42 @@ export class Access {
     this.#denials = new RateLimitedLogger(logger, clock);
   }
 
-  /** Leaves no timer behind. */
+  /** Cancels the timer of the denial log. */
   close(): void {
     this.#denials.close();
   }
 
   /**
-   * Carries out a command for operators: one at a time, and with a rest after each, so that no number of them keeps a cluster
-   * busy. Other nodes need not wait.
+   * Runs an operator command. Commands run one at a time with a cooldown after each, so that no number of them can keep the
+   * cluster busy. Calls from other nodes skip the queue.
    * @throws NotPermittedError, BusyError
    */
   async operate<T>(caller: Caller | undefined, what: string, act: () => Promise<T>): Promise<T> {
     if (caller === undefined || caller.role === "node") return act();
     await this.checkOperator(caller, what);
-    if (this.#waiting >= MAX_WAITING) throw new BusyError(`${MAX_WAITING} commands wait already; try again later`);
-    const end = await this.#turn();
-    const begunAt = this.#clock.now();
+    if (this.#waiting >= MAX_WAITING)
+      throw new BusyError(`${MAX_WAITING} operator commands are already queued; try again later`);
+    const end = await this.#acquire();
+    const startedAt = this.#clock.now();
     try {
       const result = await act();
-      this.#note("info", caller, what);
+      this.#audit("info", caller, what);
       return result;
     } catch (error) {
-      this.#note("info", caller, `${what}: ${error instanceof KvraftError ? error.code : "failed"}`);
+      this.#audit("info", caller, `${what}: ${error instanceof KvraftError ? error.code : "failed"}`);
       throw error;
     } finally {
       const now = this.#clock.now();
-      this.#restUntilMs = now + Math.min(Math.max(REST * (now - begunAt), SHORTEST_REST_MS), LONGEST_REST_MS);
+      this.#cooldownUntilMs =
+        now + Math.min(Math.max(COOLDOWN_FACTOR * (now - startedAt), MIN_COOLDOWN_MS), MAX_COOLDOWN_MS);
       end();
     }
   }
 
-  /** Waits until this node knows the caller's current role. @throws NotPermittedError; BusyError if that takes too long. */
+  /**
+   * Checks that the caller is an operator, after waiting for this node's replica of the users to catch up.
+   * @throws NotPermittedError; BusyError if catching up takes too long.
+   */
   async checkOperator(caller: Caller | undefined, what: string): Promise<void> {
     if (caller === undefined || (!isUser(caller) && caller.role !== "client")) return;
     for (const deadline = this.#clock.now() + CATCH_UP_TIMEOUT_MS; !this.#users.isCurrent();) {
@@ -82,19 +87,19 @@ export class Access {
       await this.#clock.sleep(CATCH_UP_POLL_MS);
     }
     if (caller.role === "operator" && this.#users.find(caller.name)?.role === "operator") return;
-    this.#note("warn", caller, `denied: ${what}`);
-    throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that takes an operator`);
+    this.#audit("warn", caller, `denied: ${what}`);
+    throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that requires the operator role`);
   }
 
-  /** Waits until the commands before have ended and had their rest. Returns what must be called at the end of this one. */
-  async #turn(): Promise<() => void> {
-    const before = this.#last;
+  /** Waits for all earlier commands and their cooldown. The caller must call the returned function when its command ends. */
+  async #acquire(): Promise<() => void> {
+    const before = this.#queueTail;
     let end = (): void => {};
-    this.#last = new Promise<void>((resolve) => (end = resolve));
+    this.#queueTail = new Promise<void>((resolve) => (end = resolve));
     this.#waiting++;
     await before;
-    const restMs = this.#restUntilMs - this.#clock.now();
-    if (restMs > 0) await this.#clock.sleep(restMs);
+    const cooldownMs = this.#cooldownUntilMs - this.#clock.now();
+    if (cooldownMs > 0) await this.#clock.sleep(cooldownMs);
     this.#waiting--;
     return end;
   }
@@ -107,20 +112,20 @@ export class Access {
       const key = touched[right].find((each) => !user?.[right].some((prefix) => each.startsWith(prefix)));
       if (key === undefined) continue;
       const shown = JSON.stringify(key.slice(0, 100));
-      this.#note("warn", caller, `denied: ${right} ${shown}`);
+      this.#audit("warn", caller, `denied: ${right} ${shown}`);
       return `${nameOf(caller)} may not ${right} ${shown}; an operator can allow it: kvraft user add`;
     }
     return null;
   }
 
-  /** The audit trail. */
-  #note(level: "info" | "warn", { role, name, address }: Caller, text: string): void {
+  /** Writes one line of the audit log. */
+  #audit(level: "info" | "warn", { role, name, address }: Caller, text: string): void {
     const logger = level === "info" ? this.#logger : this.#denials;
     logger[level]({ audit: true, role, user: name, address }, text);
   }
 }
 
-/** Nodes, and operators with the nodes' secret, have all rights whatever the users are. */
+/** Whether per-user permissions apply. Nodes, and operators that hold the nodes' secret, have all permissions. */
 function isUser({ role, name }: Caller): boolean {
   return role !== "node" && name !== "";
 }

@@ -4,43 +4,43 @@ import { NotLeaderError } from "../raft/index.js";
 import type { Access } from "./access.js";
 import type { KnownPeer } from "./identity.js";
 import type { NodeStatus } from "./status.js";
-import { describeChange, isUserCommand, type UserCommand, type UserRecord } from "./users.js";
+import { describeChange, describeFailure, isUserCommand, type UserCommand, type UserRecord } from "./users.js";
 
-/** What every node offers beside its groups, in the group "node". */
+/** The admin service, which every node serves in the reserved group "node". */
 export const NODE_SERVICE = "Node";
 export const PEER_SERVICE = "Peer";
 
-/** What the service asks of its node. */
+/** The operations that the admin service needs from its node. */
 export interface NodeActions {
   status(): NodeStatus;
-  /** Of the cluster. */
+  /** Lists the users of the cluster. */
   users(): Promise<readonly UserRecord[]>;
-  /** Whether the change was made. @throws KvraftError where the cluster has no users */
+  /** Resolves to whether the change was made. @throws KvraftError if the cluster has no authentication, and so no users. */
   changeUsers(command: UserCommand): Promise<boolean>;
-  /** The group's leader, by id. */
+  /** Returns the id of the group's leader, or null if none is known. */
   leaderOf(group: string): number | null;
   /** @throws NotLeaderError, TransferError */
   transferLeadership(group: string, target?: number): Promise<void>;
   snapshot(group: string): Promise<void>;
 }
 
-/** Errors travel as data: their code must reach whoever asked. */
+/** The reply to an admin RPC. Errors are sent as data, so that their code reaches the caller. */
 export type AdminReply =
   | { readonly ok: true; readonly status: NodeStatus; readonly users?: readonly UserRecord[] }
   | { readonly ok: false; readonly code: string; readonly message: string; readonly leader: number | null };
 
-/** What node `id` of the cluster says when another one introduces itself. */
+/** The reply to the `Meet` RPC, with which a node introduces itself to a peer. */
 export interface MeetReply {
-  /** Of the data directory of the node that answers. */
+  /** The incarnation of the replying node's data directory. */
   readonly incarnation: string;
-  /** What it knows now of the one that asked. */
+  /** The replying node's record of the caller, after this call. */
   readonly known: KnownPeer;
-  /** Whether the one that answers has been told that its own data are lost. */
+  /** Whether the replying node has itself been refused because it lost its data. */
   readonly isRefused: boolean;
 }
 
 export function makeNodeService(node: NodeActions, access: Access): Service {
-  const carryOut = async (
+  const toReply = async (
     group: string | null,
     act: () => Promise<readonly UserRecord[] | void>,
   ): Promise<AdminReply> => {
@@ -57,35 +57,35 @@ export function makeNodeService(node: NodeActions, access: Access): Service {
     Status: (): AdminReply => ({ ok: true, status: node.status() }),
     Transfer: (args: unknown, caller) => {
       const [group, target] = parse(args);
-      const what = `hand group ${group} over to ${target === null ? "another node" : `node ${target}`}`;
+      const what = `transfer leadership of group ${group} to ${target === null ? "another node" : `node ${target}`}`;
       const act = (): Promise<void> => node.transferLeadership(group, target ?? undefined);
-      return carryOut(group, () => access.operate(caller, what, act));
+      return toReply(group, () => access.operate(caller, what, act));
     },
     Snapshot: (args: unknown, caller) => {
       const [group] = parse(args);
-      return carryOut(group, () =>
+      return toReply(group, () =>
         access.operate(caller, `take a snapshot of group ${group}`, () => node.snapshot(group)),
       );
     },
     Users: (_args: unknown, caller) =>
-      carryOut(null, async () => {
+      toReply(null, async () => {
         await access.checkOperator(caller, "list the users");
         return node.users();
       }),
     ChangeUsers: (args: unknown, caller) => {
-      if (!isUserCommand(args)) throw new InvalidArgumentError("malformed request: it needs a change of a user");
+      if (!isUserCommand(args)) throw new InvalidArgumentError("malformed request: expected a user command");
       const command = args as UserCommand;
-      return carryOut(null, () =>
+      return toReply(null, () =>
         access.operate(caller, describeChange(command), async () => {
           const isDone = await node.changeUsers(command);
-          if (!isDone) throw new KvraftError("NO_SUCH_USER", "there is no such user, or no room for another one");
+          if (!isDone) throw new KvraftError("NO_SUCH_USER", describeFailure(command));
         }),
       );
     },
   });
 }
 
-/** What only peers may call: clients do not introduce themselves. */
+/** Creates the service with which nodes introduce themselves. Only peers may call it. */
 export function makePeerService(
   meet: (id: number, incarnation: string, replace: boolean) => Promise<MeetReply>,
 ): Service {
@@ -93,9 +93,7 @@ export function makePeerService(
     Meet: (args: unknown, caller): Promise<MeetReply> => {
       const [id, incarnation, replace] = Array.isArray(args) ? (args as unknown[]) : [];
       if (typeof id !== "number" || typeof incarnation !== "string" || typeof replace !== "boolean") {
-        throw new InvalidArgumentError(
-          "malformed request: it needs the id of a node, its incarnation, and a yes or no",
-        );
+        throw new InvalidArgumentError("malformed request: expected a node id, an incarnation and a boolean");
       }
       if (caller !== undefined && caller.name !== String(id)) {
         throw new InvalidArgumentError(`node "${caller.name}" cannot introduce node ${id}`);
@@ -108,7 +106,7 @@ export function makePeerService(
 function parse(args: unknown): [group: string, node: number | null] {
   const [group, node = null] = Array.isArray(args) ? (args as unknown[]) : [];
   if (typeof group !== "string" || !(node === null || Number.isSafeInteger(node))) {
-    throw new InvalidArgumentError("malformed request: it needs the name of a group, and the id of a node or null");
+    throw new InvalidArgumentError("malformed request: expected a group name, and a node id or null");
   }
   return [group, node as number | null];
 }

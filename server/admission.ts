@@ -1,3 +1,9 @@
+// Admission keeps a node that has lost its data from voting. Consensus assumes that a node never forgets a vote or an
+// acknowledged entry, but a wiped data directory looks exactly like a new one. So each directory has a random id, its
+// incarnation, and every node persists the incarnations of its peers (identity.ts). A node with a new directory asks its peers
+// whether they know it under another incarnation (`seekAdmission`). Until it is admitted, `AdmissionFilter` drops its consensus
+// messages. With `replaceLostData` it is admitted once nothing depends on what it has lost (`mayReplace`).
+
 import { InvalidArgumentError, KvraftError, type Clock } from "../runtime/index.js";
 import { Members } from "../consensus/index.js";
 import { makeService, type Caller, type ClientEnd, type Service } from "../labrpc/index.js";
@@ -8,29 +14,29 @@ import { DiskFullError } from "../storage/index.js";
 import type { Logger } from "../transport/index.js";
 
 /**
- * Another node remembers this one with another data directory: this one was wiped, or is a wrong one. It holds less than
- * this node has acknowledged and forgets for whom it voted, so it takes part in nothing. Code `DATA_LOST`.
+ * A peer knows this node with a different data directory, so the current one was wiped or is the wrong one. The node may have
+ * lost acknowledged entries and its vote, so it does not take part in consensus. Code `DATA_LOST`.
  */
 export class DataLostError extends KvraftError {
-  /** `hasServed`: the node was admitted with the data that it has now, and they are in the way of a copy. */
+  /** `hasServed` means that the node was admitted with its current data, which must be removed before it can get a copy. */
   constructor(directory: string, witness: number, hasServed = false) {
     const remove = hasServed ? `keep a copy of ${directory}, remove ${directory} and ` : "";
     super(
       "DATA_LOST",
-      `node ${witness} knows this node with other data than those in ${directory}: they were lost or replaced, and with ` +
-        `them votes and acknowledged writes, so this node must not vote. Bring back the right directory. Or, while all ` +
+      `node ${witness} knows this node with different data than ${directory} holds: the data were lost or replaced, ` +
+        `including votes and acknowledged writes, so this node must not vote. Restore the right directory. Or, while all ` +
         `other nodes are running, ${remove}start this node once with --replace-lost-data: it gets a copy of everything`,
     );
   }
 }
 
-/** A message of Raft as it travels: whose it is and for whom, by incarnation. `from` is null where nothing is kept. */
-type Sealed = readonly [from: string | null, to: string | null, args: unknown];
+/** A consensus message with the incarnations of its sender and recipient. `from` is null if the sender has no persistence. */
+type Envelope = readonly [from: string | null, to: string | null, args: unknown];
 
 /**
- * Lets messages of Raft through only between nodes that are admitted, and that remember each other with the directories
- * they have now: each message says both. A connection would not do as proof, for it says little about when its other end
- * began to live. What does not pass is as good as lost; with PreVote a node that is not heard changes nothing.
+ * Passes consensus messages only between admitted nodes that know each other's current incarnation. Every message carries both
+ * incarnations. Checking once per connection would not do, because a connection says little about when the process at its other
+ * end started. A rejected message counts as lost, and with pre-vote an isolated node cannot disrupt the cluster.
  */
 export class AdmissionFilter {
   readonly #identity: Identity;
@@ -39,15 +45,15 @@ export class AdmissionFilter {
     this.#identity = identity;
   }
 
-  /** The way to node `id`. */
+  /** Wraps the end to node `id`, so that outgoing messages carry the incarnations. */
   end(inner: ClientEnd, id: number): ClientEnd {
     const identity = this.#identity;
     return {
       call: (method, args) => {
         const to = identity.incarnationOf(id);
-        if (!identity.isAdmitted || (identity.isKept && to === null)) return Promise.resolve(null);
-        const sealed: Sealed = [identity.isKept ? identity.incarnation : null, to, args];
-        return inner.call(method, sealed);
+        if (!identity.isAdmitted || (identity.isPersistent && to === null)) return Promise.resolve(null);
+        const envelope: Envelope = [identity.isPersistent ? identity.incarnation : null, to, args];
+        return inner.call(method, envelope);
       },
     };
   }
@@ -56,61 +62,61 @@ export class AdmissionFilter {
     const handlers = Object.fromEntries(
       [...inner.handlers].map(([method, handler]) => [
         method,
-        (sealed: unknown, caller?: Caller) => handler(this.#open(sealed, caller), caller),
+        (envelope: unknown, caller?: Caller) => handler(this.#unwrap(envelope, caller), caller),
       ]),
     );
     return makeService(inner.name, handlers);
   }
 
-  #open(sealed: unknown, caller: Caller | undefined): unknown {
-    if (!Array.isArray(sealed))
-      throw new InvalidArgumentError("malformed message: it does not say between whom it goes");
-    const [from, to, args] = sealed as unknown as Sealed;
-    const { isAdmitted, isKept, incarnation } = this.#identity;
-    // Null: a node that keeps nothing, so nobody has met it.
+  #unwrap(envelope: unknown, caller: Caller | undefined): unknown {
+    if (!Array.isArray(envelope))
+      throw new InvalidArgumentError("malformed peer message: sender and recipient are missing");
+    const [from, to, args] = envelope as unknown as Envelope;
+    const { isAdmitted, isPersistent, incarnation } = this.#identity;
+    // `known` is null for a peer without persistence, which never introduces itself.
     const known = this.#identity.incarnationOf(Number(caller?.name));
-    const isBetweenUs = !isKept || (from === known && (from === null || to === incarnation));
-    if (!isAdmitted || !isBetweenUs) {
+    const incarnationsMatch = !isPersistent || (from === known && (from === null || to === incarnation));
+    if (!isAdmitted || !incarnationsMatch) {
       throw new KvraftError(
         "NOT_ADMITTED",
-        "one of the two nodes may not take part, or has other data than the other knows",
+        "the sender or the recipient is not admitted, or its data directory is not the one that its peer knows",
       );
     }
     return args;
   }
 }
 
-/** Another node, as far as admission is concerned. */
-export interface Other {
+/** The operations that admission needs on one peer. */
+export interface AdmissionPeer {
   readonly id: number;
   readonly meet: (replace: boolean) => Promise<MeetReply | null>;
-  /** Whether there is a connection to it: then it runs. */
+  /** Whether there is a connection to the peer, which proves that it is running. */
   readonly isConnected: () => boolean;
 }
 
 export interface AdmissionOptions {
   readonly identity: Identity;
   readonly myid: number;
-  readonly peers: readonly Other[];
+  readonly peers: readonly AdmissionPeer[];
   readonly statusOf: (id: number) => Promise<NodeStatus | null>;
-  /** Asks node `id` to hand leadership of a group over to `target`. */
+  /** Asks node `id` to transfer leadership of a group to `target`. */
   readonly transfer: (id: number, group: string, target: number) => Promise<unknown>;
-  /** The user has asked to put a copy in place of lost data. */
+  /** Whether the operator has set `replaceLostData`. */
   readonly replace: boolean;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly signal: AbortSignal;
 }
 
-const PAUSE_MS = 100;
-/** A node counts as absent after so long without a connection to it: several attempts. */
+const RETRY_INTERVAL_MS = 100;
+/** A peer counts as absent if it has no connection after this long, which covers several attempts to connect. */
 const ABSENT_MS = 1000;
 
 /**
- * Returns a function that carries out a change if the disk has space for it. If not, it reports that once and returns false, and
- * the caller tries again later. Once `signal` is aborted it changes nothing.
+ * Returns a function that runs a disk write and resolves to whether it succeeded. If the disk is full, that function logs it once
+ * and resolves to false, and the caller retries later. After `signal` is aborted it writes nothing.
  */
-function ifSpace({
+function diskFullGuard({
   logger,
   signal,
 }: Pick<AdmissionOptions, "logger" | "signal">): (act: () => Promise<unknown>) => Promise<boolean> {
@@ -123,7 +129,7 @@ function ifSpace({
       return true;
     } catch (error) {
       if (!(error instanceof DiskFullError)) throw error;
-      if (!isReported) logger.error({ err: error }, "the disk is full: this node cannot remember whom it has met");
+      if (!isReported) logger.error({ err: error }, "the disk is full: this node cannot persist its known peers");
       isReported = true;
       return false;
     }
@@ -131,29 +137,31 @@ function ifSpace({
 }
 
 /**
- * Finds out whether a node with a new data directory may vote, by asking the others whether they know it with another
- * one. Each remembers durably whom it has met before it answers.
+ * Decides whether a node with a new data directory may vote, by asking its peers whether they know it under another incarnation.
+ * Each peer persists the incarnation before it replies. If any peer knows another one, the node is refused, also after a restart.
+ * Otherwise it is admitted in two cases:
  *
- * One that knows it: no, also after a restart. Otherwise it may once all others have answered; or once it makes a
- * majority together with nodes that were as new as itself when they met it, and that nobody has refused, and the rest are
- * absent. The latter is a new cluster, some of whose nodes need not have been started at all; the former is a node that
- * was not started before. One that is absent may know better: that is found out when it comes, see `introduce`.
+ * - All peers have replied. This is a node that starts for the first time.
+ * - It forms a majority with peers that were new themselves when they met it and have not been refused, and all other peers are
+ * absent. This is a new cluster, some of whose nodes may never have started.
  *
- * Ends when the node is admitted, or the signal is aborted. @throws DataLostError
+ * An absent peer may know another incarnation; `introduce` detects that when the peer returns. Resolves when the node is admitted
+ * or the signal is aborted.
+ * @throws DataLostError
  */
 export async function seekAdmission(options: AdmissionOptions): Promise<void> {
   const { identity, peers, replace, clock, logger, signal } = options;
   if (identity.witness !== null && !replace) throw new DataLostError(identity.directory, identity.witness, false);
   const members = new Members([options.myid, ...peers.map(({ id }) => id)], options.myid);
-  const kept = ifSpace(options);
-  const floors = new Map<string, CatchUpTarget>();
+  const tryPersist = diskFullGuard(options);
+  const targets = new Map<string, CatchUpTarget>();
   const absentFrom = clock.now() + ABSENT_MS;
-  const told = new Set<string>();
+  const logged = new Set<string>();
   while (!signal.aborted) {
     const statuses = await Promise.all(replace ? peers.map(({ id }) => options.statusOf(id)) : []);
-    const whole = peers.filter((_, i) => statuses[i]?.isAdmitted);
-    const hasMajority = members.isMajority(whole.length);
-    const isReplacing = hasMajority && (await mayReplace(options, statuses, floors));
+    const intact = peers.filter((_, i) => statuses[i]?.isAdmitted);
+    const hasMajority = members.isMajority(intact.length);
+    const isReplacing = hasMajority && (await mayReplace(options, statuses, targets));
     const replies = await Promise.all(peers.map(({ meet }) => meet(isReplacing)));
     if (signal.aborted) return;
     let answered = 0;
@@ -163,7 +171,7 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
     for (const [i, { id, isConnected }] of peers.entries()) {
       const reply = replies[i] ?? null;
       if (reply === null && !isConnected() && clock.now() >= absentFrom) absent++;
-      if (reply === null || !(await kept(() => identity.meet(id, reply.incarnation, false)))) continue;
+      if (reply === null || !(await tryPersist(() => identity.meet(id, reply.incarnation, false)))) continue;
       answered++;
       if (reply.known.incarnation !== identity.incarnation) witness = id;
       else if (reply.known.metFresh && !reply.isRefused) fresh++;
@@ -171,98 +179,99 @@ export async function seekAdmission(options: AdmissionOptions): Promise<void> {
     if (signal.aborted) return;
     if (witness !== null && !replace) {
       const by = witness;
-      await kept(() => identity.refuse(by));
+      await tryPersist(() => identity.refuse(by));
       throw new DataLostError(identity.directory, by, false);
     }
-    // Who replaces lost data is not new, and needs all the others.
+    // A node that replaces lost data is not new, so it needs replies from all peers.
     const isNew = !replace && members.isMajority(1 + fresh) && answered + absent === peers.length;
     const isSure = witness === null && (answered === peers.length || isNew);
-    if (isSure && (await kept(() => identity.admit()))) {
+    if (isSure && (await tryPersist(() => identity.admit()))) {
       logger.info({ answered, fresh }, "this node may vote");
       return;
     }
-    const what = witness === null ? "whether this node is known with other data" : "to replace this node's lost data";
-    const isHopeless = witness !== null && answered === peers.length && !statuses.includes(null) && !hasMajority;
-    const text = isHopeless
-      ? "the nodes that still have their data are no majority, so nobody knows whether a copy would be whole: bring back the " +
+    const what = witness === null ? "confirm that this node is new" : "accept that this node replaces its lost data";
+    const lacksMajority = witness !== null && answered === peers.length && !statuses.includes(null) && !hasMajority;
+    const text = lacksMajority
+      ? "the nodes that still have their data are not a majority, so a copy could be incomplete; restore the " +
         "directory of another node"
-      : `waiting for other nodes: they must be asked ${what}`;
-    if (!told.has(text)) logger[isHopeless ? "error" : "info"]({ answered, of: peers.length }, text);
-    told.add(text);
-    await clock.sleep(PAUSE_MS);
+      : `waiting for other nodes to ${what}`;
+    if (!logged.has(text)) logger[lacksMajority ? "error" : "info"]({ answered, of: peers.length }, text);
+    logged.add(text);
+    await clock.sleep(RETRY_INTERVAL_MS);
   }
 }
 
 /**
- * A node that is admitted tells all others that it exists, those too that it has never met: until then no message of
- * Raft passes between the two. @throws DataLostError
+ * Introduces an admitted node to all peers, including those that it has never met. No consensus message passes between two nodes
+ * until they have met.
+ * @throws DataLostError
  */
 export async function introduce(options: AdmissionOptions): Promise<void> {
   const { identity, peers, clock, signal } = options;
-  const kept = ifSpace(options);
-  const untilMet = async ({ id, meet }: Other): Promise<void> => {
+  const tryPersist = diskFullGuard(options);
+  const untilMet = async ({ id, meet }: AdmissionPeer): Promise<void> => {
     while (!signal.aborted) {
       const reply = await meet(false);
-      if (reply !== null && (await kept(() => identity.meet(id, reply.incarnation, false)))) {
+      if (reply !== null && (await tryPersist(() => identity.meet(id, reply.incarnation, false)))) {
         if (reply.known.incarnation !== identity.incarnation) throw new DataLostError(identity.directory, id, true);
         return;
       }
-      await clock.sleep(PAUSE_MS);
+      await clock.sleep(RETRY_INTERVAL_MS);
     }
   };
   await Promise.all(peers.map(untilMet));
 }
 
-/** Up to where a group was committed when its present leader was first seen to be settled. */
+/** A group's commit index at the time when its current leader was first seen to have committed an entry in its term. */
 interface CatchUpTarget {
   readonly term: number;
   readonly index: number;
 }
 
 /**
- * Whether nothing depends on what this node has forgotten: in each group all the others follow one leader of their term
- * and have everything that earlier leaders may have committed with the help of this node. Nobody can stand for election then
- * in a term in which this node may have voted. Nothing can change that while nobody hears this node: what is committed
- * meanwhile does not depend on it, so there is no need to catch the others at a moment when they have all of that too.
+ * Returns whether nothing depends on what this node has lost. In each group, all peers must follow one leader in the same term,
+ * and hold every entry that earlier leaders may have committed with this node's help. Then no node can campaign in a term in
+ * which this node may have voted. That stays true while this node's messages are dropped: entries committed in the meantime do
+ * not depend on it, so the peers only need to reach a fixed catch-up target.
  *
- * Others that are not admitted have lost their data as well, and take part in nothing. They do not count here, as long as the
- * rest is a majority: that many hold what is committed meanwhile, whoever is let in first.
+ * Peers that are not admitted have lost their data too and take no part. They are ignored as long as the rest form a majority,
+ * because that majority holds all new commits, whichever node is admitted first.
  *
- * The leader must be one that this node has never acknowledged anything to: it would count that for later commits. A
- * leader that is not is asked to hand over to another.
+ * The leader must never have had an acknowledgement from this node, or it would count that towards later commits. If it has had
+ * one, this function asks it to transfer leadership.
  */
 async function mayReplace(
   options: AdmissionOptions,
   statuses: readonly (NodeStatus | null)[],
-  floors: Map<string, CatchUpTarget>,
+  targets: Map<string, CatchUpTarget>,
 ): Promise<boolean> {
-  const whole = statuses.filter((status) => status?.isAdmitted !== false);
-  const names = Object.keys(whole[0]?.groups ?? {});
-  const results = await Promise.all(names.map((name) => isComplete(options, name, whole, floors)));
+  const intact = statuses.filter((status) => status?.isAdmitted !== false);
+  const names = Object.keys(intact[0]?.groups ?? {});
+  const results = await Promise.all(names.map((name) => isComplete(options, name, intact, targets)));
   return names.length > 0 && results.every((isGood) => isGood);
 }
 
 async function isComplete(
   { myid, transfer }: AdmissionOptions,
   name: string,
-  whole: readonly (NodeStatus | null)[],
-  floors: Map<string, CatchUpTarget>,
+  intact: readonly (NodeStatus | null)[],
+  targets: Map<string, CatchUpTarget>,
 ): Promise<boolean> {
-  const groups = whole.map((status) => status?.groups[name]);
+  const groups = intact.map((status) => status?.groups[name]);
   const at = groups.findIndex((group) => group?.role === "leader");
   const leader = groups[at];
   if (leader?.isSettled !== true) return false;
   const { term } = leader;
-  const seen = floors.get(name);
-  const floor = seen?.term === term ? seen : { term, index: leader.commitIndex };
-  floors.set(name, floor);
-  const others = leader.followers.filter(({ id }) => whole.some((status) => status?.id === id));
+  const seen = targets.get(name);
+  const target = seen?.term === term ? seen : { term, index: leader.commitIndex };
+  targets.set(name, target);
+  const others = leader.followers.filter(({ id }) => intact.some((status) => status?.id === id));
   const isGood =
     groups.every((group) => group?.term === term && group.failure === null) &&
-    others.every(({ active, matchIndex }) => active && matchIndex >= floor.index);
+    others.every(({ active, matchIndex }) => active && matchIndex >= target.index);
   if (!isGood) return false;
   const ours = leader.followers.find(({ id }) => id === myid);
   if (ours?.hasStored === false) return true;
-  await transfer((whole[at] as NodeStatus).id, name, (others[0] as { id: number }).id);
+  await transfer((intact[at] as NodeStatus).id, name, (others[0] as { id: number }).id);
   return false;
 }

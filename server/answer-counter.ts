@@ -3,17 +3,17 @@ import { Status, type Reply } from "../service/index.js";
 import { LATENCY_STEPS_MS } from "./load.js";
 import type { Answered } from "./status.js";
 
-/** Counts the operations of clients that one group answers here, by how long they took. */
+/** Counts the client operations that one group serves on this node, with a histogram of their latencies. */
 export class AnswerCounter {
   #operations = 0;
   readonly #latencies = new Array<number>(LATENCY_STEPS_MS.length + 1).fill(0);
 
-  /** Plain data: it travels. */
+  /** Returns the counts as plain data, which can be sent in a status reply. */
   figures(): Answered {
     return { operations: this.#operations, latencies: [...this.#latencies] };
   }
 
-  /** `operations` that travelled in one request. */
+  /** Records the operations of one request, which took `ms`. */
   add(operations: number, ms: number): void {
     this.#operations += operations;
     const step = LATENCY_STEPS_MS.findIndex((bound) => ms <= bound);
@@ -22,7 +22,7 @@ export class AnswerCounter {
   }
 }
 
-/** `answered` is told how long each request took, and how many operations it held; 0 where it was not served here. */
+/** Wraps a handler to report each request's latency and number of operations. The number is 0 if this node did not serve it. */
 export function timedHandler(
   handler: Handler,
   now: () => number,

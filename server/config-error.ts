@@ -1,6 +1,6 @@
 import { InvalidArgumentError, KvraftError } from "../runtime/index.js";
 
-/** A setting is wrong, missing or unknown. `field` names it; the message says what is allowed. Code `CONFIG`. */
+/** A setting is invalid, missing or unknown. `field` names it, and the message says what is allowed. Code `CONFIG`. */
 export class ConfigError extends KvraftError {
   readonly field: string;
 
@@ -10,7 +10,7 @@ export class ConfigError extends KvraftError {
   }
 }
 
-/** Runs checks of settings: a field that they refuse is an error of the configuration. `source` goes before its message. */
+/** Runs a validation of settings and converts its errors about a field into ConfigErrors, with `source` before the message. */
 export function configured<T>(check: () => T, source = ""): T {
   try {
     return check();

@@ -8,10 +8,10 @@ import type { Settings } from "../runtime/index.js";
 import { ConfigError, configured } from "./config-error.js";
 import { clusterSettings, nodeSettings, type NodeConfig } from "./settings.js";
 
-/** Settings as somebody wrote them, not checked yet. */
+/** Settings as the user wrote them, before validation. */
 export type RawConfig = Readonly<Record<string, unknown>>;
 
-/** Reads a configuration file: JSON, in which comments and trailing commas are fine. @throws ConfigError */
+/** Reads a configuration file, which is JSON with optional comments and trailing commas. @throws ConfigError */
 export function readConfigFile(path: string): RawConfig {
   let content: string;
   try {
@@ -20,33 +20,33 @@ export function readConfigFile(path: string): RawConfig {
   } catch (cause) {
     throw new ConfigError(
       "config",
-      `the configuration ${path} cannot be read (${(cause as NodeJS.ErrnoException).code})`,
+      `the configuration file ${path} cannot be read (${(cause as NodeJS.ErrnoException).code})`,
     );
   }
   const errors: ParseError[] = [];
   const value: unknown = parse(content, errors, { allowTrailingComma: true });
   const [first] = errors;
   if (first !== undefined) {
-    const at = placeOf(first.offset, content);
+    const at = positionOf(first.offset, content);
     throw new ConfigError(
       "config",
       `${path} is not JSON (with comments) at ${at}: ${printParseErrorCode(first.error)}`,
     );
   }
-  refuseTwice(path, content);
+  rejectDuplicateKeys(path, content);
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     throw new ConfigError("config", mustBe(path, "an object", value).message);
   }
   return fromFile(value as Record<string, unknown>, dirname(path));
 }
 
-function placeOf(offset: number, content: string): string {
+function positionOf(offset: number, content: string): string {
   const before = content.slice(0, offset).split("\n");
   return `line ${before.length}, column ${(before.at(-1) as string).length + 1}`;
 }
 
-/** JSON takes the last of two settings of the same name, and whoever reads the file the first. */
-function refuseTwice(path: string, content: string): void {
+/** Rejects duplicate keys, because the parser would use the last one while a person who reads the file sees the first. */
+function rejectDuplicateKeys(path: string, content: string): void {
   const open: Set<string>[] = [];
   visit(
     content,
@@ -56,7 +56,7 @@ function refuseTwice(path: string, content: string): void {
       onObjectProperty: (name, offset) => {
         const names = open.at(-1) as Set<string>;
         if (names.has(name)) {
-          throw new ConfigError(name, `${path} has ${name} twice: the second is at ${placeOf(offset, content)}`);
+          throw new ConfigError(name, `${path} has ${name} twice: the second is at ${positionOf(offset, content)}`);
         }
         names.add(name);
       },
@@ -65,34 +65,35 @@ function refuseTwice(path: string, content: string): void {
   );
 }
 
-/** Paths in a file start from its folder. */
+/** Resolves the relative paths in a configuration file against the file's folder. */
 function fromFile(values: Record<string, unknown>, folder: string): RawConfig {
   const result = { ...values };
-  for (const { path: place, setting } of sourcesOf(nodeSettings)) {
-    const value = valueAt(result, place);
+  for (const { path: path, setting } of sourcesOf(nodeSettings)) {
+    const value = valueAt(result, path);
     if (setting.argument === "<path>" && typeof value === "string" && value !== "")
-      put(result, place, resolve(folder, value));
+      put(result, path, resolve(folder, value));
   }
   return result;
 }
 
-/** `place`: "timeout" or "tls.caFile". */
-function valueAt(config: RawConfig, place: string): unknown {
-  const [first, second] = place.split(".") as [string, string | undefined];
+/** Returns the value at a path such as "dataDir" or "tls.caFile". */
+function valueAt(config: RawConfig, path: string): unknown {
+  const [first, second] = path.split(".") as [string, string | undefined];
   const value = config[first];
   return second === undefined ? value : (value as Record<string, unknown> | null | undefined)?.[second];
 }
 
-function put(config: Record<string, unknown>, place: string, value: unknown): void {
-  const [first, second] = place.split(".") as [string, string | undefined];
+function put(config: Record<string, unknown>, path: string, value: unknown): void {
+  const [first, second] = path.split(".") as [string, string | undefined];
   config[first] = second === undefined ? value : { ...(config[first] as object | undefined), [second]: value };
 }
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 /**
- * Puts the sources together: flags win over the environment, which wins over the file. Each source is checked by itself,
- * so that an error names the field where it was written: `myid`, `KVRAFT_MYID` or `--myid`. `flags` are texts by their place.
+ * Merges the sources of settings: flags override the environment, which overrides the file. Each source is validated separately,
+ * so that an error names the setting as it was written: `myid`, `KVRAFT_MYID` or `--myid`. `flags` holds unparsed strings by
+ * setting path. The result has no deprecated names.
  * @throws ConfigError
  */
 export function combine(
@@ -121,7 +122,7 @@ export function combine(
   return config;
 }
 
-/** The part of a configuration that concerns clients: a node's file serves them too. */
+/** Picks the settings that clients need, so that a client can use a node's configuration file. */
 export function clusterPart(config: Partial<NodeConfig>): Record<string, unknown> {
   return Object.fromEntries(Object.entries(config).filter(([name]) => Object.hasOwn(clusterSettings, name)));
 }

@@ -12,11 +12,11 @@ const LOOPBACK = /^(localhost|::1|127(\.\d{1,3}){3})$/;
 type GivenCluster = Resolved<typeof clusterSettings>;
 type GivenNode = Resolved<typeof nodeSettings>;
 
-/** Everything settled: defaults filled in, files read, rules between settings checked. */
+/** The cluster settings with defaults filled in, files read, and constraints between settings checked. */
 export interface ResolvedCluster extends Readonly<Pick<GivenCluster, "clusterId" | "secret">> {
   readonly nodes: readonly NodeAddress[];
   readonly tls: Readonly<Record<"ca" | "cert" | "key", string>> | undefined;
-  /** Settings that name a file with a secret that every user of this machine can read. */
+  /** The settings that name a world-readable file with a secret. */
   readonly exposed: readonly string[];
 }
 
@@ -27,7 +27,7 @@ type Simple = Exclude<
 
 export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, Simple>>, DeprecatedNodeSettings {
   readonly myid: number;
-  /** Of this node, where others call it. */
+  /** The address at which peers and clients reach this node. */
   readonly address: NodeAddress;
   readonly bind: { readonly host: string; readonly port: number };
   readonly heartbeatInterval: number;
@@ -68,7 +68,7 @@ export function resolveNode(values: object): ResolvedNode {
       );
     }
     if (config.replaceLostData && cluster.nodes.length === 1) {
-      const or = `restore ${join(resolve(dataDir), `node-${myid}`)} from a copy, or remove it and begin anew`;
+      const or = `restore ${join(resolve(dataDir), `node-${myid}`)} from a copy, or remove it and start empty`;
       throw new ConfigError("replaceLostData", `replaceLostData: there is no other node to copy from; ${or}`);
     }
     return {
@@ -98,7 +98,7 @@ function httpOf(
   if (host !== undefined && !LOOPBACK.test(host) && !allowUnauthenticated) {
     throw new ConfigError(
       "httpHost",
-      `httpHost "${host}" would show status and metrics to everyone on the network; use 127.0.0.1, or allowUnauthenticated`,
+      `httpHost "${host}" would expose status and metrics to the network; use 127.0.0.1, or set allowUnauthenticated`,
     );
   }
   return { host: host ?? "127.0.0.1", port };
@@ -111,7 +111,7 @@ function secretOf(value: ClusterConfig["secret"], file: string | undefined): Res
   throw new ConfigError("secretFile", "secretFile names an empty file; fill it with: openssl rand -hex 32");
 }
 
-/** Windows has other rights than these. */
+/** Returns `[field]` if the file is world-readable. Windows has no such mode bits, so it is not checked. */
 function exposedBy(field: string, file: string | undefined): string[] {
   const isExposed = file !== undefined && process.platform !== "win32" && (statSync(file).mode & 0o004) !== 0;
   return isExposed ? [field] : [];
@@ -126,12 +126,12 @@ function tlsOf(tls: NonNullable<ClusterConfig["tls"]>): NonNullable<ResolvedClus
   const parts = { ca: part("ca"), cert: part("cert"), key: part("key") };
   checkPem("ca", { ca: parts.ca });
   checkPem("cert", { cert: parts.cert });
-  // A key says nothing by itself; that it cannot be read and that it belongs to another certificate are one mistake.
+  // A key is only meaningful with its certificate, so one check covers both an unreadable key and a mismatched one.
   checkPem("key", { cert: parts.cert, key: parts.key });
   return parts;
 }
 
-/** What TLS cannot use must come out now, with the setting's name, not in the middle of the first connection. */
+/** Validates PEM data at startup, so that the error names the setting instead of surfacing in the first handshake. */
 function checkPem(part: "ca" | "cert" | "key", pem: { ca?: string; cert?: string; key?: string }): void {
   if (part === "ca" && !/-----BEGIN [A-Z ]*CERTIFICATE-----/.test(pem.ca as string)) {
     throw new ConfigError("tls.ca", "tls.ca (or tls.caFile) must hold certificates in PEM form");
@@ -145,16 +145,16 @@ function checkPem(part: "ca" | "cert" | "key", pem: { ca?: string; cert?: string
   }
 }
 
-/** The value of a setting, or the text of the file that is given in its place. */
+/** Returns the inline value of a setting, or the contents of the file that is given instead. */
 function textOf<T>(name: string, value: T | undefined, path: string | undefined): T | string | undefined {
   if (path === undefined) return value;
   const field = `${name}File`;
-  if (value !== undefined) throw new ConfigError(field, `${name} and ${field} are both given; leave one out`);
+  if (value !== undefined) throw new ConfigError(field, `${name} and ${field} are both given; remove one`);
   try {
     return readFileSync(path, "utf8");
   } catch (cause) {
     const code = (cause as NodeJS.ErrnoException).code ?? String(cause);
-    // Not its name: who takes the setting for another one gives the secret itself.
+    // The message omits the path, because a user who confuses `secretFile` with `secret` has put the secret there.
     throw new ConfigError(field, `${field}: the file that it names cannot be read (${code})`);
   }
 }

@@ -7,8 +7,8 @@ import { ClusterUsers } from "./cluster-users.js";
 import { ConfigError } from "./config-error.js";
 import { resolveCluster } from "./config.js";
 import { groupEnd } from "./group-routes.js";
-import { refusalOf, unlessHopeless, untilClosed } from "./local-end.js";
-import { checkReadiness, judgeStop, type StopVerdict } from "./readiness.js";
+import { refusalOf, withFailFast, untilClosed } from "./local-end.js";
+import { checkReadiness, stopVerdict, type StopVerdict } from "./readiness.js";
 import { DEFAULT_GROUP, NODE_GROUP, type ClusterConfig, type NodeAddress } from "./settings.js";
 import type { Sample } from "./load.js";
 import type { NodeStatus } from "./status.js";
@@ -19,44 +19,48 @@ export interface ClientOptions extends ClusterConfig {
   /** The key/value group to talk to. Default "kv". */
   readonly group?: string;
   /**
-   * While no node has ever been reached, calls fail (UNAVAILABLE) from so many milliseconds after `connect` on. Default 5000;
-   * Infinity: they wait until a node is there. Once one was reached, calls wait as long as their own options let them.
+   * If no node has been reached this many milliseconds after `connect`, calls fail with UNAVAILABLE. The default is 5000; with
+   * Infinity they wait for a node. Once a node has been reached, only a call's own options limit how long it waits.
    */
   readonly connectTimeoutMs?: number;
-  /** Told after three seconds why calls have no answer; they are still being tried. `logger` is told too. */
+  /**
+   * Called with the reason when calls have had no reply for three seconds. They are still retried. `logger` gets a warning too.
+   */
   readonly onWaiting?: (waiting: Waiting) => void;
   readonly logger?: Logger;
   readonly runtime?: Runtime;
-  /** Default: the TCP of this machine. */
+  /** The socket implementation. The default is real TCP. */
   readonly sockets?: Sockets;
   readonly limits?: Partial<TransportLimits>;
 }
 
-/** A node refused what was asked of it; `code` is that node's. */
+/** A node refused a request. `code` is the error code from that node. */
 export class RequestRefusedError extends KvraftError {}
 
-/** No node of the cluster could be reached, or none leads. Code `UNAVAILABLE`. */
+/** No node of the cluster could be reached, or there is no leader. Code `UNAVAILABLE`. */
 export class UnavailableError extends errorOf("UNAVAILABLE") {}
 
 const DEFAULT_TIMEOUT_MS = 5000;
 const RETRY_MS = 50;
-/** Who answers connects at once; who is down is not waited for. */
+/**
+ * The connect timeout of admin RPCs. It is short, because a running node connects at once and a dead one is not worth the wait.
+ */
 const CONNECT_MS = 1000;
 
-/** A program's, or a person's, connections to a cluster. Close it, or the process does not end. */
+/** A client with connections to all nodes of a cluster. Close it, or the process does not exit. */
 export class KvClient implements AsyncDisposable {
   readonly clerk: Clerk;
-  /** Who may use the cluster, for operators. */
+  /** User management, for operators. */
   readonly users: ClusterUsers;
-  /** That one and all further ones. */
+  /** Owns `clerk` and every Clerk from `makeClerk`. */
   readonly #clerks: Clerks;
   readonly #nodes: readonly NodeAddress[];
   readonly #group: string;
   readonly #runtime: Runtime;
-  /** In the order of #nodes. */
+  /** One end per node, in the order of `#nodes`. */
   readonly #ends: readonly TcpEnd[];
   readonly #onWaiting: (waiting: Waiting) => void;
-  /** From then on it counts as unreachable; Infinity once it was reached. */
+  /** The time at which the cluster counts as unreachable. It is Infinity once any node has been reached. */
   #unreachableAt: number;
   readonly #owner = { name: "the client", isClosed: false };
 
@@ -70,7 +74,7 @@ export class KvClient implements AsyncDisposable {
     this.#runtime = runtime;
     this.#unreachableAt = runtime.clock.now() + number(0, Infinity)(connectTimeoutMs, "connectTimeoutMs");
     this.#onWaiting = (waiting) => {
-      logger.warn({ ...waiting }, "calls have no answer yet");
+      logger.warn({ ...waiting }, "calls have no reply yet; still retrying");
       onWaiting?.(waiting);
     };
     this.#ends = nodes.map(({ id, host, port }) => {
@@ -78,21 +82,21 @@ export class KvClient implements AsyncDisposable {
       return connectTo({ ...to, runtime, sockets, clusterId, secret, tls, logger, limits });
     });
     const ends = this.#ends.map((end) =>
-      untilClosed(unlessHopeless(groupEnd(end, group), this.#hopeless), this.#owner),
+      untilClosed(withFailFast(groupEnd(end, group), this.#fatalError), this.#owner),
     );
     this.#clerks = new Clerks(ends, { runtime, onWaiting: this.#onWaiting });
     this.clerk = this.#clerks.make();
     this.users = new ClusterUsers({
       runtime,
       secret,
-      ask: (method, args, timeoutMs) => this.#askAny(method, args, timeoutMs),
+      ask: (method, args, timeoutMs) => this.#callAny(method, args, timeoutMs),
       statuses: async () => (await this.status()).flatMap(({ status }) => status ?? []),
     });
   }
 
   /**
-   * Waits until there is a connection to one of the nodes; calls need not.
-   * @throws RefusedError where most of them refuse; UnavailableError, which says why.
+   * Waits until there is a connection to at least one node. Other calls work without it.
+   * @throws RefusedError if most nodes refuse this client; UnavailableError with the reason for each node.
    */
   async ready({ timeoutMs = DEFAULT_TIMEOUT_MS }: { timeoutMs?: number } = {}): Promise<void> {
     const refused = new AbortController();
@@ -119,26 +123,26 @@ export class KvClient implements AsyncDisposable {
     return new UnavailableError(`no node can be reached. ${this.whyNot()}`);
   }
 
-  /** Why calls of the clerks are in vain: see `connectTimeoutMs`. */
-  readonly #hopeless = (): Error | null => {
+  /** Returns the error with which calls should fail instead of retrying, or null. See `connectTimeoutMs`. */
+  readonly #fatalError = (): Error | null => {
     if (this.#unreachableAt !== Infinity && this.#ends.some(wasReached)) {
       this.#unreachableAt = Infinity;
     }
     return refusalOf(this.#ends) ?? (this.#runtime.clock.now() >= this.#unreachableAt ? this.#unreachable() : null);
   };
 
-  /** Another client of the store, over the same connections. Its calls keep no order with those of the others. */
+  /** Creates another Clerk on the same connections. Its calls are not ordered with those of other Clerks. */
   makeClerk(): Clerk {
     return this.#clerks.make();
   }
 
-  /** How each node is, in the order of their ids; those that do not answer in time are told so. */
+  /** Returns the status of each node, sorted by id. A node that does not reply in time has an `error` instead. */
   status({ timeoutMs = DEFAULT_TIMEOUT_MS }: { timeoutMs?: number } = {}): Promise<Sample[]> {
     return Promise.all(
       this.#nodes.map(async ({ id, host, port }, i): Promise<Sample> => {
         const address = `${host}:${port}`;
         try {
-          const reply = await this.#ask(this.#ends[i] as TcpEnd, "Status", [], timeoutMs);
+          const reply = await this.#call(this.#ends[i] as TcpEnd, "Status", [], timeoutMs);
           return { id, address, status: statusOf(reply), error: null };
         } catch (error) {
           return { id, address, status: null, error: (error as Error).message };
@@ -154,12 +158,12 @@ export class KvClient implements AsyncDisposable {
   async canStop(node: number, { signal, timeoutMs = DEFAULT_TIMEOUT_MS }: CallOptions = {}): Promise<StopVerdict> {
     const { clock } = this.#runtime;
     const readiness = checkReadiness(() => this.status({ timeoutMs }), clock);
-    return judgeStop(await withDeadline(clock, "canStop", signal ? { signal } : {}, readiness), node);
+    return stopVerdict(await withDeadline(clock, "canStop", signal ? { signal } : {}, readiness), node);
   }
 
   /**
-   * Hands leadership of the group to the node `target`, by default to the one whose log is the longest. Returns the id
-   * of the new leader.
+   * Transfers leadership of the group to node `target`, by default to the node with the longest log. Resolves to the id of the
+   * new leader.
    * @throws RequestRefusedError with the leader's code; UnavailableError; TimeoutError
    */
   async transferLeadership(
@@ -170,7 +174,7 @@ export class KvClient implements AsyncDisposable {
     const deadline = clock.now() + timeoutMs;
     const before = await this.#leader(deadline, null);
     if (target === before) return before;
-    const reply = await this.#ask(
+    const reply = await this.#call(
       this.#endOf(before),
       "Transfer",
       [this.#group, target ?? null],
@@ -180,9 +184,9 @@ export class KvClient implements AsyncDisposable {
     return this.#leader(deadline, before);
   }
 
-  /** Has a node take a snapshot of the group now. @throws RequestRefusedError, UnavailableError */
+  /** Makes a node take a snapshot of the group immediately. @throws RequestRefusedError, UnavailableError */
   async snapshot(node: number, { timeoutMs = DEFAULT_TIMEOUT_MS }: { timeoutMs?: number } = {}): Promise<NodeStatus> {
-    return statusOf(await this.#ask(this.#endOf(node), "Snapshot", [this.#group], timeoutMs));
+    return statusOf(await this.#call(this.#endOf(node), "Snapshot", [this.#group], timeoutMs));
   }
 
   /** The ids of all nodes. */
@@ -190,7 +194,7 @@ export class KvClient implements AsyncDisposable {
     return this.#nodes.map(({ id }) => id);
   }
 
-  /** Why there is no connection to some nodes, in words; "" where there are all. */
+  /** Describes the connection error of each disconnected node. Returns "" if there is none. */
   whyNot(): string {
     const reasons: string[] = [];
     for (const [i, end] of this.#ends.entries()) {
@@ -201,7 +205,7 @@ export class KvClient implements AsyncDisposable {
     return reasons.join("; ");
   }
 
-  /** Ends this client's sessions and closes its connections. Calls that have no answer after a second fail (STOPPED). */
+  /** Ends this client's sessions and closes its connections. Calls still pending after a second fail with STOPPED. */
   async close(): Promise<void> {
     await this.#clerks[Symbol.asyncDispose]();
     this.#owner.isClosed = true;
@@ -212,7 +216,7 @@ export class KvClient implements AsyncDisposable {
     return this.close();
   }
 
-  /** Waits until a node says that it leads, and is another one than `not`. */
+  /** Polls until a node other than `not` reports that it is the leader, and returns its id. */
   async #leader(deadline: number, not: number | null): Promise<number> {
     const { clock } = this.#runtime;
     for (;;) {
@@ -240,8 +244,8 @@ export class KvClient implements AsyncDisposable {
     return this.#ends[i] as TcpEnd;
   }
 
-  /** For what every node can answer. */
-  async #askAny(method: string, args: unknown, timeoutMs: number): Promise<AdminReply & { ok: true }> {
+  /** Sends an admin RPC that any node can serve to the first connected node. */
+  async #callAny(method: string, args: unknown, timeoutMs: number): Promise<AdminReply & { ok: true }> {
     const { clock } = this.#runtime;
     const deadline = clock.now() + timeoutMs;
     await this.ready({ timeoutMs });
@@ -249,22 +253,22 @@ export class KvClient implements AsyncDisposable {
       const ready = this.#ends.find((end) => end.state().status === "ready");
       const left = deadline - clock.now();
       if (left <= 0) throw new UnavailableError(`no node has answered within ${timeoutMs} ms. ${this.whyNot()}`);
-      if (ready !== undefined) return accepted(await this.#ask(ready, method, args, left));
+      if (ready !== undefined) return accepted(await this.#call(ready, method, args, left));
       await clock.sleep(RETRY_MS);
     }
   }
 
-  async #ask(end: TcpEnd, method: string, args: unknown, timeoutMs: number): Promise<AdminReply> {
+  async #call(end: TcpEnd, method: string, args: unknown, timeoutMs: number): Promise<AdminReply> {
     await end.ready({ timeoutMs: Math.min(timeoutMs, CONNECT_MS) });
     const answer = groupEnd(end, NODE_GROUP).call<AdminReply>(`${NODE_SERVICE}.${method}`, args);
     const late = (): Error => new TimeoutError(`no answer within ${timeoutMs} ms`, method !== "Status");
     const reply = await withDeadline(this.#runtime.clock, method, { timeoutMs }, answer, late);
-    if (reply === null) throw new UnavailableError(end.state().error?.message ?? "the node gave no answer");
+    if (reply === null) throw new UnavailableError(end.state().error?.message ?? "the node did not reply");
     return reply;
   }
 }
 
-/** A node that says "try again" is there, and the client keeps waiting for it. */
+/** Whether the node was ever reached. A refusal as "busy" counts, because the node is up and the client should keep waiting. */
 function wasReached(end: TcpEnd): boolean {
   const { node, error } = end.state();
   return node !== null || (error instanceof RefusedError && error.reason === "busy");
@@ -278,9 +282,9 @@ function accepted(reply: AdminReply): AdminReply & { ok: true } {
 const statusOf = (reply: AdminReply): NodeStatus => accepted(reply).status;
 
 /**
- * A client of a cluster in other processes. It connects to all nodes in the background and does not wait for them. Where
- * that cannot work, its calls say why: RefusedError (REFUSED) where most nodes refuse it, for instance for a wrong secret or
- * clusterId; UnavailableError (UNAVAILABLE) where no node was reached within `connectTimeoutMs`.
+ * Creates a client of a cluster that runs in other processes. It connects to all nodes in the background and returns at once. If
+ * it cannot connect, its calls fail: with RefusedError (REFUSED) if most nodes refuse it, for example for a wrong secret or
+ * clusterId, and with UnavailableError (UNAVAILABLE) if no node was reached within `connectTimeoutMs`.
  * @throws ConfigError naming the field.
  */
 export function connect(options: ClientOptions): KvClient {

@@ -1,15 +1,16 @@
 import type { Clock, TimerHandle } from "../runtime/index.js";
 import type { StorageStats } from "../storage/index.js";
 
-/** A disk that works finishes something within this time, however slow it is ... */
-const PATIENCE_MS = 5000;
-/** ... and for large writes within a millisecond more for each of so many bytes. */
-const LEAST_BYTES_PER_MS = 1000;
-const LOOK_MS = 500;
+/** Even a slow disk completes some operation within this time, plus an allowance for large writes. */
+const HANG_TIMEOUT_MS = 5000;
+/** The allowance for large writes assumes at least this throughput. */
+const MIN_BYTES_PER_MS = 1000;
+const POLL_INTERVAL_MS = 500;
 
 /**
- * Calls `onHang` again and again while a disk hangs: it has finished nothing for longer than even a slow one needs for what it
- * was asked. How long a write has waited says nothing, for others may be in front of it. Returns a function that ends the watch.
+ * A disk watchdog. It calls `onHang` at every poll while the disk has completed nothing for longer than even a slow disk would
+ * need for the current operation. The age of a write is no evidence, because it may be queued behind others. Returns a function
+ * that stops the watchdog.
  */
 export function watchDisk(
   clock: Clock,
@@ -18,15 +19,15 @@ export function watchDisk(
 ): () => void {
   let timer: TimerHandle;
   let before = -1;
-  // Looks are counted, and not time: after a stall of this process the disk's answers lie here unread.
-  let idleLooks = 0;
-  const look = (): void => {
+  // Count polls rather than elapsed time: after this process stalls, the disk's completions may be waiting in the event loop.
+  let idlePolls = 0;
+  const poll = (): void => {
     const { syncs, waitingWrites, busyBytes } = stats();
-    idleLooks = syncs === before && waitingWrites > 0 ? idleLooks + 1 : 0;
+    idlePolls = syncs === before && waitingWrites > 0 ? idlePolls + 1 : 0;
     before = syncs;
-    timer = clock.setTimeout(look, LOOK_MS);
-    if (idleLooks * LOOK_MS > PATIENCE_MS + busyBytes / LEAST_BYTES_PER_MS) onHang();
+    timer = clock.setTimeout(poll, POLL_INTERVAL_MS);
+    if (idlePolls * POLL_INTERVAL_MS > HANG_TIMEOUT_MS + busyBytes / MIN_BYTES_PER_MS) onHang();
   };
-  timer = clock.setTimeout(look, LOOK_MS);
+  timer = clock.setTimeout(poll, POLL_INTERVAL_MS);
   return () => clock.clearTimeout(timer);
 }

@@ -4,15 +4,15 @@ import type { MakeLog } from "../service/index.js";
 import type { Describer, StoredState } from "../storage/index.js";
 import type { EngineName } from "./settings.js";
 
-/** What a node must know of a consensus algorithm: how to run it, and how to read what it has stored. */
+/** A consensus algorithm as a node sees it: how to run it, and how to read what it has stored. */
 export interface Engine {
   readonly make: MakeLog;
   readonly describer: Describer;
-  /** What version 0.1 stored, as it is stored now. It named servers by their place in a list; `ids` is that list. */
+  /** Converts state stored by version 0.1 to the current format. That version named servers by their index in the list `ids`. */
   readonly upgrade: (old: StoredState, ids: readonly number[]) => StoredState;
 }
 
-/** The consensus algorithms, by the names that configurations give them. */
+/** The consensus algorithms, by the value of the `engine` setting. */
 export const engines = {
   raft: {
     make: makeRaft,

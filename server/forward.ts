@@ -2,8 +2,8 @@ import { makeService, type ClientEnd, type Handler, type Service } from "../labr
 import { Status, type Reply } from "../service/index.js";
 
 /**
- * A service for clients that may reach one node only: a request that this node cannot answer goes to the leader, once, and
- * the leader's answer comes back. `ends[i]` reaches server i; null for this one.
+ * Wraps a service for clients that can reach only one node. If this node is not the leader, it forwards the request to the leader
+ * once and relays the reply. `ends` has an end to each peer, by id.
  */
 export function forwarding({ name, handlers }: Service, ends: ReadonlyMap<number, ClientEnd>): Service {
   const forward = ([method, handler]: [string, Handler]): [string, Handler] => [

@@ -3,7 +3,7 @@ import { NotLeaderError } from "../raft/index.js";
 import { Client, StoppedError, type ClientOptions, type ReplicatedService } from "../service/index.js";
 import type { Group } from "./group.js";
 
-/** A client of a group with a state machine of the user's, on a node that is a member of it. */
+/** A client of a group with a custom state machine. It runs on a node that is a member of the group. */
 export class GroupClient<C, R, Q = never, A = unknown> extends Client<C, R, Q, A> {
   readonly #group: Group;
   readonly #clock: Clock;
@@ -18,21 +18,21 @@ export class GroupClient<C, R, Q = never, A = unknown> extends Client<C, R, Q, A
     return this.#group.own as ReplicatedService<unknown, unknown, unknown, unknown>;
   }
 
-  /** Index of the last log entry that is in the state on this node. */
+  /** The index of the last log entry that this node has applied. */
   get lastApplied(): number {
     return this.#service.lastApplied;
   }
 
   /**
-   * Looks into the state on this node: waits until there is a leader and the read is linearizable, then returns what `query`
-   * returns. `ask` works on any node.
-   * @throws NotLeaderError (`leader` is the id of the node to ask) where another node leads.
+   * Reads the state on this node: waits until there is a leader and the read is linearizable, then returns the result of `query`.
+   * It works only on the leader; the method `query` works on any node.
+   * @throws NotLeaderError if another node is the leader. Its `leader` is that node's id.
    */
   read<T>(query: () => T, options: CallOptions = {}): Promise<T> {
     const refused = refusal("read", options);
     if (refused !== undefined) return Promise.reject(refused);
     const over = new AbortController();
-    return withDeadline(this.#clock, "read", options, this.#readOnceLed(query, over.signal), (limit) => {
+    return withDeadline(this.#clock, "read", options, this.#readAfterElection(query, over.signal), (limit) => {
       over.abort();
       return limit(false, [
         { server: "this node", said: this.#group.leader === null ? "knows no leader" : "no answer" },
@@ -55,7 +55,7 @@ export class GroupClient<C, R, Q = never, A = unknown> extends Client<C, R, Q, A
     this.close().catch(() => {});
   }
 
-  async #readOnceLed<T>(query: () => T, signal: AbortSignal): Promise<T> {
+  async #readAfterElection<T>(query: () => T, signal: AbortSignal): Promise<T> {
     for (;;) {
       try {
         return await this.#service.read(query, { signal });

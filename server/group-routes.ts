@@ -2,26 +2,26 @@ import { getOrMake } from "../runtime/index.js";
 import { RemoteError, type ClientEnd, type Handler, type Server, type Services } from "../labrpc/index.js";
 import type { Role, TcpEnd } from "../transport/index.js";
 
-// All groups of a node share its port and its connections. The transport knows no groups: it carries calls to names, and the
-// name of "KVServer.Request" in the group "kv" is "kv/KVServer.Request".
+// All groups of a node share its port and its connections. The transport knows nothing of groups, so the group is a prefix of the
+// method name: "KVServer.Request" in the group "kv" is sent as "kv/KVServer.Request".
 
 /** Calls the services of one group on another node, over the connections that all groups share. */
 export function groupEnd(node: TcpEnd, group: string): ClientEnd {
-  /** Full names by method, built once. */
+  /** Caches the prefixed name of each method. */
   const names = new Map<string, string>();
   const nameOf = (method: string): string => getOrMake(names, method, () => `${group}/${method}`);
   return { call: (method, args, hint) => node.call(nameOf(method), args, hint), about: () => node.about() };
 }
 
-/** Quoted of the name of a group that there is not. */
+/** An error quotes at most this many characters of an unknown group's name. */
 const MAX_QUOTED_LENGTH = 100;
 
-/** What a group offers to the other nodes, and to clients. */
+/** The RPC servers of a group: one for peers and one for clients. */
 export interface Offering {
   readonly servers: Readonly<Record<Role, Server>>;
 }
 
-/** The groups of a node, which may become more. */
+/** The groups of a node by name. This is a live view, because groups can be added later. */
 type Offerings = Pick<ReadonlyMap<string, Offering>, "get"> & { keys(): Iterable<string> };
 
 function split(route: string): { readonly route: string; readonly name: string; readonly method: string } {
@@ -29,7 +29,7 @@ function split(route: string): { readonly route: string; readonly name: string; 
   return { route, name: route.slice(0, Math.max(slash, 0)), method: route.slice(slash + 1) };
 }
 
-/** Finds what one role may call, in all groups of this node. */
+/** Returns a router over the services that callers with this role may use, in all groups of this node. */
 export function groupServices(groups: Offerings, role: Role): Services {
   let last = split("");
   const accept = (route: string): Handler | RemoteError => {

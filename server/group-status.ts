@@ -47,7 +47,7 @@ export function storeStatus({
 
 export function describeRecovery({ cut, lostSnapshot }: RecoveryReport): string | null {
   const parts: string[] = [];
-  if (cut !== null) parts.push(`cut ${cut.bytes} bytes of an interrupted write off ${cut.file} (${cut.reason})`);
-  if (lostSnapshot) parts.push("a snapshot was on its way from another server, which will send it again");
+  if (cut !== null) parts.push(`truncated ${cut.bytes} bytes of an interrupted write from ${cut.file} (${cut.reason})`);
+  if (lostSnapshot) parts.push("discarded a partly received snapshot; the leader will send it again");
   return parts.length === 0 ? null : parts.join("; ");
 }

@@ -1,3 +1,7 @@
+// A `Group` wires up one replicated log on a node: storage, the consensus engine, the state machine and their RPC services. It
+// also handles a leader with a bad disk. Such a leader keeps sending heartbeats, so no follower would replace it. The group
+// therefore gives up leadership when its disk is full, hangs or falls far behind.
+
 import { join } from "node:path";
 
 import { KvraftError, withDeadline, type Disk, type Runtime, type TimerHandle } from "../runtime/index.js";
@@ -30,31 +34,31 @@ import type { DurableStorage, LogWitness, Storage } from "../storage/index.js";
 import type { Logger } from "../transport/index.js";
 
 /**
- * The disk did not finish what it was doing while a node was closed. What was acknowledged is safe; the directory stays
- * locked until the disk answers or the process ends. Code `CLOSE_TIMEOUT`.
+ * The disk did not finish its pending work while the node was closing. Acknowledged writes are safe. The directory stays locked
+ * until the disk responds or the process exits. Code `CLOSE_TIMEOUT`.
  */
 export class CloseTimeoutError extends KvraftError {
   constructor(directory: string, timeoutMs: number) {
     super(
       "CLOSE_TIMEOUT",
-      `the disk below ${directory} has not finished within ${timeoutMs} ms; check it, and end this process`,
+      `disk I/O in ${directory} has not finished within ${timeoutMs} ms; check the disk, and stop this process`,
     );
   }
 }
 
-/** So much may wait for a leader's disk; then another one must lead. Twice what may wait to be committed. */
+/** A leader gives up leadership when more than this waits for its disk. It is twice the default limit on uncommitted bytes. */
 const MAX_UNDURABLE_BYTES = 128 << 20;
 
-/** TCP loses no messages, and large ones fill a fast or distant link. Who was away for a moment gets the log, not a snapshot. */
+/** The engine's settings for TCP, which loses no messages. A large window of bytes in flight fills a fast or distant link. */
 const NETWORK: Partial<RaftConfig> = { lossyNetwork: false, maxInflightBytes: 4 << 20 };
 
-/** A message that carries a single entry takes so many bytes more at most. */
+/** The maximum overhead of a message that carries a single entry. */
 const MESSAGE_BYTES = 1024;
 
-/** How often to look whether anybody is left to take over leadership. */
+/** How often a closing leader checks that some node is still left to take over. */
 const TRANSFER_POLL_MS = 20;
 
-/** A state machine of the user's. */
+/** A custom state machine with any types. */
 // eslint-disable-next-line typescript/no-explicit-any -- each group has its own types, which only its user knows
 export type AnyStateMachine = StateMachine<any, any, any, any>;
 type AnyService = ReplicatedService<unknown, unknown, unknown, unknown>;
@@ -62,33 +66,33 @@ type AnyService = ReplicatedService<unknown, unknown, unknown, unknown>;
 // eslint-disable-next-line typescript/no-explicit-any -- as above
 type AnyOptions = ServiceOptions<any, any, any, any>;
 
-/** How a group with a state machine of the user's differs from others. */
+/** The settings of a group with a custom state machine. */
 export interface GroupSettings extends Pick<
   AnyOptions,
   "isCommand" | "isQuery" | "isQuestion" | "old" | "rules" | "maxRules"
 > {
-  /** In place of the node's. */
+  /** Overrides the node's `maxRaftState` for this group. */
   readonly maxRaftState?: number;
-  /** Clients in other processes may call the group, through any node. Default: only the nodes may. */
+  /** Lets clients in other processes call the group, through any node. By default only the nodes may call it. */
   readonly isOpen?: boolean;
 }
 
-/** The service of each group with a state machine of the user's. */
+/** The name of the RPC service of every group with a custom state machine. */
 export const GROUP_SERVICE = "Group";
 
 export interface GroupOptions {
   readonly name: string;
-  /** Ids of all nodes, ascending. */
+  /** The ids of all nodes, in ascending order. */
   readonly ids: readonly number[];
   readonly myid: number;
-  /** To each of the others, by id. */
+  /** An end to each peer, by id. */
   readonly ends: ReadonlyMap<number, ClientEnd>;
   readonly runtime: Runtime;
   readonly engine: Engine;
   readonly config: Partial<RaftConfig> & { readonly electionTimeoutMaxMs: number };
   readonly maxRaftState: number;
   readonly maxPendingBytes: number;
-  /** Of the messages between nodes. */
+  /** The maximum size of a message between nodes. */
   readonly maxFrameBytes: number;
   readonly maxSessions: number;
   readonly maxWatches: number | undefined;
@@ -96,22 +100,22 @@ export interface GroupOptions {
   readonly logLimits: LogLimits;
   readonly maxClusterVersion: number | undefined;
   readonly clusterView: ClusterView;
-  /** Null: keep everything in memory. */
+  /** The group's directory, or null to keep everything in memory. */
   readonly dir: string | null;
-  /** Remembers how far the group's log has come. */
+  /** Records the newest log file outside the group's directory, so that the loss of that file is detected. */
   readonly witness: LogWitness;
   readonly disk: Disk;
-  /** Absent: the key/value store. */
+  /** The custom state machine, or undefined for a key/value group. */
   readonly stateMachine: AnyStateMachine | undefined;
-  /** Of a key/value group: what its callers may do. */
+  /** Authorizes the requests to a key/value group. */
   readonly guard?: Guard<WriteOp, Query> | undefined;
-  /** Of a group with the user's own state machine. */
+  /** Applies only to a group with a custom state machine. */
   readonly settings?: GroupSettings | undefined;
   readonly observer: GroupObserver | undefined;
-  /** In place of what measures for `observer`. */
+  /** Replaces the default watcher, which measures latencies for `observer`. */
   readonly watcher: GroupWatcher | undefined;
-  /** Between this node's Raft and the others. */
-  readonly gate: AdmissionFilter;
+  /** Filters the consensus messages between this node and its peers. */
+  readonly admission: AdmissionFilter;
   readonly logger: Logger;
   readonly listener: GroupListener;
 }
@@ -123,21 +127,21 @@ export interface GroupListener {
   onFailure(group: string, error: Error): void;
 }
 
-/** One replicated log in this node: storage, Raft, state machine, and what it offers to the network. */
+/** One replicated log on this node, with its storage, consensus engine, state machine and RPC services. */
 export class Group {
   readonly name: string;
   readonly raft: Raft;
-  /** Null in a group with the user's own state machine. */
+  /** The key/value server, or null if the group has a custom state machine. */
   readonly kv: KVServer | null;
-  /** Null in a key/value group. */
+  /** The service of the custom state machine, or null in a key/value group. */
   readonly own: AnyService | null;
-  /** The user's state machine; undefined in a key/value group. */
+  /** The custom state machine, or undefined in a key/value group. */
   readonly stateMachine: AnyStateMachine | undefined;
-  /** Whether its log was empty when the node started. */
+  /** Whether the group's log was empty when the node started. */
   readonly wasEmpty: boolean;
-  /** What peers may call, and what clients may. */
+  /** The RPC services for peers and for clients. */
   readonly servers = { peer: new Server(), client: new Server() };
-  /** To this node's own part of the group. */
+  /** An in-process end to this node's replica of the group. */
   readonly localEnd: ClientEnd;
   failure: Error | null = null;
   readonly #options: GroupOptions;
@@ -145,12 +149,12 @@ export class Group {
   readonly #memory: Persister | null;
   #leader: number | null = null;
   #term = 0;
-  /** The last term in which this node stood for election. */
+  /** The last term in which this node started an election. */
   #electionTerm = 0;
-  #isGivingWay = false;
-  /** Handed to the storage and not durable yet. */
+  #isResigning = false;
+  /** The bytes that were passed to the storage and are not durable yet. */
   #undurableBytes = 0;
-  #endWatch = (): void => {};
+  #stopDiskWatch = (): void => {};
   readonly #answered = { reads: new AnswerCounter(), writes: new AnswerCounter() };
 
   /** Opens the group's storage and starts it. @throws what openStorage throws; StateMachineError */
@@ -167,8 +171,8 @@ export class Group {
       onHealth: (health) => {
         if (health.state === "ok") logger.info({ group: name }, "the disk has space again");
         else logger.error({ group: name, err: health.error }, `the disk is ${health.state}`);
-        // It can acknowledge nothing, and another server could.
-        if (health.state === "full") group?.giveWay();
+        // A leader with a full disk cannot store entries, but another node may be able to.
+        if (health.state === "full") group?.resign();
       },
     });
     const recovered = describeRecovery(durable.recovery);
@@ -183,7 +187,7 @@ export class Group {
   }
 
   private constructor(options: GroupOptions, durable: DurableStorage | null) {
-    const { name, ids, ends, gate, myid, runtime, stateMachine, observer, settings = {} } = options;
+    const { name, ids, ends, admission, myid, runtime, stateMachine, observer, settings = {} } = options;
     this.name = name;
     this.#options = options;
     this.#durable = durable;
@@ -194,7 +198,7 @@ export class Group {
     const makeLog = options.engine.make;
     const storage = this.#withEvents(durable ?? (this.#memory as Persister));
     const common = {
-      servers: ids.map((id) => (id === myid ? this.localEnd : gate.end(ends.get(id) as ClientEnd, id))),
+      servers: ids.map((id) => (id === myid ? this.localEnd : admission.end(ends.get(id) as ClientEnd, id))),
       me: ids.indexOf(myid),
       ids,
       persister: watch?.storage(storage, durable) ?? storage,
@@ -228,11 +232,11 @@ export class Group {
     this.stateMachine = stateMachine;
     this.raft = this.service.raft;
     this.wasEmpty = this.raft.status().lastIndex === 0;
-    this.servers.peer.addService(gate.service(this.raft.service));
+    this.servers.peer.addService(admission.service(this.raft.service));
     this.raft.onStateChange(() => this.#onStateChange());
     watch?.begun?.(this.kv);
     if (durable !== null) {
-      this.#endWatch = watchDisk(
+      this.#stopDiskWatch = watchDisk(
         runtime.clock,
         () => durable.stats(),
         () => this.#onHang(durable),
@@ -240,7 +244,7 @@ export class Group {
     }
   }
 
-  /** Either `kv` or `own`. */
+  /** Whichever of `kv` and `own` the group has. */
   get service(): KVServer | AnyService {
     return this.kv ?? (this.own as AnyService);
   }
@@ -249,7 +253,7 @@ export class Group {
     return this.raft.getState().isLeader;
   }
 
-  /** The id of the leader that this node knows of. */
+  /** The id of the leader, as far as this node knows. */
   get leader(): number | null {
     return this.raft.leaderHint();
   }
@@ -258,15 +262,15 @@ export class Group {
   async untilLeader(signal: AbortSignal): Promise<void> {
     const { raft } = this;
     await new Promise<void>((resolve) => {
-      const look = (): void => {
+      const check = (): void => {
         if (this.leader === null && !raft.status().killed && !signal.aborted) return;
-        forget();
-        signal.removeEventListener("abort", look);
+        unsubscribe();
+        signal.removeEventListener("abort", check);
         resolve();
       };
-      const forget = raft.onStateChange(look);
-      signal.addEventListener("abort", look);
-      look();
+      const unsubscribe = raft.onStateChange(check);
+      signal.addEventListener("abort", check);
+      check();
     });
   }
 
@@ -275,27 +279,27 @@ export class Group {
   }
 
   /**
-   * Hands leadership over, or gives it up where that does not work. Does nothing where this node does not lead, or the others
-   * could not elect anybody without it: then a leader in trouble is the best there is.
+   * Transfers leadership, or steps down if the transfer fails. Does nothing if this node is not the leader, or if its peers could
+   * not elect one without it, because a degraded leader is better than none.
    */
-  giveWay(): void {
-    if (!this.isLeader || this.#isGivingWay || !this.#isReplaceable()) return;
-    this.#isGivingWay = true;
+  resign(): void {
+    if (!this.isLeader || this.#isResigning || !this.#isReplaceable()) return;
+    this.#isResigning = true;
     this.raft
       .transferLeadership(undefined, { timeoutMs: this.#options.config.electionTimeoutMaxMs })
       .catch(() => {
         if (this.#isReplaceable(this.raft.status().durableIndex)) this.raft.stepDown();
       })
       .finally(() => {
-        this.#isGivingWay = false;
+        this.#isResigning = false;
       });
   }
 
-  /** Whether the others could elect one of them, and store more than `index`: their disks may be in the same trouble. */
+  /** Whether a majority of active followers has stored entries beyond `index`. Their disks may have the same problem as ours. */
   #isReplaceable(index = -1): boolean {
     const { ids, myid } = this.#options;
-    const heirs = this.raft.status().followers.filter(({ active, matchIndex }) => active && matchIndex > index);
-    return new Members(ids, myid).isMajority(heirs.length);
+    const candidates = this.raft.status().followers.filter(({ active, matchIndex }) => active && matchIndex > index);
+    return new Members(ids, myid).isMajority(candidates.length);
   }
 
   status(): GroupStatus {
@@ -313,7 +317,7 @@ export class Group {
     };
   }
 
-  /** Takes part in nothing any more; `error` says why. */
+  /** Stops this replica for good, and reports `error` as the reason. */
   fail(error: Error): void {
     if (this.failure !== null) return;
     this.service.kill();
@@ -321,32 +325,34 @@ export class Group {
   }
 
   /**
-   * Hands leadership over before the end, so that the others need no election. `hasTransferTarget`: somebody could take it.
-   * Nothing comes of it within `timeoutMs`: then there is an election.
+   * Transfers leadership before a shutdown, so that the peers need not wait for an election timeout. Gives up after `timeoutMs`,
+   * or as soon as `hasTransferTarget` returns false; the peers then hold an ordinary election.
    */
-  async handOver(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
+  async transferBeforeClose(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
     if (!this.isLeader || timeoutMs <= 0 || !hasTransferTarget()) return;
     const { clock } = this.#options.runtime;
-    const alone = new AbortController();
+    const noTarget = new AbortController();
     let timer: TimerHandle;
-    const look = (): void => {
-      if (hasTransferTarget()) timer = clock.setTimeout(look, TRANSFER_POLL_MS);
-      else alone.abort();
+    const check = (): void => {
+      if (hasTransferTarget()) timer = clock.setTimeout(check, TRANSFER_POLL_MS);
+      else noTarget.abort();
     };
-    timer = clock.setTimeout(look, TRANSFER_POLL_MS);
+    timer = clock.setTimeout(check, TRANSFER_POLL_MS);
     try {
-      await this.raft.transferLeadership(undefined, { timeoutMs, signal: alone.signal });
+      await this.raft.transferLeadership(undefined, { timeoutMs, signal: noTarget.signal });
     } catch (error) {
-      this.#options.logger.warn({ group: this.name, err: error }, "nobody took over leadership");
+      this.#options.logger.warn({ group: this.name, err: error }, "leadership transfer failed");
     } finally {
       clock.clearTimeout(timer);
     }
   }
 
-  /** Stops at once; what was acknowledged is kept. Ends when the storage is closed. @throws CloseTimeoutError */
+  /**
+   * Stops the replica at once, and resolves when its storage is closed. Acknowledged writes are kept. @throws CloseTimeoutError
+   */
   async close(diskTimeoutMs: number): Promise<void> {
     const { clock } = this.#options.runtime;
-    this.#endWatch();
+    this.#stopDiskWatch();
     this.service.kill();
     if (this.#durable === null) return;
     const late = (): Error => new CloseTimeoutError(this.#options.dir as string, diskTimeoutMs);
@@ -366,7 +372,10 @@ export class Group {
     this.#options.listener.onLeader(this.name, leader, term);
   }
 
-  /** Within a term nobody drops what it has acknowledged. It gets what it lacks, but may have voted twice. */
+  /**
+   * Logs that a follower has lost entries which it acknowledged in this term. The leader sends them again, but the follower may
+   * also have forgotten its vote and voted twice.
+   */
   #onFollowerDataLoss(server: number, index: number): void {
     const what = `node ${server} has lost entries that it had acknowledged, up to ${index}; check its disk`;
     this.#options.logger.error({ group: this.name, node: server, index }, what);
@@ -386,7 +395,7 @@ export class Group {
         this.#undurableBytes -= bytes;
         done(error);
       });
-      // Not from the midst of Raft.
+      // Deferred, because the engine is calling us and is not reentrant.
       if (this.#undurableBytes > MAX_UNDURABLE_BYTES) queueMicrotask(() => this.#onBacklog());
       if (write.snapshot === null) return;
       const { isForeign, snapshot } = write;
@@ -394,11 +403,11 @@ export class Group {
     });
   }
 
-  /** With the others' disks entries commit without ours; what waits for ours would grow without end. */
+  /** Gives up leadership if the disk falls behind. Entries commit on the followers' disks alone, so our backlog has no bound. */
   #onBacklog(): void {
-    if (this.#undurableBytes <= MAX_UNDURABLE_BYTES || !this.isLeader || this.#isGivingWay) return;
-    this.#options.logger.error({ group: this.name, bytes: this.#undurableBytes }, "the disk does not keep up");
-    this.giveWay();
+    if (this.#undurableBytes <= MAX_UNDURABLE_BYTES || !this.isLeader || this.#isResigning) return;
+    this.#options.logger.error({ group: this.name, bytes: this.#undurableBytes }, "the disk is falling behind");
+    this.resign();
   }
 
   #timed(service: Service, observer: GroupObserver): Service {
@@ -420,13 +429,15 @@ export class Group {
     return makeService(service.name, handlers);
   }
 
-  /** Nobody deposes a leader whose disk hangs, for its heartbeats go on. So it must go by itself. */
+  /** Gives up leadership while the disk hangs. The leader's heartbeats continue, so no follower would start an election. */
   #onHang(durable: DurableStorage): void {
     if (!this.isLeader) return;
     const { oldestWaitMs } = durable.stats();
-    const then = this.#isReplaceable() ? "giving leadership away" : "nobody else could lead, so this node still does";
+    const then = this.#isReplaceable()
+      ? "transferring leadership"
+      : "no other node could lead, so this node stays leader";
     this.#options.logger.error({ group: this.name, oldestWaitMs }, `the disk hangs; ${then}`);
-    this.giveWay();
+    this.resign();
   }
 }
 

@@ -9,10 +9,10 @@ import { ListenError, HandshakeLimiter } from "../transport/index.js";
 export interface HttpOptions {
   readonly host: string;
   readonly port: number;
-  /** Hosts by which browsers may call this server, beside addresses and localhost. */
+  /** The host names that browsers may use for this server, besides IP addresses and localhost. */
   readonly names: readonly string[];
   readonly status: () => NodeStatus;
-  /** All nodes. */
+  /** Returns the status of every node. */
   readonly cluster: () => Promise<readonly Sample[]>;
   readonly metrics: { readonly contentType: string; text(): Promise<string> };
 }
@@ -23,13 +23,13 @@ export interface HttpServer {
 }
 
 /**
- * A page of the cluster for people; health, status and metrics for probes. It reads, changes nothing, and shows no keys or
+ * Serves a dashboard for people, and health, status and metrics for probes. It is read-only, and exposes no keys or
  * values.
  *
  *   /          a live page of the whole cluster
  *   /cluster   what the page shows, as JSON: the status of each node
  *   /healthz   200 while every group works, 503 with the reasons after one has stopped: restart or repair the node
- *   /readyz    200 while the node can serve and has caught up, 503 with the reasons where it cannot now: send clients elsewhere
+ *   /readyz    200 while the node can serve and has caught up, 503 with the reasons if it cannot: send clients elsewhere
  *   /status    JSON
  *   /metrics   for Prometheus
  *
@@ -38,18 +38,18 @@ export interface HttpServer {
 export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   const { host, port } = options;
   const server = createServer((request, response) => {
-    answer(options, request, response).catch((error: unknown) => {
+    handle(options, request, response).catch((error: unknown) => {
       if (response.headersSent) response.destroy();
       else send(response, 500, "text/plain", `${String(error)}\n`);
     });
   });
-  // A probe that never finishes its request must not stay for ever, nor may many of them use up the open files of the node.
+  // Timeouts and a cap on connections keep slow or numerous clients from exhausting the node's file descriptors.
   server.requestTimeout = 10_000;
   server.headersTimeout = 5000;
-  const lobby = new HandshakeLimiter(MAX_CONNECTIONS);
-  server.on("connection", (socket) => void lobby.enter(socket));
+  const limiter = new HandshakeLimiter(MAX_CONNECTIONS);
+  server.on("connection", (socket) => void limiter.enter(socket));
   await new Promise<void>((resolve, reject) => {
-    // Later errors concern single connections that could not be accepted.
+    // Errors after the server listens concern single connections that could not be accepted, and are ignored.
     server.on("error", (cause) => reject(new ListenError(host, port, cause)));
     server.listen(port, host, resolve);
   });
@@ -64,21 +64,21 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   };
 }
 
-/** For a further one the oldest is closed. */
+/** At this limit, a new connection evicts the oldest one. */
 const MAX_CONNECTIONS = 64;
-/** Probes inside a network use names that nobody has told this node. */
-const FOR_PROBES = ["/healthz", "/readyz", "/metrics"];
+/** These paths accept any Host header on a non-loopback address, because probes use names that the node does not know. */
+const PROBE_PATHS = ["/healthz", "/readyz", "/metrics"];
 
-async function answer(options: HttpOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
+async function handle(options: HttpOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
   if (request.method !== "GET" && request.method !== "HEAD") {
     response.setHeader("allow", "GET, HEAD");
     return send(response, 405, "text/plain", "only GET and HEAD\n");
   }
   const [path = "/"] = (request.url ?? "/").split("?");
   const isLocal = isLoopback(request.socket.localAddress ?? "");
-  if (isForeign(request.headers.host, options.names) && (isLocal || !FOR_PROBES.includes(path))) {
+  if (isUnknownHost(request.headers.host, options.names) && (isLocal || !PROBE_PATHS.includes(path))) {
     const port = request.socket.localPort;
-    return send(response, 403, "text/plain", `this node has another name; call it by its address, with port ${port}\n`);
+    return send(response, 403, "text/plain", `unknown host name; use this node's IP address, with port ${port}\n`);
   }
   switch (path) {
     case "/":
@@ -94,16 +94,21 @@ async function answer(options: HttpOptions, request: IncomingMessage, response: 
     case "/metrics":
       return send(response, 200, options.metrics.contentType, await options.metrics.text());
     default:
-      return send(response, 404, "text/plain", "there are /, /cluster, /healthz, /readyz, /status and /metrics\n");
+      return send(
+        response,
+        404,
+        "text/plain",
+        "not found; the paths are /, /cluster, /healthz, /readyz, /status and /metrics\n",
+      );
   }
 }
 
 /**
- * Whether a browser may have come here for somebody else's page: a site can let its own name point to this machine, and then
- * read what is here (DNS rebinding). It cannot do so with an address or localhost.
+ * Detects DNS rebinding, in which a web site points its own name at this machine so that its page can read from this server. That
+ * attack needs a host name, so IP addresses and localhost are safe.
  */
-function isForeign(header: string | undefined, names: readonly string[]): boolean {
-  // No browser leaves it out.
+function isUnknownHost(header: string | undefined, names: readonly string[]): boolean {
+  // Browsers always send a Host header.
   if (header === undefined) return false;
   const host = header
     .replace(/:\d+$/, "")
@@ -114,7 +119,7 @@ function isForeign(header: string | undefined, names: readonly string[]): boolea
 
 const isLoopback = (address: string): boolean => address === "::1" || /^(::ffff:)?127\./.test(address);
 
-/** The page loads nothing from elsewhere, and nobody may frame it. */
+/** The content security policy: the page loads nothing from other origins and cannot be framed. */
 const POLICY =
   "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; img-src data:; " +
   "frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
@@ -124,11 +129,11 @@ async function sendPage(response: ServerResponse): Promise<void> {
   send(response, 200, "text/html; charset=utf-8", await builtPage());
 }
 
-/** Beside this module in a built package; in the sources, where the build puts it. */
+/** Reads the dashboard page: next to this module in a built package, or from dist/ when running from the sources. */
 async function builtPage(): Promise<string> {
-  for (const place of ["page.html", "../dist/server/page.html"]) {
+  for (const candidate of ["page.html", "../dist/server/page.html"]) {
     try {
-      return await readFile(new URL(place, import.meta.url), "utf8");
+      return await readFile(new URL(candidate, import.meta.url), "utf8");
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
     }

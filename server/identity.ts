@@ -1,3 +1,7 @@
+// The file node.json identifies a data directory: its cluster, node id, members and engine, and a random id, the incarnation.
+// It also records the incarnations of the peers and the newest log file of each group. With these a node detects that it was
+// started on the wrong directory, that log files are missing, or that a peer has lost its data. See admission.ts.
+
 import { join } from "node:path";
 
 import { errorOf, KvraftError, randomBytes, type Disk, type Runtime } from "../runtime/index.js";
@@ -8,11 +12,11 @@ import { Directory, DiskFailedError, DiskFullError, isDiskFull, type LogWitness 
 /** The directory holds the data of another node, or of another cluster. Nothing was changed. Code `WRONG_DIRECTORY`. */
 export class WrongDirectoryError extends errorOf("WRONG_DIRECTORY") {}
 
-/** What a node remembers of another one. */
+/** A node's persistent record of one peer. */
 export interface KnownPeer {
-  /** Of that node's data directory. */
+  /** The incarnation of the peer's data directory. */
   readonly incarnation: string;
-  /** Whether the one who remembers was not admitted itself when they met: see admission.ts. */
+  /** Whether the recording node was itself not yet admitted when it met the peer; see admission.ts. */
   readonly metFresh: boolean;
 }
 
@@ -20,18 +24,18 @@ interface Content {
   readonly format: 1;
   readonly clusterId: string;
   readonly myid: number;
-  /** Ids of all nodes, ascending. Data of version 0.1 refer to them by their place in this list. */
+  /** The ids of all nodes, in ascending order. Data of version 0.1 refer to a node by its index in this list. */
   readonly nodes: readonly number[];
-  /** Whose log it is. Absent in directories from the time when there was only Raft. */
+  /** The engine that wrote the logs. If it is absent, the engine is Raft. */
   readonly engine?: string;
-  /** Drawn when the directory was made: a new directory for the same node has another one. */
+  /** A random id that is generated with the directory, so a new directory for the same node has a different one. */
   readonly incarnation: string;
   /** Whether this node may take part in elections. */
   readonly admitted: boolean;
   readonly peers: Readonly<Record<string, KnownPeer>>;
-  /** The node that knew this one with other data when it asked to be admitted. */
+  /** The id of the peer that refused this node's admission because it knew another incarnation. */
   readonly witness?: number;
-  /** The number of the newest file in the log of each group that has begun: what is listed and gone was lost. */
+  /** The number of the newest log file of each group that has one. If a listed file is missing, data were lost. */
   readonly groups?: Readonly<Record<string, number>>;
 }
 
@@ -41,57 +45,63 @@ type StoredContent = Omit<Content, Added> & Partial<Pick<Content, Added>>;
 const INCARNATION_BYTES = 12;
 const FILE = "node.json";
 
-/** Whose a data directory is, kept in its file node.json; in memory where nothing is kept. */
+/** The identity of a data directory, stored in its file node.json. A node without persistence keeps it in memory. */
 export class Identity {
   readonly directory: string;
-  /** Whether there is a directory: who keeps nothing is another one after each start, and is not held to it. */
-  readonly isKept: boolean;
+  /** Whether the node has a data directory. Without one it gets a new incarnation at each start, and peers do not check it. */
+  readonly isPersistent: boolean;
   readonly #disk: Disk;
   #content: Content;
-  /** Groups whose logs have a new file, until that is remembered. */
+  /** The newest log file of each group, including those that node.json does not record yet. */
   #newest: Record<string, number> = {};
-  #noting: Promise<void> | null = null;
-  /** Changes wait for each other: each builds on what the last one has made durable. */
+  #pendingRecord: Promise<void> | null = null;
+  /** Serializes the changes, so that each builds on what the previous one made durable. */
   #lastChange: Promise<unknown> = Promise.resolve();
 
-  private constructor(directory: string, disk: Disk, isKept: boolean, content: Content) {
+  private constructor(directory: string, disk: Disk, isPersistent: boolean, content: Content) {
     this.directory = directory;
-    this.isKept = isKept;
+    this.isPersistent = isPersistent;
     this.#disk = disk;
     this.#content = content;
   }
 
   /**
-   * Reads who the directory belongs to, or writes it at the first start. With another cluster's, another node's or
-   * another list of nodes, what is stored would be taken for something that it is not.
-   * @throws WrongDirectoryError; ConfigError where it is no directory that can be written to; DiskFullError
+   * Reads node.json, or creates it at the first start. It must match the configuration, because data of another cluster, node or
+   * member list would be misinterpreted.
+   * @throws WrongDirectoryError; ConfigError if the path is not a writable directory; DiskFullError
    */
   static async open(config: ResolvedNode, runtime: Runtime, disk: Disk): Promise<Identity> {
-    const { dataDir, myid, clusterId, nodes, engine, enableDataPersistence: isKept } = config;
+    const { dataDir, myid, clusterId, nodes, engine, enableDataPersistence: isPersistent } = config;
     const directory = join(dataDir, `node-${myid}`);
     const ids = nodes.map(({ id }) => id);
-    const incarnation = drawIncarnation(runtime);
-    const found = isKept ? await read(directory, disk) : null;
+    const incarnation = randomIncarnation(runtime);
+    const found = isPersistent ? await read(directory, disk) : null;
     if (found !== null) {
       check(directory, found, { clusterId, myid, nodes: ids, engine });
-      // Earlier versions let others look into it.
+      // Restrict the permissions, because earlier versions left the directory readable by other users.
       await makeDirectory(directory, disk);
-      // The file may lack what was added after it was written. A node that has data has taken part before.
+      // A file from an earlier version may lack these fields. A node that has data was admitted before.
       const admitted = found.admitted ?? (await holdsData(directory, disk));
       const groups = found.groups ?? (await oldestLogs(directory, disk));
-      const identity = new Identity(directory, disk, isKept, { incarnation, peers: {}, ...found, admitted, groups });
-      // Before anything is opened: who finds a damaged log will be told to remove it, and then it must be missed.
+      const identity = new Identity(directory, disk, isPersistent, {
+        incarnation,
+        peers: {},
+        ...found,
+        admitted,
+        groups,
+      });
+      // Record the logs before opening them. If the operator removes a corrupt one, the next start must notice.
       if (found.incarnation === undefined || found.groups === undefined) await identity.#save(identity.#content);
       return identity;
     }
-    if (isKept && (await holdsData(directory, disk))) {
+    if (isPersistent && (await holdsData(directory, disk))) {
       throw new WrongDirectoryError(
-        `${join(directory, FILE)} is gone, but the data that it describes are there: it says whose they are and what has ` +
-          `written them; ${repair(directory)}`,
+        `${join(directory, FILE)} is missing, but the directory holds data; the file records which node and engine ` +
+          `wrote them; ${repair(directory)}`,
       );
     }
-    // Who is alone has nobody to ask, and who keeps nothing has nothing to lose.
-    const admitted = ids.length === 1 || !isKept;
+    // A single node has no peer to ask, and a node without persistence has nothing to lose.
+    const admitted = ids.length === 1 || !isPersistent;
     const content: Content = {
       format: 1,
       clusterId,
@@ -103,8 +113,8 @@ export class Identity {
       peers: {},
       groups: {},
     };
-    if (isKept) await makeDirectory(directory, disk);
-    const identity = new Identity(directory, disk, isKept, content);
+    if (isPersistent) await makeDirectory(directory, disk);
+    const identity = new Identity(directory, disk, isPersistent, content);
     await identity.#save(content);
     return identity;
   }
@@ -117,12 +127,12 @@ export class Identity {
     return this.#content.admitted;
   }
 
-  /** Who has refused this node for its data being lost; null: nobody, or it was admitted since. */
+  /** The id of the peer that refused this node for data loss. It is null if none did, or if the node was admitted since. */
   get witness(): number | null {
     return this.#content.witness ?? null;
   }
 
-  /** @throws DiskFullError: try again; DiskFailedError. Nothing has changed then. */
+  /** Persists that this node may vote. @throws DiskFullError, which can be retried; DiskFailedError. Nothing has changed then. */
   admit(): Promise<void> {
     return this.#change(() => {
       const { witness: _, ...rest } = this.#content;
@@ -130,59 +140,62 @@ export class Identity {
     });
   }
 
-  /** It holds also after a restart, when the witness may be away. @throws as `admit` */
+  /** Persists the refusal, so that it holds after a restart even if the witness is down. @throws as `admit` */
   refuse(witness: number): Promise<void> {
     return this.#change(() => this.#save({ ...this.#content, witness }));
   }
 
-  /** Remembers how far the log of a group has come, so that the loss of its newest files is noticed. */
+  /** Returns the hook with which a group's storage records its newest log file, so that the loss of that file is detected. */
   witnessOf(group: string): LogWitness {
-    const newest = this.isKept ? (this.#content.groups?.[group] ?? 0) : 0;
-    return { newest, note: (newer) => this.#note(group, newer) };
-  }
-
-  /** Many groups may begin at the same time: what comes while the file is being written goes into the next one together. */
-  #note(group: string, newest: number): Promise<void> {
-    this.#newest[group] = newest;
-    this.#noting ??= this.#change(() => {
-      this.#noting = null;
-      return this.#save({ ...this.#content, groups: { ...this.#content.groups, ...this.#newest } });
-    });
-    return this.#noting;
+    const newest = this.isPersistent ? (this.#content.groups?.[group] ?? 0) : 0;
+    return { newest, note: (newer) => this.#recordNewest(group, newer) };
   }
 
   /**
-   * The user wants what is lost to be replaced. Where it is the whole log of one of these groups, the node becomes another one,
-   * with the rest of its data: it must ask to be admitted, and the others forget what it had acknowledged. Returns an error
-   * where nothing is lost: the option is for a single start, and would one day replace what was only not there.
+   * Records a group's newest log file. Many groups may start at once, so updates during a write are batched into the next one.
+   */
+  #recordNewest(group: string, newest: number): Promise<void> {
+    this.#newest[group] = newest;
+    this.#pendingRecord ??= this.#change(() => {
+      this.#pendingRecord = null;
+      return this.#save({ ...this.#content, groups: { ...this.#content.groups, ...this.#newest } });
+    });
+    return this.#pendingRecord;
+  }
+
+  /**
+   * Handles `replaceLostData`. If the whole log of one of these groups is missing, the node takes a new incarnation and keeps its
+   * other data. It must then seek admission again, and the peers forget what it had acknowledged. Returns an error if nothing is
+   * missing: the option is meant for one start, and if left on it could one day replace data that are only temporarily
+   * unavailable.
    * @throws as `admit`
    */
   async replaceLost(groups: readonly string[], runtime: Runtime): Promise<ConfigError | null> {
-    if (!this.isKept) return null;
+    if (!this.isPersistent) return null;
     const begun = groups.filter((group) => (this.#content.groups?.[group] ?? 0) > 0);
     const present = await Promise.all(begun.map((group) => holdsLog(join(this.directory, group), this.#disk)));
     const lost = begun.filter((_, i) => !present[i]);
     if (lost.length === 0) {
       // A node that is not admitted lacks everything that the others have.
       if (!this.isAdmitted) return null;
-      const what = `nothing is missing in ${this.directory}; start this node without it`;
+      const what = `nothing is missing in ${this.directory}; start this node without this setting`;
       return new ConfigError("replaceLostData", `replaceLostData: ${what}`);
     }
     await this.#change(() => {
       const kept = Object.entries(this.#content.groups ?? {}).filter(([group]) => !lost.includes(group));
-      const incarnation = drawIncarnation(runtime);
+      const incarnation = randomIncarnation(runtime);
       return this.#save({ ...this.#content, incarnation, admitted: false, groups: Object.fromEntries(kept) });
     });
     return null;
   }
 
-  /** As node `id` is remembered; null where they have not met. */
+  /** Returns the recorded incarnation of node `id`, or null if the two nodes have not met. */
   incarnationOf(id: number): string | null {
     return this.#content.peers[id]?.incarnation ?? null;
   }
 
   /**
-   * Remembers node `id`, durably, unless it is known already; `replace` forgets what was known. Returns what is known now.
+   * Persists the incarnation of node `id`, unless one is already recorded; `replace` overwrites it. Returns the resulting record.
    * @throws as `admit`
    */
   meet(id: number, incarnation: string, replace: boolean): Promise<KnownPeer> {
@@ -190,13 +203,13 @@ export class Identity {
       const { peers, admitted } = this.#content;
       const known = peers[id];
       if (known !== undefined && (!replace || known.incarnation === incarnation)) return known;
-      const met: KnownPeer = { incarnation, metFresh: !admitted || !this.isKept };
+      const met: KnownPeer = { incarnation, metFresh: !admitted || !this.isPersistent };
       await this.#save({ ...this.#content, peers: { ...peers, [id]: met } });
       return met;
     });
   }
 
-  /** Waits for changes that have begun. */
+  /** Waits for the changes in progress. */
   async close(): Promise<void> {
     await this.#lastChange;
   }
@@ -207,9 +220,9 @@ export class Identity {
     return done;
   }
 
-  /** What is remembered counts only once it is durable: the answer to another node may depend on it. */
+  /** Writes node.json. The new content takes effect only once it is durable, because a reply to a peer may depend on it. */
   async #save(content: Content): Promise<void> {
-    if (this.isKept) {
+    if (this.isPersistent) {
       const text = `${JSON.stringify(content, null, 2)}\n`;
       try {
         const file = await new Directory(this.directory, this.#disk).create(FILE, [Buffer.from(text)]);
@@ -229,7 +242,7 @@ function repair(directory: string): string {
   );
 }
 
-function drawIncarnation(runtime: Runtime): string {
+function randomIncarnation(runtime: Runtime): string {
   return Buffer.from(randomBytes(runtime, INCARNATION_BYTES)).toString("hex");
 }
 
@@ -251,7 +264,7 @@ function check(
   if (String(found.nodes) !== String(expected.nodes)) throw differs("a cluster of nodes", found.nodes, expected.nodes);
 }
 
-/** Whose data node.json in `directory` says they are; null where none can be read. */
+/** Returns the engine that node.json in `directory` names, or null if the file cannot be read. */
 export async function engineOf(directory: string, disk: Disk): Promise<string | null> {
   try {
     const found = await read(directory, disk);
@@ -266,7 +279,7 @@ function engineIn({ engine = "raft" }: Pick<Content, "engine">): string {
   return engine;
 }
 
-/** node.json comes before all else: without it nothing can be there that this node has written. */
+/** Whether any group has a log here. A node writes node.json first, so a log without that file means that the file was lost. */
 async function holdsData(directory: string, disk: Disk): Promise<boolean> {
   const groups = await namesIn(directory, disk);
   const found = await Promise.all(groups.map((group) => holdsLog(join(directory, group), disk)));
@@ -277,14 +290,14 @@ async function holdsLog(directory: string, disk: Disk): Promise<boolean> {
   return (await namesIn(directory, disk)).some((name) => /^(wal|snapshot)-\d/.test(name));
 }
 
-/** The number of the oldest file in each group's log. */
+/** Returns the number of the oldest log file of each group. */
 async function oldestLogs(directory: string, disk: Disk): Promise<Record<string, number>> {
   const found: Record<string, number> = {};
   for (const group of await namesIn(directory, disk)) {
     const names = await namesIn(join(directory, group), disk);
     const numbers = names.flatMap((name) => Number(/^wal-(\d+)/.exec(name)?.[1] ?? []));
     if (numbers.length === 0) continue;
-    // The last run may have ended before the name was durable.
+    // The previous run may have crashed before the file's directory entry was durable.
     await disk.syncDirectory(join(directory, group)).catch((error: unknown) => {
       throw isDiskFull(error) ? new DiskFullError(directory, error) : new DiskFailedError(directory, error);
     });
@@ -293,7 +306,7 @@ async function oldestLogs(directory: string, disk: Disk): Promise<Record<string,
   return found;
 }
 
-/** None where it is not there, not a directory, or not ours to read. */
+/** Lists a directory. Returns an empty list if the path is missing, not a directory or not readable. */
 function namesIn(directory: string, disk: Disk): Promise<string[]> {
   return disk.list(directory).catch(() => []);
 }
@@ -308,7 +321,7 @@ async function makeDirectory(path: string, disk: Disk): Promise<void> {
 
 function unusable(path: string, error: unknown): ConfigError {
   const { code } = error as NodeJS.ErrnoException;
-  const message = `dataDir: ${path} cannot be used (${code}); name a directory that this process may write to`;
+  const message = `dataDir: ${path} cannot be used (${code}); choose a directory that this process may write to`;
   return new ConfigError("dataDir", message);
 }
 
@@ -325,7 +338,7 @@ async function read(directory: string, disk: Disk): Promise<StoredContent | null
     return JSON.parse(Buffer.from(content).toString()) as StoredContent;
   } catch {
     throw new WrongDirectoryError(
-      `${file} is damaged, which says whose the data beside it are and what has written them; ${repair(directory)}`,
+      `${file} is damaged; it records which node and engine wrote the data next to it; ${repair(directory)}`,
     );
   }
 }

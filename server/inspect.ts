@@ -6,8 +6,8 @@ import { engineOf } from "./identity.js";
 import { inspect as inspectStorage, nodeDisk, type Inspection } from "../storage/index.js";
 
 /**
- * Reads the directory of one group of a node, without changing it or asking for its lock. What a running node is writing
- * may look torn. The node's own file in the directory above says which engine has written it; without that nobody knows.
+ * Reads the directory of one group without modifying or locking it, so a write in progress on a running node may look torn. The
+ * engine is taken from node.json in the parent directory, and is unknown without that file.
  */
 export async function inspect(dir: string): Promise<Inspection> {
   const engine = await engineOf(dirname(resolve(dir)), nodeDisk);

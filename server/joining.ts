@@ -13,19 +13,20 @@ interface JoiningOptions {
   readonly logger: Logger;
 }
 
-/** How the nodes of a cluster get to know each other: see admission.ts for the rules. */
+/** Connects the admission protocol of admission.ts to a node's RPCs, as both caller and handler. */
 export class Joining {
   readonly #options: JoiningOptions;
-  /** Nodes that have come with other data than before, and with which. */
-  readonly #strangers = new Map<number, string>();
+  /** The peers that were logged for returning with a different incarnation, with that incarnation. */
+  readonly #reported = new Map<number, string>();
 
   constructor(options: JoiningOptions) {
     this.#options = options;
   }
 
   /**
-   * Asks the others whether this node may vote, where that is not known, and tells them that it exists. Ends when all know it,
-   * or `signal` is aborted. @throws DataLostError
+   * Seeks admission if this node is not admitted yet, and then introduces it to its peers. Resolves when all peers know it, or
+   * when `signal` is aborted.
+   * @throws DataLostError
    */
   async join(replace: boolean, signal: AbortSignal): Promise<void> {
     const { identity, myid, peers, clock, logger } = this.#options;
@@ -35,32 +36,32 @@ export class Joining {
       replace,
       peers: peers.ids.map((id) => ({
         id,
-        meet: (isReplacing) => peers.ask(id, `${PEER_SERVICE}.Meet`, [myid, identity.incarnation, isReplacing]),
+        meet: (isReplacing) => peers.call(id, `${PEER_SERVICE}.Meet`, [myid, identity.incarnation, isReplacing]),
         isConnected: () => peers.isConnected(id),
       })),
       statusOf: async (id) => {
-        const reply = await peers.ask<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
+        const reply = await peers.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
         return reply?.ok ? reply.status : null;
       },
-      transfer: (id, group, target) => peers.ask(id, `${NODE_SERVICE}.Transfer`, [group, target]),
+      transfer: (id, group, target) => peers.call(id, `${NODE_SERVICE}.Transfer`, [group, target]),
       clock,
       logger,
       signal,
     };
     if (!identity.isAdmitted) await seekAdmission(options);
-    // Also to those who were away: they must remember this node, and may know it with other data.
+    // Peers that were down must also record this node, and they may know it under another incarnation.
     if (identity.isAdmitted) await introduce(options);
   }
 
-  /** Another node introduces itself. @throws InvalidArgumentError where there is no such node */
+  /** Handles a peer's introduction. @throws InvalidArgumentError if `id` is not a peer. */
   async meet(id: number, incarnation: string, replace: boolean): Promise<MeetReply> {
     const { identity, myid, peers, logger } = this.#options;
-    if (!peers.ids.includes(id)) throw new InvalidArgumentError(`node ${id} is none of the others of node ${myid}`);
+    if (!peers.ids.includes(id)) throw new InvalidArgumentError(`node ${id} is not a peer of node ${myid}`);
     const known = await identity.meet(id, incarnation, replace);
-    // It asks again and again.
-    if (known.incarnation !== incarnation && this.#strangers.get(id) !== incarnation) {
-      this.#strangers.set(id, incarnation);
-      logger.error({ id }, `node ${id} has come with other data than before: it must not vote`);
+    // The peer keeps retrying, so log each incarnation only once.
+    if (known.incarnation !== incarnation && this.#reported.get(id) !== incarnation) {
+      this.#reported.set(id, incarnation);
+      logger.error({ id }, `node ${id} has returned with a different data directory, so it must not vote`);
     }
     return { incarnation: identity.incarnation, known, isRefused: identity.witness !== null };
   }

@@ -1,19 +1,19 @@
 import type { GroupStatus, NodeStatus } from "./status.js";
 
-// How busy a cluster is, from what its nodes say at two moments. The page of a node and `kvraft status --watch` share it, so
-// it uses nothing of Node.
+// Computes throughput and latency from two samples of the nodes' statuses. The dashboard shares this module with `kvraft status
+// --watch`, so it must not use Node.js APIs.
 
-/** Upper bounds of the latencies that a node counts, in milliseconds; a last count holds all above. */
+/** The upper bounds of the latency histogram's buckets, in milliseconds. One more bucket counts everything above. */
 export const LATENCY_STEPS_MS = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000] as const;
 
-/** What one node said, or why it said nothing. */
+/** One node's status, or the reason why it did not reply. */
 export type Sample =
   | { readonly id: number; readonly address: string; readonly status: NodeStatus; readonly error: null }
   | { readonly id: number; readonly address: string; readonly status: null; readonly error: string };
 
 export interface Load {
   readonly perSecond: number;
-  /** Null where nothing was answered. */
+  /** The median latency, or null if no operation completed. */
   readonly p50Ms: number | null;
   readonly p99Ms: number | null;
 }
@@ -22,12 +22,12 @@ export interface NodeView {
   readonly id: number;
   readonly address: string;
   readonly group: GroupStatus | null;
-  /** Committed entries that are not in the state of this node yet; null where it does not answer. */
+  /** The number of committed entries that this node has not applied yet, or null if it did not reply. */
   readonly lag: number | null;
   readonly trouble: string | null;
 }
 
-/** A group of a cluster at one moment. */
+/** The state of one group across the cluster at one moment. */
 export interface GroupView {
   readonly leader: number | null;
   readonly term: number;
@@ -50,7 +50,7 @@ export function viewOf(samples: readonly Sample[], name: string): GroupView {
   };
 }
 
-/** What all nodes answered between two moments, `seconds` apart. */
+/** Returns the throughput and latency over all nodes between two samples that are `seconds` apart. */
 export function loadBetween(
   before: readonly Sample[],
   after: readonly Sample[],
@@ -61,7 +61,7 @@ export function loadBetween(
   for (const [i, { status }] of after.entries()) {
     const now = status?.groups[group]?.answered?.[kind];
     const earlier = before[i]?.status;
-    // Who did not answer then may have counted for hours.
+    // Skip a node without an earlier sample, because its counters may cover hours.
     if (now === undefined || !earlier) continue;
     const isSameRun = earlier.pid === status?.pid && earlier.uptimeMs <= status.uptimeMs;
     const then = isSameRun ? earlier.groups[group]?.answered?.[kind] : undefined;
@@ -73,11 +73,11 @@ export function loadBetween(
   return { perSecond: operations / seconds, p50Ms: quantile(counts, 0.5), p99Ms: quantile(counts, 0.99) };
 }
 
-/** Within a step the latencies count as evenly spread. */
-function quantile(counts: readonly number[], part: number): number | null {
+/** Estimates a quantile from a histogram, with linear interpolation within a bucket. */
+function quantile(counts: readonly number[], fraction: number): number | null {
   const total = counts.reduce((sum, count) => sum + count, 0);
   if (total === 0) return null;
-  let left = total * part;
+  let left = total * fraction;
   for (const [step, count] of counts.entries()) {
     const from = LATENCY_STEPS_MS[step - 1] ?? 0;
     const to = LATENCY_STEPS_MS[step] ?? from;
@@ -87,7 +87,7 @@ function quantile(counts: readonly number[], part: number): number | null {
   return LATENCY_STEPS_MS.at(-1) as number;
 }
 
-/** The command that hands leadership of a group to another node, from any folder. */
+/** Returns a command line that transfers leadership of a group. It lists the nodes, so it works from any folder. */
 export function transferCommand(samples: readonly Sample[], group: string): string {
   const nodes = samples.map(({ id, address }) => `${id}=${address}`).join(",");
   return `npx kvraft transfer${group === "kv" ? "" : ` --group ${group}`} --nodes ${nodes}`;

@@ -3,13 +3,13 @@ import { RemoteError, type CallHint, type ClientEnd, type Server } from "../labr
 import { StoppedError } from "../service/index.js";
 import { RefusedError, type TcpEnd } from "../transport/index.js";
 
-/** An end to a server in this process. */
+/** Returns an end that calls a server in this process. */
 export function localEnd(server: Server): ClientEnd {
   const call = async <Reply>(method: string, args: unknown): Promise<Reply | null> => {
     const handler = server.accept(method);
     if (handler instanceof RemoteError) throw handler;
     try {
-      // A copy, because an answer may be a part of the state. The handlers of services keep nothing of their arguments.
+      // Copy the reply, because it may alias the state. The arguments need no copy, because handlers do not retain them.
       return decode(encode(await handler(args), "the reply")) as Reply;
     } catch (cause) {
       throw new RemoteError("HANDLER_FAILED", `the handler of "${method}" failed: ${String(cause)}`, { cause });
@@ -19,8 +19,8 @@ export function localEnd(server: Server): ClientEnd {
 }
 
 /**
- * Why trying again will not help a caller: it has no connection, and most of the nodes refuse it. A new error each time, for
- * it will say what became of a write. Null where trying again may help.
+ * Returns a RefusedError if the caller has no connection and most nodes refuse it, so that retrying cannot help; otherwise null.
+ * Each call creates a new error, because the client records on it whether a write may have been applied.
  */
 export function refusalOf(nodes: Iterable<TcpEnd>): RefusedError | null {
   const errors = Array.from(nodes, (node) => node.state().error);
@@ -30,10 +30,10 @@ export function refusalOf(nodes: Iterable<TcpEnd>): RefusedError | null {
   return new RefusedError(first.reason, first.message);
 }
 
-/** An end whose calls fail, instead of being tried again for ever, once `hopeless` says why they are in vain. */
-export function unlessHopeless(end: ClientEnd, hopeless: () => Error | null): ClientEnd {
+/** Wraps an end so that a call without a reply throws the error from `fatalError`, if there is one, instead of being retried. */
+export function withFailFast(end: ClientEnd, fatalError: () => Error | null): ClientEnd {
   const check = <Reply>(reply: Reply | null): Reply | null => {
-    const reason = reply === null ? hopeless() : null;
+    const reason = reply === null ? fatalError() : null;
     if (reason !== null) throw reason;
     return reply;
   };
@@ -43,13 +43,13 @@ export function unlessHopeless(end: ClientEnd, hopeless: () => Error | null): Cl
   };
 }
 
-/** An end for a client that goes with its owner: after that its calls fail, instead of being tried again for ever. */
+/** Wraps an end so that its calls fail once its owner is closed, instead of being retried forever. */
 export function untilClosed(end: ClientEnd, owner: { readonly name: string; readonly isClosed: boolean }): ClientEnd {
   return {
     ...end,
     call: (method, args, hint) => {
       if (!owner.isClosed) return end.call(method, args, hint);
-      return Promise.reject(new StoppedError(`${owner.name} was closed before this call had its answer`));
+      return Promise.reject(new StoppedError(`${owner.name} was closed before this call completed`));
     },
   };
 }

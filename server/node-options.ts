@@ -6,36 +6,38 @@ import type { AnyStateMachine, GroupSettings } from "./group.js";
 import type { GroupWatcher } from "./observer.js";
 import type { Logger, TransportLimits } from "../transport/index.js";
 
-/** The settings of a configuration file, and what only a program can give. */
+/** The settings of a configuration file, plus the options that only a program can pass. */
 export interface NodeOptions extends NodeConfig, DeprecatedNodeOptions {
-  /** Groups with a state machine of the user's, by name: the same names on every node. */
+  /** The groups with a custom state machine, by name. Every node needs the same names. */
   readonly stateMachines?: Readonly<Record<string, AnyStateMachine | OpaqueOnePieceMachine>>;
-  /** Settings of such groups, by name. */
+  /** The settings of the groups in `stateMachines`, by name. */
   readonly groupSettings?: Readonly<Record<string, GroupSettings>>;
-  /** Measure latencies, for `metrics()`. Default: true where there is an `httpPort`. */
+  /** Whether to measure latencies for `metrics()`. The default is true if `httpPort` is set. */
   readonly measure?: boolean;
-  /** Of pino's shape. Default: silence. */
+  /** A pino-compatible logger. By default nothing is logged. */
   readonly logger?: Logger;
   readonly runtime?: Runtime;
-  /** Default: the file system of this machine. */
+  /** The disk implementation. The default is the real file system. */
   readonly disk?: Disk;
-  /** Default: the TCP of this machine. */
+  /** The socket implementation. The default is real TCP. */
   readonly sockets?: Sockets;
   readonly limits?: Partial<TransportLimits>;
-  /** For tests: who watches a group from within, by its name. */
+  /** For tests: returns hooks into the storage, engine and state machine of the named group. */
   readonly watch?: (group: string) => GroupWatcher | undefined;
 }
 
 export interface NodeEvents {
-  /** A group's leader, by id, is known or has changed; null: it is not known now. */
+  /** A group's leader has changed. `leader` is its node id, or null while no leader is known. */
   leader: [{ group: string; leader: number | null; term: number }];
   /** A group has a new snapshot: its own (`isInstalled` false), or the leader's. */
   snapshot: [{ group: string; index: number; bytes: number; isInstalled: boolean }];
-  /** Calls of this node's own clients have had no answer for three seconds, and why. They are still being tried. */
+  /**
+   * Calls of this node's own clients have had no reply for three seconds. The event has the reason; the calls are still retried.
+   */
   waiting: [{ group: string } & Waiting];
   /**
-   * A group has stopped: its disk failed, its state machine threw, its data were lost. The other groups go on. As Node
-   * has it, an error that nobody listens to ends the process.
+   * A group has stopped because its disk failed, its state machine threw or its data were lost. Other groups keep running. As
+   * usual in Node.js, an "error" event without a listener crashes the process.
    */
   error: [error: Error, group: string];
 }

@@ -1,3 +1,7 @@
+// `KvNode` assembles one server. It starts in this order: identity (node.json), connections to peers, groups, the listener, the
+// HTTP server, and then admission in the background. A graceful shutdown closes the node's own clients, transfers leadership,
+// drains the requests in flight, and closes the storage.
+
 import { EventEmitter } from "node:events";
 
 import { InvalidArgumentError, KvraftError, realRuntime, withDeadline } from "../runtime/index.js";
@@ -33,27 +37,27 @@ import { nodeDisk } from "../storage/index.js";
 import { listen, Memory, resolveLimits, silentLogger } from "../transport/index.js";
 import type { Logger, TransportLimits, TransportServer } from "../transport/index.js";
 
-const DRAIN_PART = 0.3;
+const DRAIN_FRACTION = 0.3;
 const CLERK_CLOSE_MS = 500;
 const DISK_CLOSE_MS = 5000;
-/** Of an operator's question that needs a leader. */
-const LIMIT = { timeoutMs: 5000 };
+/** The timeout of admin requests that need a leader. */
+const ADMIN_DEADLINE = { timeoutMs: 5000 };
 
-/** One node of a cluster, in this process. Close it, or the process does not end. */
+/** One node of a cluster, running in this process. Close it, or the process does not exit. */
 export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable {
   readonly id: number;
   readonly #config: ResolvedNode;
   readonly #options: Pick<NodeOptions, "groupSettings" | "watch" | "services" | "maxRaftStates">;
-  /** Of the groups that are no key/value stores. */
+  /** The state machines of the groups that are not key/value stores. */
   readonly #stateMachines: Readonly<Record<string, AnyStateMachine>>;
-  /** Null where nobody proves who it is. */
+  /** The replicated users, or null if the cluster has no authentication. */
   readonly #users: UserStore | null;
   readonly #access: Access;
   readonly #runtime: Runtime;
   readonly #sockets: Sockets | undefined;
   readonly #logger: Logger;
   readonly #limits: Partial<TransportLimits> | undefined;
-  /** Of all connections, whoever has made them. */
+  /** The memory budget that all connections share, inbound and outbound. */
   readonly #memory: Memory;
   readonly #disk: Disk;
   readonly #startedAt: number;
@@ -64,9 +68,9 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   readonly #metrics: NodeMetrics | undefined;
   #identity: Identity | undefined;
   /** Aborted by close(). */
-  readonly #ending = new AbortController();
-  /** Events of the time before the node has started. */
-  #untold: (() => void)[] | null = [];
+  readonly #shutdown = new AbortController();
+  /** Buffers events until the node has started, and is null afterwards. */
+  #earlyEvents: (() => void)[] | null = [];
   #transport: TransportServer | undefined;
   #http: HttpServer | undefined;
   #closing: Promise<void> | undefined;
@@ -92,32 +96,31 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     if (options.measure ?? config.http !== undefined) this.#metrics = new NodeMetrics(() => this.status());
   }
 
-  /** Where it listens. */
+  /** The address that the node listens on. */
   get address(): { readonly host: string; readonly port: number } {
     return this.#started().address;
   }
 
-  /** Where its HTTP server listens; null where it has none. */
+  /** The address of the node's HTTP server, or null if it has none. */
   get httpAddress(): { readonly host: string; readonly port: number } | null {
     return this.#http?.address ?? null;
   }
 
-  /** A client of the first key/value group. It asks this node first, and the others where that does not lead. */
+  /** A client of the first key/value group. It tries this node first, and the others if this node is not the leader. */
   get clerk(): Clerk {
     const [first] = this.#config.groups;
     if (first === undefined) throw new InvalidArgumentError("this node has no key/value group; name one in groups");
     return this.clerkOf(first);
   }
 
-  /** A client of a key/value group; the same one each time. Closed with the node: calls without answer fail (STOPPED). */
+  /** Returns the client of a key/value group, the same one each time. Closing the node fails its pending calls with STOPPED. */
   clerkOf(group: string): Clerk {
     return this.#clients.clerkOf(this.#group(group));
   }
 
   /**
-   * A client of a group with the user's state machine, as `stateMachines` named it; the same one each time. Its commands,
-   * questions and answers are plain data. submit() and ask() work on any node, and wait until there is a leader. Closed with
-   * the node.
+   * Returns the client of a group in `stateMachines`, the same one each time. Its commands, queries and results are plain data.
+   * `submit` and `query` work on any node, and wait until there is a leader. The client is closed with the node.
    */
   rsm<C, R, Q = never, A = unknown>(group: string): GroupClient<C, R, Q, A> {
     return this.#clients.clientOf(this.#group(group)) as unknown as GroupClient<C, R, Q, A>;
@@ -129,14 +132,14 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       runtime: this.#runtime,
       maxBytes: resolveLimits(this.#limits).maxClientFrameBytes,
       onWaiting: (group, waiting) => {
-        this.#logger.warn({ group, ...waiting }, "calls have no answer yet");
-        this.#tell(() => this.emit("waiting", { group, ...waiting }));
+        this.#logger.warn({ group, ...waiting }, "calls have no reply yet; still retrying");
+        this.#emitLater(() => this.emit("waiting", { group, ...waiting }));
       },
     });
     return this.#ownClients;
   }
 
-  /** The id of the node that leads a group, as far as this one knows. */
+  /** Returns the id of a group's leader, as far as this node knows. */
   leaderOf(group: string): number | null {
     return this.#group(group).leader;
   }
@@ -169,7 +172,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     };
   }
 
-  /** All nodes, in the order of their ids. The others are asked over the connections that there are. */
+  /** Returns the status of every node, sorted by id. The peers are queried over the existing connections. */
   async #cluster(): Promise<Sample[]> {
     const { host, port } = this.#config.nodes.find(({ id }) => id === this.id) as NodeAddress;
     const address = port === 0 ? addressText(this.address) : addressText({ host, port });
@@ -177,14 +180,14 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return [own, ...(await (this.#peers as Peers).statuses())].sort((a, b) => a.id - b.id);
   }
 
-  /** For Prometheus. Latencies are measured where there is an `httpPort`, or `measure` is set. */
+  /** Returns the metrics in Prometheus format. Latencies are measured only if `httpPort` or `measure` is set. */
   metrics(): Promise<string> {
     return (this.#metrics ?? new NodeMetrics(() => this.status())).text();
   }
 
   /**
-   * Hands leadership of a group to the node `target`, by default to the one whose log is the longest.
-   * @throws NotLeaderError where this node does not lead; TransferError where the other did not take over in time.
+   * Transfers leadership of a group to node `target`, by default to the node with the longest log.
+   * @throws NotLeaderError if this node is not the leader; TransferError if the target did not take over in time.
    */
   async transferLeadership(group: string, target?: number, options?: CallOptions): Promise<void> {
     const { raft } = this.#group(group);
@@ -195,31 +198,31 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     await raft.transferLeadership(target, options);
   }
 
-  /** Puts a group's state into a snapshot on this node now, and drops the log before it. */
+  /** Takes a snapshot of a group on this node immediately, and compacts the log. */
   async snapshot(group: string): Promise<void> {
     await this.#group(group).snapshot();
   }
 
   /** @internal For operators; see `KvClient.users`. */
   async users(): Promise<readonly UserRecord[]> {
-    return this.rsm<UserCommand, boolean, null, readonly UserRecord[]>(this.#groupOfUsers).query(null, LIMIT);
+    return this.rsm<UserCommand, boolean, null, readonly UserRecord[]>(this.#groupOfUsers).query(null, ADMIN_DEADLINE);
   }
 
   /** @internal */
   async changeUsers(command: UserCommand): Promise<boolean> {
-    return this.rsm<UserCommand, boolean>(this.#groupOfUsers).submit(command, LIMIT);
+    return this.rsm<UserCommand, boolean>(this.#groupOfUsers).submit(command, ADMIN_DEADLINE);
   }
 
   get #groupOfUsers(): string {
     if (this.#users !== null) return USERS_GROUP;
-    throw new KvraftError("NO_USERS", "this cluster has neither a secret nor TLS, so nobody can prove to be a user");
+    throw new KvraftError("NO_USERS", "this cluster has neither a secret nor TLS, so it cannot authenticate users");
   }
 
   /**
-   * Hands leadership over, answers what is open, and stops: in that order, and all in all within `timeoutMs` (default:
-   * `closeTimeout`) and the time that the disk takes, of which no more than `diskTimeoutMs` (default 5000) is waited for.
-   * What was acknowledged is on the disk. Every call waits for the same end.
-   * @throws CloseTimeoutError (CLOSE_TIMEOUT) where the disk hangs. All else is closed then.
+   * Shuts down gracefully: transfers leadership and finishes the requests in flight within `timeoutMs` (default `closeTimeout`),
+   * then waits up to `diskTimeoutMs` (default 5000) for the disk. Acknowledged writes are durable. Repeated calls return the same
+   * promise.
+   * @throws CloseTimeoutError (CLOSE_TIMEOUT) if the disk hangs. Everything else is closed by then.
    */
   close({ timeoutMs = this.#config.closeTimeout, diskTimeoutMs = DISK_CLOSE_MS }: CloseOptions = {}): Promise<void> {
     this.#closing ??= this.#close(timeoutMs, diskTimeoutMs);
@@ -237,16 +240,16 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       if (!config.enableDataPersistence) this.#warnOfLoss();
       const identity = await Identity.open(config, this.#runtime, this.#disk);
       this.#identity = identity;
-      this.#peers = new Peers(config, this.#world);
+      this.#peers = new Peers(config, this.#transportOptions);
       const names = [...config.groups, ...Object.keys(this.#stateMachines)];
-      // Where a log is damaged, it is better to say that.
-      const vain = config.replaceLostData ? await identity.replaceLost(names, this.#runtime) : null;
-      const gate = new AdmissionFilter(identity);
-      // All of them are waited for, also where one fails: what has opened must be closed again.
-      const opened = await Promise.allSettled(names.map((group) => this.#open(group, gate)));
+      // This error is thrown only after the groups have opened, because an error about a corrupt log is more useful.
+      const nothingLost = config.replaceLostData ? await identity.replaceLost(names, this.#runtime) : null;
+      const admission = new AdmissionFilter(identity);
+      // Wait for all groups even if one fails, so that those that did open can be closed.
+      const opened = await Promise.allSettled(names.map((group) => this.#open(group, admission)));
       for (const each of opened) if (each.status === "fulfilled") this.#groups.set(each.value.name, each.value);
       throwFirst(opened);
-      if (vain !== null) throw vain;
+      if (nothingLost !== null) throw nothingLost;
       addServices(this.#options, this.#groups, (group) => this.rsm(group));
       const { clock } = this.#runtime;
       const joining = new Joining({ identity, myid: this.id, peers: this.#peers, clock, logger: this.#logger });
@@ -258,9 +261,9 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
         const cluster = (): Promise<Sample[]> => this.#cluster();
         this.#http = await serveHttp({ ...config.http, names: hosts, status, cluster, metrics });
       }
-      // In the background: who starts a cluster node by node must not wait for the next one.
+      // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
       if (config.enableDataPersistence && config.nodes.length > 1) {
-        joining.join(config.replaceLostData, this.#ending.signal).catch((error: unknown) => {
+        joining.join(config.replaceLostData, this.#shutdown.signal).catch((error: unknown) => {
           for (const group of this.#groups.values()) group.fail(error as Error);
         });
       }
@@ -268,30 +271,30 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       await this.#stop(0);
       throw error;
     }
-    const untold = this.#untold ?? [];
-    this.#untold = null;
-    for (const emit of untold) this.#tell(emit);
+    const earlyEvents = this.#earlyEvents ?? [];
+    this.#earlyEvents = null;
+    for (const emit of earlyEvents) this.#emitLater(emit);
     const address = addressText(this.address);
     this.#logger.info({ node: this.id, address, groups: [...this.#groups.keys()] }, "the node has started");
     return this;
   }
 
-  // ---- the start ----------------------------------------------------------------------------------------------------------
+  // ---- startup ------------------------------------------------------------------------------------------------------------
 
   #warnOfLoss(): void {
     this.#logger.warn(
       { node: this.id },
-      "enableDataPersistence is off: this node keeps everything in memory. When it ends, however it ends, it forgets its " +
-        "data, and also for whom it voted; a cluster in which such nodes come back can lose acknowledged writes",
+      "enableDataPersistence is off: this node keeps everything in memory. Whenever it stops, it loses its " +
+        "data and its vote, so a cluster in which such nodes restart can lose acknowledged writes",
     );
   }
 
-  get #world() {
+  get #transportOptions() {
     const [runtime, sockets, logger] = [this.#runtime, this.#sockets, this.#logger];
     return { runtime, sockets, logger, limits: this.#limits, memory: this.#memory };
   }
 
-  #open(group: string, gate: AdmissionFilter): Promise<Group> {
+  #open(group: string, admission: AdmissionFilter): Promise<Group> {
     const { groupSettings = {} } = this.#options;
     const { nodes, myid, engine, maxRaftState, maxPendingBytes, maxSessions } = this.#config;
     const { dataDir, enableDataPersistence, electionTimeout, heartbeatInterval } = this.#config;
@@ -325,7 +328,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       settings: groupSettings[group],
       observer: this.#metrics?.observerOf(group),
       watcher: this.#options.watch?.(group),
-      gate,
+      admission,
       logger: this.#logger,
       listener: this.#listener,
     });
@@ -344,7 +347,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return listen({
       ...{ ...bind, advertise: port === 0 ? { host } : { host, port } },
       ...{ clusterId, nodeId: String(myid), engine, secret, tls, allowUnauthenticated },
-      ...this.#world,
+      ...this.#transportOptions,
       members: nodes.filter(({ id }) => id !== myid).map(({ id }) => String(id)),
       users: this.#users ?? undefined,
       server: { peer: groupServices(groups, "peer"), client: groupServices(groups, "client") },
@@ -352,7 +355,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     });
   }
 
-  /** Not from the midst of applying an entry. */
+  /** Closes the connections of a changed user. This is deferred, because the caller is in the middle of applying an entry. */
   #onUserChange(name: string): void {
     const dismiss = (): void => this.#transport?.dismiss(({ role, name: own }) => role !== "node" && own === name);
     this.#runtime.clock.setTimeout(dismiss, 0);
@@ -361,27 +364,32 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   readonly #listener: GroupListener = {
     onElection: (group, term) => {
       this.#metrics?.electionStarted(group);
-      this.#logger.info({ group, term }, "this node stands for election");
+      this.#logger.info({ group, term }, "starting an election");
     },
     onLeader: (group, leader, term) => {
       if (leader !== null) this.#metrics?.leaderChanged(group);
       this.#logger.info({ group, leader, term }, leader === null ? "no leader is known" : `node ${leader} leads`);
-      this.#tell(() => this.emit("leader", { group, leader, term }));
+      this.#emitLater(() => this.emit("leader", { group, leader, term }));
     },
     onSnapshot: (group, index, bytes, isInstalled) => {
       this.#metrics?.snapshotStored(group, isInstalled);
-      this.#logger.info({ group, index, bytes }, isInstalled ? "a snapshot came from the leader" : "took a snapshot");
-      this.#tell(() => this.emit("snapshot", { group, index, bytes, isInstalled }));
+      this.#logger.info(
+        { group, index, bytes },
+        isInstalled ? "installed a snapshot from the leader" : "took a snapshot",
+      );
+      this.#emitLater(() => this.emit("snapshot", { group, index, bytes, isInstalled }));
     },
     onFailure: (group, error) => {
       this.#logger.error({ group, err: error }, "a group has stopped");
-      this.#tell(() => this.emit("error", error, group));
+      this.#emitLater(() => this.emit("error", error, group));
     },
   };
 
-  /** A listener that throws must not throw into the midst of Raft; and until the node has started, nobody can listen. */
-  #tell(emit: () => void): void {
-    if (this.#untold !== null) this.#untold.push(emit);
+  /**
+   * Defers an event, so that a listener cannot throw into the engine. Events during startup wait until listeners can be attached.
+   */
+  #emitLater(emit: () => void): void {
+    if (this.#earlyEvents !== null) this.#earlyEvents.push(emit);
     else this.#runtime.clock.setTimeout(emit, 0);
   }
 
@@ -397,24 +405,26 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return this.#transport;
   }
 
-  // ---- the end ------------------------------------------------------------------------------------------------------------
+  // ---- shutdown -----------------------------------------------------------------------------------------------------------
 
   async #close(timeoutMs: number, diskTimeoutMs: number): Promise<void> {
     this.#logger.info({ node: this.id }, "the node is closing");
-    this.#ending.abort();
+    this.#shutdown.abort();
     const { clock } = this.#runtime;
     const end = clock.now() + timeoutMs;
     await this.#clients.close(Math.min(timeoutMs, CLERK_CLOSE_MS));
     const left = (): number => Math.max(0, end - clock.now());
-    const handOverMs = Math.min(left() * (1 - DRAIN_PART), 2 * this.#config.electionTimeout);
-    const hasHeirs = (): boolean => this.#hasHeirs();
-    await Promise.all([...this.#groups.values()].map((group) => group.handOver(handOverMs, hasHeirs)));
+    const transferMs = Math.min(left() * (1 - DRAIN_FRACTION), 2 * this.#config.electionTimeout);
+    const hasTransferTarget = (): boolean => this.#hasTransferTarget();
+    await Promise.all(
+      [...this.#groups.values()].map((group) => group.transferBeforeClose(transferMs, hasTransferTarget)),
+    );
     await this.#stop(left(), diskTimeoutMs);
     this.#logger.info({ node: this.id }, "the node has closed");
   }
 
-  /** Whether somebody else could lead: not where the whole cluster is being stopped. */
-  #hasHeirs(): boolean {
+  /** Whether a majority is connected, so that another node could take over. It is not when the whole cluster is shutting down. */
+  #hasTransferTarget(): boolean {
     const connected = (this.#peers as Peers).status().filter(({ connection }) => connection === "ready").length;
     const members = new Members(
       this.#config.nodes.map(({ id }) => id),
@@ -424,7 +434,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   async #stop(drainMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {
-    // Replies of requests that wait for other nodes still go out; then those that can have none are cut.
+    // Drain: requests that wait for other nodes still get their replies. Those that cannot finish in time are dropped.
     const drained = this.#transport?.close({ timeoutMs: drainMs });
     for (const group of this.#groups.values()) group.kv?.releaseWatches();
     await drained;

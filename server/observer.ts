@@ -4,40 +4,40 @@ import type { DurableStorage, Storage, StorageWrite } from "../storage/index.js"
 import type { KVServer } from "../kvraft/index.js";
 import type { MakeLog, Replicated } from "../service/index.js";
 
-/** Told how long things took in one group, in milliseconds, and how large they are, in bytes. */
+/** Receives the latencies of one group, in milliseconds. */
 export interface GroupObserver {
-  /** One sync of a file, with the write where both are one operation. */
+  /** Reports one fsync, including the write if both are a single operation. */
   synced(ms: number): void;
-  /** From the moment that Raft wanted something stored to the moment that it is durable. */
+  /** Reports the time from the engine's write request until the write is durable. */
   stored(ms: number): void;
-  /** From the moment that commands were to be stored here to the moment that they are committed, and reach the store. */
+  /** Reports the time from the engine's write request until its commands are committed and reach the state machine. */
   committed(ms: number): void;
-  /** One command in the state machine. */
+  /** Reports the time to apply one command. */
   applied(ms: number): void;
-  /** One request of a client, reads or writes, until its reply. */
+  /** Reports the time from a client's request until its reply. */
   answered(kind: "read" | "write", ms: number): void;
-  /** The making of a snapshot. */
+  /** Reports the time to take a snapshot. */
   snapshotTaken(ms: number): void;
 }
 
-/** Stands between the engine of a group and what lies around it. */
+/** Hooks that wrap a group's storage, state machine and engine, for measurements and tests. */
 export interface GroupWatcher {
-  /** What the engine stores through. `durable`: null where everything stays in memory. */
+  /** Wraps the storage that the engine writes to. `durable` is null if the node has no persistence. */
   storage(inner: Storage, durable: DurableStorage | null): Storage;
-  /** What gets the entries that are committed. */
+  /** Wraps the state machine that receives the committed entries. */
   state<E, R>(inner: Replicated<E, R>): Replicated<E, R>;
-  /** What makes the engine. Default: as it is. */
+  /** Wraps the factory of the engine. */
   engine?(make: MakeLog): MakeLog;
-  /** The group has begun. `kv`: null where the state machine is the user's. */
-  begun?(kv: KVServer | null): void;
+  /** Called once the group has started. `kv` is null if the group has a custom state machine. */
+  startedAt?(kv: KVServer | null): void;
 }
 
-/** A disk whose syncs are timed. */
+/** Wraps a disk to time its syncs. */
 export function timedDisk(disk: Disk, clock: Clock, observer: GroupObserver): Disk {
   const timed = async <T>(operation: Promise<T>): Promise<T> => {
-    const begun = clock.now();
+    const startedAt = clock.now();
     const result = await operation;
-    observer.synced(clock.now() - begun);
+    observer.synced(clock.now() - startedAt);
     return result;
   };
   const open = async (path: string, mode: "create" | "existing" | "read"): Promise<DiskFile> => {
@@ -65,19 +65,19 @@ export function timedDisk(disk: Disk, clock: Clock, observer: GroupObserver): Di
   };
 }
 
-/** Commands that were handed to the storage together. */
+/** The commands of one storage write. */
 interface Batch {
   readonly firstIndex: number;
   readonly lastIndex: number;
-  readonly begun: number;
+  readonly startedAt: number;
   isCounted: boolean;
 }
 
-/** Measures one group from both sides of its engine: what goes to its storage, and what comes to its state machine. */
+/** Measures a group's latencies on both sides of its engine: at the storage and at the state machine. */
 export class GroupWatch implements GroupWatcher {
   readonly #clock: Clock;
   readonly #observer: GroupObserver;
-  /** Stored and not applied yet, by index. */
+  /** The batches that were written but not applied yet, in index order. */
   #batches: Batch[] = [];
 
   constructor(clock: Clock, observer: GroupObserver) {
@@ -87,10 +87,10 @@ export class GroupWatch implements GroupWatcher {
 
   storage(inner: Storage): Storage {
     return withWrite(inner, (write, done) => {
-      const begun = this.#clock.now();
-      this.#note(write, begun);
+      const startedAt = this.#clock.now();
+      this.#trackWrite(write, startedAt);
       inner.write(write, (error) => {
-        if (error === null) this.#observer.stored(this.#clock.now() - begun);
+        if (error === null) this.#observer.stored(this.#clock.now() - startedAt);
         done(error);
       });
     });
@@ -98,46 +98,46 @@ export class GroupWatch implements GroupWatcher {
 
   state<E, R>(inner: Replicated<E, R>): Replicated<E, R> {
     return {
-      apply: (entry, place) => {
-        const begun = this.#clock.now();
-        this.#reached(place.index, begun);
-        const result = inner.apply(entry, place);
-        this.#observer.applied(this.#clock.now() - begun);
+      apply: (entry, position) => {
+        const startedAt = this.#clock.now();
+        this.#onCommitted(position.index, startedAt);
+        const result = inner.apply(entry, position);
+        this.#observer.applied(this.#clock.now() - startedAt);
         return result;
       },
       snapshot: () => this.#timed(inner.snapshot()),
       get hasStableSnapshots() {
         return inner.hasStableSnapshots ?? false;
       },
-      restore: (parts, index) => {
+      restore: (chunks, index) => {
         this.#batches = [];
-        return inner.restore(parts, index);
+        return inner.restore(chunks, index);
       },
     };
   }
 
-  /** Until the last part was taken. */
+  /** Times a snapshot until its last chunk has been consumed. */
   *#timed(parts: Iterable<Uint8Array>): Iterable<Uint8Array> {
-    const begun = this.#clock.now();
-    yield* parts;
-    this.#observer.snapshotTaken(this.#clock.now() - begun);
+    const startedAt = this.#clock.now();
+    yield* chunks;
+    this.#observer.snapshotTaken(this.#clock.now() - startedAt);
   }
 
-  /** Only commands count, which are the last field of a row: what carries none never reaches the state machine. */
-  #note({ firstIndex, rows }: StorageWrite, begun: number): void {
+  /** Tracks a write up to its last command, which is an entry's last field. Entries without one never reach the state machine. */
+  #trackWrite({ firstIndex, rows }: StorageWrite, startedAt: number): void {
     if (firstIndex === 0) return;
     const hasCommand = (row: StorageWrite["rows"][0]): boolean =>
       row !== undefined && (fieldsOf(row).at(-1) as Uint8Array).length > 0;
     const lastIndex = firstIndex + rows.findLastIndex(hasCommand);
     while ((this.#batches.at(-1)?.lastIndex ?? 0) >= firstIndex) this.#batches.pop();
-    if (lastIndex >= firstIndex) this.#batches.push({ firstIndex, lastIndex, begun, isCounted: false });
+    if (lastIndex >= firstIndex) this.#batches.push({ firstIndex, lastIndex, startedAt, isCounted: false });
   }
 
-  #reached(index: number, now: number): void {
+  #onCommitted(index: number, now: number): void {
     while (this.#batches.length > 0) {
       const batch = this.#batches[0] as Batch;
       if (batch.firstIndex > index) return;
-      if (!batch.isCounted) this.#observer.committed(now - batch.begun);
+      if (!batch.isCounted) this.#observer.committed(now - batch.startedAt);
       batch.isCounted = true;
       if (batch.lastIndex > index) return;
       this.#batches.shift();

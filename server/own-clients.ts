@@ -4,7 +4,7 @@ import { makeClerk, type Clerk } from "../kvraft/index.js";
 import { ClosedError, type ClientOptions, type Waiting } from "../service/index.js";
 import { GROUP_SERVICE, type Group } from "./group.js";
 import { GroupClient } from "./group-client.js";
-import { unlessHopeless, untilClosed } from "./local-end.js";
+import { withFailFast, untilClosed } from "./local-end.js";
 import type { Peers } from "./peers.js";
 
 export interface OwnClientsOptions {
@@ -14,13 +14,13 @@ export interface OwnClientsOptions {
   readonly onWaiting: (group: string, waiting: Waiting) => void;
 }
 
-/** The clients that a node has for its own process, one for each group. They ask this node first, then the others. */
+/** A node's in-process clients, one per group. They try this node first, then its peers. */
 export class OwnClients {
   readonly #options: OwnClientsOptions;
   readonly #clerks = new Map<string, Clerk>();
   readonly #groupClients = new Map<string, GroupClient<unknown, unknown, unknown>>();
   #isClosing = false;
-  /** Closed when the clients have had their time to end. */
+  /** `isClosed` is set after the clients have had their grace period. */
   readonly #owner = { name: "the node", isClosed: false };
 
   constructor(options: OwnClientsOptions) {
@@ -30,7 +30,7 @@ export class OwnClients {
   clerkOf(group: Group): Clerk {
     return getOrMake(this.#clerks, group.name, () => {
       if (group.kv === null) {
-        throw new InvalidArgumentError(`group "${group.name}" is no key/value group; use rsm("${group.name}")`);
+        throw new InvalidArgumentError(`group "${group.name}" is not a key/value group; use rsm("${group.name}")`);
       }
       return makeClerk(this.#ends(group), this.#common(group));
     });
@@ -50,7 +50,7 @@ export class OwnClients {
     });
   }
 
-  /** Calls that have no answer after `timeoutMs` fail (STOPPED). A session that was not ended makes room for others in time. */
+  /** Closes all clients. Calls still pending after `timeoutMs` fail with STOPPED. A session left open is evicted eventually. */
   async close(timeoutMs: number): Promise<void> {
     this.#isClosing = true;
     const clients = [...this.#clerks.values(), ...this.#groupClients.values()];
@@ -58,7 +58,7 @@ export class OwnClients {
     this.#owner.isClosed = true;
   }
 
-  /** They may send what the clients of other processes may. */
+  /** Returns the options that all these clients share. They have the same request size limit as remote clients. */
   #common({ name }: Group): Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting"> {
     const { runtime, maxBytes, onWaiting } = this.#options;
     return { runtime, maxBytes, onWaiting: (waiting) => onWaiting(name, waiting) };
@@ -67,7 +67,7 @@ export class OwnClients {
   #ends(group: Group): ClientEnd[] {
     if (this.#isClosing) throw new ClosedError();
     const { peers } = this.#options;
-    const others = Array.from(peers.endsOf(group.name).values(), (end) => unlessHopeless(end, () => peers.refusal()));
+    const others = Array.from(peers.endsOf(group.name).values(), (end) => withFailFast(end, () => peers.refusal()));
     return [group.localEnd, ...others].map((end) => untilClosed(end, this.#owner));
   }
 }

@@ -9,34 +9,34 @@ import { NODE_GROUP, type NodeAddress } from "./settings.js";
 import type { PeerStatus } from "./status.js";
 import { connectTo, type ConnectOptions, type RefusedError, type TcpEnd } from "../transport/index.js";
 
-/** How long another node may take to answer a simple question. */
-const ASK_MS = 1000;
+/** The timeout of an admin RPC to a peer. */
+const ADMIN_TIMEOUT_MS = 1000;
 
-/** What carries entries and snapshots. Heartbeats and votes, which carry none, must not wait behind it. */
+/** Whether an RPC can carry entries or snapshots. Heartbeats and votes must not queue behind those (head-of-line blocking). */
 const isBulk = (method: string): boolean => /\.(AppendEntries|InstallSnapshot|Accept|Learn)$/.test(method);
 
 interface Peer extends NodeAddress {
   readonly end: TcpEnd;
 }
 
-/** The connections of a node to all the others. */
+/** A node's outbound connections to its peers. */
 export class Peers {
   readonly #peers: readonly Peer[];
   readonly #clock: Clock;
 
-  /** Connects at once, and again whenever a connection is lost. */
+  /** Connects at once, and reconnects whenever a connection is lost. */
   constructor(
     config: ResolvedNode,
-    world: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory">,
+    options: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory">,
   ) {
     const { nodes, myid, clusterId, engine, secret, tls } = config;
-    this.#clock = world.runtime.clock;
+    this.#clock = options.runtime.clock;
     const others = nodes.filter(({ id }) => id !== myid);
     this.#peers = others.map((node) => {
       const { host, port, id } = node;
       const as = { nodeId: String(myid) };
       const to = { host, port, as, expectNodeId: String(id) };
-      const end = connectTo({ ...to, ...world, clusterId, engine, secret, tls, isBulk });
+      const end = connectTo({ ...to, ...options, clusterId, engine, secret, tls, isBulk });
       return { ...node, end };
     });
   }
@@ -45,31 +45,31 @@ export class Peers {
     return this.#peers.map(({ id }) => id);
   }
 
-  /** To a group of each of the others, by id. */
+  /** Returns an end to the group on each peer, by id. */
   endsOf(group: string): ReadonlyMap<number, ClientEnd> {
     return new Map(this.#peers.map(({ id, end }) => [id, groupEnd(end, group)]));
   }
 
   /**
-   * Calls a service of another node. Null where it did not answer within a second; also where it does not know the method
-   * or refuses, for all that is done here can be tried again.
+   * Sends an admin RPC to a peer. Resolves to null if there is no reply within a second, and also if the peer refuses or does not
+   * know the method, because every caller can retry.
    */
-  ask<R>(id: number, method: string, args: unknown): Promise<R | null> {
+  call<R>(id: number, method: string, args: unknown): Promise<R | null> {
     const { end } = this.#peers.find((peer) => peer.id === id) as Peer;
     const reply = groupEnd(end, NODE_GROUP).call<R>(method, args);
-    return withDeadline(this.#clock, method, { timeoutMs: ASK_MS }, reply).catch(() => null);
+    return withDeadline(this.#clock, method, { timeoutMs: ADMIN_TIMEOUT_MS }, reply).catch(() => null);
   }
 
-  /** Why this node can talk to nobody: see `refusalOf`. */
+  /** Returns an error if most peers refuse this node; see `refusalOf`. */
   refusal(): RefusedError | null {
     return refusalOf(this.#peers.map(({ end }) => end));
   }
 
-  /** What each of the others says of itself, or why it says nothing. */
+  /** Returns each peer's status, or the reason why it did not reply. */
   statuses(): Promise<Sample[]> {
     return Promise.all(
       this.#peers.map(async ({ id, host, port, end }): Promise<Sample> => {
-        const reply = await this.ask<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
+        const reply = await this.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
         const address = addressText({ host, port });
         if (reply?.ok) return { id, address, status: reply.status, error: null };
         return { id, address, status: null, error: end.about().trouble ?? "it does not answer" };
@@ -81,7 +81,7 @@ export class Peers {
     return this.#peers.some((peer) => peer.id === id && peer.end.state().status === "ready");
   }
 
-  /** How long a message takes to a majority, this node included, and back. */
+  /** Returns the round-trip time to the nearest majority, which includes this node. */
   roundTripMs(): number {
     const times = this.#peers.map(({ end }) => end.state().roundTripMs).sort((a, b) => a - b);
     return times[Math.ceil(times.length / 2) - 1] ?? 0;

@@ -1,4 +1,4 @@
-// Judges a cluster from the statuses of its nodes, for `kvraft status`. It relies only on fields that every release reports, because
+// Assesses a cluster from the statuses of its nodes, for `kvraft status`. It relies only on fields that every release reports, because
 // it matters most in the middle of an upgrade.
 
 import type { Clock } from "../runtime/index.js";
@@ -39,10 +39,10 @@ export async function checkReadiness(poll: () => Promise<Sample[]>, clock: Clock
     if (status === null) return [error];
     if (only !== undefined && !Object.hasOwn(status.groups, only)) return [`it has no group ${only}`];
     const groups = Object.entries(status.groups).filter(([name]) => only === undefined || name === only);
-    const judged = groups.map(
+    const assessed = groups.map(
       ([name, group]) => [name, { ...group, isCaughtUp: targets.has(name) && isCaughtUp([name, group]) }] as const,
     );
-    return notReady({ ...status, groups: Object.fromEntries(judged) });
+    return notReady({ ...status, groups: Object.fromEntries(assessed) });
   };
   return { samples, problemsOf };
 }
@@ -59,7 +59,7 @@ function commitIndexes(samples: readonly Sample[]): Map<string, number> {
 }
 
 /** Says whether every group keeps a caught-up majority without node `id`. @throws ConfigError if there is no such node. */
-export function judgeStop(readiness: Readiness, id: number): StopVerdict {
+export function stopVerdict(readiness: Readiness, id: number): StopVerdict {
   const { samples } = readiness;
   const statuses = samples.flatMap(({ status }) => status ?? []);
   // The nodes know all members, even if the caller has named only some.

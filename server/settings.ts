@@ -18,22 +18,22 @@ import {
 import type { Check, Checked, Settings } from "../runtime/index.js";
 import { DEFAULT_MAX_PENDING_BYTES, DEFAULT_MAX_SESSIONS } from "../service/index.js";
 
-// Every setting of a node is declared here, once. From these tables come types, checks, defaults, flags, variables, and the
-// table in docs/operations.md: its explanations are the comments as they stand here.
+// Every setting of a node is declared here, once. The types, validation, defaults, flags and environment variables derive from
+// these tables. So does the configuration reference in the manual, which quotes the doc comments below.
 
 export const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
-/** Of the consensus algorithms; see engines.ts. */
+/** The names of the consensus algorithms; see engines.ts. */
 export const ENGINE_NAMES = ["raft", "paxos"] as const;
 export type EngineName = (typeof ENGINE_NAMES)[number];
 export const DEFAULT_ENGINE: EngineName = "raft";
 
 export const DEFAULT_DATA_DIR = "kvraft-data";
 export const DEFAULT_GROUP = "kv";
-/** The name under which a node serves what concerns it as a whole; see admin.ts. */
+/** The reserved group name under which a node serves its admin RPCs; see admin.ts. */
 export const NODE_GROUP = "node";
-/** Where a node keeps the users of its cluster; see users.ts. */
+/** The reserved group that replicates the cluster's users; see users.ts. */
 export const USERS_GROUP = "users";
 
 const MAX_NODES = 9;
@@ -42,9 +42,9 @@ const MIN_STATE_BYTES = 1000;
 const MIB = 1024 * 1024;
 const MAX_NAME_LENGTH = 64;
 
-// ---- what the values may be ---------------------------------------------------------------------------------------------
+// ---- validators ---------------------------------------------------------------------------------------------------------
 
-/** Names of groups and clusters: they go into paths, routes and labels. */
+/** Validates the name of a group or cluster. Names end up in paths, RPC routes and metric labels. */
 export const nameCheck: Check<string> = (value, field) => {
   if (typeof value === "string" && value.length <= MAX_NAME_LENGTH && /^[A-Za-z0-9][A-Za-z0-9._-]*$/.test(value))
     return value;
@@ -76,11 +76,11 @@ function checkNodes(value: unknown, field: string): readonly NodeAddress[] {
     }
     if (port === 0 && nodes.length > 1) throw mustBe(`${field}[${i}].port`, "a port from 1 to 65535", port);
   }
-  // The result must not depend on how a file was written.
+  // Sort by id, so that nodes agree even if their files list the members in different orders.
   return [...nodes].sort((a, b) => a.id - b.id);
 }
 
-/** "1=127.0.0.1:7001,2=127.0.0.1:7002"; without ids they are numbered from 1. */
+/** Parses "1=127.0.0.1:7001,2=127.0.0.1:7002". Nodes without an id are numbered from 1. */
 function nodesFrom(text: string): unknown {
   const items = text.split(",").filter((item) => item !== "");
   return items.map((item, i) => {
@@ -99,7 +99,7 @@ const stateBytes = integer(MIN_STATE_BYTES, Number.MAX_SAFE_INTEGER, "bytes");
 const neverOrBytes: Check<number> = Object.assign(
   (value: unknown, field: string): number => {
     if (value === -1 || (Number.isSafeInteger(value) && (value as number) >= MIN_STATE_BYTES)) return value as number;
-    throw mustBe(field, `a whole number of bytes from ${MIN_STATE_BYTES}, or -1 for no snapshots`, value);
+    throw mustBe(field, `an integer of at least ${MIN_STATE_BYTES} bytes, or -1 for no snapshots`, value);
   },
   { fromText: stateBytes.fromText! },
 );
@@ -116,17 +116,17 @@ export function checkGroupName(group: string, field: string, others: readonly st
     throw new InvalidArgumentError(`${field} must not be "${group}", which the node itself uses`, field);
   }
   if (others.includes(group)) {
-    throw new InvalidArgumentError(`${field} must be another name: there is a group "${group}" already`, field);
+    throw new InvalidArgumentError(`${field} must be unique: group "${group}" already exists`, field);
   }
 }
 
 // ---- the tables -----------------------------------------------------------------------------------------------------------
 
-/** What everybody who talks to a cluster must know. */
+/** The settings that both nodes and clients need in order to talk to a cluster. */
 export const clusterSettings = {
   /**
-   * All members, 1 to 9, the same on each node, in any order: `[{id, host, port}]`, or `1=host:port,2=host:port`. Other nodes
-   * and clients connect to this host and port: it is the advertised address.
+   * All members of the cluster, 1 to 9, in any order and the same on each node: `[{id, host, port}]`, or
+   * `1=host:port,2=host:port`. These are the advertised addresses, to which other nodes and clients connect.
    */
   nodes: setting(
     Object.assign(checkNodes, { fromText: nodesFrom }),
@@ -134,55 +134,65 @@ export const clusterSettings = {
     "<list>",
     "all members: 1=host:port,2=host:port,...",
   ),
-  /** Nodes and clients that name another cluster are refused. */
-  clusterId: setting(nameCheck, "kvraft", "<name>", "name of the cluster; callers that name another one are refused"),
+  /** The name of the cluster. A node refuses peers and clients that give a different name. */
+  clusterId: setting(
+    nameCheck,
+    "kvraft",
+    "<name>",
+    "name of the cluster; peers and clients with a different one are refused",
+  ),
   /**
-   * Shared by nodes and clients, at least 16 bytes; in a file also `{"peer": ..., "client": ...}`. It has no flag, which other
-   * users of the machine could see.
+   * The secret that nodes and clients share, at least 16 bytes. A file also accepts `{"peer": ..., "client": ...}`. There is no
+   * flag, because other users of the machine could see it.
    */
   secret: setting(hidden(secret), undefined, "<secret>", "secret that nodes and clients share"),
-  /** A file that holds the secret. White space around it does not count. */
+  /** A file that holds the secret. Leading and trailing whitespace is ignored. */
   secretFile: setting(hidden(nonEmpty), undefined, "<path>", "file that holds the secret"),
-  /** Mutual TLS. All three certificates are needed, as files or as text. */
+  /** Mutual TLS. The CA certificate, the certificate and the key are all required, as files or inline. */
   tls: setting(
     someOf({
-      /** PEM. Certificates of the authority that signed all others. */
-      caFile: setting(nonEmpty, undefined, "<path>", "certificate of the authority that signed the others"),
-      /** PEM. The certificate of this side; a node's must name its id. */
-      certFile: setting(nonEmpty, undefined, "<path>", "certificate to show"),
-      /** PEM. The private key of the certificate, without a passphrase. */
-      keyFile: setting(hidden(nonEmpty), undefined, "<path>", "private key of the certificate"),
-      /** The text itself in place of `tls.caFile`. */
+      /** A PEM file with the certificates of the CA that signed those of all nodes and clients. */
+      caFile: setting(nonEmpty, undefined, "<path>", "CA certificate (PEM)"),
+      /** A PEM file with the certificate of this node or client. A node's certificate must name its id. */
+      certFile: setting(nonEmpty, undefined, "<path>", "certificate of this node or client (PEM)"),
+      /** A PEM file with the private key of the certificate, without a passphrase. */
+      keyFile: setting(hidden(nonEmpty), undefined, "<path>", "private key of the certificate (PEM)"),
+      /** The PEM text inline, instead of `tls.caFile`. */
       ca: setting(nonEmpty, undefined),
-      /** The text itself in place of `tls.certFile`. */
+      /** The PEM text inline, instead of `tls.certFile`. */
       cert: setting(nonEmpty, undefined),
-      /** The text itself in place of `tls.keyFile`. */
+      /** The PEM text inline, instead of `tls.keyFile`. */
       key: setting(hidden(nonEmpty), undefined),
     }),
     undefined,
   ),
 };
 
-/** Of one node. Times in milliseconds, sizes in bytes. */
+/** The settings of one node. Times are in milliseconds, sizes in bytes. */
 export const nodeSettings = {
   ...clusterSettings,
   /** The `id` of this node. */
   myid: setting(nodeId, undefined, "<id>", "id of this node"),
-  /** The address to listen on, where it is not the one in `nodes`. */
+  /** The address to listen on, if it differs from the advertised one in `nodes`. */
   bind: setting(
     someOf({
-      /** The host to listen on: `0.0.0.0`, behind NAT, in a container. Default: the host in `nodes`. */
+      /** The host to listen on, such as `0.0.0.0` behind NAT or in a container. Default: the host in `nodes`. */
       host: setting(nonEmpty, undefined, "<host>", "host to listen on (default: the one in nodes)"),
-      /** The port to listen on; 0: any free one. Default: the port in `nodes`. */
-      port: setting(portNumber, undefined, "<port>", "port to listen on; 0: any free one (default: the one in nodes)"),
+      /** The port to listen on; 0 picks a free one. Default: the port in `nodes`. */
+      port: setting(
+        portNumber,
+        undefined,
+        "<port>",
+        "port to listen on; 0 picks a free one (default: the one in nodes)",
+      ),
     }),
     undefined,
   ),
   /**
-   * Listen beyond loopback without secret and TLS: everyone who can connect can read, write, and take part as a node. Without
-   * this setting that is an error.
+   * Allows listening on a non-loopback address without a secret or TLS, which is otherwise an error. Anyone who can connect can
+   * then read, write and act as a node.
    */
-  allowUnauthenticated: setting(boolean, false, "", "accept everyone on addresses that other machines can reach"),
+  allowUnauthenticated: setting(boolean, false, "", "allow a non-loopback address without a secret or TLS"),
   /**
    * A follower starts an election after one to two times this long without a message from the leader. 20 to 60000. Set it above
    * the longest pause of process, disk or network; failover time grows with it. Deprecated name: `timeout` (`--timeout`,
@@ -201,36 +211,45 @@ export const nodeSettings = {
     "learningInterval",
   ),
   /**
-   * A nearby follower that the majority does not need hears from the leader only this often: about reads, and with Raft about
-   * writes too. If another node stalls, calls wait up to this long. Capped at `heartbeatInterval`; 0 turns it off.
+   * The leader batches its messages to a nearby follower that the majority does not need, and sends them at this interval. This
+   * applies to reads, and with Raft also to writes. If another node stalls, calls wait up to this long. Capped at
+   * `heartbeatInterval`; 0 turns it off.
    */
   followerRest: setting(milliseconds(0), 20, "<ms>", "batch messages to followers that the majority does not need"),
-  /** This node keeps its data in `<dataDir>/node-<myid>/<group>`. A local file system. */
-  dataDir: setting(nonEmpty, DEFAULT_DATA_DIR, "<path>", "directory for data: <path>/node-<myid>/<group>"),
+  /** The node keeps its data in `<dataDir>/node-<myid>/<group>`. It must be on a local file system. */
+  dataDir: setting(
+    nonEmpty,
+    DEFAULT_DATA_DIR,
+    "<path>",
+    "data directory; a group is stored in <path>/node-<myid>/<group>",
+  ),
   /**
-   * `false` keeps everything in memory: a node that ends forgets its data and its vote, and the cluster can lose acknowledged
-   * writes. For experiments.
+   * `false` keeps everything in memory, for experiments. A node that stops then loses its data and its vote, so the cluster can
+   * lose acknowledged writes.
    */
-  enableDataPersistence: setting(boolean, true, "<yes|no>", "no: keep everything in memory"),
+  enableDataPersistence: setting(boolean, true, "<yes|no>", "store data on disk; no keeps everything in memory"),
   /**
-   * Once, at the first start after data were lost and what is left of them was removed: this node gets a copy of everything.
-   * Where nothing is missing, that is an error. See [lost data](#a-node-has-lost-its-data).
+   * Makes a node that has lost its data copy everything from the others. Set it for one start, after removing what is left of the
+   * data. It is an error if nothing is missing.
    */
-  replaceLostData: setting(boolean, false, "", "this node has lost its data: copy everything from the others"),
+  replaceLostData: setting(boolean, false, "", "copy everything from the other nodes after a data loss"),
   /**
-   * The consensus algorithm under all groups, `raft` or `paxos` (Multi-Paxos). The same on all nodes, which refuse each other
-   * otherwise, and for as long as the data exist.
+   * The consensus algorithm of all groups, `raft` or `paxos` (Multi-Paxos). Nodes with different engines refuse each other, and
+   * the engine of existing data cannot be changed.
    */
   engine: setting(oneOf(ENGINE_NAMES), DEFAULT_ENGINE, "<name>", "consensus algorithm, the same on all nodes"),
   /**
-   * Names of the key/value groups, the same on each node: independent stores with a log each, on one port. The first is the
-   * default.
+   * The names of the key/value groups, the same on each node. Each group is an independent store with its own log, and all share
+   * one port. The first is the default.
    */
   groups: setting(groupNames, [DEFAULT_GROUP] as readonly string[], "<names>", "key/value groups"),
-  /** A group takes a snapshot when its log is about this large. From 1000; -1: never, the log grows without end. */
-  maxRaftState: setting(neverOrBytes, 64 * MIB, "<bytes>", "take a snapshot when the log is this large; -1: never"),
   /**
-   * A group delays writes while this many bytes of them wait to be committed; clients try again by themselves. From 1000.
+   * A group takes a snapshot when its log reaches about this size. At least 1000; -1 disables snapshots, so the log grows without
+   * bound.
+   */
+  maxRaftState: setting(neverOrBytes, 64 * MIB, "<bytes>", "log size that triggers a snapshot; -1 for never"),
+  /**
+   * Backpressure: a group delays writes while this many bytes are uncommitted, and clients retry automatically. At least 1000.
    */
   maxPendingBytes: setting(
     stateBytes,
@@ -238,65 +257,71 @@ export const nodeSettings = {
     "<bytes>",
     "delay writes above this many uncommitted bytes",
   ),
-  /** How many clients can write at a time; further ones take turns with them. */
-  maxSessions: setting(integer(1, 10_000_000), DEFAULT_MAX_SESSIONS, "<count>", "clients that can write at a time"),
   /**
-   * The most watches and lock waiters that a group's leader holds for all clients; further ones fail with `TOO_MANY_WATCHES`.
-   * Default: 250,000, or one per 4 KiB of a smaller heap.
+   * The maximum number of client sessions, and so of clients that write at the same time. Further clients wait until a session is
+   * released.
    */
-  maxWatches: setting(integer(1, 10_000_000), undefined, "<count>", "most watches and lock waiters in a group"),
+  maxSessions: setting(integer(1, 10_000_000), DEFAULT_MAX_SESSIONS, "<count>", "maximum client sessions per group"),
   /**
-   * The largest value, in bytes as UTF-8, up to 15 MiB. The limits of the leader count, for all nodes; a write beyond one fails
-   * and changes nothing, and deletes still work.
+   * The maximum number of watches and lock waiters on a group's leader, over all clients. Further ones fail with
+   * `TOO_MANY_WATCHES`. Default: 250,000, or one per 4 KiB of a smaller heap.
    */
-  maxValueBytes: setting(integer(1, 15 * MIB, "bytes"), 8 * MIB, "<bytes>", "largest value"),
+  maxWatches: setting(integer(1, 10_000_000), undefined, "<count>", "maximum watches and lock waiters per group"),
   /**
-   * The most that a group may hold, by [its count](#limits) of memory. Default: an equal share of a third of the heap, see
-   * `--max-old-space-size` of Node.js.
+   * The maximum size of a value in UTF-8 bytes, up to 15 MiB. The leader's limits apply to all nodes. A write that exceeds a
+   * limit fails and changes nothing; deletes still work.
+   */
+  maxValueBytes: setting(integer(1, 15 * MIB, "bytes"), 8 * MIB, "<bytes>", "maximum size of a value"),
+  /**
+   * The maximum size of a group's state, counted as described in [limits](limits.md). Default: an equal share of a third of the
+   * heap, see `--max-old-space-size` of Node.js.
    */
   maxStateBytes: setting(
     stateBytes,
     undefined,
     "<bytes>",
-    "most that a group may hold (default: its share of a third of the heap)",
+    "maximum state size per group (default: its share of a third of the heap)",
   ),
-  /** The most keys that a group may have. Default: as many as `maxStateBytes` allows. */
-  maxKeys: setting(integer(1), undefined, "<count>", "most keys of a group"),
+  /** The maximum number of keys in a group. Default: as many as `maxStateBytes` allows. */
+  maxKeys: setting(integer(1), undefined, "<count>", "maximum keys per group"),
   /**
-   * How much of its last changes a group remembers, in bytes: for watches that resume, and for lists and transactions that see one
-   * revision. 0: nothing.
+   * The size of the history of recent changes that a group keeps, in bytes. Watches resume from it, and lists and transactions
+   * use it to read at one revision. 0 keeps no history.
    */
   maxHistoryBytes: setting(
     integer(0),
     DEFAULT_HISTORY_BYTES,
     "<bytes>",
-    "last changes to remember, for watches that resume",
+    "size of the change history from which watches resume",
   ),
   /**
-   * Holds the cluster version at this value or below, so that nodes can go back to an older release. One node with it is enough.
-   * See [upgrades](upgrades.md). Default: no hold.
+   * Holds the cluster version at or below this value, so that nodes can be rolled back to an older release. Setting it on one
+   * node is enough. Default: no hold.
    */
   maxClusterVersion: setting(integer(1), undefined, "<version>", "keep the cluster version from rising above this"),
-  /** The port of the HTTP server for health, status and metrics; 0: any free one. Default: no such server. */
-  httpPort: setting(portNumber, undefined, "<port>", "HTTP server for health, status, metrics (default: none)"),
+  /** The port of the HTTP server for health, status and metrics; 0 picks a free one. Default: no HTTP server. */
+  httpPort: setting(portNumber, undefined, "<port>", "HTTP port for health, status and metrics (default: none)"),
   /**
-   * The host that the HTTP server listens on. It knows no passwords: another host than loopback needs
-   * `allowUnauthenticated`. Default: `127.0.0.1`.
+   * The host that the HTTP server listens on. It has no authentication, so a non-loopback host requires `allowUnauthenticated`.
+   * Default: `127.0.0.1`.
    */
   httpHost: setting(nonEmpty, undefined, "<host>", "host of the HTTP server (default: 127.0.0.1)"),
-  /** The time that a node may take to hand over leadership and answer open requests when it is closed. 0 to 60000. */
-  closeTimeout: setting(milliseconds(0), 5000, "<ms>", "time limit for an orderly end"),
-  /** What `kvraft serve` logs: `debug`, `info`, `warn`, `error` or `silent`. */
-  logLevel: setting(oneOf(LOG_LEVELS), "info", "<level>", "what to log"),
+  /**
+   * The graceful shutdown timeout: how long a closing node may take to transfer leadership and finish requests in flight. 0 to
+   * 60000.
+   */
+  closeTimeout: setting(milliseconds(0), 5000, "<ms>", "graceful shutdown timeout"),
+  /** The log level of `kvraft serve`: `debug`, `info`, `warn`, `error` or `silent`. */
+  logLevel: setting(oneOf(LOG_LEVELS), "info", "<level>", "log level"),
 };
 
-/** Settings as people give them: `R` are those that nobody can leave out. */
+/** The settings of table `S` as a user gives them: those named in `R` are required, the rest optional. */
 export type Given<S extends Settings, R extends keyof S> = Readonly<Checked<Pick<S, R>> & Partial<Checked<Omit<S, R>>>>;
 
-/** What everybody who talks to a cluster must know. */
+/** The settings that both nodes and clients need in order to talk to a cluster. */
 export type ClusterConfig = Given<typeof clusterSettings, "nodes">;
 export type TlsConfig = NonNullable<ClusterConfig["tls"]>;
-/** The settings of one node, as they stand in a configuration file. Times in milliseconds, sizes in bytes. */
+/** The settings of one node, as written in a configuration file. Times are in milliseconds, sizes in bytes. */
 export type NodeConfig = Given<typeof nodeSettings, "nodes" | "myid"> & Partial<DeprecatedNodeSettings>;
 
 /** The deprecated names in `nodeSettings`. They are declared here so that editors can mark them. */
@@ -307,7 +332,7 @@ export type DeprecatedNodeSettings = {
   readonly learningInterval: number;
 };
 
-/** How a client of callback groups puts items together. */
+/** The settings with which a `PaxosClient` batches items. */
 export const sendSettings = {
   sendBufferSize: setting(integer(1), 8),
   flushIntervalMs: setting(number(0, 60_000), 5),

@@ -11,21 +11,21 @@ interface OnePieceNodeOptions extends Omit<NodeOptions, "stateMachines"> {
   readonly stateMachines: Readonly<Record<string, AnyOnePieceMachine & { readonly query?: never }>>;
 }
 
-/** @deprecated Give each state machine the shape of `StateMachine` in "kvraft/service": `query`, and snapshots in parts. */
+/** @deprecated Give each state machine the shape of `StateMachine` in "kvraft/service": `query`, and snapshots in chunks. */
 export function startNode(options: OnePieceNodeOptions): Promise<KvNode>;
 /**
- * Starts one node of a cluster in this process: opens its data, connects to the other nodes, listens. It does not wait
- * for the others: calls do.
- * @throws ConfigError (CONFIG) naming the field; UnsafeBindError (UNSAFE_BIND); ListenError (LISTEN_FAILED);
- * DirectoryLockedError (DIRECTORY_LOCKED); WrongDirectoryError (WRONG_DIRECTORY); CorruptLogError (CORRUPT_LOG),
- * FormatTooNewError (FORMAT_TOO_NEW), DiskFullError (DISK_FULL), DiskFailedError (DISK_FAILED).
+ * Starts one node of a cluster in this process: opens its data directory, connects to its peers and listens. It does not wait for
+ * a quorum; client calls do.
+ * @throws ConfigError (CONFIG) naming the field; UnsafeBindError (UNSAFE_BIND); ListenError (LISTEN_FAILED); DirectoryLockedError
+ * (DIRECTORY_LOCKED); WrongDirectoryError (WRONG_DIRECTORY); CorruptLogError (CORRUPT_LOG), FormatTooNewError (FORMAT_TOO_NEW),
+ * DiskFullError (DISK_FULL), DiskFailedError (DISK_FAILED).
  */
 export function startNode(options: NodeOptions): Promise<KvNode>;
 export async function startNode(options: NodeOptions): Promise<KvNode> {
   return makeNode(options).start();
 }
 
-/** A node that has not started yet: who listens to it from here on misses nothing. @throws ConfigError */
+/** Creates a node without starting it, so that the caller can attach listeners before the first event. @throws ConfigError */
 export function makeNode(options: NodeOptions): KvNode {
   const { stateMachines = {}, groupSettings = {}, services: _v, maxRaftStates: _x, ...others } = options;
   const { measure: _m, logger: _l, runtime: _r, disk: _d, sockets: _s, limits: _t, watch: _w, ...settings } = others;
@@ -35,13 +35,13 @@ export function makeNode(options: NodeOptions): KvNode {
     configured(() => checkGroupName(nameCheck(group, "stateMachines: group"), `stateMachines.${group}`, config.groups));
   }
   if (config.groups.length === 0 && Object.keys(stateMachines).length === 0) {
-    throw new ConfigError("groups", "groups must name at least one group, or stateMachines give one");
+    throw new ConfigError("groups", "a node needs at least one group; name one in groups or stateMachines");
   }
   checkVersionSettings(groupSettings, Object.keys(stateMachines));
   for (const field of config.exposed) {
     options.logger?.warn(
       { field },
-      `every user of this machine can read the file that ${field} names; chmod 600 ends that`,
+      `every user of this machine can read the file that ${field} names; run chmod 600 on it`,
     );
   }
   return new KvNode(config, options);
@@ -50,8 +50,9 @@ export function makeNode(options: NodeOptions): KvNode {
 const NEAR_MAX_RULES = /^max[-_]?(rules?|(machine)?version)$/i;
 
 /**
- * A version never goes down, so a hold that is silently ignored cannot be made up for. Other unknown names stay accepted, because
- * released programs may pass them. @throws ConfigError
+ * Rejects misspelled or misplaced `maxRules`. A version never decreases, so a silently ignored cap could not be repaired later.
+ * Other unknown names are accepted, because released programs may pass them.
+ * @throws ConfigError
  */
 function checkVersionSettings(
   groupSettings: NonNullable<NodeOptions["groupSettings"]>,

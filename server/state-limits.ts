@@ -1,7 +1,8 @@
-// Divides the heap among the groups of a node, so that STORE_FULL comes before the heap ends.
+// Divides the heap among the groups of a node, so that writes fail with STORE_FULL before the process runs out of memory.
 //
-// Keys and history may be in memory twice: a snapshot that is being written keeps what has been overwritten since it began. So keys get
-// a third of a group's share, and the history a sixteenth. The log keeps its bytes outside the heap, but each entry has objects in it.
+// Keys and history may be in memory twice, because a copy-on-write snapshot in progress retains what has been overwritten since
+// it began. So keys get a third of a group's share, and the history a sixteenth. The log keeps its bytes outside the heap, but
+// each entry has objects in it.
 
 import { DEFAULT_HISTORY_BYTES } from "../kvraft/index.js";
 import type { Runtime } from "../runtime/index.js";

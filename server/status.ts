@@ -2,42 +2,44 @@ import type { FollowerStatus, Role } from "../raft/index.js";
 import type { StorageStats } from "../storage/index.js";
 import type { EndState } from "../transport/index.js";
 
-/** Bytes: keys, values, and some memory for each key. Limits are null where there are none. */
+/** The size and limits of a key/value store. `bytes` counts keys, values and an overhead per key. A null limit means none. */
 export interface StoreStatus {
   readonly keys: number;
   readonly maxKeys: number | null;
   readonly bytes: number;
   readonly maxBytes: number | null;
-  /** Of remembered changes, which `maxHistoryBytes` bounds. */
+  /** The size of the change history, which `maxHistoryBytes` bounds. */
   readonly historyBytes: number;
   readonly revision: number;
   readonly sessions: number;
 }
 
-/** How full a store is, from 0 to 1: by its bytes or its keys, whichever is closer to its limit. */
+/** Returns how full a store is, from 0 to 1, by bytes or by keys, whichever is closer to its limit. */
 export function fullness({ keys, maxKeys, bytes, maxBytes }: StoreStatus): number {
   return Math.max(keys / (maxKeys ?? Infinity), bytes / (maxBytes ?? Infinity));
 }
 
-/** From here on people must hear of it: see `fullness`. */
+/** The `fullness` at which the status and the metrics start to warn. */
 export const NEARLY_FULL = 0.8;
 
-/** Operations of clients that a node has answered since its start. */
+/** The client operations that a node has served since it started. */
 export interface Answered {
   readonly operations: number;
-  /** How many took at most 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000 ms, and how many longer. */
+  /** A histogram with buckets up to 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000 ms, and above. */
   readonly latencies: readonly number[];
 }
 
-/** How one group of one node is. Nodes are named by their ids. */
+/** The status of one group on one node. Nodes are identified by their ids. */
 export interface GroupStatus {
   readonly kind: "kv" | "custom";
-  /** Null while the group works; otherwise why it stopped. */
+  /** The reason why the group has stopped, or null while it is running. */
   readonly failure: string | null;
   readonly role: Role;
-  /** It leads, and has committed all that earlier leaders may have. */
+  /** Whether this node is the leader and has committed everything that earlier leaders may have committed. */
   readonly isSettled: boolean;
-  /** It has applied what the leader had committed a moment ago. Nodes of release 0.1.0 report neither this nor the versions. */
+  /**
+   * Whether this node has applied what the leader had recently committed. Release 0.1.0 reports neither this nor the versions.
+   */
   readonly isCaughtUp?: boolean;
   /** The cluster version and the state machine version at `appliedIndex`. */
   readonly clusterVersion?: number;
@@ -48,24 +50,26 @@ export interface GroupStatus {
   readonly commitIndex: number;
   readonly appliedIndex: number;
   readonly durableIndex: number;
-  /** The log holds entries from here ... */
+  /** The index of the first entry in the log. */
   readonly firstIndex: number;
-  /** ... to here. */
+  /** The index of the last entry in the log. */
   readonly lastIndex: number;
   readonly lastTerm: number;
-  /** Bytes of the log that is kept, without the snapshot. */
+  /** The size of the retained log in bytes, excluding the snapshot. */
   readonly logBytes: number;
-  /** The newest snapshot holds the log up to here. While `disk.isSavingSnapshot` it is not on the disk yet. */
+  /**
+   * The index of the last entry in the newest snapshot. While `disk.isSavingSnapshot` is true, that snapshot is not durable yet.
+   */
   readonly snapshotIndex: number;
-  /** Of the one on the disk. */
+  /** The size of the snapshot on disk. */
   readonly snapshotBytes: number;
-  /** While leading: one row a follower. */
+  /** The replication progress of each follower. It is empty unless this node is the leader. */
   readonly followers: readonly FollowerStatus[];
-  /** Null where nothing is kept on a disk. */
+  /** The storage statistics, or null if the node has no persistence. */
   readonly disk: (StorageStats & { readonly dir: string; readonly recovered: string | null }) | null;
-  /** Of a key/value group. */
+  /** The status of the key/value store, or null if the group has a custom state machine. */
   readonly store: StoreStatus | null;
-  /** Operations of clients since the start, where latencies are measured; else null. */
+  /** The client operations since the start, or null if latencies are not measured. */
   readonly answered: { readonly reads: Answered; readonly writes: Answered } | null;
 }
 
@@ -73,23 +77,23 @@ export interface PeerStatus {
   readonly id: number;
   readonly address: string;
   readonly connection: EndState["status"];
-  /** Why there is no connection. */
+  /** The reason why the peer is not connected, or null. */
   readonly error: string | null;
   readonly inFlight: number;
   readonly queuedBytes: number;
 }
 
-/** How a node is: plain data, for people and programs. */
+/** The status of a node, as plain data. */
 export interface NodeStatus {
   readonly id: number;
   readonly clusterId: string;
   /** The version of the package. Nodes of release 0.1.0 report neither this nor the cluster versions. */
   readonly release?: string;
-  /** The cluster version that is in force in all groups of this node. */
+  /** The cluster version that all groups of this node have reached. */
   readonly clusterVersion?: number;
-  /** The highest one that this node agrees to: the newest of its release, or the setting of that name. */
+  /** The highest cluster version that this node accepts: the newest of its release, capped by the setting of the same name. */
   readonly maxClusterVersion?: number;
-  /** Where it listens, and where others reach it. */
+  /** The address that the node listens on. Peers and clients connect to `advertised`. */
   readonly address: string;
   readonly advertised: string;
   readonly http: string | null;
@@ -97,24 +101,21 @@ export interface NodeStatus {
   readonly uptimeMs: number;
   readonly persistent: boolean;
   readonly engine: string;
-  /** Whether it may take part in elections: false until it knows that its data directory is new, not lost. */
+  /** Whether the node may vote. It is false until the peers have confirmed that its data directory is new rather than wiped. */
   readonly isAdmitted: boolean;
   readonly isClosing: boolean;
   readonly groups: Readonly<Record<string, GroupStatus>>;
   readonly peers: readonly PeerStatus[];
   readonly clients: number;
-  /**
-   * Bytes that all connections keep in memory: requests without an answer, unfinished frames, and what waits to be sent to
-   * nodes and clients.
-   */
+  /** The bytes buffered by all connections: requests in progress, partial frames, and the send queues to peers and clients. */
   readonly queuedBytes: number;
 }
 
-/** Why a node cannot serve now; empty where it can. */
+/** Returns the reasons why a node cannot serve at the moment. The list is empty if it can. */
 export function notReady(status: NodeStatus): string[] {
   const reasons: string[] = [];
   if (status.isClosing) reasons.push("the node is closing");
-  if (!status.isAdmitted) reasons.push("the node does not know yet whether it may take part");
+  if (!status.isAdmitted) reasons.push("the node is waiting for its peers to admit it");
   for (const [name, group] of Object.entries(status.groups)) {
     if (group.failure !== null) reasons.push(`group ${name} has stopped: ${group.failure}`);
     else if (group.leader === null) reasons.push(`group ${name} knows no leader`);
@@ -124,7 +125,7 @@ export function notReady(status: NodeStatus): string[] {
   return reasons;
 }
 
-/** Why a node should be restarted or repaired; empty where it is well. */
+/** Returns the reasons why a node should be restarted or repaired. The list is empty if it is healthy. */
 export function notHealthy(status: NodeStatus): string[] {
   return Object.entries(status.groups)
     .filter(([, group]) => group.failure !== null)

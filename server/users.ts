@@ -2,7 +2,7 @@ import { decode, encode, InvariantError } from "../runtime/index.js";
 import type { StateMachine } from "../service/index.js";
 import { DEFAULT_USER, type User, type Users } from "../transport/index.js";
 
-/** A user and what it may do. A prefix stands for all keys that begin with it, "" for every key. */
+/** A user and its permissions. A prefix matches all keys that start with it, so "" matches every key. */
 export interface UserRecord extends User {
   readonly name: string;
   readonly read: readonly string[];
@@ -17,7 +17,7 @@ export const USER_NAME = /^(?!\d+$)[\w.@-]{1,64}$/;
 
 const OpKind = { set: 1, remove: 2 } as const;
 
-/** Part of the log's format. */
+/** A change to the users. This tuple is stored in the log, so its layout must not change. */
 export type UserCommand =
   | readonly [
       kind: typeof OpKind.set,
@@ -39,20 +39,20 @@ export const setUser = ({ name, role, read, write, verifier }: UserRecord): User
 ];
 export const removeUser = (name: string): UserCommand => [OpKind.remove, name];
 
-/** Whoever belongs to the cluster may use its stores, until somebody changes that. */
-const EVERYBODY: UserRecord = { name: DEFAULT_USER, role: "client", verifier: null, read: [""], write: [""] };
+/** The initial default user, which lets every authenticated client read and write all keys until an operator changes it. */
+const INITIAL_USER: UserRecord = { name: DEFAULT_USER, role: "client", verifier: null, read: [""], write: [""] };
 
 /**
- * The users of a cluster, replicated like everything else: a change counts on each node once that has applied it. It holds no
- * secrets, only what recognizes them.
+ * The replicated state machine that holds a cluster's users. A change takes effect on each node when that node applies it. The
+ * store holds verifiers, never the secrets themselves.
  */
 export class UserStore implements StateMachine<UserCommand, boolean, null>, Users {
   readonly #onChange: (name: string) => void;
   /** Whether this replica has applied every change that it knows of. After a restart it has not, until the log is replayed. */
   readonly isCurrent: () => boolean;
-  #users = new Map<string, UserRecord>([[DEFAULT_USER, EVERYBODY]]);
+  #users = new Map<string, UserRecord>([[DEFAULT_USER, INITIAL_USER]]);
 
-  /** `onChange` hears of users that are gone, or come in by another secret or with another role from now on. */
+  /** `onChange` is called with the name of each user that is removed, or whose secret or role changes. */
   constructor(onChange: (name: string) => void = () => {}, isCurrent: () => boolean = () => true) {
     this.#onChange = onChange;
     this.isCurrent = isCurrent;
@@ -66,7 +66,7 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
     return [...this.#users.values()].toSorted((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  /** False: there is no such user to remove, or no room for one more. */
+  /** Returns false if the user to remove does not exist, or if adding one would exceed the limit. */
   apply(command: UserCommand): boolean {
     const name = command[1];
     const before = this.#users.get(name);
@@ -88,7 +88,7 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
         `unknown kind of user change: ${String(command[0])}; run the release that the other nodes run`,
       );
     }
-    this.#tell(name, before);
+    this.#notifyIfChanged(name, before);
     return true;
   }
 
@@ -100,27 +100,33 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
     return [encode(this.list())];
   }
 
-  restore(parts: Iterable<Uint8Array>): void {
+  restore(chunks: Iterable<Uint8Array>): void {
     const before = this.#users;
-    const users = [...parts].flatMap((part) => decode(part) as UserRecord[]);
+    const users = [...chunks].flatMap((chunk) => decode(chunk) as UserRecord[]);
     this.#users = new Map(users.map((user) => [user.name, user]));
-    for (const [name, user] of before) this.#tell(name, user);
+    for (const [name, user] of before) this.#notifyIfChanged(name, user);
   }
 
-  #tell(name: string, before: UserRecord | undefined): void {
+  #notifyIfChanged(name: string, before: UserRecord | undefined): void {
     const now = this.#users.get(name);
     const isSame = before?.role === now?.role && String(before?.verifier) === String(now?.verifier);
     if (before !== undefined && !isSame) this.#onChange(name);
   }
 }
 
-/** For the audit trail. */
+/** Describes a change for the audit log. */
 export function describeChange([kind, name, role, read, write]: UserCommand): string {
   if (kind === OpKind.remove) return `remove user "${name}"`;
   return `make "${name}" a user: ${role}, reads ${JSON.stringify(read)}, writes ${JSON.stringify(write)}`;
 }
 
-/** Whether a node may put this into the log. */
+/** Explains why `UserStore.apply` returned false for a command. */
+export function describeFailure([kind, name]: UserCommand): string {
+  if (kind === OpKind.remove) return `user "${name}" does not exist`;
+  return `cannot add user "${name}": the limit of ${MAX_USERS} users is reached; remove one first`;
+}
+
+/** Validates a command before a node proposes it. */
 export function isUserCommand(command: unknown): boolean {
   if (!Array.isArray(command)) return false;
   const [kind, name, role, read, write, verifier] = command as unknown[];

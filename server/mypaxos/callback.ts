@@ -9,34 +9,34 @@ import {
 import { CallbackError } from "./errors.js";
 
 /**
- * Called on every node, in order, once for each committed item. What it returns is the answer that the client's promise
- * gets: null, booleans, numbers, strings, Uint8Array, arrays and plain objects of these, or undefined. Equal items in
- * equal order must give equal answers and states on every node: no clock, no chance.
+ * Called on every node, in log order, once for each committed item. The client's promise resolves to the return value, which may
+ * be null, a boolean, number, string or Uint8Array, an array or plain object of these, or undefined. The callback must be
+ * deterministic: the same items in the same order must give the same results and state on every node, so it must not use clocks
+ * or randomness.
  *
- * It must be synchronous: items are applied one after the other, and one that is not finished cannot have an answer. One
- * that throws, returns a promise or what cannot be carried stops its group on that node, and is not called again; the
- * node's other groups go on.
+ * It must be synchronous, because items are applied one at a time. If it throws, returns a promise or returns a value that cannot
+ * be encoded, its group stops on that node and it is not called again. The node's other groups keep running.
  *
- * A callback alone has no snapshots. Its group's log is never trimmed, and after a restart it is called for the whole
- * log again, from the beginning: that is how a state in memory is built up again. See `PaxosStateMachine`.
+ * A bare callback has no snapshots. Its group's log is never compacted, and after a restart the whole log is replayed through the
+ * callback, which rebuilds any in-memory state. See `PaxosStateMachine`.
  */
 export type PaxosCallback = (bytes: Uint8Array) => unknown;
 
-/** A callback whose state can be put into a snapshot, so that the log is trimmed and a restart takes the same time always. */
+/** A callback with snapshots, so that the log can be compacted and restart time does not grow with the log. */
 export interface PaxosStateMachine {
-  /** As a `PaxosCallback`. */
+  /** Applies one item, under the same rules as a `PaxosCallback`. */
   apply(bytes: Uint8Array): unknown;
-  /** The whole state. */
+  /** Serializes the whole state. */
   snapshot(): Uint8Array;
   /** Replaces the whole state. After a restart `apply` is called for the items after the snapshot. */
   restore(snapshot: Uint8Array): void;
 }
 
-/** What a client submits: an item, or several that stand next to each other in the log. */
+/** A client's command: one item, or a batch of items that are adjacent in the log. */
 export type Command = Uint8Array | readonly Uint8Array[];
 
-/** To several items: a list in which `null` stands for undefined and `[value]` for each other answer. */
-export type Answers = readonly (readonly [unknown] | null)[];
+/** The results of a batch, one per item: `null` encodes undefined, and `[value]` any other result. */
+export type BatchResults = readonly (readonly [unknown] | null)[];
 
 const isBytes = (value: unknown): boolean => value instanceof Uint8Array;
 
@@ -44,7 +44,7 @@ export function isCommand(value: unknown): boolean {
   return isBytes(value) || (Array.isArray(value) && value.length > 0 && value.every(isBytes));
 }
 
-/** Drives the callback of one group of one node. */
+/** Adapts the callback of one group to the `StateMachine` interface. */
 export class CallbackMachine implements StateMachine<Command, unknown> {
   /** Declaring this spares the user's `snapshot` the call that detects the shape of a state machine. */
   readonly hasStableSnapshots = false;
@@ -58,7 +58,7 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
     this.#apply = typeof user === "function" ? user : (bytes) => user.apply(bytes);
   }
 
-  /** Whether the log can be trimmed. */
+  /** Whether the user supplied snapshots, so that the log can be compacted. */
   get hasSnapshots(): boolean {
     return this.#user !== null;
   }
@@ -66,19 +66,19 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
   apply(command: Command, { index }: ApplyContext): unknown {
     if (command instanceof Uint8Array) return this.#call(command, `in entry ${index}`);
     return command.map((item, i) => {
-      const answer = this.#call(item, `at item ${i + 1} of ${command.length} in entry ${index}`);
-      return answer === undefined ? null : [answer];
+      const result = this.#call(item, `at item ${i + 1} of ${command.length} in entry ${index}`);
+      return result === undefined ? null : [result];
     });
   }
 
   query(): never {
-    throw new InvalidArgumentError(`group ${this.#group} has a callback, which answers no questions`);
+    throw new InvalidArgumentError(`group ${this.#group} has a callback, which does not support queries`);
   }
 
   snapshot(): Uint8Array[] {
     if (this.#user === null) {
       throw new InvalidArgumentError(
-        `group ${this.#group} has a callback alone, without snapshots; give it { apply, snapshot, restore }`,
+        `group ${this.#group} has a bare callback without snapshots; give it { apply, snapshot, restore }`,
       );
     }
     const state: unknown = this.#guarded("in snapshot()", () => (this.#user as PaxosStateMachine).snapshot());
@@ -89,35 +89,35 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
   restore([state]: Iterable<Uint8Array>): void {
     if (this.#user === null) {
       throw new InvalidArgumentError(
-        `the state of group ${this.#group} is in a snapshot, which a callback alone cannot read; give it restore()`,
+        `the state of group ${this.#group} is in a snapshot, which a bare callback cannot read; give it restore()`,
       );
     }
     this.#guarded("in restore()", () => (this.#user as PaxosStateMachine).restore(state as Uint8Array));
   }
 
   #call(item: Uint8Array, where: string): unknown {
-    const answer = this.#guarded(where, () => this.#apply(item));
+    const result = this.#guarded(where, () => this.#apply(item));
     try {
-      if (typeof answer !== "number") encode(answer, "the answer");
+      if (typeof result !== "number") encode(result, "the result");
     } catch (cause) {
       if (!(cause instanceof EncodeError)) throw cause;
-      throw this.#error(`returned what cannot be carried ${where}: ${cause.message}`, cause);
+      throw this.#error(`returned a value that cannot be encoded ${where}: ${cause.message}`, cause);
     }
-    return answer;
+    return result;
   }
 
-  /** What the callback returns; neither an exception nor a promise. */
+  /** Runs user code and returns its result. @throws CallbackError if the code throws or returns a promise. */
   #guarded(where: string, call: () => unknown): unknown {
-    let answer: unknown;
+    let result: unknown;
     try {
-      answer = call();
+      result = call();
     } catch (cause) {
       throw this.#error(`threw ${where}: ${cause instanceof Error ? cause.message : String(cause)}`, cause);
     }
-    if (typeof (answer as { then?: unknown } | null | undefined)?.then !== "function") return answer;
-    // Nobody waits for it: if it fails, that must not end the process.
-    void Promise.resolve(answer).catch(() => {});
-    throw this.#error(`returned a promise ${where}; it must be synchronous, and return its answer`);
+    if (typeof (result as { then?: unknown } | null | undefined)?.then !== "function") return result;
+    // Nothing awaits this promise, so its rejection would crash the process.
+    void Promise.resolve(result).catch(() => {});
+    throw this.#error(`returned a promise ${where}; it must be synchronous, and return its result`);
   }
 
   #error(what: string, cause?: unknown): CallbackError {
@@ -125,7 +125,7 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
   }
 }
 
-/** What an entry did in the log of version 0.1. */
+/** A log entry in the format of version 0.1. */
 type OldEntry =
   | readonly [open: 0, token: number]
   | readonly [batch: 1, session: number, token: number, seq: number, items: readonly Uint8Array[]]
@@ -133,10 +133,10 @@ type OldEntry =
 type OldRow = readonly [id: number, token: number, last: number, ...answers: Uint8Array[]];
 
 const OLD_MAX_SESSIONS = 10_000;
-/** Tokens were numbers, and short ones. No request can bring them any more; the log still compares them. */
+/** Converts a token of version 0.1, a short number. No request can carry such a token, but replaying the log compares them. */
 const tokenOf = String as (token: number) => string;
 
-/** A group's data as version 0.1 wrote them: it numbered batches of items, as we do with a command of several items. */
+/** Reads a group's data from version 0.1. Each of its numbered batches becomes one command with several items. */
 export const oldFormat: OldFormat<Command> = {
   entry: (written) => {
     const entry = written as OldEntry;

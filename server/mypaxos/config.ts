@@ -4,37 +4,46 @@ import { resolveNode, type ResolvedNode } from "../config.js";
 import { readConfigFile } from "../config-sources.js";
 import { nodeSettings, type Given } from "../settings.js";
 
-/** The settings of MyPaxos, under its own names, with its own defaults: what stands in its conf.json. */
+/** The settings in a MyPaxos conf.json, with the names and defaults of MyPaxos. */
 export const paxosSettings = {
-  /** All members, 1 to 9, the same on each node, in any order: `[{id, host, port}]`. A node listens on this host and port, and others reach it there. */
+  /**
+   * All members, 1 to 9, in any order and the same on each node: `[{id, host, port}]`. Each node listens on its host and port,
+   * and the others connect to it there.
+   */
   nodes: nodeSettings.nodes,
-  /** The `id` of this node; usually all in which the files of a cluster differ. */
+  /** The `id` of this node; usually the only setting that differs between nodes. */
   myid: nodeSettings.myid,
-  /** A node that hears nothing from a leader for `timeout` to twice as long takes over. 20 to 60000. */
+  /**
+   * The election timeout: a node tries to take over after one to two times this long without a message from the leader. 20 to
+   * 60000.
+   */
   timeout: setting(nodeSettings.electionTimeout, 1000),
   /**
-   * How often an idle leader tells the others how far the log is decided. 1 to 60000; what is above a third of `timeout`
-   * counts as that third, so MyPaxos' sample (1000 and 1000) makes 333. What is decided is told at once: this is no bound on
-   * the rate, as it was in MyPaxos.
+   * The heartbeat interval: how often an idle leader tells the others how far the log is decided. 1 to 60000, capped at a third
+   * of `timeout`, so the MyPaxos sample (1000 and 1000) gives 333. Decisions are announced at once, so unlike in MyPaxos this
+   * does not limit throughput.
    */
   learningInterval: setting(nodeSettings.heartbeatInterval, 1000),
-  /** The data are in `<dataDir>/node-<myid>/group-<id>`. A relative path in a file starts from the folder of the file. */
+  /** The data are in `<dataDir>/node-<myid>/group-<id>`. A relative path in a file is resolved against the file's folder. */
   dataDir: setting(nodeSettings.dataDir, "dataDir"),
-  /** False keeps everything in memory, with a warning: a node that comes back has forgotten its promises and votes, so a cluster can lose what it acknowledged. MyPaxos' default was false. */
+  /**
+   * False keeps everything in memory and logs a warning. A restarted node has then forgotten its promises and votes, so the
+   * cluster can lose acknowledged writes. The default in MyPaxos was false.
+   */
   enableDataPersistence: nodeSettings.enableDataPersistence,
 };
 
-/** The configuration of MyPaxos. Times in milliseconds. */
+/** A MyPaxos configuration. Times are in milliseconds. */
 export type PaxosConfig = Given<typeof paxosSettings, "nodes" | "myid">;
-/** The same as settings of a node of ours, valid together. */
+/** A MyPaxos configuration, validated and resolved into the settings of a kvraft node. */
 export type PaxosSettings = Pick<ResolvedNode, keyof PaxosConfig>;
 
-/** So many heartbeats fit into the shortest wait for a leader: one that is lost on the way must change nothing. */
+/** At least this many heartbeats fit into the election timeout, so that losing one does not cause an election. */
 const HEARTBEATS_IN_TIMEOUT = 3;
 
 /**
- * Checks a configuration, or reads one from a file: JSON, in which comments and trailing commas are fine.
- * @throws ConfigError: `field` names the setting, the message the file too.
+ * Validates a configuration, or reads one from a JSON file with optional comments and trailing commas.
+ * @throws ConfigError whose `field` names the setting. The message also names the file.
  */
 export function resolvePaxosConfig(config: string | PaxosConfig): PaxosSettings {
   if (typeof config === "string") {

@@ -1,6 +1,6 @@
 import { errorOf, KvraftError } from "../../runtime/index.js";
 
-/** The node that was asked has no such group; the message lists those it has. Nothing was proposed. Code `UNKNOWN_GROUP`. */
+/** The node has no such group; the message lists the groups that it has. Nothing was proposed. Code `UNKNOWN_GROUP`. */
 export class UnknownGroupError extends KvraftError {
   readonly group: number;
   constructor(group: number, cause: Error) {
@@ -10,29 +10,29 @@ export class UnknownGroupError extends KvraftError {
 }
 
 /**
- * The callback of a group has failed on a majority of nodes, so the group has stopped; other groups still work. The message
- * ends with that of one node. Code `GROUP_STOPPED`.
+ * A group has stopped because its callback failed on a majority of nodes; other groups still work. The message ends with the
+ * error from one node. Code `GROUP_STOPPED`.
  */
 export class GroupStoppedError extends KvraftError {
   readonly group: number;
-  /** The batch may be the very one at which they stopped. */
+  /** The caller's batch may be the one on which the callback failed. */
   override maybeApplied = true;
 
   constructor(group: number, cause: Error | string) {
     const why = typeof cause === "string" ? cause : cause.message;
-    super("GROUP_STOPPED", `correct the callback of group ${group} and start the nodes again: ${why}`, { cause });
+    super("GROUP_STOPPED", `fix the callback of group ${group} and restart the nodes: ${why}`, { cause });
     this.group = group;
   }
 }
 
-/** A client was given items before it was told whom to send them to. Code `NO_ADDRESS`. */
+/** An item was submitted before the client had the address of any node. Code `NO_ADDRESS`. */
 export class NoAddressError extends KvraftError {
   constructor() {
     super("NO_ADDRESS", "this client knows no node; call setRemoteAddress(host, port), or give it nodes");
   }
 }
 
-/** The client was closed before the call, or before the call had its answer. Code `CLOSED`. */
+/** The client was closed before the call started or completed. Code `CLOSED`. */
 export class ClientClosedError extends KvraftError {
   constructor(message: string, maybeApplied: boolean) {
     super("CLOSED", message);
@@ -41,7 +41,7 @@ export class ClientClosedError extends KvraftError {
 }
 
 /**
- * The callback of a group threw, or returned what is no answer. It is the `cause` of the StateMachineError with which the
- * group stops on this node; its own `cause` is what was thrown. Code `CALLBACK_FAILED`.
+ * The callback of a group threw, or returned an invalid result. This error is the `cause` of the StateMachineError that stops the
+ * group on this node, and its own `cause` is what the callback threw. Code `CALLBACK_FAILED`.
  */
 export class CallbackError extends errorOf("CALLBACK_FAILED") {}

@@ -11,25 +11,25 @@ import { CallbackMachine, isCommand, oldFormat, type PaxosCallback, type PaxosSt
 import { resolvePaxosConfig, type PaxosConfig, type PaxosSettings } from "./config.js";
 import { checkGroupId, groupIdOf, groupName } from "./groups.js";
 
-/** Settings that MyPaxos did not have, and what only a program can give: as for `startNode`, but `engine` is "paxos". */
+/** The options of `startNode` that a MyPaxos configuration does not cover. `engine` defaults to "paxos". */
 export interface PaxosNodeOptions
   extends
     Omit<NodeConfig, keyof PaxosConfig | "electionTimeout" | "heartbeatInterval" | "groups" | "logLevel">,
     Pick<NodeOptions, "measure" | "logger" | "runtime" | "disk" | "sockets" | "limits"> {
-  /** Groups by id, as `setGroupId` takes them: the same ids on every node. */
+  /** The groups by id, as `setGroupId` takes them. Every node needs the same ids. */
   readonly groups?: Readonly<Record<number, PaxosCallback | PaxosStateMachine>>;
 }
 
 export interface PaxosNodeEvents {
-  /** A group's leader, by the node's id, is known or has changed; null: it is not known now. */
+  /** A group's leader has changed. `leader` is its node id, or null while no leader is known. */
   leader: [{ group: number; leader: number | null; term: number }];
-  /** A group has stopped on this node: its callback failed, its disk failed, its data were lost. The others go on. */
+  /** A group has stopped on this node because its callback or disk failed or its data were lost. Other groups keep running. */
   failure: [error: Error, group: number];
 }
 
 /**
- * One node of a cluster of several groups: independent logs, each with its own callback, in one process on one port.
- * Close it, or the process does not end.
+ * One node of a cluster with several groups. Each group is an independent log with its own callback, and all share one process
+ * and port. Close the node, or the process does not exit.
  */
 export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDisposable {
   readonly id: number;
@@ -40,8 +40,8 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
   #starting: Promise<KvNode> | undefined;
 
   /**
-   * `config`: MyPaxos' settings, or the path of a file of them; see `PaxosConfig`.
-   * @throws ConfigError (CONFIG) naming the field, and the file.
+   * `config` is a `PaxosConfig` or the path of a file that holds one.
+   * @throws ConfigError (CONFIG) naming the field and the file.
    */
   constructor(config: string | PaxosConfig, options: PaxosNodeOptions = {}) {
     super();
@@ -52,23 +52,23 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
     for (const [id, callback] of Object.entries(groups)) this.setGroupId(Number(id), callback);
   }
 
-  /** Gives a group its callback, before start(). @throws InvalidArgumentError */
+  /** Registers the callback of a group. Call it before `start`. @throws InvalidArgumentError */
   setGroupId(id: number, callback: PaxosCallback | PaxosStateMachine): this {
     checkGroupId(id);
     checkCallback(id, callback);
     if (this.#starting !== undefined)
-      throw new InvalidArgumentError(`group ${id}: this node has started; set groups before`);
+      throw new InvalidArgumentError(`group ${id}: this node has started; call setGroupId before start()`);
     if (this.#machines.has(id)) throw new InvalidArgumentError(`group ${id} has a callback already`);
     this.#machines.set(id, new CallbackMachine(id, callback));
     return this;
   }
 
   /**
-   * Opens the data, connects to the other nodes, listens. It does not wait for the others: clients' calls do.
-   * @throws ConfigError where there is no group; and all that `startNode` throws.
+   * Opens the data directory, connects to the peers and listens. It does not wait for a quorum; client calls do.
+   * @throws ConfigError if there is no group, and everything that `startNode` throws.
    */
   async start(): Promise<this> {
-    if (this.#starting !== undefined) throw new InvalidArgumentError("start() was called before; make another node");
+    if (this.#starting !== undefined) throw new InvalidArgumentError("start() was already called; create a new node");
     if (this.#machines.size === 0)
       throw new ConfigError("groups", "this node has no group; call setGroupId(id, callback)");
     this.#starting = this.#start();
@@ -94,23 +94,23 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
     return node;
   }
 
-  /** Where it listens. */
+  /** The address that the node listens on. */
   get address(): { readonly host: string; readonly port: number } {
     return this.#started().address;
   }
 
-  /** The id of the node that leads a group, as far as this one knows. */
+  /** Returns the id of a group's leader, as far as this node knows. */
   leaderOf(group: number): number | null {
     checkGroupId(group);
     return this.#started().leaderOf(groupName(group));
   }
 
-  /** In which `groups` are named "group-1" and so on; one that has stopped says why in `failure`. */
+  /** Returns the node's status. Its `groups` are named "group-1" and so on, and a stopped group has the reason in `failure`. */
   status(): NodeStatus {
     return this.#started().status();
   }
 
-  /** As `KvNode.close`. */
+  /** Shuts the node down gracefully; see `KvNode.close`. */
   async close(options?: CloseOptions): Promise<void> {
     const node = await this.#starting?.catch(() => undefined);
     await node?.close(options);
@@ -128,19 +128,21 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
 
 function checkCallback(id: number, callback: unknown): void {
   const methods = typeof callback === "object" && callback !== null ? (callback as Record<string, unknown>) : {};
-  const isWhole = ["apply", "snapshot", "restore"].every((name) => typeof methods[name] === "function");
-  if (typeof callback !== "function" && !isWhole) {
-    throw new InvalidArgumentError(`group ${id} needs a function (bytes) => answer, or { apply, snapshot, restore }`);
+  const isStateMachine = ["apply", "snapshot", "restore"].every((name) => typeof methods[name] === "function");
+  if (typeof callback !== "function" && !isStateMachine) {
+    throw new InvalidArgumentError(`group ${id} needs a function (bytes) => result, or { apply, snapshot, restore }`);
   }
-  const functions = (isWhole ? [methods["apply"], methods["snapshot"], methods["restore"]] : [callback]) as object[];
+  const functions = (
+    isStateMachine ? [methods["apply"], methods["snapshot"], methods["restore"]] : [callback]
+  ) as object[];
   if (functions.every((each) => each.constructor.name !== "AsyncFunction")) return;
   throw new InvalidArgumentError(
-    `the callback of group ${id} must be synchronous: items are applied one after the other, and each answer must be ` +
+    `the callback of group ${id} must be synchronous: items are applied one after the other, and each result must be ` +
       `there before the next one`,
   );
 }
 
-/** Makes a node and starts it. @throws as `PaxosNode` and its `start` */
+/** Creates a node and starts it. @throws the errors of the `PaxosNode` constructor and of `start`. */
 export function startPaxosNode(config: string | PaxosConfig, options: PaxosNodeOptions): Promise<PaxosNode> {
   return new PaxosNode(config, options).start();
 }

@@ -3,18 +3,18 @@ import type { Clock, TimerHandle } from "../../runtime/index.js";
 import { Client, type Call, type ClientOptions } from "../../service/index.js";
 import type { Command } from "./callback.js";
 
-/** Of what an item takes in a message beside its bytes. */
+/** The encoding overhead of one item in a message. */
 const ITEM_BYTES = 5;
-/** A buffer is sent when it holds so much. */
+/** A buffer is sent when it holds this many bytes. */
 const MAX_BUFFER_BYTES = 64 << 10;
 
-/** What a command takes in a message. */
+/** Returns the encoded size of a command. */
 export function sizeOf(command: Command): number {
   if (command instanceof Uint8Array) return command.length + ITEM_BYTES;
   return command.reduce((sum, { length }) => sum + length + ITEM_BYTES, 0);
 }
 
-/** The client of one group. Its buffer holds items back until it is full, or flushed. */
+/** The client of one group. It buffers items until the buffer is full or flushed. */
 export class GroupSender extends Client<Command, unknown> {
   readonly #clock: Clock;
   readonly #flushIntervalMs: number;
@@ -30,7 +30,7 @@ export class GroupSender extends Client<Command, unknown> {
     this.#flushIntervalMs = flushIntervalMs;
   }
 
-  /** Replaces the nodes. The first one is asked first. */
+  /** Replaces the list of nodes, which are tried in order. */
   set servers(ends: readonly ClientEnd[]) {
     this.pool.servers = ends;
   }
@@ -48,13 +48,13 @@ export class GroupSender extends Client<Command, unknown> {
     else this.#flushTimer ??= this.#clock.setTimeout(() => this.flush(), this.#flushIntervalMs);
   }
 
-  /** Ends every call that waits. */
+  /** Fails every pending call. */
   abort(errorOf: (maybeApplied: boolean) => Error): void {
     this.flush();
     this.pool.abort(errorOf);
   }
 
-  /** Sends what is in the buffer. */
+  /** Sends the buffered items. */
   flush(): void {
     if (this.#flushTimer !== undefined) this.#clock.clearTimeout(this.#flushTimer);
     this.#flushTimer = undefined;

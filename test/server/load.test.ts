@@ -5,7 +5,7 @@ import { TimeoutError } from "../../runtime/index.js";
 import { runLoad, type LoadPlan } from "../../tools/cli/load.js";
 import { simulate, type SimRuntime } from "../../sim/index.js";
 
-const plan: LoadPlan = { mix: "mixed", seconds: 10, warmUpSeconds: 2, keys: 100, valueBytes: 5, patienceMs: 1000 };
+const plan: LoadPlan = { mix: "mixed", seconds: 10, warmUpSeconds: 2, keys: 100, valueBytes: 5, timeoutMs: 1000 };
 
 /** Takes so long for each call in turn, over and over. */
 function slowClerk({ clock }: SimRuntime, times: readonly number[], calls: string[]): Clerk {

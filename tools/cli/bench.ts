@@ -9,25 +9,25 @@ import { Exit, type Outside } from "./outside.js";
 const MAX_CLIENTS = 4000;
 const MAX_SECONDS = 3600;
 const MAX_VALUE_BYTES = 1024 * 1024;
-const WARM_UP_PART = 0.2;
+const WARM_UP_FRACTION = 0.2;
 
 const benchFlags = {
-  clients: setting(integer(1, MAX_CLIENTS), 64, "<number>", "number of clients; each makes one call after the other"),
-  seconds: setting(integer(1, MAX_SECONDS), 5, "<number>", "time to measure, after a fifth of it to warm up"),
+  clients: setting(integer(1, MAX_CLIENTS), 64, "<number>", "number of clients; each has one call in flight"),
+  seconds: setting(integer(1, MAX_SECONDS), 5, "<number>", "duration, after a warm-up of a fifth of it"),
   valueBytes: setting(integer(0, MAX_VALUE_BYTES), 256, "<number>", "size of the values in bytes"),
   keys: setting(integer(1, MAX_KEYS), 1000, "<number>", "number of keys"),
-  mix: setting(oneOf(MIXES), "mixed", "<mix>", "calls to make; mixed: 9 gets to a put"),
+  mix: setting(oneOf(MIXES), "mixed", "<mix>", "workload; mixed is 90 % gets and 10 % puts"),
 };
 
-/** `kvraft bench`: how fast is the cluster? */
+/** Adds `kvraft bench`, which measures the throughput and latency of a running cluster. */
 export function benchCommand(program: Command, outside: Outside): void {
-  const description = "measure a running cluster; writes keys bench000, bench001, ... and deletes them afterwards";
+  const description = "benchmark a running cluster; writes keys bench000, bench001, ... and deletes them afterwards";
   const flags = { ...benchFlags, ...clientFlags };
   addCommand(program, outside, { usage: "bench", description, flags }, (texts) => {
     const { clients, ...rest } = readFlags(benchFlags, texts);
     return withClient(texts, outside, async ({ client, limits }) => {
       const { seconds, keys, valueBytes } = rest;
-      const plan: LoadPlan = { ...rest, warmUpSeconds: seconds * WARM_UP_PART, patienceMs: limits.timeoutMs };
+      const plan: LoadPlan = { ...rest, warmUpSeconds: seconds * WARM_UP_FRACTION, timeoutMs: limits.timeoutMs };
       if (texts["json"] === undefined) {
         outside.err(`writing ${keys} keys, warming up, then measuring for ${seconds} s ...\n`);
       }

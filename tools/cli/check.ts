@@ -8,21 +8,21 @@ import { addCommand, readFlags } from "./command.js";
 import type { Outside } from "./outside.js";
 import { visible } from "./visible.js";
 
-/** What the exit code of `check` means; the verdict is the answer. */
+/** The exit code of `check` for each verdict. */
 const EXIT: Readonly<Record<CheckResult["verdict"], number>> = { linearizable: 0, "not-linearizable": 1, unknown: 2 };
 const EXIT_UNREADABLE = 2;
 
-const STANDARD_INPUT = 0;
+const STDIN_FD = 0;
 
 const checkFlags = {
-  timeoutMs: setting(positive(), undefined, "<ms>", "timeout (default: a budget of steps decides)"),
+  timeoutMs: setting(positive(), undefined, "<ms>", "timeout (default: a fixed budget of search steps)"),
 };
 
-/** `kvraft check history.jsonl`: is a recorded history linearizable? */
+/** Adds `kvraft check`, which checks a recorded history for linearizability. */
 export function checkCommand(program: Command, outside: Outside): void {
   const description =
-    "check whether a recorded history is linearizable: a file of JSON lines in Jepsen's shape, or - for standard input";
-  const footer = "\nExit codes: 0 linearizable, 1 not linearizable, 2 undecided, unreadable or wrong options";
+    "check whether a recorded history is linearizable; reads JSON lines in Jepsen's format, or - for standard input";
+  const footer = "\nExit codes: 0 linearizable, 1 not linearizable, 2 undecided, unreadable file or invalid options";
   addCommand(
     program,
     outside,
@@ -39,7 +39,7 @@ function check(file: string, timeoutMs: number | undefined, json: boolean, { out
     const history = parseHistory(read(file));
     result = checkLinearizable(history, timeoutMs === undefined ? {} : { timeoutMs });
   } catch (error) {
-    // A history that cannot be read or understood; anything else is a bug, and thrown.
+    // A KvraftError means that the history cannot be read or parsed. Any other error is a bug.
     if (!(error instanceof KvraftError)) throw error;
     err(`kvraft: ${name(file)}: ${error.message} [${error.code}]\n`);
     return EXIT_UNREADABLE;
@@ -56,7 +56,7 @@ function check(file: string, timeoutMs: number | undefined, json: boolean, { out
 
 function read(file: string): string {
   try {
-    return readFileSync(file === "-" ? STANDARD_INPUT : file, "utf8");
+    return readFileSync(file === "-" ? STDIN_FD : file, "utf8");
   } catch (cause) {
     throw new KvraftError("UNREADABLE", `cannot be read (${(cause as Error).message})`, { cause });
   }

@@ -23,10 +23,10 @@ import { Supervisor } from "./supervisor.js";
 import { visible } from "./visible.js";
 
 const HOST = "127.0.0.1";
-/** Drawn at the first start. The nodes and the command line find it through their configurations. */
+/** The file with the cluster's secret, generated at the first start. The configurations of nodes and clients point to it. */
 const SECRET_FILE = "secret";
 const OWN_FILES = /^(cluster\.json|secret|node-\d+(\.json|\.log)?)$/;
-/** HTTP ports stand so far above the others. */
+/** A node's HTTP port is its RPC port plus this offset. */
 const HTTP_OFFSET = 1000;
 const CLOSE_TIMEOUT_MS = 5000;
 /** How much longer than `closeTimeout` a node may take before it is killed. */
@@ -38,20 +38,20 @@ const clusterFlags = {
     nonEmpty,
     DEFAULT_DATA_DIR,
     "<path>",
-    "directory for everything; run it there again to resume the same cluster",
+    "directory for data, configuration and logs; reuse it to resume the cluster",
   ),
   size: setting(integer(1, MAX_SIZE), 3, "<number>", "number of nodes"),
   port: setting(
     integer(0, 65_000 - HTTP_OFFSET),
     7001,
     "<port>",
-    "port of the first node, the others follow; 0: any free ports",
+    "first of the nodes' consecutive ports; 0 picks free ones",
   ),
   engine: setting(
     oneOf(ENGINE_NAMES),
     undefined,
     "<name>",
-    `consensus algorithm (default: that of the data, or ${DEFAULT_ENGINE})`,
+    `consensus algorithm (default: that of the existing data, or ${DEFAULT_ENGINE})`,
   ),
   logLevel: nodeSettings.logLevel,
 };
@@ -59,7 +59,7 @@ type ClusterFlags = Resolved<typeof clusterFlags>;
 
 export function clusterCommand(program: Command, outside: Outside): void {
   const description =
-    "run a cluster on this machine, one process per node, until Ctrl-C; a node that ends is restarted";
+    "run a cluster on this machine, one process per node, until Ctrl-C; a node that exits is restarted";
   addCommand(program, outside, { usage: "cluster", description, flags: clusterFlags }, (texts) =>
     runCluster(readFlags(clusterFlags, texts), texts["json"] !== undefined, outside),
   );
@@ -72,21 +72,21 @@ interface Planned extends NodeAddress {
 async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside): Promise<number> {
   const { dataDir } = flags;
   try {
-    // Somebody may have named a directory that holds other things too, and that others must still be able to read.
+    // The user may have named a directory with other contents, which must stay readable. Only our own is made private.
     await nodeDisk.makeDirectory(dataDir, holdsOnly(OWN_FILES, dataDir));
     keepSecret(join(dataDir, SECRET_FILE));
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    throw new ConfigError("dataDir", `--data-dir: ${dataDir} cannot be made a directory (${code}); choose another one`);
+    throw new ConfigError("dataDir", `--data-dir: ${dataDir} cannot be created (${code}); choose another one`);
   }
   const { nodes: plan, engine } = readPlan(dataDir, flags) ?? makePlan(flags);
   const nodes = await probe(plan);
   writePlan(dataDir, nodes, engine, flags.logLevel);
-  const tell = (event: object, text: string): void =>
+  const report = (event: object, text: string): void =>
     outside.out(visible(json ? `${JSON.stringify(event)}\n` : `${text}\n`));
   let page = "";
   let waiting = nodes.length;
-  let hopeless = 0;
+  let failed = 0;
   let end: (code: number) => void = () => {};
   const ended = new Promise<number>((resolve) => {
     end = resolve;
@@ -102,34 +102,35 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
         "--config",
         nodeFile(dataDir, id),
       ],
-      hopelessCode: Exit.usage,
+      fatalCode: Exit.usage,
       logFile: join(dataDir, `node-${id}.log`),
       onReady: ({ address, http }, pid) => {
-        tell({ event: "node", id, address, http, pid }, `node ${id}  ${address}  http://${http}  process ${pid}`);
+        report({ event: "node", id, address, http, pid }, `node ${id}  ${address}  http://${http}  process ${pid}`);
         if (!isFirst) return;
         isFirst = false;
         if (id === nodes[0]?.id) page = `http://${http}`;
-        if (--waiting === 0) tell({ event: "ready" }, readyText(dataDir, page));
+        if (--waiting === 0) report({ event: "ready" }, readyText(dataDir, page));
       },
-      onExit: (how, lastWords, restartMs) => {
-        const next = restartMs === null ? "it cannot start" : `starting it again in ${restartMs} ms`;
-        const words = lastWords === "" ? "" : `\n  ${lastWords.replaceAll("\n", "\n  ")}`;
-        tell({ event: "exit", id, how, lastWords, restartMs }, `node ${id} ended (${how}); ${next}${words}`);
-        if (restartMs === null && ++hopeless === nodes.length) end(Exit.usage);
+      onExit: (how, errorOutput, restartMs) => {
+        const next = restartMs === null ? "it cannot start" : `restarting it in ${restartMs} ms`;
+        const detail = errorOutput === "" ? "" : `\n  ${errorOutput.replaceAll("\n", "\n  ")}`;
+        const event = { event: "exit", id, how, lastWords: errorOutput, restartMs };
+        report(event, `node ${id} exited (${how}); ${next}${detail}`);
+        if (restartMs === null && ++failed === nodes.length) end(Exit.usage);
       },
     });
   });
-  // Whatever ends this process without asking, nobody is left behind.
+  // If this process exits abruptly, kill the nodes so that none is orphaned.
   process.on("exit", () => supervisors.forEach((each) => each.kill()));
   onStop(() => {
-    tell({ event: "stopping" }, "stopping; once more to stop at once");
+    report({ event: "stopping" }, "stopping; press Ctrl-C again to stop immediately");
     end(Exit.ok);
   });
   if (!json) outside.err(`starting ${nodes.length} nodes ...\n`);
   for (const supervisor of supervisors) supervisor.start();
   const code = await ended;
   await Promise.all(supervisors.map((each) => each.stop(CLOSE_TIMEOUT_MS + GRACE_MS)));
-  tell({ event: "stopped" }, "stopped");
+  report({ event: "stopped" }, "stopped");
   return code;
 }
 
@@ -138,7 +139,7 @@ function readyText(dataDir: string, page: string): string {
   return `the cluster is up; try: npx kvraft put greeting hello${config}\nwatch it at ${page}, or with: npx kvraft status --watch${config}\nCtrl-C stops it; data and logs stay in ${dataDir}`;
 }
 
-// ---- what is kept in the directory ------------------------------------------------------------------------------------
+// ---- files in the data directory --------------------------------------------------------------------------------------
 
 const nodeFile = (dataDir: string, id: number): string => join(dataDir, `node-${id}.json`);
 
@@ -147,7 +148,7 @@ interface Plan {
   readonly engine: EngineName;
 }
 
-/** That of the last run: nodes and clients find each other again. Null where there was none. */
+/** Reads the previous run's ports and engine, so that nodes and clients find each other again. Returns null at the first run. */
 function readPlan(dataDir: string, { size, engine: wanted }: ClusterFlags): Plan | null {
   const file = join(dataDir, CLUSTER_FILE);
   if (!existsSync(file)) return null;
@@ -182,7 +183,7 @@ function writePlan(dataDir: string, plan: readonly Planned[], engine: EngineName
   const write = (file: string, value: object): void => writePrivately(file, `${JSON.stringify(value, null, 2)}\n`);
   for (const { id, httpPort } of plan) {
     const file = nodeFile(dataDir, id);
-    // Paths in a configuration file are meant from where it is.
+    // Paths in a configuration file are relative to that file.
     const settings = { engine, httpPort, closeTimeout: CLOSE_TIMEOUT_MS, logLevel };
     const config: NodeConfig = { myid: id, nodes, dataDir: ".", secretFile: SECRET_FILE, ...settings };
     write(file, config);
@@ -199,8 +200,8 @@ function makePlan({ size, port: first, engine = DEFAULT_ENGINE }: ClusterFlags):
 }
 
 /**
- * Finds out now, and in one place, that a port is taken; puts free ones where any will do. All are held at the same time,
- * so that all differ.
+ * Binds every port once, to report a port in use before any node starts, and to replace port 0 with a free one. All ports are
+ * held at the same time, so that they are distinct.
  */
 async function probe(plan: readonly Planned[]): Promise<Planned[]> {
   const servers: Server[] = [];
@@ -218,7 +219,7 @@ async function probe(plan: readonly Planned[]): Promise<Planned[]> {
     const { port, code } = error as NodeJS.ErrnoException & { port?: number };
     throw new ConfigError(
       "port",
-      `port ${port} cannot be used (${code}): another cluster may be running. Choose a --data-dir and a --port of its own`,
+      `port ${port} cannot be used (${code}): another cluster may be running. Choose a different --data-dir and --port`,
     );
   } finally {
     await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));

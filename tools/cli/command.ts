@@ -5,19 +5,19 @@ import type { SettingSource, Setting, Settings, Resolved } from "../../runtime/i
 import { EXIT_CODES_HELP, run, type Outside } from "./outside.js";
 import { bytes } from "./table.js";
 
-/** What the command line gives, not checked yet: a text for each flag, by the place of its setting. */
+/** The unparsed value of each flag on the command line, by the path of its setting. */
 export type Texts = Readonly<Record<string, string>>;
 
 export interface CommandSpec {
-  /** Name, perhaps other names for the same, and arguments: "del|rm <key>". */
+  /** The command's name, its aliases and its arguments, such as "del|rm <key>". */
   readonly usage: string;
   readonly description: string;
   readonly flags: Settings;
-  /** Printed at the end of --help. Default: what the exit codes mean. */
+  /** The text at the end of --help. The default explains the exit codes. */
   readonly footer?: string;
 }
 
-/** Every command has it. */
+/** The flags that every command has. */
 const common = { json: setting(boolean, false, "", "print JSON") };
 
 /** Adds a command to the program. `act` returns the exit code; what it throws is reported by `run`. */
@@ -32,10 +32,10 @@ export function addCommand(
   if (outside.called !== undefined && ![name, ...aliases].includes(outside.called)) return;
   const command = program.command([name, ...words].join(" ")).aliases(aliases);
   command.description(description).addHelpText("after", footer);
-  const places = sourcesOf({ ...flags, ...common }).filter((place) => place.setting.help !== "");
-  const options = places.map((place) => [place.path, optionOf(place.flag, place.setting)] as const);
+  const sources = sourcesOf({ ...flags, ...common }).filter((source) => source.setting.help !== "");
+  const options = sources.map((source) => [source.path, optionOf(source.flag, source.setting)] as const);
   for (const [, option] of options) command.addOption(option);
-  const secrets = places.filter((place) => !isFlag(place.setting));
+  const secrets = sources.filter((source) => !isFlag(source.setting));
   command.action(async () => {
     const given = command.opts<Record<string, string | boolean>>();
     const texts: Record<string, string> = {};
@@ -50,12 +50,14 @@ export function addCommand(
   });
 }
 
-/** For who knows the flag from other programs. It is in no help. */
+/**
+ * Rejects a secret given as a flag, and names the alternatives. The hidden flag exists for users who expect it from other tools.
+ */
 function refuseFlag({ path, flag, variable }: SettingSource, texts: Texts): void {
   if (texts[path] === undefined) return;
-  const instead = `write it into a file that only you can read and give ${flag}-file, or set ${variable}`;
+  const instead = `put it in a file that only you can read and pass ${flag}-file, or set ${variable}`;
   throw new InvalidArgumentError(
-    `there is no ${flag}: other users of this machine see the flags of a process; ${instead}`,
+    `there is no ${flag}: other users of this machine can see the arguments of a process; ${instead}`,
   );
 }
 
@@ -72,7 +74,7 @@ function optionOf(flag: string, { argument, help, defaultValue, words }: Setting
   return new Option(`${flag} ${words ? `<${words.join("|")}>` : argument}`, text);
 }
 
-/** The values of a command's own flags, defaults filled in. @throws InvalidArgumentError naming the flag. */
+/** Parses a command's own flags and fills in the defaults. @throws InvalidArgumentError naming the flag. */
 export function readFlags<S extends Settings>(flags: S, texts: Texts): Resolved<S> {
   const values = sourcesOf(flags).map(({ path, flag, setting: each }) => {
     const text = texts[path];

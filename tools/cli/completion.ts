@@ -4,17 +4,17 @@ import { InvalidArgumentError } from "../../runtime/index.js";
 import { addCommand } from "./command.js";
 import { Exit, type Outside } from "./outside.js";
 
-/** What may stand behind a flag or as an argument: these words, a file, or a text that nobody can guess. */
+/** The completions for a flag's value or an argument: a list of words, file names, or none for free text. */
 type Values = readonly string[] | "file" | "text";
 
 interface Flag {
   readonly name: string;
   readonly help: string;
-  /** Null: it takes none. */
+  /** The completions for the flag's value, or null if it takes no value. */
   readonly values: Values | null;
 }
 
-interface Known {
+interface CommandInfo {
   readonly names: readonly string[];
   readonly help: string;
   readonly flags: readonly Flag[];
@@ -22,18 +22,18 @@ interface Known {
 }
 
 const FOOTER = `
-Put one of these lines into the file that your shell reads at its start:
+Add one of these lines to your shell's startup file:
   ~/.bashrc (bash 4 or newer) source <(kvraft completion bash)
   ~/.zshrc, after compinit    source <(kvraft completion zsh)
   ~/.config/fish/config.fish  kvraft completion fish | source`;
 
-/** `kvraft completion`: a script with all commands and flags in it, so that a press of Tab starts no process. */
+/** Adds `kvraft completion`. The script that it prints lists all commands and flags, so that pressing Tab starts no process. */
 export function completionCommand(
   program: Command,
   outside: Outside,
   allCommands: () => Promise<readonly Command[]>,
 ): void {
-  const description = "print a script that completes commands and flags: for bash, zsh or fish";
+  const description = "print a completion script for bash, zsh or fish";
   const spec = { usage: "completion <shell>", description, flags: {}, footer: FOOTER };
   addCommand(program, outside, spec, async (_texts, [shell = ""]) => {
     if (!Object.hasOwn(SCRIPTS, shell)) {
@@ -46,7 +46,7 @@ export function completionCommand(
   });
 }
 
-function describe(command: Command): Known {
+function describe(command: Command): CommandInfo {
   const [argument] = command.registeredArguments;
   return {
     names: [command.name(), ...command.aliases()],
@@ -74,7 +74,7 @@ const SCRIPTS = { bash, zsh, fish };
 
 // ---- bash ---------------------------------------------------------------------------------------------------------------
 
-function bash(commands: readonly Known[]): string {
+function bash(commands: readonly CommandInfo[]): string {
   const offer = (values: Values): string => {
     if (values === "text") return ":";
     return values === "file" ? "compopt -o default" : `_kvraft_offer "${values.join(" ")}"`;
@@ -100,10 +100,10 @@ complete -F _kvraft kvraft
 
 // ---- zsh ----------------------------------------------------------------------------------------------------------------
 
-/** Within single quotes; the letters that _arguments and _describe take for their own are escaped. */
+/** Escapes text for single quotes in zsh, including the characters that are special to _arguments and _describe. */
 const zshText = (text: string): string => text.replace(/[[\]:\\]/g, "\\$&").replaceAll("'", "'\\''");
 
-function zsh(commands: readonly Known[]): string {
+function zsh(commands: readonly CommandInfo[]): string {
   const offer = (values: Values): string => {
     if (values === "text") return " ";
     return values === "file" ? "_files" : `(${values.join(" ")})`;
@@ -137,7 +137,7 @@ if [[ $funcstack[1] == _kvraft ]]; then _kvraft "$@"; else compdef _kvraft kvraf
 
 const fishText = (text: string): string => `'${text.replace(/['\\]/g, "\\$&")}'`;
 
-function fish(commands: readonly Known[]): string {
+function fish(commands: readonly CommandInfo[]): string {
   const offer = (values: Values | null): string => {
     if (values === null) return "";
     if (values === "text") return " -x";

@@ -22,7 +22,9 @@ const FILES: readonly (readonly [commands: string, load: () => Promise<Add>])[] 
   ["completion", loadCompletion],
 ];
 
-/** Adds the command of this name, or all of them where there is none: loading them takes longer than a cluster's answer. */
+/**
+ * Adds only the named command, or all commands if the name is unknown. Loading all of them takes longer than a typical request.
+ */
 export async function addCommands(program: Command, outside: Outside, name = ""): Promise<void> {
   const own = FILES.filter(([commands]) => commands.split(" ").includes(name));
   const adds = await Promise.all((own.length > 0 ? own : FILES).map(([, load]) => load()));

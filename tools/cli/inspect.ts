@@ -10,9 +10,9 @@ import { addCommand } from "./command.js";
 import { Exit, type Outside } from "./outside.js";
 import { visible } from "./visible.js";
 
-/** `kvraft inspect`: reads a data directory, and changes nothing. */
+/** Adds `kvraft inspect`, which reads a data directory without modifying it. */
 export function inspectCommand(program: Command, outside: Outside): void {
-  const description = "show what a data directory, or a part of it, holds and what is wrong with it";
+  const description = "show the contents of a data, node or group directory, and any corruption";
   addCommand(program, outside, { usage: "inspect <dir>", description, flags: {} }, async (texts, [dir = ""]) => {
     const found = await Promise.all(logDirectories(dir).map((each) => inspect(each)));
     const text = texts["json"] ? JSON.stringify(found, errorsAsData) : found.map(formatInspection).join("\n\n");
@@ -21,7 +21,7 @@ export function inspectCommand(program: Command, outside: Outside): void {
   });
 }
 
-/** `dir` itself, or the directories of groups below it. */
+/** Returns `dir` if it is a group's directory, and otherwise the group directories below it. */
 function logDirectories(dir: string): string[] {
   const found: string[] = [];
   const visit = (path: string, depth: number): void => {
@@ -34,7 +34,7 @@ function logDirectories(dir: string): string[] {
   } catch (error) {
     throw new ConfigError("dir", `${dir} cannot be read (${(error as NodeJS.ErrnoException).code})`);
   }
-  if (found.length === 0) throw new ConfigError("dir", `${dir} holds no data of a node, nor do the directories in it`);
+  if (found.length === 0) throw new ConfigError("dir", `${dir} and its subdirectories hold no node data`);
   return found.sort();
 }
 

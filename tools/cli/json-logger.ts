@@ -2,13 +2,13 @@ import type { LogLevel } from "../../server/settings.js";
 import type { Logger } from "../../transport/index.js";
 import { visible } from "./visible.js";
 
-/** As pino numbers them. */
+/** The numeric log levels of pino. */
 const LEVELS = { debug: 20, info: 30, warn: 40, error: 50, silent: 100 } as const satisfies Record<LogLevel, number>;
 
-/** Writes a line of JSON for each message from `least` on, in pino's format: `pino-pretty` reads it. */
-export function jsonLogger(least: LogLevel, bindings: object, write: (line: string) => void): Logger {
+/** Returns a logger that writes one JSON line per message at `minLevel` or above. It uses pino's format, for `pino-pretty`. */
+export function jsonLogger(minLevel: LogLevel, bindings: object, write: (line: string) => void): Logger {
   const at = (level: Exclude<LogLevel, "silent">): Logger["info"] => {
-    if (LEVELS[level] < LEVELS[least]) return () => {};
+    if (LEVELS[level] < LEVELS[minLevel]) return () => {};
     return (details, message) => {
       const line = { level: LEVELS[level], time: Date.now(), ...bindings, ...details, msg: message };
       write(visible(`${JSON.stringify(line, plainErrors)}\n`));

@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import { setting, integer, boolean } from "../../runtime/index.js";
 import type { Change, Entry } from "../../kvraft/index.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
-import { addActions, clientFlags, withClient, type Answer, type Reached } from "./options.js";
+import { addActions, clientFlags, withClient, type CommandResult, type ClientContext } from "./options.js";
 import { Exit, type Outside } from "./outside.js";
 import { onLeave } from "./signals.js";
 import { table } from "./table.js";
@@ -12,26 +12,26 @@ import { checkArguments } from "./value.js";
 import { visible } from "./visible.js";
 
 const listFlags = {
-  limit: setting(integer(1), undefined, "<n>", "print at most so many keys"),
-  keysOnly: setting(boolean, false, "", "leave out the values"),
+  limit: setting(integer(1), undefined, "<n>", "maximum number of keys to print"),
+  keysOnly: setting(boolean, false, "", "omit the values"),
 };
 
 const watchFlags = {
-  from: setting(integer(1), undefined, "<revision>", "begin with this revision (default: with the next change)"),
+  from: setting(integer(1), undefined, "<revision>", "start at this revision (default: the next change)"),
 };
 
 const TXN_FOOTER = `
-A line compares, or does something. Texts with spaces stand in double quotes, as in JSON.
+Each line is a comparison or an operation. Put strings with spaces in double quotes, as in JSON.
   if      value KEY = TEXT, value KEY != TEXT, version|created|modified KEY =|!=|<|> NUMBER, exists KEY, missing KEY
   then    put KEY TEXT, append KEY TEXT, delete KEY, delete-range PREFIX, get KEY
-  else    the same as "then", where one of the comparisons does not hold
+  else    the same operations as "then"; they run if any comparison fails
 
   kvraft txn 'if value stock = 1' 'then put stock 0' 'put sold yes' 'else get stock'
 
-Without arguments the lines come from standard input. The exit code is 1 where "else" was carried out.
+Without arguments the lines are read from standard input. The exit code is 1 if a comparison failed.
 `;
 
-/** list, watch, txn: what concerns several keys. */
+/** Adds the commands that work on several keys: list, watch and txn. */
 export function keyCommands(program: Command, outside: Outside): void {
   const add = addActions(program, outside, outside.err);
   const checked = (args: readonly string[]): Promise<readonly string[]> => {
@@ -41,7 +41,11 @@ export function keyCommands(program: Command, outside: Outside): void {
   const columns = (rows: readonly (readonly string[])[]): string =>
     outside.isTerminal ? table(rows) : rows.map((row) => row.join("\t")).join("\n");
 
-  const list = async ({ client, limits }: Reached, [prefix = ""]: readonly string[], texts: Texts): Promise<Answer> => {
+  const list = async (
+    { client, limits }: ClientContext,
+    [prefix = ""]: readonly string[],
+    texts: Texts,
+  ): Promise<CommandResult> => {
     const { limit = Infinity, keysOnly } = readFlags(listFlags, texts);
     const entries: Entry[] = [];
     let [revision, more] = [0, true];
@@ -59,14 +63,14 @@ export function keyCommands(program: Command, outside: Outside): void {
     if (entries.length === 0) return { json, text: `no key begins with "${prefix}"`, isNo: true };
     return { json, text: columns(entries.map((entry) => [oneLine(entry.key), ...(keysOnly ? [] : [textOf(entry)])])) };
   };
-  add("list|ls [prefix]", "print the keys that begin with this, and their values", list, listFlags, checked);
+  add("list|ls [prefix]", "print the keys with this prefix, and their values", list, listFlags, checked);
 
   addCommand(
     program,
     outside,
     {
       usage: "watch [prefix]",
-      description: "print each change to keys that begin with this, until Ctrl-C",
+      description: "print each change to keys with this prefix, until Ctrl-C",
       flags: { ...watchFlags, ...clientFlags },
     },
     async (texts, args) => {
@@ -78,7 +82,7 @@ export function keyCommands(program: Command, outside: Outside): void {
     },
   );
 
-  const transact = async ({ client, limits }: Reached, lines: readonly string[]): Promise<Answer> => {
+  const transact = async ({ client, limits }: ClientContext, lines: readonly string[]): Promise<CommandResult> => {
     const { comparisons, steps, otherwise } = parseTransaction(lines);
     const { ok, revision, results } = await client.clerk.compare(comparisons, steps, otherwise, limits);
     const done = ok ? steps : otherwise;
@@ -97,7 +101,7 @@ export function keyCommands(program: Command, outside: Outside): void {
   };
   addActions(program, outside, outside.out)(
     "txn [line...]",
-    "compare some keys, then write others, all at once or not at all",
+    "run an atomic transaction: compare keys, then read and write",
     transact,
     {},
     async (args) => {
@@ -111,7 +115,7 @@ export function keyCommands(program: Command, outside: Outside): void {
 }
 
 async function watch(
-  { client }: Reached,
+  { client }: ClientContext,
   prefix: string,
   from: number | undefined,
   json: boolean,
@@ -143,7 +147,7 @@ const wordsOf = (change: Change): string[] =>
 const changeOf = (change: Change): object =>
   change.type === "put" ? { type: "put", ...jsonOf(change.entry) } : change;
 
-/** Bytes stand under another name, in base64. */
+/** Converts an entry for JSON output. A binary value goes into the field `base64` instead of `value`. */
 function jsonOf({ key, value, ...numbers }: Entry, keysOnly = false): object {
   if (keysOnly) return { key, ...numbers };
   const shown = typeof value === "string" ? { value } : { base64: Buffer.from(value).toString("base64") };
@@ -152,5 +156,5 @@ function jsonOf({ key, value, ...numbers }: Entry, keysOnly = false): object {
 
 const textOf = ({ value }: Entry): string => (typeof value === "string" ? oneLine(value) : `(${value.length} bytes)`);
 
-/** Tabs and newlines separate columns and lines here, so those within a text are written as in JSON. */
+/** Escapes tabs and newlines as JSON does, because they separate the columns and rows of the output. */
 const oneLine = (text: string): string => text.replaceAll("\n", "\\n").replaceAll("\t", "\\t");

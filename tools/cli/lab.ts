@@ -12,17 +12,17 @@ import { InvalidArgumentError, setting, integer, boolean, type Resolved } from "
 import { addCommand, readFlags } from "./command.js";
 import { Exit, type Outside } from "./outside.js";
 
-/** Pages of failed runs. */
+/** The folder for the HTML pages of failed runs. */
 const FOLDER = "kvraft-lab";
-/** Editors write a file in several steps. */
-const SETTLED_MS = 50;
+/** The debounce delay after a change, because editors write a file in several steps. */
+const DEBOUNCE_MS = 50;
 
 const labFlags = {
   seed: setting(
     integer(0, Number.MAX_SAFE_INTEGER - 1e6),
     1,
     "<number>",
-    "seed of the run: the same seed, the same run",
+    "random seed; the same seed gives the same run",
   ),
   seeds: setting(integer(1, 1e6), 1, "<number>", "run each test with this many seeds, from --seed upwards"),
   watch: setting(boolean, false, "", "run again whenever a file is saved"),
@@ -36,9 +36,9 @@ const footer = `
   kvraft lab 2A src/raft.ts   test another file
   kvraft lab "basic agree"    run the tests whose name contains this
 
-Exit codes: 0 all tests passed, 1 one failed, 2 the command line is wrong`;
+Exit codes: 0 all tests passed, 1 one failed, 2 invalid command line`;
 
-/** `kvraft lab`: the suites of MIT 6.824 on a student's own Raft. */
+/** Adds `kvraft lab`, which runs the test suites of MIT 6.824 on a student's own Raft. */
 export function labCommand(program: Command, outside: Outside): void {
   const description = "test your own Raft with the suites of MIT 6.824";
   const usage = "lab [part|test|init] [file|folder]";
@@ -70,7 +70,7 @@ class LabRun {
   readonly #file: string;
   readonly #flags: LabFlags;
   readonly #outside: Outside;
-  /** The files of the last run. */
+  /** The source files of the last run, which --watch monitors. */
   #paths: readonly string[];
 
   constructor(chosen: Chosen, file: string | undefined, flags: LabFlags, outside: Outside) {
@@ -121,20 +121,20 @@ class LabRun {
       const running = this.once(child);
       let isOver = false;
       const changed = this.#untilChanged().then(() => {
-        // A save while tests run makes them pointless.
+        // A save makes the results of the running tests obsolete.
         if (!isOver) child.kill();
       });
       await running;
       isOver = true;
-      // It loads while the student thinks.
+      // Start the next test process early, so that it loads while the student edits.
       next = new TestProcess(out);
-      out("Waiting for a change. Ctrl+C ends.\n");
+      out("Waiting for a change. Press Ctrl-C to stop.\n");
       await changed;
       out(`\n--- ${new Date().toLocaleTimeString()}\n`);
     }
   }
 
-  /** Folders are watched, not files: many editors replace a file by a new one. */
+  /** Waits for a source file to change. It watches the folders, because many editors save by replacing the file. */
   async #untilChanged(): Promise<void> {
     const folders = new Set(this.#paths.map((path) => dirname(path)));
     await new Promise<void>((done) => {
@@ -142,7 +142,7 @@ class LabRun {
         watch(folder, (_, name) => {
           if (name === null || !/\.[jt]s$/.test(name)) return;
           for (const watcher of watchers) watcher.close();
-          setTimeout(done, SETTLED_MS);
+          setTimeout(done, DEBOUNCE_MS);
         }),
       );
     });
@@ -158,7 +158,7 @@ function verdictLine(passed: number, { part, tests }: Chosen, file: string): str
   const again = `npx kvraft lab ${part}${file && ` ${file}`} --seeds 20`;
   return [
     `${part} is done: all ${count} tests passed.`,
-    `Rarer mistakes need more seeds:  ${again}`,
+    `Rarer bugs need more seeds:      ${again}`,
     ...(next === undefined || file !== "" ? [] : [`The next part:                   npx kvraft lab ${next}`]),
   ].join("\n");
 }

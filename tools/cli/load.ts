@@ -1,46 +1,46 @@
 import { forkRandom, TimeoutError, withDeadline, type Runtime } from "../../runtime/index.js";
 import type { Clerk } from "../../kvraft/index.js";
 
-/** "mixed": nine reads to one write, at random. Reads are linearizable. */
+/** The workloads. "mixed" chooses at random, with nine reads to one write. Reads are linearizable. */
 export const MIXES = ["put", "get", "mixed"] as const;
 export type Mix = (typeof MIXES)[number];
 
-const WRITE_PART: Readonly<Record<Mix, number>> = { put: 1, get: 0, mixed: 0.1 };
+const WRITE_FRACTION: Readonly<Record<Mix, number>> = { put: 1, get: 0, mixed: 0.1 };
 
 export interface LoadPlan {
   readonly mix: Mix;
-  /** How long is measured, and for how long the load runs before that. */
+  /** The duration of the measurement, which follows a warm-up of `warmUpSeconds`. */
   readonly seconds: number;
   readonly warmUpSeconds: number;
   readonly keys: number;
   readonly valueBytes: number;
-  /** How long after the end, and while the keys are filled, an operation may go without an answer. */
-  readonly patienceMs: number;
+  /** The timeout of each operation that fills or deletes the keys, and of the operations still in flight at the end. */
+  readonly timeoutMs: number;
 }
 
 export interface LoadFigures {
   readonly mix: Mix;
   readonly clients: number;
   readonly seconds: number;
-  /** Answered in that time. */
+  /** The number of operations that completed during the measurement. */
   readonly operations: number;
   readonly perSecond: number;
-  /** From the call to its answer, to one part in a hundred. */
+  /** The median latency of a call. Quantiles are accurate to 1 %. */
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly maxMs: number;
 }
 
-/** Eight bytes each, for up to 46,656 of them. */
+/** The number of distinct keys that `keyOf` can produce with a length of eight bytes. */
 export const MAX_KEYS = 36 ** 3;
 export const keyOf = (i: number): string => `bench${i.toString(36).padStart(3, "0")}`;
 
 /**
- * Every Clerk is a client: it makes a call, waits for the answer, and makes the next one. Keys are drawn at random.
- * @throws TimeoutError where a call is not answered in time; what a Clerk throws.
+ * Runs a closed-loop load on random keys: each Clerk makes a call, waits for the result, and makes the next one.
+ * @throws TimeoutError if a call does not complete in time, and any error of a Clerk.
  */
 export async function runLoad(clerks: readonly Clerk[], plan: LoadPlan, runtime: Runtime): Promise<LoadFigures> {
-  const { mix, seconds, warmUpSeconds, patienceMs } = plan;
+  const { mix, seconds, warmUpSeconds } = plan;
   const { clock } = runtime;
   const random = forkRandom(runtime.random, "load");
   const value = "v".repeat(plan.valueBytes);
@@ -50,16 +50,16 @@ export async function runLoad(clerks: readonly Clerk[], plan: LoadPlan, runtime:
   const client = async (clerk: Clerk): Promise<void> => {
     for (let begun = clock.now(); begun < until;) {
       const key = keyOf(Math.floor(random.next() * plan.keys));
-      if (random.next() < WRITE_PART[mix]) await clerk.put(key, value);
+      if (random.next() < WRITE_FRACTION[mix]) await clerk.put(key, value);
       else await clerk.get(key);
       const ended = clock.now();
       if (begun >= from && ended <= until) latencies.add(ended - begun);
       begun = ended;
     }
   };
-  const timeoutMs = (warmUpSeconds + seconds) * 1000 + patienceMs;
+  const timeoutMs = (warmUpSeconds + seconds) * 1000 + plan.timeoutMs;
   const stuck = (): Error =>
-    new TimeoutError("the cluster has stopped answering: some operations are still open", true);
+    new TimeoutError("the cluster has stopped answering: some operations are still in flight", true);
   await withDeadline(clock, "the load", { timeoutMs }, Promise.all(clerks.map(client)), stuck);
   const { count: operations } = latencies;
   return {
@@ -77,14 +77,14 @@ export async function runLoad(clerks: readonly Clerk[], plan: LoadPlan, runtime:
 /** Writes every key once, so that reads find something. */
 export async function fillKeys(clerks: readonly Clerk[], plan: LoadPlan): Promise<void> {
   const value = "v".repeat(plan.valueBytes);
-  await shareOut(clerks, plan, (clerk, key) => clerk.put(key, value, { timeoutMs: plan.patienceMs }));
+  await forEachKey(clerks, plan, (clerk, key) => clerk.put(key, value, { timeoutMs: plan.timeoutMs }));
 }
 
 export async function deleteKeys(clerks: readonly Clerk[], plan: LoadPlan): Promise<void> {
-  await shareOut(clerks, plan, (clerk, key) => clerk.delete(key, { timeoutMs: plan.patienceMs }));
+  await forEachKey(clerks, plan, (clerk, key) => clerk.delete(key, { timeoutMs: plan.timeoutMs }));
 }
 
-async function shareOut(
+async function forEachKey(
   clerks: readonly Clerk[],
   { keys }: LoadPlan,
   act: (clerk: Clerk, key: string) => Promise<unknown>,
@@ -92,28 +92,28 @@ async function shareOut(
   await Promise.all(Array.from({ length: keys }, (_, i) => act(clerks[i % clerks.length] as Clerk, keyOf(i))));
 }
 
-const LEAST_MS = 0.001;
+const MIN_MS = 0.001;
 const STEP = Math.log(1.01);
-/** The last step stands for all beyond seven minutes. */
+/** The number of buckets. The last one counts all latencies above seven minutes. */
 const STEPS = 2000;
 
-/** How often each latency was seen, in steps of one part in a hundred: a run may have any number of operations. */
+/** A latency histogram with logarithmic buckets that are 1 % wide, so that its memory does not grow with the run. */
 class Latencies {
   readonly #counts = new Uint32Array(STEPS);
   count = 0;
   maxMs = 0;
 
   add(ms: number): void {
-    const step = Math.ceil(Math.log(ms / LEAST_MS) / STEP);
+    const step = Math.ceil(Math.log(ms / MIN_MS) / STEP);
     (this.#counts[Math.min(Math.max(step, 0), STEPS - 1)] as number)++;
     this.count++;
     if (ms > this.maxMs) this.maxMs = ms;
   }
 
-  /** That part of all latencies is at most so long; 0 where there is none. */
-  quantile(part: number): number {
-    let left = Math.ceil(this.count * part);
+  /** Returns the latency that this fraction of the samples does not exceed, or 0 if there are no samples. */
+  quantile(fraction: number): number {
+    let left = Math.ceil(this.count * fraction);
     const step = this.#counts.findIndex((count) => (left -= count) <= 0);
-    return this.count === 0 ? 0 : Math.min(this.maxMs, LEAST_MS * Math.exp(step * STEP));
+    return this.count === 0 ? 0 : Math.min(this.maxMs, MIN_MS * Math.exp(step * STEP));
   }
 }

@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { InvalidArgumentError, KvraftError, nonEmpty, setting, TimeoutError, integer } from "../../runtime/index.js";
 import type { Holder, Lock } from "../../kvraft/index.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
-import { clientFlags, withClient, type Reached } from "./options.js";
+import { clientFlags, withClient, type ClientContext } from "./options.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
 import { checkArguments } from "./value.js";
 import { visible } from "./visible.js";
@@ -18,25 +18,30 @@ const lockFlags = {
     integer(1000, MAX_MS, "milliseconds"),
     15_000,
     "<ms>",
-    "if this machine dies, others get the lock after this time",
+    "lease TTL; the lock is released this long after this machine dies",
   ),
   wait: setting(
     integer(0, MAX_MS, "milliseconds"),
     undefined,
     "<ms>",
-    "give up after this time; 0: do not wait (default: wait for ever)",
+    "give up after this time; 0 does not wait (default: wait forever)",
   ),
 };
 const electFlags = {
-  value: setting(nonEmpty, undefined, "<text>", "what others see of the leader (default: this machine's name)"),
+  value: setting(
+    nonEmpty,
+    undefined,
+    "<text>",
+    "value that observers see for the leader (default: host name and process id)",
+  ),
   ...lockFlags,
 };
 
-/** This part of --ttl is left when the lock counts as lost: until then nobody else has it. */
-const LAST_PART = 0.1;
-/** After this time the user hears that the command waits for the lock. */
-const SILENT_MS = 500;
-/** Shells use these too. */
+/** This fraction of --ttl remains when the lock is reported lost. No other process can acquire the lock in that time. */
+const GRACE_FRACTION = 0.1;
+/** After this long, the user is told that the command is waiting for the lock. */
+const WAIT_NOTICE_MS = 500;
+/** The exit codes that shells use for the same cases. */
 const NOT_EXECUTABLE = 126;
 const NOT_FOUND = 127;
 const BY_SIGNAL = 128;
@@ -44,13 +49,13 @@ const BY_SIGNAL = 128;
 const footer = (name: string): string => `
   kvraft ${name} nightly -- backup.sh --full
 
-Without a command it prints who has the lock. The command finds its fencing token in KVRAFT_TOKEN, and whatever it changes should
-refuse lower ones: a paused kvraft cannot stop it. If the lock is lost or kvraft is killed, the command gets a SIGTERM, and a SIGKILL
-a tenth of --ttl later, before another one begins. The programs that it has started get the same signals, except in a terminal: there,
+Without a command it prints the lock's holder. The command gets its fencing token in KVRAFT_TOKEN. Resources that it changes should
+reject lower tokens, as a paused kvraft cannot stop it. If the lock is lost or kvraft is killed, the command gets SIGTERM, then SIGKILL
+a tenth of --ttl later, before the next holder starts. Its child processes get the same signals, except in a terminal: there,
 a script should start its last program with "exec". Its exit code is passed on; 126 and 127 mean that it could not be started.
 ${EXIT_CODES_HELP}`;
 
-/** lock, elect: run a command as long as this process holds a lock. */
+/** Adds `lock` and `elect`, which run a command while this process holds a lock. */
 export function lockCommands(program: Command, outside: Outside): void {
   const add = (name: string, description: string, flags: typeof lockFlags | typeof electFlags): void =>
     addCommand(
@@ -66,11 +71,11 @@ export function lockCommands(program: Command, outside: Outside): void {
         );
       },
     );
-  add("lock", "run a command while this process holds a lock: one at a time, on all machines", lockFlags);
-  add("elect", "run a command while this process leads; others see who it is", electFlags);
+  add("lock", "run a command while holding a distributed lock", lockFlags);
+  add("elect", "run a command while this process is the elected leader, which others can observe", electFlags);
 }
 
-async function show({ client, limits }: Reached, name: string, texts: Texts, outside: Outside): Promise<number> {
+async function show({ client, limits }: ClientContext, name: string, texts: Texts, outside: Outside): Promise<number> {
   const over = AbortSignal.timeout(limits.timeoutMs);
   let holder: Holder | null = null;
   try {
@@ -79,13 +84,13 @@ async function show({ client, limits }: Reached, name: string, texts: Texts, out
     throw over.aborted ? new TimeoutError(`no answer within ${limits.timeoutMs} ms`, false) : error;
   }
   if (texts["json"]) outside.out(visible(`${JSON.stringify(holder)}\n`));
-  else if (holder === null) outside.err(visible(`nobody has the lock "${name}"\n`));
+  else if (holder === null) outside.err(visible(`the lock "${name}" is not held\n`));
   else outside.out(visible(`${holder.value || "(a lock without a name)"}, token ${holder.token}\n`));
   return holder === null ? Exit.no : Exit.ok;
 }
 
 async function hold(
-  { client }: Reached,
+  { client }: ClientContext,
   name: string,
   command: readonly string[],
   texts: Texts,
@@ -94,14 +99,15 @@ async function hold(
   const { ttl, wait, value = `${hostname()} (process ${process.pid})` } = readFlags(electFlags, texts);
   const signals = new Signals();
   const say = (text: string): void => outside.err(`kvraft: ${visible(text)}\n`);
-  const timer = setTimeout(() => say(`waiting for the lock "${name}" ...`), SILENT_MS);
+  const timer = setTimeout(() => say(`waiting for the lock "${name}" ...`), WAIT_NOTICE_MS);
   const options = { ttlMs: ttl, signal: signals.stop };
   let lock: Lock | null = null;
   try {
     if (wait === 0) lock = await client.clerk.tryLock(name, { ...options, value });
     else lock = await client.clerk.elect(name, value, { ...options, ...(wait !== undefined && { timeoutMs: wait }) });
     clearTimeout(timer);
-    if (signals.first === null && lock !== null) return await runUnder(lock, command, ttl * LAST_PART, signals, say);
+    if (signals.first === null && lock !== null)
+      return await runUnder(lock, command, ttl * GRACE_FRACTION, signals, say);
   } catch (error) {
     const isEnd = error instanceof KvraftError && (error.code === "TIMEOUT" || error.code === "ABORTED");
     if (lock !== null || !isEnd) throw error;
@@ -111,16 +117,18 @@ async function hold(
     await lock?.release();
   }
   if (signals.first !== null) return BY_SIGNAL + constants.signals[signals.first];
-  say(wait === 0 ? `somebody else has the lock "${name}"` : `did not get the lock "${name}" within ${wait} ms`);
+  say(
+    wait === 0 ? `the lock "${name}" is held by another process` : `did not get the lock "${name}" within ${wait} ms`,
+  );
   return Exit.no;
 }
 
-/** A terminal sends its signals to all programs in front of it, and can stop them: the command must be one of them then. */
+/** In a terminal the command must stay in the foreground process group, so that Ctrl-C and job control reach it. */
 const isInTerminal = [0, 1, 2].some((descriptor) => isatty(descriptor));
-/** How often to look whether what a command has started is gone. */
-const LOOK_MS = 20;
+/** How often to check whether the command's child processes have exited. */
+const POLL_INTERVAL_MS = 20;
 
-/** Resolves to the exit code of the command, once it has ended. */
+/** Runs the command while the lock is held, and resolves to its exit code. */
 function runUnder(
   lock: Lock,
   [file = "", ...args]: readonly string[],
@@ -130,12 +138,12 @@ function runUnder(
 ): Promise<number> {
   const watchdog = startWatchdog(graceMs);
   return new Promise<number>((resolve, reject) => {
-    // In a process group of its own, signals also reach the programs that it starts.
+    // With its own process group, signals also reach the command's child processes.
     const detached = !isInTerminal && process.platform !== "win32";
     const env = { ...process.env, KVRAFT_TOKEN: String(lock.token) };
     const child = spawn(file, args, { stdio: "inherit", detached, env });
     if (child.pid !== undefined) watchdog?.stdin?.write(`${detached ? -child.pid : child.pid}\n`);
-    /** False: nobody is left. */
+    /** Sends a signal to the command or its process group. Returns false if no process is left. */
     const kill = (signal: NodeJS.Signals | 0): boolean => {
       try {
         return detached ? process.kill(-(child.pid as number), signal) : child.kill(signal);
@@ -145,7 +153,7 @@ function runUnder(
     };
     let timer: NodeJS.Timeout | undefined;
     let isKilled = false;
-    /** Asked to end, it and all that it has started have so long. */
+    /** Sends `signal`, and SIGKILL after the grace period. */
     const stop = (signal: NodeJS.Signals): void => {
       kill(signal);
       timer ??= setTimeout(() => {
@@ -170,12 +178,12 @@ function runUnder(
       lock.signal.removeEventListener("abort", onLost);
       const ended = code ?? BY_SIGNAL + constants.signals[signal as NodeJS.Signals];
       const isStopped = lock.signal.aborted || signals.first !== null;
-      // A script may leave programs running on purpose, unless it was told to end.
+      // A script may leave background processes on purpose, so stop them only if the script itself was told to stop.
       if (isStopped && detached) stop("SIGTERM");
       const finish = (): void => {
-        if (isStopped && detached && !isKilled && kill(0)) return void setTimeout(finish, LOOK_MS);
+        if (isStopped && detached && !isKilled && kill(0)) return void setTimeout(finish, POLL_INTERVAL_MS);
         clearTimeout(timer);
-        // A script must not take what happened for a success under the lock.
+        // If the lock was lost, the caller must not see success, even if the command exited with 0.
         resolve(ended === 0 && lock.signal.aborted ? Exit.unavailable : ended);
       };
       finish();
@@ -184,26 +192,26 @@ function runUnder(
 }
 
 /**
- * Starts a shell that stops the command if this process dies. It reads the id of a process or group, and then waits for our end of the
- * pipe to close. Returns null on Windows, which ends the children of a Node process by itself.
+ * Starts a shell that stops the command if this process dies. It reads a process or group id, and then waits for our end of the
+ * pipe to close. Returns null on Windows, which terminates the children of a Node.js process automatically.
  */
 function startWatchdog(graceMs: number): ChildProcess | null {
   if (process.platform === "win32") return null;
   const script = `read id || exit; read end; kill -s TERM -- "$id" && { sleep ${graceMs / 1000}; kill -s KILL -- "$id"; }`;
   const shell = spawn("/bin/sh", ["-c", script], { stdio: ["pipe", "ignore", "ignore"], detached: true });
   // On a system without a shell the command runs unguarded.
-  for (const part of [shell, shell.stdin]) part?.on("error", () => {});
+  for (const emitter of [shell, shell.stdin]) emitter?.on("error", () => {});
   return shell;
 }
 
-/** Signals that ask this process to end: first they end the waiting, later they go to the command. */
+/** Handles termination signals. They cancel the wait for the lock, and are forwarded to the command once it runs. */
 class Signals {
   first: NodeJS.Signals | null = null;
   pass: ((signal: NodeJS.Signals) => void) | null = null;
   readonly #stop = new AbortController();
   readonly #listener = (signal: NodeJS.Signals): void => {
     this.first ??= signal;
-    // A terminal has told the command already, as it tells all processes in front of it.
+    // A terminal sends SIGINT to the whole foreground process group, so the command already has it.
     if (this.pass === null) this.#stop.abort();
     else if (signal !== "SIGINT" || !isInTerminal) this.pass(signal);
   };

@@ -7,33 +7,37 @@ import { USERS_GROUP } from "../../server/settings.js";
 import { fullness, NEARLY_FULL, notReady, type GroupStatus, type NodeStatus } from "../../server/status.js";
 import type { Sample } from "../../server/load.js";
 import { readFlags, type Texts } from "./command.js";
-import { addActions, type Answer, type Reached } from "./options.js";
+import { addActions, type CommandResult, type ClientContext } from "./options.js";
 import type { Outside } from "./outside.js";
 import { bytes, table } from "./table.js";
 import { watch } from "./watch.js";
 
-/** The id that an argument gives, where there is one. */
+/** Parses the optional node id argument. */
 const idOf = (text: string | undefined): number | undefined =>
   text === undefined ? undefined : readText(integer(), text, "[node]");
 
 const statusFlags = {
-  watch: setting(boolean, false, "", "show it once a second, with throughput and latencies, until Ctrl-C"),
+  watch: setting(boolean, false, "", "refresh every second, with throughput and latencies, until Ctrl-C"),
   canStop: setting(
     integer(),
     undefined,
     "<id>",
-    "say whether every group keeps a caught-up majority without this node",
+    "check whether every group keeps a caught-up majority without this node",
   ),
 };
 
-/** status, transfer, snapshot. */
+/** Adds the operator commands: status, transfer and snapshot. */
 export function operateCommands(program: Command, outside: Outside): void {
   const add = addActions(program, outside, outside.out);
-  const status = async ({ client, group, limits }: Reached, _args: unknown, texts: Texts): Promise<Answer> => {
+  const status = async (
+    { client, group, limits }: ClientContext,
+    _args: unknown,
+    texts: Texts,
+  ): Promise<CommandResult> => {
     const json = texts["json"] !== undefined;
     const { watch: isWatching, canStop: node } = readFlags(statusFlags, texts);
     if (node !== undefined) {
-      if (isWatching) throw new InvalidArgumentError("--can-stop and --watch exclude each other; give one of them");
+      if (isWatching) throw new InvalidArgumentError("--can-stop and --watch are mutually exclusive; give only one");
       const { canStop, reasons } = await client.canStop(node, limits);
       const verdict = canStop ? "can be stopped: every group keeps a caught-up majority" : "must not be stopped now:";
       return {
@@ -61,7 +65,7 @@ export function operateCommands(program: Command, outside: Outside): void {
   add("status", "show the state of each node", status, statusFlags);
   add(
     "transfer [node]",
-    "hand leadership over, to the node with this id or to the best one",
+    "transfer leadership to this node (default: the most up-to-date one)",
     async ({ client, limits }, [node]) => {
       const leader = await client.transferLeadership(idOf(node), limits);
       return { json: { leader }, text: `node ${leader} leads` };
@@ -69,7 +73,7 @@ export function operateCommands(program: Command, outside: Outside): void {
   );
   add(
     "snapshot [node]",
-    "take a snapshot now, on the node with this id or on all",
+    "take a snapshot on this node (default: on all nodes)",
     async ({ client, group, limits }, [text]) => {
       const node = idOf(text);
       const taken: { node: number; index: number }[] = [];
@@ -83,7 +87,7 @@ export function operateCommands(program: Command, outside: Outside): void {
   );
 }
 
-/** What the table of `status` shows of each group, beside where it is. */
+/** The columns of the status table that follow node, address, engine and group. */
 const COLUMNS: readonly (readonly [heading: string, cell: (group: GroupStatus, node: NodeStatus) => string])[] = [
   ["role", ({ failure, role }) => (failure === null ? role : "failed")],
   ["term", ({ term }) => String(term)],
@@ -103,14 +107,14 @@ const rangeOf = (first: number, last: number): string => (last < first ? "empty"
 const diskText = ({ health, logBytes, lastSyncMs }: NonNullable<GroupStatus["disk"]>): string =>
   `${health}, ${bytes(logBytes)}, sync ${lastSyncMs.toFixed(1)} ms`;
 
-/** What a narrow terminal shows of the table. */
+/** The columns that remain if the terminal is too narrow for the full table. */
 const NARROW: ReadonlySet<string> = new Set(["node", "group", "role", "term", "commit", "applied", "log"]);
 
-/** `columns`: the width of a terminal that shows no more. */
-export function describe(answers: readonly Sample[], columns = Infinity): string {
+/** Formats the status table and its notes. `columns` is the width of the terminal. */
+export function describe(samples: readonly Sample[], columns = Infinity): string {
   const rows = [["node", "address", "engine", "group", ...COLUMNS.map(([heading]) => heading)]];
   const notes: string[] = [];
-  for (const { id, address, status, error } of answers) {
+  for (const { id, address, status, error } of samples) {
     if (status === null) {
       rows.push([String(id), address, "-", "-", "unreachable"]);
       notes.push(`node ${id}: ${error}`);

@@ -13,32 +13,32 @@ import { addCommand, readFlags, type Texts } from "./command.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
 import { visible } from "./visible.js";
 
-/** Where `kvraft cluster` writes what its clients need. */
+/** The client configuration that `kvraft cluster` writes into its data directory. */
 export const CLUSTER_FILE = "cluster.json";
 
 const MAX_TIMEOUT_MS = 3_600_000;
-const configHelp = `a node's configuration, or ${CLUSTER_FILE} (default: ./${DEFAULT_DATA_DIR}/${CLUSTER_FILE})`;
+const configHelp = `a node's configuration file, or ${CLUSTER_FILE} (default: ./${DEFAULT_DATA_DIR}/${CLUSTER_FILE})`;
 
 const ownFlags = {
   config: setting(nonEmpty, undefined, "<file>", configHelp),
   group: setting(nonEmpty, DEFAULT_GROUP, "<name>", "key/value group"),
-  timeout: setting(integer(1, MAX_TIMEOUT_MS, "milliseconds"), 5000, "<ms>", "timeout"),
+  timeout: setting(integer(1, MAX_TIMEOUT_MS, "milliseconds"), 5000, "<ms>", "request timeout"),
 };
-/** Of all commands that talk to a cluster. */
+/** The flags of every command that talks to a cluster. */
 export const clientFlags = { ...ownFlags, ...clusterSettings };
 
-/** What a command can use: the cluster, and its own limits. */
-export interface Reached {
+/** What a command gets once it is connected: the client, the group and the timeout for its calls. */
+export interface ClientContext {
   readonly client: KvClient;
   readonly group: string;
   readonly limits: { readonly timeoutMs: number };
 }
 
-/** Connects as the flags say, calls `use`, and closes the connections. */
+/** Connects to the cluster that the flags name, calls `use`, and closes the connections. */
 export async function withClient(
   texts: Texts,
   { environment, err }: Pick<Outside, "environment" | "err">,
-  use: (reached: Reached) => Promise<number>,
+  use: (context: ClientContext) => Promise<number>,
 ): Promise<number> {
   const { config: named, group, timeout: timeoutMs } = readFlags(ownFlags, texts);
   const path = named ?? environment["KVRAFT_CONFIG"] ?? defaultFile(texts["nodes"] ?? environment["KVRAFT_NODES"]);
@@ -47,13 +47,13 @@ export async function withClient(
   if (config.nodes === undefined) {
     throw new ConfigError(
       "nodes",
-      "which cluster? Give --nodes host:port,host:port or --config FILE, or start one: kvraft cluster",
+      "no cluster was given; pass --nodes host:port,host:port or --config FILE, or start one: kvraft cluster",
     );
   }
-  let isSaid = false;
+  let hasWarned = false;
   const onWaiting = ({ waitedMs, reason }: Waiting): void => {
-    if (!isSaid) err(`kvraft: no answer for ${Math.round(waitedMs / 1000)} s, still trying. ${visible(reason)}\n`);
-    isSaid = true;
+    if (!hasWarned) err(`kvraft: no answer for ${Math.round(waitedMs / 1000)} s, still trying. ${visible(reason)}\n`);
+    hasWarned = true;
   };
   const client = connect({ ...(config as ClusterConfig), group, onWaiting });
   try {
@@ -64,17 +64,17 @@ export async function withClient(
   }
 }
 
-/** What a command found: for programs, for people, and whether the answer is yes. */
-export interface Answer {
+/** A command's output as JSON and as text. `isNo` marks a negative result, which exits with 1. */
+export interface CommandResult {
   readonly json: object;
   readonly text: string;
   readonly isNo?: boolean;
-  /** Somebody's value: where no person sees it, it is printed without a newline behind it. */
+  /** Marks the text as a stored value. Unless the output is a terminal, it is printed byte for byte, without a newline. */
   readonly isExact?: boolean;
 }
 
-type Action = (reached: Reached, args: readonly string[], texts: Texts) => Promise<Answer>;
-/** Checks and completes the arguments before there is a connection. */
+type Action = (context: ClientContext, args: readonly string[], texts: Texts) => Promise<CommandResult>;
+/** Validates and completes the arguments before connecting. */
 type Prepare = (args: readonly string[], texts: Texts) => Promise<readonly string[]>;
 type AddAction = (
   usage: string,
@@ -85,15 +85,15 @@ type AddAction = (
   footer?: string,
 ) => void;
 
-/** For commands that ask a cluster and print what it answers; `no` prints a text that says no. */
+/** Returns a function that adds commands which call a cluster and print the result. `no` prints the text of a negative result. */
 export function addActions(program: Command, outside: Outside, no: (text: string) => void): AddAction {
   return (usage, description, action, own = {}, prepare, footer = "") => {
     const spec = { usage, description, flags: { ...own, ...clientFlags }, footer: footer + EXIT_CODES_HELP };
     addCommand(program, outside, spec, async (texts, given) => {
       readFlags(own, texts);
       const args = prepare === undefined ? given : await prepare(given, texts);
-      return withClient(texts, outside, async (reached) => {
-        const { json, text, isNo = false, isExact = false } = await action(reached, args, texts);
+      return withClient(texts, outside, async (context) => {
+        const { json, text, isNo = false, isExact = false } = await action(context, args, texts);
         if (texts["json"]) outside.out(visible(`${JSON.stringify(json)}\n`));
         else if (isExact && !outside.isTerminal) outside.out(text);
         else (isNo ? no : outside.out)(visible(`${text}\n`));

@@ -4,14 +4,14 @@ import { KvraftError } from "../../runtime/index.js";
 import type { Environment } from "../../server/config-sources.js";
 import { visible } from "./visible.js";
 
-/** What a command touches of its process; a test hands in its own. */
+/** A command's access to its process: environment, standard streams and exit code. Tests pass their own. */
 export interface Outside {
   readonly environment: Environment;
   readonly out: (text: string) => void;
   readonly err: (text: string) => void;
-  /** All of standard input. */
+  /** Reads all of standard input. */
   readonly input: () => Promise<Uint8Array>;
-  /** A person sees what `out` prints. */
+  /** Whether `out` writes to a terminal. */
   readonly isTerminal: boolean;
   readonly setExitCode: (code: number) => void;
   /** The command that was typed, if it is known. Only this one is added to the program. */
@@ -29,31 +29,31 @@ export const processOutside: Outside = {
   },
 };
 
-/** What the exit code of a command means. */
+/** The exit codes of the commands. */
 export const Exit = {
   ok: 0,
-  /** It was carried out, and the answer is no: no such key, another value, a node is missing. */
+  /** The command ran and has a negative result: key not found, comparison failed, or a node is down. */
   no: 1,
-  /** The command line or the configuration is wrong. */
+  /** The command line or the configuration is invalid. */
   usage: 2,
-  /** The cluster did not answer in time: a write may have happened, the message says. */
+  /** The cluster did not reply in time. The message says whether a write may have been applied. */
   unavailable: 3,
-  /** A node refused: another cluster, a wrong secret or certificate, a request that it cannot carry out. */
+  /** A node refused the client or the request, for example for a wrong cluster id, secret or certificate. */
   refused: 4,
-  /** This node cannot run: its data directory, its disk or its port. */
+  /** This node cannot run because of its data directory, disk or port. */
   node: 5,
-  /** A bug. */
+  /** An unexpected error in kvraft itself. */
   bug: 70,
 } as const;
 
 export const EXIT_CODES_HELP = `
 Exit codes:
-  0  done
-  1  done, and the answer is no: no such key, another value, a node or the leader is missing
-  2  the command line or the configuration is wrong
-  3  the cluster did not answer in time; the message says whether a write may have happened
-  4  a node refused
-  5  this node cannot run: its data directory, disk or port`;
+  0  success
+  1  negative result (key not found, comparison failed, node down, no leader)
+  2  invalid command line or configuration
+  3  the cluster did not reply in time; the message says whether a write may have been applied
+  4  a node refused the connection or the request
+  5  this node cannot run because of its data directory, disk or port`;
 
 export const EXIT_OF: Readonly<Record<string, number>> = {
   CONFIG: Exit.usage,
@@ -92,7 +92,9 @@ export const EXIT_OF: Readonly<Record<string, number>> = {
   CLOSE_TIMEOUT: Exit.node,
 };
 
-/** Runs a command; an error of ours becomes a line and an exit code, with `json` an object. Others are bugs, and thrown. */
+/**
+ * Runs a command. A KvraftError is printed, as JSON with `json`, and sets the exit code. Other errors are bugs and are rethrown.
+ */
 export async function run(outside: Outside, json: boolean, command: () => Promise<number>): Promise<void> {
   try {
     outside.setExitCode(await command());
@@ -103,7 +105,7 @@ export async function run(outside: Outside, json: boolean, command: () => Promis
     if (json) outside.out(visible(`${JSON.stringify({ error: { code, message, maybeApplied } })}\n`));
     else
       outside.err(
-        `kvraft: ${visible(message)}${maybeApplied ? "; it may have happened all the same" : ""} [${code}]\n`,
+        `kvraft: ${visible(message)}${maybeApplied ? "; the operation may still have been applied" : ""} [${code}]\n`,
       );
     outside.setExitCode(EXIT_OF[code] ?? Exit.bug);
   }

@@ -13,26 +13,21 @@ import { Exit, type Outside } from "./outside.js";
 import { onStop } from "./signals.js";
 
 const HOST = "127.0.0.1";
-/** The number of the course at MIT. A link to a moment still works the next day. */
+/** The default port, after MIT's course number. A fixed port keeps links to a moment of a run valid across restarts. */
 const PORT = 6824;
 const MAX_PORT = 65_535;
 
 const playFlags = {
-  check: setting(boolean, false, "", "run a lesson and print what happens, and where the picture would stop"),
-  port: setting(integer(0, MAX_PORT), undefined, "<port>", `port on this machine (default: ${PORT}, or a free one)`),
-  noOpen: setting(boolean, false, "", "print the address, and open no browser"),
-  out: setting(
-    nonEmpty,
-    undefined,
-    "<file>",
-    "write the page to a file instead: it works from there, and on any web server",
-  ),
+  check: setting(boolean, false, "", "run a lesson without a browser; print its events and pauses"),
+  port: setting(integer(0, MAX_PORT), undefined, "<port>", `local port (default: ${PORT}, or a free one)`),
+  noOpen: setting(boolean, false, "", "print the URL without opening a browser"),
+  out: setting(nonEmpty, undefined, "<file>", "write a self-contained HTML file instead of serving the page"),
 };
 
-/** `kvraft play`: a simulated cluster in the browser. */
+/** Adds `kvraft play`, which shows a simulated cluster in the browser. */
 export function playCommand(program: Command, outside: Outside): void {
   const description =
-    "watch a cluster in the browser: crash servers, cut links, lose messages, and see what Raft makes of it";
+    "watch a simulated cluster in the browser: crash servers, cut links, drop messages, and see how Raft reacts";
   const footer = `
 A lesson is one of ${lessonsInOrder().join(", ")};
 or a file of your own.
@@ -62,7 +57,7 @@ Examples:
     }
     const server = await servePage(page, port);
     const url = `http://${HOST}:${(server.address() as AddressInfo).port}/`;
-    outside.out(isJson ? `${JSON.stringify({ url })}\n` : `Watch the cluster at ${url}  (Ctrl-C ends this)\n`);
+    outside.out(isJson ? `${JSON.stringify({ url })}\n` : `Watch the cluster at ${url}  (Ctrl-C to stop)\n`);
     if (!noOpen) openBrowser(url, outside);
     await new Promise<void>((resolve) => onStop(() => resolve()));
     server.closeAllConnections();
@@ -79,15 +74,15 @@ function lessonsInOrder(): string[] {
   return [...COURSE.filter((name) => names.includes(name)), ...names.filter((name) => !COURSE.includes(name))];
 }
 
-/** All lessons of the package, and the one that is asked for, which may be a file. */
-export function contentOf(asked?: string): StageContent {
+/** Returns the built-in lessons plus the requested one, which may be a file. */
+export function contentOf(requested?: string): StageContent {
   const lessons = Object.fromEntries(lessonsInOrder().map((name) => [name, readLesson(name)]));
-  if (asked === undefined) return { lessons };
-  const first = asked in lessons ? asked : basename(asked).replace(/\.json$/, "");
-  return { lessons: { ...lessons, [first]: readLesson(asked) }, first };
+  if (requested === undefined) return { lessons };
+  const first = requested in lessons ? requested : basename(requested).replace(/\.json$/, "");
+  return { lessons: { ...lessons, [first]: readLesson(requested) }, first };
 }
 
-/** Serves one page, whatever is asked for. Without a `port` another will do where the usual one is taken. */
+/** Serves one page at "/". If `port` is omitted and the default port is in use, it picks a free one. */
 export async function servePage(page: string, port?: number): Promise<Server> {
   const server = createServer((request, response) => {
     const isPage = request.method === "GET" && request.url === "/";
@@ -103,7 +98,7 @@ export async function servePage(page: string, port?: number): Promise<Server> {
   return server;
 }
 
-/** Where there is no browser, the address that was printed is enough. */
+/** Opens the URL in a browser if there is one. Failures are ignored, because the URL has been printed. */
 function openBrowser(url: string, { environment }: Outside): void {
   const { platform } = process;
   if (platform === "linux" && !environment["DISPLAY"] && !environment["WAYLAND_DISPLAY"]) return;

@@ -1,18 +1,18 @@
 import { randomBytes } from "node:crypto";
 import { chmodSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 
-/** The rights of a file that only its owner may read. */
+/** The mode of a file that only its owner may read. */
 export const PRIVATE_FILE = 0o600;
 const SECRET_BYTES = 32;
 
-/** Writes a file that only its owner may read, also where others could read the one that was there. */
+/** Writes a file that only its owner may read, even if it replaces a file with wider permissions. */
 export function writePrivately(file: string, text: string): void {
   writeFileSync(file, "", { flag: "a", mode: PRIVATE_FILE });
   chmodSync(file, PRIVATE_FILE);
   writeFileSync(file, text);
 }
 
-/** Draws a secret and keeps it in this file, unless there is one. */
+/** Generates a secret into this file unless it already holds one, and makes the file private. */
 export function keepSecret(file: string): void {
   if (textIn(file).trim() === "") writePrivately(file, `${randomBytes(SECRET_BYTES).toString("hex")}\n`);
   else chmodSync(file, PRIVATE_FILE);
@@ -27,7 +27,7 @@ function textIn(file: string): string {
   }
 }
 
-/** Whether a directory holds nothing but files with such names. One that is not there holds nothing. */
+/** Whether every entry of a directory matches `names`. A missing directory counts as empty. */
 export function holdsOnly(names: RegExp, directory: string): boolean {
   try {
     return readdirSync(directory).every((name) => names.test(name));

@@ -2,8 +2,8 @@ import { InvalidArgumentError } from "../../runtime/index.js";
 import { ENGINES, type EngineName } from "../sweep/index.js";
 
 /**
- * Seeds that failed once on an engine, a line each: the engine, unless it is Raft, the seed, then what it showed. Empty
- * lines and what follows a # do not count.
+ * Parses a list of regression seeds and returns those for `engine`. Each line has the engine (omitted for Raft), the seed, and a
+ * description of the bug that it found. Empty lines and comments after # are ignored.
  * @throws InvalidArgumentError naming the line
  */
 export function parseSeedList(text: string, engine: EngineName = "raft"): number[] {
@@ -17,9 +17,9 @@ export function parseSeedList(text: string, engine: EngineName = "raft"): number
     const [first = ""] = words.split(/\s/);
     const seed = Number(first);
     if (!/^\d+$/.test(first) || !Number.isSafeInteger(seed)) {
-      throw new InvalidArgumentError(`line ${i + 1} must begin with a seed, a whole number, not "${first}"`);
+      throw new InvalidArgumentError(`line ${i + 1} must begin with an integer seed, not "${first}"`);
     }
-    if (words === first) throw new InvalidArgumentError(`line ${i + 1}: say what seed ${seed} showed`);
+    if (words === first) throw new InvalidArgumentError(`line ${i + 1}: describe the bug that seed ${seed} found`);
     if ((isNamed ? name : "raft") === engine) seeds.push(seed);
   }
   return seeds;

@@ -12,7 +12,7 @@ import { jsonLogger } from "./json-logger.js";
 import { Exit, type Outside } from "./outside.js";
 import { onStop } from "./signals.js";
 
-/** What `serve` tells the process that started it with a channel, once it serves. */
+/** The IPC message that `serve` sends to its parent process once it is listening. */
 export interface ReadyMessage {
   readonly type: "ready";
   readonly id: number;
@@ -20,7 +20,7 @@ export interface ReadyMessage {
   readonly http: string | null;
 }
 
-/** Beyond `closeTimeout`: for the disk, and until the process ends as it is. */
+/** After `closeTimeout`, the disk gets `DISK_MS` to finish, and the process is forced to exit after `GRACE_MS`. */
 const DISK_MS = 1500;
 const GRACE_MS = 2000;
 
@@ -30,7 +30,7 @@ const ownFlags = {
     nonEmpty,
     undefined,
     "<file>",
-    "JSON with comments; KVRAFT_... variables override it, flags override both",
+    "configuration file (JSON with comments); KVRAFT_* variables override it, flags override both",
   ),
 };
 
@@ -52,7 +52,7 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
     if (!variable.startsWith("KVRAFT_") || known.has(variable)) continue;
     logger.warn({ variable }, `${variable} is in the environment, but there is no such setting`);
   }
-  // It was checked just now: all that must be there is.
+  // The cast is safe, because `resolveNode` has checked that the required settings are present.
   const node = await startNode({ ...(config as NodeConfig), logger });
   announce(node, texts["json"] !== undefined, outside);
   return untilStopped(node, closeTimeout, logger);
@@ -70,15 +70,15 @@ function announce(node: KvNode, json: boolean, outside: Outside): void {
 async function untilStopped(node: KvNode, closeTimeoutMs: number, logger: Logger): Promise<number> {
   const failed = await new Promise<boolean>((resolve) => {
     onStop((why) => {
-      logger.info({ why }, "stopping; a second signal ends the process at once");
+      logger.info({ why }, "stopping; a second signal exits immediately");
       resolve(false);
     });
-    // Without one of its groups a node is of little use; a fresh start recovers from what can be recovered from.
+    // A node that has lost a group is of little use, so exit. A restart recovers whatever is recoverable.
     node.on("error", () => resolve(true));
   });
-  // Not cleared: it also ends a process in which something was left open. It does not keep one alive.
+  // This timer is never cleared, so that it also ends a process with a leaked handle. It is unref'd, so it keeps none alive.
   setTimeout(() => {
-    logger.error({ closeTimeoutMs }, "closing takes too long; ending the process");
+    logger.error({ closeTimeoutMs }, "graceful shutdown timed out; exiting");
     process.exit(Exit.node);
   }, closeTimeoutMs + GRACE_MS).unref();
   await node.close({ timeoutMs: closeTimeoutMs, diskTimeoutMs: DISK_MS });

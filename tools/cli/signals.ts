@@ -1,10 +1,10 @@
-/** Within this time another SIGINT is an echo of the first: npx passes on to us what the terminal sent to both. */
+/** A second SIGINT within this time is a duplicate: the terminal signals both npx and this process, and npx forwards its copy. */
 const ECHO_MS = 500;
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
 /**
- * The first SIGINT or SIGTERM calls `begin`, a second one ends the process at once. So does the loss of the process that
- * started this one with a channel to it, as `kvraft cluster` does: it calls `begin` too.
+ * Calls `begin` on the first SIGINT or SIGTERM, and exits immediately on a second one. It also calls `begin` if the IPC channel
+ * to a parent such as `kvraft cluster` closes.
  */
 export function onStop(begin: (why: string) => void): void {
   let begunAt: number | undefined;
@@ -21,11 +21,13 @@ export function onStop(begin: (why: string) => void): void {
     });
   }
   process.on("disconnect", () => stop("the parent process is gone"));
-  // To listen for that is no reason to stay: whoever has nothing else to do ends.
+  // The "disconnect" listener must not keep an otherwise idle process alive.
   process.channel?.unref();
 }
 
-/** Calls `end` once somebody wants a command to end that prints for ever: Ctrl-C, or a reader that has closed the pipe. */
+/**
+ * Calls `end` when a streaming command should stop: on Ctrl-C, SIGTERM or a closed pipe. Returns a function that unsubscribes.
+ */
 export function onLeave(end: () => void): () => void {
   const listeners = [
     [process, "SIGINT"],

@@ -4,32 +4,31 @@ import { closeSync, fchmodSync, fstatSync, openSync, readFileSync } from "node:f
 import { PRIVATE_FILE } from "./private-files.js";
 import type { ReadyMessage } from "./serve.js";
 
-/** What keeps one process running. */
 export interface SupervisorOptions {
-  /** Program and arguments. */
+  /** The program and its arguments. */
   readonly command: readonly string[];
   readonly onReady: (message: ReadyMessage, pid: number) => void;
-  /** The process has ended, with these last words; the next one starts in `restartMs`, or null: never. */
-  readonly onExit: (how: string, lastWords: string, restartMs: number | null) => void;
-  /** What it writes to its standard error goes to the end of this file. */
+  /** Called when the process exits, with its last error output. It restarts after `restartMs`, or never if that is null. */
+  readonly onExit: (how: string, errorOutput: string, restartMs: number | null) => void;
+  /** The process's standard error is appended to this file. */
   readonly logFile: string;
-  /** Its exit code for an end that another start would only repeat. */
-  readonly hopelessCode: number;
+  /** The exit code of a failure that a restart would only repeat. */
+  readonly fatalCode: number;
 }
 
-const FIRST_PAUSE_MS = 200;
-const MAX_PAUSE_MS = 10_000;
-/** After so long a run the next pause is short again. */
-const GOOD_RUN_MS = 10_000;
+const INITIAL_BACKOFF_MS = 200;
+const MAX_BACKOFF_MS = 10_000;
+/** A process that ran for this long resets the backoff. */
+const BACKOFF_RESET_MS = 10_000;
 
 const LAST_LINES = 3;
 
-/** Starts a process, and starts it again when it ends, with growing pauses, until it is stopped. */
+/** Runs a process and restarts it with exponential backoff whenever it exits, until `stop` is called. */
 export class Supervisor {
   readonly #options: SupervisorOptions;
   #child: ChildProcess | undefined;
   #timer: NodeJS.Timeout | undefined;
-  #pauseMs = FIRST_PAUSE_MS;
+  #backoffMs = INITIAL_BACKOFF_MS;
   #isStopping = false;
   #ended: (() => void) | undefined;
 
@@ -40,8 +39,8 @@ export class Supervisor {
   start(): void {
     const [program, ...args] = this.#options.command as [string, ...string[]];
     const startedAt = performance.now();
-    // In a process group of its own: Ctrl-C goes to us, and we stop them in order. Should we die, the channel breaks, and
-    // they end by themselves.
+    // The child gets its own process group, so that Ctrl-C reaches only the supervisor, which stops it gracefully. If the
+    // supervisor dies, the IPC channel closes and the child exits.
     const log = openSync(this.#options.logFile, "a", PRIVATE_FILE);
     fchmodSync(log, PRIVATE_FILE);
     const logStart = fstatSync(log).size;
@@ -49,12 +48,12 @@ export class Supervisor {
     closeSync(log);
     this.#child = child;
     child.on("message", (message) => this.#options.onReady(message as ReadyMessage, child.pid as number));
-    // It could not even be started: "exit" does not come then.
+    // If the spawn fails, there is an "error" event but no "exit".
     child.once("error", (error) => this.#onEnd(error.message, null, startedAt, logStart));
     child.once("exit", (code, signal) => this.#onEnd(signal ?? `exit code ${code}`, code, startedAt, logStart));
   }
 
-  /** The process is asked to end with SIGTERM, and after `timeoutMs` made to. */
+  /** Sends SIGTERM, and SIGKILL after `timeoutMs`. Resolves when the process has exited. */
   async stop(timeoutMs: number): Promise<void> {
     this.#isStopping = true;
     clearTimeout(this.#timer);
@@ -69,7 +68,7 @@ export class Supervisor {
     clearTimeout(timer);
   }
 
-  /** Ends the process without asking. */
+  /** Kills the process immediately. */
   kill(): void {
     this.#isStopping = true;
     this.#child?.kill("SIGKILL");
@@ -80,19 +79,19 @@ export class Supervisor {
     this.#child = undefined;
     this.#ended?.();
     if (this.#isStopping) return;
-    // Killed from outside, it had nothing to say about it.
-    const words = code === null ? "" : lastWords(this.#options.logFile, logStart);
-    if (code === this.#options.hopelessCode) return this.#options.onExit(how, words, null);
-    if (performance.now() - startedAt >= GOOD_RUN_MS) this.#pauseMs = FIRST_PAUSE_MS;
-    const pauseMs = this.#pauseMs;
-    this.#pauseMs = Math.min(2 * pauseMs, MAX_PAUSE_MS);
-    this.#timer = setTimeout(() => this.start(), pauseMs);
-    this.#options.onExit(how, words, pauseMs);
+    // A process that was killed by a signal has printed no error.
+    const output = code === null ? "" : errorOutput(this.#options.logFile, logStart);
+    if (code === this.#options.fatalCode) return this.#options.onExit(how, output, null);
+    if (performance.now() - startedAt >= BACKOFF_RESET_MS) this.#backoffMs = INITIAL_BACKOFF_MS;
+    const backoffMs = this.#backoffMs;
+    this.#backoffMs = Math.min(2 * backoffMs, MAX_BACKOFF_MS);
+    this.#timer = setTimeout(() => this.start(), backoffMs);
+    this.#options.onExit(how, output, backoffMs);
   }
 }
 
-/** What `kvraft` itself says when it cannot go on; not the lines of its log. */
-function lastWords(file: string, start: number): string {
+/** Returns the last plain-text lines of the log file after offset `start`. These are fatal errors; JSON log lines are skipped. */
+function errorOutput(file: string, start: number): string {
   const lines = readFileSync(file).subarray(start).toString("utf8").trimEnd().split("\n");
   return lines
     .filter((line) => !line.startsWith("{"))

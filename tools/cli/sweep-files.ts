@@ -9,8 +9,8 @@ import { nodeDisk } from "../../storage/index.js";
 import { replayCommand } from "./sweep-format.js";
 
 /**
- * The plan of a seed, or the one in a file, which says itself what it runs on.
- * @throws InvalidArgumentError where it is neither
+ * Generates the plan of a seed, or reads a plan from a file. A file specifies its own engine.
+ * @throws InvalidArgumentError if `source` is neither.
  */
 export function readPlan(source: string, drawing: Drawing = { engine: "raft" }): Plan {
   if (/^\d+$/.test(source)) {
@@ -35,8 +35,8 @@ export function readPlan(source: string, drawing: Drawing = { engine: "raft" }):
 const SUMMARY = "summary.json";
 
 /**
- * Makes the folder of a sweep: better before the first seed than after the last one.
- * @throws InvalidArgumentError where no file can be written in it
+ * Creates the sweep's output folder up front, so that a bad path fails before the first seed rather than after the last.
+ * @throws InvalidArgumentError if the folder is not writable.
  */
 export async function makeFolder(name: string, dir: string): Promise<void> {
   try {
@@ -48,9 +48,8 @@ export async function makeFolder(name: string, dir: string): Promise<void> {
 }
 
 /**
- * Writes the summary of a sweep, and of each failure its plan and a page that shows it; `onPage` is told of each page.
- * Returns why not all of it could be written, for instance because the disk is full by now, or null: what the sweep has found
- * is not lost for that.
+ * Writes the sweep's summary, and a plan and an HTML page for each failure. Calls `onPage` for each page. Returns null, or the
+ * error that stopped it, such as a full disk. It does not throw that error, so that the caller can still print the findings.
  */
 export async function keepResults(
   dir: string,
@@ -66,7 +65,7 @@ export async function keepResults(
       const { engine, nodes } = drawing;
       const base = join(dir, `${engine === "raft" ? "" : `${engine}-`}${nodes ? "nodes-" : ""}seed-${seed}`);
       writePlan(`${base}.json`, plan);
-      // A run that never ends cannot be written down, and one that ended its thread would end this one too.
+      // A run that never ends cannot be recorded, and one that crashed its worker would crash this thread too.
       if (violation?.rule === STUCK || violation?.seq === 0) continue;
       await writePage(`${base}.html`, plan, replayCommand(plan));
       onPage(seed, `${base}.html`);

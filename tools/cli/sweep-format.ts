@@ -1,7 +1,7 @@
 import { describeScaleLoads, describeViolation, type FaultKind, type Outcome, type Plan } from "../sweep/index.js";
 import type { Shrunk, Tally, Unreached } from "../sweep/runner/index.js";
 
-/** What a plan is made of, in a line. */
+/** Summarizes a plan in one line. */
 export function describePlan(plan: Plan): string {
   const { engine = "raft", servers, clients, faults, raft, kv, core } = plan;
   const operations = clients.reduce((sum, client) => sum + client.operations.length, 0);
@@ -26,7 +26,7 @@ function describeFaults(kinds: readonly FaultKind[]): string {
   return [...counts].map(([kind, count]) => (count > 1 ? `${count} ${kind}` : kind)).join(", ") || "none";
 }
 
-/** A failure in one line: everything that it takes to see it again. */
+/** Formats a failure as one line, with everything needed to reproduce it. */
 export function failureLine({ seed, violation }: Outcome, plan: Plan, code: string): string {
   const what = violation === null ? "" : describeViolation(violation);
   return `FAILED seed ${seed} of ${code} [${describePlan(plan)}] ${what} | replay: ${replayCommand(plan)}`;
@@ -36,16 +36,16 @@ export function replayCommand({ engine = "raft", nodes, seed }: Pick<Plan, "engi
   return `npx kvraft sweep ${engine === "raft" ? "" : `--engine ${engine} `}${nodes ? "--nodes " : ""}--replay ${seed}`;
 }
 
-/** A line where shrinking ended before all was tried, else nothing; `before` is the plan that it began with. */
+/** Returns a line that says that shrinking stopped early, or "" if it finished. `before` is the original plan. */
 export function describeStop({ plan, runs, isDone }: Shrunk, before: Plan, planFile: string): string {
   if (isDone) return "";
   const stopped = `stopped after ${runs.toLocaleString("en-US")} runs`;
-  // The same runs again would come to the same end.
-  if (plan === before) return `${stopped}, in which nothing smaller broke the same rule\n`;
+  // Do not suggest continuing if nothing shrank, because the same runs would give the same result.
+  if (plan === before) return `${stopped}, in which nothing smaller violated the same invariant\n`;
   return `${stopped}, before all was tried; to go on from here: npx kvraft sweep --shrink ${planFile}\n`;
 }
 
-/** What a sweep came to. */
+/** Summarizes the results of a sweep. */
 export function describeSweep(tally: Tally, seconds: number, warmRate: number): string {
   const { neverReached, failures, seeds, simulatedMs, operations } = tally;
   const warm = warmRate > 0 ? ` (${Math.round(warmRate)} in the second half)` : "";
@@ -53,11 +53,11 @@ export function describeSweep(tally: Tally, seconds: number, warmRate: number): 
     `${seeds} seeds in ${seconds.toFixed(1)} s, ${Math.round(seeds / seconds)} a second${warm}; ` +
     `${(simulatedMs / 3_600_000).toFixed(1)} simulated hours, ${operations} operations\n` +
     `never reached: ${neverReached.length === 0 ? "nothing" : neverReached.join(", ")}\n` +
-    (failures.length === 0 ? "no rule was broken" : `${failures.length} FAILED`)
+    (failures.length === 0 ? "all invariants held" : `${failures.length} FAILED`)
   );
 }
 
-/** A line for each kind of fault and each rare state: by how many seeds it was reached, and how often. */
+/** Returns a line for each kind of fault and each rare state, with how many seeds reached it and how often. */
 export function coverageLines(tally: Tally): string[] {
   const line = (name: string, label: string, words = ""): string => {
     const { seeds, times } = tally.reached(name);
@@ -72,9 +72,9 @@ export function coverageLines(tally: Tally): string[] {
   ];
 }
 
-/** A line for each function or branch of the product that no seed has entered. */
+/** Returns a line for each function or branch of the product that no seed has reached. */
 export function codeLines(unreached: readonly Unreached[] | null): string[] {
-  if (unreached === null) return ["", "two workers or more also tell which code no seed has reached"];
+  if (unreached === null) return ["", "use at least two workers to list the code that no seed has reached"];
   return [
     "",
     `code that no seed has reached (${unreached.length})`,

@@ -1,10 +1,10 @@
 import { flagOf, InvalidArgumentError } from "../../runtime/index.js";
 import type { Texts } from "./command.js";
 
-/** What `kvraft sweep` does: one of these two options, or a sweep. */
+/** The mode of `kvraft sweep`: an ordinary sweep, or the one that an option selects. */
 type Mode = "a sweep" | "--replay" | "--shrink";
 
-/** In which modes an option has an effect. Those that are not here have one in a sweep alone; --engine and --nodes have one in each. */
+/** The modes in which each option has an effect. Options that are not listed apply only to an ordinary sweep. */
 const MODES: Readonly<Record<string, readonly Mode[]>> = {
   checkDeterminism: ["a sweep", "--replay"],
   json: ["a sweep", "--replay"],
@@ -17,27 +17,27 @@ const MODES: Readonly<Record<string, readonly Mode[]>> = {
   nodes: ["a sweep", "--replay", "--shrink"],
 };
 
-/** Options that exclude each other. The two runs that --check-determinism compares are not recorded. */
-const RIVALS = [
+/** Pairs of mutually exclusive options. --inspect needs a recording, and --check-determinism does not make one. */
+const CONFLICTS = [
   ["shrink", "replay"],
   ["today", "from"],
   ["inspect", "checkDeterminism"],
 ] as const;
 
 /**
- * An option that would have no effect is a mistake of whoever gave it.
- * @throws InvalidArgumentError that names it and what it does not go with
+ * Rejects options that would have no effect, because the user cannot have meant them.
+ * @throws InvalidArgumentError naming the option and what it conflicts with.
  */
 export function checkModes(texts: Texts): void {
   const mode = "replay" in texts ? "--replay" : "shrink" in texts ? "--shrink" : "a sweep";
   for (const name of Object.keys(texts)) {
     const modes = MODES[name] ?? ["a sweep"];
     if (modes.includes(mode)) continue;
-    const rest = mode === "a sweep" ? `goes with ${modes.join(" or ")} only` : `does not go with ${mode}`;
+    const rest = mode === "a sweep" ? `requires ${modes.join(" or ")}` : `cannot be used with ${mode}`;
     throw new InvalidArgumentError(`${flagOf(name)} ${rest}`);
   }
-  for (const [one, other] of RIVALS) {
+  for (const [one, other] of CONFLICTS) {
     if (!(one in texts && other in texts)) continue;
-    throw new InvalidArgumentError(`${flagOf(one)} does not go with ${flagOf(other)}`);
+    throw new InvalidArgumentError(`${flagOf(one)} cannot be used with ${flagOf(other)}`);
   }
 }

@@ -4,7 +4,7 @@ const BAR = 24;
 const REDRAW_MS = 200;
 const LINES = 10;
 
-/** How far a sweep is: a bar that is drawn anew on a terminal, a line now and then anywhere else. */
+/** Shows a sweep's progress: as a bar on a terminal, and otherwise as a line for every tenth of the seeds. */
 export class Progress {
   readonly #total: number;
   readonly #out: (text: string) => void;
@@ -33,7 +33,7 @@ export class Progress {
     }
   }
 
-  /** Makes room for a line of its own. */
+  /** Erases the bar, so that the caller can print a line. */
   clear(): void {
     if (this.#hasBar) this.#out("\r\u001b[K");
     this.#hasBar = false;

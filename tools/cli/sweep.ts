@@ -22,7 +22,7 @@ import { failureLine, replayCommand } from "./sweep-format.js";
 
 const MAX_SEEDS = 1e9;
 const MAX_WORKERS = 256;
-/** A run takes milliseconds. */
+/** A run counts as stuck after this long. A normal one takes milliseconds. */
 const STUCK_MS = 60_000;
 const SEEDS_A_DAY = 1e6;
 
@@ -31,12 +31,12 @@ const sweepFlags = {
   nodes: setting(boolean, false, "", "run whole nodes over simulated connections; takes about four times as long"),
   seeds: setting(integer(1, MAX_SEEDS), 1000, "<number>", "number of seeds"),
   from: setting(integer(0, Number.MAX_SAFE_INTEGER - MAX_SEEDS), 1, "<seed>", "first seed"),
-  today: setting(boolean, false, "", "first seed from today's date (UTC)"),
+  today: setting(boolean, false, "", "derive the first seed from today's date (UTC)"),
   also: setting(
     nonEmpty,
     undefined,
     "<file>",
-    'run the seeds of this file first: a line each, "SEED why" or "paxos SEED why"',
+    'first run the seeds in this file, one per line: "SEED why" or "paxos SEED why"',
   ),
   workers: setting(integer(1, MAX_WORKERS), availableParallelism(), "<number>", "number of threads"),
   seconds: setting(integer(1, 1e6), undefined, "<number>", "start no more seeds after this time"),
@@ -52,21 +52,21 @@ const sweepFlags = {
     nonEmpty,
     "kvraft-sweep",
     "<folder>",
-    "folder for summary.json and the failures: plans, and pages that show them",
+    "output folder for summary.json and each failure's plan and HTML page",
   ),
-  replay: setting(nonEmpty, undefined, "<seed|file>", "run one seed, or the plan in a file, and tell its story"),
-  shrink: setting(nonEmpty, undefined, "<seed|file>", "make a failing run smaller, and write a test of it"),
-  inspect: setting(nonEmpty, undefined, "<file>", "with --replay or --shrink: write the run as a page for the browser"),
+  replay: setting(nonEmpty, undefined, "<seed|file>", "run one seed, or the plan in a file, and print its events"),
+  shrink: setting(nonEmpty, undefined, "<seed|file>", "minimize a failing run and write it as a test"),
+  inspect: setting(nonEmpty, undefined, "<file>", "with --replay or --shrink: write the run as an HTML page"),
   to: setting(nonEmpty, undefined, "<file>", "with --shrink: file for the test (default: seed-N.test.ts)"),
-  quiet: setting(boolean, false, "", "with --replay: print the verdict alone"),
+  quiet: setting(boolean, false, "", "with --replay: print only the verdict"),
 };
 type SweepFlags = Resolved<typeof sweepFlags> & { readonly json: boolean };
 
-/** `kvraft sweep`: simulates cluster after cluster, each drawn from a seed, and judges what it did. */
+/** Adds `kvraft sweep`, which simulates one cluster per seed and checks the invariants of each run. */
 export function sweepCommand(program: Command, outside: Outside): void {
-  const description = "simulate thousands of clusters with faults of every kind and look for a broken rule";
+  const description = "simulate thousands of clusters with injected faults and check their invariants";
   const footer =
-    "\nExit codes: 0 no rule was broken, 1 one was, 2 wrong options, or a file that cannot be read or written";
+    "\nExit codes: 0 all invariants held, 1 one was violated, 2 invalid options, or a file that cannot be read or written";
   addCommand(program, outside, { usage: "sweep", description, flags: sweepFlags, footer }, async (texts) => {
     checkModes(texts);
     const flags = { ...readFlags(sweepFlags, texts), json: texts["json"] !== undefined };
@@ -143,21 +143,21 @@ async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<numb
   }
 }
 
-/** A file has its own engine: who asks for another one has taken the wrong file. */
+/** Reads a plan, and rejects a file whose engine differs from --engine, because the user has probably picked the wrong file. */
 function readPlanOf(source: string, drawing: Drawing, isGivenEngine: boolean): Plan {
   const plan = readPlan(source, drawing);
   const { engine } = drawing;
   const { engine: own = "raft" } = plan;
   if (!isGivenEngine || own === engine) return plan;
-  throw new InvalidArgumentError(`--engine ${engine} does not go with ${source}, which is a plan for ${own}`);
+  throw new InvalidArgumentError(`--engine ${engine} cannot be used with ${source}, which is a plan for ${own}`);
 }
 
 async function replayOne(plan: Plan, source: string, flags: SweepFlags, { out }: Outside): Promise<number> {
   if (flags.inspect !== undefined) checkWritable("--inspect", flags.inspect);
   const isSeed = /^\d+$/.test(source);
   const replay = isSeed ? replayCommand(plan) : `npx kvraft sweep --replay ${source}`;
-  const outcome = flags.checkDeterminism ? await checkPlanRun(plan, { checkDeterminism: true }) : await tell();
-  async function tell(): Promise<Outcome> {
+  const outcome = flags.checkDeterminism ? await checkPlanRun(plan, { checkDeterminism: true }) : await record();
+  async function record(): Promise<Outcome> {
     const program = await programOf(plan);
     const recorded = await recordPlan(plan, { title: `Seed ${plan.seed}`, replay, program });
     if (flags.inspect !== undefined) writeInspector(flags.inspect, recorded.record);
@@ -178,7 +178,7 @@ async function shrinkOne(before: Plan, flags: SweepFlags, { out, err }: Outside)
     onSmaller: (plan, runs) => err(`after ${runs} runs: ${describePlan(plan)}\n`),
   });
   if (shrunk === null) {
-    out(`seed ${before.seed} breaks no rule: there is nothing to make smaller\n`);
+    out(`seed ${before.seed} violates no invariant, so there is nothing to shrink\n`);
     return Exit.ok;
   }
   const { plan, outcome } = shrunk;
@@ -193,11 +193,11 @@ async function shrinkOne(before: Plan, flags: SweepFlags, { out, err }: Outside)
   return Exit.no;
 }
 
-/** Where the smaller run goes; that it can go there is known before shrinking, which takes minutes, begins. */
+/** Returns the output files of --shrink. It checks that they are writable up front, because shrinking takes minutes. */
 function shrinkTargets({ seed }: Plan, { to, inspect }: SweepFlags): { testFile: string; planFile: string } {
   const testFile = to ?? `seed-${seed}.test.ts`;
   if (!testFile.endsWith(".ts")) {
-    throw new InvalidArgumentError(`--to ${testFile}: what is written is a test; its name must end in .test.ts or .ts`);
+    throw new InvalidArgumentError(`--to ${testFile}: the output is a test, so its name must end in .test.ts or .ts`);
   }
   const planFile = `${testFile.replace(/(\.test)?\.ts$/, "")}.json`;
   checkWritable(to === undefined ? "the test" : "--to", testFile);
@@ -213,8 +213,8 @@ function shrinkTargets({ seed }: Plan, { to, inspect }: SweepFlags): { testFile:
 function verdict({ seed, violation, hash, events, simulatedMs, operations, unanswered }: Outcome): string {
   const figures = `${events} events in ${(simulatedMs / 1000).toFixed(1)} simulated s, hash ${hash}`;
   if (violation === null)
-    return `seed ${seed}: no rule was broken; ${operations} operations, ${unanswered} unanswered; ${figures}`;
-  return `seed ${seed} broke "${violation.rule}" at ${(violation.atMs / 1000).toFixed(3)} s (#${violation.seq}): ${violation.message}\n${figures}`;
+    return `seed ${seed}: all invariants held; ${operations} operations, ${unanswered} unanswered; ${figures}`;
+  return `seed ${seed} violated "${violation.rule}" at ${(violation.atMs / 1000).toFixed(3)} s (#${violation.seq}): ${violation.message}\n${figures}`;
 }
 
 function readSeedList(file: string, engine: EngineName): number[] {
@@ -231,12 +231,12 @@ function readSeedList(file: string, engine: EngineName): number[] {
   }
 }
 
-/** 2026-11-21 gives 20261121000000: each day has a million seeds of its own. */
+/** Derives the first seed from the date, so that each day has its own million seeds: 2026-11-21 gives 20261121000000. */
 function seedOfToday(): number {
   return Number(new Date().toISOString().slice(0, 10).replaceAll("-", "")) * SEEDS_A_DAY;
 }
 
-/** The commit of this code where it lies in its repository, else the version of the package. */
+/** Returns the git commit if this code runs from its repository, and otherwise the package's version. */
 function codeName(): string {
   for (const up of ["../../", "../../../"]) {
     const root = fileURLToPath(new URL(up, import.meta.url));

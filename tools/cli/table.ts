@@ -1,4 +1,4 @@
-/** Lines of columns as wide as their widest cell. */
+/** Formats rows as a table in which each column is as wide as its widest cell. */
 export function table(rows: readonly (readonly string[])[]): string {
   const widths: number[] = [];
   for (const row of rows) for (const [i, cell] of row.entries()) widths[i] = Math.max(widths[i] ?? 0, cell.length);

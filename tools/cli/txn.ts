@@ -1,7 +1,7 @@
 import { InvalidArgumentError, nearest } from "../../runtime/index.js";
 import type { Comparison, TxnOp } from "../../kvraft/index.js";
 
-/** What `kvraft txn` was given. */
+/** A transaction, parsed from the input of `kvraft txn`. */
 export interface Parsed {
   readonly comparisons: readonly Comparison[];
   readonly steps: readonly TxnOp[];
@@ -11,14 +11,15 @@ export interface Parsed {
 const NUMBERS = ["version", "created", "modified"] as const;
 const RELATIONS = ["=", "!=", "<", ">"] as const;
 type Relation = (typeof RELATIONS)[number];
-const QUOTES = "a text of several words stands in double quotes";
+const QUOTES = "put a string with spaces in double quotes";
 const SECTIONS = ["if", "then", "else"];
 const COMPARISONS = ["value", ...NUMBERS, "exists", "missing"];
 const STEPS = ["put", "append", "delete", "delete-range", "get"];
 
 /**
- * Lines in sections that begin with "if", "then" and "else", alone on a line or before the first thing in it. What stands before
- * all of them is done without a condition. @throws InvalidArgumentError naming the line
+ * Parses the lines of a transaction. "if", "then" and "else" each start a section, either on their own line or before its first
+ * item. Lines before any keyword belong to "then".
+ * @throws InvalidArgumentError naming the line
  */
 export function parseTransaction(lines: readonly string[]): Parsed {
   const comparisons: Comparison[] = [];
@@ -32,7 +33,7 @@ export function parseTransaction(lines: readonly string[]): Parsed {
     else (section === "then" ? steps : otherwise).push(stepOf(words, line));
   }
   if (steps.length + otherwise.length === 0) {
-    throw new InvalidArgumentError("there is nothing to do; give lines like 'put KEY TEXT', or see --help");
+    throw new InvalidArgumentError("the transaction has no operations; give lines like 'put KEY TEXT', or see --help");
   }
   return { comparisons, steps, otherwise };
 }
@@ -43,7 +44,7 @@ function wordsOf(line: string): string[] {
     try {
       return JSON.parse(word) as string;
     } catch {
-      throw new InvalidArgumentError(`${line}: ${word} is no text in double quotes, as JSON writes it`);
+      throw new InvalidArgumentError(`${line}: ${word} is not a valid JSON string`);
     }
   });
 }
@@ -63,7 +64,8 @@ function comparisonOf(words: readonly string[], line: string): Comparison {
     check(words.length === 4 && isSign, `value KEY = TEXT, or !=; ${QUOTES}`);
     return [key, field, sign as "=" | "!=", operand];
   }
-  if (STEPS.includes(field)) throw new InvalidArgumentError(`${line}: this is no comparison; write "then" before it`);
+  if (STEPS.includes(field))
+    throw new InvalidArgumentError(`${line}: this is not a comparison; write "then" before it`);
   const number = NUMBERS.find((each) => each === field);
   if (number === undefined) throw unknown(field, COMPARISONS, line);
   check(words.length === 4 && sign !== undefined && /^\d+$/.test(operand), `${field} KEY = NUMBER, or !=, <, >`);
@@ -85,5 +87,5 @@ function stepOf(words: readonly string[], line: string): TxnOp {
 function unknown(word: string, known: readonly string[], line: string): Error {
   const near = nearest(word, known);
   const hint = near === undefined ? `known are ${known.join(", ")}` : `did you mean ${near}?`;
-  return new InvalidArgumentError(`${line}: there is no "${word}"; ${hint}`);
+  return new InvalidArgumentError(`${line}: unknown keyword "${word}"; ${hint}`);
 }

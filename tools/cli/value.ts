@@ -4,26 +4,28 @@ import { InvalidArgumentError, nonEmpty, setting } from "../../runtime/index.js"
 import { readFlags, type Texts } from "./command.js";
 import type { Outside } from "./outside.js";
 
-/** Of commands that take a value. */
+/** The flags of the commands that take a value. */
 export const valueFlags = {
-  file: setting(nonEmpty, undefined, "<path>", "take the value from this file, byte for byte"),
+  file: setting(nonEmpty, undefined, "<path>", "read the value from this file, byte for byte"),
 };
 
 const STDIN = "-";
 const ONLY_TEXT = "values are text; encode bytes first, for instance with base64";
 
 /**
- * The value that a command was given: as an argument, in a file, or "-" for standard input.
- * @throws InvalidArgumentError where there is none, or it is not UTF-8
+ * Returns a command's value: from its argument, from --file, or from standard input if the argument is "-".
+ * @throws InvalidArgumentError if there is no value, or it is not UTF-8.
  */
 export async function readValue(given: string | undefined, texts: Texts, outside: Outside): Promise<string> {
   const { file } = readFlags(valueFlags, texts);
   if (file !== undefined) {
-    if (given !== undefined) throw new InvalidArgumentError("a value and --file are both given; leave one out");
+    if (given !== undefined) throw new InvalidArgumentError("a value and --file are both given; remove one");
     return textOf(readBytes(file), file);
   }
   if (given === undefined) {
-    throw new InvalidArgumentError('no value was given; name one, or --file <path>, or "-" for standard input');
+    throw new InvalidArgumentError(
+      'no value was given; pass one as an argument, or --file <path>, or "-" for standard input',
+    );
   }
   return given === STDIN ? textOf(await outside.input(), "standard input") : given;
 }
@@ -44,7 +46,7 @@ function textOf(bytes: Uint8Array, source: string): string {
   }
 }
 
-/** Node replaces bytes of the command line that are not UTF-8, and nobody can tell what they were. */
+/** Rejects arguments that contain U+FFFD. Node.js substitutes it for invalid UTF-8, and the original bytes are lost. */
 export function checkArguments(args: readonly string[]): void {
   for (const text of args) {
     if (!text.includes("\uFFFD")) continue;

@@ -1,6 +1,6 @@
 /**
- * Text for a terminal: control characters of others, who could move the cursor or give orders to the terminal with them, are
- * shown as JSON writes them. So JSON stays the same JSON. Tabs and newlines stay.
+ * Escapes control characters, so that untrusted text cannot inject terminal escape sequences. It uses JSON's \u escapes, so JSON
+ * output keeps its meaning. Tabs and newlines are kept.
  */
 export function visible(text: string): string {
   return text.replace(/(?![\t\n])\p{Cc}/gu, (control) => `\\u${control.charCodeAt(0).toString(16).padStart(4, "0")}`);

@@ -3,22 +3,22 @@ import { defineColors, termColor, themeOf } from "../inspector/page/theme.js";
 import { loadBetween, transferCommand, viewOf, type Load, type NodeView, type Sample } from "../../server/load.js";
 import { plot } from "./plot.js";
 
-/** The live page of a cluster: asks the node that serves it, once a second, how all nodes are. */
+/** The cluster dashboard. Every second it polls the node that serves it for the status of all nodes. */
 
-const EVERY_MS = 1000;
+const REFRESH_MS = 1000;
 const POINTS = 120;
 /** A request that hangs must not stop the page. */
 const TIMEOUT_MS = 5000;
 
-interface Moment {
+interface DataPoint {
   readonly reads: Load | null;
   readonly writes: Load | null;
-  /** By node. */
+  /** The number of unapplied entries, by node id. */
   readonly lag: ReadonlyMap<number, number | null>;
 }
 
 let last: { readonly samples: readonly Sample[]; readonly atMs: number } | null = null;
-let moments: Moment[] = [];
+let history: DataPoint[] = [];
 const chosen = byId("group") as HTMLSelectElement;
 const dark = matchMedia("(prefers-color-scheme: dark)");
 
@@ -32,13 +32,13 @@ function show(samples: readonly Sample[], atMs: number): void {
   const load = (kind: "reads" | "writes"): Load | null =>
     last && loadBetween(last.samples, samples, { group, kind, seconds: (atMs - last.atMs) / 1000 });
   const lag = new Map(view.nodes.map((node) => [node.id, node.lag]));
-  moments = [...moments, { reads: load("reads"), writes: load("writes"), lag }].slice(-POINTS);
+  history = [...history, { reads: load("reads"), writes: load("writes"), lag }].slice(-POINTS);
   last = { samples, atMs };
 
   const alive = samples.filter(({ status }) => status !== null).length;
   const nodes = alive === samples.length ? `all ${alive} nodes answer` : `${alive} of ${samples.length} nodes answer`;
   const leads = view.leader === null ? "No node leads" : `Node ${view.leader} leads term ${view.term}`;
-  say(`${leads}; ${nodes}.`, view.leader === null || alive < samples.length);
+  showSummary(`${leads}; ${nodes}.`, view.leader === null || alive < samples.length);
   const status = samples.find((sample) => sample.status !== null)?.status;
   byId("title").textContent = `${status?.clusterId ?? "kvraft"} (${status?.engine ?? "?"})`;
   document.title = `${leads} · kvraft`;
@@ -48,8 +48,8 @@ function show(samples: readonly Sample[], atMs: number): void {
   if (byId("transfer").textContent !== command) byId("transfer").textContent = command;
 }
 
-/** Told to a screen reader, so only when it changes. */
-function say(text: string, isBad: boolean): void {
+/** Updates the summary only if it has changed, because screen readers announce every update. */
+function showSummary(text: string, isBad: boolean): void {
   const summary = byId("summary");
   summary.className = isBad ? "bad" : "";
   if (summary.textContent !== text) summary.textContent = text;
@@ -91,8 +91,8 @@ function showNodes(nodes: readonly NodeView[]): void {
 
 function showPlots(nodes: readonly NodeView[]): void {
   const theme = themeOf(dark.matches);
-  const line = (name: string, color: string, value: (moment: Moment) => number | null | undefined) => {
-    return { name, color, values: moments.map((moment) => value(moment) ?? null) };
+  const line = (name: string, color: string, value: (point: DataPoint) => number | null | undefined) => {
+    return { name, color, values: history.map((point) => value(point) ?? null) };
   };
   const { client: writes, append: reads } = theme;
   fill(
@@ -100,15 +100,15 @@ function showPlots(nodes: readonly NodeView[]): void {
     plot(
       "Operations a second",
       [
-        line("writes", writes, (moment) => moment.writes?.perSecond),
-        line("reads", reads, (moment) => moment.reads?.perSecond),
+        line("writes", writes, (point) => point.writes?.perSecond),
+        line("reads", reads, (point) => point.reads?.perSecond),
       ],
       POINTS,
       count,
     ),
     plot(
       "Latency, 99th percentile",
-      [line("writes", writes, (moment) => moment.writes?.p99Ms), line("reads", reads, (moment) => moment.reads?.p99Ms)],
+      [line("writes", writes, (point) => point.writes?.p99Ms), line("reads", reads, (point) => point.reads?.p99Ms)],
       POINTS,
       ms,
     ),
@@ -121,28 +121,28 @@ function showPlots(nodes: readonly NodeView[]): void {
   );
 }
 
-async function look(): Promise<void> {
+async function poll(): Promise<void> {
   try {
     const response = await fetch("cluster", { signal: AbortSignal.timeout(TIMEOUT_MS) });
     if (!response.ok) throw new Error(await response.text());
     show((await response.json()) as Sample[], performance.now());
   } catch {
-    say(`The node at ${location.host} does not answer; trying again.`, true);
+    showSummary(`The node at ${location.host} does not answer; trying again.`, true);
   }
-  setTimeout(() => void look(), EVERY_MS);
+  setTimeout(() => void poll(), REFRESH_MS);
 }
 
 async function copy(): Promise<void> {
   const command = byId("transfer");
   getSelection()?.selectAllChildren(command);
-  // Elsewhere than on localhost a page may not write there; then the text is selected.
+  // The clipboard API needs a secure context such as localhost. Without one, the text is only selected.
   await navigator.clipboard?.writeText(command.textContent ?? "").catch(() => {});
 }
 
 defineColors(document.documentElement);
 chosen.addEventListener("change", () => {
-  moments = [];
+  history = [];
   if (last !== null) show(last.samples, performance.now());
 });
 byId("copy").addEventListener("click", () => void copy());
-void look();
+void poll();

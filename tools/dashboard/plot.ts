@@ -3,14 +3,14 @@ import { el } from "../inspector/page/dom.js";
 export interface Line {
   readonly name: string;
   readonly color: string;
-  /** The oldest first; null where nothing was measured. */
+  /** The values from oldest to newest, with null for a missing sample. */
   readonly values: readonly (number | null)[];
 }
 
 const SVG = "http://www.w3.org/2000/svg";
 const [WIDTH, HEIGHT] = [240, 100];
 
-/** A plot with its legend, which also says the newest values; `points` is how many fit into its width. */
+/** Draws a line chart whose legend shows the newest values. `points` is the number of samples across its width. */
 export function plot(
   title: string,
   lines: readonly Line[],
@@ -22,12 +22,12 @@ export function plot(
   const svg = document.createElementNS(SVG, "svg");
   svg.setAttribute("viewBox", `0 0 ${WIDTH} ${HEIGHT}`);
   svg.setAttribute("preserveAspectRatio", "none");
-  // The legend says it in words.
+  // Screen readers get the same information from the legend.
   svg.setAttribute("aria-hidden", "true");
   for (const { color, values } of lines) {
-    for (const part of partsOf(values, points, top)) {
+    for (const segment of segmentsOf(values, points, top)) {
       const line = document.createElementNS(SVG, "polyline");
-      line.setAttribute("points", part);
+      line.setAttribute("points", segment);
       line.style.stroke = color;
       svg.append(line);
     }
@@ -47,26 +47,26 @@ export function plot(
   return el("figure", { "aria-label": title }, el("h2", {}, title), scale, svg, el("figcaption", {}, ...legend));
 }
 
-const LEAST_TOP = 10;
+const MIN_TOP = 10;
 
-/** The next of 10, 20, 50, 100, ...: the scale must not move with every value, nor make much of little. */
+/** Rounds up to 10, 20, 50, 100 and so on, so that the scale is stable and does not magnify tiny values. */
 function roundUp(value: number): number {
-  if (value <= LEAST_TOP) return LEAST_TOP;
+  if (value <= MIN_TOP) return MIN_TOP;
   const power = 10 ** Math.floor(Math.log10(value));
   return power * ([1, 2, 5, 10].find((step) => step * power >= value) as number);
 }
 
-/** The points of each stretch without a gap, the newest value at the right edge. */
-function partsOf(values: readonly (number | null)[], points: number, top: number): string[] {
-  const parts: string[][] = [[]];
+/** Returns the SVG points of each segment between gaps, with the newest value at the right edge. */
+function segmentsOf(values: readonly (number | null)[], points: number, top: number): string[] {
+  const segments: string[][] = [[]];
   for (const [i, value] of values.entries()) {
     if (value === null) {
-      parts.push([]);
+      segments.push([]);
       continue;
     }
     const x = WIDTH * (1 - (values.length - 1 - i) / (points - 1));
     const y = 2 + (HEIGHT - 4) * (1 - value / top);
-    parts.at(-1)?.push(`${x.toFixed(1)},${y.toFixed(1)}`);
+    segments.at(-1)?.push(`${x.toFixed(1)},${y.toFixed(1)}`);
   }
-  return parts.filter((part) => part.length > 0).map((part) => part.join(" "));
+  return segments.filter((segment) => segment.length > 0).map((segment) => segment.join(" "));
 }
