@@ -62,7 +62,7 @@ describe("a request costs no more than a small multiple of its size", () => {
     nested.writeUInt32BE(nested.length - 5 * (level + 1) - 1, level * 5 + 1);
   }
 
-  test("what nobody serves is not even decoded", async () => {
+  test("a request to an unknown service is not decoded", async () => {
     await using world = new World();
     const log = new LogBook();
     const { address } = await world.listen({ logger: log });
@@ -74,7 +74,7 @@ describe("a request costs no more than a small multiple of its size", () => {
     expect(log.lines.filter((line) => line.startsWith("warn"))).toEqual([]);
   });
 
-  test("what claims to be hundreds of times as large takes no room", async () => {
+  test("a message that declares a huge length allocates no memory for it", async () => {
     for (const maxValues of [65_536, Infinity]) {
       const before = process.memoryUsage().heapUsed;
       expect(() => decode(nested, maxValues)).toThrow(DecodeError);
@@ -88,7 +88,7 @@ describe("a request costs no more than a small multiple of its size", () => {
   });
 });
 
-describe("a client cannot end the cluster with what it writes", () => {
+describe("a client cannot crash the cluster with what it writes", () => {
   test.each(ENGINE_NAMES)("%s", async (engine) => {
     const limits = { maxValueBytes: 100_000, maxStateBytes: 500_000 };
     const nodes = await TestNodes.start(3, { engine, ...limits });
@@ -112,7 +112,7 @@ describe("a client cannot end the cluster with what it writes", () => {
 });
 
 describe("clients cannot fill a node's memory", () => {
-  test("with unfinished frames: who has held most for longest is cut off, and nodes never are", async () => {
+  test("with partial frames: the client that has held the most for longest is disconnected, and peers never are", async () => {
     await using world = new World();
     const limits = { maxQueuedBytes: 17 * MB, maxBufferedBytes: 32 * MB };
     const server = await world.listen({ limits });
@@ -135,7 +135,7 @@ describe("clients cannot fill a node's memory", () => {
     expect([node, client].map((end) => end.state().error)).toEqual([null, null]);
   });
 
-  test("many large values are all written, though memory is short", () =>
+  test("many large values are all written under memory pressure", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();

@@ -27,7 +27,7 @@ function withUsualRights(): void {
 }
 
 describe("other users of the machine cannot read a node's data or secrets", () => {
-  test("the data of a node, also those that an earlier version left open", async () => {
+  test("a node's data are private, even if an earlier version left them readable", async () => {
     withUsualRights();
     const dataDir = join(scratch(), "made", "data");
     const nodes = await addresses(1);
@@ -47,7 +47,7 @@ describe("other users of the machine cannot read a node's data or secrets", () =
     expect([modeOf(dataDir), openToOthers(dataDir)]).toEqual([0o755, []]);
   });
 
-  test("a secret, without the node saying so in its log", async () => {
+  test("a world-readable secret file causes a warning in the log", async () => {
     const secretFile = join(scratch(), "secret");
     writeFileSync(secretFile, "a secret of many bytes");
     const warnings = async (mode: number): Promise<string[]> => {
@@ -81,7 +81,7 @@ async function startCluster(dataDir: string): Promise<{ cluster: Program; pids: 
 }
 
 describe("only its owner can use a cluster started by kvraft cluster", () => {
-  test("though no secret was typed", async () => {
+  test("even if no secret was given", async () => {
     withUsualRights();
     const dataDir = join(scratch(), "kvraft-data");
     const config = ["--config", join(dataDir, "cluster.json")];
@@ -120,7 +120,7 @@ describe("only its owner can use a cluster started by kvraft cluster", () => {
     expect(await next.cluster.ended).toBe(0);
   });
 
-  test("but a directory with other things in it stays as open as it was", async () => {
+  test("a directory with other contents keeps its permissions", async () => {
     withUsualRights();
     const dataDir = scratch();
     mkdirSync(join(dataDir, "photos"));

@@ -53,7 +53,7 @@ function arraysOfArrays(levels: number): Buffer {
 
 const warningsIn = (log: LogBook): string[] => log.lines.filter((line) => line.startsWith("warn"));
 
-test("a stranger cannot read another client's data", async () => {
+test("an unauthenticated peer cannot read another client's data", async () => {
   const nodes = await TestNodes.start(3, { secret: SECRET });
   await using client = connect({ nodes: nodes.addresses, secret: SECRET });
   for (let i = 0; i < 10; i++) await client.clerk.put(`k${i}`, `${PASSWORD}, `.repeat(10 * i));
@@ -64,7 +64,7 @@ test("a stranger cannot read another client's data", async () => {
   }
 });
 
-test("a stranger cannot freeze a node", async () => {
+test("an unauthenticated peer cannot freeze a node", async () => {
   const log = new LogBook();
   const nodes = await TestNodes.start(3, { secret: SECRET, logger: log });
   // The first takes no time even where references are followed; the second would then never end, nor would this test.

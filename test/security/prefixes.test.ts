@@ -32,7 +32,7 @@ const first = async (items: AsyncIterable<unknown>): Promise<unknown> => {
 };
 
 describe("permissions hold for lists, watches, transactions, locks and leases", () => {
-  test("list, watch and delete by prefix: no shorter prefix than one's own", async () => {
+  test("list, watch and delete by prefix reject a prefix shorter than the user's own", async () => {
     const {
       owner,
       user: { clerk },
@@ -140,7 +140,7 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
     expect((await owner.clerk.list("", LIMIT)).entries).toEqual([]);
   });
 
-  test("nobody keeps up or ends the lease of keys that he may not write, even if he knows its number", async () => {
+  test("a user cannot renew or revoke the lease of keys that it may not write, even with the lease's id", async () => {
     const { nodes, owner, secret } = await scene();
     const runtime = stallFreeRuntime();
     const raw = (with_: string): Client<WriteOp, WriteResult, Query, QueryResult> => {

@@ -22,7 +22,7 @@ async function withUser(cluster: NodeCluster) {
   return { owner, secret };
 }
 
-describe("a node judges no caller by users that it has not caught up with", () => {
+describe("a node never authorizes a caller against an outdated list of users", () => {
   test.each(ENGINE_NAMES)("after a restart from a snapshot with wider permissions, %s", (engine) =>
     withNodes(
       async (cluster) => {
@@ -77,7 +77,7 @@ describe("a node judges no caller by users that it has not caught up with", () =
       await restartAll(cluster);
       const alice = cluster.connect({ secret });
       await alice.ready();
-      for (const id of cluster.ids) await expect(alice.snapshot(id)).rejects.toThrow(/takes an operator|not caught up/);
+      for (const id of cluster.ids) await expect(alice.snapshot(id)).rejects.toThrow(/requires the operator role|not caught up/);
     }));
 });
 

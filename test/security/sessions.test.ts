@@ -39,7 +39,7 @@ async function tokenOf(seed: number): Promise<string> {
   });
 }
 
-test("nobody can guess the token of a session", async () => {
+test("session tokens cannot be guessed", async () => {
   const tokens = await Promise.all(Array.from({ length: 100 }, () => tokenOf(1)));
   expect(new Set(tokens).size).toBe(100);
   for (const token of tokens) expect(Buffer.from(token, "base64")).toHaveLength(16);

@@ -7,7 +7,7 @@ import { TestNodes } from "../harness/nodes.js";
 const ORDERS = "\u001B[2J\u001B]0;mine\u0007\u009B2J\u007F\r";
 const SHOWN = "\\u001b[2J\\u001b]0;mine\\u0007\\u009b2J\\u007f\\u000d";
 
-test("keys and values cannot send commands to a terminal", async () => {
+test("keys and values cannot inject terminal escape sequences", async () => {
   const nodes = await TestNodes.start(1);
   const environment = { KVRAFT_NODES: nodes.addresses.map(({ host, port }) => `${host}:${port}`).join(",") };
   const value = `a\tb\n${ORDERS}`;

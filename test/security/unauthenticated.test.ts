@@ -44,8 +44,8 @@ class Crowd implements Disposable {
   }
 }
 
-describe("strangers cannot lock clients out", () => {
-  test("who has the secret gets in while 1,300 silent sockets hold on to a node", async () => {
+describe("unauthenticated peers cannot lock clients out", () => {
+  test("a client with the secret connects while 1,300 idle sockets are open", async () => {
     await using world = new World();
     const server = await world.listen({ secret: SECRET });
     using crowd = new Crowd(server.address.port, 1300);
@@ -59,7 +59,7 @@ describe("strangers cannot lock clients out", () => {
     await node.ready({ timeoutMs: 10_000 });
   });
 
-  test("nor nodes that were restarted, though strangers come back at once", () =>
+  test("restarted nodes connect too, even if the unauthenticated peers reconnect at once", () =>
     withNodes(async (cluster) => {
       await cluster.startAll();
       const { clock } = cluster.runtime;
@@ -82,7 +82,7 @@ describe("strangers cannot lock clients out", () => {
       expect(clock.now() - restarted).toBeLessThan(1500);
     }));
 
-  test("who comes from elsewhere keeps its place while one machine sends a crowd", () =>
+  test("a handshake from another address survives a flood from one machine", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -148,7 +148,7 @@ test("a node that runs out of open files waits and loses nothing", async () => {
   expect(program.errors).not.toContain("DISK_FAILED");
 });
 
-describe("strangers cannot fill a disk with log lines", () => {
+describe("unauthenticated peers cannot fill a disk with log lines", () => {
   test("200 refusals in a second make eleven short lines", async () => {
     await using world = new World();
     const log = new LogBook();

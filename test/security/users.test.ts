@@ -153,7 +153,7 @@ test("a client cannot pose as a node to other clients", async () => {
   expect(await client(nodes, theirs).clerk.get("k", LIMIT)).toBe("");
 });
 
-test("a client cannot speak as a node", async () => {
+test("a client cannot act as a node", async () => {
   const [nodes, owner] = await start();
   const secret = (await owner.users.set("web", { read: [""], write: [""] })) as string;
   const { host, port } = nodes.addresses[0]!;
@@ -167,7 +167,7 @@ test("a client cannot speak as a node", async () => {
   }
 });
 
-test("a node speaks for itself alone", async () => {
+test("a node cannot impersonate another node", async () => {
   const [nodes] = await start();
   const { host, port } = nodes.addresses[0]!;
   const common = { runtime: stallFreeRuntime(), host, port, clusterId: "kvraft", secret: SECRET };
@@ -189,8 +189,8 @@ test("a node speaks for itself alone", async () => {
   // Once the two have met.
   const refusal = (): Promise<string> => vote(incarnation(3)).then(String, (error: Error) => error.message);
   await expect.poll(refusal, { timeout: 20_000 }).toMatch(/node "3" cannot speak for server 2/);
-  await expect(vote(incarnation(2))).rejects.toThrow(/other data/);
-  await expect(vote(null)).rejects.toThrow(/other data/);
+  await expect(vote(incarnation(2))).rejects.toThrow(/not the one that its peer knows/);
+  await expect(vote(null)).rejects.toThrow(/not the one that its peer knows/);
   expect(nodes.node(1).status().groups["kv"]!.term).toBeLessThan(term);
 });
 
@@ -233,14 +233,14 @@ test("the log records what operators did and what was denied", async () => {
   ]);
 });
 
-describe("a certificate speaks only for the user or node it names", () => {
+describe("a certificate authenticates only the user or node it names", () => {
   const authority = new Authority("the cluster's");
   const tlsOf = (...names: [string, ...string[]]) => {
     const { ca, cert, key } = authority.issue(...names);
     return { ca: String(ca), cert: String(cert), key: String(key) };
   };
 
-  test("node 3's cannot speak for node 1, and it takes a node's to name the first users", async () => {
+  test("node 3's certificate cannot act as node 1, and creating the first users requires a node's certificate", async () => {
     const nodes = await TestNodes.prepare(3);
     await Promise.all([1, 2, 3].map((id) => nodes.start(id, { tls: tlsOf(String(id)) })));
     const as = (...names: [string, ...string[]]): KvClient => {

@@ -48,7 +48,7 @@ describe("a web page of another site cannot read a node's status", () => {
     }
   });
 
-  test("not with an address of its own in the request, or none at all", async () => {
+  test("not with its own address in the request, or with none", async () => {
     const node = await start("127.0.0.1");
     for (const path of PATHS) {
       // As to a proxy: the name before the path is the one that counts, and we are no proxy.

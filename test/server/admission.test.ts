@@ -3,7 +3,7 @@ import { join } from "node:path";
 
 import { expect, test } from "vitest";
 
-import { AdmissionFilter, seekAdmission, type AdmissionOptions, type Other } from "../../server/admission.js";
+import { AdmissionFilter, seekAdmission, type AdmissionOptions, type AdmissionPeer } from "../../server/admission.js";
 import { resolveNode, type ResolvedNode } from "../../server/config.js";
 import { Identity } from "../../server/identity.js";
 import { startNode } from "../../server/index.js";
@@ -17,7 +17,7 @@ import { scratch } from "../harness/nodes.js";
 /** On the disk of this machine. */
 const open = (config: ResolvedNode): Promise<Identity> => Identity.open(config, realRuntime(), nodeDisk);
 
-test("a data directory says whose it is", async () => {
+test("a data directory records which node it belongs to", async () => {
   const dataDir = scratch();
   const one = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, dataDir, timeout: 50 };
   await (await startNode(one)).close();
@@ -38,7 +38,7 @@ test("a data directory says whose it is", async () => {
   await refused(one, /node\.json is gone, .*; restore that file/);
 });
 
-test("a node.json without later fields is completed, and stays so; a node that has data has taken part", async () => {
+test("missing fields of an old node.json are filled in and persisted; a node with data counts as admitted", async () => {
   for (const hasData of [true, false]) {
     const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: id }));
     const config = resolveNode({ nodes, myid: 1, dataDir: scratch() });
@@ -57,7 +57,7 @@ test("a node.json without later fields is completed, and stays so; a node that h
   }
 });
 
-test("whom a node has met counts only once it is durable", async () => {
+test("a peer counts as known only after that is persisted", async () => {
   const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: id }));
   const config = resolveNode({ nodes, myid: 1, dataDir: scratch() });
   const identity = await open(config);
@@ -116,7 +116,7 @@ async function seek(
 ): Promise<{ error: unknown; ms: number }> {
   let result: { error: unknown; ms: number } | undefined;
   await simulate({ seed: 1, limitMs: 60_000 }, async ({ clock }) => {
-    const other = (it: Neighbour, id: number): Other => ({
+    const other = (it: Neighbour, id: number): AdmissionPeer => ({
       id,
       isConnected: () => it.state !== "away",
       meet: async () => {
@@ -145,7 +145,7 @@ async function seek(
   return result!;
 }
 
-test("who is new waits a second before it takes the third node for absent, and not at all where all answer", async () => {
+test("a new node waits a second before it counts the third node as absent, and not at all if every peer replies", async () => {
   const { error, ms } = await seek(await identityOf(1), [await neighbour(2, "answers"), await neighbour(3, "away")]);
   expect(error).toBeNull();
   expect(ms).toBeGreaterThanOrEqual(1000);
@@ -168,7 +168,7 @@ test.each([
   expect(error).toMatchObject({ code: "DATA_LOST" });
 });
 
-test("who was refused once is refused after a restart too, and lets nobody else in, with the witness away", async () => {
+test("a refusal survives a restart while the witness is down, and the refused node helps admit no other", async () => {
   const identity = await identityOf(1);
   const witness = await survivor("answers");
   const second = await neighbour(2, "answers");
@@ -189,7 +189,7 @@ test("who was refused once is refused after a restart too, and lets nobody else 
   expect(error).toBeNull();
 });
 
-test("the gate lets through what goes between two nodes that know each other's data, and nothing else", async () => {
+test("the admission filter passes only messages between nodes that know each other's incarnation", async () => {
   const [one, two] = [await identityOf(1), await identityOf(2)];
   const service = new AdmissionFilter(two).service(makeService("Raft", { Ask: (args: unknown) => ({ heard: args }) }));
   const handler = service.handlers.get("Ask")!;

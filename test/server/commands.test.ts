@@ -190,8 +190,8 @@ describe("commands against a cluster", () => {
   });
 });
 
-describe("mistakes", () => {
-  test("no cluster was named", async () => {
+describe("errors", () => {
+  test("no cluster is given", async () => {
     expect(await kvraft(["get", "k"])).toEqual({
       code: 2,
       out: "",
@@ -199,7 +199,7 @@ describe("mistakes", () => {
     });
   });
 
-  test("nobody is there", async () => {
+  test("no node is reachable", async () => {
     const [port] = await freePorts(1);
     const args = ["put", "k", "v", "--nodes", `127.0.0.1:${port}`, "--timeout", "200"];
     await repeatIfStalled(async () => {
@@ -215,7 +215,7 @@ describe("mistakes", () => {
     });
   });
 
-  test("no majority: the error says that the write may have happened", async () => {
+  test("without a majority, the error says that the write may have been applied", async () => {
     const nodes = await TestNodes.prepare(3);
     await nodes.start(1);
     await repeatIfStalled(async () => {
@@ -240,11 +240,11 @@ describe("mistakes", () => {
     [["serve", "--config", "/no/such/file"], 2, /cannot be read/],
     [["serve", "--nodes", "0.0.0.0:0", "--myid", "1", "--enable-data-persistence", "no"], 2, /without authentication/],
     [["inspect", "/no/such/dir"], 2, /cannot be read/],
-    [["inspect", "bench"], 2, /holds no data of a node/],
+    [["inspect", "bench"], 2, /hold no node data/],
     [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", "LICENSE"], 2, /dataDir: .* cannot be used/],
-    [["cluster", "--data-dir", "LICENSE"], 2, /LICENSE cannot be made a directory/],
+    [["cluster", "--data-dir", "LICENSE"], 2, /LICENSE cannot be created/],
     // No directory can be made there, by nobody.
-    [["cluster", "--data-dir", "/proc/kvraft"], 2, /\/proc\/kvraft cannot be made a directory/],
+    [["cluster", "--data-dir", "/proc/kvraft"], 2, /\/proc\/kvraft cannot be created/],
     [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", "/proc/kvraft"], 2, /dataDir: .* cannot be used/],
     [["get"], 2, /missing required argument 'key'/],
     [["cluster", "--size", "0"], 2, /--size must be an integer from 1 to 9, not 0/],
@@ -252,21 +252,21 @@ describe("mistakes", () => {
     [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--engine", "zab"], 2, /engine must be one of "raft", "paxos"/],
     [["bench", "--mix", "scan"], 2, /--mix must be one of "put", "get", "mixed"/],
     [["bench", "--clients", "0"], 2, /--clients must be an integer from 1 to/],
-    [["put", "k"], 2, /no value was given; name one, or --file <path>, or "-"/],
+    [["put", "k"], 2, /no value was given; pass one as an argument, or --file <path>, or "-"/],
     [["put", "k", "v", "--file", "LICENSE"], 2, /both given/],
     [["put", "k", "--file", "/no/such/file"], 2, /--file \/no\/such\/file cannot be read \(ENOENT\)/],
     [["put", "k", "--file", process.execPath], 2, /is not UTF-8 text; values are text; encode bytes first/],
     [["put", "k", "a\uFFFD"], 2, /the argument "a\uFFFD" is not UTF-8 text/],
-    [["put", "k", "v", "--ttl", "0"], 2, /--ttl must be an integer number of milliseconds from 1/],
-    [["txn", "if value a = 1"], 2, /there is nothing to do/],
+    [["put", "k", "v", "--ttl", "0"], 2, /--ttl must be an integer of milliseconds from 1/],
+    [["txn", "if value a = 1"], 2, /the transaction has no operations/],
     [["txn", "puts a b"], 2, /puts a b: there is no "puts"; did you mean put\?/],
-    [["txn", "if missing a", "put a 1"], 2, /put a 1: this is no comparison; write "then" before it/],
-    [["txn", "put a b c"], 2, /put a b c: write put KEY TEXT; a text of several words stands in double quotes/],
+    [["txn", "if missing a", "put a 1"], 2, /put a 1: this is not a comparison; write "then" before it/],
+    [["txn", "put a b c"], 2, /put a b c: write put KEY TEXT; put a string with spaces in double quotes/],
     [["txn", "if value a < 1", "then get a"], 2, /write value KEY = TEXT/],
     [["txn", "if version a = x", "then get a"], 2, /write version KEY = NUMBER/],
-    [["txn", 'put a "\\x"'], 2, /is no text in double quotes/],
+    [["txn", 'put a "\\x"'], 2, /is not a valid JSON string/],
     [["lock", "x", "ls", "-l"], 2, /unknown option '-l'/],
-    [["frobnicate"], 2, /^error: unknown command 'frobnicate'\n\(--help shows what there is\)\n$/],
+    [["frobnicate"], 2, /^error: unknown command 'frobnicate'\n\(run with --help for usage\)\n$/],
     [["gte", "k"], 2, /\(did you mean get\?\)/],
     [["stat"], 2, /\(did you mean status\?\)/],
     // Not near enough to anything.
@@ -277,7 +277,7 @@ describe("mistakes", () => {
     expect(await kvraft(args)).toMatchObject({ code, err: expect.stringMatching(message) as string });
   });
 
-  test("certificates that are none", async () => {
+  test("invalid certificates", async () => {
     const file = join(scratch(), "some.pem");
     writeFileSync(file, "these are no certificates");
     const { cert, key } = new Authority("some").issue("1") as { cert: string; key: string };
@@ -316,7 +316,7 @@ describe("mistakes", () => {
     expect(await kvraft([...args, "--size", "4"])).toMatchObject({ code: 2 });
   });
 
-  test("another engine than that of the data", async () => {
+  test("an engine that differs from that of the data", async () => {
     const dataDir = scratch();
     const nodes = await addresses(3);
     for (const { id } of nodes) {

@@ -60,11 +60,11 @@ describe("settings of a node", () => {
     [{ data_dir: "x" }, "data_dir", /did you mean dataDir\?/],
     [{ colour: "red" }, "colour", /unknown setting colour; valid settings: nodes, clusterId/],
     [{ dataDir: "" }, "dataDir", /a non-empty string, not ""/],
-    [{ groups: ["a", "a"] }, "groups[1]", /there is a group "a" already/],
+    [{ groups: ["a", "a"] }, "groups[1]", /group "a" already exists/],
     [{ groups: ["node"] }, "groups[0]", /must not be "node"/],
     [{ groups: ["../x"] }, "groups[0]", /a name of 1 to 64 letters/],
-    [{ maxRaftState: 5 }, "maxRaftState", /from 1000, or -1/],
-    [{ httpHost: "0.0.0.0", httpPort: 80 }, "httpHost", /would show status and metrics to everyone/],
+    [{ maxRaftState: 5 }, "maxRaftState", /at least 1000 bytes, or -1/],
+    [{ httpHost: "0.0.0.0", httpPort: 80 }, "httpHost", /would expose status and metrics/],
     [{ httpHost: "127.0.0.1" }, "httpPort", /httpPort is missing/],
     [{ logLevel: "loud" }, "logLevel", /one of "debug", "info"/],
     [{ secret: { peer: "x" } }, "secret.client", /secret\.client is missing/],
@@ -73,7 +73,7 @@ describe("settings of a node", () => {
     [{ tls: { caFile: "/no/such/file" } }, "tls.caFile", /cannot be read/],
     [{ tls: { ca: "pem", cert: "pem" } }, "tls.keyFile", /tls\.keyFile is missing/],
     [{ bind: { hots: "x" } }, "bind.hots", /did you mean host\?/],
-  ])("%j is a mistake", (change, field, message) => {
+  ])("%j is rejected", (change, field, message) => {
     const error = configErrorOf(() => resolveNode({ ...good, ...change }));
     expect(error).toMatchObject({ code: "CONFIG", field, message: expect.stringMatching(message) as string });
   });
@@ -114,7 +114,7 @@ describe("sources of settings", () => {
     expect(combine(nodeSettings, { environment: { [variable]: text } })).toEqual({ [field]: value });
   });
 
-  test("an error names the place where the mistake was made", () => {
+  test("an error names the source of the invalid value", () => {
     const message = (sources: Parameters<typeof combine>[1]): string =>
       configErrorOf(() => combine(nodeSettings, sources)).message;
     expect(message({ environment: { KVRAFT_MYID: "one" } })).toMatch(/^KVRAFT_MYID: myid must be an integer/);
@@ -125,12 +125,12 @@ describe("sources of settings", () => {
     expect(message({ file: { myyid: 1 } })).toMatch(/^unknown setting myyid; did you mean myid\?/);
   });
 
-  test("a secret replaces that of another source, however each is given", () => {
+  test("a secret replaces one from an earlier source, inline or as a file", () => {
     const config = combine(nodeSettings, { file: { secret: "x" }, environment: { KVRAFT_SECRET_FILE: "f" } });
     expect(config).toEqual({ secretFile: "f" });
   });
 
-  test("a file: comments, trailing commas, paths from where it is, MyPaxos' names", () => {
+  test("a file may have comments, trailing commas, relative paths and the MyPaxos names", () => {
     const folder = scratch();
     const file = join(folder, "conf.json");
     writeFileSync(
@@ -165,7 +165,7 @@ describe("sources of settings", () => {
       /x\.json has myid twice: the second is at line 2, column 13/,
     ],
     ['{"nodes": [{"id": 1, "id": 2}]}', /has id twice/],
-  ])("a file that is no configuration: %s", (content, message) => {
+  ])("an invalid configuration file: %s", (content, message) => {
     const file = join(scratch(), "x.json");
     writeFileSync(file, content);
     expect(() => readConfigFile(file)).toThrow(message);

@@ -29,7 +29,7 @@ function hangingDisk(hang: () => Promise<void> | undefined): Disk {
   });
 }
 
-test("closing a node does not wait for ever for a disk that hangs, and says so", async () => {
+test("closing a node times out with an error if the disk hangs", async () => {
   let hung: Promise<void> | undefined;
   const options = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, dataDir: scratch(), timeout: 50 };
   const node = await startNode({ ...options, runtime: stallFreeRuntime(), disk: hangingDisk(() => hung) });

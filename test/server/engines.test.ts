@@ -31,8 +31,8 @@ function eventsOf(node: KvNode): SnapshotEvent[] {
   return events;
 }
 
-describe("a cluster of Paxos: what its nodes tell of the log", () => {
-  test("status, transfer, snapshots that are taken and that come from others, inspect", async () => {
+describe("a Paxos cluster reports on its log", () => {
+  test("status, transfer, snapshots taken and installed, inspect", async () => {
     const nodes = await TestNodes.start(3, { engine: "paxos", httpPort: 0 });
     await using client = connect({ nodes: nodes.addresses });
     for (let i = 0; i < 20; i++) await client.clerk.put(`key ${i % 7}`, `value ${i}`);
@@ -101,7 +101,7 @@ test.each(ENGINE_NAMES)("commands are timed from the storage to the state machin
 );
 
 describe("two engines", () => {
-  test("in one cluster: who is alone is refused and says why, the others work", async () => {
+  test("in one cluster, the odd node is refused and logs why, and the others work", async () => {
     const nodes = await TestNodes.prepare(3, { httpPort: 0 });
     const engineOf = (id: number) => (id === 1 ? "raft" : "paxos");
     await Promise.all([1, 2, 3].map((id) => nodes.start(id, { engine: engineOf(id) })));

@@ -54,7 +54,7 @@ test.each(ENGINE_NAMES)("health, readiness, status and metrics (%s)", async (eng
   expect(await get(leader, "/status", "POST")).toMatchObject({ status: 405 });
 });
 
-test("the page's data: every node, what it answered, and no keys or values", async () => {
+test("the dashboard's data has every node and its operation counts, but no keys or values", async () => {
   const nodes = await TestNodes.start(3, { httpPort: 0 });
   await using client = connect({ nodes: nodes.addresses });
   await client.clerk.put("a secret key", "a secret value");

@@ -20,8 +20,8 @@ function slowClerk({ clock }: SimRuntime, times: readonly number[], calls: strin
   return clerk as Clerk;
 }
 
-describe("the load", () => {
-  test("counts what was answered in its time, and how long it took", () =>
+describe("the load generator", () => {
+  test("counts the operations that completed during the measurement, and their latencies", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const calls: string[] = [];
       const times = [...new Array<number>(95).fill(10), ...new Array<number>(5).fill(200)];
@@ -49,14 +49,14 @@ describe("the load", () => {
       }
     }));
 
-  test("ends by itself when the cluster stops answering", () =>
+  test("times out when the cluster stops replying", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const clerks = [slowClerk(runtime, [10], []), slowClerk(runtime, [60_000], [])];
       await expect(runLoad(clerks, plan, runtime)).rejects.toThrow(TimeoutError);
       expect(runtime.clock.now()).toBe(13_000);
     }));
 
-  test("without an answer there are no latencies", () =>
+  test("reports no latencies if no operation completed", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const figures = await runLoad([slowClerk(runtime, [12_500], [])], plan, runtime);
       expect(figures).toMatchObject({ operations: 0, perSecond: 0, p50Ms: 0, p99Ms: 0, maxMs: 0 });

@@ -14,7 +14,7 @@ import { Authority } from "../transport/certificates.js";
 import { stallFreeRuntime } from "../harness/stalls.js";
 
 describe("a node", () => {
-  test("alone: writes, and finds them again after it was closed", async () => {
+  test("a single node keeps its writes across a restart", async () => {
     const options = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, dataDir: scratch(), timeout: 50 };
     {
       await using node = await startNode(options);
@@ -26,7 +26,7 @@ describe("a node", () => {
     expect(node.status().groups["kv"]).toMatchObject({ role: "leader", leader: 1, failure: null });
   });
 
-  test("three: any of them serves, and the end of the leader is a hand-over", async () => {
+  test("any of three nodes serves, and closing the leader transfers leadership", async () => {
     // A slow disk must not make the successor's first election time out.
     const nodes = await TestNodes.start(3, { maxRaftState: 20_000, timeout: 1000 });
     await nodes.node(1).clerk.put("k", "v");
@@ -47,7 +47,7 @@ describe("a node", () => {
     expect(await again.clerk.get("k")).toBe("v");
   });
 
-  test("leaves no timer behind, whatever has waited there: a process may end once its nodes are closed", async () => {
+  test("leaves no timer behind, so that a process can exit once its nodes are closed", async () => {
     const real = realRuntime();
     const open = new Set<object>();
     const clock: Clock = {
@@ -101,7 +101,7 @@ describe("a node", () => {
 });
 
 describe("events and warnings", () => {
-  test("leader and snapshot events; a node that keeps nothing says what that means", async () => {
+  test("leader and snapshot events; a node without persistence warns of the risk", async () => {
     const lines: string[] = [];
     const note = (_details: object, message: string): void => void lines.push(message);
     const options = {
@@ -138,7 +138,7 @@ describe("events and warnings", () => {
   });
 });
 
-test("a cluster with a secret: who does not know it is refused", async () => {
+test("a cluster with a secret refuses a client that does not know it", async () => {
   const secret = "sixteen bytes or more";
   const nodes = await TestNodes.start(3, { secret });
   await using client = connect({ nodes: nodes.addresses, secret });
@@ -153,7 +153,7 @@ describe("TLS", () => {
     return { ca, cert, key } as TlsConfig;
   };
 
-  test("nodes and clients with certificates; strangers and clients that pose as nodes are refused", async () => {
+  test("nodes and clients with certificates; unauthenticated peers and clients that pose as nodes are refused", async () => {
     const authority = new Authority("the cluster's");
     const nodes = await TestNodes.prepare(3, { timeout: 300 });
     await Promise.all([1, 2, 3].map((id) => nodes.start(id, { tls: tlsOf(authority, String(id)) })));
@@ -209,7 +209,7 @@ test("what was opened is closed again when the start fails", async () => {
   await node.clerk.put("k", "v");
 });
 
-test("mistakes in a program are named", async () => {
+test("invalid options are named in the error", async () => {
   const options = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, dataDir: scratch() };
   await expect(startNode({ ...options, dataDirectory: "x" } as typeof options)).rejects.toMatchObject({
     field: "dataDirectory",

@@ -93,7 +93,7 @@ test("groups with callbacks that 0.1 wrote are called for the same items", async
     ]);
 });
 
-test("servers go by their ids afterwards: ballots keep their order and their proposers, and a vote its candidate", async () => {
+test("the upgrade names servers by id: ballots keep their order and proposers, and a vote its candidate", async () => {
   const convert = async (engine: "raft" | "paxos") => {
     const { dataDir } = await copyOf(engine);
     const upgrade = (old: Parameters<typeof engines.raft.upgrade>[0]) => engines[engine].upgrade(old, IDS);

@@ -13,7 +13,7 @@ async function errorOf(call: Promise<unknown>): Promise<unknown> {
   );
 }
 
-test("a call that is late says which nodes were asked, and what each said", async () => {
+test("a timeout lists the nodes that were tried and the last reply of each", async () => {
   const nodes = await TestNodes.prepare(3);
   await nodes.start(1);
   await using client = connect({ nodes: nodes.addresses, runtime: stallFreeRuntime() });
@@ -27,7 +27,7 @@ test("a call that is late says which nodes were asked, and what each said", asyn
   expect((error as Error).message).toBe(`put did not finish within 500 ms. ${words}`);
 });
 
-test("a cluster that was never reached: calls without a limit fail with the reason", async () => {
+test("if the cluster was never reached, calls without a timeout fail with the reason", async () => {
   await using client = connect({ nodes: await addresses(2), connectTimeoutMs: 200, runtime: stallFreeRuntime() });
   expect(await errorOf(client.clerk.get("k"))).toMatchObject({
     code: "UNAVAILABLE",
@@ -41,7 +41,7 @@ test.each<[string, Partial<ClientOptions>, RegExp]>([
   ["secret", { secret: "another secret, as long" }, /secret/],
   ["no secret", {}, /secret/],
   ["cluster id", { secret: SECRET, clusterId: "other" }, /belongs to cluster "kvraft"/],
-])("a cluster that refuses a client for good: %s", async (_what, options, message) => {
+])("a cluster that permanently refuses a client: %s", async (_what, options, message) => {
   const nodes = await TestNodes.prepare(3, { secret: SECRET });
   await Promise.all([nodes.start(1), nodes.start(2)]);
   // One node is down, and could not help.
@@ -52,7 +52,7 @@ test.each<[string, Partial<ClientOptions>, RegExp]>([
   await Promise.all(clients.map((client) => client.close()));
 });
 
-test("a node that all others refuse says so to its own program", async () => {
+test("a node that all peers refuse reports that to its own clients", async () => {
   const nodes = await TestNodes.prepare(3);
   const [stranger] = await Promise.all([nodes.start(1, { engine: "paxos" }), nodes.start(2), nodes.start(3)]);
   expect(await errorOf(stranger.clerk.get("k"))).toMatchObject({
@@ -61,7 +61,7 @@ test("a node that all others refuse says so to its own program", async () => {
   });
 });
 
-test("a state machine of the user's waits for a leader, as the Clerk does", async () => {
+test("the client of a custom state machine waits for a leader, as the Clerk does", async () => {
   let sum = 0;
   const machine = {
     apply: (value: number) => (sum += value),

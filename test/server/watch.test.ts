@@ -22,7 +22,7 @@ function sample(id: number, group: Partial<GroupStatus>, counts: Record<number, 
 const away: Sample = { id: 3, address: "h:3", status: null, error: "no connection" };
 const writes = { group: "kv", kind: "writes", seconds: 2 } as const;
 
-test("who leads, and how far each node is behind", () => {
+test("shows the leader, and how far each node lags", () => {
   const old = sample(1, { role: "leader", term: 1, commitIndex: 5, appliedIndex: 5 });
   const view = viewOf([old, sample(2, { role: "leader" }), away], "kv");
   expect(view).toMatchObject({ leader: 2, term: 2 });
@@ -34,7 +34,7 @@ test("who leads, and how far each node is behind", () => {
   expect(transferCommand([old, away], "kv")).toBe("npx kvraft transfer --nodes 1=h:1,3=h:3");
 });
 
-test("throughput and latencies between two moments", () => {
+test("throughput and latencies between two samples", () => {
   const before = [sample(1, {}, { 1: 100 }), sample(2, {}, { 1: 50 }), away];
   const after = [sample(1, {}, { 1: 198, 100: 2 }), sample(2, {}, { 1: 10 }, 7), sample(3, {}, { 1: 1000 })];
   // Node 2 has started anew, and node 3 was away: nobody knows since when it counts.
@@ -54,7 +54,7 @@ test("the plots fit into the terminal, the newest value at the right", () => {
   expect(plots(moments, 10)[0]).toBe("writes/s           10  ");
 });
 
-test("the table leaves columns out where a terminal is too narrow", () => {
+test("the table omits columns if the terminal is too narrow", () => {
   const group = { leader: 1, firstIndex: 1, lastIndex: 9, logBytes: 8, snapshotIndex: 0, disk: null, store: null };
   const samples = [sample(1, group), sample(2, group)];
   expect(tableOf(samples)).toMatch(/^node +address .* snapshot +disk +queue +release +version$/m);

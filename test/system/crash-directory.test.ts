@@ -35,7 +35,7 @@ async function wipe({ cluster, load }: Scene): Promise<void> {
     const refused = cluster.launch(wiped);
     expect(await within(END_MS, "the wiped node ends", refused.ended)).toBe(5);
     expect(refused.errors).toMatch(/"code":"DATA_LOST"/);
-    expect(refused.errors).toMatch(/node \d knows this node with other data.*must not vote.*--replace-lost-data/);
+    expect(refused.errors).toMatch(/node \d knows this node with different data.*must not vote.*--replace-lost-data/);
   }
   // With a vote from the wiped node one that has missed writes could win. The one that has not is alone now.
   await cluster.kill(leader);

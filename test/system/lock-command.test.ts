@@ -48,7 +48,7 @@ test("one command at a time, with its token; the exit code is passed on", async 
   expect(await kvraft(["lock", "nightly", "--", ""], environment)).toMatchObject({ code: 2 });
 });
 
-test("elect: others see who leads; who does not want to wait hears no; a signal goes to the command", async () => {
+test("elect: others see the leader, --wait 0 exits with 1, and signals reach the command", async () => {
   const first = start(
     "elect",
     "boss",
@@ -76,7 +76,7 @@ test("elect: others see who leads; who does not want to wait hears no; a signal 
   expect(await second.ended).toEqual([0, null]);
 });
 
-test("a lost lock ends the command, though it does not want to", async () => {
+test("a lost lock kills a command that ignores SIGTERM", async () => {
   const stubborn = ["sh", "-c", "trap '' TERM; echo in; while :; do sleep 0.1; done"];
   const { child, ended, err } = start("lock", "x", "--ttl", "2500", "--", ...stubborn);
   await once(child.stdout!, "data");
@@ -87,7 +87,7 @@ test("a lost lock ends the command, though it does not want to", async () => {
   expect(await err).toMatch(/the lock "x" may have passed to another holder; .* \[LOCK_LOST\]\n$/);
 });
 
-test("what the command has started ends with it", async () => {
+test("the command's child processes are stopped with it", async () => {
   const script = "sh -c 'trap \"\" TERM; while :; do echo; sleep 0.1; done' & wait";
   const { child, ended } = start("lock", "x", "--ttl", "5000", "--", "sh", "-c", script);
   await once(child.stdout!, "data");

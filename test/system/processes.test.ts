@@ -104,7 +104,7 @@ describe("kvraft serve", () => {
     return { nodes, client: connect({ nodes: list }) };
   }
 
-  test("SIGTERM of the leader hands leadership over; a second one ends at once", async () => {
+  test("SIGTERM makes the leader transfer leadership; a second signal exits at once", async () => {
     const { nodes, client } = await startThree();
     await using _client = client;
     const first = await leaderOf(client);
@@ -143,7 +143,7 @@ describe("kvraft serve", () => {
   });
 });
 
-test("whoever has read enough may go: a closed pipe is no error", () => {
+test("a closed output pipe is not an error", () => {
   const command = '"$0" "$1" sweep --replay 5 | head -n 1';
   const { stdout, stderr } = spawnSync("sh", ["-c", command, process.execPath, PROGRAM], { encoding: "utf8" });
   expect(stdout).toMatch(/^\d servers; .*\n$/);

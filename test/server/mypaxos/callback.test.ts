@@ -19,7 +19,7 @@ function failureOf(callback: (bytes: Uint8Array) => unknown): unknown {
 }
 
 describe("a group that version 0.1 wrote", () => {
-  test("batches happen once, and are answered as the first time; sessions and state come out of the snapshot", () => {
+  test("a repeated batch is applied once and gets its first results; the snapshot restores sessions and state", () => {
     const journal = new Journal();
     const sessions = new Sessions(new CallbackMachine(4, journal), { old: oldFormat });
     const apply = (index: number, ...entry: unknown[]): unknown =>
@@ -40,7 +40,7 @@ describe("a group that version 0.1 wrote", () => {
   });
 });
 
-describe("answers", () => {
+describe("results", () => {
   test("undefined, bytes, and any plain data", () => {
     const given = [undefined, null, 0, "text", Uint8Array.of(1, 2), { a: [1] }, []];
     const machine = new CallbackMachine(4, (bytes) => given[bytes[0] as number]);
@@ -62,17 +62,17 @@ describe("answers", () => {
     });
   });
 
-  test("a promise is no answer, whatever becomes of it", () => {
+  test("a promise is not a valid result, however it settles", () => {
     const failing = failureOf(() => Promise.reject(new Error("later")));
     expect(failing).toMatchObject({
       message: expect.stringMatching(/returned a promise at item 1.*must be synchronous/),
     });
   });
 
-  test("what cannot be carried is no answer", () => {
+  test("a value that cannot be encoded is not a valid result", () => {
     expect(failureOf(() => new Map())).toMatchObject({
       code: "CALLBACK_FAILED",
-      message: expect.stringMatching(/group 4 returned what cannot be carried.*Map/) as string,
+      message: expect.stringMatching(/group 4 returned a value that cannot be encoded.*Map/) as string,
     });
   });
 });
@@ -91,10 +91,10 @@ describe("a group's callback is checked when it is given", () => {
     expect(() => new PaxosNode(config).setGroupId(7, callback as () => void)).toThrow(message);
   });
 
-  test("ids: whole numbers, each once", async () => {
+  test("ids are unique integers", async () => {
     const node = new PaxosNode(config, { groups: { 1: nothing } });
     expect(() => node.setGroupId(1, nothing)).toThrow(/group 1 has a callback already/);
-    expect(() => node.setGroupId(-1, nothing)).toThrow(/a whole number, 0 or more, not -1/);
+    expect(() => node.setGroupId(-1, nothing)).toThrow(/a non-negative integer, not -1/);
     expect(() => new PaxosNode(config, { groups: { one: nothing } as Record<number, () => void> })).toThrow(/not NaN/);
     await expect(new PaxosNode(config).start()).rejects.toMatchObject({ code: "CONFIG", field: "groups" });
     expect(() => node.status()).toThrow(/has not started/);

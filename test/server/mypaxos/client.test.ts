@@ -26,7 +26,7 @@ describe.each(ENGINES)("the send buffer, over $name", ({ engine }) => {
     return { sender: group.sender({ bufferSize, flushIntervalMs }, tap.ends), tap };
   }
 
-  test("is sent when it holds so many items, when the oldest has waited so long, and by flush", () =>
+  test("is sent when it is full, when the flush interval has passed, and on flush", () =>
     forSeeds(1, async (runtime) => {
       const group = new VirtualGroup(runtime, engine);
       await group.leader();
@@ -45,7 +45,7 @@ describe.each(ENGINES)("the send buffer, over $name", ({ engine }) => {
       await sender.client.idle();
     }));
 
-  test("a smaller size sends what is in it; what waits while a batch is on its way goes together", () =>
+  test("is sent when its size is reduced; items that wait behind a batch in flight are sent together", () =>
     forSeeds(1, async (runtime) => {
       const group = new VirtualGroup(runtime, engine);
       const { sender, tap } = tapped(group, 100);
@@ -73,7 +73,7 @@ describe.each(ENGINES)("the send buffer, over $name", ({ engine }) => {
       );
     }));
 
-  test("items are applied in the order in which they were submitted, also before a batch of the user's", () =>
+  test("items are applied in submission order, also ahead of an explicit batch", () =>
     forSeeds(3, async (runtime) => {
       const group = new VirtualGroup(runtime, engine);
       const sender = group.sender({ bufferSize: 3 });
@@ -87,7 +87,7 @@ describe.each(ENGINES)("the send buffer, over $name", ({ engine }) => {
       expect(await batch).toEqual(["51:x", "52:y"]);
     }));
 
-  test("a batch of the user's stands together, whoever else writes", () =>
+  test("an explicit batch stays contiguous despite concurrent writers", () =>
     forSeeds(5, async (runtime) => {
       const group = new VirtualGroup(runtime, engine);
       group.network.reliable(false);
@@ -108,7 +108,7 @@ describe.each(ENGINES)("the send buffer, over $name", ({ engine }) => {
     }));
 });
 
-describe.each(ENGINES)("each item once, over $name", ({ engine }) => {
+describe.each(ENGINES)("exactly once, over $name", ({ engine }) => {
   test("two clients through two nodes at the same time, six rounds: all twelve values, once, on all nodes", () =>
     forSeeds(20, async (runtime) => {
       const group = new VirtualGroup(runtime, engine);
@@ -128,7 +128,7 @@ describe.each(ENGINES)("each item once, over $name", ({ engine }) => {
       expect(first.map((item) => item[0])).toEqual([1, 1, 2, 2, 3, 3, 4, 4, 5, 5, 6, 6].map(String));
     }));
 
-  test("while leaders come and go: every item once, in the order of its client, the same on all nodes", () =>
+  test("across leader changes, every node applies every item once, in its client's order", () =>
     forSeeds(8, async (runtime) => {
       const group = new VirtualGroup(runtime, engine, { user: (journal) => journal, maxRaftState: 2000 });
       group.network.reliable(false);
@@ -184,7 +184,7 @@ describe.each(ENGINES)("each item once, over $name", ({ engine }) => {
     }));
 });
 
-describe.each(ENGINES)("what ends a call, over $name", ({ engine }) => {
+describe.each(ENGINES)("failed calls, over $name", ({ engine }) => {
   test("a callback that throws wherever it is called: the client is told that the group has stopped, and why", () =>
     forSeeds(3, async (runtime) => {
       const group = new VirtualGroup(runtime, engine);
@@ -204,7 +204,7 @@ describe.each(ENGINES)("what ends a call, over $name", ({ engine }) => {
       for (const journal of group.journals) expect(journal).toEqual(["good"]);
     }));
 
-  test("a request that no client of ours sends is an error to its sender, and harms nobody", () =>
+  test("a malformed request fails only for its sender", () =>
     forSeeds(1, async (runtime) => {
       const group = new VirtualGroup(runtime, engine);
       const [end] = group.clientEnds([await group.leader()]) as [ClientEnd];

@@ -17,7 +17,7 @@ function fromFile(text: string, name = "conf.json"): { file: string; resolve: ()
 }
 
 describe("the configuration of MyPaxos", () => {
-  test("its sample, with comments: every value counts, and those of time fit the engine", () => {
+  test("the MyPaxos sample with comments: every value is used, and the timings are adapted to the engine", () => {
     const { file, resolve } = fromFile(`{
       "nodes": [ // all nodes
         {"id": 1, "host": "localhost", "port": 33333},
@@ -62,7 +62,7 @@ describe("the configuration of MyPaxos", () => {
     [20, 60_000, 6],
     [1000, 100, 100],
     [60_000, 60_000, 20_000],
-  ])("timeout %d and learningInterval %d: a leader is heard every %d ms", (timeout, learningInterval, heartbeatMs) => {
+  ])("timeout %d and learningInterval %d give a heartbeat every %d ms", (timeout, learningInterval, heartbeatMs) => {
     const settings = resolvePaxosConfig({ nodes, myid: 1, timeout, learningInterval });
     expect(settings.learningInterval).toBe(heartbeatMs);
     expect(resolveNode(settings).timeout).toBe(timeout);
@@ -83,7 +83,7 @@ describe("the configuration of MyPaxos", () => {
     [{ enableDataPersistance: true }, "enableDataPersistance", /did you mean enableDataPersistence\?/],
     [{ learninginterval: 5 }, "learninginterval", /did you mean learningInterval\?/],
     [{ groups: ["kv"] }, "groups", /unknown setting groups; valid settings: nodes, myid, timeout/],
-  ])("%j is a mistake: the error names the field, and the file", (change, field, message) => {
+  ])("%j is rejected with an error that names the field and the file", (change, field, message) => {
     const { file, resolve } = fromFile(JSON.stringify({ nodes, myid: 1, ...change }));
     const error = configErrorOf(resolve);
     expect(error).toMatchObject({ code: "CONFIG", field, message: expect.stringMatching(message) as string });
@@ -103,7 +103,7 @@ describe("the configuration of MyPaxos", () => {
     });
   });
 
-  test("a byte order mark in front of a file is no part of it", () => {
+  test("a byte order mark at the start of a file is ignored", () => {
     expect(fromFile(`\ufeff${JSON.stringify({ nodes, myid: 2 })}`).resolve()).toMatchObject({ myid: 2 });
   });
 

@@ -21,7 +21,7 @@ function block(language: string, from = 0): string {
   return match?.[1] ?? "";
 }
 
-test("the settings are those of the code, with its comments; -u writes them anew", async () => {
+test("the settings match the code and its comments; -u regenerates them", async () => {
   const rows = documented(paxosSettings, "server/mypaxos/config.ts").map(({ path, standard, meaning }) => [
     `\`${path}\``,
     standard,

@@ -93,8 +93,8 @@ describe("groups", () => {
   );
 });
 
-describe.each(ENGINES)("nodes that are away, over $name", ({ name }) => {
-  test("one that was never started stalls nobody", async () => {
+describe.each(ENGINES)("nodes that are down, over $name", ({ name }) => {
+  test("a node that was never started stalls no other", async () => {
     const nodes = await PaxosNodes.start([1, 2], {}, name);
     const client = nodes.client();
     for (let i = 1; i <= 20; i++) expect(await client.submit("x", 1)).toBe(`${i}:x`);
@@ -102,7 +102,7 @@ describe.each(ENGINES)("nodes that are away, over $name", ({ name }) => {
     await nodes.reach(3, 1, 20);
   });
 
-  test("one that comes back is reached again, by all and whoever restarts after it, and catches up", async () => {
+  test("a restarted node catches up, and is reached by all peers, including those that restart later", async () => {
     const nodes = await PaxosNodes.start([1, 2, 3], {}, name);
     const client = nodes.client({}, [1, 2, 3]);
     await client.submit("before", 1);
@@ -115,7 +115,7 @@ describe.each(ENGINES)("nodes that are away, over $name", ({ name }) => {
     expect(nodes.journal(3, 1).items).toEqual(["before", ...names("1/", 50), ...names("2/", 50), ...names("3/", 50)]);
   });
 
-  test("a client of one node goes on with the others when that one ends", async () => {
+  test("a client that was given one node fails over to the others", async () => {
     const nodes = await PaxosNodes.start([1, 2, 3], {}, name);
     const client = nodes.client({}, [2]);
     await client.submit("a", 1);
@@ -155,7 +155,7 @@ describe("snapshots", () => {
     // What is in a snapshot cannot be given to a callback item by item.
     await expect(startPaxosNode(config, { groups: { 1: () => {}, 2: () => {} } })).rejects.toMatchObject({
       code: "STATE_MACHINE",
-      message: expect.stringMatching(/a callback alone cannot read; give it restore/) as string,
+      message: expect.stringMatching(/a bare callback cannot read; give it restore/) as string,
     });
   });
 
@@ -209,7 +209,7 @@ describe("snapshots", () => {
     },
   );
 
-  test("a client of another kind asks for a snapshot of a callback alone: an error to it, and the group goes on", async () => {
+  test("a snapshot request for a bare callback fails, and the group keeps running", async () => {
     const nodes = await PaxosNodes.start();
     const client = nodes.client();
     await client.submit("a", 1);
@@ -281,7 +281,7 @@ describe("a client", () => {
     await client.close();
   });
 
-  test("close gives up after its limit: what was never sent certainly does not happen", async () => {
+  test("close times out, and items that were never sent are certainly not applied", async () => {
     const [nowhere] = (await addresses(1)) as [NodeAddress];
     const client = new PaxosClient({ runtime: stallFreeRuntime() });
     client.setRemoteAddress(nowhere.host, nowhere.port);
@@ -290,7 +290,7 @@ describe("a client", () => {
     expect(item.error).toMatchObject({ code: "CLOSED", maybeApplied: false });
   });
 
-  test("limits of a call hold where no node answers", async () => {
+  test("a call's timeout and signal work when no node replies", async () => {
     const [nowhere] = (await addresses(1)) as [NodeAddress];
     await using client = new PaxosClient({ nodes: [nowhere], runtime: stallFreeRuntime() });
     const limited = client.submit("a", 1, { timeoutMs: 200 });
@@ -299,7 +299,7 @@ describe("a client", () => {
     await expect(client.submit("a", 1, { timeoutMs: -1 })).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
   });
 
-  test("of another cluster is refused, instead of trying for ever", async () => {
+  test("of another cluster is refused, instead of retrying forever", async () => {
     const nodes = await PaxosNodes.start([1]);
     await using stranger = new PaxosClient({ nodes: [nodes.addresses[0] as NodeAddress], clusterId: "other" });
     await expect(stranger.submit("a", 1)).rejects.toMatchObject({ code: "REFUSED", reason: "cluster" });
@@ -344,7 +344,7 @@ describe("a client", () => {
     const many = Array.from({ length: 2000 }, () => "");
     await expect(client.submitAll(many, 1)).rejects.toThrow(/takes 10000 bytes, but the limit is 9744/);
     const tooMany = Array.from({ length: 65_001 }, () => "");
-    await expect(client.submitAll(tooMany, 1)).rejects.toThrow(/a batch of 65001 items, and 65000 are allowed/);
+    await expect(client.submitAll(tooMany, 1)).rejects.toThrow(/65001 items exceed the limit of 65000/);
   });
 
   test("many items: all arrive, in order, whatever the size of the buffer", async () => {

@@ -4,7 +4,7 @@ import { kvOf, nodeStory, withNodes } from "../../harness/node-story.js";
 
 const FAILURES = ["kv", "users"].map((group) => ({ id: 2, group, error: { code: "DATA_LOST" } }));
 
-test("a new cluster, started node by node: two are enough once the third counts as absent, which joins when it comes", () =>
+test("a new cluster starts with two nodes once the third counts as absent, and the third joins later", () =>
   withNodes(async (cluster) => {
     const { clock } = cluster.runtime;
     const first = await cluster.start(1);

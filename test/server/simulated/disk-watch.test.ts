@@ -8,7 +8,7 @@ import { kvOf, listener, nodeStory, withNodes } from "../../harness/node-story.j
 const engines = ["raft", "paxos"] as const;
 const BYTES_PER_MS = 1000;
 
-test("a busy node does not take its disk for a hanging one, whatever it looks at first afterwards", async () => {
+test("a busy node does not mistake its own stall for a hanging disk, whichever callback runs first", async () => {
   const { errors, logger } = listener();
   await withNodes(
     async (cluster) => {
@@ -27,13 +27,13 @@ test("a busy node does not take its disk for a hanging one, whatever it looks at
       // It still notices a disk that does hang.
       cluster.machine(1).timing.hungUntil = cluster.runtime.clock.now() + 8000;
       await node.clerk.put("k", "w");
-      expect(errors[0]).toMatch(/the disk hangs; nobody else could lead/);
+      expect(errors[0]).toMatch(/the disk hangs; no other node could lead/);
     },
     { nodes: 1, settings: { logger }, disk: { syncMs: [5, 5] }, processor: { bytesPerMs: BYTES_PER_MS } },
   );
 });
 
-test("only the time in which the watch could look counts, however long a write has waited", () =>
+test("only time in which the watchdog could poll counts, however long a write has waited", () =>
   simulate({ seed: 1 }, async ({ clock }) => {
     let hangs = 0;
     const stats = { syncs: 1, waitingWrites: 1, busyBytes: 0, oldestWaitMs: 60_000 };
@@ -51,7 +51,7 @@ test("only the time in which the watch could look counts, however long a write h
 describe.each(engines)("a disk that is slow does not hang (%s)", (engine) => {
   const MB = 1 << 20;
 
-  test.each([true, false])("values that it needs seconds for, written and synced in one operation: %s", async (at) => {
+  test.each([true, false])("large values that take seconds, written and synced in one operation: %s", async (at) => {
     const { errors, logger } = listener();
     await withNodes(
       async (cluster) => {
@@ -102,7 +102,7 @@ describe.each(engines)("leadership (%s)", (engine) => {
     },
   };
 
-  test.each(Object.entries(troubles))("%s: a leader stays where the others could not elect anybody", (_, begin) =>
+  test.each(Object.entries(troubles))("%s: a leader stays if the others could not elect one", (_, begin) =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -125,7 +125,7 @@ describe.each(engines)("leadership (%s)", (engine) => {
     ),
   );
 
-  test.each([1, 2])("it is not handed to a dead node, whichever of the two it is: %i", (dead) =>
+  test.each([1, 2])("is not transferred to a dead node, whichever of the two it is: %i", (dead) =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();

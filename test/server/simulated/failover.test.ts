@@ -62,7 +62,7 @@ describe("long polls", () => {
       expect(lock.signal.aborted).toBe(false);
     }));
 
-  test("beyond the budget wait their turn, and miss nothing", () =>
+  test("beyond the limit are queued, and miss nothing", () =>
     story(1, { settings: { limits } }, async (cluster) => {
       const { clerk } = cluster.connect({ limits });
       const next = () => clerk.watch("k", { from: 1 })[Symbol.asyncIterator]().next();

@@ -9,7 +9,7 @@ import { connectTo } from "../../../transport/index.js";
 import { withNodes } from "../../harness/node-story.js";
 import { Sum } from "../../harness/sum.js";
 
-test("several logs on one port, also with the user's own state machine", () =>
+test("several logs share one port, also with a custom state machine", () =>
   withNodes(
     async (cluster) => {
       const sums = cluster.ids.map(() => new Sum());
@@ -43,8 +43,8 @@ function withOwn(
   return withNodes(start, { seed, settings: { groups: [] } });
 }
 
-describe("commands for a state machine of the user's, on a node that does not lead", () => {
-  test("reads of the state on this node say which node leads; submit and ask wait for a leader", () =>
+describe("commands for a custom state machine, on a follower", () => {
+  test("a local read names the leader; submit and query wait for a leader", () =>
     withOwn(
       () => new Sum(),
       async (cluster, leader, [follower, other]) => {
@@ -58,7 +58,7 @@ describe("commands for a state machine of the user's, on a node that does not le
       },
     ));
 
-  test("an answer that cannot travel says that the command was applied; a failure everywhere ends the call", () => {
+  test("a result that cannot be encoded reports that the command was applied; a failure on all nodes fails the call", () => {
     class Odd extends Sum implements StateMachine<unknown, unknown, string> {
       override apply(command: unknown): number {
         if (command === "throw") throw new Error("out of paper");
@@ -80,7 +80,7 @@ describe("commands for a state machine of the user's, on a node that does not le
     );
   });
 
-  test("each is applied once, from every node, while the leader goes", async () => {
+  test("each is applied once, from every node, across a leader failure", async () => {
     for (let seed = 1; seed <= 5; seed++) {
       await withOwn(
         () => new Sum(),
@@ -100,7 +100,7 @@ describe("commands for a state machine of the user's, on a node that does not le
   });
 });
 
-test("a client that reaches one node only: that one forwards to the leader, also to the next, and to whom it can reach", () =>
+test("a client that reaches only one node is forwarded to the leader, also after a leader change", () =>
   withOwn(
     () => new Sum(),
     async (cluster, leader, [follower, other]) => {

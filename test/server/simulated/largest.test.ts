@@ -17,7 +17,7 @@ test("a client can write the largest value that any setting allows; one byte mor
   );
 });
 
-test("what the client of a node may send does not depend on who leads", () =>
+test("the size limit of a node's own client does not depend on which node leads", () =>
   withNodes(
     async (cluster) => {
       await cluster.startAll();

@@ -28,7 +28,7 @@ describe.each(SOAK_ENGINES)("load (%s)", (engine) => {
       { settings: { engine }, conditions: { bytesPerMs: 100 * MBIT } },
     ));
 
-  test("heartbeats go past a value that takes longer than an election timeout", () =>
+  test("heartbeats overtake a value that takes longer than an election timeout", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -41,7 +41,7 @@ describe.each(SOAK_ENGINES)("load (%s)", (engine) => {
       { settings: { engine }, conditions: { bytesPerMs: 10 * MBIT } },
     ));
 
-  test("many clients with large values cause no election where processors are slow", () =>
+  test("many clients with large values cause no election on slow CPUs", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -53,7 +53,7 @@ describe.each(SOAK_ENGINES)("load (%s)", (engine) => {
       { settings: { engine }, conditions: { bytesPerMs: 100 * MBIT }, processor: { bytesPerMs: 20_000 } },
     ));
 
-  test("a node that was away for a moment gets the log, and not the whole state", () =>
+  test("a node that was briefly down catches up from the log, not from a snapshot", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -110,7 +110,7 @@ describe.each(SOAK_ENGINES)("load (%s)", (engine) => {
     );
   });
 
-  test("clients above maxSessions take turns, and none of their writes fails", () =>
+  test("clients beyond maxSessions wait for a session, and none of their writes fails", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -155,7 +155,7 @@ describe.each(SOAK_ENGINES)("load (%s)", (engine) => {
     ));
 });
 
-describe("calls that are made together", () => {
+describe("concurrent calls", () => {
   test("128 values of 150 KB can be read at once, beside a write", () =>
     withNodes(async (cluster) => {
       await cluster.startAll();
@@ -167,7 +167,7 @@ describe("calls that are made together", () => {
       expect(await clerk.get("log")).toBe("once");
     }));
 
-  test("an answer that fits into no message is an error of its own call", () => {
+  test("a reply that exceeds the message size fails only its own call", () => {
     const large = "x".repeat(30_000);
     const machine = (): StateMachine<unknown, unknown, unknown> => {
       let total = 0;
@@ -214,7 +214,7 @@ describe("calls that are made together", () => {
     );
   });
 
-  test("values that fit into messages one by one can be read together, where messages are small", () =>
+  test("values that each fit into a small message can be read concurrently", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -228,7 +228,7 @@ describe("calls that are made together", () => {
     ));
 });
 
-test("80,000 commands that are submitted in one turn are all applied, under one leader", () =>
+test("80,000 commands that are submitted in one tick are all applied, under one leader", () =>
   withNodes(
     async (cluster) => {
       const sums = cluster.ids.map(() => new Sum());

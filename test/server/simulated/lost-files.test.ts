@@ -164,7 +164,7 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
       { nodes: 5, settings: { engine } },
     ));
 
-  test("two of five at the same time: both get a copy, for a majority still has everything", () =>
+  test("two of five at the same time: both get a copy, because a majority still has everything", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -185,7 +185,7 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
       { nodes: 5, settings: { engine } },
     ));
 
-  test("a majority that has lost its files: nobody invents an empty store, and they say why", async () => {
+  test("if a majority has lost its files, the nodes log why and do not start an empty store", async () => {
     const { errors, logger } = listener();
     await withNodes(
       async (cluster) => {
@@ -207,7 +207,7 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
       },
       { settings: { engine, logger } },
     );
-    expect(errors.filter((text) => text.includes("are no majority, so nobody knows"))).toHaveLength(2);
+    expect(errors.filter((text) => text.includes("are not a majority"))).toHaveLength(2);
   });
 });
 
@@ -267,7 +267,7 @@ describe("the identity of a node", () => {
   );
 });
 
-test("a damaged log that was removed is missed, also where node.json is from a time before it listed logs", () =>
+test("the removal of a damaged log is detected, also with an old node.json that lists no logs", () =>
   withNodes(async (cluster) => {
     await cluster.startAll();
     const { clerk } = cluster.connect();
@@ -291,7 +291,7 @@ test("a damaged log that was removed is missed, also where node.json is from a t
   }));
 
 describe("replaceLostData", () => {
-  test("on a node that lacks nothing it is a mistake, and changes nothing", () =>
+  test("is an error on a node that has lost nothing, and changes nothing", () =>
     withNodes(async (cluster) => {
       await cluster.startAll();
       const { clerk } = cluster.connect();
@@ -300,7 +300,7 @@ describe("replaceLostData", () => {
       cluster.crash(2);
       const refused = cluster.start(2, { replaceLostData: true });
       await expect(refused).rejects.toMatchObject({ code: "CONFIG", field: "replaceLostData" });
-      await expect(refused).rejects.toThrow(/nothing is missing in \/data\/node-2; start this node without it/);
+      await expect(refused).rejects.toThrow(/nothing is missing in \/data\/node-2; start this node without this setting/);
       // It is as it was, and makes a majority at once.
       cluster.crash(1);
       await cluster.start(2);
@@ -309,7 +309,7 @@ describe("replaceLostData", () => {
       expect(cluster.failures).toEqual([]);
     }));
 
-  test("a node on its own has nobody to copy from", () =>
+  test("a single node has no peer to copy from", () =>
     withNodes(
       async (cluster) => {
         const refused = (): Promise<unknown> => cluster.start(1, { replaceLostData: true });
@@ -351,7 +351,7 @@ describe("replaceLostData", () => {
     ));
 });
 
-test("a node that waits for others to replace its data is reported once by each that it can ask", async () => {
+test("a node that waits to replace its data is logged once by each peer that it reaches", async () => {
   const { errors, logger } = listener();
   await withNodes(
     async (cluster) => {
@@ -363,7 +363,7 @@ test("a node that waits for others to replace its data is reported once by each 
       const back = await cluster.start(2, { replaceLostData: true });
       await cluster.runtime.clock.sleep(60_000);
       expect(back.status().isAdmitted).toBe(false);
-      expect(errors).toEqual([expect.stringMatching("node 2 has come with other data than before")]);
+      expect(errors).toEqual([expect.stringMatching("node 2 has returned with a different data directory")]);
     },
     { settings: { logger } },
   );

@@ -61,7 +61,7 @@ test("a node that loses its power at any moment of a later start finds its log a
   expect(lives).toBeGreaterThan(10);
 });
 
-test("a log that loses its power at any moment, also between two files, is taken for whole", async () => {
+test("a log counts as complete after a power loss at any moment, also between two files", async () => {
   const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: 7000 + id }));
   const config = resolveNode({ nodes, myid: 1, dataDir: "/data" });
   let lives = 0;

@@ -115,7 +115,7 @@ function calculator(rules: number): StateMachine<number | "double", number> {
   };
 }
 
-test("a state machine of the user's is upgraded node by node, and never gets a command that it does not know", () =>
+test("a custom state machine is upgraded node by node, and never gets a command that it does not know", () =>
   withNodes(async (cluster) => {
     const app = (rules: number, maxRules?: number) => ({
       stateMachines: { sum: calculator(rules) },

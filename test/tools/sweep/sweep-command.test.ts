@@ -108,38 +108,38 @@ describe("--shrink", () => {
     const to = inFolder("small.test.ts");
     writeFileSync(to, "an older one\n");
     const { code, out } = await command("--shrink", "3", "--to", to);
-    expect([code, out]).toEqual([0, "seed 3 breaks no rule: there is nothing to make smaller\n"]);
+    expect([code, out]).toEqual([0, "seed 3 violates no invariant, so there is nothing to shrink\n"]);
     expect(readFileSync(to, "utf8")).toBe("an older one\n");
     expect(existsSync(inFolder("small.json"))).toBe(false);
   });
 
   test("its test needs the name of one", async () => {
     const refused = await command("--shrink", inFolder("plan.json"), "--to", inFolder("x.json"));
-    expectRefusal(refused, "what is written is a test; its name must end in .test.ts or .ts");
+    expectRefusal(refused, "the output is a test, so its name must end in .test.ts or .ts");
   });
 });
 
 describe("options that would have no effect are refused", () => {
   test.each([
-    [["--inspect", "x.html"], "--inspect goes with --replay or --shrink only"],
-    [["--to", "x.test.ts"], "--to goes with --shrink only"],
-    [["--quiet"], "--quiet goes with --replay only"],
-    [["--replay", "3", "--seeds", "5"], "--seeds does not go with --replay"],
-    [["--replay", "3", "--from", "5"], "--from does not go with --replay"],
-    [["--replay", "3", "--today"], "--today does not go with --replay"],
-    [["--replay", "3", "--also", "x.txt"], "--also does not go with --replay"],
-    [["--replay", "3", "--coverage"], "--coverage does not go with --replay"],
-    [["--replay", "3", "--workers", "2"], "--workers does not go with --replay"],
-    [["--replay", "3", "--seconds", "2"], "--seconds does not go with --replay"],
-    [["--replay", "3", "--max-failures", "2"], "--max-failures does not go with --replay"],
-    [["--replay", "3", "--dir", "x"], "--dir does not go with --replay"],
-    [["--replay", "3", "--to", "x.test.ts"], "--to does not go with --replay"],
-    [["--replay", "3", "--check-determinism", "--inspect", "x"], "--inspect does not go with --check-determinism"],
-    [["--shrink", "3", "--seeds", "5"], "--seeds does not go with --shrink"],
-    [["--shrink", "3", "--check-determinism"], "--check-determinism does not go with --shrink"],
-    [["--shrink", "3", "--quiet"], "--quiet does not go with --shrink"],
+    [["--inspect", "x.html"], "--inspect requires --replay or --shrink"],
+    [["--to", "x.test.ts"], "--to requires --shrink"],
+    [["--quiet"], "--quiet requires --replay"],
+    [["--replay", "3", "--seeds", "5"], "--seeds cannot be used with --replay"],
+    [["--replay", "3", "--from", "5"], "--from cannot be used with --replay"],
+    [["--replay", "3", "--today"], "--today cannot be used with --replay"],
+    [["--replay", "3", "--also", "x.txt"], "--also cannot be used with --replay"],
+    [["--replay", "3", "--coverage"], "--coverage cannot be used with --replay"],
+    [["--replay", "3", "--workers", "2"], "--workers cannot be used with --replay"],
+    [["--replay", "3", "--seconds", "2"], "--seconds cannot be used with --replay"],
+    [["--replay", "3", "--max-failures", "2"], "--max-failures cannot be used with --replay"],
+    [["--replay", "3", "--dir", "x"], "--dir cannot be used with --replay"],
+    [["--replay", "3", "--to", "x.test.ts"], "--to cannot be used with --replay"],
+    [["--replay", "3", "--check-determinism", "--inspect", "x"], "--inspect cannot be used with --check-determinism"],
+    [["--shrink", "3", "--seeds", "5"], "--seeds cannot be used with --shrink"],
+    [["--shrink", "3", "--check-determinism"], "--check-determinism cannot be used with --shrink"],
+    [["--shrink", "3", "--quiet"], "--quiet cannot be used with --shrink"],
     // Even where it is what it would be anyway.
-    [["--shrink", "3", "--from", "1"], "--from does not go with --shrink"],
+    [["--shrink", "3", "--from", "1"], "--from cannot be used with --shrink"],
   ])("%j", async (words, reason) => {
     expectRefusal(await command(...words), `kvraft: ${reason} [`);
   });
@@ -147,13 +147,13 @@ describe("options that would have no effect are refused", () => {
   test("--json with --shrink, said as JSON", async () => {
     const { code, out } = await command("--shrink", "3", "--json");
     expect(code).toBe(2);
-    expect(JSON.parse(out)).toMatchObject({ error: { message: "--json does not go with --shrink" } });
+    expect(JSON.parse(out)).toMatchObject({ error: { message: "--json cannot be used with --shrink" } });
   });
 
   test("--engine with a plan for another one", async () => {
     const paxos = inFolder("paxos.json");
     writeFileSync(paxos, JSON.stringify(generatePlan(3, "paxos")));
-    const reason = `--engine raft does not go with ${paxos}, which is a plan for paxos`;
+    const reason = `--engine raft cannot be used with ${paxos}, which is a plan for paxos`;
     expectRefusal(await command("--replay", paxos, "--engine", "raft"), reason);
     const raft = inFolder("plan.json");
     expectRefusal(await command("--shrink", raft, "--engine", "paxos"), `${raft}, which is a plan for raft`);

@@ -167,7 +167,7 @@ describe("shrinking", () => {
     expect([same.plan === plan, same.isDone]).toEqual([true, true]);
     const stopped = (await shrinkPlan(plan, { maxRuns: 5, run: firm })) as Shrunk;
     expect(describeStop(stopped, plan, "seed-9.json")).toBe(
-      "stopped after 5 runs, in which nothing smaller broke the same rule\n",
+      "stopped after 5 runs, in which nothing smaller violated the same invariant\n",
     );
     expect(describeStop({ ...shrunk, runs: 3000 }, plan, "p.json")).toContain("stopped after 3,000 runs, ");
   });
@@ -184,12 +184,12 @@ describe("shrinking", () => {
 describe("what a sweep reads", () => {
   test("a list of seeds needs a reason for each", () => {
     expect(parseSeedList("# those that failed\n\n17 a stale read\n4 lost  # twice\n")).toEqual([17, 4]);
-    expect(() => parseSeedList("17 good\nx17 bad")).toThrow('line 2 must begin with a seed, a whole number, not "x17"');
-    expect(() => parseSeedList("17")).toThrow("line 1: say what seed 17 showed");
+    expect(() => parseSeedList("17 good\nx17 bad")).toThrow('line 2 must begin with an integer seed, not "x17"');
+    expect(() => parseSeedList("17")).toThrow("line 1: describe the bug that seed 17 found");
     const both = "17 a stale read\npaxos 5 a lost vote\nraft 6 another";
     expect([parseSeedList(both), parseSeedList(both, "paxos")]).toEqual([[17, 6], [5]]);
     expect(() => parseSeedList("paxos x bad", "raft")).toThrow("line 1 must begin with a seed");
-    expect(() => parseSeedList("paxos 5")).toThrow("say what seed 5 showed");
+    expect(() => parseSeedList("paxos 5")).toThrow("describe the bug that seed 5 found");
   });
 
   test("a plan is a seed or a file that holds one", () => {
@@ -217,7 +217,7 @@ describe("kvraft sweep", () => {
   test("judges seeds, shows coverage, and writes a summary", async () => {
     const { code, out } = await kvraft(["sweep", "--seeds", "3", "--workers", "1", "--dir", folder, "--coverage"]);
     expect(code).toBe(0);
-    expect(out).toContain("no rule was broken");
+    expect(out).toContain("all invariants held");
     const summary = JSON.parse(readFileSync(join(folder, "summary.json"), "utf8")) as Record<string, unknown>;
     expect(summary).toMatchObject({ seeds: 3, firstSeed: 1, failures: [] });
   });
@@ -240,7 +240,7 @@ describe("kvraft sweep", () => {
     const first = await kvraft(["sweep", "--replay", "3"]);
     expect(first.code).toBe(0);
     expect(first.out).toContain("becomes LEADER");
-    expect(first.out).toMatch(/seed 3: no rule was broken; .* hash [0-9a-f]+/);
+    expect(first.out).toMatch(/seed 3: all invariants held; .* hash [0-9a-f]+/);
     expect((await kvraft(["sweep", "--replay", "3"])).out).toBe(first.out);
     const { hash } = JSON.parse((await kvraft(["sweep", "--replay", "3", "--json"])).out) as Outcome;
     expect(first.out).toContain(hash);
@@ -248,7 +248,7 @@ describe("kvraft sweep", () => {
 
   test.each([
     [["--seeds", "none"], "integer from 1"],
-    [["--today", "--from", "3"], "--today does not go with --from"],
+    [["--today", "--from", "3"], "--today cannot be used with --from"],
     [["--engine", "zab"], '--engine must be one of "raft", "paxos", not "zab"'],
     [["--replay", "no-such-plan"], "neither a seed nor a file"],
     [["--also", "no-such-list"], "--also no-such-list cannot be read"],
