@@ -1,6 +1,5 @@
-// A `Group` wires up one replicated log on a node: storage, the consensus engine, the state machine and their RPC services. It
-// also handles a leader with a bad disk. Such a leader keeps sending heartbeats, so no follower would replace it. The group
-// therefore gives up leadership when its disk is full, hangs or falls far behind.
+// A `Group` wires up one replicated log on a node: storage, consensus engine, state machine and RPC services. A leader with a bad
+// disk keeps sending heartbeats, so the group gives up leadership when its disk is full, hangs or falls far behind.
 
 import { join } from "node:path";
 
@@ -372,10 +371,7 @@ export class Group {
     this.#options.listener.onLeader(this.name, leader, term);
   }
 
-  /**
-   * Logs that a follower has lost entries which it acknowledged in this term. The leader sends them again, but the follower may
-   * also have forgotten its vote and voted twice.
-   */
+  /** Logs that a follower lost entries that it acknowledged in this term. They are resent, but it may have voted twice. */
   #onFollowerDataLoss(server: number, index: number): void {
     const what = `node ${server} has lost entries that it had acknowledged, up to ${index}; check its disk`;
     this.#options.logger.error({ group: this.name, node: server, index }, what);

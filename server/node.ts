@@ -1,6 +1,4 @@
-// `KvNode` assembles one server. It starts in this order: identity (node.json), connections to peers, groups, the listener, the
-// HTTP server, and then admission in the background. A graceful shutdown closes the node's own clients, transfers leadership,
-// drains the requests in flight, and closes the storage.
+// `KvNode` assembles one server. It starts its identity, peer connections, groups, listener and HTTP server, then seeks admission.
 
 import { EventEmitter } from "node:events";
 
@@ -119,8 +117,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   /**
-   * Returns the client of a group in `stateMachines`, the same one each time. Its commands, queries and results are plain data.
-   * `submit` and `query` work on any node, and wait until there is a leader. The client is closed with the node.
+   * Returns the client of a group in `stateMachines`, the same one each time. It is closed with the node. Commands, queries and
+   * results are plain data. `submit` and `query` work on any node, and wait until there is a leader.
    */
   rsm<C, R, Q = never, A = unknown>(group: string): GroupClient<C, R, Q, A> {
     return this.#clients.clientOf(this.#group(group)) as unknown as GroupClient<C, R, Q, A>;
@@ -279,8 +277,6 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return this;
   }
 
-  // ---- startup ------------------------------------------------------------------------------------------------------------
-
   #warnOfLoss(): void {
     this.#logger.warn(
       { node: this.id },
@@ -405,8 +401,6 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return this.#transport;
   }
 
-  // ---- shutdown -----------------------------------------------------------------------------------------------------------
-
   async #close(timeoutMs: number, diskTimeoutMs: number): Promise<void> {
     this.#logger.info({ node: this.id }, "the node is closing");
     this.#shutdown.abort();
@@ -426,11 +420,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   /** Whether a majority is connected, so that another node could take over. It is not when the whole cluster is shutting down. */
   #hasTransferTarget(): boolean {
     const connected = (this.#peers as Peers).status().filter(({ connection }) => connection === "ready").length;
-    const members = new Members(
-      this.#config.nodes.map(({ id }) => id),
-      this.id,
-    );
-    return connected > 0 && members.isMajority(1 + connected);
+    const ids = this.#config.nodes.map(({ id }) => id);
+    return connected > 0 && new Members(ids, this.id).isMajority(1 + connected);
   }
 
   async #stop(drainMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {

@@ -29,7 +29,7 @@ export interface GroupWatcher {
   /** Wraps the factory of the engine. */
   engine?(make: MakeLog): MakeLog;
   /** Called once the group has started. `kv` is null if the group has a custom state machine. */
-  startedAt?(kv: KVServer | null): void;
+  begun?(kv: KVServer | null): void;
 }
 
 /** Wraps a disk to time its syncs. */
@@ -117,7 +117,7 @@ export class GroupWatch implements GroupWatcher {
   }
 
   /** Times a snapshot until its last chunk has been consumed. */
-  *#timed(parts: Iterable<Uint8Array>): Iterable<Uint8Array> {
+  *#timed(chunks: Iterable<Uint8Array>): Iterable<Uint8Array> {
     const startedAt = this.#clock.now();
     yield* chunks;
     this.#observer.snapshotTaken(this.#clock.now() - startedAt);

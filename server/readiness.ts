@@ -1,5 +1,5 @@
-// Assesses a cluster from the statuses of its nodes, for `kvraft status`. It relies only on fields that every release reports, because
-// it matters most in the middle of an upgrade.
+// Assesses a cluster from the statuses of its nodes, for `kvraft status`. It relies only on fields that every release reports,
+// because it matters most in the middle of an upgrade.
 
 import type { Clock } from "../runtime/index.js";
 import { ConfigError } from "./config-error.js";

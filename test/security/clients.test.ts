@@ -25,7 +25,7 @@ function frame(kind: number, body: Uint8Array, length = body.length): Buffer {
   return Buffer.concat([head, body]);
 }
 
-/** What a client or a node says to be let in, where there is no secret. */
+/** The hello frame of a client or a node in a cluster without a secret. */
 function introduction(nodeId = ""): Buffer {
   const role = nodeId === "" ? "client" : "peer";
   const names = { clusterId: CLUSTER, role, name: nodeId, expectNodeId: "", proving: "none" } as const;
@@ -66,11 +66,11 @@ describe("a request costs no more than a small multiple of its size", () => {
     await using world = new World();
     const log = new LogBook();
     const { address } = await world.listen({ logger: log });
-    const stranger = await intrude(address.port, request("Tset.Echo", nested));
-    stranger.write(request("Tset.Echo", Buffer.of(0xc1)));
+    const outsider = await intrude(address.port, request("Tset.Echo", nested));
+    outsider.write(request("Tset.Echo", Buffer.of(0xc1)));
     const client = world.connect(address.port);
     await client.call("Test.Echo", 1);
-    expect(stranger.isClosed).toBe(false);
+    expect(outsider.isClosed).toBe(false);
     expect(log.lines.filter((line) => line.startsWith("warn"))).toEqual([]);
   });
 
@@ -159,7 +159,7 @@ describe("clients cannot fill a node's memory", () => {
 });
 
 describe("a stalled frame is dropped with its connection", () => {
-  /** Sends so much of a frame at once, and then some bytes every second. Returns how long the server puts up with it. */
+  /** Sends part of a frame at once, and then a few bytes every second. Returns how long the server keeps the connection. */
   const drip = (most: number, perSecond: number): Promise<number> =>
     simulate({ seed: 1, limitMs: 600_000 }, async (world) => {
       const machines: Process[] = [];
@@ -187,10 +187,10 @@ describe("a stalled frame is dropped with its connection", () => {
   test.each([
     ["a byte a second after most of it", 4 * MB, 1, 10_000],
     ["8 KB a second from the start", 0, 8000, 5000],
-  ])("%s", async (_name, most, perSecond, patienceMs) => {
+  ])("%s", async (_name, most, perSecond, timeoutMs) => {
     const tookMs = await drip(most, perSecond);
-    expect(tookMs).toBeGreaterThanOrEqual(patienceMs);
-    expect(tookMs).toBeLessThan(patienceMs + 3000);
+    expect(tookMs).toBeGreaterThanOrEqual(timeoutMs);
+    expect(tookMs).toBeLessThan(timeoutMs + 3000);
   });
 
   test("but a large value may take its time over a slow link", () =>

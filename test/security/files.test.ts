@@ -11,7 +11,7 @@ import { LogBook } from "../transport/world.js";
 
 const modeOf = (path: string): number => statSync(path).mode & 0o777;
 
-/** What others than the owner may do with, below a directory. Others cannot reach the sockets of locks. */
+/** Lists the paths below a directory that other users have access to. They cannot reach the lock sockets. */
 function openToOthers(directory: string): string[] {
   return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
     const path = join(directory, entry.name);
@@ -20,7 +20,7 @@ function openToOthers(directory: string): string[] {
   });
 }
 
-/** As on most machines: what a process makes can be read by everybody, unless it says otherwise. */
+/** The usual umask: new files are world-readable unless the process restricts them. */
 function withUsualRights(): void {
   const before = process.umask(0o022);
   onTestFinished(() => void process.umask(before));
@@ -101,7 +101,7 @@ describe("only its owner can use a cluster started by kvraft cluster", () => {
     first.cluster.signal("SIGINT");
     expect(await first.cluster.ended).toBe(0);
 
-    // A directory of an earlier version: no secret, and everybody may read.
+    // A directory from an earlier version has no secret and is world-readable.
     rmSync(join(dataDir, "secret"));
     for (const name of readdirSync(dataDir).filter((each) => each.endsWith(".json"))) {
       const { secretFile: _, ...rest } = JSON.parse(readFileSync(join(dataDir, name), "utf8")) as {

@@ -77,7 +77,8 @@ describe("a node never authorizes a caller against an outdated list of users", (
       await restartAll(cluster);
       const alice = cluster.connect({ secret });
       await alice.ready();
-      for (const id of cluster.ids) await expect(alice.snapshot(id)).rejects.toThrow(/requires the operator role|not caught up/);
+      for (const id of cluster.ids)
+        await expect(alice.snapshot(id)).rejects.toThrow(/requires the operator role|not caught up/);
     }));
 });
 

@@ -69,8 +69,8 @@ test("no secret appears in a log, on a page or in a status", async () => {
   const logger = jsonLogger("debug", {}, (line) => seen.push(line));
   const running = await TestNodes.start(3, { secret: SECRET, httpPort: 0, logger });
   const leader = await running.leader();
-  await using stranger = connect({ nodes: running.addresses, secret: `not ${SECRET}`, logger });
-  const refused = await stranger.clerk.get("k").catch((error: Error) => error);
+  await using outsider = connect({ nodes: running.addresses, secret: `not ${SECRET}`, logger });
+  const refused = await outsider.clerk.get("k").catch((error: Error) => error);
   expect(refused).toMatchObject({ code: "REFUSED" });
   seen.push((refused as Error).message);
   const { host, port } = leader.httpAddress!;

@@ -28,7 +28,7 @@ test("a client cannot write in another client's session, or end it", async () =>
   expect([await mine.clerk.get("balance"), await mine.clerk.get("junk")]).toEqual(["250", ""]);
 });
 
-/** What a client shows for its session. */
+/** Returns the session token that a client generates with this seed. */
 async function tokenOf(seed: number): Promise<string> {
   return new Promise((resolve) => {
     const call: ClientEnd["call"] = (method, args) => {

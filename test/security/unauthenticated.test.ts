@@ -63,9 +63,9 @@ describe("unauthenticated peers cannot lock clients out", () => {
     withNodes(async (cluster) => {
       await cluster.startAll();
       const { clock } = cluster.runtime;
-      const strangers = socketsOf(cluster.cluster.client(1000));
+      const outsiders = socketsOf(cluster.cluster.client(1000));
       const hold = (host: string, port: number): void => {
-        const socket = strangers.connect({ host, port });
+        const socket = outsiders.connect({ host, port });
         socket.once("error", () => {});
         socket.once("close", () => void clock.setTimeout(() => hold(host, port), 20));
       };

@@ -103,7 +103,7 @@ test("the nodes' secret can replace an operator's lost secret", async () => {
   expect(await alice.transferLeadership()).toBeGreaterThan(0);
   // Operators run clusters. Keys are another matter.
   await expect(alice.clerk.get("k", LIMIT)).rejects.toMatchObject(DENIED);
-  // She draws secrets that are as good as those of the nodes' owner.
+  // The secrets that she generates work like those generated with the nodes' secret.
   expect(await client(nodes, (await alice.users.set("bob", { read: [""] })) as string).clerk.get("k", LIMIT)).toBe("");
 });
 
@@ -127,7 +127,7 @@ test("a client cannot pose as a node to other clients", async () => {
   const theirs = (await owner.users.set("alice", { read: [""], write: [""] })) as string;
   await using world = new World();
   await expect(world.listen({ secret: mine })).rejects.toThrow(/the secret of a user/);
-  // It lets everybody in, and proves what it can with all that mallory knows.
+  // The fake node admits every caller, and authenticates itself with everything that mallory knows.
   const kinds = new Set<number>();
   const { seed, nodes: known } = parseUserSecret(mine)!;
   const port = await world.bare((socket) => {
@@ -253,7 +253,7 @@ describe("a certificate authenticates only the user or node it names", () => {
     const liar = connectTo({ ...common, as: { nodeId: "2" }, tls: tlsOf("3") });
     onTestFinished(() => liar.close());
     await expect(liar.ready(LIMIT)).rejects.toMatchObject({ code: "REFUSED", reason: "auth" });
-    // Until somebody changes it, all certificates of the authority are equal.
+    // Until an operator changes the users, all certificates from the CA have the same permissions.
     const web = as("web");
     await web.clerk.put("x", "1", LIMIT);
     await expect(web.users.list()).rejects.toMatchObject({ code: "NOT_PERMITTED" });

@@ -20,7 +20,7 @@ async function start(httpHost: string): Promise<KvNode> {
   return node;
 }
 
-/** Sends these lines and returns the status of the answer. `fetch` lets nobody say another host than the one it calls. */
+/** Sends these lines and returns the response's status. `fetch` does not allow a different Host header. */
 async function answerTo(node: KvNode, ...lines: string[]): Promise<number> {
   const { host, port } = node.httpAddress!;
   const socket = connect(port, host);

@@ -75,7 +75,7 @@ test("a peer counts as known only after that is persisted", async () => {
   expect(await again.meet(2, "other", false)).toEqual({ incarnation: "abc", metFresh: true });
 });
 
-// ---- who is asked, and for how long, in virtual time ----------------------------------------------------------------------
+// ---- which peers are queried, and for how long, in virtual time ---------------------------------------------------------
 
 const IDS = [1, 2, 3];
 
@@ -88,7 +88,7 @@ function identityOf(myid: number): Promise<Identity> {
   return Identity.open(resolveNode({ nodes, myid, dataDir: "/data" }), runtime, new SimDisk(runtime).mount());
 }
 
-/** What node 1, whose directory is new, finds of another one. "silent": connected, and it does not answer. */
+/** How a peer behaves towards node 1, whose directory is new. "silent" means connected but not replying. */
 interface Neighbour {
   readonly identity: Identity;
   state: "away" | "silent" | "answers";
@@ -209,7 +209,7 @@ test("the admission filter passes only messages between nodes that know each oth
   caller = { role: "node", name: "3" };
   await expect(ask()).rejects.toMatchObject(refused);
   caller = { role: "node", name: "1" };
-  // Somebody else with the place of node 1, and somebody else whom node 1 takes for node 2.
+  // Another incarnation of node 1, and another incarnation of the peer that node 1 knows as node 2.
   await two.meet(1, "replaced", true);
   await expect(ask()).rejects.toMatchObject(refused);
   await two.meet(1, one.incarnation, true);

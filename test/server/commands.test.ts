@@ -195,7 +195,7 @@ describe("errors", () => {
     expect(await kvraft(["get", "k"])).toEqual({
       code: 2,
       out: "",
-      err: expect.stringMatching(/which cluster\? Give --nodes .* \[CONFIG\]/) as string,
+      err: expect.stringMatching(/no cluster was given; pass --nodes .* \[CONFIG\]/) as string,
     });
   });
 
@@ -243,7 +243,7 @@ describe("errors", () => {
     [["inspect", "bench"], 2, /hold no node data/],
     [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", "LICENSE"], 2, /dataDir: .* cannot be used/],
     [["cluster", "--data-dir", "LICENSE"], 2, /LICENSE cannot be created/],
-    // No directory can be made there, by nobody.
+    // Not even root can create a directory there.
     [["cluster", "--data-dir", "/proc/kvraft"], 2, /\/proc\/kvraft cannot be created/],
     [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", "/proc/kvraft"], 2, /dataDir: .* cannot be used/],
     [["get"], 2, /missing required argument 'key'/],

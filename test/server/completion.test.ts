@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 import { kvraft } from "../harness/command-line.js";
 
-/** What bash offers for the last of these words. */
+/** Returns the completions that bash offers for the last of these words. */
 async function offered(...words: string[]): Promise<string[]> {
   const { out } = await kvraft(["completion", "bash"]);
   const quoted = ["kvraft", ...words].map((word) => `'${word}'`).join(" ");

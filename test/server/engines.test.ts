@@ -16,7 +16,7 @@ import { until } from "../harness/waiting.js";
 
 const WAIT_MS = 15_000;
 
-/** What a node's files hold, by name; the sockets that lock a directory are no files. */
+/** Returns the contents of a node's files by name, without the sockets that lock a directory. */
 function filesIn(directory: string): Record<string, string> {
   const entries = readdirSync(directory, { withFileTypes: true, recursive: true }).filter((entry) => entry.isFile());
   const paths = entries.map((entry) => join(entry.parentPath, entry.name)).sort();
@@ -42,7 +42,7 @@ describe("a Paxos cluster reports on its log", () => {
     const group = (id: number) => nodes.node(id).status().groups["kv"]!;
 
     await nodes.stop(behind);
-    // More than the log that is kept for who was away for a moment.
+    // Write more than the log that is retained for lagging followers.
     for (const key of ["a", "b", "c"]) await client.clerk.put(key, "v".repeat(4 << 20));
     const own = eventsOf(nodes.node(target));
     for (const id of [target, other]) await client.snapshot(id);

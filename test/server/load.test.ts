@@ -7,7 +7,7 @@ import { simulate, type SimRuntime } from "../../sim/index.js";
 
 const plan: LoadPlan = { mix: "mixed", seconds: 10, warmUpSeconds: 2, keys: 100, valueBytes: 5, timeoutMs: 1000 };
 
-/** Takes so long for each call in turn, over and over. */
+/** A fake Clerk whose calls take these durations, cycling through the list. */
 function slowClerk({ clock }: SimRuntime, times: readonly number[], calls: string[]): Clerk {
   const answer = (call: string): Promise<void> => clock.sleep(times[calls.push(call) % times.length] as number);
   const clerk: Partial<Clerk> = {

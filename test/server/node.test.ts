@@ -38,7 +38,7 @@ describe("a node", () => {
     expect(next.id).not.toBe(leader.id);
     expect(next.status().groups["kv"]!.term).toBe(term + 1);
     expect(await next.clerk.get("k")).toBe("v");
-    // More than the log that is kept for who was away for a moment: the node that comes back needs a snapshot.
+    // Write more than the log that is retained for lagging followers, so that the returning node needs a snapshot.
     for (const key of ["a", "b", "c"]) await next.clerk.put(key, "x".repeat(4 << 20));
     await next.snapshot("kv");
     const again = await nodes.start(leader.id);
@@ -143,8 +143,8 @@ test("a cluster with a secret refuses a client that does not know it", async () 
   const nodes = await TestNodes.start(3, { secret });
   await using client = connect({ nodes: nodes.addresses, secret });
   await client.clerk.put("k", "v");
-  await using stranger = connect({ nodes: nodes.addresses, secret: "sixteen other bytes" });
-  await expect(stranger.ready()).rejects.toMatchObject({ code: "REFUSED" });
+  await using outsider = connect({ nodes: nodes.addresses, secret: "sixteen other bytes" });
+  await expect(outsider.ready()).rejects.toMatchObject({ code: "REFUSED" });
 });
 
 describe("TLS", () => {
@@ -162,8 +162,8 @@ describe("TLS", () => {
     for (const node of nodes.all) expect(await node.clerk.get("k")).toBe("v");
 
     const foreign = new Authority("another one");
-    await using stranger = connect({ nodes: nodes.addresses, tls: tlsOf(foreign, "somebody") });
-    await expect(stranger.ready({ timeoutMs: 60_000 })).rejects.toMatchObject({ code: "REFUSED" });
+    await using outsider = connect({ nodes: nodes.addresses, tls: tlsOf(foreign, "somebody") });
+    await expect(outsider.ready({ timeoutMs: 60_000 })).rejects.toMatchObject({ code: "REFUSED" });
     await using plain = connect({ nodes: nodes.addresses, runtime: stallFreeRuntime() });
     await expect(plain.ready({ timeoutMs: 1000 })).rejects.toMatchObject({ code: "UNAVAILABLE" });
 

@@ -54,8 +54,8 @@ test.each<[string, Partial<ClientOptions>, RegExp]>([
 
 test("a node that all peers refuse reports that to its own clients", async () => {
   const nodes = await TestNodes.prepare(3);
-  const [stranger] = await Promise.all([nodes.start(1, { engine: "paxos" }), nodes.start(2), nodes.start(3)]);
-  expect(await errorOf(stranger.clerk.get("k"))).toMatchObject({
+  const [outsider] = await Promise.all([nodes.start(1, { engine: "paxos" }), nodes.start(2), nodes.start(3)]);
+  expect(await errorOf(outsider.clerk.get("k"))).toMatchObject({
     code: "REFUSED",
     message: expect.stringMatching(/engine/) as string,
   });

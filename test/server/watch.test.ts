@@ -5,7 +5,7 @@ import { plots } from "../../tools/cli/watch.js";
 import { LATENCY_STEPS_MS, loadBetween, transferCommand, viewOf, type Sample } from "../../server/load.js";
 import type { GroupStatus, NodeStatus } from "../../server/index.js";
 
-/** Of node `id`, with `counts` by latency, all of them writes. */
+/** Builds a sample of node `id` whose write latency histogram is `counts`. */
 function sample(id: number, group: Partial<GroupStatus>, counts: Record<number, number> = {}, pid = 1): Sample {
   const latencies = [...LATENCY_STEPS_MS, Infinity].map((step) => counts[step] ?? 0);
   const writes = { operations: latencies.reduce((sum, count) => sum + count), latencies };
@@ -37,7 +37,7 @@ test("shows the leader, and how far each node lags", () => {
 test("throughput and latencies between two samples", () => {
   const before = [sample(1, {}, { 1: 100 }), sample(2, {}, { 1: 50 }), away];
   const after = [sample(1, {}, { 1: 198, 100: 2 }), sample(2, {}, { 1: 10 }, 7), sample(3, {}, { 1: 1000 })];
-  // Node 2 has started anew, and node 3 was away: nobody knows since when it counts.
+  // Node 2 has restarted. Node 3 was unreachable, so the period that its counters cover is unknown.
   const load = loadBetween(before, after, writes);
   expect(load.perSecond).toBe((100 + 10) / 2);
   expect(load.p50Ms).toBeGreaterThan(0.5);

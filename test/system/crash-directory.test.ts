@@ -8,7 +8,7 @@ import { within } from "../harness/waiting.js";
 
 const TIMEOUT_MS = 300;
 const END_MS = 15_000;
-/** Who waits for a missing node waits longer: until a connection fails, or a call does. */
+/** A node that waited for a missing peer would take longer than this: until a connection or a call fails. */
 const NO_DELAY_MS = 50;
 
 async function startLate({ cluster, load }: Scene): Promise<void> {

@@ -20,7 +20,7 @@ const SCHEDULES: Readonly<Record<EngineName, Readonly<Record<Kind, number>>>> = 
 
 /** So large that each node takes several snapshots, and starts from one. */
 const MAX_RAFT_STATE = 20_000;
-/** A restart is at once, or after up to so long. */
+/** A node restarts immediately, or after a delay of up to this long. */
 const MAX_PAUSE_MS = 600;
 /** A process is killed again so soon after its start that it may be in the midst of its recovery. */
 const MAX_RECOVERY_MS = 300;
@@ -32,7 +32,7 @@ async function victimsOf(kind: Kind, { cluster, random }: Scene): Promise<readon
   return [kind === "leader" ? leader : (cluster.others(leader)[random.int(0, 1)] as number)];
 }
 
-/** While an operation is under way. */
+/** While an operation is in flight. */
 async function kill({ cluster, load }: Scene, victims: readonly number[]): Promise<void> {
   if (load.underWay === 0) await load.begin();
   expect(load.underWay).toBeGreaterThan(0);

@@ -8,7 +8,7 @@ const TIMEOUT_MS = 300;
 const FAULT_MS = 4 * TIMEOUT_MS;
 const ENDURED_TRIES = 3;
 
-/** The leader cannot do its work: another one takes over, and the old one steps down though it may hear nothing of it. */
+/** The leader cannot work, so another node takes over. The old leader steps down even if it receives no message. */
 async function deposed({ cluster, load, links }: Scene, cut: (leader: number) => void): Promise<void> {
   const { id, term } = await cluster.leader();
   cut(id);
@@ -21,8 +21,8 @@ async function deposed({ cluster, load, links }: Scene, cut: (leader: number) =>
 }
 
 /**
- * Nobody is deposed by this: the leader goes on in its term. On a busy machine a leader may be, because it is late itself;
- * so another try is allowed, which helps nobody who deposes leaders each time.
+ * This fault must not depose the leader, which keeps its term. On a busy machine a stalled leader may lose it anyway,
+ * so a retry is allowed. A bug that deposes the leader every time still fails.
  */
 async function endured(
   { cluster, load, links }: Scene,
@@ -62,10 +62,10 @@ function faultsOf(scene: Scene): readonly (() => Promise<void>)[] {
   return [
     () => deposed(scene, (leader) => links.isolate(leader)),
     () => deposed(scene, (leader) => links.refuse(leader)),
-    // It cannot send: the others hear no heartbeat. It cannot hear: it hears of no success.
+    // If the leader cannot send, the followers get no heartbeat. If it cannot receive, it gets no acknowledgement.
     () => deposed(scene, (leader) => cluster.others(leader).forEach((other) => block(leader, other))),
     () => deposed(scene, (leader) => cluster.others(leader).forEach((other) => block(other, leader))),
-    // A follower that hears no leader disturbs nobody, nor when it is back; nor do two that do not hear each other.
+    // An isolated follower disrupts nothing, even when it returns. Nor does a cut link between two followers.
     () => endured(scene, (leader, [follower]) => block(leader, follower as number)),
     () => endured(scene, (_leader, [follower]) => links.isolate(follower as number)),
     () => endured(scene, (_leader, [one, other]) => (block(one!, other!), block(other!, one!))),

@@ -17,14 +17,14 @@ const SCRIPT = fileURLToPath(new URL("../harness/holder.js", import.meta.url)).r
 const PROCESSES = soakCount(10);
 const HOLDERS = 100 * PROCESSES;
 const LOCKS = 20;
-/** What a busy machine may keep a process waiting, and it still has its locks. */
+/** A process keeps its locks even if a busy machine stalls it for this long. */
 const TTL_MS = 3000;
 const PERIOD_MS = 1000;
 /** In each, the leader is killed, a process that holds a lock, and one in the midst of a run of the job. */
 const WAVES = 2;
 const LIMIT_MS = 100_000;
 
-/** What all holders use. It knows no clock, only tokens. */
+/** The resource that all holders use. It checks fencing tokens and has no clock. */
 class Resource {
   readonly tokens: number[] = [];
   readonly runs: { readonly dueMs: number; readonly token: number }[] = [];
@@ -32,7 +32,7 @@ class Resource {
   /** The highest token for each lock. */
   readonly #highest = new Map<string, number>();
 
-  /** Whoever comes with a lower token than somebody before has lost its lock. */
+  /** A caller with a lower token than an earlier one has lost its lock. */
   isAllowed({ what, name, token, dueMs }: Use): boolean {
     if (what === "enter") this.tokens.push(token);
     if (what === "begin") this.runs.push({ dueMs: dueMs as number, token });

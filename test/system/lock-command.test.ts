@@ -41,7 +41,7 @@ test("one command at a time, with its token; the exit code is passed on", async 
   expect(await kvraft(["lock", "nightly"], environment)).toEqual({
     code: 1,
     out: "",
-    err: 'nobody has the lock "nightly"\n',
+    err: 'the lock "nightly" is not held\n',
   });
   const { code, err } = await kvraft(["lock", "nightly", "--", "no-such-command"], environment);
   expect([code, err]).toEqual([127, "kvraft: no-such-command cannot be started (ENOENT)\n"]);

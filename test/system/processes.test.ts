@@ -116,7 +116,7 @@ describe("kvraft serve", () => {
     expect(groups["kv"]!.term).toBe(term + 1);
     await client.clerk.put("k", "v");
 
-    // Nobody can take over from it: it waits, until it is told not to.
+    // No node can take over, so this one waits until the second signal.
     const last = 6 - first - second;
     nodes[last - 1]!.signal("SIGSTOP");
     const leader = nodes[second - 1]!;

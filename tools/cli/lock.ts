@@ -49,10 +49,12 @@ const BY_SIGNAL = 128;
 const footer = (name: string): string => `
   kvraft ${name} nightly -- backup.sh --full
 
-Without a command it prints the lock's holder. The command gets its fencing token in KVRAFT_TOKEN. Resources that it changes should
-reject lower tokens, as a paused kvraft cannot stop it. If the lock is lost or kvraft is killed, the command gets SIGTERM, then SIGKILL
-a tenth of --ttl later, before the next holder starts. Its child processes get the same signals, except in a terminal: there,
-a script should start its last program with "exec". Its exit code is passed on; 126 and 127 mean that it could not be started.
+Without a command, it prints the lock's holder. The command gets its fencing token in KVRAFT_TOKEN. Resources that it
+changes should reject lower tokens, because a paused kvraft cannot stop it.
+
+If the lock is lost or kvraft is killed, the command gets SIGTERM, and SIGKILL a tenth of --ttl later, before the next
+holder starts. Its child processes get the same signals, except in a terminal: there, a script should start its last
+program with "exec". The command's exit code is passed on; 126 and 127 mean that it could not be started.
 ${EXIT_CODES_HELP}`;
 
 /** Adds `lock` and `elect`, which run a command while this process holds a lock. */

@@ -226,11 +226,11 @@ describe("a node", () => {
     const nodes = await PaxosNodes.start([1, 2]);
     expect(await nodes.client().submit("x", 1)).toBe("1:x");
     expect(nodes.node(1).status().engine).toBe("paxos");
-    // An empty directory: it starts, and nobody talks to it.
-    const stranger = await nodes.start(3, { engine: "raft" });
+    // With an empty directory the node starts, but its peers refuse it.
+    const outsider = await nodes.start(3, { engine: "raft" });
     const refusal = /runs the engine "paxos", the caller "raft"; all nodes must run the same/;
     await until(WAIT_MS, "a refusal", () => {
-      const errors = stranger.status().peers.map(({ error }) => error ?? "");
+      const errors = outsider.status().peers.map(({ error }) => error ?? "");
       return errors.length === 2 && errors.every((error) => refusal.test(error));
     });
     await nodes.kill(2);
@@ -301,8 +301,8 @@ describe("a client", () => {
 
   test("of another cluster is refused, instead of retrying forever", async () => {
     const nodes = await PaxosNodes.start([1]);
-    await using stranger = new PaxosClient({ nodes: [nodes.addresses[0] as NodeAddress], clusterId: "other" });
-    await expect(stranger.submit("a", 1)).rejects.toMatchObject({ code: "REFUSED", reason: "cluster" });
+    await using outsider = new PaxosClient({ nodes: [nodes.addresses[0] as NodeAddress], clusterId: "other" });
+    await expect(outsider.submit("a", 1)).rejects.toMatchObject({ code: "REFUSED", reason: "cluster" });
   });
 
   test("without an address, or with wrong arguments, says so", async () => {

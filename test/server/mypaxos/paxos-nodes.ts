@@ -14,7 +14,7 @@ const LIMIT_MS = 20_000;
 /** Nodes with groups 1 and 2 in this process, on loopback; closed with the test. */
 export class PaxosNodes {
   readonly addresses: readonly NodeAddress[];
-  /** What the callbacks of a node were called with since it started: by node, then by group. */
+  /** The items that each node's callbacks have received since it started, by node and then by group. */
   readonly journals = new Map<number, ReadonlyMap<number, Journal>>();
   readonly #dataDir = scratch();
   readonly #config: Partial<PaxosConfig>;

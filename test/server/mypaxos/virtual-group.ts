@@ -4,7 +4,7 @@ import type { CallOptions, Runtime } from "../../../runtime/index.js";
 import { engines } from "../../../server/engines.js";
 import type { EngineName } from "../../../server/settings.js";
 import { CallbackMachine, isCommand } from "../../../server/mypaxos/callback.js";
-import type { Answers, PaxosCallback, PaxosStateMachine } from "../../../server/mypaxos/callback.js";
+import type { BatchResults, PaxosCallback, PaxosStateMachine } from "../../../server/mypaxos/callback.js";
 import { GroupSender } from "../../../server/mypaxos/sender.js";
 import { startService } from "../../../service/index.js";
 import type { MakeLog } from "../../../service/index.js";
@@ -20,7 +20,7 @@ export const ENGINES = Object.entries(engines).map(([name, { make: engine }]) =>
 export const textOf = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
 export const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-/** What a node's callback was called with since the node started, and its answers. */
+/** The items that a node's callback has received since the node started, and its results. */
 export class Journal implements PaxosStateMachine {
   items: string[] = [];
   /** Called before an item is written down. */
@@ -52,7 +52,7 @@ export interface GroupNode {
 
 export interface VirtualOptions {
   readonly servers?: number;
-  /** What the nodes run on their journals: by default the callback alone, without snapshots. */
+  /** Creates each node's state machine from its journal. The default is a bare callback without snapshots. */
   readonly user?: (journal: Journal) => PaxosCallback | PaxosStateMachine;
   readonly maxRaftState?: number;
   readonly maxSessions?: number;
@@ -88,7 +88,7 @@ export class VirtualGroup extends ServiceCluster<GroupNode> {
     );
   }
 
-  /** What each running node's callback was called with. */
+  /** The items that each running node's callback has received. */
   get journals(): string[][] {
     return this.nodes.flatMap((node) => (node === undefined ? [] : [node.journal.items]));
   }
@@ -107,7 +107,7 @@ export class Sender {
   }
 
   async submitAll(...items: string[]): Promise<unknown[]> {
-    const answers = (await this.client.submit(items.map(bytesOf))) as Answers;
+    const answers = (await this.client.submit(items.map(bytesOf))) as BatchResults;
     return answers.map((answer) => answer?.[0]);
   }
 }

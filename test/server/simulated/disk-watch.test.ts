@@ -15,7 +15,7 @@ test("a busy node does not mistake its own stall for a hanging disk, whichever c
       const node = await cluster.start(1);
       await node.clerk.put("k", "");
       const { computer } = cluster.machine(1).host;
-      // The watch looks every half second: one of these writes is on its way when it does.
+      // The watchdog polls every half second, so one of these writes is in flight when it does.
       for (let pauseMs = 0; pauseMs <= 500; pauseMs += 10) {
         await cluster.runtime.clock.sleep(pauseMs);
         const write = node.clerk.put("k", "v");
@@ -153,7 +153,7 @@ test(
     await cluster.runtime.clock.sleep(2000);
     const begun = cluster.runtime.clock.now();
     await cluster.node(leader).close();
-    // Nobody else can lead then: the last one has no majority.
+    // No other node can lead then, because the last one has no majority.
     expect(cluster.runtime.clock.now() - begun).toBeLessThan(1500);
     await expect(clerk.get("k", { timeoutMs: 1000 })).rejects.toMatchObject({ code: "TIMEOUT" });
   }),

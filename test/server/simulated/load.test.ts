@@ -127,7 +127,7 @@ describe.each(SOAK_ENGINES)("load (%s)", (engine) => {
         const keys = Array.from({ length: 12 }, (_, i) => `k${i}`);
         await Promise.all(keys.map(write));
         for (const key of keys) expect(await client.clerk.get(key)).toBe("0123456789");
-        // Nobody waits until a session is idle, which takes half a minute.
+        // No client waits for a session to become idle, which takes half a minute.
         expect(clock.now() - begun).toBeLessThan(20_000);
       },
       { settings: { engine, maxSessions: 4 } },
@@ -182,7 +182,7 @@ describe("concurrent calls", () => {
       async (cluster) => {
         await Promise.all(cluster.ids.map((id) => cluster.start(id, { stateMachines: { own: machine() } })));
         const leader = await cluster.leader("own");
-        // Those who share a session give it to each other in between.
+        // Clients that share a session pass it back and forth in between.
         const mixed = async (id: number): Promise<void> => {
           const rsm = cluster.node(id).rsm<unknown, unknown, unknown>("own");
           for (let i = 0; i < 5; i++) {

@@ -19,7 +19,7 @@ async function settled(cluster: NodeCluster, revision: number): Promise<void> {
   await cluster.until(() => cluster.running.every(({ id }) => kvOf(cluster, id).store?.revision === revision));
 }
 
-/** What is lost: told by the paths to remove. */
+/** The kinds of data loss, each with the paths to remove. */
 const losses: Record<string, { lose: (cluster: NodeCluster, id: number) => string; isAll: boolean }> = {
   "the directory of its group": {
     isAll: true,
@@ -197,7 +197,7 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
         for (const id of [1, 2]) cluster.machine(id).disk.lose(directoryOf(id));
         const survivor = await cluster.start(3);
         for (const id of [1, 2]) await expect(cluster.start(id)).rejects.toMatchObject({ code: "DATA_LOST" });
-        // They want a copy, and nobody can say that it would be whole.
+        // They request a copy, but no node can guarantee that it would be complete.
         const empty = await Promise.all([1, 2].map((id) => cluster.start(id, { replaceLostData: true })));
         const read = clerk.get("k", { timeoutMs: 60_000 });
         await expect(read).rejects.toMatchObject({ code: "TIMEOUT" });
@@ -300,7 +300,9 @@ describe("replaceLostData", () => {
       cluster.crash(2);
       const refused = cluster.start(2, { replaceLostData: true });
       await expect(refused).rejects.toMatchObject({ code: "CONFIG", field: "replaceLostData" });
-      await expect(refused).rejects.toThrow(/nothing is missing in \/data\/node-2; start this node without this setting/);
+      await expect(refused).rejects.toThrow(
+        /nothing is missing in \/data\/node-2; start this node without this setting/,
+      );
       // It is as it was, and makes a majority at once.
       cluster.crash(1);
       await cluster.start(2);

@@ -24,12 +24,12 @@ test.each(engines)(
         await settled(cluster, 1);
         const leader = await cluster.leader();
         const old = 1 + (leader.id % 3);
-        // Somebody copies the directory of a node that is stopped, and puts the copy back some writes later.
+        // An operator copies the directory of a stopped node, and restores that copy a few writes later.
         cluster.crash(old);
         const copy = await copyOf(cluster, old);
         await cluster.start(old);
         for (let i = 2; i <= 5; i++) await clerk.put("k", `${i}`);
-        // The leader has heard that they have it all.
+        // The followers have acknowledged everything to the leader.
         const { lastIndex } = kvOf(cluster, leader.id);
         await cluster.until(() =>
           kvOf(cluster, leader.id).followers.every(({ matchIndex }) => matchIndex >= lastIndex),

@@ -97,7 +97,7 @@ describe("--shrink", () => {
     const to = inFolder("small.test.ts");
     const { code, out } = await command("--shrink", inFolder("plan.json"), "--to", to);
     expect(code).toBe(1);
-    expect(out).toMatch(/^seed \d+ broke "no message storm"/);
+    expect(out).toMatch(/^seed \d+ violated "no message storm"/);
     expect(out).toMatch(/\n\d+ runs; what is left: .*faults: none/);
     expect(out).not.toContain("stopped after");
     expect(readPlan(inFolder("small.json")).faults).toEqual([]);
