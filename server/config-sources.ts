@@ -68,7 +68,7 @@ function rejectDuplicateKeys(path: string, content: string): void {
 /** Resolves the relative paths in a configuration file against the file's folder. */
 function fromFile(values: Record<string, unknown>, folder: string): RawConfig {
   const result = { ...values };
-  for (const { path: path, setting } of sourcesOf(nodeSettings)) {
+  for (const { path, setting } of sourcesOf(nodeSettings)) {
     const value = valueAt(result, path);
     if (setting.argument === "<path>" && typeof value === "string" && value !== "")
       put(result, path, resolve(folder, value));

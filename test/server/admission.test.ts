@@ -35,7 +35,7 @@ test("a data directory records which node it belongs to", async () => {
   writeFileSync(join(dataDir, "node-1", "node.json"), "{");
   await refused(one, /node\.json is damaged/);
   rmSync(join(dataDir, "node-1", "node.json"));
-  await refused(one, /node\.json is gone, .*; restore that file/);
+  await refused(one, /node\.json is missing, .*; restore that file/);
 });
 
 test("missing fields of an old node.json are filled in and persisted; a node with data counts as admitted", async () => {

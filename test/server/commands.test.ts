@@ -259,7 +259,7 @@ describe("errors", () => {
     [["put", "k", "a\uFFFD"], 2, /the argument "a\uFFFD" is not UTF-8 text/],
     [["put", "k", "v", "--ttl", "0"], 2, /--ttl must be an integer of milliseconds from 1/],
     [["txn", "if value a = 1"], 2, /the transaction has no operations/],
-    [["txn", "puts a b"], 2, /puts a b: there is no "puts"; did you mean put\?/],
+    [["txn", "puts a b"], 2, /puts a b: unknown keyword "puts"; did you mean put\?/],
     [["txn", "if missing a", "put a 1"], 2, /put a 1: this is not a comparison; write "then" before it/],
     [["txn", "put a b c"], 2, /put a b c: write put KEY TEXT; put a string with spaces in double quotes/],
     [["txn", "if value a < 1", "then get a"], 2, /write value KEY = TEXT/],
@@ -270,9 +270,9 @@ describe("errors", () => {
     [["gte", "k"], 2, /\(did you mean get\?\)/],
     [["stat"], 2, /\(did you mean status\?\)/],
     // Not near enough to anything.
-    [["scan"], 2, /'scan'\n\(--help/],
-    [["start"], 2, /'start'\n\(--help/],
-    [["unset", "k"], 2, /'unset'\n\(--help/],
+    [["scan"], 2, /'scan'\n\(run with --help/],
+    [["start"], 2, /'start'\n\(run with --help/],
+    [["unset", "k"], 2, /'unset'\n\(run with --help/],
   ])("%j", async (args, code, message) => {
     expect(await kvraft(args)).toMatchObject({ code, err: expect.stringMatching(message) as string });
   });

@@ -17,7 +17,7 @@ test.each(ENGINE_NAMES)("health, readiness, status and metrics (%s)", async (eng
   expect(await get(lonely, "/healthz")).toEqual({ status: 200, text: "ok\n" });
   expect(await get(lonely, "/readyz")).toEqual({
     status: 503,
-    text: "the node does not know yet whether it may take part\ngroup kv knows no leader\n",
+    text: "the node is waiting for its peers to admit it\ngroup kv knows no leader\n",
   });
   await Promise.all([nodes.start(2), nodes.start(3)]);
   await using client = connect({ nodes: nodes.addresses });

@@ -121,7 +121,7 @@ describe("kvraft serve", () => {
     nodes[last - 1]!.signal("SIGSTOP");
     const leader = nodes[second - 1]!;
     leader.signal("SIGTERM");
-    await leader.said("a second signal ends the process at once");
+    await leader.said("a second signal exits immediately");
     leader.signal("SIGTERM");
     expect(await leader.ended).toBe(143);
   });

@@ -239,7 +239,7 @@ test("two histories: each node that is refused can take the other one by doing w
 
 describe("the identity of a node", () => {
   test.each([
-    ["gone", "is gone", (cluster: NodeCluster) => cluster.machine(2).disk.lose("/data/node-2/node.json")],
+    ["gone", "is missing", (cluster: NodeCluster) => cluster.machine(2).disk.lose("/data/node-2/node.json")],
     [
       "damaged",
       "is damaged",

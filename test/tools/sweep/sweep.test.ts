@@ -188,7 +188,7 @@ describe("what a sweep reads", () => {
     expect(() => parseSeedList("17")).toThrow("line 1: describe the bug that seed 17 found");
     const both = "17 a stale read\npaxos 5 a lost vote\nraft 6 another";
     expect([parseSeedList(both), parseSeedList(both, "paxos")]).toEqual([[17, 6], [5]]);
-    expect(() => parseSeedList("paxos x bad", "raft")).toThrow("line 1 must begin with a seed");
+    expect(() => parseSeedList("paxos x bad", "raft")).toThrow("line 1 must begin with an integer seed");
     expect(() => parseSeedList("paxos 5")).toThrow("describe the bug that seed 5 found");
   });
 
