@@ -1,6 +1,6 @@
 /**
  * Raft and Paxos under the same key/value servers, clients, network and disks, in virtual time: messages between servers
- * and latencies seen by clients, as the table in docs/paxos-and-raft.md. Equal on every machine.
+ * and latencies seen by clients, as the table in docs/paxos/comparison.md. Equal on every machine.
  */
 import { pathToFileURL } from "node:url";
 

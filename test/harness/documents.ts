@@ -93,15 +93,12 @@ export function filesNamedIn(text: string): string[] {
   return quoted.filter((name) => /\.(ts|txt)$|\/$/.test(name));
 }
 
-/** Links within the text that lead to no heading of it. */
-export function deadLinksIn(text: string): string[] {
-  const slugOf = (heading: string): string =>
-    heading
+/** Returns the anchors of a page's headings, as GitHub derives them. */
+export function anchorsOf(text: string): string[] {
+  return [...text.matchAll(/^#+ (.*)$/gm)].map(([, heading]) =>
+    (heading as string)
       .toLowerCase()
       .replace(/[^\p{L}\p{N} _-]/gu, "")
-      .replaceAll(" ", "-");
-  const slugs = [...text.matchAll(/^#+ (.*)$/gm)].map(([, heading]) => slugOf(heading as string));
-  const links = [...text.matchAll(/\]\(#([^)]*)\)/g)].map(([, target]) => target as string);
-  expect(links.length, "links within the text").toBeGreaterThan(3);
-  return links.filter((target) => !slugs.includes(target));
+      .replaceAll(" ", "-"),
+  );
 }

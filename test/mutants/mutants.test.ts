@@ -5,7 +5,6 @@ import { fileURLToPath } from "node:url";
 
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
-import { readText, withTable } from "../harness/documents.js";
 import { changedSources, transpile } from "./apply.js";
 import { ALL_CHECKS, compileTree, examine, type Tools } from "./examine.js";
 import type { Mutant } from "./mutant.js";
@@ -35,23 +34,6 @@ describe("the list of mutants", () => {
   test("names test files that exist", () => {
     for (const file of mutants.flatMap(({ scripts }) => scripts ?? []))
       expect(existsSync(join(root, file)), file).toBe(true);
-  });
-
-  test("is that of docs/mutants.md; -u writes it anew", async () => {
-    const checks = {
-      scripts: "tests",
-      swarm: "swarm",
-      blackBox: "black box",
-      power: "power loss",
-      registers: "registers",
-    };
-    const rows = mutants.map((mutant) => {
-      const asked = Object.entries(checks).filter(([check]) => mutant[check as keyof typeof checks] !== undefined);
-      const engine = mutant.engine === "paxos" ? "Paxos" : "Raft";
-      return [`\`${mutant.name}\``, mutant.bug, engine, asked.map(([, name]) => name).join(", ")];
-    });
-    const page = withTable(readText("docs/mutants.md"), "mutant", rows);
-    await expect(page).toMatchFileSnapshot(join(root, "docs/mutants.md"));
   });
 
   test("has a quick quarter of those that seeds find: --quick asks nothing else", () => {

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 import { engineTable } from "../../bench/engines.js";
 
-const DOCUMENT = new URL("../../docs/paxos-and-raft.md", import.meta.url);
+const DOCUMENT = new URL("../../docs/paxos/comparison.md", import.meta.url);
 
 /** Cells without the padding that a formatter adds. */
 const cells = (table: string): string[][] =>

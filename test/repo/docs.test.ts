@@ -1,5 +1,5 @@
-import { existsSync, readdirSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { existsSync, readdirSync, statSync } from "node:fs";
+import { join, posix } from "node:path";
 
 import { Command } from "commander";
 import { describe, expect, test } from "vitest";
@@ -10,10 +10,10 @@ import { FAULT_KINDS, INVARIANTS } from "../../tools/sweep/index.js";
 import type { HookName } from "../../tools/sweep/plan/faults.js";
 import type { MessageOutcome } from "../../tools/sweep/plan/plan.js";
 import { DETERMINISM, STUCK } from "../../tools/sweep/runner/index.js";
-import { bare, deadLinksIn, filesNamedIn, flagsIn, readText, ROOT, tableOf } from "../harness/documents.js";
+import { anchorsOf, bare, filesNamedIn, flagsIn, readText, ROOT, tableOf } from "../harness/documents.js";
 
 const page = readText("docs/testing.md");
-const { scripts } = JSON.parse(readText("package.json")) as { scripts: Record<string, string> };
+const manifest = JSON.parse(readText("package.json")) as { scripts: Record<string, string>; files: string[] };
 const firstColumn = (title: string): string[] => tableOf(page, title).map(([name]) => bare(name as string));
 
 /** The compiler sees to it that none is missing. */
@@ -34,9 +34,9 @@ function optionsOf(command: string): string[] {
 
 // What the code has, docs/testing.md names; and nothing else.
 describe("docs/testing.md", () => {
-  test("faults, the places of crashes, and what becomes of servers that are not healed", () => {
+  test("faults, crash points, and what becomes of servers that are not healed", () => {
     expect(firstColumn("fault").sort()).toEqual([...FAULT_KINDS].sort());
-    expect(firstColumn("place").sort()).toEqual(Object.keys(HOOKS).sort());
+    expect(firstColumn("crash point").sort()).toEqual(Object.keys(HOOKS).sort());
     for (const fate of Object.keys(FATES)) expect(page).toContain(fate);
   });
 
@@ -66,12 +66,12 @@ describe("docs/testing.md", () => {
     expect(optionsOf("npm start").filter((flag) => !demo.includes(`"${flag}`))).toEqual([]);
   });
 
-  test("scripts, variables, files and links", () => {
+  test("scripts, variables and files", () => {
     const used = [...page.matchAll(/npm run ([\w:]+)/g)].map(([, name]) => name as string);
     expect(used.length).toBeGreaterThan(3);
-    expect(used.filter((name) => !(name in scripts))).toEqual([]);
+    expect(used.filter((name) => !(name in manifest.scripts))).toEqual([]);
     const sources = ["properties/property.ts", "harness/schedule.ts", "storage/power-loss.test.ts"]
-      .concat("harness/crash-story.ts", "harness/settings.ts", "transcripts/transcripts.test.ts")
+      .concat("harness/crash-story.ts", "harness/settings.ts", "raft/transcripts/transcripts.test.ts")
       .map((file) => readText(`test/${file}`))
       .join("");
     const variables = [...page.matchAll(/`([A-Z]+_[A-Z]+|TRANSCRIPTS)\b/g)].map(([, name]) => name as string);
@@ -80,18 +80,35 @@ describe("docs/testing.md", () => {
     const files = filesNamedIn(page);
     expect(files.length).toBeGreaterThan(20);
     expect(files.filter((file) => !existsSync(`${ROOT}${file}`))).toEqual([]);
-    const links = [...page.matchAll(/\]\(([^#)]+)\)/g)].map(([, target]) => target as string);
-    expect(links.filter((target) => !existsSync(`${ROOT}docs/${target}`))).toEqual([]);
-    expect(deadLinksIn(page)).toEqual([]);
   });
 });
 
-test("every page links to files and pictures that exist", () => {
-  const pages = readdirSync(`${ROOT}docs`).filter((file) => file.endsWith(".md"));
-  const dead = ["README.md", "examples/README.md", ...pages.map((file) => `docs/${file}`)].flatMap((file) => {
-    const links = [...readText(file).matchAll(/\]\((?!https?:)([^)#\s]+)/g)].map(([, target]) => target as string);
-    return links.filter((target) => !existsSync(join(ROOT, dirname(file), target))).map((to) => `${file}: ${to}`);
+test("every link of a published page leads to a published file and an existing heading", () => {
+  const published = ["README.md", ...manifest.files];
+  const pages = published
+    .filter((path) => path !== "dist")
+    .flatMap((path) =>
+      statSync(join(ROOT, path)).isDirectory()
+        ? readdirSync(join(ROOT, path), { recursive: true, encoding: "utf8" }).map((file) => `${path}/${file}`)
+        : [path],
+    )
+    .map((file) => file.replaceAll("\\", "/"))
+    .filter((file) => file.endsWith(".md"));
+  const resolves = (from: string, link: string): boolean => {
+    const [path = "", anchor] = link.split("#");
+    const target = path === "" ? from : posix.join(posix.dirname(from), path);
+    if (!published.some((entry) => target === entry || target.startsWith(`${entry}/`))) return false;
+    if (!existsSync(join(ROOT, target))) return false;
+    if (anchor === undefined) return true;
+    const text = readText(target);
+    return anchorsOf(text).includes(anchor) || text.includes(`id="${anchor}"`);
+  };
+  const dead = pages.flatMap((file) => {
+    const prose = readText(file).replace(/^```[^]*?^```/gm, "");
+    const links = [...prose.matchAll(/\]\((?!https?:)([^)\s]+)\)/g)].map(([, link]) => link as string);
+    return links.filter((link) => !resolves(file, link)).map((link) => `${file}: ${link}`);
   });
+  expect(pages.length).toBeGreaterThan(20);
   expect(dead).toEqual([]);
 });
 

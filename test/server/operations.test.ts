@@ -8,49 +8,64 @@ import { isFlag, sourcesOf, withDeprecatedNames } from "../../runtime/index.js";
 import { startNode } from "../../server/index.js";
 import { nodeSettings } from "../../server/settings.js";
 import { transportLimits } from "../../transport/index.js";
-import { bare, deadLinksIn, documented, flagsIn, readText, ROOT, tableOf, withTable } from "../harness/documents.js";
+import { bare, documented, flagsIn, readText, ROOT, tableOf, withTable } from "../harness/documents.js";
 import { scratch } from "../harness/nodes.js";
 
-const operations = readText("docs/operations.md");
-const table = (title: string): string[][] => tableOf(operations, title);
+const reference = (name: string): string => readText(`docs/reference/${name}.md`);
 
-describe("docs/operations.md", () => {
-  test("settings and limits are those of the code, with its comments; -u writes them anew", async () => {
-    const settings = documented(nodeSettings, "server/settings.ts").map(
+/** Compares a generated table with its page. Running vitest with `-u` rewrites the table. */
+async function expectTable(name: string, title: string, rows: string[][]): Promise<void> {
+  await expect(withTable(reference(name), title, rows)).toMatchFileSnapshot(`${ROOT}docs/reference/${name}.md`);
+}
+
+const relink = (text: string): string =>
+  text
+    .replace("](#limits)", "](limits.md#memory)")
+    .replace("](#", "](../operations.md#")
+    .replace(/\]\((?=(?:operations|upgrades)\.md)/g, "](../");
+
+describe("docs/reference", () => {
+  test("lists the settings with their doc comments", async () => {
+    const rows = documented(nodeSettings, "server/settings.ts").map(
       ({ path, flag, variable, setting, standard, meaning }) => {
         const names = [isFlag(setting) ? `\`${flag}\`` : "-", setting.help === "" ? "-" : `\`${variable}\``];
         return [`\`${path}\``, ...names, standard, meaning];
       },
     );
-    const limits = documented(transportLimits, "transport/limits.ts");
-    const page = withTable(operations, "setting", settings);
-    const rows = limits.map(({ path, standard, meaning }) => [`\`${path}\``, standard, meaning]);
-    await expect(withTable(page, "limit", rows)).toMatchFileSnapshot(`${ROOT}docs/operations.md`);
+    // The comments link to the manual as if they stood in docs/.
+    const relinked = rows.map((row) => row.map(relink));
+    await expectTable("configuration", "setting", relinked);
   });
 
-  test("commands and their flags", async () => {
+  test("lists the transport limits with their doc comments", async () => {
+    const limits = documented(transportLimits, "transport/limits.ts");
+    const rows = limits.map(({ path, standard, meaning }) => [`\`${path}\``, standard, meaning]);
+    await expectTable("limits", "limit", rows);
+  });
+
+  test("lists every command with its flags", async () => {
     const program = new Command("kvraft");
     await addCommands(program, processOutside);
-    const commands = program.commands.filter((command) => command.name() !== "sweep");
-    const rows = new Map(table("command").map(([usage, , flags]) => [bare(usage as string).split(" ")[0], flags]));
-    expect([...rows.keys()].sort()).toEqual(commands.map((command) => command.name()).sort());
-    // What all clients have stands with the first of them; settings of clusters and nodes stand in their own table.
-    const settings = new Set(sourcesOf(withDeprecatedNames(nodeSettings)).map(({ flag }) => flag));
-    const ofClients = new Set(["--config", "--group", "--timeout", "--json"]);
-    const alone = new Set(["get", "serve", "cluster", "inspect", "check"]);
-    for (const command of commands) {
+    const flagsByName = (title: string): Map<string | undefined, string | undefined> =>
+      new Map(tableOf(reference("cli"), title).map(([usage, , flags]) => [bare(usage as string).split(" ")[0], flags]));
+    const clients = flagsByName("client command");
+    const rows = new Map([...flagsByName("command"), ...clients]);
+    expect(new Set(rows.keys())).toEqual(new Set(program.commands.map((command) => command.name())));
+    // Settings, the flags that all clients share and the flags of the sweep are documented elsewhere.
+    const settings = new Set(sourcesOf(nodeSettings).map(({ flag }) => flag));
+    const shared = new Set(["--config", "--group", "--timeout", "--json"]);
+    for (const command of program.commands) {
       const name = command.name();
+      if (name === "sweep") continue;
       const wanted = command.options
+        .filter(({ hidden }) => !hidden)
         .map(({ long }) => long as string)
-        .filter((flag) =>
-          ofClients.has(flag) && name !== "serve" ? alone.has(name) : name === "cluster" || !settings.has(flag),
-        );
-      const documented = flagsIn(rows.get(name) as string);
-      expect(documented.sort(), name).toEqual(wanted.sort());
+        .filter((flag) => !(clients.has(name) && shared.has(flag)) && (name === "cluster" || !settings.has(flag)));
+      expect(flagsIn(rows.get(name) as string).sort(), name).toEqual(wanted.sort());
     }
   });
 
-  test("metrics and their kinds", async () => {
+  test("lists the metrics with their descriptions", async () => {
     await using node = await startNode({
       nodes: [{ id: 1, host: "127.0.0.1", port: 0 }],
       myid: 1,
@@ -58,21 +73,18 @@ describe("docs/operations.md", () => {
       timeout: 50,
     });
     const text = await new NodeMetrics(() => node.status()).text();
-    const found = [...text.matchAll(/^# TYPE (\S+) (\S+)$/gm)].map(([, name, kind]) => [name, kind]);
-    expect(
-      table("metric")
-        .map(([name, kind]) => [bare(name as string), kind])
-        .sort(),
-    ).toEqual(found.sort());
+    const rows = [...text.matchAll(/^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)$/gm)].map(([, name, help, kind]) => [
+      `\`${name}\``,
+      kind as string,
+      help as string,
+    ]);
+    expect(rows.length).toBeGreaterThan(30);
+    await expectTable("metrics", "metric", rows);
   });
 
-  test("error codes", () => {
-    const codes = table("code").map(([code]) => bare(code as string));
+  test("lists every error code once", () => {
+    const codes = tableOf(reference("errors"), "code").map(([code]) => bare(code as string));
     expect(new Set(codes).size).toBe(codes.length);
     expect(Object.keys(EXIT_OF).filter((code) => !codes.includes(code))).toEqual([]);
-  });
-
-  test("links to its own headings lead somewhere", () => {
-    expect(deadLinksIn(operations)).toEqual([]);
   });
 });
