@@ -63,7 +63,11 @@ export function documented(settings: Settings, path: string): Documented[] {
     comment.lastIndex = at;
     const [all, text = ""] = comment.exec(source) ?? expect.fail(`no comment on ${place.path} in ${path}`);
     at = comment.lastIndex - all.length + 1;
-    const sentences = text.replace(/\s+(\* )?/g, " ").trim();
+    // Deprecated names are listed in docs/deprecated.md only.
+    const sentences = text
+      .replace(/\s+(\* )?/g, " ")
+      .replace(/ Deprecated name: .*?\.(?= |$)/, "")
+      .trim();
     // A default that depends on other settings stands in the comment.
     const [byDefault, standard = shown(place)] = / Default: (.*?)\.(?= |$)/.exec(sentences) ?? [""];
     return { ...place, standard, meaning: sentences.replace(byDefault, "").replace(/\.$/, "") };

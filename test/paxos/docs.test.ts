@@ -21,35 +21,38 @@ function importOf(specifier: string): Promise<Record<string, unknown>> {
 const examples = [...page.matchAll(/```js\n([^`]*(?:`[^`]+`[^`]*)*)```/g)].map(([, code]) => code as string);
 
 // They run as they are printed, but for the place of directories, and print what they say.
-test.each(examples.map((code, i) => [i + 1, code] as const))("example %d of docs/paxos/README.md", async (number, code) => {
-  const names: Record<string, unknown> = {};
-  for (const [, list, specifier] of code.matchAll(/^import \{ (.*) \} from "(.*)";$/gm)) {
-    const found = await importOf(specifier as string);
-    for (const name of (list as string).split(", ")) {
-      expect(found[name], `${name} of ${specifier}`).toBeDefined();
-      names[name] = found[name];
+test.each(examples.map((code, i) => [i + 1, code] as const))(
+  "example %d of docs/paxos/README.md",
+  async (number, code) => {
+    const names: Record<string, unknown> = {};
+    for (const [, list, specifier] of code.matchAll(/^import \{ (.*) \} from "(.*)";$/gm)) {
+      const found = await importOf(specifier as string);
+      for (const name of (list as string).split(", ")) {
+        expect(found[name], `${name} of ${specifier}`).toBeDefined();
+        names[name] = found[name];
+      }
     }
-  }
-  const home = mkdtempSync(join(tmpdir(), "kvraft-docs-"));
-  if (names["openStorage"] !== undefined) {
-    names["openStorage"] = ({ dir }: { dir: string }) => openStorage({ dir: join(home, dir) });
-  }
-  const printed: string[] = [];
-  names["console"] = { log: (...values: unknown[]) => printed.push(values.map((value) => inspect(value)).join(" ")) };
-  const body = code.replaceAll(/^import .*$/gm, "");
-  // eslint-disable-next-line typescript/no-implied-eval -- the text is ours
-  const run = new Function(...Object.keys(names), `return (async () => { ${body} })();`) as (
-    ...args: unknown[]
-  ) => unknown;
-  try {
-    await run(...Object.values(names));
-  } finally {
-    rmSync(home, { recursive: true, force: true });
-  }
-  const promised = [...code.matchAll(/; \/\/ (.*)$/gm)].map(([, text]) => text as string);
-  expect(promised).toHaveLength([6, 1][number - 1] as number);
-  expect(printed).toEqual(promised);
-});
+    const home = mkdtempSync(join(tmpdir(), "kvraft-docs-"));
+    if (names["openStorage"] !== undefined) {
+      names["openStorage"] = ({ dir }: { dir: string }) => openStorage({ dir: join(home, dir) });
+    }
+    const printed: string[] = [];
+    names["console"] = { log: (...values: unknown[]) => printed.push(values.map((value) => inspect(value)).join(" ")) };
+    const body = code.replaceAll(/^import .*$/gm, "");
+    // eslint-disable-next-line typescript/no-implied-eval -- the text is ours
+    const run = new Function(...Object.keys(names), `return (async () => { ${body} })();`) as (
+      ...args: unknown[]
+    ) => unknown;
+    try {
+      await run(...Object.values(names));
+    } finally {
+      rmSync(home, { recursive: true, force: true });
+    }
+    const promised = [...code.matchAll(/; \/\/ (.*)$/gm)].map(([, text]) => text as string);
+    expect(promised).toHaveLength([6, 1][number - 1] as number);
+    expect(printed).toEqual(promised);
+  },
+);
 
 test("names and files of docs/paxos/README.md", () => {
   const acceptor = readText("paxos/registers/acceptor.ts") + readText("paxos/registers/ballot.ts");

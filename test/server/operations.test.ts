@@ -18,9 +18,11 @@ async function expectTable(name: string, title: string, rows: string[][]): Promi
   await expect(withTable(reference(name), title, rows)).toMatchFileSnapshot(`${ROOT}docs/reference/${name}.md`);
 }
 
+/** Adapts the links in a doc comment, which are relative to docs/, to docs/reference/. */
 const relink = (text: string): string =>
   text
-    .replace("](#limits)", "](limits.md#memory)")
+    .replace(/\]\((?:operations\.md)?#limits\)/, "](limits.md#memory)")
+    .replace(/\]\((?:docs\/)?reference\//g, "](")
     .replace("](#", "](../operations.md#")
     .replace(/\]\((?=(?:operations|upgrades)\.md)/g, "](../");
 
@@ -29,12 +31,10 @@ describe("docs/reference", () => {
     const rows = documented(nodeSettings, "server/settings.ts").map(
       ({ path, flag, variable, setting, standard, meaning }) => {
         const names = [isFlag(setting) ? `\`${flag}\`` : "-", setting.help === "" ? "-" : `\`${variable}\``];
-        return [`\`${path}\``, ...names, standard, meaning];
+        return [`\`${path}\``, ...names, standard, relink(meaning)];
       },
     );
-    // The comments link to the manual as if they stood in docs/.
-    const relinked = rows.map((row) => row.map(relink));
-    await expectTable("configuration", "setting", relinked);
+    await expectTable("configuration", "setting", rows);
   });
 
   test("lists the transport limits with their doc comments", async () => {
