@@ -83,7 +83,7 @@ describe("docs/reference", () => {
   });
 
   test("lists every error code once", () => {
-    const codes = tableOf(reference("errors"), "code").map(([code]) => bare(code as string));
+    const codes = tableOf(reference("errors"), "code").map(([code]) => bare(code as string).replace(" †", ""));
     expect(new Set(codes).size).toBe(codes.length);
     expect(Object.keys(EXIT_OF).filter((code) => !codes.includes(code))).toEqual([]);
   });
