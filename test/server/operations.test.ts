@@ -18,20 +18,12 @@ async function expectTable(name: string, title: string, rows: string[][]): Promi
   await expect(withTable(reference(name), title, rows)).toMatchFileSnapshot(`${ROOT}docs/reference/${name}.md`);
 }
 
-/** Adapts the links in a doc comment, which are relative to docs/, to docs/reference/. */
-const relink = (text: string): string =>
-  text
-    .replace(/\]\((?:operations\.md)?#limits\)/, "](limits.md#memory)")
-    .replace(/\]\((?:docs\/)?reference\//g, "](")
-    .replace("](#", "](../operations.md#")
-    .replace(/\]\((?=(?:operations|upgrades)\.md)/g, "](../");
-
 describe("docs/reference", () => {
   test("lists the settings with their doc comments", async () => {
     const rows = documented(nodeSettings, "server/settings.ts").map(
       ({ path, flag, variable, setting, standard, meaning }) => {
         const names = [isFlag(setting) ? `\`${flag}\`` : "-", setting.help === "" ? "-" : `\`${variable}\``];
-        return [`\`${path}\``, ...names, standard, relink(meaning)];
+        return [`\`${path}\``, ...names, standard, meaning];
       },
     );
     await expectTable("configuration", "setting", rows);
@@ -52,7 +44,7 @@ describe("docs/reference", () => {
     const rows = new Map([...flagsByName("command"), ...clients]);
     expect(new Set(rows.keys())).toEqual(new Set(program.commands.map((command) => command.name())));
     // Settings, the flags that all clients share and the flags of the sweep are documented elsewhere.
-    const settings = new Set(sourcesOf(nodeSettings).map(({ flag }) => flag));
+    const settings = new Set(sourcesOf(withDeprecatedNames(nodeSettings)).map(({ flag }) => flag));
     const shared = new Set(["--config", "--group", "--timeout", "--json"]);
     for (const command of program.commands) {
       const name = command.name();
@@ -70,7 +62,7 @@ describe("docs/reference", () => {
       nodes: [{ id: 1, host: "127.0.0.1", port: 0 }],
       myid: 1,
       dataDir: scratch(),
-      timeout: 50,
+      electionTimeout: 50,
     });
     const text = await new NodeMetrics(() => node.status()).text();
     const rows = [...text.matchAll(/^# HELP (\S+) (.*)\n# TYPE \S+ (\S+)$/gm)].map(([, name, help, kind]) => [

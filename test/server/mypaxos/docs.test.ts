@@ -55,7 +55,7 @@ test("the example prints what the page shows", async () => {
   const adapt = (text: string): string =>
     text
       .replace(/3333[345]/g, (port) => String(ports[Number(port) - 33_333]))
-      .replace('"kvraft/server"', JSON.stringify(pathToFileURL(join(dirname(PROGRAM), "../server/index.js")).href));
+      .replace('"kvraft/server"', JSON.stringify(pathToFileURL(join(dirname(PROGRAM), "../../server/index.js")).href));
   for (const name of readdirSync(`${ROOT}${FOLDER}`))
     writeFileSync(join(folder, name), adapt(readText(`${FOLDER}/${name}`)));
   const child = spawn(process.execPath, [join(folder, "example.mjs")], { stdio: ["ignore", "pipe", "inherit"] });
