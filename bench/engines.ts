@@ -20,15 +20,15 @@ const text = (value: number): string => (value >= 100 ? value.toFixed(0) : value
 const latencies = (values: readonly number[]): string =>
   `${text(percentile(values, 0.5))} / ${text(percentile(values, 0.99))} ms`;
 
-interface World {
+interface Setup {
   readonly seed?: number;
   readonly servers?: number;
 }
 
-function world<T>(
+function setup<T>(
   engine: MakeLog,
   tell: (cluster: EngineCluster) => Promise<T>,
-  { seed = 1, servers = SERVERS }: World = {},
+  { seed = 1, servers = SERVERS }: Setup = {},
 ): Promise<T> {
   return simulate({ seed }, (runtime: SimRuntime) => tell(new EngineCluster(runtime, engine, servers)));
 }
@@ -37,7 +37,7 @@ function world<T>(
 function settled<T>(
   engine: MakeLog,
   tell: (cluster: EngineCluster, clerk: Clerk) => Promise<T>,
-  options?: World,
+  options?: Setup,
 ): Promise<T> {
   const begin = async (cluster: EngineCluster): Promise<T> => {
     await cluster.leader();
@@ -46,7 +46,7 @@ function settled<T>(
     await cluster.runtime.clock.sleep(1000);
     return tell(cluster, clerk);
   };
-  return world(engine, begin, options);
+  return setup(engine, begin, options);
 }
 
 /** One operation after the other. */
@@ -79,7 +79,7 @@ async function failover(cluster: EngineCluster, clerk: Clerk): Promise<number> {
 
 const ROWS: Readonly<Record<string, (engine: MakeLog) => Promise<string>>> = {
   "first election and first write, messages in all": (engine) =>
-    world(engine, async (cluster) => {
+    setup(engine, async (cluster) => {
       const { messages } = await cluster.costOf(async () => cluster.clerk().put("k", "v"));
       return `${messages} messages`;
     }),

@@ -65,7 +65,7 @@ async function readMostly(clerks: readonly Clerk[], seconds: number): Promise<vo
   const [first] = clerks as [Clerk];
   const value = "v".repeat(256);
   for (let i = 0; i < FEW_KEYS; i++) await first.put(`key${i}`, value);
-  // One large message, so that whoever keeps a buffer for messages has a large one from now on.
+  // Send one large message first, so that reusable message buffers have already grown.
   await first.put("large", "v".repeat(1 << 20));
   const end = performance.now() + seconds * 1000;
   const client = async (clerk: Clerk, start: number): Promise<void> => {

@@ -12,7 +12,7 @@ const HOST = "127.0.0.1";
 const TMPFS = 0x01021994;
 const START_MS = 60_000;
 /** A snapshot of a large state takes its time. */
-const PATIENCE_MS = 120_000;
+const RPC_TIMEOUT_MS = 120_000;
 /** Of the figures in /proc: always 100 a second on Linux. */
 const TICK_MS = 10;
 
@@ -119,10 +119,10 @@ export class Nodes {
   }
 
   connect(): KvClient {
-    return connect({ nodes: this.addresses, limits: { patienceMs: PATIENCE_MS } });
+    return connect({ nodes: this.addresses, limits: { patienceMs: RPC_TIMEOUT_MS } });
   }
 
-  /** Milliseconds of processor time of each node so far, by id; null where the system does not say. */
+  /** Milliseconds of CPU time of each node so far, by id; null where the system does not say. */
   cpuMs(): number[] | null {
     const spent = this.ids.map((id) => cpuMsOf([this.process(id).pid as number]));
     return spent.includes(null) ? null : (spent as number[]);
@@ -150,7 +150,7 @@ export class Nodes {
   }
 }
 
-/** Milliseconds of processor time of these processes so far; null where the system does not say. */
+/** Milliseconds of CPU time of these processes so far; null where the system does not say. */
 export function cpuMsOf(pids: readonly number[]): number | null {
   try {
     return pids.reduce((sum, pid) => {

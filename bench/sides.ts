@@ -173,7 +173,7 @@ function processorTime(): { readonly all: number; readonly taken: number } | nul
   }
 }
 
-/** Begins to measure. The returned function describes the machine, and how much of its processor time the host has taken since. */
+/** Begins to measure. The returned function describes the machine, and how much of its CPU time the host has taken since. */
 export function watchHost(): () => string {
   const before = processorTime();
   return () => {

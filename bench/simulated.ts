@@ -65,7 +65,7 @@ async function measure(
   const times = await timed(5, async () => (count = await run(seconds)));
   const [fastest, , median, , slowest] = times.map((ms) => Math.round((seconds * 1000) / ms));
   console.log(
-    `world, ${what}: ${median} simulated s/s median of 5 (${slowest}-${fastest}), ${Math.round(count / seconds)} ${unit} a simulated second`,
+    `simulation, ${what}: ${median} simulated s/s median of 5 (${slowest}-${fastest}), ${Math.round(count / seconds)} ${unit} a simulated second`,
   );
 }
 

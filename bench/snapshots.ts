@@ -48,7 +48,7 @@ export async function measureSnapshots(nodes: Nodes, seconds: number): Promise<F
       "p99 at most twice",
       many.p99Ms <= 2 * few.p99Ms,
     ),
-    finding("processor time of all nodes for a put, 1 MB and 200 MB", `${cpu(few)}, ${cpu(many)}`),
+    finding("CPU time of all nodes for a put, 1 MB and 200 MB", `${cpu(few)}, ${cpu(many)}`),
     finding("puts that failed", `${many.failed} of ${many.puts}`, "0", many.failed === 0),
     finding("longest snapshot, 200 MB", `${(many.snapshotMs / 1000).toFixed(1)} s`),
   ];

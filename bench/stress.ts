@@ -87,6 +87,6 @@ for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => 
 if (options.help) console.log(HELP);
 else {
   await main();
-  // After resets of sockets, as the proxies make them, Node 20 can stay busy for ever when it ends by itself.
+  // After resets of sockets, as the proxies make them, Node 20 can stay busy forever when it ends by itself.
   process.exit();
 }

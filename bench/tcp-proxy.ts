@@ -2,7 +2,7 @@ import { connect, createServer, type AddressInfo, type Server, type Socket } fro
 
 import type { Random } from "../runtime/index.js";
 
-/** What happens to the bytes on their way in one direction. */
+/** What happens to the bytes in flight in one direction. */
 export interface Conditions {
   /** A black hole: nothing arrives, and nobody is told. What was sent arrives when it ends, as TCP sends again. */
   isBlocked: boolean;
@@ -14,16 +14,16 @@ export interface Conditions {
 }
 
 /** One direction through the proxy. */
-interface Way extends Conditions {
+interface Direction extends Conditions {
   /** When all that was passed on has left a cable of `bytesPerSecond`. */
   freeAt: number;
 }
 
 const CLEAR: Readonly<Conditions> = { isBlocked: false, delayMs: 0, jitterMs: 0, bytesPerSecond: Infinity };
 
-/** What one direction of one connection keeps on its way; beyond that the sender has to wait, as with real buffers. */
+/** What one direction of one connection keeps in flight; beyond that the sender has to wait, as with real buffers. */
 const MAX_QUEUED_BYTES = 256 << 10;
-/** A slow link carries so many pieces a second, so that no connection waits long for another one. */
+/** A slow link sends this many chunks per second, so that no connection waits long for another one. */
 const PIECES_A_SECOND = 100;
 /** Timers are late by a few milliseconds: what a link could have carried meanwhile it carries then. */
 const LATE_MS = 20;
@@ -39,7 +39,7 @@ interface Piece {
 class Lane {
   readonly #from: Socket;
   readonly #to: Socket;
-  readonly #way: Way;
+  readonly #way: Direction;
   readonly #random: Random;
   readonly #queue: Piece[] = [];
   #queuedBytes = 0;
@@ -48,7 +48,7 @@ class Lane {
   #arrival: number | undefined;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(from: Socket, to: Socket, way: Way, random: Random) {
+  constructor(from: Socket, to: Socket, way: Direction, random: Random) {
     this.#from = from;
     this.#to = to;
     this.#way = way;
@@ -119,8 +119,8 @@ interface Connection {
 /** Stands between one program that dials and another that listens, and does to their bytes what networks do. */
 export class TcpProxy {
   /** From who dials to who listens, and back. */
-  readonly forward: Way = { ...CLEAR, freeAt: 0 };
-  readonly backward: Way = { ...CLEAR, freeAt: 0 };
+  readonly forward: Direction = { ...CLEAR, freeAt: 0 };
+  readonly backward: Direction = { ...CLEAR, freeAt: 0 };
   /** New connections are reset at once: nobody listens. */
   isRefusing = false;
   readonly #server: Server;
@@ -153,7 +153,7 @@ export class TcpProxy {
     this.backward.isBlocked = true;
   }
 
-  /** Both directions are as they should be, and what is on its way goes on. */
+  /** Both directions are as they should be, and what is in flight goes on. */
   heal(): void {
     Object.assign(this.forward, CLEAR);
     Object.assign(this.backward, CLEAR);
@@ -167,7 +167,7 @@ export class TcpProxy {
     for (const { lanes } of this.#connections) for (const lane of lanes) lane.pass();
   }
 
-  /** Every connection ends with a reset, at both sides; what was on its way is lost. */
+  /** Every connection ends with a reset, at both sides; what was in flight is lost. */
   reset(): void {
     for (const { sockets } of this.#connections) for (const socket of sockets) socket.resetAndDestroy();
     for (const caller of this.#callers) caller.resetAndDestroy();

@@ -43,11 +43,11 @@ export async function measureWatches(nodes: Nodes, seconds: number, rounds: numb
   return [
     finding(`p99 from a put to ${WATCHERS / PREFIXES} watchers, idle cluster: median of ${rounds}`, spread(idle)),
     finding(`the same, ${WATCHERS} watchers, ${CHANGES_PER_SECOND} changes a second, each to ten`, spread(busy)),
-    finding("so much longer", spread(more), `at most ${MOST_MS} ms`, percentile(more, 0.5) <= MOST_MS),
+    finding("added latency", spread(more), `at most ${MOST_MS} ms`, percentile(more, 0.5) <= MOST_MS),
     finding("seen by watchers, a second", Math.round(seen).toLocaleString("en")),
   ];
 
-  /** How long each change took to each of so many watchers. */
+  /** Measures how long each change takes to reach each of `count` watchers. */
   async function follow(count: number, perSecond: number, prefixes: number): Promise<readonly number[]> {
     const over = new AbortController();
     setMaxListeners(0, over.signal);

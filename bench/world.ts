@@ -1,5 +1,5 @@
 /**
- * What the simulated world costs on one core. Prints, best of five: an event of the bare heap, an event and a sleep in a
+ * What the simulation costs on one core. Prints, best of five: an event of the bare heap, an event and a sleep in a
  * simulation, encoding and decoding, and a complete call through a reliable network.
  */
 import { makeService, Network, Server } from "../labrpc/index.js";
@@ -23,7 +23,7 @@ const measure = (name: string, times: number, run: () => void): Promise<void> =>
     for (let i = 0; i < times; i++) run();
   });
 
-const measureWorld = (name: string, times: number, main: (runtime: SimRuntime) => Promise<void>): Promise<void> =>
+const measureSimulation = (name: string, times: number, main: (runtime: SimRuntime) => Promise<void>): Promise<void> =>
   report(name, times, (seed) => simulate({ seed }, main));
 
 const doNothing = (): void => {};
@@ -89,12 +89,12 @@ for (const [name, message] of [
   await measure(`encode ${name} (${bytes.length} bytes)`, 500_000, () => encode(message));
   await measure(`decode ${name}`, 500_000, () => decode(bytes));
 }
-await measureWorld("simulate: timers without promises", 500_000, (runtime) => timerChain(runtime, 500_000));
-await measureWorld("simulate: sleeps, 20 at a time", 500_000, (runtime) => sleepLoops(runtime, 20, 25_000));
-await measureWorld("reliable call of a heartbeat, synchronous handler", 250_000, (r) =>
+await measureSimulation("simulate: timers without promises", 500_000, (runtime) => timerChain(runtime, 500_000));
+await measureSimulation("simulate: sleeps, 20 at a time", 500_000, (runtime) => sleepLoops(runtime, 20, 25_000));
+await measureSimulation("reliable call of a heartbeat, synchronous handler", 250_000, (r) =>
   callLoops(r, 50_000, heartbeat, false),
 );
-await measureWorld("reliable call of a heartbeat, async handler", 250_000, (r) =>
+await measureSimulation("reliable call of a heartbeat, async handler", 250_000, (r) =>
   callLoops(r, 50_000, heartbeat, true),
 );
-await measureWorld("reliable call of an append of 100 bytes", 250_000, (r) => callLoops(r, 50_000, append, false));
+await measureSimulation("reliable call of an append of 100 bytes", 250_000, (r) => callLoops(r, 50_000, append, false));

@@ -1,10 +1,10 @@
 import { InvalidArgumentError, sleepOn, type Clock, type TimerHandle } from "../runtime/index.js";
 import { EventHeap, type SimEvent } from "./heap.js";
 
-/** So many events in a row may happen without any time passing; from then on each next one takes a millisecond. */
+/** Maximum chain of events at one instant. Each further event in the chain takes a millisecond. */
 export const MAX_INSTANT_CHAIN = 1000;
 
-/** The time of a simulated world. It stands still while code runs and jumps from event to event. */
+/** The time of a simulation. It stands still while code runs and jumps from event to event. */
 export class VirtualClock implements Clock {
   readonly heap = new EventHeap();
   #now = 0;
@@ -28,7 +28,7 @@ export class VirtualClock implements Clock {
       if (depth > MAX_INSTANT_CHAIN) time++;
     }
     const event: SimEvent = { time, seq: this.#seq++, depth, fn };
-    // A timer at Infinity never fires, and must not keep alive a world that waits for nothing else.
+    // A timer at Infinity never fires, and must not keep alive a simulation that waits for nothing else.
     if (!this.#stopped && time < Infinity) this.heap.push(event);
     else event.fn = null;
     return event;
@@ -49,7 +49,7 @@ export class VirtualClock implements Clock {
     this.#depth = event.depth;
   }
 
-  /** The world is over: no timer will ever fire. */
+  /** The simulation is over: no timer will ever fire. */
   stop(): void {
     this.#stopped = true;
     this.heap.clearAll();

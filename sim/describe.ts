@@ -1,6 +1,6 @@
 import type { HistoryList, HistoryStep, HistoryValue } from "./history.js";
 
-/** A text in quotes; of one longer than `longest` only the beginning and the end, where appends show. */
+/** Quotes a string. If it is longer than `longest`, only its start and its end, which shows appends, are kept. */
 export function quote(text: string | null, longest: number): string {
   if (text === null) return "absent";
   if (text.length <= longest) return JSON.stringify(text);
@@ -8,7 +8,7 @@ export function quote(text: string | null, longest: number): string {
   return `${start}..${end} (${text.length} characters)`;
 }
 
-/** The argument or answer of an operation of a history; empty where there is none. */
+/** Formats the argument or result of a history operation. Returns an empty string if there is none. */
 export function describeValue(value: HistoryValue | undefined, longest: number): string {
   if (value === undefined) return "";
   if (value === null || typeof value === "string") return quote(value, longest);
@@ -28,7 +28,7 @@ export function describeValue(value: HistoryValue | undefined, longest: number):
 const isSteps = (value: object): value is readonly HistoryStep[] => Array.isArray(value) && value.every(Array.isArray);
 const isCas = (value: object): value is readonly [string | null, string | null] => Array.isArray(value);
 
-/** Of a list so many are shown. */
+/** Maximum number of list items shown. */
 const MOST_SHOWN = 5;
 
 function describeSteps(steps: readonly HistoryStep[], longest: number): string {
@@ -50,7 +50,7 @@ function shorten(words: readonly string[]): string {
 
 const SHORTEST_QUOTE = 40;
 
-/** Any plain data in words, at most about `longest` characters: {term: 3, entries: [], data: 12 bytes}. */
+/** Formats plain data in at most about `longest` characters, for example `{term: 3, entries: [], data: 12 bytes}`. */
 export function describeData(value: unknown, longest: number): string {
   if (typeof value === "string") return quote(value, Math.max(longest, SHORTEST_QUOTE));
   if (value instanceof Uint8Array) return `${value.length} bytes`;

@@ -5,7 +5,7 @@ import timersPromises from "node:timers/promises";
 
 import { KvraftError } from "../runtime/index.js";
 
-/** Code inside a simulation asked the real world for time or chance. Code `NOT_DETERMINISTIC`. */
+/** Thrown when code in a simulation uses the real clock, timers or randomness. Code `NOT_DETERMINISTIC`. */
 export class SimulationGuardError extends KvraftError {
   constructor(name: string, instead: string) {
     super("NOT_DETERMINISTIC", `${name} inside a simulation would make its run unrepeatable; use ${instead} instead`);
@@ -118,8 +118,8 @@ let isInPlace = false;
 let isKept = false;
 
 /**
- * Makes the forbidden globals throw, until `uninstallGuard`. Worlds do this around each slice of their run, within which
- * nothing but their own code runs; so other code of the process, other worlds and the test runner never notice.
+ * Makes the nondeterministic globals throw until `uninstallGuard` is called. A simulation installs the guard around each slice
+ * of its run, in which only its own code runs, so other simulations, the test runner and the rest of the process are unaffected.
  */
 export function installGuard(): void {
   isUp = true;
@@ -142,8 +142,8 @@ export function uninstallGuard(): void {
 }
 
 /**
- * For a thread that only runs simulations, one after the other: the stubs stay in their places from now on, and between
- * two slices let everything through. To put them there each time takes as long as a hundred events.
+ * Leaves the stubs for the nondeterministic globals installed for the rest of this thread; outside a simulation they call the
+ * originals. Use it in a thread that only runs simulations: installing the stubs for each slice costs as much as 100 events.
  */
 export function keepGuard(): void {
   isKept = true;
@@ -172,7 +172,7 @@ function callerOf(stub: (...args: never[]) => unknown, depth: number): string | 
 
 function filesOf(_error: Error, frames: readonly NodeJS.CallSite[]): (string | undefined)[] {
   return frames.map((frame) => {
-    // Code that was made from a string belongs to whoever made it, and is nobody whom the guard lets through.
+    // Evaluated code is attributed to the code that created it, so the guard never exempts it.
     const file = frame.isEval() ? frame.getEvalOrigin() : frame.getFileName();
     return file === null || file === undefined || file.startsWith("node:") ? undefined : file;
   });

@@ -1,4 +1,4 @@
-/** Something that will happen. `seq` numbers all events of a world in the order in which they were scheduled. */
+/** Something that will happen. `seq` numbers all events of a simulation in the order in which they were scheduled. */
 export interface SimEvent {
   time: number;
   readonly seq: number;
@@ -45,7 +45,7 @@ export class EventHeap {
   clear(event: SimEvent): void {
     event.fn = null;
     this.#cleared++;
-    // A world with long time-outs clears most of its timers; without this the heap would keep them all until then.
+    // A simulation with long time-outs clears most of its timers; without this the heap would keep them all until then.
     if (this.#cleared > 1000 && this.#cleared * 2 > this.#events.length) this.#compact();
   }
 

@@ -1,8 +1,8 @@
 import { errorOf, isCount } from "../runtime/index.js";
 
 /**
- * What an operation does. `read` and `putif` are the versioned pair: a key's version counts its writes. No version of a key comes
- * back: one that is created after anything was deleted may begin at any version above those that it had.
+ * The kind of an operation. `read` and `putif` use versions: a key's version counts its writes. A key never reuses a version, so
+ * a key that is created after any deletion may start at any version above its earlier ones.
  */
 export type HistoryFunction =
   | "get"
@@ -19,10 +19,10 @@ export type HistoryFunction =
   | "txn"
   | "others";
 
-/** `invoke` starts an operation; the others end it. `info`: nobody knows whether it happened, or will. */
+/** `invoke` starts an operation and the other types end it. `info` means that the outcome is unknown. */
 export type HistoryEventType = "invoke" | "ok" | "fail" | "info";
 
-/** The argument or the outcome of an operation; `HistoryEvent` says which goes with which. */
+/** The argument or result of an operation. `HistoryEvent` lists the shape for each kind of operation. */
 export type HistoryValue =
   | string
   | boolean
@@ -36,22 +36,22 @@ export type HistoryValue =
   | HistoryList
   | readonly HistoryStep[];
 
-/** Which of the keys with a prefix: those behind `after`, from `from` on, and before `before`. */
+/** A range of the keys with a prefix. `after` and `before` are exclusive bounds, and `from` is inclusive. */
 export interface HistoryRange {
   readonly after?: string;
   readonly from?: string;
   readonly before?: string;
-  /** The list shows the store as it was at this revision. */
+  /** The revision at which the list reads the store. */
   readonly at?: number;
 }
 
-/** In the order of keys. A value is null where only keys were asked for. `more`: it ends before the range does. */
+/** The result of a list, in key order. Values are null in a keys-only list. `more` is true if the range has further keys. */
 export interface HistoryList {
   readonly entries: readonly (readonly [key: string, value: string | null, version: number])[];
   readonly more: boolean;
 }
 
-/** Of a transaction, as Jepsen writes them: "r" has read this value, "w" writes it. null: the key is absent. */
+/** One step of a transaction, in Jepsen's notation: "r" read the value and "w" writes it. Null means that the key is absent. */
 export type HistoryStep = readonly ["r" | "w", key: string, value: string | null];
 
 /**
@@ -59,24 +59,24 @@ export type HistoryStep = readonly ["r" | "w", key: string, value: string | null
  *
  * | f      | value of the invocation      | value of the "ok"                                               |
  * |--------|------------------------------|-----------------------------------------------------------------|
- * | get    | -                            | the text read, null where the key was absent                    |
+ * | get    | -                            | the string read, or null if the key was absent                  |
  * | put    | text                         | -                                                               |
  * | append | text                         | -                                                               |
  * | cas    | [expected, new]              | -; "fail" says that it did not swap, because of another value   |
- * | delete | -                            | whether the key existed; leave it out where that is not known   |
- * | read   | -                            | { value, version }, null where the key was absent               |
+ * | delete | -                            | whether the key existed; omit it if that is not known           |
+ * | read   | -                            | { value, version }, or null if the key was absent               |
  * | putif  | { value, version } (0 = new) | { ok, version }: the new version, or the stored one (0 = none)  |
  *
- * An answer may name the `revision` of the store that it stands for: the one that a write made, or that a read saw. Revisions count
- * the changes of the whole store from 1 on. If one answer names it, all must. Such a history may have more:
+ * A result may include the store's `revision`: the one that a write created or that a read saw. Revisions count all changes of
+ * the store, starting at 1. If one result includes a revision, all must. Such a history supports more operations:
  *
  * | f         | key    | value of the invocation   | value of the "ok"                                      |
  * |-----------|--------|---------------------------|--------------------------------------------------------|
- * | putfor    | key    | { value, ttlMs }          | -; the key may go by itself until it is written again  |
+ * | putfor    | key    | { value, ttlMs }          | -; the key may expire until it is written again        |
  * | list      | prefix | { after?, before?, at? }  | { entries: [[key, value, version], ...], more }        |
  * | deleterange | prefix | { from?, before? }        | how many keys there were                               |
  * | txn       | ""     | steps, if known by then   | [["r", key, value read], ["w", key, new value], ...]   |
- * | others    | prefix | -                         | never: somebody unrecorded writes keys with the prefix |
+ * | others    | prefix | -                         | never: an unrecorded client writes keys of the prefix  |
  *
  * The "info" of a txn has the steps that it may have carried out, unless its invocation has them.
  *
@@ -90,11 +90,11 @@ export interface HistoryEvent {
   readonly key: string;
   readonly value?: HistoryValue | undefined;
   readonly revision?: number | undefined;
-  /** Nanoseconds since any fixed moment. Events at equal times keep their order. */
+  /** Nanoseconds since an arbitrary origin. Events with equal times keep their order. */
   readonly time: number;
 }
 
-/** A history breaks the rules of its format. Code `BAD_HISTORY`; the message names the line or event, and the field. */
+/** Thrown for a malformed history. Code `BAD_HISTORY`; the message names the line or event, and the field. */
 export class HistoryError extends errorOf("BAD_HISTORY") {}
 
 const FUNCTIONS = "get put append cas delete read putif putfor list deleterange txn others".split(" ");
@@ -132,11 +132,11 @@ const INVOKED: Partial<Record<HistoryFunction, Shape>> = {
   },
   putif: {
     is: (value) => isObject(value) && isText(value["value"]) && isCount(value["version"]),
-    words: "{ value, version } with a text and a whole number, 0 = create",
+    words: "{ value, version } with a string and an integer, 0 = create",
   },
   putfor: {
     is: (value) => isObject(value) && isText(value["value"]) && isCount(value["ttlMs"]),
-    words: "{ value, ttlMs } with a text and a whole number",
+    words: "{ value, ttlMs } with a string and an integer",
   },
   list: { is: isRange, words: "{ after, before, at } with texts and a revision, or nothing" },
   deleterange: { is: isRange, words: "{ from, before } with texts, or nothing" },
@@ -144,18 +144,18 @@ const INVOKED: Partial<Record<HistoryFunction, Shape>> = {
 };
 
 const COMPLETED: Partial<Record<HistoryFunction, Shape>> = {
-  get: { is: isTextOrNull, words: "the text read, or null where the key was absent" },
+  get: { is: isTextOrNull, words: "the text read, or or null if the key was absent" },
   delete: {
     is: (value) => typeof value === "boolean" || isNothing(value),
     words: "whether the key existed, or null where that is not known",
   },
   read: {
     is: (value) => value === null || (isObject(value) && isText(value["value"]) && isCount(value["version"])),
-    words: "{ value, version }, or null where the key was absent",
+    words: "{ value, version }, or or null if the key was absent",
   },
   putif: {
     is: (value) => isObject(value) && typeof value["ok"] === "boolean" && isCount(value["version"]),
-    words: "{ ok, version } with a boolean and a whole number",
+    words: "{ ok, version } with a boolean and an integer",
   },
   list: {
     is: (value) =>
@@ -168,7 +168,7 @@ const COMPLETED: Partial<Record<HistoryFunction, Shape>> = {
   txn: { is: isSteps, words: 'a list of ["r" or "w", key, value]' },
 };
 
-/** Shows a wrong value in a message without flooding it. */
+/** Formats an invalid value for an error message, truncating it if it is long. */
 export function show(value: unknown): string {
   const text = JSON.stringify(value) ?? String(value);
   return text.length <= 60 ? text : `${text.slice(0, 57)}...`;
@@ -180,12 +180,12 @@ export function validateEvent(event: unknown, where: string): asserts event is H
     new HistoryError(`${where}: ${field} is ${show(value)}, expected ${expected}`);
   if (!isObject(event) || Array.isArray(event)) throw wrong("the event", event, "an object");
   const { process, type, f, key, value, time } = event;
-  if (!isCount(process)) throw wrong("process", process, "a whole number from 0 up");
+  if (!isCount(process)) throw wrong("process", process, "a non-negative integer");
   if (!TYPES.includes(type as string)) throw wrong("type", type, `one of ${TYPES.join(", ")}`);
   if (!FUNCTIONS.includes(f as string)) throw wrong("f", f, `one of ${FUNCTIONS.join(", ")}`);
-  if (typeof key !== "string") throw wrong("key", key, "a text");
+  if (typeof key !== "string") throw wrong("key", key, "a string");
   if (event["revision"] !== undefined && (type === "invoke" || !isCount(event["revision"]))) {
-    throw wrong("revision", event["revision"], type === "invoke" ? "none before the answer" : "a whole number");
+    throw wrong("revision", event["revision"], type === "invoke" ? "none before the answer" : "an integer");
   }
   if (!Number.isFinite(time)) throw wrong("time", time, "a number of nanoseconds");
   const shapes = type === "invoke" ? INVOKED : type === "ok" ? COMPLETED : undefined;
@@ -193,7 +193,7 @@ export function validateEvent(event: unknown, where: string): asserts event is H
   if (shape && !shape.is(value)) throw wrong(`value of ${type as string} ${f as string}`, value, shape.words);
 }
 
-/** Stands for an operation under way; hand it back to the recorder that made it. */
+/** Identifies an operation in flight. Pass it to `ok`, `fail` or `info` of the recorder that returned it. */
 export type HistoryToken = HistoryEvent & { readonly type: "invoke" };
 
 /** Who else wants to know of the operations: a RunRecorder does. */
@@ -204,11 +204,10 @@ interface OperationLog {
 }
 
 /**
- * Writes down what clients do, as a history. `clock.now()` is in milliseconds, as everywhere in this package.
+ * Records client operations as a history for `checkLinearizable`. `clock.now()` must return milliseconds.
  *
- * A caller may keep its process number for life: after an `info` the recorder goes on under a fresh number, as the
- * format asks. Tokens that are never completed count as unknown outcomes, too, but then that process must not invoke
- * again.
+ * A caller may keep its process number: after an `info` the recorder switches to a fresh number, as the format requires. An
+ * operation that is never completed also counts as an unknown outcome, but its process must not invoke again.
  */
 export class HistoryRecorder {
   readonly events: HistoryEvent[] = [];
@@ -220,7 +219,7 @@ export class HistoryRecorder {
   readonly #numbers = new Map<HistoryToken, number>();
   #fresh = 0;
 
-  /** With a RunRecorder as `log` the operations are part of the recorded run, too; process n is then client n. */
+  /** If `log` is a RunRecorder, the operations also appear in the recorded run, with process n as client n. */
   constructor(clock: { now(): number }, log?: OperationLog) {
     this.#clock = clock;
     this.#log = log;
@@ -234,17 +233,17 @@ export class HistoryRecorder {
     return event;
   }
 
-  /** `revision`: of the store, where the answer names it. */
+  /** Records that the operation succeeded. `revision` is the store revision, if the result includes one. */
   ok(token: HistoryToken, value?: HistoryValue, revision?: number): void {
     this.#complete(token, "ok", value, revision);
   }
 
-  /** It certainly did not happen; of a cas: it did not swap. */
+  /** Records that the operation definitely had no effect. For a cas, this means that the comparison failed. */
   fail(token: HistoryToken, revision?: number): void {
     this.#complete(token, "fail", token.value, revision);
   }
 
-  /** Nobody knows whether it happened, or will. `value`: the steps of a transaction. */
+  /** Records that the outcome is unknown: the operation may take effect at any later time. `value` holds a transaction's steps. */
   info(token: HistoryToken, value = token.value): void {
     this.#complete(token, "info", value);
     const caller = this.#callerOf.get(token.process) as number;

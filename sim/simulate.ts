@@ -4,7 +4,7 @@ import type { SimEvent } from "./heap.js";
 import { installGuard, uninstallGuard } from "./guard.js";
 import { Trace } from "./trace.js";
 
-/** The runtime inside a simulation. */
+/** The runtime of a simulation: a virtual clock and a seeded random source. */
 export interface SimRuntime extends Runtime {
   readonly trace: {
     /** Hash of everything that has happened so far: 16 hexadecimal digits, equal for equal runs. */
@@ -16,7 +16,7 @@ export interface SimRuntime extends Runtime {
   note(value: number): void;
 }
 
-/** What a finished simulation amounted to. */
+/** The statistics of a finished simulation. */
 export interface SimReport {
   readonly traceHash: string;
   readonly events: number;
@@ -24,40 +24,40 @@ export interface SimReport {
 }
 
 export interface SimulateOptions {
-  /** Any safe integer; the run is a function of it. */
+  /** Any safe integer. The same seed gives the same run. */
   seed: number;
-  /** Reject with SimulationTimeout when main has not settled by this virtual time. Default: no limit. */
+  /** Rejects with SimulationTimeout if `main` has not settled by this virtual time, in ms. Default: no limit. */
   limitMs?: number;
-  /** For watching a run. It does not change what happens in it. */
+  /** Pauses the run at regular intervals so that it can be observed. Pausing does not change the run. */
   pace?: Pace;
-  /** Called once when the run ends, whichever way, before the promise settles; what it throws is the rejection. */
+  /** Called once when the run ends for any reason, before the promise settles. If it throws, `simulate` rejects with that error. */
   onEnd?: (report: SimReport) => void;
 }
 
-/** Holds a world up now and then, so that a person can follow it, or end it. */
+/** Pauses a simulation at regular intervals, so that the caller can display or abort it. */
 export interface Pace {
   /** Milliseconds of virtual time between two pauses. */
   everyMs: number;
   /**
-   * Called whenever `everyMs` have passed; the world stands still until it has resolved. It runs outside the world, so it
-   * may use the real clock and timers. It may look at what is in the world, but must not change it. Where it rejects, the
-   * run ends with that error.
+   * Called every `everyMs` of virtual time. The simulation is paused until the promise resolves, and ends with the error if it
+   * rejects. The callback runs outside the simulation, so it may use the real clock and timers. It may read the simulated state,
+   * but must not change it.
    */
   pause: (virtualMs: number) => Promise<void>;
 }
 
-/** Main waits, and nothing is left that could wake it. Code `SIMULATION_DEADLOCK`; the message lists what is waiting. */
+/** Thrown when `main` is waiting and no timer is left to wake it. Code `SIMULATION_DEADLOCK`; the message lists the waiters. */
 export class SimulationDeadlock extends KvraftError {
   constructor(virtualMs: number, waiting: readonly string[]) {
     super(
       "SIMULATION_DEADLOCK",
-      `at ${virtualMs} ms main still waits, but no timer is left that could ever wake it (a simulated world cannot wait ` +
+      `at ${virtualMs} ms main still waits, but no timer is left that could ever wake it (a simulation cannot wait ` +
         `for real timers or real input and output)${listWaiting(waiting)}`,
     );
   }
 }
 
-/** Virtual time passed `limitMs` before main settled. Code `SIMULATION_TIMEOUT`; the message lists what is waiting. */
+/** Thrown when virtual time passes `limitMs` before `main` settles. Code `SIMULATION_TIMEOUT`; the message lists the waiters. */
 export class SimulationTimeout extends KvraftError {
   constructor(limitMs: number, waiting: readonly string[]) {
     super("SIMULATION_TIMEOUT", `main had not settled after ${limitMs} ms of virtual time${listWaiting(waiting)}`);
@@ -74,17 +74,23 @@ function listWaiting(waiting: readonly string[]): string {
 }
 
 /**
- * Runs `main` in a world of its own, in virtual time: while nothing runs, the clock jumps to the next timer. The run is
- * a function of `seed` alone as long as `main` takes time and chance from its `runtime` only; during the run the globals
+ * Runs `main` in a deterministic simulation with virtual time: when nothing is runnable, the clock jumps to the next timer. The run
+ * depends only on `seed`, provided that `main` takes time and randomness from its `runtime`. During the run the globals
  * that would break that (Date.now, Math.random, setTimeout, randomUUID and the like) throw a SimulationGuardError.
  *
- * - Settles as `main` settles: with its value, or with the very error it threw. An error thrown by a timer's function
- *   ends the run too. Whatever is left of the world then is dropped and never runs.
- * - Rejects with SimulationDeadlock where `main` waits and no timer is left, with SimulationTimeout at `limitMs`.
+ * - Resolves with the value of `main`, or rejects with its error. An error thrown by a timer callback
+ *   ends the run too. Remaining timers are then dropped and never run.
+ * - Rejects with SimulationDeadlock if `main` waits and no timer is left, and with SimulationTimeout at `limitMs`.
  * - Timers due at the same time run in the order in which they were set; between two events all promises settle.
  * - Code takes no time. So that a loop over a network without delay cannot keep time from passing, chains of more than
  *   1,000 events without delay, each set off by the one before, go on at one event a millisecond.
  * - Several simulations may run at once in a process; they do not affect each other.
+ *
+ * @example
+ * const nowMs = await simulate({ seed: 1 }, async ({ clock }) => {
+ *   await clock.sleep(60_000); // takes no real time
+ *   return clock.now();
+ * });
  */
 export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime) => Promise<T>): Promise<T> {
   return new Promise<T>((resolve, reject) => {
@@ -93,11 +99,11 @@ export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime
     if (options.pace && !(options.pace.everyMs > 0)) {
       throw new InvalidArgumentError(`pace.everyMs must be a positive number, not ${String(options.pace.everyMs)}`);
     }
-    const world = new Simulation(options, limitMs, main, (outcome) => {
+    const simulation = new Simulation(options, limitMs, main, (outcome) => {
       if (outcome.ok) resolve(outcome.value as T);
       else reject(outcome.error);
     });
-    world.start();
+    simulation.start();
   });
 }
 
@@ -165,7 +171,7 @@ class Simulation implements SimRuntime {
   }
 
   /**
-   * Slices of different worlds never overlap, and no foreign callback runs within one: a slice begins in a setImmediate
+   * Slices of different simulations never overlap, and no foreign callback runs within one: a slice begins in a setImmediate
    * and stays within the ticks and microtasks that follow it.
    */
   #enterSlice(): void {

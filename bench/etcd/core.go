@@ -1,5 +1,5 @@
 // The core of etcd's Raft alone, under the load of bench/core.ts: three nodes wired by function calls, storage in memory.
-// Usage: core ENTRIES TOTAL, with so many entries to each proposal and so many altogether. Prints commits a second.
+// Usage: core ENTRIES TOTAL, with ENTRIES entries per proposal and TOTAL entries in all. Prints commits per second.
 package main
 
 import (

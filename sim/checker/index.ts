@@ -3,7 +3,7 @@ import type { HistoryEvent, HistoryFunction, HistoryValue } from "../history.js"
 import { compile, isDelete, stepOf, type Step } from "./model.js";
 import { pairOperations, type Operation } from "./operations.js";
 import { keysOf } from "./store-model.js";
-import { hasRevisions, judgeRevisions, type Reason } from "./revisions.js";
+import { hasRevisions, verifyRevisions, type Reason } from "./revisions.js";
 import { Search, type Verdict } from "./search.js";
 import { Shrinker } from "./shrink.js";
 import { explain } from "./timeline.js";
@@ -13,11 +13,11 @@ export type { Reason } from "./revisions.js";
 export type { Verdict } from "./search.js";
 
 export interface CheckOptions {
-  /** Gives up after so many milliseconds of real time. By default nothing is timed and the result is deterministic. */
+  /** Maximum real time for the check, in ms. By default there is no limit and the result is deterministic. */
   timeoutMs?: number;
-  /** Gives up on a key after so many configurations; a million take about a second. Default 5,000,000. */
+  /** Maximum configurations to search per key; a million take about a second. Default: 5,000,000. */
   maxNodes?: number;
-  /** Keys that the history does not show were deleted too: any new key may begin at any version. */
+  /** Set this if keys outside the history were deleted too. A new key may then start at any version. */
   othersDelete?: boolean;
 }
 
@@ -27,13 +27,13 @@ export interface CheckedOperation {
   readonly f: HistoryFunction;
   readonly key: string;
   readonly value?: HistoryValue | undefined;
-  /** How it ended; info too where it never did. */
+  /** How the operation ended; "info" if it never completed. */
   readonly type: "ok" | "fail" | "info";
-  /** Value of the ok. */
+  /** The result, if the operation succeeded. */
   readonly result?: HistoryValue | undefined;
-  /** Of the store, where the answer names it. */
+  /** The store revision, if the result includes one. */
   readonly revision?: number | undefined;
-  /** Times in ns, as in the history. */
+  /** The time of the invocation in ns, as in the history. */
   readonly call: number;
   readonly return: number | null;
 }
@@ -42,17 +42,17 @@ export interface CheckResult {
   readonly verdict: Verdict;
   readonly operations: number;
   readonly keys: number;
-  /** Configurations tried, without those for shrinking. */
+  /** The number of configurations searched, excluding those for shrinking the counterexample. */
   readonly nodes: number;
-  /** What is wrong with a history whose answers name their revisions. */
+  /** The kind of violation, for a history whose results include revisions. */
   readonly reason?: Reason;
   /** The key that is not linearizable, or one that could not be decided. */
   readonly key?: string;
-  /** From the first call of the counterexample to the return of the operation that fits nowhere, in ns. */
+  /** The interval in ns from the counterexample's first call to the return of the operation that cannot be linearized. */
   readonly window?: { readonly from: number; readonly to: number };
   /** At most ten operations that contradict one another, in order of call. */
   readonly counterexample?: readonly CheckedOperation[];
-  /** For people: one sentence, or a timeline of the counterexample. */
+  /** A human-readable explanation: one sentence, or a timeline of the counterexample. */
   readonly explanation: string;
 }
 
@@ -111,16 +111,18 @@ function toChecked(operation: Operation): CheckedOperation {
 }
 
 function requirePositive(name: string, value: number | undefined): void {
-  if (value !== undefined && !(value > 0)) throw new InvalidArgumentError(`${name} must be more than 0, not ${value}`);
+  if (value !== undefined && !(value > 0))
+    throw new InvalidArgumentError(`${name} must be greater than 0, not ${value}`);
 }
 
 /**
- * Decides whether a history is linearizable: whether every operation can have taken effect at one moment between its
- * invocation and its completion, so that each answered what it did. Keys begin absent. Where the answers name their revisions,
- * these are the order, and operations may concern several keys. Otherwise keys are independent, and an order is searched for each.
+ * Checks whether a history is linearizable: whether each operation can take effect atomically between its invocation and its
+ * completion and return the recorded result. All keys start absent. If the results include revisions, those define the order,
+ * and operations may span several keys. Otherwise keys are independent, and the checker searches for an order for each key.
  *
- * Unless `timeoutMs` is given no clock is read and the same history always gives the same result. Throws a HistoryError
- * (code `BAD_HISTORY`) for a malformed history.
+ * Without `timeoutMs` the checker reads no clock, and the same history always gives the same result.
+ *
+ * @throws HistoryError (code `BAD_HISTORY`) if the history is malformed.
  */
 export function checkLinearizable(history: readonly HistoryEvent[], options: CheckOptions = {}): CheckResult {
   const { timeoutMs, maxNodes = DEFAULT_MAX_NODES } = options;
@@ -166,7 +168,7 @@ function checkRevisions(
   isExpired: (() => boolean) | undefined,
 ): CheckResult {
   const keys = new Set(operations.flatMap((operation) => keysOf(operation))).size;
-  const { operations: shown, ...judgement } = judgeRevisions(operations, maxNodes, isExpired);
+  const { operations: shown, ...judgement } = verifyRevisions(operations, maxNodes, isExpired);
   const counts = { operations: operations.length, keys };
   if (shown === undefined) return { ...judgement, ...counts };
   const counterexample = shown.map(toChecked);

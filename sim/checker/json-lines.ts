@@ -1,7 +1,7 @@
 import { HistoryError, show, validateEvent, type HistoryEvent } from "../history.js";
 import { pairOperations } from "./operations.js";
 
-/** The history as JSON lines, one event a line, each line ended. */
+/** Serializes a history as JSON Lines: one event per line, each ending in a newline. */
 export function toJsonLines(history: readonly HistoryEvent[]): string {
   let text = "";
   for (const event of history) text += `${JSON.stringify(event)}\n`;
@@ -9,8 +9,8 @@ export function toJsonLines(history: readonly HistoryEvent[]): string {
 }
 
 /**
- * Reads a history from JSON lines; blank lines are passed over. Throws a HistoryError that names the line and the field
- * where a line is no well-formed event, or does not pair up with the events before it.
+ * Parses a history from JSON Lines, skipping blank lines. Throws a HistoryError that names the line and the field if an event is
+ * malformed or does not match the events before it.
  */
 export function parseHistory(text: string): HistoryEvent[] {
   const events: HistoryEvent[] = [];

@@ -120,7 +120,7 @@ export interface Beginning {
  * The states of one key as small numbers. Without versioned steps a state is a value. With them it is a pair of value
  * and version, where all versions that nothing mentions any more count as one.
  *
- * The version of a key that was created after deletes is open: at least so much. The first step that tells it settles it. That of
+ * The version of a key that was created after deletes is only a lower bound. The first step that reports it fixes it. That of
  * an absent key is the highest that it had: the next one is above it.
  */
 export class States {

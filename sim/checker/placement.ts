@@ -4,7 +4,7 @@ import { LinkedLists } from "./lists.js";
 import { countsVersions, isPure, READ, READ_VERSION, REMOVE, SWAP, WRITE, type Problem } from "./model.js";
 import { NEVER } from "./operations.js";
 
-/** So many optional steps at most are compared as sets: each costs every remembered configuration a bit. */
+/** Maximum number of optional steps that are compared as sets. Each adds a bit to every memoized configuration. */
 const MAX_BITS = 512;
 
 // Which of the lists by return a step is in.

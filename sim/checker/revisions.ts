@@ -43,7 +43,7 @@ export function hasRevisions(operations: readonly Operation[]): boolean {
   }
   const needy = operations.find(({ f }) => NEEDS_REVISIONS.includes(f));
   if (needy !== undefined && silent !== undefined) {
-    throw new HistoryError(`${placeOf(needy)} can be judged only where the answers name their revisions`);
+    throw new HistoryError(`${placeOf(needy)} can be checked only if the results include revisions`);
   }
   const vague = operations.find(({ f, outcome, input, output }) => {
     return f === "txn" && (outcome === "info" || outcome === "missing") && (output ?? input ?? null) === null;
@@ -58,7 +58,7 @@ export function hasRevisions(operations: readonly Operation[]): boolean {
  * Judges a history by its revisions: they are the order in which everything happened, so it is enough to look whether that order
  * respects real time, and to carry it out.
  */
-export function judgeRevisions(
+export function verifyRevisions(
   operations: readonly Operation[],
   maxNodes: number,
   isExpired: (() => boolean) | undefined,
@@ -90,7 +90,7 @@ function withoutOthers(operations: readonly Operation[]): readonly Operation[] {
     }
     const isNear = f === "deleterange" && prefixes.some((prefix) => prefix.startsWith(key) || key.startsWith(prefix));
     if (f !== "others" && f !== "list" && (isNear || keysOf(operation).some(isTheirs))) {
-      throw new HistoryError(`${placeOf(operation)} is about keys that others write, so its answer cannot be judged`);
+      throw new HistoryError(`${placeOf(operation)} is about keys that others write, so its result cannot be checked`);
     }
     return operation;
   });

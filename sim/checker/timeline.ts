@@ -49,7 +49,7 @@ export function timeline(operations: readonly Operation[], noteOf: (operation: O
   });
 }
 
-/** The counterexample as a text that a person can read. */
+/** Formats the counterexample as a human-readable timeline. */
 export function explain(key: string, example: Counterexample): string {
   const operations = example.steps.map((step) => step.operation);
   const { anchor, culprit } = example;

@@ -21,7 +21,7 @@ function commonLength(a: string, b: string): number {
  * The values that a key can hold, as small numbers.
  *
  * Only what somebody observes matters, so a value is a position in the radix tree of the observed texts: appending walks
- * down, "can become" is "lies above", and every value outside the tree is DEAD, for ever until it is overwritten. No
+ * down, "can become" is "lies above", and every value outside the tree is DEAD, forever until it is overwritten. No
  * value is ever concatenated, and equal values have equal ids, however they came about.
  *
  * First every observed text is added, then the tree is frozen, then values are located.
@@ -45,7 +45,7 @@ export class ValueTree {
   readonly #ids = new Map<number, number>();
   #depthLimit = 1;
 
-  /** Adds a text that somebody observes. */
+  /** Adds a string that an operation observed. */
   add(text: string): void {
     const matched = this.#descend(text);
     if (matched === text.length) return;

@@ -4,33 +4,32 @@ interface Timer {
   /** When it is due, by this clock. */
   readonly at: number;
   fn: (() => void) | null;
-  /** In the world's clock; null for a time that never comes. */
+  /** In the simulation's clock; null for a time that never comes. */
   handle: TimerHandle | null;
 }
 
 /**
- * The clock of one machine. It may run at another rate than the world's and jump; for the process it never goes back: where
- * it is set back, it stands still until it has caught up. Each life of a process gets a view of its own, whose timers end
- * with it.
+ * The clock of one machine. It may drift and jump relative to virtual time, but a process sees it as monotonic: after a backward
+ * jump it stands still until it has caught up. Each boot gets its own view, whose timers are cancelled when that boot ends.
  */
 export class MachineClock {
-  readonly #world: Clock;
+  readonly #simClock: Clock;
   readonly #gate: (act: () => void) => void;
   readonly #processor: { readonly busyMs: number } | null;
   #rate = 1;
-  #baseWorld = 0;
+  #baseSimMs = 0;
   #base = 0;
-  /** The latest time that was shown to this life. */
+  /** The latest time that was shown to this boot. */
   #floor = 0;
-  #life = 0;
+  #boot = 0;
   readonly #timers = new Set<Timer>();
 
   /**
-   * What comes due goes through `gate`, which may hold it back. The world's time stands still while code runs; whoever looks at
-   * this clock sees how long the `processor` has worked.
+   * Timer callbacks pass through `gate`, which may delay them. Virtual time stands still while code runs, so this clock adds the
+   * time for which `processor` has been busy.
    */
-  constructor(world: Clock, gate: (act: () => void) => void, processor: { readonly busyMs: number } | null = null) {
-    this.#world = world;
+  constructor(simClock: Clock, gate: (act: () => void) => void, processor: { readonly busyMs: number } | null = null) {
+    this.#simClock = simClock;
     this.#gate = gate;
     this.#processor = processor;
   }
@@ -45,48 +44,48 @@ export class MachineClock {
     return this.#rate;
   }
 
-  /** Goes on at another rate, and at once by so much ahead (or back). */
+  /** Sets the clock's rate and makes it jump by `jumpMs`, backward if that is negative. */
   change(rate: number, jumpMs: number): void {
     this.#base = this.#linear() + jumpMs;
-    this.#baseWorld = this.#world.now();
+    this.#baseSimMs = this.#simClock.now();
     this.#rate = rate;
     for (const timer of this.#timers) {
-      if (timer.handle !== null) this.#world.clearTimeout(timer.handle);
+      if (timer.handle !== null) this.#simClock.clearTimeout(timer.handle);
       this.#schedule(timer);
     }
   }
 
-  /** The clock of a new life. */
+  /** Returns the clock for a new boot. */
   beginLife(): Clock {
     this.endLife();
     this.#floor = 0;
-    const life = this.#life;
+    const boot = this.#boot;
     const clock: Clock = {
       now: () => this.now(),
-      setTimeout: (fn, ms) => this.#set(life, fn, ms),
+      setTimeout: (fn, ms) => this.#set(boot, fn, ms),
       clearTimeout: (handle) => this.#clear(handle as Timer),
       sleep: (ms, signal) => sleepOn(clock, ms, signal),
     };
     return clock;
   }
 
-  /** No timer of this life ever comes due. */
+  /** Cancels all timers of the current boot. */
   endLife(): void {
-    this.#life++;
+    this.#boot++;
     for (const timer of this.#timers) {
       timer.fn = null;
-      if (timer.handle !== null) this.#world.clearTimeout(timer.handle);
+      if (timer.handle !== null) this.#simClock.clearTimeout(timer.handle);
     }
     this.#timers.clear();
   }
 
   #linear(): number {
-    return this.#base + (this.#world.now() - this.#baseWorld) * this.#rate;
+    return this.#base + (this.#simClock.now() - this.#baseSimMs) * this.#rate;
   }
 
-  #set(life: number, fn: () => void, ms: number): TimerHandle {
+  #set(boot: number, fn: () => void, ms: number): TimerHandle {
     const timer: Timer = { at: this.now() + (ms > 0 ? ms : 0), fn, handle: null };
-    if (life !== this.#life || timer.at === Infinity) return timer;
+    if (boot !== this.#boot || timer.at === Infinity) return timer;
     this.#timers.add(timer);
     this.#schedule(timer);
     return timer;
@@ -94,7 +93,7 @@ export class MachineClock {
 
   #schedule(timer: Timer): void {
     const delayMs = (timer.at - this.#linear()) / this.#rate;
-    timer.handle = this.#world.setTimeout(() => this.#gate(() => this.#fire(timer)), delayMs);
+    timer.handle = this.#simClock.setTimeout(() => this.#gate(() => this.#fire(timer)), delayMs);
   }
 
   #fire(timer: Timer): void {
@@ -111,6 +110,6 @@ export class MachineClock {
     if (timer.fn === null) return;
     timer.fn = null;
     this.#timers.delete(timer);
-    if (timer.handle !== null) this.#world.clearTimeout(timer.handle);
+    if (timer.handle !== null) this.#simClock.clearTimeout(timer.handle);
   }
 }

@@ -2,12 +2,12 @@ import type { ClientEnd } from "../../labrpc/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import { LinkNetwork, type Host, type Link, type LinkConditions, type NetObserver } from "../net/index.js";
 import { MessageRecorder, type RunRecorder } from "../record/index.js";
-import { clientName, Machine, serverName, type Process, type Room } from "./machine.js";
+import { clientName, Machine, serverName, type Process, type MachineContext } from "./machine.js";
 
 /** Both ends of one direction between two servers. */
 type Direction = readonly [from: number, to: number];
 
-/** Servers, numbered from 0, and clients on one network. */
+/** A simulated cluster: servers, numbered from 0, and their clients on one network. */
 export class Cluster<M extends Machine = Machine> {
   readonly network: LinkNetwork;
   readonly machines: readonly M[];
@@ -25,7 +25,7 @@ export class Cluster<M extends Machine = Machine> {
     return this.network.link(serverName(from), serverName(to));
   }
 
-  /** Nothing gets through in these directions, until each cut is healed. */
+  /** Cuts the given directed links. A link drops all messages until each of its cuts has been healed. */
   cut(ways: readonly Direction[]): void {
     for (const [from, to] of ways) this.link(from, to).cut();
   }
@@ -39,7 +39,7 @@ export class Cluster<M extends Machine = Machine> {
     return this.linksOf(server);
   }
 
-  /** All directions between `server` and the others. */
+  /** Returns the directed links between `server` and every other server, in both directions. */
   linksOf(server: number): Direction[] {
     return this.machines.flatMap(({ number }): Direction[] => {
       if (number === server) return [];
@@ -54,12 +54,12 @@ export class Cluster<M extends Machine = Machine> {
     return this.network.host(clientName(client));
   }
 
-  /** What a client calls the servers by, in their order. */
+  /** Returns a client's RPC endpoints, indexed by server number. */
   clientEnds(client: number): ClientEnd[] {
     return this.machines.map(({ host }) => this.client(client).end(host.name));
   }
 
-  /** Both directions between a client and a server. */
+  /** Returns the two directed links between a client and a server. */
   clientLinks(client: number, server: number): Link[] {
     const { host } = this.machine(server);
     return [this.client(client).linkTo(host), host.linkTo(this.client(client))];
@@ -68,29 +68,29 @@ export class Cluster<M extends Machine = Machine> {
 
 export interface ClusterOptions {
   readonly servers: number;
-  /** What messages meet. Default: a quiet network. */
+  /** The latency, loss and other conditions of the links. Default: `quietConditions`. */
   readonly conditions?: Partial<LinkConditions>;
-  /** How long disks take. Default: no time. */
-  readonly disk?: Room["disk"];
-  /** How fast programs encode and decode messages. Default: it takes no time. */
-  readonly processor?: Room["processor"];
+  /** The latency of the disks. Default: zero. */
+  readonly disk?: MachineContext["disk"];
+  /** The speed at which machines encode and decode messages. Default: unlimited. */
+  readonly processor?: MachineContext["processor"];
   readonly observer?: NetObserver;
-  /** Writes down every message, and how machines stop and start. */
+  /** Records every message and every start and stop of a machine. */
   readonly recorder?: RunRecorder;
-  /** What each server does whenever it starts: now, and after each crash, with what is on its disk then. */
+  /** The server program. It runs at the start and after each restart, with the data that survived on the disk. */
   readonly run: (process: Process) => unknown;
 }
 
 /**
- * Starts a simulated cluster of any service. Its machines crash, lose power, sleep, and have clocks and disks that can be
- * disturbed; its links can be cut.
+ * Starts a simulated cluster that runs any service. A test can crash, power off and pause its machines, inject clock and disk
+ * faults, and cut links.
  */
 export function startCluster(runtime: Runtime, options: ClusterOptions): Cluster {
   const { servers, conditions = {}, disk = {}, recorder, processor, run } = options;
   const { observer = recorder ? new MessageRecorder(recorder) : {} } = options;
   const network = new LinkNetwork(runtime, { conditions, observer });
-  const room = { runtime, network, servers, disk, processor };
-  const cluster = new Cluster(network, servers, (server) => new ProgramMachine(server, room, run, recorder));
+  const context = { runtime, network, servers, disk, processor };
+  const cluster = new Cluster(network, servers, (server) => new ProgramMachine(server, context, run, recorder));
   for (const machine of cluster.machines) machine.start();
   return cluster;
 }
@@ -99,8 +99,13 @@ class ProgramMachine extends Machine {
   readonly #program: ClusterOptions["run"];
   readonly #recorder: RunRecorder | undefined;
 
-  constructor(number: number, room: Room, program: ClusterOptions["run"], recorder: RunRecorder | undefined) {
-    super(number, room);
+  constructor(
+    number: number,
+    context: MachineContext,
+    program: ClusterOptions["run"],
+    recorder: RunRecorder | undefined,
+  ) {
+    super(number, context);
     this.#program = program;
     this.#recorder = recorder;
   }

@@ -6,55 +6,57 @@ import { MachineClock } from "./clock.js";
 import { Processor, type ProcessorSpeed } from "./processor.js";
 
 /**
- * One life of a program: a clock, chance, a disk and a network of its own. Whatever is left of it when its machine
- * crashes never runs, never writes and is never heard.
+ * One boot of a program, with its own clock, random source, disk and network. After its machine crashes, the process runs no
+ * more callbacks, writes nothing and sends nothing.
  */
 export interface Process extends Runtime {
-  /** The number of its machine. */
+  /** The number of the machine. */
   readonly me: number;
-  /** Counts the lives on this machine, from 1. */
+  /** Identifies this boot. It starts at 1 and grows with every restart of the machine. */
+  readonly boot: number;
+  /** @deprecated Use `boot`. */
   readonly life: number;
   readonly disk: Disk;
-  /** TCP to all other machines, by their names. */
+  /** TCP connections to the other machines, addressed by host name. */
   readonly sockets: Sockets;
-  /** Channels to all servers, itself included, by number. */
+  /** RPC endpoints of all servers, including this one, indexed by server number. */
   readonly servers: readonly ClientEnd[];
-  /** Requests reach these services from now on. */
+  /** Starts serving requests with these services. */
   serve(...services: Service[]): void;
 }
 
-/** The names of hosts in the network. */
+/** Returns the host name of a server, such as "s0". */
 export const serverName = (server: number): string => `s${server}`;
 export const clientName = (client: number): string => `c${client}`;
 
-/** Where machines stand. */
-export interface Room {
+/** The environment that the machines of a cluster share. */
+export interface MachineContext {
   readonly runtime: Runtime;
   readonly network: LinkNetwork;
-  /** How many there are. */
+  /** The number of servers. */
   readonly servers: number;
-  /** How long their disks take. Default: no time. */
+  /** The latency of the disks. Default: zero. */
   readonly disk?: Partial<DiskTimes> & DiskShape;
-  /** Default: their programs take no time. */
+  /** The CPU speed. Default: unlimited. */
   readonly processor?: ProcessorSpeed | undefined;
 }
 
 type DiskShape = Pick<SimDiskOptions, "blockBytes" | "bytesPerMs" | "writesSynced">;
 
-/** A computer with a clock, a disk and a link to the network, on which a program runs, or does not. */
+/** A simulated machine with a clock, a disk and a network host. It runs at most one process at a time. */
 export abstract class Machine {
   readonly number: number;
   readonly host: Host;
   readonly disk: SimDisk;
   readonly timing: DiskTiming;
   readonly clock: MachineClock;
-  /** Counts the lives. Nothing of an earlier one has any effect. */
-  life = 0;
-  /** The program is running. */
+  /** Grows with every start and crash. Callbacks of an earlier boot have no effect. */
+  boot = 0;
+  /** Whether the program is running. */
   isOn = false;
   isPaused = false;
   protected readonly runtime: Runtime;
-  /** Null: what its program does takes no time. */
+  /** The CPU model, or null if the program takes no CPU time. */
   protected readonly processor: Processor | null;
   readonly #servers: number;
   readonly #random: Random;
@@ -66,7 +68,7 @@ export abstract class Machine {
   readonly #gate: ((act: () => void) => void) | null;
   #pauses = 0;
 
-  constructor(number: number, { runtime, network, servers, disk = {}, processor }: Room) {
+  constructor(number: number, { runtime, network, servers, disk = {}, processor }: MachineContext) {
     this.number = number;
     this.runtime = runtime;
     this.#servers = servers;
@@ -92,14 +94,24 @@ export abstract class Machine {
     );
   }
 
-  /** The program: called whenever the machine starts. */
+  /** @deprecated Use `boot`. */
+  get life(): number {
+    return this.boot;
+  }
+
+  /** @deprecated Use `boot`. */
+  set life(boot: number) {
+    this.boot = boot;
+  }
+
+  /** Runs the program. Called each time the machine starts. */
   protected abstract run(process: Process): void;
 
-  /** Starts the program on what its earlier lives have left on the disk. Nothing happens where it runs. */
+  /** Starts the program with the data that earlier boots left on the disk. Does nothing if the program is running. */
   start(): void {
     if (this.isOn) return;
     this.isOn = true;
-    const life = ++this.life;
+    const boot = ++this.boot;
     const { host } = this;
     host.isDark = false;
     const clock = this.clock.beginLife();
@@ -107,22 +119,23 @@ export abstract class Machine {
       clock,
       // Behind all that waits for the processor by then.
       atTurnEnd: (fn) => void clock.setTimeout(fn, 0),
-      random: forkRandom(this.#random, `life ${life}`),
+      random: forkRandom(this.#random, `life ${boot}`),
       me: this.number,
-      life,
+      boot,
+      life: boot,
       disk: this.disk.mount(),
       sockets: socketsOf(host),
       servers: Array.from({ length: this.#servers }, (_, to) => host.end(serverName(to))),
       serve: (...services) => {
-        if (this.life === life) host.serve(new Server(...services));
+        if (this.boot === boot) host.serve(new Server(...services));
       },
     });
   }
 
-  /** The program is gone in the midst of whatever it does; `power`: with all that the disk had not synced. */
+  /** Kills the program immediately. If `power` is true, the machine also loses power, and unsynced writes may be lost. */
   crash(power: boolean): void {
     if (!this.isOn) return;
-    this.life++;
+    this.boot++;
     this.isOn = false;
     this.clock.endLife();
     this.host.crash(power);
@@ -132,7 +145,7 @@ export abstract class Machine {
     else this.disk.killProcess();
   }
 
-  /** The program sleeps: its timers, messages and disk completions wait for it, until as many calls of `resume`. */
+  /** Pauses the program. Its timers, messages and disk completions wait until each `pause` has been matched by a `resume`. */
   pause(): void {
     this.#pauses++;
     if (this.isPaused || !this.isOn) return;
@@ -143,13 +156,13 @@ export abstract class Machine {
   resume(): void {
     if (this.#pauses > 0) this.#pauses--;
     if (this.#pauses > 0 || !this.isPaused) return;
-    // Node looks at timers first, then at what has arrived; but where in that circle it slept is chance.
+    // Node looks at timers first, then at what has arrived; but the phase in which it was paused is random.
     const order = this.#random.next() < 0.5 ? [...this.#due, ...this.#waiting] : [...this.#waiting, ...this.#due];
     this.#wake();
-    const { life } = this;
+    const { boot } = this;
     for (const act of order) {
       this.runtime.clock.setTimeout(() => {
-        if (this.life === life) act();
+        if (this.boot === boot) act();
       }, 0);
     }
   }

@@ -1,9 +1,9 @@
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import type { Computer } from "../net/index.js";
 
-/** How fast a machine computes. */
+/** The CPU speed of a machine. */
 export interface ProcessorSpeed {
-  /** Bytes that it encodes, decodes or copies in a millisecond. */
+  /** Bytes encoded, decoded or copied per millisecond. */
   readonly bytesPerMs: number;
 }
 
@@ -11,8 +11,8 @@ export interface ProcessorSpeed {
 const LEAST_MS = 0.5;
 
 /**
- * The one thread of a machine. Code runs at one instant of virtual time; the time that it would have taken passes afterwards,
- * and whatever reaches the machine meanwhile waits for its turn.
+ * Models a machine's single thread. Code runs at one instant of virtual time and its CPU time passes afterwards. Events that
+ * reach the machine in the meantime are queued.
  */
 export class Processor implements Computer {
   readonly #clock: Clock;
@@ -35,7 +35,7 @@ export class Processor implements Computer {
     this.work(bytes / this.#bytesPerMs);
   }
 
-  /** What runs now takes so long. */
+  /** Charges `ms` of CPU time to the code that is running. */
   work(ms: number): void {
     this.#owedMs += ms;
     if (this.#owedMs < LEAST_MS) return;
@@ -43,14 +43,14 @@ export class Processor implements Computer {
     this.#owedMs = 0;
   }
 
-  /** Runs `act` at once, or in its turn. */
+  /** Runs `act` immediately if the CPU is idle, and queues it otherwise. */
   run(act: () => void): void {
     if (this.#waiting.length === 0 && this.busyMs === 0) return act();
     this.#waiting.push(act);
     this.#timer ??= this.#clock.setTimeout(this.#next, this.busyMs);
   }
 
-  /** The program is gone, and its work with it. */
+  /** Drops the queued work after a crash. */
   clear(): void {
     this.#freeAt = 0;
     this.#owedMs = 0;

@@ -12,31 +12,31 @@ import { Pipe } from "../net/index.js";
 import { Inode, type Change } from "./file.js";
 
 export interface SimDiskOptions {
-  /** How long an operation takes, between these, in milliseconds of the runtime's clock. Default [0, 0]: no time. */
+  /** The range of an operation's latency, in ms of the runtime's clock. Default: [0, 0]. */
   latencyMs?: readonly [min: number, max: number];
-  /** Instead: how long the next operation of this kind takes, in milliseconds. */
+  /** Returns the latency of the next operation in ms. Overrides `latencyMs`. */
   latency?: (operation: DiskOperation) => number;
-  /** What a large write falls into where the power loss does not treat it as one. Default 4096. */
+  /** The size of the blocks into which a power loss may tear a large write. Default: 4096. */
   blockBytes?: number;
-  /** Bandwidth, which all reads and writes under way share. Default: no limit. */
+  /** The bandwidth that all reads and writes in flight share. Default: no limit. */
   bytesPerMs?: number;
-  /** Files offer `writeSynced`, as those of a Linux server do. */
+  /** Whether files offer `writeSynced`, as they do on Linux. */
   writesSynced?: boolean;
-  /** Every completion goes through here; held back, a process sleeps through it. What it stands for has happened. */
+  /** Intercepts every completion, so that it can be delayed while the process is paused. The operation has already taken effect. */
   gate?: (complete: () => void) => void;
 }
 
 export type DiskOperation = "read" | "write" | "sync" | "names";
 
-/** What goes wrong while the power is on. May be changed at any time. */
+/** Faults that a disk injects while it has power. They may be changed at any time. */
 export interface SimDiskFaults {
-  /** Bytes that fit; a write beyond takes what fits, and then fails with ENOSPC. */
+  /** The disk's capacity. A write that exceeds it stores what fits and then fails with ENOSPC. */
   capacityBytes: number;
-  /** The chance that a sync of a file fails with EIO. What was to be synced may or may not be durable, for ever. */
+  /** The probability that a file sync fails with EIO. The affected data may or may not ever become durable. */
   syncErrorRate: number;
-  /** The chance that a write fails with EIO, having done nothing. */
+  /** The probability that a write fails with EIO and has no effect. */
   writeErrorRate: number;
-  /** The chance that a write takes only a part of its bytes. */
+  /** The probability of a short write, which stores only some of its bytes. */
   shortWriteRate: number;
 }
 
@@ -57,11 +57,12 @@ const WHOLE = 0.6;
 const TORN = 0.85;
 
 /**
- * The disk of one simulated machine. What is written is seen at once, and durable after a sync; names are durable after a
- * sync of their directory. When the power goes, each change that is not durable is dropped (30 %), done (30 %), done in
- * its first part (25 %), or only makes the file longer, by zeros (15 %), independently of the others, so also the later one without the
- * earlier; a directory keeps its old names, has the new ones, or some of the changes. Operations that are on their way
- * then never end: to their process they do not, for it is dead.
+ * The disk of one simulated machine. A write is visible immediately and durable after a sync. A directory entry is durable after
+ * a sync of its directory.
+ *
+ * On power loss, each unsynced change is dropped (30 %), kept (30 %), torn after a prefix (25 %), or only extends the file with
+ * zeros (15 %). The changes are independent, so a later one may survive without an earlier one. A directory keeps none, some or
+ * all of its unsynced changes. Operations in flight never complete, because their process is dead.
  */
 export class SimDisk {
   readonly faults: SimDiskFaults = { capacityBytes: Infinity, syncErrorRate: 0, writeErrorRate: 0, shortWriteRate: 0 };
@@ -74,8 +75,8 @@ export class SimDisk {
   readonly #writesSynced: boolean;
   readonly #directories = new Map<string, SimDirectory>();
   readonly #locked = new Set<string>();
-  /** Counts power losses. Operations of an earlier life do nothing and never end. */
-  #life = 0;
+  /** Counts power losses. Operations of an earlier boot do nothing and never end. */
+  #boot = 0;
   #operations = 0;
   #endAt = Infinity;
   #end: () => void = () => {};
@@ -96,12 +97,12 @@ export class SimDisk {
     this.#writesSynced = options.writesSynced ?? false;
   }
 
-  /** How many operations there have been. */
+  /** The number of operations so far. */
   get operations(): number {
     return this.#operations;
   }
 
-  /** At the `count`-th operation from now, in its midst, the power goes or the process is killed; then `then` is called. */
+  /** Cuts the power or kills the process during the `count`-th operation from now, and calls `then` afterwards. */
   endLifeAfter(count: number, how: "losePower" | "killProcess", then: () => void): void {
     const end = (): void => {
       this[how]();
@@ -111,7 +112,7 @@ export class SimDisk {
     this.#end = end;
   }
 
-  /** The power goes, and comes back: what the next process finds is decided now. */
+  /** Simulates a power loss, and decides which unsynced changes the next process will find. */
   losePower(): void {
     this.killProcess();
     const inodes = new Set<Inode>();
@@ -122,20 +123,20 @@ export class SimDisk {
     for (const inode of inodes) this.#loseContent(inode);
   }
 
-  /** The process dies, but not the machine: what was written is still seen, synced or not. */
+  /** Simulates a process crash without a power loss. All writes stay visible, whether or not they were synced. */
   killProcess(): void {
-    this.#life++;
+    this.#boot++;
     this.#endAt = Infinity;
     this.#locked.clear();
     this.#pipe.clear();
   }
 
-  /** The names in a directory; none where there is no such directory. */
+  /** Returns the names in a directory, or an empty array if the directory does not exist. */
   names(directory: string): string[] {
     return [...(this.#directories.get(directory)?.seen.keys() ?? [])];
   }
 
-  /** Somebody else than the program removes a file or a directory with all that is in it, for good. */
+  /** Durably removes a file or a directory tree, as an operator might do by accident. */
   lose(path: string): void {
     for (const name of [...this.#directories.keys()]) {
       if (name === path || name.startsWith(`${path}/`)) this.#directories.delete(name);
@@ -149,26 +150,26 @@ export class SimDisk {
     parent.pending = [];
   }
 
-  /** Damage: flips one bit of what is stored. */
+  /** Corrupts a file by flipping one stored bit. */
   flipBit(path: string, position: number, bit: number): void {
     const inode = this.#inode(path);
     inode.durable.flipBit(position, bit);
     inode.seen.flipBit(position, bit);
   }
 
-  /** The disk as the process sees it that starts now. When the power goes or the process is killed, it sees no more. */
+  /** Returns the disk for a process that is starting. The handle stops working after a power loss or a kill. */
   mount(): Disk {
-    const life = this.#life;
-    const act = <T>(begin: () => T): Promise<T> => this.#operation(life, "names", begin);
+    const boot = this.#boot;
+    const act = <T>(begin: () => T): Promise<T> => this.#operation(boot, "names", begin);
     return {
       makeDirectory: (path) => act(() => this.#makeDirectory(path)),
       list: (directory) => act(() => this.#list(directory)),
-      read: (path) => this.#operation(life, "read", () => this.#inode(path).seen.copy(), undefined, sizeOfContent),
-      open: (path, mode) => act(() => this.#open(path, mode, life)),
+      read: (path) => this.#operation(boot, "read", () => this.#inode(path).seen.copy(), undefined, sizeOfContent),
+      open: (path, mode) => act(() => this.#open(path, mode, boot)),
       rename: (from, to) => act(() => this.#rename(from, to)),
       remove: (path) => act(() => this.#remove(path)),
-      syncDirectory: (path) => this.#syncDirectory(path, life),
-      lock: (directory) => act(() => this.#lock(directory, life)),
+      syncDirectory: (path) => this.#syncDirectory(path, boot),
+      lock: (directory) => act(() => this.#lock(directory, boot)),
     };
   }
 
@@ -187,13 +188,13 @@ export class SimDisk {
     return [...this.#directory(path).seen.keys(), ...names];
   }
 
-  #open(path: string, mode: "create" | "existing" | "read", life: number): DiskFile {
+  #open(path: string, mode: "create" | "existing" | "read", boot: number): DiskFile {
     if (mode === "create") {
       const [directory, name] = this.#split(path);
       const inode = new Inode();
       changeNames(directory, (names) => names.set(name, inode));
     }
-    return this.#file(this.#inode(path), life);
+    return this.#file(this.#inode(path), boot);
   }
 
   #rename(from: string, to: string): void {
@@ -212,11 +213,11 @@ export class SimDisk {
     changeNames(directory, (names) => names.delete(name));
   }
 
-  #syncDirectory(path: string, life: number): Promise<void> {
+  #syncDirectory(path: string, boot: number): Promise<void> {
     let directory: SimDirectory;
     let count: number;
     return this.#operation(
-      life,
+      boot,
       "sync",
       () => {
         directory = this.#directory(path);
@@ -228,12 +229,12 @@ export class SimDisk {
     );
   }
 
-  #lock(directory: string, life: number): DiskLock {
-    if (this.#locked.has(directory)) throw new DirectoryLockedError(directory, life);
+  #lock(directory: string, boot: number): DiskLock {
+    if (this.#locked.has(directory)) throw new DirectoryLockedError(directory, boot);
     this.#locked.add(directory);
     return {
       release: async () => {
-        if (life === this.#life) this.#locked.delete(directory);
+        if (boot === this.#boot) this.#locked.delete(directory);
       },
     };
   }
@@ -258,21 +259,21 @@ export class SimDisk {
 
   // ---- files --------------------------------------------------------------------------------------------------------------
 
-  #file(inode: Inode, life: number): DiskFile {
+  #file(inode: Inode, boot: number): DiskFile {
     return {
-      size: () => this.#operation(life, "names", () => inode.seen.size),
+      size: () => this.#operation(boot, "names", () => inode.seen.size),
       read: (position, length) => {
         const begin = (): Uint8Array => inode.seen.copy(position, position + length);
-        return this.#operation(life, "read", begin, undefined, sizeOfContent);
+        return this.#operation(boot, "read", begin, undefined, sizeOfContent);
       },
       write: (bytes, position) =>
-        this.#operation(life, "write", () => this.#write(inode, bytes, position), undefined, asIs),
+        this.#operation(boot, "write", () => this.#write(inode, bytes, position), undefined, asIs),
       ...(this.#writesSynced && {
-        writeSynced: (bytes: Uint8Array, position: number) => this.#writeAndSync(inode, bytes, position, life),
+        writeSynced: (bytes: Uint8Array, position: number) => this.#writeAndSync(inode, bytes, position, boot),
       }),
-      sync: () => this.#sync(inode, life),
-      truncate: (size) => this.#operation(life, "write", () => inode.change({ kind: "truncate", size })),
-      close: () => this.#operation(life, "names", () => {}),
+      sync: () => this.#sync(inode, boot),
+      truncate: (size) => this.#operation(boot, "write", () => inode.change({ kind: "truncate", size })),
+      close: () => this.#operation(boot, "names", () => {}),
     };
   }
 
@@ -281,9 +282,9 @@ export class SimDisk {
     if (writeErrorRate > 0 && this.#random.next() < writeErrorRate) throw fault("EIO", "i/o error, write");
     let count = bytes.length;
     if (capacityBytes < Infinity) {
-      const room = capacityBytes - this.#usedBytes() + Math.max(0, inode.seen.size - position);
-      if (room <= 0) throw fault("ENOSPC", "no space left on device, write");
-      count = Math.min(count, room);
+      const freeBytes = capacityBytes - this.#usedBytes() + Math.max(0, inode.seen.size - position);
+      if (freeBytes <= 0) throw fault("ENOSPC", "no space left on device, write");
+      count = Math.min(count, freeBytes);
     }
     if (shortWriteRate > 0 && this.#random.next() < shortWriteRate) count = this.#random.int(1, count);
     inode.change({ kind: "write", position, bytes: bytes.slice(0, count) });
@@ -291,10 +292,10 @@ export class SimDisk {
   }
 
   /** One operation of the device: what it wrote is durable when it ends. */
-  #writeAndSync(inode: Inode, bytes: Uint8Array, position: number, life: number): Promise<number> {
+  #writeAndSync(inode: Inode, bytes: Uint8Array, position: number, boot: number): Promise<number> {
     let settle: () => void;
     return this.#operation(
-      life,
+      boot,
       "sync",
       () => {
         const written = this.#write(inode, bytes, position);
@@ -320,10 +321,10 @@ export class SimDisk {
   }
 
   /** What was written when it began is durable when it ends. */
-  #sync(inode: Inode, life: number): Promise<void> {
+  #sync(inode: Inode, boot: number): Promise<void> {
     let settle: () => void;
     return this.#operation(
-      life,
+      boot,
       "sync",
       () => {
         settle = this.#prepareSync(inode);
@@ -351,13 +352,13 @@ export class SimDisk {
    * how many bytes its result stands for: these share the bandwidth with those of other operations.
    */
   #operation<T>(
-    life: number,
+    boot: number,
     operation: DiskOperation,
     begin: () => T,
     end?: () => void,
     bytesOf?: (result: T) => number,
   ): Promise<T> {
-    if (life !== this.#life) return never();
+    if (boot !== this.#boot) return never();
     this.#operations++;
     let result: T;
     try {
@@ -369,7 +370,7 @@ export class SimDisk {
     const ms = this.#latency(operation);
     return new Promise((resolve, reject) => {
       const complete = (): void => {
-        if (life !== this.#life) return;
+        if (boot !== this.#boot) return;
         try {
           end?.();
         } catch (error) {
@@ -388,8 +389,8 @@ export class SimDisk {
 
   #loseNames(directory: SimDirectory): void {
     const { pending, durable } = directory;
-    const draw = this.#random.next();
-    const count = draw < 1 / 3 ? 0 : draw < 2 / 3 ? pending.length : this.#random.int(0, pending.length);
+    const roll = this.#random.next();
+    const count = roll < 1 / 3 ? 0 : roll < 2 / 3 ? pending.length : this.#random.int(0, pending.length);
     for (const change of pending.slice(0, count)) change(durable);
     directory.pending = [];
     directory.seen = new Map(durable);
@@ -411,11 +412,11 @@ export class SimDisk {
   }
 
   #loseChange(inode: Inode, change: Change): void {
-    const draw = this.#random.next();
-    if (draw < DROPPED) return;
-    if (draw < WHOLE || change.kind === "truncate") return inode.durable.apply(change);
+    const roll = this.#random.next();
+    if (roll < DROPPED) return;
+    if (roll < WHOLE || change.kind === "truncate") return inode.durable.apply(change);
     const { position, bytes } = change;
-    if (draw < TORN) inode.durable.write(bytes.subarray(0, this.#random.int(0, bytes.length)), position);
+    if (roll < TORN) inode.durable.write(bytes.subarray(0, this.#random.int(0, bytes.length)), position);
     else inode.durable.grow(position + bytes.length);
   }
 }

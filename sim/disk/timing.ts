@@ -2,28 +2,28 @@ import type { Clock, Random } from "../../runtime/index.js";
 import { within } from "../net/index.js";
 import type { DiskOperation } from "./sim-disk.js";
 
-/** How long the operations of a disk take. Times in milliseconds, drawn evenly between two ends. */
+/** The latencies of a disk's operations. Each is in ms and is sampled uniformly from its range. */
 export interface DiskTimes {
   readonly writeMs: readonly [min: number, max: number];
   readonly syncMs: readonly [min: number, max: number];
-  /** So many of all syncs take `slowMs` instead. */
+  /** The fraction of syncs that take `slowMs` instead. */
   readonly slowRate: number;
   readonly slowMs: readonly [min: number, max: number];
 }
 
-/** A disk that takes no time. */
+/** The latencies of a disk whose operations complete immediately. */
 export const instantDisk: DiskTimes = { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0] };
 
 /** No operation takes longer, however slow the disk is: what is slower than that is a disk that hangs. */
 const MOST_MS = 500;
 
-/** How long each operation of one disk takes. Operations that are under way at once end in any order. */
+/** Samples the latency of each operation of one disk. Concurrent operations complete in any order. */
 export class DiskTiming {
-  /** 1: as `times` say. */
+  /** Multiplies the latencies in `times`. */
   factor = 1;
-  /** Until then no operation that begins comes to its end. */
+  /** Operations that start before this time do not complete until then. */
   hungUntil = 0;
-  /** A healed disk is never slow: Raft promises progress only where elections last longer than what a vote takes (§5.6). */
+  /** Disables slow syncs on a healed disk: Raft guarantees progress only if a vote takes less than the election timeout (§5.6). */
   isCalm = false;
   readonly #times: DiskTimes;
   readonly #clock: Clock;

@@ -11,7 +11,7 @@ export class LinkCall implements Handled {
   readonly method: string;
   private readonly network: Fabric;
   private readonly link: Link;
-  private readonly life: number;
+  private readonly boot: number;
   private readonly bytes: Uint8Array;
   private readonly resolve: (reply: unknown) => void;
   private readonly reject: (error: Error) => void;
@@ -20,7 +20,7 @@ export class LinkCall implements Handled {
 
   constructor(
     link: Link,
-    life: number,
+    boot: number,
     method: string,
     bytes: Uint8Array,
     resolve: (reply: unknown) => void,
@@ -30,7 +30,7 @@ export class LinkCall implements Handled {
     this.from = link.from;
     this.to = link.to;
     this.network = link.from.network;
-    this.life = life;
+    this.boot = boot;
     this.method = method;
     this.bytes = bytes;
     this.resolve = resolve;
@@ -43,7 +43,7 @@ export class LinkCall implements Handled {
     this.travel(request, this.link);
   }
 
-  /** The reply will never come: whoever waits is told so in time. */
+  /** Marks the reply as lost. The caller's call fails after a delay. */
   lose(link: Link): void {
     this.giveUp(this.network.draw(link).noticeMs || this.network.conditions.noticeMs[0]);
   }
@@ -80,14 +80,14 @@ export class LinkCall implements Handled {
   private travel(message: NetMessage, link: Link): void {
     const { network } = this;
     const { observer, clock } = network;
-    const fate = network.draw(link);
+    const delivery = network.draw(link);
     const diversion = observer.sent?.(message);
-    if (diversion?.drop) return this.drop(message, "intervention", fate);
-    if (link.isCut) return this.drop(message, "cut", fate);
-    if (fate.isLost) return this.drop(message, "loss", fate);
-    const delayMs = fate.delayMs + link.distanceMs + (diversion?.delayMs ?? 0);
+    if (diversion?.drop) return this.drop(message, "intervention", delivery);
+    if (link.isCut) return this.drop(message, "cut", delivery);
+    if (delivery.isLost) return this.drop(message, "loss", delivery);
+    const delayMs = delivery.delayMs + link.distanceMs + (diversion?.delayMs ?? 0);
     this.carry(message, link, () => clock.setTimeout(() => this.arrive(message), delayMs));
-    const duplicateMs = diversion?.duplicateMs ?? fate.duplicateMs;
+    const duplicateMs = diversion?.duplicateMs ?? delivery.duplicateMs;
     // A caller takes one reply: only requests can arrive twice.
     if (duplicateMs > 0 && message.leg === "request") {
       observer.duplicated?.(message);
@@ -95,14 +95,14 @@ export class LinkCall implements Handled {
     }
   }
 
-  /** The message leaves once its sender is done with it, and is under way when the link has carried its bytes. */
-  private carry(message: NetMessage, link: Link, underWay: () => void): void {
+  /** The message leaves once its sender is done with it, and is in flight when the link has carried its bytes. */
+  private carry(message: NetMessage, link: Link, inFlight: () => void): void {
     const { pipe, from } = link;
     const { bytesPerMs = Infinity } = link.conditions ?? this.network.conditions;
     pipe.bytesPerMs = Math.min(bytesPerMs, link.mostBytesPerMs);
     from.computer?.code(message.bytes.length);
     const busyMs = from.computer?.busyMs ?? 0;
-    const send = (): void => link.carry(message.leg + this.method, HEADER_BYTES + message.bytes.length, underWay);
+    const send = (): void => link.carry(message.leg + this.method, HEADER_BYTES + message.bytes.length, inFlight);
     if (busyMs > 0) this.network.clock.setTimeout(send, busyMs);
     else send();
   }
@@ -112,9 +112,9 @@ export class LinkCall implements Handled {
     else this.arriveBack(message);
   }
 
-  private drop(message: NetMessage, why: NetLoss, fate: Delivery): void {
+  private drop(message: NetMessage, why: NetLoss, delivery: Delivery): void {
     this.network.observer.dropped?.(message, why);
-    this.giveUp(fate.isLost ? fate.noticeMs : this.network.conditions.noticeMs[0] + fate.delayMs);
+    this.giveUp(delivery.isLost ? delivery.noticeMs : this.network.conditions.noticeMs[0] + delivery.delayMs);
   }
 
   private giveUp(afterMs: number): void {
@@ -124,13 +124,13 @@ export class LinkCall implements Handled {
     }, afterMs);
   }
 
-  /** At the caller, if it still lives; when it wakes, if it sleeps. */
+  /** Runs `act` at the caller unless it has crashed. If the caller is paused, `act` runs when it resumes. */
   private reach(act: () => void): void {
-    const { from, life } = this;
-    if (from.life !== life) return;
+    const { from, boot } = this;
+    if (from.boot !== boot) return;
     if (from.gate === null) return act();
     from.gate(() => {
-      if (from.life === life) act();
+      if (from.boot === boot) act();
     });
   }
 
@@ -144,13 +144,13 @@ export class LinkCall implements Handled {
 
   private arriveThere(message: NetMessage): void {
     const { to } = this;
-    if (this.life <= this.from.recalledLife) return this.network.observer.dropped?.(message, "loss");
+    if (this.boot <= this.from.recalledLife) return this.network.observer.dropped?.(message, "loss");
     if (to.server === null) return this.nobodyThere(message);
     if (to.gate === null) return this.handle(message, to.server);
-    const { life, server } = to;
+    const { boot, server } = to;
     to.handling.add(this);
     to.gate(() => {
-      if (to.life !== life) return;
+      if (to.boot !== boot) return;
       to.handling.delete(this);
       this.handle(message, server);
     });
@@ -163,14 +163,14 @@ export class LinkCall implements Handled {
 
   private handle(message: NetMessage, server: Server): void {
     const { to } = this;
-    const { life } = to;
+    const { boot } = to;
     const { observer } = this.network;
     to.handling.add(this);
     observer.delivered?.(message);
     to.computer?.code(message.bytes.length);
     serve(server, this.method, decode(message.bytes), to.name, (reply) => {
       // A handler may end its own host: then nothing that it says gets out.
-      if (to.life !== life) return;
+      if (to.boot !== boot) return;
       to.handling.delete(this);
       if (reply instanceof RemoteError && reply.code === "HANDLER_FAILED") observer.failed?.(message, reply);
       this.answer(reply);
@@ -188,7 +188,7 @@ export class LinkCall implements Handled {
 
   private arriveBack(message: NetMessage): void {
     const { from } = this;
-    if (this.isSettled || from.life !== this.life) this.network.observer.dropped?.(message, "gone");
+    if (this.isSettled || from.boot !== this.boot) this.network.observer.dropped?.(message, "gone");
     else if (from.gate === null) this.take(message);
     else this.reach(() => this.take(message));
   }

@@ -1,25 +1,25 @@
-/** What messages meet on a link. Rates are chances from 0 to 1, times in milliseconds, drawn evenly between two ends. */
+/** The conditions of a link. Rates are probabilities from 0 to 1. Times are in ms and are sampled uniformly from their ranges. */
 export interface LinkConditions {
-  /** Time under way. */
+  /** The one-way latency. */
   readonly delayMs: readonly [min: number, max: number];
-  /** So many messages are lost. */
+  /** The probability that a message is lost. */
   readonly loss: number;
-  /** So many messages take `slowMs` longer: others overtake them. */
+  /** The probability that a message is delayed by `slowMs`, so that later messages overtake it. */
   readonly slow: number;
   readonly slowMs: readonly [min: number, max: number];
-  /** So many messages take `lateMs` longer: by then the world has moved on. */
+  /** The probability that a message is delayed by `lateMs`, so that it is stale when it arrives. */
   readonly late: number;
   readonly lateMs: readonly [min: number, max: number];
-  /** So many requests arrive twice, the second time so much later. */
+  /** The probability that a request is delivered a second time, after a further delay. */
   readonly duplicate: number;
   readonly duplicateMs: readonly [min: number, max: number];
-  /** How long the caller of what is lost waits before it is told that there is no answer. */
+  /** How long a caller waits before its call fails, if the request or the reply was lost. */
   readonly noticeMs: readonly [min: number, max: number];
-  /** Bandwidth, which all messages on the link share. Default: no limit. 1 Mbit/s is 125 bytes a millisecond. */
+  /** The bandwidth that all messages on the link share. Default: no limit. 1 Mbit/s is 125 bytes per millisecond. */
   readonly bytesPerMs?: number;
 }
 
-/** A quiet network: a millisecond or two, nothing lost. */
+/** The conditions of a healthy network: one or two milliseconds of latency and no loss. */
 export const quietConditions: LinkConditions = {
   delayMs: [1, 2],
   loss: 0,
@@ -32,22 +32,25 @@ export const quietConditions: LinkConditions = {
   noticeMs: [50, 100],
 };
 
-/** `chance` of [0, 1) as a point of a range. */
-export function within([min, max]: readonly [number, number], chance: number): number {
-  return min + chance * (max - min);
+/** Maps `fraction`, a number in [0, 1), to the corresponding point of a range. */
+export function within([min, max]: readonly [number, number], fraction: number): number {
+  return min + fraction * (max - min);
 }
 
-/** What becomes of one message. Decided when it is sent, from as many draws for every message. */
+/** The outcome of one message. It is decided at send time, and every message consumes the same amount of randomness. */
 export interface Delivery {
   readonly isLost: boolean;
   readonly delayMs: number;
-  /** Not 0: a copy arrives so much after the first. */
+  /** If not 0, a duplicate arrives this many ms after the original. */
   readonly duplicateMs: number;
-  /** Where it is lost. */
+  /** If the message is lost, the caller finds out after this many ms. */
   readonly noticeMs: number;
 }
 
-/** Three numbers of [0, 1): removing a fault changes what they mean, but not which message gets which. */
+/**
+ * Derives a message's outcome from three random numbers in [0, 1). Removing a fault changes how the numbers are interpreted, but
+ * not which message gets which numbers.
+ */
 export function deliveryOf(conditions: LinkConditions, place: number, luck: number, extent: number): Delivery {
   const { loss, slow, late } = conditions;
   let delayMs = within(conditions.delayMs, place);

@@ -2,7 +2,7 @@ import type { Link } from "./host.js";
 
 /** What was lost is sent again after this pause, then after twice as long, and so on. */
 const FIRST_PAUSE_MS = 200;
-/** After so long a pause the other side counts as gone: three minutes in all. */
+/** Once the retransmission backoff reaches this value, the peer counts as dead: three minutes in total. */
 const LONGEST_PAUSE_MS = 60_000;
 
 /**
@@ -12,7 +12,7 @@ const LONGEST_PAUSE_MS = 60_000;
 export class DirectedLink {
   readonly link: Link;
   readonly #onTimeout: () => void;
-  /** Under way, in order. */
+  /** In flight, in order. */
   readonly #flying: (() => void)[] = [];
   #landsAtMs = 0;
   /** Counts how often everything was forgotten. */
@@ -23,7 +23,7 @@ export class DirectedLink {
     this.#onTimeout = onTimeout;
   }
 
-  /** Calls `sent` once the sender is done with so many bytes, and the link has carried them at its present speed. */
+  /** Calls `sent` once the sender has processed `bytes` and the link has transmitted them at its current bandwidth. */
   load(bytes: number, sent: () => void): void {
     const { conditions, from, mostBytesPerMs, pipe } = this.link;
     const { computer, network } = from;
@@ -54,7 +54,7 @@ export class DirectedLink {
     onSent?.();
   }
 
-  /** Nothing is sent again. What is under way still arrives. */
+  /** Nothing is sent again. What is in flight still arrives. */
   forget(): void {
     this.#epoch++;
   }

@@ -4,55 +4,55 @@ import type { Delivery, LinkConditions } from "./conditions.js";
 import type { NetObserver } from "./message.js";
 import { Pipe } from "./pipe.js";
 
-/** What hosts and calls need of their network. */
+/** The network, as seen by its hosts and calls. */
 export interface Fabric {
   readonly clock: Clock;
   readonly random: Random;
   readonly observer: NetObserver;
   readonly conditions: LinkConditions;
   host(name: string): Host;
-  call(link: Link, life: number, method: string, args: unknown): Promise<unknown>;
+  call(link: Link, boot: number, method: string, args: unknown): Promise<unknown>;
   draw(link: Link): Delivery;
   nextId(): number;
   note(value: number): void;
 }
 
-/** A call that a host is busy with. */
+/** A call that a host is handling. */
 export interface Handled {
   readonly from: Host;
-  /** The reply, which would have taken this link, will never come. */
+  /** Reports that the reply, which would have used `link`, will never be sent. */
   lose(link: Link): void;
   describe(): string;
 }
 
-/** The TCP of one life of a host: see sockets.ts. */
+/** The TCP stack of one boot of a host: see sockets.ts. */
 export interface Stack {
-  /** That life is over. `power`: the machine itself is gone, and says nothing. */
+  /** Ends the boot. If `power` is true, the machine lost power, so its peers are not notified. */
   end(power: boolean): void;
 }
 
-/** What a host computes with. */
+/** The CPU of a host. */
 export interface Computer {
-  /** Takes the time that encoding or decoding so many bytes costs. */
+  /** Charges the CPU time for encoding or decoding `bytes` bytes. */
   code(bytes: number): void;
-  /** How long it is still busy with what it has begun. */
+  /** The time in ms until the CPU has finished its current work. */
   readonly busyMs: number;
 }
 
-/** One direction between two hosts. */
+/** A directed link between two hosts. */
 export class Link {
   readonly from: Host;
   readonly to: Host;
-  /** Its own; null: those of the network. */
+  /** The conditions of this link, or null to use those of the network. */
   conditions: LinkConditions | null = null;
   readonly random: Random;
-  /** Carries the bytes of its messages; without a limit of its own it is as fast as the conditions say. */
+  /** Shares the link's bandwidth among its messages. */
   readonly pipe: Pipe;
-  /** Its own limit, where the conditions allow more. */
+  /** A bandwidth limit for this link. It applies if it is lower than the one in the conditions. */
   mostBytesPerMs = Infinity;
-  /** The two ends lie so far apart that each message takes this much longer than the conditions say. */
+  /** Extra latency in ms that is added to every message, to model distance. */
   distanceMs = 0;
-  /** A person has cut it: it stays so beside all other cuts. */
+  /** Whether the user has cut the link manually. This is independent of `cut` and `heal`. */
   isBlocked = false;
   #cuts = 0;
   /** By line: who waits for those before it. */
@@ -69,12 +69,12 @@ export class Link {
     return this.#cuts > 0 || this.isBlocked;
   }
 
-  /** Calls `underWay` when the link has carried so many bytes. Those of one line keep their order, as on a connection. */
-  carry(line: string, bytes: number, underWay: () => void): void {
-    if (this.pipe.bytesPerMs === Infinity) return underWay();
+  /** Calls `inFlight` once the link has transmitted `bytes`. Messages with the same `line` keep their order, as on a connection. */
+  carry(line: string, bytes: number, inFlight: () => void): void {
+    if (this.pipe.bytesPerMs === Infinity) return inFlight();
     const send = (): void =>
       this.pipe.send(bytes, () => {
-        underWay();
+        inFlight();
         const next = this.#lines.get(line)?.shift();
         if (next === undefined) this.#lines.delete(line);
         else next();
@@ -85,7 +85,7 @@ export class Link {
     send();
   }
 
-  /** Nothing that is sent from now on gets through, until each cut was healed. */
+  /** Cuts the link. It drops all messages sent from now on, until each cut has been healed. */
   cut(): void {
     this.#cuts++;
   }
@@ -94,30 +94,31 @@ export class Link {
     if (this.#cuts > 0) this.#cuts--;
   }
 
-  /** Takes back all cuts. */
+  /** Heals all cuts of this link. */
   healAll(): void {
     this.#cuts = 0;
     this.isBlocked = false;
   }
 }
 
-/** A machine with a name in the network. It lives many lives: what belonged to one has no effect in the next. */
+/** A named machine in the network. It can restart, and the calls and handlers of one boot have no effect in the next. */
 export class Host {
   readonly name: string;
   readonly network: Fabric;
-  /** Not null: the host sleeps. What reaches it is handed over, to be called when it wakes. */
+  /** If set, receives each arrival as a callback, so that a paused host can delay it. */
   gate: ((arrive: () => void) => void) | null = null;
   server: Server | null = null;
-  /** Null: what it does takes no time. */
+  /** The CPU model, or null if the host takes no CPU time. */
   computer: Computer | null = null;
-  life = 0;
-  /** Requests of lives up to this one that are still under way do not arrive. */
+  /** Grows with every crash, and so identifies the current boot. */
+  boot = 0;
+  /** Requests in flight from this boot or an earlier one are dropped. */
   recalledLife = -1;
-  /** Calls that a handler of this life is still busy with. */
+  /** The calls that handlers of the current boot have not finished. */
   readonly handling = new Set<Handled>();
-  /** Null: nobody has used a socket in this life. */
+  /** The TCP stack, or null if the current boot has not used a socket. */
   stack: Stack | null = null;
-  /** It has no power: nothing there even says that nobody listens. */
+  /** Whether the host is powered off. It then does not even refuse connections. */
   isDark = false;
   readonly #links = new Map<string, Link>();
 
@@ -126,17 +127,27 @@ export class Host {
     this.network = network;
   }
 
-  /** Requests reach `server` from now on. */
+  /** @deprecated Use `boot`. */
+  get life(): number {
+    return this.boot;
+  }
+
+  /** @deprecated Use `boot`. */
+  set life(boot: number) {
+    this.boot = boot;
+  }
+
+  /** Starts passing requests to `server`. */
   serve(server: Server): void {
     this.server = server;
   }
 
   /**
-   * The life ends: nobody serves here, what was being worked on is lost (its callers are told so in time), and the
-   * calls made in this life never end. `power`: it is dark from now on.
+   * Ends the current boot. The host stops serving, the calls that it was handling fail after a delay, and its own calls never
+   * complete. If `power` is true, the host is also powered off.
    */
   crash(power = false): void {
-    this.life++;
+    this.boot++;
     this.server = null;
     this.isDark = power;
     this.stack?.end(power);
@@ -146,19 +157,19 @@ export class Host {
     for (const call of lost) call.lose(this.linkTo(call.from));
   }
 
-  /** All requests that it has sent in this life and that are still under way are lost. */
+  /** Drops all requests of the current boot that are still in flight. */
   recall(): void {
-    this.recalledLife = this.life;
+    this.recalledLife = this.boot;
   }
 
-  /** A channel to the host `to`, for the present life. */
+  /** Returns an RPC endpoint for the host `to`. It works until the current boot ends. */
   end(to: string): ClientEnd {
-    const { network, life } = this;
+    const { network, boot } = this;
     const link = this.linkTo(network.host(to));
-    return { call: (method, args) => network.call(link, life, method, args) as Promise<never> };
+    return { call: (method, args) => network.call(link, boot, method, args) as Promise<never> };
   }
 
-  /** Takes back the cuts of all links from here. */
+  /** Heals all outgoing links. */
   healAll(): void {
     for (const link of this.#links.values()) link.healAll();
   }

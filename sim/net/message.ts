@@ -2,42 +2,42 @@ import type { RemoteError } from "../../labrpc/index.js";
 
 export type Leg = "request" | "reply";
 
-/** Why a message got nowhere: bad luck, a cut link, nobody there, or its caller is gone or has given up. */
+/** Why a message was dropped: random loss, a cut link, a host that is down, a caller that is gone, or an intervention. */
 export type NetLoss = "loss" | "cut" | "down" | "gone" | "intervention";
 
 /** One message: a request, or the reply to one. */
 export interface NetMessage {
-  /** Unique in its network, in the order of sending. */
+  /** Unique within the network, and ascending in send order. */
   readonly id: number;
-  /** The id of the request; its own for a request. */
+  /** The id of the request that this message belongs to. For a request, it equals `id`. */
   readonly call: number;
   readonly leg: Leg;
   readonly from: string;
   readonly to: string;
   readonly method: string;
-  /** Empty for a reply that is an error. */
+  /** The encoded payload. It is empty for an error reply. */
   readonly bytes: Uint8Array;
   readonly error: RemoteError | null;
   readonly sentAtMs: number;
-  /** What it carries, decoded at the first call. For looking only: all who look share it. */
+  /** Returns the payload, decoded on first use. All callers share the result, so do not modify it. */
   body(): unknown;
 }
 
-/** What to do to a message that is about to leave. */
+/** An intervention on a message that is about to be sent. */
 export interface Diversion {
   readonly drop?: boolean;
   readonly delayMs?: number;
   readonly duplicateMs?: number;
 }
 
-/** Sees every message. `sent` may divert it. */
+/** Observes every message. `sent` may return a Diversion to intervene. */
 export interface NetObserver {
-  /** Gives the next message its number; ascending. Default: counts from 1. */
+  /** Returns the id for the next message; ids must ascend. By default they count from 1. */
   nextId?(): number;
   sent?(message: NetMessage): Diversion | undefined;
   delivered?(message: NetMessage): void;
   dropped?(message: NetMessage, why: NetLoss): void;
   duplicated?(message: NetMessage): void;
-  /** A handler threw while it dealt with the request `message`; its caller is told of the error. */
+  /** Called when the handler of the request `message` throws. The caller receives the error. */
   failed?(message: NetMessage, error: Error): void;
 }

@@ -6,17 +6,16 @@ import { Host, type Fabric, type Link } from "./host.js";
 import type { NetObserver } from "./message.js";
 
 /**
- * A network of links. A call is two messages, request and reply; each meets its own fate on its own link, decided when
- * it is sent: lost, late, overtaken, doubled. Links are cut one way, too. What is on its way when a link is cut or its
- * sender dies still arrives.
+ * A simulated network of directed links. A call is two messages, a request and a reply. Each may be lost, delayed, reordered or
+ * duplicated on its own link, which is decided at send time. A link can be cut in one direction only. A message in flight still
+ * arrives if its link is cut or its sender crashes.
  *
- * Messages travel as bytes, so that the two sides never share an object. Whoever calls hears null when its request or
- * the reply got lost, or when the host that worked on it died, some time after (`noticeMs`), and never an answer after
- * that. Chance comes from a stream of its own for each link, three draws a message: what happens on one link does not
- * change the luck of another.
+ * Messages are serialized, so the two sides never share an object. If the request or reply is lost, or the handling host
+ * crashes, the call resolves to null after `noticeMs` and no reply follows. Each link has its own random stream and uses three
+ * numbers per message, so traffic on one link does not affect the outcomes on another.
  */
 export class LinkNetwork implements Fabric {
-  /** Of all links that have none of their own. */
+  /** The conditions of every link that does not have its own. */
   conditions: LinkConditions;
   readonly clock: Clock;
   readonly random: Random;
@@ -34,7 +33,7 @@ export class LinkNetwork implements Fabric {
     runtime.describeWaiting?.(() => this.#describeWaiting());
   }
 
-  /** The host of that name; made where there is none. */
+  /** Returns the host with this name, creating it if necessary. */
   host(name: string): Host {
     let host = this.#hosts.get(name);
     if (host === undefined) this.#hosts.set(name, (host = new Host(name, this)));
@@ -46,7 +45,7 @@ export class LinkNetwork implements Fabric {
     return this.host(from).linkTo(this.host(to));
   }
 
-  /** Every link that was asked for or used so far works again. */
+  /** Heals every link. */
   healAll(): void {
     for (const host of this.#hosts.values()) host.healAll();
   }
@@ -55,12 +54,12 @@ export class LinkNetwork implements Fabric {
     return this.observer.nextId?.() ?? ++this.#count;
   }
 
-  /** Folds a number into the hash of the run. */
+  /** Mixes a number into the run's hash. */
   note(value: number): void {
     this.#runtime.note?.(value);
   }
 
-  call(link: Link, life: number, method: string, args: unknown): Promise<unknown> {
+  call(link: Link, boot: number, method: string, args: unknown): Promise<unknown> {
     let bytes: Uint8Array;
     try {
       bytes = encodeRequest(method, args);
@@ -69,11 +68,11 @@ export class LinkNetwork implements Fabric {
     }
     return new Promise((resolve, reject) => {
       // A caller that is dead says nothing, and hears nothing.
-      if (link.from.life === life) new LinkCall(link, life, method, bytes, resolve, reject).send();
+      if (link.from.boot === boot) new LinkCall(link, boot, method, bytes, resolve, reject).send();
     });
   }
 
-  /** The fate of the next message on `link`. */
+  /** Samples the outcome of the next message on `link`. */
   draw(link: Link): Delivery {
     const { random } = link;
     return deliveryOf(link.conditions ?? this.conditions, random.next(), random.next(), random.next());

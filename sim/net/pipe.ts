@@ -1,19 +1,19 @@
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 
 interface Transfer {
-  /** It is through once each transfer has been given so many bytes since the pipe was made. */
+  /** The transfer finishes when the pipe has served this many bytes per transfer since its creation. */
   readonly end: number;
   readonly done: () => void;
 }
 
 /**
- * Something of limited speed that all transfers share evenly, as connections share a link: a small one is soon through,
- * however large the others are. One direction of a link has a pipe, and so has a disk.
+ * Limited bandwidth that concurrent transfers share equally (processor sharing), so a small transfer finishes quickly however
+ * large the others are. Each directed link has a pipe, and so does each disk.
  */
 export class Pipe {
   readonly #clock: Clock;
   #bytesPerMs: number;
-  /** Those under way, in the order in which they end. */
+  /** Those in flight, in the order in which they end. */
   readonly #transfers: Transfer[] = [];
   /** How many bytes a transfer has been given that was there from the beginning. */
   #given = 0;
@@ -29,7 +29,7 @@ export class Pipe {
     return this.#bytesPerMs;
   }
 
-  /** Changes the speed, also of what is under way. */
+  /** Changes the bandwidth, including for transfers in flight. */
   set bytesPerMs(value: number) {
     if (value === this.#bytesPerMs) return;
     this.#give();
@@ -37,7 +37,7 @@ export class Pipe {
     this.#arm();
   }
 
-  /** Calls `done` when `bytes` are through: at once where the speed is not limited. */
+  /** Calls `done` once `bytes` have been transferred, or immediately if the bandwidth is unlimited. */
   send(bytes: number, done: () => void): void {
     if (this.#bytesPerMs === Infinity) return done();
     this.#give();
@@ -48,7 +48,7 @@ export class Pipe {
     this.#arm();
   }
 
-  /** Forgets what is under way: its `done` is never called. */
+  /** Drops the transfers in flight without calling their `done`. */
   clear(): void {
     this.#transfers.length = 0;
     this.#arm();

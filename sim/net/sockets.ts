@@ -4,9 +4,9 @@ import type { Listener, Socket, Sockets } from "../../runtime/index.js";
 import type { Host, Stack } from "./host.js";
 import { DirectedLink } from "./directed-link.js";
 
-/** So much may be on its way to a program, or wait for it to read. */
+/** The receive window: maximum bytes in flight to a program or waiting to be read by it. */
 const WINDOW_BYTES = 1 << 20;
-/** So much more the sender's system takes; the rest waits in the program. */
+/** The size of the sender's kernel buffer. Further data waits in the program. */
 const SEND_BUFFER_BYTES = 1 << 20;
 const SEGMENT_BYTES = 64 << 10;
 const FIRST_FREE_PORT = 49_152;
@@ -16,7 +16,7 @@ const END = Buffer.alloc(0);
 const SETTLED = Promise.resolve();
 
 /**
- * The TCP of one life of a host. Connections share the pipes of their links, and meet the same cuts and delays as messages.
+ * The TCP of one boot of a host. Connections share the pipes of their links, and meet the same cuts and delays as messages.
  * A process that dies resets its connections; a machine that loses its power, or is cut off, falls silent.
  */
 class TcpStack implements Sockets, Stack {
@@ -50,7 +50,7 @@ class TcpStack implements Sockets, Stack {
     for (const socket of this.sockets) socket.die(power);
   }
 
-  /** Tells the program, when it wakes if it sleeps, and never once its life is over. */
+  /** Tells the program, when it wakes if it sleeps, and never once its boot is over. */
   tell(act: () => void): void {
     if (this.#isOver) return;
     if (this.host.gate === null) return act();
@@ -213,9 +213,9 @@ class TcpSocket extends EventEmitter implements Socket {
   #pump(): void {
     if (this.#isSending || this.#corks > 0 || this.#other === null || this.#isDead) return;
     if (this.#queuedBytes === 0) return this.#sendEnd();
-    const room = WINDOW_BYTES - this.#unreadBytes;
-    if (room <= 0) return;
-    const segment = this.#take(Math.min(room, SEGMENT_BYTES));
+    const freeBytes = WINDOW_BYTES - this.#unreadBytes;
+    if (freeBytes <= 0) return;
+    const segment = this.#take(Math.min(freeBytes, SEGMENT_BYTES));
     const { link } = this.#way;
     link.from.network.note(segment.length);
     this.#unreadBytes += segment.length;
@@ -378,7 +378,7 @@ function stackOf(host: Host): TcpStack {
   return (host.stack ??= new TcpStack(host)) as TcpStack;
 }
 
-/** TCP for the program that runs on `host` now. */
+/** Returns the TCP sockets for the current boot of `host`. */
 export function socketsOf(host: Host): Sockets {
   return stackOf(host);
 }

@@ -73,21 +73,21 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
   }
 }
 
-export function describeQuestions(questions: readonly Query[]): string {
-  return questions.map(describeQuestion).join("; ");
+export function describeQueries(queries: readonly Query[]): string {
+  return queries.map(describeQuery).join("; ");
 }
 
-function describeQuestion(question: Query): string {
-  if (typeof question === "string") return `read ${question}`;
-  switch (question[0]) {
+function describeQuery(query: Query): string {
+  if (typeof query === "string") return `read ${query}`;
+  switch (query[0]) {
     case QueryKind.entry:
-      return `read ${question[1]}${at(question[2])}`;
+      return `read ${query[1]}${at(query[2])}`;
     case QueryKind.list:
-      return `list ${question[1]}*${at(question[6])}`;
+      return `list ${query[1]}*${at(query[6])}`;
     case QueryKind.changes:
-      return `changes to ${question[1]}* from ${question[2] === 0 ? "now" : `revision ${question[2]}`} on`;
+      return `changes to ${query[1]}* from ${query[2] === 0 ? "now" : `revision ${query[2]}`} on`;
     case QueryKind.renewLease:
-      return `keep lease ${question[1]}`;
+      return `keep lease ${query[1]}`;
   }
 }
 

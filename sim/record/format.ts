@@ -1,12 +1,12 @@
 import { errorOf } from "../../runtime/index.js";
 
-/** A run cannot be read. Code `BAD_RECORD`. */
+/** Thrown if a recorded run cannot be read. Code `BAD_RECORD`. */
 export class RecordError extends errorOf("BAD_RECORD") {}
 
 export const RECORD_FORMAT = "kvraft-run";
 export const RECORD_VERSION = 1;
 
-/** What happened. The numbers are part of the format. */
+/** The kinds of recorded events. The numbers are part of the format. */
 export const EventKind = {
   send: 0,
   deliver: 1,
@@ -31,7 +31,7 @@ export const EventKind = {
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 
 /**
- * Names of the parts of a message, as they travel, by kind of message. The place of a kind is its number in a record, and
+ * The field names of each kind of message, in wire order. The index of a kind is its number in a record, and
  * replies follow their requests. "entries" are numbers of entries of the record; "votes" are three numbers a vote:
  * instance, ballot, entry; "operations", "results", "content" and "method" are the number of a text; "bytes" are counted.
  */
@@ -85,21 +85,21 @@ export const MESSAGE_KINDS = Object.keys(MESSAGE_FIELDS) as MessageKind[];
 
 export const ROLES = ["follower", "precandidate", "candidate", "leader"] as const;
 
-/** Changes of what a server knows; what is not named stays as it was. Keys are short because there are many. */
+/** A delta of a server's state; omitted fields are unchanged. The keys are short because a record has many deltas. */
 export interface StepData {
   /** Number of the role in ROLES. */
   r?: number;
   /** Term. */
   t?: number;
-  /** Voted for; -1 is nobody. */
+  /** The server it voted for, or -1. */
   v?: number;
-  /** Leader it believes in; -1 is nobody. */
+  /** The leader it knows of, or -1. */
   l?: number;
   /** Commit index. */
   c?: number;
-  /** Who has granted it their vote, as a candidate. */
+  /** The servers that have granted this candidate their vote. */
   g?: readonly number[];
-  /** Index from which on its log was replaced by `e`. */
+  /** The index from which its log was replaced by `e`. */
   f?: number;
   /** Numbers of entries. */
   e?: readonly number[];
@@ -111,7 +111,7 @@ export interface StepData {
   x?: 1;
   /** Highest index that is durable. */
   d?: number;
-  /** What set the step off. */
+  /** The input that triggered the step. */
   w?: string;
 }
 
@@ -144,7 +144,7 @@ export interface EventColumns {
   readonly kind: readonly number[];
   /** Microseconds since the event before. */
   readonly time: readonly number[];
-  /** The world's own number of the event, minus that of the event before. */
+  /** The simulation's own number of the event, minus that of the event before. */
   readonly seq: readonly number[];
   readonly a: readonly number[];
   readonly b: readonly number[];
@@ -157,7 +157,7 @@ export interface RecordedOutcome {
   readonly text: string;
 }
 
-/** The operation that fits nowhere in the order of the others, and those that contradict it. */
+/** The operation that cannot be linearized, and those that contradict it. */
 export interface IllegalOperation {
   readonly operation: number;
   readonly others: readonly number[];
@@ -175,14 +175,14 @@ export interface RunRecord {
   readonly seed: number | null;
   /** The command that replays the run. */
   readonly replay: string | null;
-  /** What `runPlan` needs to repeat it; null for a run that cannot be forked. */
+  /** The plan with which `runPlan` repeats the run; null for a run that cannot be forked. */
   readonly plan: unknown;
   /** Hash of everything that happened, as the simulation counts it. */
   readonly hash: string | null;
   readonly outcome: RecordedOutcome;
   readonly illegal: IllegalOperation | null;
   readonly texts: readonly string[];
-  /** Two numbers an entry: its term, and the text of its command. */
+  /** Two numbers per entry: its term, and the text of its command. */
   readonly entries: readonly number[];
   readonly events: EventColumns;
 }
@@ -191,7 +191,7 @@ export interface RunRecord {
 export function checkRecord(value: unknown): asserts value is RunRecord {
   const record = value as Partial<RunRecord> | null;
   if (typeof record !== "object" || record === null || record.format !== RECORD_FORMAT) {
-    throw new RecordError(`this is no recorded run: it does not say "format": "${RECORD_FORMAT}"`);
+    throw new RecordError(`not a recorded run: it lacks "format": "${RECORD_FORMAT}"`);
   }
   if (record.version !== RECORD_VERSION) {
     throw new RecordError(

@@ -1,7 +1,7 @@
 import type { NetLoss, NetMessage } from "../net/index.js";
 import { clientActor, type RunRecorder } from "./recorder.js";
 
-/** Carries what a simulated network does to its messages over into a record. */
+/** Records the messages of a simulated network and their outcomes in a RunRecorder. */
 export class MessageRecorder {
   readonly #recorder: RunRecorder;
   /** The record's number of a message, by the network's. */

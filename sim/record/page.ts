@@ -3,23 +3,24 @@ import { readFileSync } from "node:fs";
 import { errorOf } from "../../runtime/index.js";
 import type { RunRecord } from "./format.js";
 
-/** The page of the inspector was not built. Code `NO_INSPECTOR`. */
+/** Thrown if the inspector page has not been built. Code `NO_INSPECTOR`. */
 export class InspectorMissingError extends errorOf("NO_INSPECTOR") {}
 
 const PLACE = '<script type="application/json" id="record">';
 
 /**
- * One self-contained HTML page that shows the run: it loads nothing from anywhere. `template` is the page without a
- * record, by default the one that comes with the package.
- * @throws InspectorMissingError where that was not built
+ * Returns a self-contained HTML page that shows the run. `template` is the page without a record, by default the package's own.
+ *
+ * @throws InspectorMissingError if the default template has not been built.
  */
 export function inspectorHtml(record: RunRecord, template?: string): string {
   return pageWith(record, template);
 }
 
 /**
- * The page with any content that it knows how to show.
- * @throws InspectorMissingError where it was not built
+ * Returns the inspector page with `content` embedded.
+ *
+ * @throws InspectorMissingError if the default template has not been built.
  */
 export function pageWith(content: object, template: string = builtTemplate()): string {
   const place = template.indexOf(PLACE);

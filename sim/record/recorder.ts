@@ -26,28 +26,28 @@ export interface RecorderOptions {
   readonly seed?: number;
   /** The command that replays the run. */
   readonly replay?: string;
-  /** With it the inspector can run the run again, changed. */
+  /** The run's plan, which lets the inspector replay the run with changes. */
   readonly plan?: unknown;
-  /** Words for a command of the log. Default: commands are those of the store, whose content is shown then. */
+  /** Formats a log command. By default commands are treated as the store's, and the store's content is shown too. */
   readonly describe?: (command: unknown) => string;
-  /** Tells the time of each event. Without it, say `at`. */
+  /** Provides the time of each event. Without a clock, call `at` before recording an event. */
   readonly clock?: { now(): number };
 }
 
-/** How a record ends. */
+/** The final details of a record, passed to `finish`. */
 export interface RecordEnding {
   /** Default: whether `history` is linearizable. */
   readonly outcome?: RecordedOutcome;
   /** The first operation that cannot be explained. Default: found in `history`. */
   readonly illegal?: IllegalOperation | null;
-  /** All that clients saw, if each of their operations is in the record. */
+  /** The clients' history. Each of its operations must also be in the record. */
   readonly history?: readonly HistoryEvent[];
   readonly hash?: string;
-  /** In place of the one in the options, where people have changed the run since. */
+  /** Replaces the plan in the options, if the user has changed the run since it started. */
   readonly plan?: unknown;
 }
 
-/** What a server knows; a recorder writes down what has changed since it last looked. */
+/** A server's state. The recorder stores only the changes since the previous step. */
 export interface ServerFigures {
   readonly role: (typeof ROLES)[number];
   readonly term: number;
@@ -55,11 +55,11 @@ export interface ServerFigures {
   readonly leader: number | null;
   readonly commitIndex: number;
   readonly durableIndex: number;
-  /** Who has granted this candidate their vote. */
+  /** The servers that have granted this candidate their vote. */
   readonly votes: readonly number[];
 }
 
-/** What a server finds when it starts. */
+/** The durable state that a server recovers when it starts. */
 export interface StoredLog {
   readonly term: number;
   readonly votedFor: number | null;
@@ -67,27 +67,27 @@ export interface StoredLog {
   readonly entries: readonly Entry[];
 }
 
-/** Of a server that keeps no replicated log. */
+/** The stored state of a server without a replicated log. */
 const NO_LOG: StoredLog = { term: 0, votedFor: null, snapshot: null, entries: [] };
 
 /** A change to the log of a server. */
 export interface LogChange {
   readonly snapshot: { readonly index: number; readonly term: number } | null;
   readonly discardLog: boolean;
-  /** Not 0: what was from there on is replaced by `entries`. */
+  /** If not 0, `entries` replace the log from this index on. */
   readonly firstIndex: number;
   readonly entries: readonly Entry[];
 }
 
-/** Number of an actor that is a client. */
+/** Returns the actor number of a client. Clients have negative numbers, and servers keep their own. */
 export function clientActor(client: number): number {
   return -1 - client;
 }
 
 /**
- * Writes down a run, event by event, as a RunRecord. Servers go by their number from 0, messages and operations by what
- * `send` and `invoke` return. It watches, and changes nothing. Give it to `startCluster` and `HistoryRecorder`, and they
- * write down messages, crashes and operations; add what else matters with `note`.
+ * Records a run as a RunRecord without affecting it. Servers are numbered from 0; messages and operations have the numbers that
+ * `send` and `invoke` return. Pass the recorder to `startCluster` and `HistoryRecorder` to
+ * record messages, crashes and operations. Add other events with `note`.
  */
 export class RunRecorder {
   readonly #options: RecorderOptions;
@@ -114,13 +114,13 @@ export class RunRecorder {
     this.#last = Array.from({ length: options.servers }, () => ({}));
   }
 
-  /** Events that were written down. */
+  /** The number of recorded events. */
   get length(): number {
     return this.#kind.length;
   }
 
   /**
-   * What follows happens at this time. `seq`: the number that the world itself gives to the next event; without it they
+   * Sets the time of the following events. `seq` is the simulation's own number for the next event; without it, events
    * are counted.
    */
   at(timeMs: number, seq?: number): void {
@@ -130,7 +130,7 @@ export class RunRecorder {
 
   // ---- messages -------------------------------------------------------------------------------------------------------
 
-  /** A call of `method` leaves `from`; with `replyTo` the answer to that message does. Returns the message's number. */
+  /** Records that `from` sends a request, or the reply to the message `replyTo`. Returns the message's number. */
   send(from: number, to: number, method: string, payload: unknown, replyTo = -1): number {
     const kind = messageKind(method, replyTo >= 0, payload);
     const content = messageContent(kind, method, payload, this.#interner);
@@ -151,7 +151,7 @@ export class RunRecorder {
 
   // ---- servers --------------------------------------------------------------------------------------------------------
 
-  /** The process runs, with what was stored and nothing else. */
+  /** Records that a server starts with the given durable state. */
   start(server: number, { term, votedFor, snapshot, entries }: StoredLog = NO_LOG): void {
     const store = this.#stores[server] as StoreReplica;
     store.clear();
@@ -177,12 +177,12 @@ export class RunRecorder {
     this.#add(EventKind.resume, server);
   }
 
-  /** Something a person wants to read; of the whole world where `server` is null. */
+  /** Records a human-readable note about a server, or about the whole run if `server` is null. */
   note(server: number | null, text: string): void {
     this.#add(EventKind.note, server ?? -1, 0, this.#interner.text(text));
   }
 
-  /** Writes down what has changed at a server since the last time; nothing where nothing has. */
+  /** Records the changes of a server's state since its previous step, if there are any. */
   step(server: number, figures: ServerFigures, changes: readonly LogChange[] = [], cause = ""): void {
     const now = encodeFigures(figures);
     const last = this.#last[server] as Record<string, unknown>;
@@ -220,13 +220,13 @@ export class RunRecorder {
     return operation;
   }
 
-  /** How it ended; "info" where nobody knows whether it happened. */
+  /** Records the completion of an operation. "info" means that its outcome is unknown. */
   return(operation: number, type: "ok" | "fail" | "info", value?: HistoryValue): void {
     const text = type === "ok" ? describeValue(value, LONGEST_VALUE) : "";
     this.#add(EventKind.return, operation, ["ok", "fail", "info"].indexOf(type), this.#interner.text(text));
   }
 
-  // ---- the world ------------------------------------------------------------------------------------------------------
+  // ---- the simulation -------------------------------------------------------------------------------------------------
 
   faultBegins(number: number, kind: string, text: string, servers: readonly number[] = []): void {
     this.#add(EventKind.faultBegin, number, 0, [this.#interner.text(kind), this.#interner.text(text), ...servers]);
@@ -244,7 +244,7 @@ export class RunRecorder {
     this.#add(EventKind.violation, 0, 0, [this.#interner.text(rule), this.#interner.text(text)]);
   }
 
-  /** The record of all that was written down so far. */
+  /** Returns the record of all events so far. */
   finish(ending: RecordEnding = {}): RunRecord {
     const { history = [] } = ending;
     const { outcome = judge(history), illegal = findIllegal(history, this.#operations) } = ending;

@@ -5,7 +5,7 @@ import { EntryType, makeEntry, type Entry } from "../../raft/index.js";
 import { MESSAGE_FIELDS, MESSAGE_KINDS, type MessageKind } from "./format.js";
 import type { Interner } from "./interner.js";
 import { describeData } from "../describe.js";
-import { describeAnswers, describeQuestions, describeRequest, LONGEST_VALUE } from "./describe.js";
+import { describeAnswers, describeQueries, describeRequest, LONGEST_VALUE } from "./describe.js";
 
 const KINDS = new Map<string, number>(MESSAGE_KINDS.map((name, number) => [name, number]));
 /** Appends without entries, which have a method of their own. */
@@ -43,7 +43,7 @@ export function messageContent(kind: number, method: string, payload: unknown, i
       case "bytes":
         return (part as Uint8Array).length;
       case "operations":
-        if (name === "Ask") return interner.text(describeQuestions(part as readonly Query[]));
+        if (name === "Ask") return interner.text(describeQueries(part as readonly Query[]));
         return interner.text(describeRequest(payload[0] as number, payload[2] as number, part as Slot<WriteOp>[]));
       case "results":
         // The only result of a new session is its number.

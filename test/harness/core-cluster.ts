@@ -56,7 +56,7 @@ export class CoreCluster extends EngineStory<Request, Reply, RaftCore> {
   }
 }
 
-/** Server 0 leads and has committed one entry of its term, and nothing is on its way. */
+/** Server 0 leads and has committed one entry of its term, and nothing is in flight. */
 export function serving(config: Partial<ReplicaConfig> = {}, size = 3): CoreCluster {
   const cluster = new CoreCluster(size, { config }).begin();
   cluster.propose(0, "first");

@@ -1,7 +1,7 @@
 import type { Message, RequestMessage } from "../../consensus/core/index.js";
 import type { Reply, Request } from "../../raft/core/index.js";
 
-/** A message on its way. */
+/** A message in flight. */
 export interface Packet<M extends Message = Request | Reply> {
   readonly from: number;
   readonly to: number;

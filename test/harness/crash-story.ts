@@ -19,7 +19,7 @@ const REPORT_MS = 30_000;
 
 /** CRASH_SEED chooses which faults come in which order, and what each client does; at which moment no seed can say. */
 const chosen = process.env["CRASH_SEED"] ?? "1";
-if (!/^\d+$/.test(chosen)) throw new Error(`CRASH_SEED must be a whole number, not "${chosen}"`);
+if (!/^\d+$/.test(chosen)) throw new Error(`CRASH_SEED must be an integer, not "${chosen}"`);
 const seed = Number(chosen);
 
 export interface Scene {

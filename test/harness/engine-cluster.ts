@@ -23,7 +23,7 @@ export interface EngineClusterOptions<Q extends RequestMessage, A extends Messag
 }
 
 const MOST_DELIVERIES = 100_000;
-/** The life of an asker that the test made up. */
+/** The boot of an asker that the test made up. */
 const NOBODY = -1;
 
 /**
@@ -128,7 +128,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     return taken;
   }
 
-  /** What is on its way now arrives; not what is sent in answer. */
+  /** What is in flight now arrives; not what is sent in answer. */
   deliver(match: Match<Q | A> = {}): Packet<Q | A>[] {
     const packets = this.take(match);
     for (const packet of packets) this.arrive(packet);
@@ -342,7 +342,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     this.tell(this.#engine.events[0], n, { input, effects, state });
   }
 
-  /** Tells the oracle of an event, as the sweep's worlds do. */
+  /** Tells the oracle of an event, as the sweep's simulations do. */
   protected tell(type: ClusterEventType, server: number, what: object): void {
     const listener = (this.oracle as ClusterObserver)[type] as ((event: object) => void) | undefined;
     listener?.call(this.oracle, { type, seq: 0, atMs: this.now, server, ...what });

@@ -15,7 +15,7 @@ export class EngineStory<
   A extends Message,
   C extends ReplicaCore<Q, A, SteppedState>,
 > extends EngineCluster<Q, A, C> {
-  /** Server 0 leads its first term, everybody knows it, and nothing is on its way. */
+  /** Server 0 leads its first term, everybody knows it, and nothing is in flight. */
   begin(): this {
     this.elect(0);
     this.deliverAll();
@@ -25,7 +25,7 @@ export class EngineStory<
 
   // ---- what happens
 
-  /** Messages that are on their way stay on it, until `arriveLate`. */
+  /** Messages that are in flight stay on it, until `arriveLate`. */
   delay(match: Match<Q | A>): Packet<Q | A>[] {
     return this.take(match);
   }
@@ -35,7 +35,7 @@ export class EngineStory<
     for (const packet of packets) this.arrive(packet);
   }
 
-  /** Everything between `one` and each of `others` arrives, there and back; what goes elsewhere stays on its way. */
+  /** Everything between `one` and each of `others` arrives, there and back; what goes elsewhere stays in flight. */
   carry(one: number, ...others: number[]): void {
     this.deliverAll({ with: one, where: ({ from, to }) => others.includes(from === one ? to : from) });
   }

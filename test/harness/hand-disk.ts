@@ -16,7 +16,7 @@ const BLOCK_BYTES = 8;
  */
 export class HandDisk {
   isFull = false;
-  /** Operations that were begun in this life. */
+  /** Operations that were begun in this boot. */
   operations = 0;
   #durable = new Map<string, Inode>();
   #seen = new Map<string, Inode>();

@@ -7,7 +7,7 @@ export class OracleStory<O extends Required<Pick<ClusterObserver, "started" | "w
   readonly broken: Invariant[] = [];
   readonly oracle: O;
   #seq = 0;
-  #lives = 0;
+  #boots = 0;
 
   constructor(MakeOracle: new (servers: number, fail: (rule: Invariant) => void) => O) {
     this.oracle = new MakeOracle(3, (rule) => void this.broken.push(rule));
@@ -20,7 +20,7 @@ export class OracleStory<O extends Required<Pick<ClusterObserver, "started" | "w
 
   start(server: number, stored: Partial<StoredState> = {}): this {
     const found = { ...EMPTY, ...stored };
-    this.oracle.started(this.event({ server, life: ++this.#lives, stored: found, tornBytes: 0 }));
+    this.oracle.started(this.event({ server, boot: ++this.#boots, stored: found, tornBytes: 0 }));
     return this;
   }
 

@@ -38,7 +38,7 @@ export class PaxosCluster extends EngineStory<Request, Reply, PaxosCore> {
     for (const n of this.all) this.restart(n);
   }
 
-  /** Server 0 leads its first ballot, everybody knows it, and nothing is on its way. */
+  /** Server 0 leads its first ballot, everybody knows it, and nothing is in flight. */
   static led(size = 3, options: PaxosClusterOptions = {}): PaxosCluster {
     return new PaxosCluster(size, options).begin();
   }

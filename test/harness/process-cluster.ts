@@ -22,7 +22,7 @@ const END_MS = 15_000;
 const STATUS_MS = 1000;
 const CHANGE_MS = 15_000;
 const GROUP = "kv";
-/** So many lines of a node's log go into the message of a failure. */
+/** This many lines of a node's log go into the message of a failure. */
 const LAST_LINES = 8;
 
 export interface ProcessClusterOptions {

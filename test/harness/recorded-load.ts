@@ -12,7 +12,7 @@ import type { KvClient } from "../../server/index.js";
 import { until } from "./waiting.js";
 
 /** No operation should need that long, whatever happens to the servers; an end to everything all the same. */
-const PATIENCE_MS = 30_000;
+const TIMEOUT_MS = 30_000;
 /** A part of the operations is given so little time that some end with their outcome unknown. */
 const HASTY_PART = 0.2;
 const HASTY_MS = 150;
@@ -31,7 +31,7 @@ export class RecordedLoad {
   readonly history = new HistoryRecorder({ now: () => performance.now() });
   acknowledged = 0;
   unknown = 0;
-  underWay = 0;
+  inFlight = 0;
   /** Rejects when an operation fails in a way that it must not. */
   readonly failed: Promise<never>;
   readonly #connect: () => KvClient;
@@ -62,7 +62,7 @@ export class RecordedLoad {
   }
 
   /** Resolves once `count` more operations have succeeded: the cluster works. */
-  async progress(count = 20, limitMs = PATIENCE_MS): Promise<void> {
+  async progress(count = 20, limitMs = TIMEOUT_MS): Promise<void> {
     const goal = this.acknowledged + count;
     await until(limitMs, `${count} more acknowledged operations`, () => this.acknowledged >= goal);
   }
@@ -72,7 +72,7 @@ export class RecordedLoad {
     return this.#durations.sort((a, b) => a - b)[this.#durations.length >> 2] ?? Infinity;
   }
 
-  /** Resolves when the next operation begins: it is on its way then. */
+  /** Resolves when the next operation begins: it is in flight then. */
   begin(): Promise<void> {
     return new Promise((resolve) => {
       this.#onBegin = resolve;
@@ -92,7 +92,7 @@ export class RecordedLoad {
     return this.#processes++;
   }
 
-  async get(client: KvClient, process: number, key: string, timeoutMs = PATIENCE_MS): Promise<string | null> {
+  async get(client: KvClient, process: number, key: string, timeoutMs = TIMEOUT_MS): Promise<string | null> {
     let value: string | null = null;
     await this.#recorded(this.history.invoke(process, "get", key), async () => {
       value = (await client.clerk.read(key, { timeoutMs }))?.value ?? null;
@@ -101,7 +101,7 @@ export class RecordedLoad {
     return value;
   }
 
-  put(client: KvClient, process: number, key: string, value: string, timeoutMs = PATIENCE_MS): Promise<boolean> {
+  put(client: KvClient, process: number, key: string, value: string, timeoutMs = TIMEOUT_MS): Promise<boolean> {
     return this.#recorded(this.history.invoke(process, "put", key, value), async () => {
       await client.clerk.put(key, value, { timeoutMs });
       return {};
@@ -139,7 +139,7 @@ export class RecordedLoad {
     token: HistoryToken,
     act: () => Promise<{ readonly value?: HistoryValue; readonly isNo?: true }>,
   ): Promise<boolean> {
-    this.underWay++;
+    this.inFlight++;
     const begun = performance.now();
     this.#onBegin();
     try {
@@ -157,7 +157,7 @@ export class RecordedLoad {
       this.unknown++;
       return false;
     } finally {
-      this.underWay--;
+      this.inFlight--;
     }
   }
 
@@ -169,7 +169,7 @@ export class RecordedLoad {
     /** Likely to be what the key holds. */
     const seen = new Map<string, string>();
     for (let count = 0; !this.#isOver; count++) {
-      const timeoutMs = random.next() < HASTY_PART ? random.int(5, HASTY_MS) : PATIENCE_MS;
+      const timeoutMs = random.next() < HASTY_PART ? random.int(5, HASTY_MS) : TIMEOUT_MS;
       const key = KEYS[random.int(0, KEYS.length - 1)] as string;
       const value = `${who}.${count}`;
       const kind = random.next();

@@ -64,7 +64,7 @@ function messageOf(error: unknown): string {
 }
 
 /**
- * Declares the tests of a suite for each engine; Raft's have the labs' own names. A test runs in a simulated world, once
+ * Declares the tests of a suite for each engine; Raft's have the labs' own names. A test runs in a simulation, once
  * for each seed (LAB_SEED, LAB_SEEDS); with LAB_TIME=real on the wall clock. It fails after 120 s of the run's time, and
  * after 60 s of real time where time is virtual.
  */

@@ -5,7 +5,7 @@ import type { Packet } from "./core-packets.js";
 import type { EngineCluster } from "./engine-cluster.js";
 import type { SteppedState } from "./stepped-engine.js";
 
-// FUZZ_SEED=n replays one schedule, FUZZ_SEEDS=n runs so many.
+// FUZZ_SEED=n replays one schedule, FUZZ_SEEDS=n runs this many.
 const only = process.env["FUZZ_SEED"];
 const FIRST = Number(only ?? 1);
 const STEPS = 500;
@@ -245,7 +245,7 @@ export class Schedule<Q extends RequestMessage, A extends Message, C extends Rep
   }
 }
 
-/** Runs so many schedules, unless the environment asks for others. What they reached; null for a single one. */
+/** Runs this many schedules, unless the environment asks for others. What they reached; null for a single one. */
 export function runSchedules<Q extends RequestMessage, A extends Message, C extends ReplicaCore<Q, A, SteppedState>>(
   usual: number,
   make: MakeCluster<Q, A, C>,

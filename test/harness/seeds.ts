@@ -6,7 +6,7 @@ import { parseLabSettings } from "./settings.js";
 const chosen =
   "LAB_SEED" in process.env || "LAB_SEEDS" in process.env ? parseLabSettings(process.env).seeds : undefined;
 
-/** Runs a story in a fresh world for each of `seeds` seeds. A failure names the seed, so that it can be replayed alone. */
+/** Runs a story in a fresh simulation for each of `seeds` seeds. A failure names the seed, so that it can be replayed alone. */
 export async function forSeeds(seeds: number, story: (runtime: SimRuntime) => Promise<void>): Promise<void> {
   for (const seed of chosen ?? Array.from({ length: seeds }, (_, i) => i + 1)) {
     try {

@@ -2,7 +2,7 @@ import { InvalidArgumentError } from "../../runtime/index.js";
 
 /** How the lab suites run; read from the environment once per test file. */
 export interface LabSettings {
-  /** `virtual`: in a simulated world, minutes in seconds. `real`: on the wall clock. */
+  /** `virtual`: in a simulation, minutes in seconds. `real`: on the wall clock. */
   readonly time: "virtual" | "real";
   /** Each test runs once for each of these. */
   readonly seeds: readonly number[];

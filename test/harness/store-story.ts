@@ -19,7 +19,7 @@ export interface Scene {
   readonly mortal: () => Mortal;
 }
 
-/** A test on three servers that remember `historyBytes` of changes: in three worlds of each engine. */
+/** A test on three servers that remember `historyBytes` of changes: in three simulations of each engine. */
 export const story =
   (tell: (scene: Scene) => Promise<void>, historyBytes = 1e6) =>
   async (): Promise<void> => {

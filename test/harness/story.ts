@@ -12,19 +12,19 @@ export function logs(...notations: string[]): Disk[] {
 
 /** A cluster of Raft cores, with the words that stories of known bugs need besides. */
 export class Story extends CoreCluster {
-  /** Server 0 leads term 1, everybody knows it, and nothing is on its way. */
+  /** Server 0 leads term 1, everybody knows it, and nothing is in flight. */
   static led(size = 3, options: CoreClusterOptions = {}): Story {
     return new Story(size, options).begin();
   }
 
   // ---- what happens
 
-  /** It is time for leader `n` to send its heartbeats; they are on their way. */
+  /** It is time for leader `n` to send its heartbeats; they are in flight. */
   heartbeat(n: number): void {
     this.tick(n);
   }
 
-  /** Time goes on to where server `n` stands for election, and it does; its requests are on their way. */
+  /** Time goes on to where server `n` stands for election, and it does; its requests are in flight. */
   standForElection(n: number): void {
     this.now = Math.max(this.now, this.core(n).state.electionDeadline);
     this.tick(n);

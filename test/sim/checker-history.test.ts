@@ -22,13 +22,13 @@ describe("checker: history files", () => {
   const bad: Record<string, readonly [text: string, message: string]> = {
     "not JSON": [`${line({})}\n{"process":`, `line 2: not JSON: "{\\"process\\":"`],
     "not an object": ["[]", "line 1: the event is [], expected an object"],
-    process: [line({ process: "a" }), `line 1: process is "a", expected a whole number from 0 up`],
+    process: [line({ process: "a" }), `line 1: process is "a", expected a non-negative integer`],
     type: [line({ type: "done" }), `line 1: type is "done", expected one of invoke, ok, fail, info`],
     f: [
       line({ f: "incr" }),
       `line 1: f is "incr", expected one of get, put, append, cas, delete, read, putif, putfor, list, deleterange, txn, others`,
     ],
-    key: [line({ key: 1 }), "line 1: key is 1, expected a text"],
+    key: [line({ key: 1 }), "line 1: key is 1, expected a string"],
     time: [line({ time: null }), "line 1: time is null, expected a number of nanoseconds"],
     "value of a put": [line({ value: 3 }), "line 1: value of invoke put is 3, expected the text to store"],
     "value of an append": [
@@ -77,7 +77,7 @@ describe("checker: history files", () => {
     expect(() => checkLinearizable([invoke, { ...invoke, time: 1 }])).toThrow("event 1: process 0 invokes put while");
   });
 
-  test("times out of order rule; equal times keep the order of the list", () => {
+  test("events are sorted by time; equal times keep the order of the list", () => {
     const read = { process: 1, f: "get", key: "x" } as const;
     const late: HistoryEvent[] = [
       { ...read, type: "invoke", time: 10 },

@@ -235,7 +235,7 @@ describe("checker: histories with revisions", () => {
     const some = tell([put("1", 1), { f: "get", out: "1", type: "ok" }]);
     expect(() => checkLinearizable(some)).toThrow("the get of process 1 called at 0.000 ms has no revision");
     const none = tell([{ f: "list", key: "", out: { entries: [], more: false }, type: "ok" }]);
-    expect(() => checkLinearizable(none)).toThrow("can be judged only where the answers name their revisions");
+    expect(() => checkLinearizable(none)).toThrow("can be checked only if the results include revisions");
     expect(() => checkLinearizable(tell([{ f: "txn", key: "" }, put("1", 1)]))).toThrow(
       "does not say what it may have done",
     );

@@ -21,7 +21,7 @@ async function run(options: Partial<SimulateOptions>): Promise<{ seen: string[];
 }
 
 describe("sim: pace", () => {
-  test("the world is held up at each step of virtual time, and runs as it does without", async () => {
+  test("the simulation is held up at each step of virtual time, and runs as it does without", async () => {
     const pauses: number[] = [];
     const pause = async (virtualMs: number): Promise<void> => {
       await sleepReally(0);

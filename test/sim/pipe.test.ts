@@ -45,7 +45,7 @@ test("transfers share the pipe evenly, so a small one passes a large one", async
   ).toEqual([30, 30, 30]);
 });
 
-test("a new speed counts for what is under way too", async () => {
+test("a new speed counts for what is in flight too", async () => {
   expect(await endsOf([[0, 1000]], (pipe) => void (pipe.bytesPerMs = 50))).toEqual([15]);
   expect(await endsOf([[0, 1000]], (pipe) => void (pipe.bytesPerMs = Infinity))).toEqual([5]);
 });

@@ -7,8 +7,8 @@ import { InvalidArgumentError, KvraftError, realRuntime } from "../../runtime/in
 import { simulate, SimulationDeadlock, SimulationTimeout } from "../../sim/index.js";
 import type { SimReport, SimRuntime } from "../../sim/index.js";
 
-/** Servers, lossy calls, sleeps and chance: something of everything that a world can do. Returns its trace hash. */
-async function busyWorld(runtime: SimRuntime): Promise<string> {
+/** Servers, lossy calls, sleeps and chance: something of everything that a simulation can do. Returns its trace hash. */
+async function busySimulation(runtime: SimRuntime): Promise<string> {
   const { clock, random } = runtime;
   const network = new Network(runtime);
   const server = new Server();
@@ -173,7 +173,7 @@ describe("sim: chains of events without delay", () => {
   });
 });
 
-describe("sim: the end of a world", () => {
+describe("sim: the end of a simulation", () => {
   test("main's value is the result, main's own error object the rejection", async () => {
     expect(await simulate({ seed: 1 }, async () => 42)).toBe(42);
     const error = new RangeError("mine");
@@ -286,7 +286,7 @@ describe("sim: the end of a world", () => {
     await expect(simulate({ seed: 0.5 }, async () => {})).rejects.toThrow("seed must be a safe integer");
   });
 
-  test("onEnd tells the hash, the number of events and the time", async () => {
+  test("onEnd reports the hash, the number of events and the time", async () => {
     let report: SimReport | undefined;
     const seen = await simulate({ seed: 1, onEnd: (end) => (report = end) }, async ({ clock, trace }) => {
       await clock.sleep(3);
@@ -305,39 +305,39 @@ describe("sim: the end of a world", () => {
 });
 
 describe("sim: the same seed is the same run", () => {
-  /** Changes when the world or the network behaves differently, and for no other reason: not by pool, nor by machine. */
+  /** Changes when the simulation or the network behaves differently, and for no other reason: not by pool, nor by machine. */
   const HASH_OF_SEED_7 = "727b5e2c53e0c7f4";
 
   test("in this and every other process, under threads and under forks", async () => {
-    expect(await simulate({ seed: 7 }, busyWorld)).toBe(HASH_OF_SEED_7);
+    expect(await simulate({ seed: 7 }, busySimulation)).toBe(HASH_OF_SEED_7);
   });
 
   test("20 times, one after the other", async () => {
-    for (let i = 0; i < 20; i++) expect(await simulate({ seed: 7 }, busyWorld)).toBe(HASH_OF_SEED_7);
+    for (let i = 0; i < 20; i++) expect(await simulate({ seed: 7 }, busySimulation)).toBe(HASH_OF_SEED_7);
   });
 
   test("with two others and real timers in between, which go on undisturbed", async () => {
     const { clock } = realRuntime();
-    const realLife = { over: false, turns: 0 };
+    const realWorld = { over: false, turns: 0 };
     const loop = (async () => {
-      while (!realLife.over) {
+      while (!realWorld.over) {
         await clock.sleep(0);
         expect(Date.now()).toBeGreaterThan(1e12);
         expect(Math.random()).toBeLessThan(1);
         expect(clock.now()).toBeGreaterThan(0);
-        realLife.turns++;
+        realWorld.turns++;
       }
     })();
-    const alone = await simulate({ seed: 8 }, busyWorld);
-    const hashes = await Promise.all([7, 8, 7].map((seed) => simulate({ seed }, busyWorld)));
-    realLife.over = true;
+    const alone = await simulate({ seed: 8 }, busySimulation);
+    const hashes = await Promise.all([7, 8, 7].map((seed) => simulate({ seed }, busySimulation)));
+    realWorld.over = true;
     await loop;
     expect(hashes).toEqual([HASH_OF_SEED_7, alone, HASH_OF_SEED_7]);
-    expect(realLife.turns).toBeGreaterThan(3);
+    expect(realWorld.turns).toBeGreaterThan(3);
   });
 
   test("another seed is another run, and a note is part of the run", async () => {
-    const hashes = await Promise.all(Array.from({ length: 30 }, (_, seed) => simulate({ seed }, busyWorld)));
+    const hashes = await Promise.all(Array.from({ length: 30 }, (_, seed) => simulate({ seed }, busySimulation)));
     expect(new Set(hashes).size).toBe(30);
     const noted = [1, 1, 2].map((note) =>
       simulate({ seed: 1 }, async (runtime) => {

@@ -34,8 +34,8 @@ async function victimsOf(kind: Kind, { cluster, random }: Scene): Promise<readon
 
 /** While an operation is in flight. */
 async function kill({ cluster, load }: Scene, victims: readonly number[]): Promise<void> {
-  if (load.underWay === 0) await load.begin();
-  expect(load.underWay).toBeGreaterThan(0);
+  if (load.inFlight === 0) await load.begin();
+  expect(load.inFlight).toBeGreaterThan(0);
   await cluster.kill(...victims);
 }
 

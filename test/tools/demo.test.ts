@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { EventLog, type Trouble } from "../../tools/demo/event-log.js";
+import { EventLog, type ActiveFault } from "../../tools/demo/event-log.js";
 import { parseOptions, UsageExit, type DemoOptions } from "../../tools/demo/options.js";
 import { runDemo } from "../../tools/demo/run.js";
 import { summarize } from "../../tools/demo/summary.js";
@@ -38,27 +38,27 @@ function server(id: number, role: Role, values: Partial<ReplicaStatus>, reaches:
 
 const down = (reaches: boolean[]): ServerView => ({ log: null, store: null, isPaused: false, reaches });
 
-function chronicleOf(parts: Partial<EventLog>, waiting = 0): EventLog {
-  const chronicle = Object.assign(new EventLog(), parts);
-  for (let id = 0; id < waiting; id++) chronicle.invoked({ atMs: 0, id } as never);
-  return chronicle;
+function eventLogOf(parts: Partial<EventLog>, waiting = 0): EventLog {
+  const eventLog = Object.assign(new EventLog(), parts);
+  for (let id = 0; id < waiting; id++) eventLog.invoked({ atMs: 0, id } as never);
+  return eventLog;
 }
 
 function frameOf(servers: readonly ServerView[], rest: Partial<Frame> = {}): Frame {
   const texts = ["S0 leads term 12", "partition S0 | S1 S2", "x".repeat(200)];
   const parts = {
-    troubles: [trouble("partition S0 | S1 S2", 10_000), trouble("loss of 10%", 12_000)],
+    activeFaults: [activeFault("partition S0 | S1 S2", 10_000), activeFault("loss of 10%", 12_000)],
     buckets: Array.from({ length: 24 }, (_, i) => i * 10),
     done: new Map([["get", 1234]]),
     unknown: 5,
     elections: [3, 7, 12].map((term) => ({ server: 0, term, atMs: term * 1000 })),
-    happenings: Array.from({ length: 40 }, (_, i) => ({ atMs: i * 300, kind: "fault" as const, text: texts[i % 3]! })),
+    events: Array.from({ length: 40 }, (_, i) => ({ atMs: i * 300, kind: "fault" as const, text: texts[i % 3]! })),
   };
   const setting = { seed: 123_456_789, nowMs: 12_345, seconds: 30, clients: 50 };
-  return { ...setting, servers, chronicle: chronicleOf(parts, 50), ...rest };
+  return { ...setting, servers, eventLog: eventLogOf(parts, 50), ...rest };
 }
 
-function trouble(text: string, fromMs: number): Trouble {
+function activeFault(text: string, fromMs: number): ActiveFault {
   return { kind: "partition", text, fromMs, untilMs: null, recoverableMs: fromMs, recoveryMs: null };
 }
 
@@ -100,7 +100,7 @@ describe("demo: the live view", () => {
     expect(text).toContain("partition S0 | S1 S2  for 2.3 s");
     expect(text).toContain("loss of 10%  for 0.3 s");
     expect(text).toContain("elected S0 for term 12 at 12.0 s, S0 for term 7 at 7.0 s, S0 for term 3 at 3.0 s");
-    expect(text).toContain("1234 done, 50 under way, 5 with an unknown outcome");
+    expect(text).toContain("1234 done, 50 in flight, 5 with an unknown outcome");
     // The last whole second: columns 22 and 23 of the graph.
     expect(lines.find((line) => line.startsWith("ops/s"))).toMatch(/ 450$/);
   });
@@ -110,7 +110,7 @@ describe("demo: the live view", () => {
     expect(renderFrame(frame, { width: 80, height: 24, color: false }).join("\n")).toMatch(/^S0 {2}asleep +12 /m);
   });
 
-  test("uses colours only where they are wanted, and they take no room", () => {
+  test("uses colours only if enabled, and they do not change the layout", () => {
     const canvas = { width: 80, height: 24 };
     const plain = renderFrame(frameOf(three), { ...canvas, color: false });
     const colored = renderFrame(frameOf(three), { ...canvas, color: true });
@@ -120,7 +120,7 @@ describe("demo: the live view", () => {
   });
 
   test("a cluster without servers up, operations or faults can be shown", () => {
-    const frame = frameOf([down([true])], { chronicle: new EventLog(), nowMs: 0 });
+    const frame = frameOf([down([true])], { eventLog: new EventLog(), nowMs: 0 });
     expect(renderFrame(frame, { width: 80, height: 24, color: false }).join("\n")).toContain("faults  none");
     expect(statusLine(frame)).toBe("   0.00  no leader, 0 ops/s, 0 done");
   });
@@ -265,7 +265,7 @@ describe("demo: a run", () => {
     expect(outside.printed).toBe(left);
   });
 
-  test("where it is not a terminal it prints lines, at the same pace", async () => {
+  test("without a terminal it prints lines, at the same pace", async () => {
     const { printed, slept } = await play({ fast: false, seconds: 5 });
     expect(slept).toBeGreaterThanOrEqual(4900);
     expect(printed).toBe((await play({ seconds: 5 })).printed);
@@ -318,7 +318,7 @@ describe("demo: a person at the keys", () => {
     expect(again.printed.endsWith(summaryOf(outside))).toBe(true);
   });
 
-  test("pauses the world, and changes its speed", async () => {
+  test("pauses the simulation, and changes its speed", async () => {
     const plain = await at([[1, "?"]]);
     const paused = await at([
       [1000, " "],
@@ -346,7 +346,7 @@ describe("demo: the verdict", () => {
     ...{ seed: 1, ok: true, violation: null, hash: "", events: 0, steps: 0, simulatedMs: 30_000, operations: 3 },
     ...{ unanswered: 0, coverage: {} },
   };
-  const chronicle = new EventLog();
+  const eventLog = new EventLog();
   const put = (value: string, time: number): HistoryEvent[] => [
     { process: 0, type: "invoke", f: "put", key: "x", value, time },
     { process: 0, type: "ok", f: "put", key: "x", time: time + 1 },
@@ -356,21 +356,21 @@ describe("demo: the verdict", () => {
     { process: 1, type: "ok", f: "get", key: "x", value, time: time + 1 },
   ];
 
-  test("is exit code 0 where all is well", () => {
-    const summary = summarize(ending, chronicle, [...put("1", 0), ...put("2", 10), ...get("2", 20)]);
+  test("is exit code 0 if all checks pass", () => {
+    const summary = summarize(ending, eventLog, [...put("1", 0), ...put("2", 10), ...get("2", 20)]);
     expect(summary.exitCode).toBe(0);
     expect(summary.lines.join("\n")).toMatch(/^linearizable +yes: 3 operations on 1 key$/m);
   });
 
-  test("is exit code 1 and shows what is wrong where the history is not linearizable", () => {
-    const summary = summarize(ending, chronicle, [...put("1", 0), ...put("2", 10), ...get("1", 20)]);
+  test("is exit code 1 and shows what is wrong if the history is not linearizable", () => {
+    const summary = summarize(ending, eventLog, [...put("1", 0), ...put("2", 10), ...get("1", 20)]);
     expect(summary.exitCode).toBe(1);
     expect(summary.lines.join("\n")).toMatch(/^linearizable +NO: 3 operations on 1 key\n\n[^]*x[^]*get/m);
   });
 
-  test("is exit code 1 where another rule was broken", () => {
+  test("is exit code 1 if another invariant was violated", () => {
     const violation = { rule: INVARIANTS.liveness, message: "client 2 waits", atMs: 40_000, seq: 7 };
-    const summary = summarize({ ...ending, ok: false, violation }, chronicle, put("1", 0));
+    const summary = summarize({ ...ending, ok: false, violation }, eventLog, put("1", 0));
     expect(summary.exitCode).toBe(1);
     expect(summary.lines.join("\n")).toMatch(/^PROBLEM +operations finish .*: client 2 waits$/m);
   });
@@ -378,51 +378,51 @@ describe("demo: the verdict", () => {
 
 describe("demo: recovery", () => {
   test("counts from the fault, or from the moment that there is a majority again", () => {
-    const chronicle = new EventLog();
+    const eventLog = new EventLog();
     let isWhole = true;
     const reaches = (server: number): boolean[] => [0, 1, 2].map((to) => isWhole || to === server);
-    chronicle.begins({ look: () => [0, 1, 2].map((i) => down(reaches(i))) });
-    for (const server of [0, 1, 2]) chronicle.started({ atMs: 0, server, life: 1 } as never);
+    eventLog.begins({ look: () => [0, 1, 2].map((i) => down(reaches(i))) });
+    for (const server of [0, 1, 2]) eventLog.started({ atMs: 0, server, boot: 1 } as never);
     const answered = (id: number, fromMs: number, atMs: number): void => {
-      chronicle.invoked({ id, atMs: fromMs } as never);
-      chronicle.returned({ id, atMs, end: { type: "ok", f: "get" } } as never);
+      eventLog.invoked({ id, atMs: fromMs } as never);
+      eventLog.returned({ id, atMs, end: { type: "ok", f: "get" } } as never);
     };
     const fault = { kind: "cut", atMs: 0, forMs: 0, links: [[0, 1]] } as const;
     const event = { number: 1, servers: [], type: "faultBegan", seq: 1, fault } as const;
-    chronicle.faultBegan({ ...event, atMs: 100 });
-    const [small] = chronicle.troubles;
+    eventLog.faultBegan({ ...event, atMs: 100 });
+    const [small] = eventLog.activeFaults;
     // Begun before the fault: its answer proves nothing.
     answered(1, 90, 150);
     expect(small!.recoveryMs).toBeNull();
     answered(2, 110, 300);
     expect(small!.recoveryMs).toBe(200);
     isWhole = false;
-    chronicle.faultBegan({ ...event, atMs: 1000 });
+    eventLog.faultBegan({ ...event, atMs: 1000 });
     answered(3, 1400, 1500);
     isWhole = true;
-    chronicle.faultEnded({ ...event, type: "faultEnded", atMs: 3000 });
+    eventLog.faultEnded({ ...event, type: "faultEnded", atMs: 3000 });
     answered(4, 1600, 3200);
-    const large = chronicle.troubles[1]!;
+    const large = eventLog.activeFaults[1]!;
     expect(large.recoveryMs).toBeNull();
     answered(5, 3100, 3700);
     expect(large).toMatchObject({ recoverableMs: 3000, recoveryMs: 700 });
     const outcome = { seed: 1, simulatedMs: 4000, violation: null, ok: true, isStopped: true } as never;
-    expect(summarize(outcome, chronicle, []).lines).toContain(
+    expect(summarize(outcome, eventLog, []).lines).toContain(
       'slowest recovery  0.70 s, from the end of "cut S0→S1" at 3.0 s',
     );
   });
 });
 
 describe("plans to watch", () => {
-  test("can be run, have one fault at a time beside the weather, and leave time for calm", () => {
+  test("can be run, have one fault at a time besides network conditions, and leave time for calm", () => {
     const weather = new Set(["loss", "delay", "late", "duplicate"]);
     for (let seed = 1; seed <= 100; seed++) {
       const plan = generateShow({ seed, servers: 1 + (seed % 9), clients: 3, chaosMs: 30_000 });
       expect(checkPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
-      for (const isWeather of [true, false]) {
+      for (const isNetworkFault of [true, false]) {
         let endMs = 0;
         for (const { kind, atMs, forMs } of plan.faults) {
-          if (weather.has(kind) !== isWeather) continue;
+          if (weather.has(kind) !== isNetworkFault) continue;
           expect(atMs - endMs).toBeGreaterThanOrEqual(900);
           endMs = atMs + forMs;
         }

@@ -11,7 +11,7 @@ import {
   reportLesson,
 } from "../../tools/inspector/index.js";
 import type { Lesson } from "../../tools/inspector/index.js";
-import { HAPPENINGS } from "../../tools/inspector/happenings.js";
+import { SCRIPT_EVENTS } from "../../tools/inspector/script-events.js";
 import { MOMENTS } from "../../tools/inspector/moments.js";
 import type { Message, Run } from "../../tools/inspector/page/run.js";
 import { States, type ServerState } from "../../tools/inspector/page/state.js";
@@ -57,7 +57,7 @@ class Picture {
   }
 
   /** Messages that have left and not arrived, in words: "S0→S1 AppendEntries 6 ..." */
-  get underWay(): string[] {
+  get inFlight(): string[] {
     const isThere = ({ sent, ends }: Message): boolean => sent <= this.event && (ends[0] ?? Infinity) > this.event;
     const name = (actor: number): string => (actor < 0 ? `c${-1 - actor}` : `S${actor}`);
     return this.run.messages
@@ -74,14 +74,14 @@ const CAPTIONS: Readonly<Record<string, readonly ((picture: Picture) => void)[]>
     (picture) => {
       expect(picture.roles).toEqual([CANDIDATE, FOLLOWER, FOLLOWER]);
       expect(picture.servers[0]).toMatchObject({ term: 1, votedFor: 0, votes: [0] });
-      expect(picture.underWay).toEqual([
+      expect(picture.inFlight).toEqual([
         expect.stringMatching(/^S0→S1 RequestVote/),
         expect.stringMatching(/^S0→S2 RequestVote/),
       ]);
     },
     (picture) => {
       expect(picture.servers[0]).toMatchObject({ role: LEADER, term: 1, votes: [0, 1] });
-      expect(picture.underWay).toContainEqual(expect.stringMatching(/^S2→S0 RequestVote reply: granted/));
+      expect(picture.inFlight).toContainEqual(expect.stringMatching(/^S2→S0 RequestVote reply: granted/));
     },
     ({ servers }) => expect(servers.map(({ leader }) => leader)).toEqual([0, 0, 0]),
   ],
@@ -111,18 +111,18 @@ const CAPTIONS: Readonly<Record<string, readonly ((picture: Picture) => void)[]>
     (picture) => {
       expect(picture.roles).toEqual([LEADER, FOLLOWER, FOLLOWER]);
       expect(picture.valuesOf("x")).toEqual(["1", "1", "1"]);
-      expect(picture.underWay).toContainEqual(expect.stringMatching(/^c0→S0 put x "2"/));
+      expect(picture.inFlight).toContainEqual(expect.stringMatching(/^c0→S0 put x "2"/));
     },
     (picture) => {
       expect(picture.valuesOf("x")).toEqual(["1", "1", "1"]);
       expect(picture.holding('put x "2"')).toEqual([0]);
-      expect(picture.underWay.filter((text) => text.includes("AppendEntries 6"))).toHaveLength(2);
+      expect(picture.inFlight.filter((text) => text.includes("AppendEntries 6"))).toHaveLength(2);
     },
     (picture) => {
       expect(picture.valuesOf("x")).toEqual(["2", "1", "1"]);
-      // S0 has not waited for S2, and its answer to the client is on its way.
-      expect(picture.underWay).toContainEqual(expect.stringMatching(/^S2→S0 AppendEntries reply/));
-      expect(picture.underWay).toContainEqual(expect.stringMatching(/^S0→c0 Request reply/));
+      // S0 has not waited for S2, and its answer to the client is in flight.
+      expect(picture.inFlight).toContainEqual(expect.stringMatching(/^S2→S0 AppendEntries reply/));
+      expect(picture.inFlight).toContainEqual(expect.stringMatching(/^S0→c0 Request reply/));
     },
     (picture) => {
       expect(
@@ -206,7 +206,7 @@ const CAPTIONS: Readonly<Record<string, readonly ((picture: Picture) => void)[]>
       ]);
     },
     (picture) => {
-      expect(picture.underWay).toContainEqual(expect.stringMatching(/^S0→S2 InstallSnapshot to 8/));
+      expect(picture.inFlight).toContainEqual(expect.stringMatching(/^S0→S2 InstallSnapshot to 8/));
       expect(picture.valuesOf("x")[2]).toBe("1");
     },
     (picture) => {
@@ -269,7 +269,7 @@ describe.each(lessonNames())("%s", (name) => {
     rehearsal = await rehearse(lesson);
   });
 
-  test("breaks no rule, is the same each time, and is short", async () => {
+  test("violates no invariant, is deterministic, and is short", async () => {
     const outcome = await runPlan(planOfLesson(lesson));
     expect(outcome).toMatchObject({ ok: true, hash: rehearsal.record.hash });
     expect(outcome.simulatedMs).toBeLessThan(60_000);
@@ -327,7 +327,7 @@ describe("a lesson that cannot be shown", () => {
       '"a" was written to x before; use each letter once',
     ],
     [{ far: { S5: 10 } }, "far: there is no S5"],
-    [{ steps: [] }, "steps is empty; a lesson needs one at least"],
+    [{ steps: [] }, "steps is empty; a lesson needs at least one step"],
     [{ steps: [{ ...step, question: "Why?" }] }, 'steps[0] has "question" but no "answer"'],
     [{ steps: [{ ...step, when: "S0 leeds" }] }, 'steps[0].when: "S0 leeds" is not understood'],
     [
@@ -360,7 +360,7 @@ describe("a lesson that cannot be shown", () => {
 describe("docs/lessons.md", () => {
   const page = readFileSync(new URL("../../docs/lessons.md", import.meta.url), "utf8");
   test("lists all sentences", () => {
-    for (const { form, pattern } of [...HAPPENINGS, ...MOMENTS]) {
+    for (const { form, pattern } of [...SCRIPT_EVENTS, ...MOMENTS]) {
       expect(form).toMatch(pattern);
       expect(page).toContain(`| \`${form}\``);
     }

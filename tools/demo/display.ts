@@ -14,7 +14,7 @@ export interface Output {
   write(text: string): void;
 }
 
-/** The world outside the simulation, as far as the demo needs it. */
+/** The real environment (terminal and clock), as far as the demo needs it. */
 export interface Outside {
   readonly output: Output;
   /** Has `onKey` called for each key that a person presses, until the function that this returns is called. Null: nobody can. */
@@ -36,7 +36,7 @@ export interface Outside {
 /** Time on the wall clock between two frames, and simulated time between two lines where there is no live view. */
 const FRAME_MS = 100;
 const STATUS_EVERY_MS = 5000;
-/** A paused world looks for keys so often. */
+/** The interval at which a paused simulation polls the keyboard. */
 const KEY_MS = 30;
 /** A process that is further behind the wall clock than this (it was stopped for a while) does not rush to catch up. */
 const MAX_LAG_MS = 500;
@@ -58,8 +58,8 @@ export class Display implements Pace {
   readonly everyMs = STEP_MS;
   readonly #options: DemoOptions;
   readonly #outside: Outside;
-  readonly #chronicle: EventLog;
-  readonly #hand: KeyControls;
+  readonly #eventLog: EventLog;
+  readonly #controls: KeyControls;
   readonly #isLive: boolean;
   /** Given while the second screen is open: stops reading keys. */
   #close: (() => void) | undefined;
@@ -72,33 +72,33 @@ export class Display implements Pace {
   /** The wall clock and the simulated time that go together, once the run has begun. */
   #anchor: { readonly wallMs: number; readonly nowMs: number } | undefined;
 
-  constructor(options: DemoOptions, outside: Outside, chronicle: EventLog, hand: KeyControls) {
+  constructor(options: DemoOptions, outside: Outside, eventLog: EventLog, controls: KeyControls) {
     this.#options = options;
     this.#outside = outside;
-    this.#chronicle = chronicle;
-    this.#hand = hand;
+    this.#eventLog = eventLog;
+    this.#controls = controls;
     this.#isLive = outside.output.isTTY && !options.fast;
     outside.onExit(() => this.close());
   }
 
   readonly pause = async (nowMs: number): Promise<void> => {
     for (const press of this.#options.keys) {
-      if (press.atMs === nowMs) this.#hand.press(press, this.#chronicle.servers);
+      if (press.atMs === nowMs) this.#controls.press(press, this.#eventLog.servers);
     }
     if (this.#isLive) await this.#show(nowMs);
     else {
-      this.printHappenings();
+      this.printEvents();
       if (nowMs % STATUS_EVERY_MS === 0) this.print([statusLine(this.#frame(nowMs))]);
     }
     if (!this.#options.fast) await this.#keepPace(nowMs);
   };
 
   /** What no line was printed for; beside a live view there are no such lines. */
-  printHappenings(): void {
+  printEvents(): void {
     if (this.#isLive) return;
-    const { happenings } = this.#chronicle;
-    this.print(happenings.slice(this.#printed).map(plainLine));
-    this.#printed = happenings.length;
+    const { events } = this.#eventLog;
+    this.print(events.slice(this.#printed).map(plainLine));
+    this.#printed = events.length;
   }
 
   print(lines: readonly string[]): void {
@@ -113,13 +113,13 @@ export class Display implements Pace {
     this.#outside.output.write(LEAVE);
   }
 
-  /** Draws the world, and lets a person deal with it for as long as it is paused. */
+  /** Draws the cluster, and handles key presses for as long as it is paused. */
   async #show(nowMs: number): Promise<void> {
     const outside = this.#outside;
-    const before = this.#hand.pressed.length;
+    const before = this.#controls.pressed.length;
     do {
       const hasChanged = await this.#obey(nowMs);
-      const waiting = this.#hand.pressed.length - before;
+      const waiting = this.#controls.pressed.length - before;
       if (hasChanged || outside.now() - this.#drawnAt >= FRAME_MS) this.#draw({ ...this.#frame(nowMs), waiting });
       if (this.#isPaused) await outside.sleep(KEY_MS);
     } while (this.#isPaused && !outside.stop.aborted);
@@ -133,7 +133,7 @@ export class Display implements Pace {
       if (key === " ") this.#isPaused = !this.#isPaused;
       else if (key === "+" || key === "=") this.#speed = Math.min(FASTEST, this.#speed * 2);
       else if (key === "-") this.#speed = Math.max(SLOWEST, this.#speed / 2);
-      else if (isKeyAction(key)) this.#hand.press({ key, atMs: nowMs }, this.#chronicle.servers);
+      else if (isKeyAction(key)) this.#controls.press({ key, atMs: nowMs }, this.#eventLog.servers);
       else if (key === CTRL_Z) {
         this.close();
         await this.#outside.suspend();
@@ -145,7 +145,7 @@ export class Display implements Pace {
 
   #frame(nowMs: number): Frame {
     return {
-      ...{ ...this.#options, nowMs, servers: this.#chronicle.servers, chronicle: this.#chronicle },
+      ...{ ...this.#options, nowMs, servers: this.#eventLog.servers, eventLog: this.#eventLog },
       ...{ speed: this.#isPaused ? 0 : this.#speed, hasKeys: this.#outside.listen !== null },
     };
   }

@@ -22,7 +22,7 @@ export interface Election {
 }
 
 /** One fault that struck. */
-export interface Trouble {
+export interface ActiveFault {
   readonly kind: FaultKind;
   /** In words: "partition S0 S3 | S1 S2 S4". */
   readonly text: string;
@@ -36,16 +36,16 @@ export interface Trouble {
 }
 
 /** What a person writes goes to this key. */
-export const HAND_KEY = "you";
+export const MANUAL_FAULT_KEY = "you";
 
 /** Width of the columns of the graph of operations. */
 export const BUCKET_MS = 500;
 
 /** Writes down what happens in a run, as it happens. */
 export class EventLog implements ClusterObserver {
-  readonly happenings: DemoEvent[] = [];
+  readonly events: DemoEvent[] = [];
   readonly elections: Election[] = [];
-  readonly troubles: Trouble[] = [];
+  readonly activeFaults: ActiveFault[] = [];
   /** Answered operations, by name. */
   readonly done = new Map<string, number>();
   /** Answered operations, by BUCKET_MS of the time of the answer. */
@@ -53,7 +53,7 @@ export class EventLog implements ClusterObserver {
   /** Operations that were given up: nobody knows whether they happened, or they certainly did not. */
   unknown = 0;
   undone = 0;
-  #world: ClusterState = { look: () => [] };
+  #cluster: ClusterState = { look: () => [] };
   /** By the number of the operation: when it began. */
   readonly #begun = new Map<number, number>();
   /** Operations that a person has asked for. */
@@ -61,7 +61,7 @@ export class EventLog implements ClusterObserver {
   /** A person has changed who reaches whom, or is about to. */
   #isTouched = false;
   /** By its number in the plan. */
-  readonly #open = new Map<number, Trouble>();
+  readonly #open = new Map<number, ActiveFault>();
   readonly #awake = new Set<number>();
   readonly #leads = new Map<number, number>();
 
@@ -71,17 +71,17 @@ export class EventLog implements ClusterObserver {
   }
 
   get servers(): readonly ServerView[] {
-    return this.#world.look();
+    return this.#cluster.look();
   }
 
-  begins(world: ClusterState): void {
-    this.#world = world;
+  begins(cluster: ClusterState): void {
+    this.#cluster = cluster;
   }
 
   // ---- servers ------------------------------------------------------------------------------------------------------------
 
-  started({ atMs, server, life }: ClusterEventOf<"started">): void {
-    if (life > 1) this.#add(atMs, "healed", `S${server} is back`);
+  started({ atMs, server, boot }: ClusterEventOf<"started">): void {
+    if (boot > 1) this.#add(atMs, "healed", `S${server} is back`);
     this.#wakes(atMs, server);
   }
 
@@ -119,18 +119,19 @@ export class EventLog implements ClusterObserver {
   faultBegan({ atMs, number, fault, servers }: ClusterEventOf<"faultBegan">): void {
     const text = describeFault(fault, servers);
     this.#add(atMs, "fault", text);
-    const trouble = { kind: fault.kind, text, fromMs: atMs, untilMs: null, recoverableMs: atMs, recoveryMs: null };
-    this.troubles.push(trouble);
-    this.#open.set(number, trouble);
+    const activeFault = { kind: fault.kind, text, fromMs: atMs, untilMs: null, recoverableMs: atMs, recoveryMs: null };
+    this.activeFaults.push(activeFault);
+    this.#open.set(number, activeFault);
     this.#checkLoss();
   }
 
   faultEnded({ atMs, number, fault }: ClusterEventOf<"faultEnded">): void {
-    const trouble = this.#open.get(number) as Trouble;
+    const activeFault = this.#open.get(number) as ActiveFault;
     this.#open.delete(number);
-    trouble.untilMs = atMs;
+    activeFault.untilMs = atMs;
     // Servers that start again say so themselves; an operator's command is over at once.
-    if (!/crash|hook/.test(fault.kind) && trouble.fromMs < atMs) this.#add(atMs, "healed", `over: ${trouble.text}`);
+    if (!/crash|hook/.test(fault.kind) && activeFault.fromMs < atMs)
+      this.#add(atMs, "healed", `over: ${activeFault.text}`);
     this.#checkMajority(atMs);
   }
 
@@ -151,15 +152,15 @@ export class EventLog implements ClusterObserver {
 
   #checkMajority(atMs: number): void {
     const stalled = this.#unrecovered().filter(({ recoverableMs }) => recoverableMs === Infinity);
-    if (stalled.length > 0 && this.#hasMajority()) for (const trouble of stalled) trouble.recoverableMs = atMs;
+    if (stalled.length > 0 && this.#hasMajority()) for (const activeFault of stalled) activeFault.recoverableMs = atMs;
   }
 
   #checkLoss(): void {
     if (!this.#hasMajority()) for (const each of this.#unrecovered()) each.recoverableMs = Infinity;
   }
 
-  #unrecovered(): Trouble[] {
-    return this.troubles.filter(({ recoveryMs }) => recoveryMs === null);
+  #unrecovered(): ActiveFault[] {
+    return this.activeFaults.filter(({ recoveryMs }) => recoveryMs === null);
   }
 
   /** Whether some server could lead: it is awake, and a majority hears it and is heard by it. */
@@ -174,7 +175,7 @@ export class EventLog implements ClusterObserver {
 
   invoked({ atMs, id, operation }: ClusterEventOf<"invoked">): void {
     this.#begun.set(id, atMs);
-    if (operation?.key === HAND_KEY && operation.kind !== "read") this.#byHand.add(id);
+    if (operation?.key === MANUAL_FAULT_KEY && operation.kind !== "read") this.#byHand.add(id);
     if (!this.#isTouched) return;
     this.#isTouched = false;
     this.#checkMajority(atMs);
@@ -193,13 +194,13 @@ export class EventLog implements ClusterObserver {
     const bucket = Math.floor(atMs / BUCKET_MS);
     while (this.buckets.length <= bucket) this.buckets.push(0);
     this.buckets[bucket]!++;
-    for (const trouble of this.#unrecovered()) {
-      if (begunMs >= trouble.recoverableMs) trouble.recoveryMs = atMs - trouble.recoverableMs;
+    for (const activeFault of this.#unrecovered()) {
+      if (begunMs >= activeFault.recoverableMs) activeFault.recoveryMs = atMs - activeFault.recoverableMs;
     }
   }
 
   #add(atMs: number, kind: DemoEvent["kind"], text: string): void {
-    this.happenings.push({ atMs, kind, text });
+    this.events.push({ atMs, kind, text });
   }
 }
 

@@ -1,5 +1,5 @@
 import type { ServerView, ClusterAction } from "../sweep/index.js";
-import { HAND_KEY, leaderOf } from "./event-log.js";
+import { MANUAL_FAULT_KEY, leaderOf } from "./event-log.js";
 
 /** What a person can do to the cluster, by key. */
 export const KEY_ACTIONS = {
@@ -22,7 +22,7 @@ export interface KeyPress {
 export const isKeyAction = (key: string): key is KeyAction => Object.hasOwn(KEY_ACTIONS, key);
 
 /**
- * Turns keys into actions on the running world. What a key does depends on the world alone, so the same keys at the same
+ * Turns keys into actions on the running simulation. What a key does depends on the simulation alone, so the same keys at the same
  * simulated moments make the same run.
  */
 export class KeyControls {
@@ -41,7 +41,7 @@ export class KeyControls {
   #actionsOf(key: KeyAction, servers: readonly ServerView[]): ClusterAction[] {
     const all = [...servers.keys()];
     if (key === "w") {
-      return [{ type: "operation", client: 0, kind: "put", key: HAND_KEY, value: `write ${++this.#writes}` }];
+      return [{ type: "operation", client: 0, kind: "put", key: MANUAL_FAULT_KEY, value: `write ${++this.#writes}` }];
     }
     if (key === "h") {
       const down = all.filter((server) => servers[server]?.log === null);

@@ -89,7 +89,7 @@ async function main(): Promise<number> {
   process.on("SIGINT", interrupt);
   process.on("SIGTERM", interrupt);
   process.on("SIGHUP", interrupt);
-  // Whoever reads our lines may have seen enough (`| head`).
+  // The reader of stdout may close the pipe early (`| head`).
   process.stdout.on("error", (error: NodeJS.ErrnoException) => process.exit(error.code === "EPIPE" ? 0 : 1));
   return runDemo(options, outside);
 }

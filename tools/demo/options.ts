@@ -49,25 +49,25 @@ export function parseOptions(args: readonly string[], random: () => number): Dem
   const command = new Command("kvraft-demo")
     .usage("[options]")
     .description(
-      "Raft servers elect, replicate, partition, crash, heal and lose nothing; a linearizability checker says so.",
+      "Raft servers elect, replicate, partition, crash, heal and lose nothing; a linearizability checker verifies it.",
     )
     .option(
       "--seed <number>",
-      "replays a run: same seed, same run (default: a new one)",
-      wholeNumber(0, Number.MAX_SAFE_INTEGER),
+      "random seed; the same seed replays the same run (default: random)",
+      integerIn(0, Number.MAX_SAFE_INTEGER),
     )
-    .option("--servers <number>", "how many servers", wholeNumber(1, 9), DEFAULTS.servers)
-    .option("--clients <number>", "how many clients", wholeNumber(1, 50), DEFAULTS.clients)
-    .option("--seconds <number>", "how long faults go on", wholeNumber(1, 3600), DEFAULTS.seconds)
+    .option("--servers <number>", "number of servers", integerIn(1, 9), DEFAULTS.servers)
+    .option("--clients <number>", "number of clients", integerIn(1, 50), DEFAULTS.clients)
+    .option("--seconds <number>", "duration of fault injection", integerIn(1, 3600), DEFAULTS.seconds)
     .addOption(
       new Option("--faults <list>", `"all", "none", or some of ${PASSING_FAULTS.join(",")}`)
         .argParser(parseFaults)
         .default(PASSING_FAULTS, "all"),
     )
-    .option("--fast", "do not wait: minutes pass in a moment, events are printed as lines")
-    .option("--keys <list>", "press keys again, as the summary of a run printed them: c12.34,h14.00", parseKeys, [])
-    .option("--history <file>", "write what every client did, for `npx kvraft check`")
-    .option("--inspect <file>", "write the run as a page for the browser: every message, log and store at every moment")
+    .option("--fast", "run at full speed and print events as lines")
+    .option("--keys <list>", "replay key presses from a run's summary, e.g. c12.34,h14.00", parseKeys, [])
+    .option("--history <file>", "write the operation history, for `npx kvraft check`")
+    .option("--inspect <file>", "write the run as an HTML page with every message, log and store")
     .allowExcessArguments(false)
     .exitOverride()
     .configureOutput({ writeOut: (text) => (printed += text), writeErr: (text) => (printed += text) });
@@ -82,11 +82,11 @@ export function parseOptions(args: readonly string[], random: () => number): Dem
   return { ...options, fast, seed };
 }
 
-function wholeNumber(least: number, most: number): (text: string) => number {
+function integerIn(least: number, most: number): (text: string) => number {
   return (text) => {
     const value = Number(text);
     if (!/^\d+$/.test(text) || value < least || value > most) {
-      throw new InvalidArgumentError(`It must be a whole number from ${least} to ${most}.`);
+      throw new InvalidArgumentError(`It must be an integer from ${least} to ${most}.`);
     }
     return value;
   };

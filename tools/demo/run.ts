@@ -11,16 +11,16 @@ import { summarize } from "./summary.js";
 export async function runDemo(options: DemoOptions, outside: Outside): Promise<number> {
   const { seed, servers, clients, seconds, faults, history: historyFile, inspect } = options;
   const plan = generateShow({ seed, servers, clients, chaosMs: seconds * 1000, faults });
-  const chronicle = new EventLog();
-  const hand = new KeyControls();
-  const display = new Display(options, outside, chronicle, hand);
+  const eventLog = new EventLog();
+  const controls = new KeyControls();
+  const display = new Display(options, outside, eventLog, controls);
   let history: readonly HistoryEvent[] = [];
   const play = {
-    observers: [chronicle],
+    observers: [eventLog],
     pace: display,
     signal: outside.stop,
     onSteering: (act: KeyControls["act"]) => {
-      hand.act = act;
+      controls.act = act;
     },
     onHistory: (events: readonly HistoryEvent[]) => {
       history = events;
@@ -33,16 +33,16 @@ export async function runDemo(options: DemoOptions, outside: Outside): Promise<n
     else {
       const recorded = await recordPlan(plan, { title: `Demo, seed ${seed}`, ...play });
       ({ outcome } = recorded);
-      page = outside.inspectorHtml({ ...recorded.record, replay: replayCommand(options, hand.pressed) });
+      page = outside.inspectorHtml({ ...recorded.record, replay: replayCommand(options, controls.pressed) });
     }
   } finally {
     display.close();
   }
-  display.printHappenings();
-  const summary = summarize(outcome, chronicle, history);
+  display.printEvents();
+  const summary = summarize(outcome, eventLog, history);
   display.print(["", ...summary.lines]);
-  if (hand.pressed.length > 0) {
-    display.print(["", "the same again, with all that you did:", `  ${replayCommand(options, hand.pressed)}`]);
+  if (controls.pressed.length > 0) {
+    display.print(["", "the same again, with all that you did:", `  ${replayCommand(options, controls.pressed)}`]);
   }
   if (inspect !== undefined) {
     outside.writeFile(inspect, page);

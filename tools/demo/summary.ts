@@ -1,6 +1,6 @@
 import { checkLinearizable, type CheckResult, type HistoryEvent } from "../../sim/index.js";
 import { describeViolation, PASSING_FAULTS, INVARIANTS, type Outcome } from "../sweep/index.js";
-import { countDone, type EventLog, type Trouble } from "./event-log.js";
+import { countDone, type EventLog, type ActiveFault } from "./event-log.js";
 import { count, seconds } from "./text.js";
 
 export interface Summary {
@@ -14,17 +14,17 @@ const TITLE_WIDTH = 18;
 const LONG_LINE = /(?=.{62})(.{1,60},) /g;
 
 /** Checks the whole history and puts everything into words. */
-export function summarize(outcome: Outcome, chronicle: EventLog, history: readonly HistoryEvent[]): Summary {
+export function summarize(outcome: Outcome, eventLog: EventLog, history: readonly HistoryEvent[]): Summary {
   const { seed, simulatedMs, violation, isStopped = false } = outcome;
   const result = checkLinearizable(history);
   const lines = [
     `seed ${seed}: ${isStopped ? "interrupted after" : "ran for"} ${seconds(simulatedMs)} of the cluster's time`,
     "",
-    ...describeOperations(chronicle),
-    row("elections", describeElections(chronicle)),
-    row("faults", describeFaults(chronicle.troubles)),
-    row("slowest recovery", describeRecovery(chronicle.troubles)),
-    ...(outcome.ok && !isStopped ? [row("in the end", describeAgreement(chronicle))] : []),
+    ...describeOperations(eventLog),
+    row("elections", describeElections(eventLog)),
+    row("faults", describeFaults(eventLog.activeFaults)),
+    row("slowest recovery", describeRecovery(eventLog.activeFaults)),
+    ...(outcome.ok && !isStopped ? [row("in the end", describeAgreement(eventLog))] : []),
     // The checker itself says below what is wrong with a history.
     ...(violation === null || violation.rule === INVARIANTS.linearizable
       ? []
@@ -38,23 +38,23 @@ function row(title: string, text: string): string {
   return `${title.padEnd(TITLE_WIDTH)}${text.replaceAll(LONG_LINE, `$1\n${" ".repeat(TITLE_WIDTH)}`)}`;
 }
 
-function describeOperations(chronicle: EventLog): string[] {
-  const { waiting, unknown, undone } = chronicle;
-  const kinds = [...chronicle.done].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([name, n]) => `${n} ${name}`);
-  const counts = [`${countDone(chronicle)} answered`];
+function describeOperations(eventLog: EventLog): string[] {
+  const { waiting, unknown, undone } = eventLog;
+  const kinds = [...eventLog.done].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([name, n]) => `${n} ${name}`);
+  const counts = [`${countDone(eventLog)} answered`];
   if (waiting + unknown > 0) counts.push(`${waiting + unknown} with an unknown outcome`);
   if (undone > 0) counts.push(`${undone} given up`);
   const total = row("operations", counts.join(", "));
   return kinds.length === 0 ? [total] : [total, row("", kinds.join(", "))];
 }
 
-function describeElections(chronicle: EventLog): string {
-  const last = chronicle.elections.at(-1);
+function describeElections(eventLog: EventLog): string {
+  const last = eventLog.elections.at(-1);
   if (last === undefined) return "none";
-  return `${chronicle.elections.length}, the last one won by S${last.server} in term ${last.term}`;
+  return `${eventLog.elections.length}, the last one won by S${last.server} in term ${last.term}`;
 }
 
-function describeFaults(faults: readonly Trouble[]): string {
+function describeFaults(faults: readonly ActiveFault[]): string {
   const kinds = PASSING_FAULTS.map((kind) => [kind, faults.filter((fault) => fault.kind === kind).length] as const);
   const words = kinds.filter(([, n]) => n > 0).map(([kind, n]) => `${n} ${kind}`);
   return faults.length === 0 ? "none" : `${faults.length}: ${words.join(", ")}`;
@@ -66,8 +66,8 @@ function describeAgreement({ servers }: EventLog): string {
   return `${count(servers.length, "server")}, the same on each: ${count(store?.keys ?? 0, "key")} at revision ${store?.revision}`;
 }
 
-function describeRecovery(faults: readonly Trouble[]): string {
-  let slowest: Trouble | undefined;
+function describeRecovery(faults: readonly ActiveFault[]): string {
+  let slowest: ActiveFault | undefined;
   for (const fault of faults) {
     if (fault.recoveryMs !== null && fault.recoveryMs > (slowest?.recoveryMs ?? -1)) slowest = fault;
   }

@@ -14,14 +14,14 @@ export interface Canvas {
 export interface Frame {
   readonly seed: number;
   readonly clients: number;
-  /** Faults strike for so long. */
+  /** The duration of fault injection. */
   readonly seconds: number;
   readonly nowMs: number;
   readonly servers: readonly ServerView[];
-  readonly chronicle: EventLog;
-  /** Simulated time by that of the wall clock; 0 while the world stands still. */
+  readonly eventLog: EventLog;
+  /** Simulated time by that of the wall clock; 0 while the simulation stands still. */
   readonly speed?: number;
-  /** What a person did while the world stands still: it happens when time goes on. */
+  /** What a person did while the simulation stands still: it happens when time goes on. */
   readonly waiting?: number;
   /** Keys are read. */
   readonly hasKeys?: boolean;
@@ -43,11 +43,11 @@ export function renderFrame(frame: Frame, canvas: Canvas): string[] {
     [],
   ];
   const room = Math.max(0, canvas.height - top.length - 1);
-  const lines = [...top, ...frame.chronicle.happenings.slice(-Math.min(room, MAX_HAPPENINGS)).map(describe)];
+  const lines = [...top, ...frame.eventLog.events.slice(-Math.min(room, MAX_EVENTS)).map(describe)];
   return lines.slice(0, Math.max(1, canvas.height - 1)).map((pieces) => layOut(pieces, width, canvas.color));
 }
 
-const MAX_HAPPENINGS = 10;
+const MAX_EVENTS = 10;
 
 function headline(frame: Frame): Piece[] {
   const load = `${frame.servers.length} servers, ${frame.clients} clients`;
@@ -152,9 +152,9 @@ function logBar(log: NonNullable<ServerView["log"]>, last: number, width: number
   ];
 }
 
-/** Always two lines, one for what is broken and one for the weather, so that nothing below jumps. */
-function faults({ chronicle, nowMs }: Frame): Piece[][] {
-  const open = chronicle.troubles.filter(({ untilMs }) => untilMs === null);
+/** Always returns two lines, one for failures and one for network conditions, so that the layout below is stable. */
+function faults({ eventLog, nowMs }: Frame): Piece[][] {
+  const open = eventLog.activeFaults.filter(({ untilMs }) => untilMs === null);
   const lines: Piece[][] = open.map(({ text, fromMs }, i) => [
     i === 0 ? "faults  " : "        ",
     [text, "red"],
@@ -168,7 +168,7 @@ function faults({ chronicle, nowMs }: Frame): Piece[][] {
 const SPARKS = " ▁▂▃▄▅▆▇█";
 
 function operations(frame: Frame, width: number): Piece[][] {
-  const { buckets, unknown, waiting } = frame.chronicle;
+  const { buckets, unknown, waiting } = frame.eventLog;
   const current = Math.floor(frame.nowMs / BUCKET_MS);
   const columns = Math.max(1, Math.min(width - 16, current));
   const counts = Array.from({ length: columns }, (_, i) => buckets[current - columns + i] ?? 0);
@@ -176,47 +176,47 @@ function operations(frame: Frame, width: number): Piece[][] {
   const graph = counts.map((n) => SPARKS[Math.ceil((n / most) * (SPARKS.length - 1))]).join("");
   return [
     ["ops/s   ", [graph, "cyan"], ` ${operationsPerSecond(frame)}`],
-    [`        ${countDone(frame.chronicle)} done, ${waiting} under way, ${unknown} with an unknown outcome`],
+    [`        ${countDone(frame.eventLog)} done, ${waiting} in flight, ${unknown} with an unknown outcome`],
   ];
 }
 
 const MAX_ELECTIONS = 3;
 
 function elections(frame: Frame): Piece[] {
-  const last = frame.chronicle.elections.slice(-MAX_ELECTIONS).toReversed();
+  const last = frame.eventLog.elections.slice(-MAX_ELECTIONS).toReversed();
   const words = last.map(({ server, term, atMs }) => `S${server} for term ${term} at ${seconds(atMs)}`);
   return [`elected `, [words.join(", ") || "nobody yet", "yellow"]];
 }
 
 /** Over the last two whole columns of the graph. */
-function operationsPerSecond({ chronicle: { buckets }, nowMs }: Frame): number {
+function operationsPerSecond({ eventLog: { buckets }, nowMs }: Frame): number {
   const current = Math.floor(nowMs / BUCKET_MS);
   return ((buckets[current - 1] ?? 0) + (buckets[current - 2] ?? 0)) * (1000 / (2 * BUCKET_MS));
 }
 
-const HAPPENING_STYLES: Readonly<Partial<Record<DemoEvent["kind"], Style>>> = {
+const EVENT_STYLES: Readonly<Partial<Record<DemoEvent["kind"], Style>>> = {
   fault: "red",
   healed: "green",
   election: "yellow",
 };
 
-function describe(happening: DemoEvent): Piece[] {
-  const style = HAPPENING_STYLES[happening.kind];
+function describe(event: DemoEvent): Piece[] {
+  const style = EVENT_STYLES[event.kind];
   return [
-    [`${(happening.atMs / 1000).toFixed(2).padStart(7)}  `, "dim"],
-    style === undefined ? happening.text : [happening.text, style],
+    [`${(event.atMs / 1000).toFixed(2).padStart(7)}  `, "dim"],
+    style === undefined ? event.text : [event.text, style],
   ];
 }
 
-/** A happening as a line of its own, for output that is not a terminal. */
-export function plainLine(happening: DemoEvent): string {
-  return layOut(describe(happening), Infinity, false);
+/** Formats an event as one line, for output that is not a terminal. */
+export function plainLine(event: DemoEvent): string {
+  return layOut(describe(event), Infinity, false);
 }
 
 /** How things stand, in one line. */
 export function statusLine(frame: Frame): string {
   const leader = leaderOf(frame.servers);
   const led = leader ? `S${leader.id} leads term ${leader.term}, commit ${leader.commitIndex}` : "no leader";
-  const text = `${led}, ${operationsPerSecond(frame)} ops/s, ${countDone(frame.chronicle)} done`;
+  const text = `${led}, ${operationsPerSecond(frame)} ops/s, ${countDone(frame.eventLog)} done`;
   return plainLine({ atMs: frame.nowMs, kind: "note", text });
 }

@@ -10,7 +10,7 @@ import {
 } from "../../runtime/index.js";
 import { quietConditions } from "../../sim/index.js";
 import { checkPlan, ENGINE_NAMES, type Plan } from "../sweep/index.js";
-import { HAPPENINGS, Script } from "./happenings.js";
+import { SCRIPT_EVENTS, Script } from "./script-events.js";
 import { MOMENTS, type Moment } from "./moments.js";
 import type { Run } from "./page/run.js";
 import { States } from "./page/state.js";
@@ -30,8 +30,8 @@ export interface Step {
   readonly answer?: string;
 }
 
-/** A time in ms, and a sentence of `HAPPENINGS`. */
-export type Happening = readonly [atMs: number, what: string];
+/** A time in ms, and a sentence that matches one of `SCRIPT_EVENTS`. */
+export type ScriptEvent = readonly [atMs: number, what: string];
 
 /** A small cluster, what happens to it, and where to stop and ask. Written by hand, as JSON; see docs/lessons.md. */
 export interface Lesson {
@@ -41,17 +41,17 @@ export interface Lesson {
   /** Default "raft". */
   readonly engine?: "raft" | "paxos";
   readonly servers: number;
-  /** By name of a server: each message to it or from it takes so many ms longer. */
+  /** Extra latency in ms for every message to or from a server, by server name. */
   readonly far?: Readonly<Record<string, number>>;
   /** Settings of the engine, beside those of `QUIET`. */
   readonly settings?: Plan["raft"];
-  readonly happens: readonly Happening[];
+  readonly happens: readonly ScriptEvent[];
   readonly steps: readonly Step[];
 }
 
 /** All messages take this long. */
 const DELAY_MS = 40;
-/** The run goes on for so long after the last thing that happens. */
+/** How long the run continues after the last scripted event. */
 const CALM_MS = 3000;
 /** No lesson takes longer. */
 const MOST_MS = 50_000;
@@ -69,7 +69,7 @@ const QUIET: Plan["raft"] = {
   checkQuorum: false,
 };
 
-const happening: Check<Happening> = (value, field) => {
+const scriptEvent: Check<ScriptEvent> = (value, field) => {
   if (!Array.isArray(value) || value.length !== 2) throw mustBe(field, 'a pair like [500, "S0 times out"]', value);
   return [integer(0, MOST_MS, "ms")(value[0], `${field}[0]`), nonEmpty(value[1], `${field}[1]`)];
 };
@@ -77,7 +77,8 @@ const happening: Check<Happening> = (value, field) => {
 const distances: Check<Readonly<Record<string, number>>> = (value, field) => {
   if (typeof value !== "object" || value === null) throw mustBe(field, 'an object like { "S2": 60 }', value);
   for (const [name, delayMs] of Object.entries(value)) {
-    if (!/^S\d+$/.test(name)) throw new InvalidArgumentError(`${field}: "${name}" is no server, like "S2"`, field);
+    if (!/^S\d+$/.test(name))
+      throw new InvalidArgumentError(`${field}: "${name}" is not a server name such as "S2"`, field);
     integer(1, 1000, "ms")(delayMs, `${field}.${name}`);
   }
   return value as Readonly<Record<string, number>>;
@@ -95,7 +96,7 @@ const fields = allOf(
     title: nonEmpty,
     summary: nonEmpty,
     servers: integer(1, MOST_SERVERS),
-    happens: listOf(happening, "pairs"),
+    happens: listOf(scriptEvent, "pairs"),
     steps: listOf(step, "steps"),
   },
   { engine: oneOf(ENGINE_NAMES), far: distances, settings },
@@ -105,7 +106,8 @@ const fields = allOf(
 export function checkLesson(value: unknown): Lesson {
   if (typeof value !== "object" || value === null) throw new InvalidArgumentError("a lesson is a JSON object");
   const lesson: Lesson = fields(value, "");
-  if (lesson.steps.length === 0) throw new InvalidArgumentError("steps is empty; a lesson needs one at least", "steps");
+  if (lesson.steps.length === 0)
+    throw new InvalidArgumentError("steps is empty; a lesson needs at least one step", "steps");
   for (const [i, { answer, question }] of lesson.steps.entries()) {
     if ((question === undefined) === (answer === undefined)) continue;
     const [given, missing] = question === undefined ? ["answer", "question"] : ["question", "answer"];
@@ -126,7 +128,7 @@ export function planOfLesson(lesson: Lesson): Plan {
     const field = `happens[${i}]`;
     if (atMs < lastMs) throw new InvalidArgumentError(`${field} is at ${atMs} ms; put it before that at ${lastMs} ms`);
     lastMs = atMs;
-    const problem = readSentence(HAPPENINGS, what, field, cast)(script, atMs);
+    const problem = readSentence(SCRIPT_EVENTS, what, field, cast)(script, atMs);
     if (problem !== undefined) throw new InvalidArgumentError(`${field}: "${what}" at ${atMs} ms, but ${problem}`);
   }
   for (const name of Object.keys(far)) checkNames(name, "far", cast);

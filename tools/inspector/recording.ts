@@ -52,11 +52,11 @@ export async function recordPlan(plan: Plan, options: RecordPlanOptions = {}): P
   return { record: recorder.finish(outcome, history), outcome };
 }
 
-/** Carries what an observer of a world sees over into a record. */
+/** Records the events that an observer of a simulated cluster receives. */
 class PlanRecorder {
   readonly observers: readonly ClusterObserver[];
   readonly #recorder: RunRecorder;
-  /** The record's numbers of operations, by the world's. */
+  /** The record's numbers of operations, by the simulation's. */
   readonly #operations = new Map<number, number>();
   readonly #title: string;
   readonly #plan: Plan;
@@ -75,7 +75,7 @@ class PlanRecorder {
     });
     // Called first: what the others write down happens at the time of the event, under its number.
     const clock: ClusterObserver = { any: ({ atMs, seq }) => this.#recorder.at(atMs, seq) };
-    this.observers = [clock, this.#network(), this.#servers(), this.#clients(), this.#world()];
+    this.observers = [clock, this.#network(), this.#servers(), this.#clients(), this.#clusterEvents()];
   }
 
   finish(outcome: Outcome, history: readonly HistoryEvent[]): RunRecord {
@@ -153,7 +153,7 @@ class PlanRecorder {
     };
   }
 
-  #world(): ClusterObserver {
+  #clusterEvents(): ClusterObserver {
     const recorder = this.#recorder;
     return {
       faultBegan: ({ number, fault, servers }) => {

@@ -1,12 +1,12 @@
-/** A queue from one task to another, as a channel of Go with room for everything: `send` never waits. Iterate it once. */
+/** An unbounded queue between two tasks, like a Go channel whose `send` never blocks. It supports only one iteration. */
 export class Channel<T> implements AsyncIterable<T> {
   readonly #values: T[] = [];
   #wake: () => void = () => {};
   #isClosed = false;
-  /** Told of each value as it is sent. */
+  /** Called with each value when it is sent. */
   onSend: (value: T) => void = () => {};
 
-  /** After `close` it does nothing. */
+  /** Enqueues a value. Does nothing after `close`. */
   send(value: T): void {
     if (this.#isClosed) return;
     this.#values.push(value);
@@ -14,7 +14,7 @@ export class Channel<T> implements AsyncIterable<T> {
     this.#wake();
   }
 
-  /** Whoever iterates comes to the end; what nobody has taken yet is dropped. */
+  /** Ends the iteration and drops the values that have not been received. */
   close(): void {
     this.#isClosed = true;
     this.#wake();

@@ -5,65 +5,65 @@ import type { Runtime } from "../../runtime/index.js";
 /** One server of a replicated log, as `makeRaft` returns it. */
 export interface Raft {
   /**
-   * Appends `command` to the log and begins to replicate it, if this server leads; returns at once. `index` is the place
-   * that the command gets if it is ever committed; the first is 1. A server that does not lead returns index -1.
+   * Appends `command` to the log and starts replicating it, if this server is the leader. Returns immediately. `index` is the
+   * command's log index if it is ever committed; the first index is 1. A server that is not the leader returns index -1.
    */
   start(command: unknown): { index: number; term: number; isLeader: boolean };
-  /** The current term, and whether this server believes that it leads it. */
+  /** Returns the current term, and whether this server believes that it is the leader. */
   getState(): { term: number; isLeader: boolean };
-  /** Each committed command once, in order. */
+  /** Delivers each committed command once, in log order. */
   readonly applyCh: AsyncIterable<ApplyMsg>;
-  /** The service has put everything up to `index` into `snapshot`, so the log up to there can go. */
+  /** Reports that `snapshot` covers all entries up to `index`, so Raft can discard them from its log. */
   snapshot(index: number, snapshot: Uint8Array): void;
-  /** What the other servers call: "Raft.RequestVote" and so on. */
+  /** The RPC handlers that the other servers call, such as "Raft.RequestVote". */
   readonly service: Service;
-  /** The server is gone: it sends nothing more, no timer stays, and applyCh ends. */
+  /** Stops the server. It must send no more messages, cancel its timers and close `applyCh`. */
   kill(): void;
 }
 
 export interface RaftOptions {
-  /** peers[i] reaches server i. */
+  /** `peers[i]` is the RPC endpoint of server i. */
   readonly peers: readonly ClientEnd[];
-  /** The number of this server; it does not call peers[me]. */
+  /** The number of this server. The server does not call `peers[me]`. */
   readonly me: number;
   readonly persister: Persister;
-  /** Time and chance. Date.now, setTimeout and Math.random do not work here: the whole run must repeat from its seed. */
+  /** The clock and random source. Date.now, setTimeout and Math.random throw, because a run must be reproducible from its seed. */
   readonly runtime: Runtime;
 }
 
-/** Memory that survives a crash. */
+/** Storage that survives a crash. */
 export interface Persister {
-  /** Replaces what was stored by a copy of `state`: any plain value. Without `snapshot` the stored snapshot stays. */
+  /** Replaces the stored state with a copy of `state`, which may be any plain value. Without `snapshot`, the old snapshot stays. */
   save(state: unknown, snapshot?: Uint8Array): void;
-  /** A copy of what was saved last; null on the first start. */
+  /** Returns a copy of the last saved state, or null on the first start. */
   readState(): unknown;
   readSnapshot(): Uint8Array | null;
-  /** Bytes of the stored state, without the snapshot. */
+  /** Returns the size of the stored state in bytes, excluding the snapshot. */
   raftStateSize(): number;
 }
 
 /** One server of the key/value store, as `startKVServer` returns it. */
 export interface KVServer {
-  /** The Raft that it stands on. */
+  /** The Raft instance that this server uses. */
   readonly raft: Raft;
-  /** What clerks call. */
+  /** The RPC handlers that clerks call. */
   readonly service: Service;
   kill(): void;
 }
 
 export interface KVServerOptions {
-  /** servers[i] reaches server i: its Raft and its KVServer. */
+  /** `servers[i]` is the RPC endpoint of server i, for both its Raft and its KVServer. */
   readonly servers: readonly ClientEnd[];
   readonly me: number;
   readonly persister: Persister;
-  /** When Raft's state takes this many bytes, it is time for a snapshot; -1: never. */
+  /** The server should take a snapshot when Raft's state reaches this many bytes. -1 disables snapshots. */
   readonly maxRaftState: number;
   readonly runtime: Runtime;
 }
 
 /** A client of the store. Each call returns once it has succeeded, however long that takes. */
 export interface Clerk {
-  /** The value, "" where there is none. */
+  /** Returns the key's value, or "" if the key does not exist. */
   get(key: string): Promise<string>;
   put(key: string, value: string): Promise<void>;
   append(key: string, value: string): Promise<void>;

@@ -3,20 +3,20 @@ import { nameOf, pathOf, type Fact, type Journal } from "./journal.js";
 
 type FactOf<Type extends Fact["type"]> = Extract<Fact, { type: Type }>;
 
-/** A handler that has not answered for so long is stuck: on the labs' network the slowest call takes 7 s, this none. */
+/** A handler that has not replied for this long is stuck. The labs' network delays calls by up to 7 s, but handlers not at all. */
 const STUCK_MS = 1000;
 /** Elections in the last five seconds that no healthy cluster needs. */
 const MANY_TERMS = 8;
 
 /** The usual mistakes, found in what can be seen of a run. */
 export function hintsOf(journal: Journal): string[] {
-  return CLUES.map((clue) => clue(journal)).filter((text) => text !== null);
+  return HINTS.map((hint) => hint(journal)).filter((text) => text !== null);
 }
 
 const ofType = <Type extends Fact["type"]>({ facts }: Journal, ...types: Type[]): FactOf<Type>[] =>
   facts.filter((fact) => (types as string[]).includes(fact.type)) as FactOf<Type>[];
 
-const CLUES: readonly ((journal: Journal) => string | null)[] = [
+const HINTS: readonly ((journal: Journal) => string | null)[] = [
   noMessages,
   stuckHandler,
   restlessTerms,
@@ -29,7 +29,7 @@ const CLUES: readonly ((journal: Journal) => string | null)[] = [
 
 function noMessages(journal: Journal): string | null {
   if (ofType(journal, "sent").length > 0) return null;
-  return "No server has called another. Elections begin with a timer: start one in makeRaft, and ask for votes when it fires.";
+  return "No server has called another. Start an election timer in makeRaft, and request votes when it fires.";
 }
 
 function stuckHandler(journal: Journal): string | null {
@@ -46,12 +46,12 @@ function stuckHandler(journal: Journal): string | null {
   const cause = isDeposed
     ? `its term was ${before} then and is ${now} now, so the command may never be applied. Stop waiting when the term changes.`
     : "its handler waits for something that never comes.";
-  return `S${to} has not answered a ${nameOf(call)} for ${ms} ms: ${cause}`;
+  return `S${to} has not replied to a ${nameOf(call)} for ${ms} ms: ${cause}`;
 }
 
 function restlessTerms(journal: Journal): string | null {
   const from = journal.now - 5000;
-  // Whoever is cut off from a majority stands for election again and again, and brings its term back.
+  // A server that is cut off from the majority keeps starting elections, and rejoins with a higher term.
   const isCut = journal.servers.some(({ side }) => side !== journal.servers[0]!.side);
   if (isCut || ofType(journal, "sides").some(({ at }) => at >= from)) return null;
   const terms = ofType(journal, "state").filter(({ at }) => at >= from);
@@ -72,7 +72,7 @@ function forgottenTerm(journal: Journal): string | null {
     else if (fact.term < (highest.get(server) ?? 0)) {
       const [before, now] = [highest.get(server), fact.term];
       return restarted.has(server)
-        ? `S${server} was in term ${before}, and after its restart in term ${now}: save the term before you answer, and read it in makeRaft.`
+        ? `S${server} was in term ${before}, and after its restart in term ${now}: save the term before you reply, and read it in makeRaft.`
         : `S${server} went back from term ${before} to term ${now}: terms only grow (§5.1).`;
     } else highest.set(server, fact.term);
   }
@@ -90,7 +90,7 @@ function twoVotes(journal: Journal): string | null {
     const { from, to } = pathOf(call);
     const before = votes.get(`${to} ${term}`);
     if (before !== undefined && before !== from) {
-      return `S${to} voted for S${before} and for S${from} in term ${term}: a server has one vote a term, also after a restart (§5.2).`;
+      return `S${to} voted for S${before} and for S${from} in term ${term}: a server has one vote per term, also after a restart (§5.2).`;
     }
     votes.set(`${to} ${term}`, from);
   }
@@ -109,7 +109,7 @@ function repeatedWrite(journal: Journal): string | null {
   const appends = ofType(journal, "invoked").filter(({ f, value }) => f === "append" && value !== "");
   const text = appends.find(({ value }) => last.indexOf(value) !== last.lastIndexOf(value))?.value;
   if (text === undefined) return null;
-  const repeated = `The append "${text}" took effect twice: its clerk sent it again because no answer came.`;
+  const repeated = `The append "${text}" took effect twice: its clerk retried because no reply came.`;
   const server = secondAfterSnapshot(journal, text);
   return server === null
     ? `${repeated} Number each clerk's requests, remember the last one that was applied, and skip it when it comes again.`
@@ -139,7 +139,7 @@ function readFromMemory(journal: Journal): string | null {
   /** By clerk: when its operation began, and which server has answered it last. */
   const began = new Map<number, number>();
   const answered = new Map<number, number>();
-  let clue: string | null = null;
+  let hint: string | null = null;
   for (const [i, fact] of journal.facts.entries()) {
     if (fact.type === "applied") applied[fact.server] = i;
     else if (fact.type === "invoked") began.set(fact.client, i);
@@ -149,8 +149,8 @@ function readFromMemory(journal: Journal): string | null {
       const { client, key } = fact.invoked;
       const server = answered.get(client);
       if (server === undefined || applied[server]! > began.get(client)!) continue;
-      clue = `S${server} answered get(${key}) from memory. It may have been deposed, or not have applied all that is committed: send reads through the log, too.`;
+      hint = `S${server} answered get(${key}) from memory. It may have been deposed, or not have applied all that is committed: send reads through the log, too.`;
     }
   }
-  return clue;
+  return hint;
 }

@@ -12,12 +12,12 @@ export interface Watched {
 
 /** A server as it was seen last. */
 export interface Sight {
-  /** The life that was seen; null while the server is down. */
+  /** The boot that was seen; null while the server is down. */
   raft: Raft | null;
   side: number;
   term: number;
   isLeader: boolean;
-  /** The highest index applied in this life. */
+  /** The highest index applied in this boot. */
   applied: number;
 }
 

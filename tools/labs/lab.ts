@@ -49,19 +49,19 @@ interface Totals {
   operations: number;
 }
 
-/** One run of one test: its world, its figures, and the one place where anything that goes wrong ends it. */
+/** One run of one test: its simulation, its figures, and the one place where anything that goes wrong ends it. */
 export class Lab {
   readonly runtime: Runtime;
   /** The implementation that its clusters run. */
   readonly subject: Subject;
   readonly clock: Clock;
-  /** The test's own chance; clusters and clerks fork theirs from the runtime. */
+  /** The test's own random source; clusters and clerks fork theirs from the runtime. */
   readonly random: Random;
   /** Rejects with the first thing that went wrong anywhere in the run. */
   readonly failure: Promise<never>;
   /** Lines that a test wants printed under its heading. */
   readonly remarks: string[] = [];
-  /** Checks for which the world must have ended: they may take real time. */
+  /** Checks for which the simulation must have ended: they may take real time. */
   readonly afterwards: (() => void)[] = [];
   readonly figures: Figures[] = [];
   /** Of the cluster that was started last; null unless the run is to be told. */

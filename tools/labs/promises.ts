@@ -6,7 +6,7 @@ export const PROMISES = {
   sharesTerm: "Servers that exchange messages come to the same term (§5.1).",
   upToDate: "A server votes only for candidates whose log is at least as up-to-date as its own (§5.4.1).",
   sameLogs: "State Machine Safety: no two servers apply different commands at the same index (Figure 3).",
-  inOrder: "A server applies each index once, in order, from 1 on or from its snapshot on (Figure 2: lastApplied).",
+  inOrder: "A server applies each index once, in order, starting at 1 or after its snapshot (Figure 2: lastApplied).",
   agrees: "A majority of servers that reach each other commits what their leader is given (§5.3).",
   byMajority: "An entry is committed only once a majority of servers has stored it (§5.3).",
   ownTerm: "A leader commits by counting copies only for entries of its own term (§5.4.2, Figure 8).",

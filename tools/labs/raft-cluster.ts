@@ -103,7 +103,7 @@ export class RaftCluster implements Meter {
     for await (const msg of raft.applyCh) {
       if (this.#cluster.nodes[i]?.raft === raft) this.#lab.journal?.applied(i, msg);
       if (this.#cluster.nodes[i]?.raft === raft) this.#check(this.#applied(i, raft, msg));
-      // One message may be on its way while its server is killed; it still must not contradict anybody.
+      // One message may be in flight while its server is killed; it still must not contradict anybody.
       else if (msg.type === "command") this.#check(this.#record.agrees(i, msg));
     }
   }

@@ -25,15 +25,15 @@ export function messageOf(error: unknown): string {
   return isNamed ? error.message : `${error.name}: ${error.message}`;
 }
 
-/** A failed run, for whoever wrote the code: the broken promise, the place, the servers, the messages, and clues. */
+/** Explains a failed run to the student: the violated guarantee, the code location, the servers, the messages, and hints. */
 export function explain(error: unknown, places: readonly Place[], journal: Journal | null): string[] {
   const broken = error instanceof LabError ? error.broken : undefined;
   const lines = broken === undefined ? [] : ["", `  Promise broken: ${PROMISES[broken]}`];
   lines.push(...describePlaces(places));
   // An exception says by itself what is wrong.
   if (journal === null || places.length > 0) return lines;
-  const clues = hintsOf(journal);
-  if (clues.length > 0) lines.push("", "  Look here first:", ...clues.map((clue) => `    - ${clue}`));
+  const hints = hintsOf(journal);
+  if (hints.length > 0) lines.push("", "  Look here first:", ...hints.map((hint) => `    - ${hint}`));
   lines.push("", `  The servers after ${seconds(journal.now)} s:`);
   lines.push(...journal.servers.map((sight, server) => `    S${server}  ${describeServer(sight, journal)}`));
   const messages = lastMessages(journal.facts);

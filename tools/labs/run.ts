@@ -9,7 +9,7 @@ const realSetTimeout = setTimeout;
 
 export interface RunOptions {
   readonly seed: number;
-  /** `virtual`: in a simulated world, minutes in seconds. `real`: on the wall clock. */
+  /** `virtual`: in a simulation, minutes in seconds. `real`: on the wall clock. */
   readonly time: "virtual" | "real";
   /** Real time that the run may take. */
   readonly realLimitMs: number;
@@ -37,7 +37,7 @@ export async function runTest(test: LabTest, subject: Subject, options: RunOptio
   const { seed, time, realLimitMs, onLab } = options;
   let lab: Lab | undefined;
   const guard = realSetTimeout(
-    () => lab?.fail(new LabError(`ran for more than ${realLimitMs / 1000} s of real time: it runs in circles`)),
+    () => lab?.fail(new LabError(`ran for more than ${realLimitMs / 1000} s of real time; look for an infinite loop`)),
     realLimitMs,
   );
   const main = (runtime: Runtime): Promise<void> => {
@@ -64,7 +64,7 @@ async function runBody(lab: Lab, body: LabTest["body"]): Promise<void> {
     if (lab.figures.length === 0) lab.endStage();
   } finally {
     lab.clock.clearTimeout(limit);
-    // A world that is simulated vanishes with its test; on the wall clock a failed test must not disturb the next.
+    // A simulation vanishes with its test; on the wall clock a failed test must not disturb the next.
     await Promise.race([lab.failure, lab.finish()]);
   }
 }

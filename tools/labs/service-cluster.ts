@@ -53,7 +53,7 @@ export class ServiceCluster<N extends Node> {
     return Array.from({ length: this.size }, (_, i) => i);
   }
 
-  /** Its ends are new ones: an earlier life can neither send nor be heard. */
+  /** It gets new endpoints, so an earlier boot can neither send nor reply. */
   start(i: number): N {
     const names = this.all.map((to) => `${i}>${to}#${this.#names++}`);
     const servers = names.map((name, to) => this.network.makeEnd(name, `server-${to}`));

@@ -1,7 +1,7 @@
 import type { Lab } from "./lab.js";
 import type { Subject } from "./subjects.js";
 
-/** One test of the labs: a story that runs in a world of its own. */
+/** One test of the labs: a story that runs in a simulation of its own. */
 export interface LabTest {
   /** As the labs print it, with its part: "initial election (2A)". */
   readonly title: string;

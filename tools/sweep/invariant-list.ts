@@ -1,4 +1,4 @@
-/** The rules that a run may break, by what names them in the code; the texts are what reports say. */
+/** The invariants that a run may violate. Code uses the keys. The texts are stable too: they are `rule` in a sweep's JSON output. */
 export const INVARIANTS = {
   // Black box: what clients see.
   linearizable: "linearizability",
@@ -16,7 +16,7 @@ export const INVARIANTS = {
   storm: "no message storm",
   error: "no error escapes",
   invariant: "invariants inside the product hold",
-  // Of worlds whose clients coordinate.
+  // For scenarios whose clients coordinate.
   storeTruth: "the store does what its commands say",
   watchWhole: "a watch tells each change once, in order",
   watchOldest: "no revision is forgotten without need",
@@ -26,12 +26,12 @@ export const INVARIANTS = {
   leaseTime: "keys live as long as their leases",
   transactions: "transactions are serializable",
   lists: "a list shows one revision",
-  // Of the scale loads.
+  // For the scale loads.
   ttlEnds: "a TTL runs out in time, although leaders change",
   expiryEntries: "expiries are batched, and proposed once",
   jobOnce: "no period of a job runs twice",
   jobBurst: "a wrong clock causes no burst of runs",
-  // Of worlds without faults.
+  // For scenarios without faults.
   elections: "no election without need",
   slowest: "no operation takes long",
   messages: "few messages for each operation",

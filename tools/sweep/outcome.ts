@@ -14,11 +14,11 @@ export interface Outcome {
   readonly isStopped?: true;
   /** The first one; the run ends there. */
   readonly violation: Violation | null;
-  /** Equal for equal plans and code, whoever watches. */
+  /** The run's hash. It depends only on the plan and the code, not on observers. */
   readonly hash: string;
   /** Observable events: the last `seq`. */
   readonly events: number;
-  /** Timers that fired: what the world itself counts. */
+  /** Timers that fired: what the simulation itself counts. */
   readonly steps: number;
   readonly simulatedMs: number;
   /** Operations that were invoked, and how many of them ended without an answer. */

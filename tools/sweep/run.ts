@@ -38,7 +38,7 @@ export interface RunOptions {
   /** Holds the run up now and then, so that a person can follow it. */
   readonly pace?: Pace;
   /**
-   * Called once, with what a person needs to act on the running world. An action takes place right after the next event.
+   * Called once, with what a person needs to act on the running simulation. An action takes place right after the next event.
    * The intervention that `act` returns makes the plan repeat it: with all of them in it, the run is the same again.
    */
   readonly onSteering?: (act: (action: ClusterAction) => Intervention) => void;
@@ -56,7 +56,7 @@ const LOOK_MS = 20;
 /** Messages of the chaos arrive as late as this, and set something off. */
 const LEFT_OVER_MS = 5000;
 
-/** Draws the plan of `seed` and runs it; on Raft. */
+/** Generates the plan of `seed` and runs it on Raft. */
 export function runSeed(seed: number, options?: RunOptions): Promise<Outcome> {
   return runPlan(generatePlan(seed), options);
 }
@@ -69,7 +69,7 @@ export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Out
   const run = new Run(plan, options);
   const { pace, signal } = options;
   let report = { traceHash: "", events: 0, virtualMs: 0 };
-  /** Whoever watches may fail, too: that is no violation. */
+  /** An error thrown by an observer, which is not a violation. */
   let watcherError: unknown = null;
   const pause = async (virtualMs: number): Promise<void> => {
     try {
@@ -105,7 +105,7 @@ class Run {
   readonly #options: RunOptions;
   readonly #coverage: Coverage;
   readonly #budget: Budget;
-  #world: SimulatedCluster | null = null;
+  #sim: SimulatedCluster | null = null;
   #load: Load | null = null;
   #coordination: Coordination | null = null;
   #upgrades: Upgrades | null = null;
@@ -115,7 +115,7 @@ class Run {
     this.#plan = plan;
     this.#options = options;
     this.#coverage = engineOf(plan).makeCoverage(plan);
-    this.#budget = new Budget(plan, this.#coverage, (rule, message) => this.#world?.fail(rule, message));
+    this.#budget = new Budget(plan, this.#coverage, (rule, message) => this.#sim?.fail(rule, message));
   }
 
   history(): readonly HistoryEvent[] {
@@ -127,20 +127,20 @@ class Run {
     const engine = engineOf(this.#plan);
     const oracle = engine.makeOracle(this.#plan.servers, (rule, message) => {
       // It counts on what each disk has ever held. Where a node was replaced, what clients see is judged alone.
-      const isReplaced = this.#plan.nodes === true && this.#world?.cluster.machines.some((one) => one.hasLostFiles);
-      if (!isReplaced) this.#world?.fail(rule, message);
+      const isReplaced = this.#plan.nodes === true && this.#sim?.cluster.machines.some((one) => one.hasLostFiles);
+      if (!isReplaced) this.#sim?.fail(rule, message);
     });
     const watching = [...(oracles ? [oracle] : []), ...[...this.#budget.observers, this.#coverage, ...observers]];
-    const world = new SimulatedCluster(this.#plan, runtime, watching, this.#program());
-    this.#world = world;
-    this.#upgrades = new Upgrades(world);
-    const load = new Load(world);
+    const sim = new SimulatedCluster(this.#plan, runtime, watching, this.#program());
+    this.#sim = sim;
+    this.#upgrades = new Upgrades(sim);
+    const load = new Load(sim);
     this.#load = load;
-    if (hasCoordination(this.#plan)) this.#coordination = new Coordination(world, load.hurried);
-    this.#options.onSteering?.((action) => world.interventions.add(action));
-    await Promise.race([world.broken, this.#phases(world, load)]);
-    if (world.violation === null) this.#judge(world, load);
-    world.hub.emit("phase", { phase: "over" });
+    if (hasCoordination(this.#plan)) this.#coordination = new Coordination(sim, load.hurried);
+    this.#options.onSteering?.((action) => sim.interventions.add(action));
+    await Promise.race([sim.broken, this.#phases(sim, load)]);
+    if (sim.violation === null) this.#judge(sim, load);
+    sim.hub.emit("phase", { phase: "over" });
   }
 
   #program(): Program | null {
@@ -151,49 +151,49 @@ class Run {
     return program(this.#plan);
   }
 
-  async #phases(world: SimulatedCluster, load: Load): Promise<void> {
-    const { clock, hub, plan } = world;
-    const nemesis = new Nemesis(world);
+  async #phases(sim: SimulatedCluster, load: Load): Promise<void> {
+    const { clock, hub, plan } = sim;
+    const nemesis = new Nemesis(sim);
     hub.emit("phase", { phase: "chaos" });
-    for (const machine of world.cluster.machines) machine.start();
+    for (const machine of sim.cluster.machines) machine.start();
     nemesis.start();
     const working = Promise.all([load.run(), this.#coordination?.run()]);
-    await this.#chaos(world);
+    await this.#chaos(sim);
     nemesis.stop();
     // What the clients have yet to do shows that the cluster serves; between two of these there is nothing left to find.
     load.hurry();
     hub.emit("phase", { phase: "liveness" });
-    await world.gather();
-    world.settle(plan.core);
-    const bound = clock.setTimeout(() => this.#tooLate(world, load), plan.limits.livenessMs);
+    await sim.gather();
+    sim.settle(plan.core);
+    const bound = clock.setTimeout(() => this.#tooLate(sim, load), plan.limits.livenessMs);
     await working;
     for (const done of load.byHand) await done;
     hub.emit("phase", { phase: "reading" });
     await load.readAll();
     await this.#coordination?.finish();
     hub.emit("phase", { phase: "settling" });
-    while (!this.#isSettled(world)) await clock.sleep(LOOK_MS);
+    while (!this.#isSettled(sim)) await clock.sleep(LOOK_MS);
     clock.clearTimeout(bound);
-    await this.#checkLeftOver(world);
+    await this.#checkLeftOver(sim);
   }
 
-  async #chaos(world: SimulatedCluster): Promise<void> {
-    const { clock, plan } = world;
+  async #chaos(sim: SimulatedCluster): Promise<void> {
+    const { clock, plan } = sim;
     const { chaosMs, core, limits } = plan;
     const { lagMs = 0 } = limits;
     await clock.sleep(chaosMs - lagMs);
     if (lagMs === 0) return;
-    const commitIndex = world.leader()?.kv?.raft.status().commitIndex ?? 0;
+    const commitIndex = sim.leader()?.kv?.raft.status().commitIndex ?? 0;
     await clock.sleep(lagMs);
     for (const server of core.servers) {
-      const { appliedIndex = 0 } = world.cluster.machine(server).kv?.raft.status() ?? {};
+      const { appliedIndex = 0 } = sim.cluster.machine(server).kv?.raft.status() ?? {};
       if (appliedIndex >= commitIndex) continue;
-      world.fail("lag", `server ${server} is at ${appliedIndex}; ${commitIndex} was committed ${lagMs} ms ago`);
+      sim.fail("lag", `server ${server} is at ${appliedIndex}; ${commitIndex} was committed ${lagMs} ms ago`);
     }
   }
 
-  async #checkLeftOver(world: SimulatedCluster): Promise<void> {
-    const { clock, cluster, plan } = world;
+  async #checkLeftOver(sim: SimulatedCluster): Promise<void> {
+    const { clock, cluster, plan } = sim;
     const machines = plan.core.servers.map((server) => cluster.machine(server));
     // The leader learns only by a timeout that a client with a watch stream has crashed.
     const streamsEndAt = clock.now() + STREAM_TIMEOUT_MS;
@@ -205,81 +205,78 @@ class Run {
       if (covered > before) until = clock.now() + LEFT_OVER_MS;
       const left = leftOver(machines, plan);
       // A late message may have added to the log again.
-      if (left === null && this.#isSettled(world)) return;
-      if (clock.now() >= until) return world.fail("nothingLeft", left ?? "the log still grows");
+      if (left === null && this.#isSettled(sim)) return;
+      if (clock.now() >= until) return sim.fail("nothingLeft", left ?? "the log still grows");
       await clock.sleep(LOOK_MS);
     }
   }
 
-  #tooLate(world: SimulatedCluster, load: Load): void {
+  #tooLate(sim: SimulatedCluster, load: Load): void {
     const { livenessMs } = this.#plan.limits;
     const [waiting] = load.open.values();
     const missing = this.#coordination?.missing ?? null;
     if (waiting === undefined && missing !== null) {
-      return world.fail("liveness", `${livenessMs} ms after healing, ${missing}`);
+      return sim.fail("liveness", `${livenessMs} ms after healing, ${missing}`);
     }
     if (waiting === undefined && this.#upgrades?.isDone === false) {
-      return world.fail(
+      return sim.fail(
         "convergence",
         `${livenessMs} ms after healing, not all servers are at the newest cluster version`,
       );
     }
     if (waiting === undefined) {
-      const core = this.#plan.core.servers.map((i) => world.cluster.machine(i).kv?.raft.status());
+      const core = this.#plan.core.servers.map((i) => sim.cluster.machine(i).kv?.raft.status());
       const figures = core.map((status) => `${status?.id}: ${status?.appliedIndex} of ${status?.commitIndex}`);
-      return world.fail(
-        "convergence",
-        `${livenessMs} ms after healing, applied and committed are ${figures.join(", ")}`,
-      );
+      return sim.fail("convergence", `${livenessMs} ms after healing, applied and committed are ${figures.join(", ")}`);
     }
     const { kind, key } = waiting.operation;
     const more = load.open.size > 1 ? `, and ${load.open.size - 1} more` : "";
-    world.fail("liveness", `${livenessMs} ms after healing, client ${waiting.client} waits for ${kind} ${key}${more}`);
+    sim.fail("liveness", `${livenessMs} ms after healing, client ${waiting.client} waits for ${kind} ${key}${more}`);
   }
 
   /** The healed servers all run, and have applied all that any of them has committed. */
-  #isSettled(world: SimulatedCluster): boolean {
-    const servers = this.#plan.core.servers.map((i) => world.cluster.machine(i).kv);
+  #isSettled(sim: SimulatedCluster): boolean {
+    const servers = this.#plan.core.servers.map((i) => sim.cluster.machine(i).kv);
     if (servers.some((kv) => kv?.isRestoring) || this.#upgrades?.isDone === false) return false;
     const statuses = servers.map((kv) => kv?.raft.status());
     const commitIndex = statuses[0]?.commitIndex;
     return statuses.every((status) => status?.appliedIndex === commitIndex && status?.commitIndex === commitIndex);
   }
 
-  #judge(world: SimulatedCluster, load: Load): void {
-    this.#budget.judge(world.clock.now());
-    if (world.violation !== null) return;
-    const hashes = this.#plan.core.servers.map((i) => hashBytes(world.cluster.machine(i).stateBytes()));
-    if (new Set(hashes).size > 1) return world.fail("stateEqual", "healed servers end in different states");
+  #judge(sim: SimulatedCluster, load: Load): void {
+    this.#budget.judge(sim.clock.now());
+    if (sim.violation !== null) return;
+    const hashes = this.#plan.core.servers.map((i) => hashBytes(sim.cluster.machine(i).stateBytes()));
+    if (new Set(hashes).size > 1) return sim.fail("stateEqual", "healed servers end in different states");
     // One history in a hundred thousand takes a minute.
     const { verdict, explanation } = checkLinearizable(load.history.events, {
       maxNodes: 1e8,
       othersDelete: this.#coordination !== null,
     });
-    if (verdict === "not-linearizable") world.fail("linearizable", explanation);
-    else if (verdict === "unknown") world.fail("undecided", explanation);
+    if (verdict === "not-linearizable") sim.fail("linearizable", explanation);
+    else if (verdict === "unknown") sim.fail("undecided", explanation);
   }
 
-  /** `simulate` has rejected: the world stood still, or an error came out where nobody expected one. */
+  /** `simulate` has rejected: the simulation stood still, or an error came out where nobody expected one. */
   onError(error: unknown, atMs: number): void {
-    const world = this.#world;
-    if (world === null) throw error;
-    if (world.violation !== null) return;
+    const sim = this.#sim;
+    if (sim === null) throw error;
+    if (sim.violation !== null) return;
     const isHang = error instanceof SimulationDeadlock || error instanceof SimulationTimeout;
     const message = error instanceof Error ? error.message : String(error);
     const isInvariant = (error as { code?: string }).code === "INVARIANT";
     const rule = INVARIANTS[isHang ? "hang" : isInvariant ? "invariant" : "error"];
-    this.#violation = { rule, message, atMs, seq: world.hub.seq };
+    this.#violation = { rule, message, atMs, seq: sim.hub.seq };
   }
 
   outcome(report: { traceHash: string; events: number; virtualMs: number }): Outcome {
-    const violation = this.#world?.violation ?? this.#violation;
+    const violation = this.#sim?.violation ?? this.#violation;
     return {
       seed: this.#plan.seed,
       ok: violation === null,
       violation,
       hash: report.traceHash,
-      events: this.#world?.hub.seq ?? 0,
+      events: this.#sim?.hub.seq ?? 0,
       steps: report.events,
       simulatedMs: report.virtualMs,
       operations: this.#load?.operations ?? 0,

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 
 import { QueryKind, Refused, type Query } from "../../../kvraft/index.js";
 import { encode } from "../../../runtime/index.js";
-import { describeAnswers, describeQuestions } from "../../../sim/record/describe.js";
+import { describeAnswers, describeQueries } from "../../../sim/record/describe.js";
 
 const ROW = ["a", "1", 2, 7, 8];
 
@@ -15,7 +15,7 @@ test.each<[question: Query, words: string]>([
   [[QueryKind.changes, "a/", 0], "changes to a/* from now on"],
   [[QueryKind.renewLease, 3], "keep lease 3"],
 ])("a recording shows the question %j as “%s”", (question, words) => {
-  expect(describeQuestions([question])).toBe(words);
+  expect(describeQueries([question])).toBe(words);
 });
 
 test.each<[answer: unknown, words: string]>([

@@ -39,7 +39,7 @@ async function record(isRecorded: boolean): Promise<{ record: RunRecord; hash: s
   });
 }
 
-test("a run of another protocol is recorded whole, judged, and the same without a recorder", async () => {
+test("a run of another protocol is recorded completely, checked, and the same without a recorder", async () => {
   const { record: run, hash } = await record(true);
   expect([...recordLines(run)].map((line) => line.replace(/^.*?# *\d+ +/, "").trim())).toMatchInlineSnapshot(`
     [

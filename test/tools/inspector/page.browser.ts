@@ -65,7 +65,7 @@ async function forkByCrash(page: Page): Promise<void> {
 }
 
 describe("a known-bad run", () => {
-  test("opens at the violation, which names the rule, and asks the network for nothing", async () => {
+  test("opens at the violation, which names the invariant, and asks the network for nothing", async () => {
     const { page, errors, requests } = await chromium.open(inspectorHtml(bad.record, brokenTemplate));
     await sees(page, "#verdict", /failed linearizability/);
     const violation = bad.record.events.kind.length;
@@ -168,7 +168,7 @@ describe("any run", () => {
     expect(readFileSync(await download.path(), "utf8")).toContain(`Hash of that run: ${expected.hash}`);
   });
 
-  test("a run of Paxos is told in its own words, and forks as well", async () => {
+  test("a Paxos run is described in Paxos terms, and forks as well", async () => {
     const plan = generatePlan(3, "paxos");
     const { record } = await recordPlan(plan);
     const { page, errors } = await chromium.open(inspectorHtml(record, template), "#seq=1");
@@ -186,7 +186,7 @@ describe("any run", () => {
     expect(errors).toEqual([]);
   });
 
-  test("a click on an operation shows its causal chain, one on a message its content and fate", async () => {
+  test("a click on an operation shows its causal chain, one on a message its content and outcome", async () => {
     const { page } = await chromium.open(inspectorHtml(smallRecord(), template));
     const box = (await page.locator("#timeline").boundingBox())!;
     const x = (ms: number): number => box.x + 64 + ((ms + 1) / 102) * (box.width - 72);
@@ -218,7 +218,7 @@ describe("any run", () => {
     await page.keyboard.press("Escape");
   });
 
-  test("texts of a record cannot act in the page", async () => {
+  test("strings in a record cannot run as code in the page", async () => {
     const value = '</script><img src=x onerror="window.acted=1"><!-- <b>';
     const { page, errors, requests } = await chromium.open(inspectorHtml(smallRecord(value), template));
     await page.keyboard.press("/");

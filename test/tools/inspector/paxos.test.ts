@@ -43,7 +43,7 @@ const FORMS: Readonly<Record<string, readonly RegExp[]>> = {
 };
 
 describe("runs of Multi-Paxos", () => {
-  test("their messages are told in words of the protocol, in each form at least once", () => {
+  test("their messages are described in the protocol's terms, in each form at least once", () => {
     const seen = new Map<RegExp, number>();
     for (const run of runs) {
       for (const message of run.messages) {
@@ -72,7 +72,7 @@ describe("runs of Multi-Paxos", () => {
     }
   });
 
-  test("a promise shows the votes that it tells of", () => {
+  test("a promise shows the votes that it reports", () => {
     const all = runs.flatMap((run) =>
       run.messages.flatMap((message) => {
         return MESSAGE_KINDS[message.kind] === "Prepare reply" ? messageParts(run, message) : [];
@@ -111,7 +111,7 @@ describe("runs of Multi-Paxos", () => {
         .map((read) => chainOf(run, read).links.filter(({ stage }) => stage === "confirm").length),
     );
     expect(reads.length).toBeGreaterThan(10);
-    // Those that a lease answers, or a round that was under way for others, have none of their own.
+    // Those that a lease answers, or a round that was in flight for others, have none of their own.
     expect(reads.filter((count) => count > 0).length).toBeGreaterThan(reads.length / 4);
   });
 

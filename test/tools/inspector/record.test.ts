@@ -10,7 +10,7 @@ import * as pageDisk from "../../../tools/inspector/page/shims/node-disk.js";
 import { Buffer as PageBuffer } from "../../../tools/inspector/page/shims/buffer.js";
 import { crc32 as pageCrc32 } from "../../../tools/inspector/page/shims/zlib.js";
 import { States } from "../../../tools/inspector/page/state.js";
-import { eventText, fateOf } from "../../../tools/inspector/page/format.js";
+import { eventText, outcomeOf } from "../../../tools/inspector/page/format.js";
 import { OpKind, type WriteOp } from "../../../kvraft/index.js";
 import type { StoredState } from "../../../raft/index.js";
 import { SeededRandom } from "../../../runtime/index.js";
@@ -25,14 +25,14 @@ import { generatePlan, ENGINE_NAMES, runPlan, type ClusterObserver } from "../..
 import { longRecord, smallRecord } from "./records.js";
 
 /** What a server of a run held, as a person would check it. */
-interface Truth {
+interface Expected {
   readonly seq: number;
   readonly server: number;
   readonly figures: unknown;
 }
 
 /** Looks at the servers themselves now and then, past all recording. */
-function watchTruth(truths: Truth[]): ClusterObserver {
+function watchExpected(truths: Expected[]): ClusterObserver {
   const stored = new Map<number, StoredState>();
   return {
     started: ({ server, stored: found }) => void stored.set(server, found),
@@ -68,8 +68,8 @@ describe("a record", () => {
     "of seed %i shows every server as it was, at any moment, after a trip through JSON",
     async (seed) => {
       const plan = generatePlan(seed);
-      const truths: Truth[] = [];
-      const plain = await runPlan(plan, { observers: [watchTruth(truths)] });
+      const truths: Expected[] = [];
+      const plain = await runPlan(plan, { observers: [watchExpected(truths)] });
       const { record, outcome } = await recordPlan(plan);
       expect(outcome).toEqual(plain);
       expect(record.hash).toBe(plain.hash);
@@ -78,8 +78,8 @@ describe("a record", () => {
       expect(truths.length).toBeGreaterThan(20);
       const random = new SeededRandom(seed);
       for (let i = 0; i < 200; i++) {
-        const truth = truths[random.int(0, truths.length - 1)]!;
-        expect(shownAt(run, states, truth.seq, truth.server), `seq ${truth.seq}`).toEqual(truth.figures);
+        const expected = truths[random.int(0, truths.length - 1)]!;
+        expect(shownAt(run, states, expected.seq, expected.server), `seq ${expected.seq}`).toEqual(expected.figures);
       }
       expect(run.operations).toHaveLength(outcome.operations);
       for (let event = 0; event < run.length; event++) expect(eventText(run, event)).not.toBe("");
@@ -100,8 +100,8 @@ describe("a record", () => {
     const good = smallRecord();
     expect(() => checkRecord(good)).not.toThrow();
     const bad: [unknown, RegExp][] = [
-      [null, /no recorded run/],
-      [{ format: "other" }, /no recorded run/],
+      [null, /not a recorded run/],
+      [{ format: "other" }, /not a recorded run/],
       [{ ...good, version: 2 }, /version 2 .* record it again/],
       [{ ...good, events: { ...good.events, time: [1] } }, /damaged: column "time"/],
       [{ ...good, events: { ...good.events, data: undefined } }, /damaged: column "data"/],
@@ -126,9 +126,9 @@ describe("a record", () => {
 });
 
 describe("of a recorded run", () => {
-  test("messages know their fate, and an operation its chain", () => {
+  test("messages know their outcome, and an operation its chain", () => {
     const run = new Run(smallRecord());
-    expect(run.messages.map((message) => fateOf(run, message))).toEqual([
+    expect(run.messages.map((message) => outcomeOf(run, message))).toEqual([
       "delivered at 0.020 s, after 10.0 ms",
       "delivered at 0.040 s, after 20.0 ms",
       "lost at 0.040 s: loss",
@@ -240,7 +240,7 @@ describe("the page's own form of what Node has", () => {
 describe("the page", () => {
   const template = '<a><script type="application/json" id="record"></script></a>';
 
-  test("holds its record as JSON whose texts cannot end the element that it stands in", () => {
+  test("holds its record as JSON whose strings cannot close the enclosing element", () => {
     const record = smallRecord("</script><!--<script>\u2028");
     const html = inspectorHtml(record, template);
     const inner = html.slice(html.indexOf('id="record">') + 12, html.lastIndexOf("</script>"));

@@ -71,7 +71,7 @@ describe("the live picture", () => {
     await server(page, /leader, term 1/).waitFor(LONG);
     await slowly(page);
     await choose(page, /leader, term 1/, "Cut off from the others");
-    // The world runs again, and goes on.
+    // The simulation runs again, and goes on.
     await server(page, /^Pause$/).waitFor(LONG);
     await page.keyboard.press("Space");
     await stepTo(page, /wins term 2/);

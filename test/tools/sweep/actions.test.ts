@@ -33,7 +33,7 @@ async function run(interventions: readonly Intervention[] = []): Promise<Run> {
 
 const lineOf = ({ type, atMs }: ClusterEvent): string => `${type} ${atMs}`;
 const before = await run();
-/** The first event after so many milliseconds. */
+/** The first event after this many milliseconds. */
 const seqAt = (ms: number): number => before.events.find(({ atMs }) => atMs >= ms)!.seq;
 const at = (ms: number, action: Action): Intervention => ({ seq: seqAt(ms), action });
 const after =
@@ -114,7 +114,7 @@ describe("actions", () => {
     expect(Math.max(...delays(2600, 4000))).toBeLessThan(100);
   });
 
-  test("operations by hand are answered, and judged with all others", async () => {
+  test("manual operations are answered, and checked with all others", async () => {
     const ask = (ms: number, kind: "put" | "append" | "get", value?: string): Intervention =>
       at(ms, { type: "operation", client: 0, kind, key: "greeting", ...(value !== undefined && { value }) });
     const first = await run([ask(2000, "put", "hello, hello")]);
@@ -127,7 +127,7 @@ describe("actions", () => {
     expect(answers[1]!.value).toBe("hello, hello");
   });
 
-  test("a plan is refused whose action names nobody, or writes nothing", () => {
+  test("a plan is refused whose action names no target, or writes nothing", () => {
     const problem = (action: unknown): string => {
       try {
         checkPlan({ ...quiet, interventions: [{ seq: 1, action }] });

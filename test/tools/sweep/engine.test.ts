@@ -20,7 +20,7 @@ function recorder(): ClusterObserver & { readonly events: string[] } {
   return { events, any: ({ seq, atMs, type }) => void events.push(`${seq} ${atMs} ${type}`) };
 }
 
-describe("swarm engine", () => {
+describe("sweep engine", () => {
   test("a plan goes through JSON unchanged, and so does its run", async () => {
     for (const seed of SEEDS) {
       const plan = generatePlan(seed);
@@ -128,7 +128,7 @@ describe("swarm engine", () => {
     expect(storm.ok).toBe(false);
   });
 
-  test("an error that nobody expects is in the outcome", async () => {
+  test("an unexpected error is in the outcome", async () => {
     const observer: ClusterObserver = {
       phase: ({ phase }) => {
         if (phase === "liveness") throw new Error("out of the blue");

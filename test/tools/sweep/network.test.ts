@@ -35,8 +35,8 @@ function setUp(runtime: SimRuntime, conditions: Partial<LinkConditions> = {}) {
   return { network, log, calls, end: network.host("a").end("b") };
 }
 
-describe("weight", () => {
-  test("messages share the bandwidth of their link, and far hosts hear them later", () =>
+describe("stress", () => {
+  test("messages share the bandwidth of their link, and distant hosts receive them later", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const { end, network } = setUp(runtime, { delayMs: [1, 1], bytesPerMs: 100 });
       const { clock } = runtime;
@@ -94,7 +94,7 @@ describe("the link network", () => {
       expect(runtime.clock.now()).toBeGreaterThan(2);
     }));
 
-  test("says null for what is lost, cut, or sent to nobody, some time later", () =>
+  test("resolves to null after a delay if a message is lost, cut off or has no receiver", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const { end, log, network, calls } = setUp(runtime, { noticeMs: [70, 70] });
       network.link("a", "b").cut();
@@ -119,7 +119,7 @@ describe("the link network", () => {
       expect(runtime.clock.now()).toBeGreaterThan(4 * 70);
     }));
 
-  test("delivers a request twice, and its caller hears once", () =>
+  test("delivers a request twice, and its caller gets one reply", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const { end, log, calls } = setUp(runtime, { duplicate: 1, duplicateMs: [5, 5] });
       expect(await end.call("Echo.Say", "x")).toEqual({ said: "x" });
@@ -129,7 +129,7 @@ describe("the link network", () => {
       expect(log.at(-1)).toBe("dropped reply gone");
     }));
 
-  test("tells the caller when the host that works for it dies; the dead hear nothing", () =>
+  test("fails a call whose handling host crashes; a crashed caller receives nothing", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const { end, network } = setUp(runtime);
       const waiting = end.call("Echo.Wait", {});
@@ -143,7 +143,7 @@ describe("the link network", () => {
       other.host("a").crash();
       void again.call("Echo.Say", 2).then((reply) => (heard = reply));
       await runtime.clock.sleep(500);
-      // What was on its way when its sender died arrived; what the dead say later does not.
+      // What was in flight when its sender died arrived; what the dead say later does not.
       expect([heard, calls]).toEqual(["nothing", [1]]);
     }));
 
@@ -221,7 +221,7 @@ describe("a machine's clock", () => {
       expect(clock.now()).toBe(before + 10);
     }));
 
-  test("nothing of an ended life comes due", () =>
+  test("no timer of an ended boot fires", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const { machine, clock } = at(runtime);
       const rung: string[] = [];

@@ -6,7 +6,7 @@ import { checkPlanRun, planOf } from "../../../tools/sweep/runner/index.js";
 import { replayCommand } from "../../../tools/cli/sweep-format.js";
 import { soakCount } from "../../harness/soak.js";
 
-test.each(ENGINE_NAMES)("whole nodes of %s break no rule, and do the same again", async (engine) => {
+test.each(ENGINE_NAMES)("whole nodes of %s violate no invariant, and are deterministic", async (engine) => {
   for (let seed = 1; seed <= soakCount(8); seed++) {
     const plan = planOf(seed, { engine, nodes: true });
     const { violation, operations } = await checkPlanRun(plan, { checkDeterminism: true });

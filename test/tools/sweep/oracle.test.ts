@@ -199,7 +199,7 @@ const STORIES: readonly (readonly [Invariant, (story: Story) => unknown])[] = [
 
 describe("the oracles", () => {
   for (const [rule, tell] of STORIES) {
-    test(`${rule}: a story that breaks it is found out`, () => {
+    test(`${rule}: a story that violates it is detected`, () => {
       const story = new Story();
       tell(story);
       expect(story.broken[0]).toBe(rule);
@@ -227,7 +227,7 @@ describe("the oracles", () => {
     expect(story.broken).toEqual(["committedDurable"]);
   });
 
-  test("recovery may find a first part of what was under way, and nothing else", () => {
+  test("recovery may find a first part of what was in flight, and nothing else", () => {
     const begin = (): Story => {
       const story = new Story().store(0, { firstIndex: 1, rows: [entry(1)] });
       story.write(0, { head: [2, 1], firstIndex: 2, rows: [entry(2), entry(2, "3")] });

@@ -199,7 +199,7 @@ describe("proposers", () => {
     ]);
   });
 
-  test("use a ballot of their own, in one life", () => {
+  test("use a ballot of their own, in one boot", () => {
     const story = new Story().store(0, promised(100_000)).say(0, accept(100_000));
     expect(story.broken).toEqual([]);
     expect(story.start(0, promised(100_000)).say(0, accept(100_000)).broken).toEqual(["ballotOwner"]);

@@ -69,7 +69,7 @@ const interventions: readonly Intervention[] = [
 ];
 
 describe("plans that are taken", () => {
-  test("whatever a seed draws, of either engine", () => {
+  test("every generated plan, of either engine", () => {
     const drawn = new Set<string>();
     for (let seed = 1; seed <= 400; seed++) {
       const plan = generatePlan(seed, seed % 2 === 0 ? "raft" : "paxos");
@@ -119,11 +119,11 @@ describe("plans that make no sense are refused by the name of the field", () => 
     ['kv.readMode must be one of "barrier", "log"', "kv.readMode", "fast"],
     ["kv.maxSessions must be an integer, 1 or more", "kv.maxSessions", 0],
     ["storage.segmentBytes must be an integer from 1024", "storage.segmentBytes", 1],
-    ["disk.syncMs must be a range that begins with the lower number", "disk.syncMs", [5, 1]],
+    ["disk.syncMs must be a range with the lower bound first", "disk.syncMs", [5, 1]],
     ["network.delayMs must be a list of times", "network.delayMs", 5],
     ["network.loss must be a number from 0 to 1, not 2", "network.loss", 2],
     ["unknown setting network.lose; did you mean loss?", "network.lose", 0],
-    ["core.servers is no majority of 3", "core.servers", [0]],
+    ["core.servers is not a majority of 3", "core.servers", [0]],
     ["core names server 0 twice", "core", { servers: [0, 0], others: [] }],
     ["core.servers[1] must be an integer from 0 to 2, not 3", "core.servers", [0, 3]],
     ["limits.livenessMs is missing", "limits.livenessMs", undefined],
@@ -158,7 +158,7 @@ describe("plans that make no sense are refused by the name of the field", () => 
     ["cut", ".links[0][1] must be an integer from 0 to 2", "links", [[0, 5]]],
     ["flap", ".links[0] must be a pair of servers", "links", [[0]]],
     ["flap", ".periodMs must be a number from 1", "periodMs", 0],
-    ["delay", ".ms must be a range that begins with the lower number", "ms", [9, 1]],
+    ["delay", ".ms must be a range with the lower bound first", "ms", [9, 1]],
     ["loss", ".rate must be a number from 0 to 1", "rate", 7],
     ["isolateLeader", '.way must be one of "both", "out", "in"', "way", "up"],
     ["hook", '.hook must be one of "voteGranted"', "hook", "never"],

@@ -14,7 +14,7 @@ import {
 } from "../../../tools/sweep/index.js";
 import { shrinkPlan } from "../../../tools/sweep/runner/index.js";
 
-const WORLDS = [
+const SCENARIO_MARKS = [
   ["expiring", "ttlOutlivedLeader", /\d+ puts with a TTL/],
   ["queued", "waiterCancelled", /\d+ waiters for/],
   ["watched", "watchCancelled", /\d+ late watches of \d+ writes/],
@@ -30,12 +30,12 @@ async function shrunk(plan: Plan, fails: (candidate: Plan) => boolean): Promise<
 }
 
 describe("scale loads", () => {
-  test.each(WORLDS)(
-    "the world %s breaks no rule on either engine, and reaches %s",
-    async (world, mark, description) => {
+  test.each(SCENARIO_MARKS)(
+    "the scenario %s violates no invariant on either engine, and reaches %s",
+    async (scenario, mark, description) => {
       const reached = new Set<string>();
       for (const [seed, engine] of [[1, "raft"] as const, [2, "paxos"] as const]) {
-        const plan = checkPlan(JSON.parse(JSON.stringify({ ...generatePlan(seed, engine, world), faults: [] })));
+        const plan = checkPlan(JSON.parse(JSON.stringify({ ...generatePlan(seed, engine, scenario), faults: [] })));
         expect(describePlan(plan)).toMatch(description);
         const { coverage, violation } = await runPlan(plan);
         expect(violation).toBeNull();

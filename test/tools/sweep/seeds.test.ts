@@ -7,7 +7,7 @@ import { isFullSoak, soakCount } from "../../harness/soak.js";
 const FIRST = 1;
 const COUNT = soakCount(120);
 
-describe("swarm seeds", () => {
+describe("sweep seeds", () => {
   test.each(ENGINE_NAMES)(
     "%s: no seed breaks a rule, and all kinds of faults and most rare states come up",
     { timeout: 300_000 },

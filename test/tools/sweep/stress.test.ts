@@ -16,7 +16,7 @@ const operation = (client: number, i: number, more: Partial<Operation>): Operati
 
 const times = <T>(count: number, make: (i: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));
 
-/** A world without faults, whose servers have the usual settings. */
+/** A simulation without faults, whose servers have the usual settings. */
 function quiet(engine: EngineName, clients: Plan["clients"]): Plan {
   const { limits, network, ...plan } = generatePlan(1, engine, "busy");
   const { bytesPerMs: _, ...links } = network;

@@ -55,7 +55,7 @@ describe("what cannot be written is found out before the first run", () => {
     expect(readdirSync(inFolder("a", "b"))).toEqual(["summary.json"]);
   });
 
-  test("what a sweep has found is kept where its folder goes away meanwhile", async () => {
+  test("what a sweep has found is kept if its folder is removed meanwhile", async () => {
     const unwritten = await keepResults(inFolder("gone"), { engine: "raft" }, { seeds: 1 }, [], () => {});
     expect(unwritten?.message).toContain(`${inFolder("gone", "summary.json")} cannot be written: ENOENT`);
   });
@@ -104,7 +104,7 @@ describe("--shrink", () => {
     expect(readFileSync(to, "utf8")).toContain("runPlan(plan)");
   });
 
-  test("leaves what was there where there is nothing to make smaller", async () => {
+  test("keeps the plan if there is nothing to shrink", async () => {
     const to = inFolder("small.test.ts");
     writeFileSync(to, "an older one\n");
     const { code, out } = await command("--shrink", "3", "--to", to);

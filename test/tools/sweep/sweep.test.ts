@@ -75,7 +75,7 @@ describe("a sweep", () => {
     expect(tally.neverReached).not.toContain("electionWon");
   });
 
-  test("begins no more seeds once it is told to end", async () => {
+  test("starts no more seeds after it is stopped", async () => {
     const stop = new AbortController();
     const seeds: number[] = [];
     await runSeeds([1, 2, 3].values(), {
@@ -100,7 +100,7 @@ describe("a sweep", () => {
     );
   });
 
-  test("a run that differs from itself breaks a rule", async () => {
+  test("a nondeterministic run is a violation", async () => {
     const plan = generatePlan(1);
     let heartbeatMs = 50;
     const moody = {
@@ -142,7 +142,7 @@ describe("shrinking", () => {
     expect(shrunk?.outcome.violation?.rule).toBe("a rule");
   });
 
-  test("keeps to its budget, and says where there is nothing to do", async () => {
+  test("keeps to its budget, and reports if there is nothing to do", async () => {
     const plan = rich();
     const shrunk = await shrinkPlan(plan, { maxRuns: 10, run: async (candidate) => broken(candidate) });
     expect(shrunk?.runs).toBeLessThanOrEqual(11);
@@ -222,7 +222,7 @@ describe("kvraft sweep", () => {
     expect(summary).toMatchObject({ seeds: 3, firstSeed: 1, failures: [] });
   });
 
-  test("takes another engine, and names it where it tells what to run", async () => {
+  test("takes another engine, and names it in the replay command", async () => {
     const words = ["sweep", "--engine", "paxos", "--seeds", "2", "--workers", "1", "--dir", folder, "--coverage"];
     const { code, out } = await kvraft(words);
     expect(code).toBe(0);

@@ -103,7 +103,7 @@ describe("what clients read", () => {
     expect(read(`${valueOf(large).slice(0, 900)};`)[1]).toEqual(["valueWhole"]);
   });
 
-  test("no text is there twice, and those of one Clerk are in order", () => {
+  test("no appended string occurs twice, and those of one Clerk are in order", () => {
     expect(read("0.0;0.0;")[1]).toEqual(["exactlyOnce"]);
     expect(read("0.2;0.0;")[1]).toEqual(["clerkOrder"]);
     // The one that went away may still be heard later.
@@ -118,7 +118,7 @@ describe("what clients read", () => {
     expect(limitProblem(put("", { timeoutMs: 50, kind: "get" }), 50, true)).toContain("may have happened");
   });
 
-  test("sessionRoom: a session expires only where more were opened than there is room for", () => {
+  test("sessionRoom: a session expires only if more were opened than maxSessions", () => {
     expect(brokenByExpiry(new SessionExpiredError(), true)).toBeNull();
     expect(brokenByExpiry(new SessionExpiredError(), false)).toBe("sessionRoom");
   });

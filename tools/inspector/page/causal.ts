@@ -14,7 +14,7 @@ export interface Chain {
   readonly messages: ReadonlySet<Message>;
 }
 
-/** An operation without an answer is followed for so many events. */
+/** Maximum number of events for which an operation without a reply is traced. */
 const MOST_EVENTS = 20_000;
 
 /** call, append, replicate, commit, apply, reply: found by the words of the request, which its log entry shares. */

@@ -2,7 +2,7 @@ import { button, el, fill, heading, paragraph } from "./dom.js";
 import type { Hit } from "./hit.js";
 import type { Message, Operation, Run } from "./run.js";
 import type { Selection } from "./scene.js";
-import { actorName, eventText, fateOf, messageName, messageParts, operationGist, seconds } from "./format.js";
+import { actorName, eventText, outcomeOf, messageName, messageParts, operationGist, seconds } from "./format.js";
 
 interface Actions {
   readonly go: (event: number) => void;
@@ -48,7 +48,7 @@ function showMessage(box: HTMLElement, run: Run, message: Message, { go, pick }:
   fill(
     box,
     heading(`${actorName(from)} → ${actorName(to)}  ${messageName(run, message)}`, "Let go (Esc)", () => pick(null)),
-    paragraph("gist", `Sent at ${seconds(run.timeAt(sent), 4)} s, ${fateOf(run, message)}.`),
+    paragraph("gist", `Sent at ${seconds(run.timeAt(sent), 4)} s, ${outcomeOf(run, message)}.`),
     copies > 0 ? el("p", {}, `The network made ${copies} more of it.`) : null,
     el("table", { class: "parts" }, ...rows),
     paragraph(

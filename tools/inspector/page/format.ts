@@ -76,7 +76,10 @@ export function messageName(run: Run, message: Message): string {
   return name;
 }
 
-/** Multi-Paxos has ballots where Raft has terms: so many times the round, plus the number of the proposer. No run has so many terms. */
+/**
+ * A Multi-Paxos ballot is recorded as a term: its round times this factor, plus the proposer's number. No real term is this
+ * high.
+ */
 const ROUND = 100_000;
 
 /** "3", or "3.1" for the third round of S1. */
@@ -203,8 +206,8 @@ export function messageParts(run: Run, message: Message): readonly (readonly [na
   });
 }
 
-export function fateOf(run: Run, message: Message): string {
-  if (message.ends.length === 0) return "still under way when the run ended";
+export function outcomeOf(run: Run, message: Message): string {
+  if (message.ends.length === 0) return "still in flight when the run ended";
   const words = message.ends.map((event) => {
     const at = `at ${seconds(run.timeAt(event))} s`;
     const after = run.timeAt(event) - run.timeAt(message.sent);

@@ -9,7 +9,7 @@ import { Search } from "./search.js";
 /** Time without a move after which the address says where the cursor is: browsers limit how often it may change. */
 const ADDRESS_MS = 250;
 
-/** Whoever comes from the live picture sees so much before and after its moment. */
+/** The time shown before and after the current moment when the user switches from the live view. */
 const AROUND_MS = 1000;
 
 /** The view with the timeline: one run, which can be forked. */
@@ -58,7 +58,7 @@ export class Inspector {
     this.#app.go(event);
   }
 
-  /** `#seq=123` is the moment of that event, kept up to date and honoured when the page opens or the address changes. */
+  /** Keeps `#seq=123` in the URL in sync with the selected event, and applies it when the page opens or the URL changes. */
   followAddress(): void {
     const app = this.#app;
     let timer = 0;

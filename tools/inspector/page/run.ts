@@ -12,7 +12,7 @@ export interface Message {
   /** The request that it answers, by its place among the messages. */
   readonly request: number | null;
   readonly content: readonly unknown[];
-  /** Events of its deliveries and losses; none where it was under way when the run ended. */
+  /** Events of its deliveries and losses; none where it was in flight when the run ended. */
   readonly ends: number[];
   reply: number | null;
   copies: number;
@@ -123,7 +123,7 @@ export class Run {
     return Math.max(0, firstPlace(this.length, (event) => this.timeAt(event) > ms) - 1);
   }
 
-  /** The first event whose number in its world is at least `seq`. */
+  /** The first event whose number in its simulation is at least `seq`. */
   eventOfSeq(seq: number): number {
     return Math.max(0, Math.min(lowerBound(this.seq, seq), this.length - 1));
   }

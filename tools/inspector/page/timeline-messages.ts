@@ -36,7 +36,7 @@ function drawArrow(surface: Surface, scene: Scene, message: Message, thickness: 
   const { from, to, sent, isLost, ends } = message;
   const color = isLost ? theme.bad : theme[classOf(run, message)];
   const [x1, y1] = [viewport.x(run.timeAt(sent)), lanes.y(from)];
-  // A lost one ends in a cross on its way.
+  // A lost message ends in a cross partway along its path.
   const part = isLost ? 0.55 : 1;
   const [dx, dy] = [(viewport.x(run.endAt(message.ends[0])) - x1) * part, (lanes.y(to) - y1) * part];
   const [x2, y2] = [x1 + dx, y1 + dy];

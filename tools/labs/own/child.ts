@@ -15,9 +15,9 @@ import { evaluate, placesOf } from "./evaluate.js";
 import type { Job, Verdict } from "./job.js";
 import { subjectOf } from "./subject.js";
 
-// A process of its own runs the student's code: whatever that does, the command line lives on.
+// The student's code runs in a child process, so that the command line survives whatever it does.
 
-/** Code that does not let go of the thread for so long never will. */
+/** Code that blocks the event loop for this long counts as an infinite loop. */
 const STUCK_MS = 5000;
 /** A minute of cluster life takes a second or ten, by how much the code writes at a time. */
 const REAL_LIMIT_MS = 180_000;

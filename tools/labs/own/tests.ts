@@ -7,7 +7,7 @@ export interface Chosen {
   readonly tests: readonly LabTest[];
 }
 
-/** The tests of a part ("2A"), or those of one part whose name contains a text. @throws InvalidArgumentError */
+/** The tests of a part ("2A"), or those of one part whose name contains a string. @throws InvalidArgumentError */
 export function chooseTests(what: string): Chosen {
   const wanted = what.toLowerCase();
   const suites = Object.values(SUITES);

@@ -53,7 +53,7 @@ class Server implements KVServer {
   }
 
   apply(_msg: ApplyMsg): void {
-    // TODO 3A: carry out the command, and answer whoever waits for this index here
+    // TODO 3A: apply the command, and reply to the request that waits for this index
   }
 
   async get(_args: GetArgs): Promise<Reply> {

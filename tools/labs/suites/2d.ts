@@ -13,7 +13,7 @@ function batchSize(lab: Lab): number {
   return SNAPSHOT_INTERVAL / 2 + lab.random.int(0, SNAPSHOT_INTERVAL - 1);
 }
 
-interface Trouble {
+interface Faults {
   disconnect?: boolean;
   unreliable?: boolean;
   crash?: boolean;
@@ -22,7 +22,7 @@ interface Trouble {
 /** Thirty rounds: one server misses some entries, perhaps by being cut off or down, and catches up by a snapshot. */
 async function snapshotRounds(
   lab: Lab,
-  { disconnect = false, unreliable = false, crash = false }: Trouble,
+  { disconnect = false, unreliable = false, crash = false }: Faults,
 ): Promise<void> {
   const cluster = new RaftCluster(lab, { servers: SERVERS, unreliable, snapshots: true });
   const command = (): number => randomCommand(lab.random);

@@ -14,7 +14,7 @@ suite3B.test("InstallSnapshot RPC (3B)", async (lab) => {
   await clerk.put("a", "A");
   await clerk.check("a", "A");
 
-  // Server 2 misses so much that the others have dropped the log that it would need.
+  // Server 2 falls behind until the others have compacted the entries that it needs.
   cluster.partition([0, 1], [2]);
   const first = cluster.makeClerk([0, 1]);
   for (let i = 0; i < 50; i++) await first.put(String(i), String(i));

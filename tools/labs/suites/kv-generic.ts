@@ -119,7 +119,7 @@ async function iteration(lab: Lab, test: GenericTest, cluster: KVCluster, clerk:
   checkSizes(cluster, test.maxRaftState ?? -1);
 }
 
-/** The labs' GenericTest: clients write and read under the given trouble, three times over on the same servers. */
+/** The labs' GenericTest: clients write and read under the given faults, for three rounds on the same servers. */
 export function genericTest(suite: Suite, test: GenericTest): void {
   suite.test(titleOf(test, suite.part), async (lab) => {
     const cluster = new KVCluster(lab, test);

@@ -12,7 +12,7 @@ const someText: Check<string> = (value, field) => {
 };
 
 /**
- * Everything a person can do to a running world. `forMs` is how long it lasts; without it a crash lasts until a `restart`,
+ * Everything a person can do to a running simulation. `forMs` is how long it lasts; without it a crash lasts until a `restart`,
  * a cut until a `heal`, and slowness until `byMs` is 0, but none outlasts the chaos of the plan.
  */
 const action = kinds(
@@ -22,14 +22,14 @@ const action = kinds(
     drop: {},
     delay: { byMs: ms },
     duplicate: { byMs: ms },
-    // To the world, right after the event `seq`.
+    // To the simulation, right after the event `seq`.
     crash: { server, power: boolean },
     /** Starts a server that is down. */
     restart: { server },
     cut: { links },
     /** These links work again, whatever has cut them. */
     heal: { links },
-    /** All messages from and to this server take so much longer, those of clients too. */
+    /** Adds latency to every message to or from this server, including those of clients. */
     slow: { server, byMs: ms },
     slowLinks: { links, byMs: ms },
     /** This client of the plan asks for something, beside what the plan has it do. */
@@ -45,7 +45,7 @@ const action = kinds(
 );
 export type Action = Of<typeof action>;
 
-/** What can be done to the world at any moment. */
+/** What can be done to the simulation at any moment. */
 export type ClusterAction = Exclude<Action, { type: "drop" | "delay" | "duplicate" }>;
 
 /** An action and its moment: the `seq` of an event of this very run. */

@@ -24,7 +24,7 @@ export type Watch = <Q extends RequestMessage, A extends Message, S extends Repl
   released: "released" | "paxosReleased",
 ) => ReplicaObserver<Q, A, S>;
 
-/** What an engine brings to the swarm; all else is the same for each. */
+/** The engine-specific part of a sweep. Everything else is shared by the engines. */
 export interface SweepEngine {
   makeLog(options: LogOptions, watch: Watch): ReplicatedLog;
   makeOracle(servers: number, fail: (rule: Invariant, message: string) => void): ClusterObserver;

@@ -23,18 +23,18 @@ interface Reach {
  * that has no effect any more.
  */
 export class HookWatch {
-  readonly #world: SimulatedCluster;
+  readonly #sim: SimulatedCluster;
   readonly #strike: (number: number, fault: Hook, machine: KvMachine) => void;
   readonly #armed = new Map<HookName, Armed[]>();
   readonly #leads = new Map<number, number>();
   readonly #reaches = new Map<number, Reach>();
 
-  constructor(world: SimulatedCluster, strike: (number: number, fault: Hook, machine: KvMachine) => void) {
-    this.#world = world;
+  constructor(sim: SimulatedCluster, strike: (number: number, fault: Hook, machine: KvMachine) => void) {
+    this.#sim = sim;
     this.#strike = strike;
     const wanted = new Set<HookName>();
-    for (const fault of world.plan.faults) if (fault.kind === "hook") wanted.add(fault.hook);
-    if (wanted.size > 0) world.hub.add(this.#observer(wanted));
+    for (const fault of sim.plan.faults) if (fault.kind === "hook") wanted.add(fault.hook);
+    if (wanted.size > 0) sim.hub.add(this.#observer(wanted));
   }
 
   add(number: number, fault: Hook): void {
@@ -46,7 +46,7 @@ export class HookWatch {
   /** Nothing strikes any more, not even what waits for a disk operation. */
   stop(): void {
     this.#armed.clear();
-    for (const { disk } of this.#world.cluster.machines) disk.endLifeAfter(Infinity, "killProcess", () => {});
+    for (const { disk } of this.#sim.cluster.machines) disk.endLifeAfter(Infinity, "killProcess", () => {});
   }
 
   #observer(wanted: ReadonlySet<HookName>): ClusterObserver {
@@ -114,15 +114,15 @@ export class HookWatch {
 
   /** When the present turn is over. */
   #later(hook: HookName, server: number): void {
-    const { life } = this.#world.cluster.machine(server);
-    this.#world.clock.setTimeout(() => {
-      if (this.#world.cluster.machine(server).life === life) this.#reached(hook, server);
+    const { boot } = this.#sim.cluster.machine(server);
+    this.#sim.clock.setTimeout(() => {
+      if (this.#sim.cluster.machine(server).boot === boot) this.#reached(hook, server);
     }, 0);
   }
 
   #reached(hook: HookName, server: number, size = 0): void {
     const armed = this.#armed.get(hook);
-    if (armed === undefined || !this.#world.cluster.machine(server).isOn) return;
+    if (armed === undefined || !this.#sim.cluster.machine(server).isOn) return;
     for (const one of [...armed]) {
       const { fault, number } = one;
       if (fault.server !== null && fault.server !== server) continue;
@@ -135,13 +135,13 @@ export class HookWatch {
   }
 
   #fire(number: number, fault: Hook, server: number): void {
-    const machine = this.#world.cluster.machine(server);
+    const machine = this.#sim.cluster.machine(server);
     if (fault.hook === "appendReached") machine.host.recall();
     const isOnDisk = fault.hook === "snapshot" || fault.hook === "write";
     if (!isOnDisk || fault.count === 0) return this.#strike(number, fault, machine);
-    const { life } = machine;
+    const { boot } = machine;
     machine.disk.endLifeAfter(fault.count, "killProcess", () => {
-      if (machine.life === life) this.#strike(number, fault, machine);
+      if (machine.boot === boot) this.#strike(number, fault, machine);
     });
   }
 }

@@ -12,7 +12,7 @@ const TYPES: readonly ClusterEventType[] = [
 ];
 
 /**
- * Counts the events of a run and tells them to whoever listens. An event that nobody listens to is counted all the same,
+ * Counts the events of a run and passes them to the listeners. An event without a listener is counted all the same,
  * so that `seq` does not depend on who watches; `emit` then costs nothing more.
  */
 export class Hub {

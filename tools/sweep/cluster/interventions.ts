@@ -7,7 +7,7 @@ import type { Operation } from "../plan/load.js";
 import type { Plan } from "../plan/plan.js";
 import type { Link } from "../plan/shape.js";
 
-/** The parts of a world that a person can reach. */
+/** The parts of a simulation that a person can reach. */
 interface Reach {
   readonly plan: Plan;
   readonly clock: Clock;
@@ -19,21 +19,21 @@ interface Slowness {
   readonly byMs: number;
 }
 
-/** Carries out what people do to a running world: the interventions of its plan, and those that come while it runs. */
+/** Carries out what people do to a running simulation: the interventions of its plan, and those that come while it runs. */
 export class Interventions {
   /** What becomes of single messages, by their number. */
   readonly diversions = new Map<number, Diversion>();
   /** The clients of the run listen here. */
   onOperation: (client: number, operation: Operation) => void = () => {};
-  readonly #world: Reach;
+  readonly #sim: Reach;
   /** The last action that cut a link, or slowed it down: the end of an earlier one changes nothing. */
   readonly #cuts = new Map<NetLink, object>();
   readonly #slow = new Map<NetLink, Slowness>();
   #isOver = false;
 
-  constructor(world: Reach) {
-    this.#world = world;
-    for (const intervention of world.plan.interventions) {
+  constructor(sim: Reach) {
+    this.#sim = sim;
+    for (const intervention of sim.plan.interventions) {
       if (isClusterAction(intervention)) this.#await(intervention);
       else this.diversions.set(intervention.seq, diversionOf(intervention.action as MessageAction));
     }
@@ -41,7 +41,7 @@ export class Interventions {
 
   /** Carries out an action right after the next event. Returns what the plan needs to repeat that. */
   add(action: ClusterAction): ClusterIntervention {
-    const intervention = { seq: this.#world.hub.seq + 1, action };
+    const intervention = { seq: this.#sim.hub.seq + 1, action };
     this.#await(intervention);
     return intervention;
   }
@@ -53,7 +53,7 @@ export class Interventions {
   }
 
   #await(intervention: ClusterIntervention): void {
-    const { clock, hub } = this.#world;
+    const { clock, hub } = this.#sim;
     // Not in the midst of what is going on, but before anything else.
     hub.addAlarm(intervention.seq, () => void clock.setTimeout(() => this.#act(intervention), 0));
   }
@@ -62,11 +62,11 @@ export class Interventions {
     const { action } = intervention;
     if (this.#isOver && !("forMs" in action || action.type === "operation")) return;
     this.#carryOut(action);
-    this.#world.hub.emit("intervened", { intervention });
+    this.#sim.hub.emit("intervened", { intervention });
   }
 
   #carryOut(action: ClusterAction): void {
-    const { cluster } = this.#world;
+    const { cluster } = this.#sim;
     switch (action.type) {
       case "crash":
         return this.#crash(action);
@@ -83,18 +83,18 @@ export class Interventions {
         return this.#slowDown(this.#linksOf(action.links), action);
       case "operation": {
         const { client, kind, key, value = "" } = action;
-        const patience = { thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: true };
-        return this.onOperation(client, { kind, key, value, ...patience });
+        const defaults = { thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: true };
+        return this.onOperation(client, { kind, key, value, ...defaults });
       }
     }
   }
 
   #crash({ forMs, power, server }: Extract<Action, { type: "crash" }>): void {
-    const machine = this.#world.cluster.machine(server);
+    const machine = this.#sim.cluster.machine(server);
     machine.crash(power, "intervention");
-    const { life } = machine;
+    const { boot } = machine;
     this.#after(forMs, () => {
-      if (machine.life === life) machine.start();
+      if (machine.boot === boot) machine.start();
     });
   }
 
@@ -124,18 +124,18 @@ export class Interventions {
   }
 
   #linksOf(links: readonly Link[]): NetLink[] {
-    return links.map(([from, to]) => this.#world.cluster.link(from, to));
+    return links.map(([from, to]) => this.#sim.cluster.link(from, to));
   }
 
   /** Between a server and everybody else. */
   #linksAt(server: number): NetLink[] {
-    const { cluster, plan } = this.#world;
+    const { cluster, plan } = this.#sim;
     const toClients = plan.clients.flatMap((_, client) => cluster.clientLinks(client, server));
     return [...this.#linksOf(cluster.linksOf(server)), ...toClients];
   }
 
   #after(ms: number | undefined, end: () => void): void {
-    if (ms !== undefined) this.#world.clock.setTimeout(end, ms);
+    if (ms !== undefined) this.#sim.clock.setTimeout(end, ms);
   }
 }
 

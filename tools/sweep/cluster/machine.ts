@@ -14,7 +14,7 @@ import type { Program, ProgramWatch } from "./program.js";
 import { slowly, SlowChunks, Taking } from "./slow-chunks.js";
 import { maxClusterVersionAt } from "../plan/upgrades.js";
 
-/** A whole-state hash is taken at every so many entries: often enough to compare servers, seldom enough to be cheap. */
+/** The whole state is hashed at this interval of entries: often enough to compare servers, rarely enough to be cheap. */
 const HASH_EVERY = 32;
 const RESTART_MS = 100;
 const DIRECTORY = "/data";
@@ -89,26 +89,26 @@ export class KvMachine extends Machine {
 
   async #runProgram(process: Process, program: Program): Promise<void> {
     const { plan, hub } = this.#context;
-    const { life } = process;
+    const { boot } = process;
     const { number: server } = this;
-    const failed = (error: Error): void => this.#onFailure(life, error);
+    const failed = (error: Error): void => this.#onFailure(boot, error);
     try {
       const watch: ProgramWatch = {
         failed,
         storage: (inner, durable) => {
-          if (this.life !== life) return inner;
+          if (this.boot !== boot) return inner;
           this.storage = durable;
           const tornBytes = durable?.recovery.cut?.bytes ?? 0;
-          hub.emit("started", { server, life, stored: inner.load(), tornBytes });
+          hub.emit("started", { server, boot, stored: inner.load(), tornBytes });
           return this.#watchStorage(process, inner);
         },
         state: (state) => this.#watchService(process, state as never) as never,
         engine: () => (options) => {
           const config = { ...options.config, ...plan.raft };
-          return engineOf(plan).makeLog({ ...options, config }, this.#watchLog(life));
+          return engineOf(plan).makeLog({ ...options, config }, this.#watchLog(boot));
         },
         begun: (kv) => {
-          if (this.life === life) this.kv = kv;
+          if (this.boot === boot) this.kv = kv;
         },
       };
       const replacesLost = this.#replacesLost;
@@ -121,7 +121,7 @@ export class KvMachine extends Machine {
 
   async #recover(process: Process): Promise<void> {
     const { plan, hub } = this.#context;
-    const { life, disk } = process;
+    const { boot, disk } = process;
     try {
       const storage = await openStorage({
         dir: DIRECTORY,
@@ -129,24 +129,24 @@ export class KvMachine extends Machine {
         runtime: process,
         witness: this.#witness,
         onHealth: ({ state }) => {
-          if (this.life === life) hub.emit("diskHealth", { server: this.number, health: state });
+          if (this.boot === boot) hub.emit("diskHealth", { server: this.number, health: state });
         },
         ...plan.storage,
       });
-      if (this.life !== life) return;
+      if (this.boot !== boot) return;
       this.storage = storage;
       const stored = storage.load();
       const tornBytes = storage.recovery.cut?.bytes ?? 0;
-      hub.emit("started", { server: this.number, life, stored, tornBytes });
-      if (this.life === life) this.#serve(process, storage);
+      hub.emit("started", { server: this.number, boot, stored, tornBytes });
+      if (this.boot === boot) this.#serve(process, storage);
     } catch (error) {
-      this.#onFailure(life, error as Error);
+      this.#onFailure(boot, error as Error);
     }
   }
 
   #serve(process: Process, storage: DurableStorage): void {
     const { plan } = this.#context;
-    const { life } = process;
+    const { boot } = process;
     const { limits = [], historyBytes = 0, maxReplyBytes, ...settings } = plan.kv;
     const own = limits[this.number] ?? NO_LIMITS;
     const kv = startKVServer({
@@ -161,11 +161,11 @@ export class KvMachine extends Machine {
         const { maxEntryBytes = Number.MAX_SAFE_INTEGER } = plan.raft;
         return engineOf(plan).makeLog(
           { ...options, config: { ...options.config, maxEntryBytes } },
-          this.#watchLog(life),
+          this.#watchLog(boot),
         );
       },
       watch: (state) => this.#watchService(process, state),
-      onFailure: (error) => this.#onFailure(life, error),
+      onFailure: (error) => this.#onFailure(boot, error),
       // Clients that are gone must give way within the time that the others have.
       sessionIdleMs: plan.chaosMs / 4,
       ...settings,
@@ -177,11 +177,11 @@ export class KvMachine extends Machine {
 
   override crash(power: boolean, why = "fault"): void {
     if (!this.isOn) return;
-    const { life } = this;
+    const { boot } = this;
     this.kv = null;
     this.storage = null;
     super.crash(power);
-    this.#context.hub.emit("crashed", { server: this.number, life, power, why });
+    this.#context.hub.emit("crashed", { server: this.number, boot, power, why });
   }
 
   override pause(): void {
@@ -203,8 +203,8 @@ export class KvMachine extends Machine {
   }
 
   /** A failed or full disk ends the server, which its supervisor starts again. Anything else must not happen. */
-  #onFailure(life: number, error: Error): void {
-    if (this.life !== life) return;
+  #onFailure(boot: number, error: Error): void {
+    if (this.boot !== boot) return;
     const { hub, onError, program } = this.#context;
     const codes = [error, error.cause].map((one) => (one as { code?: string } | undefined)?.code);
     const isLoss = this.hasLostFiles && LOSS_CODES.some((code) => codes.includes(code));
@@ -213,7 +213,7 @@ export class KvMachine extends Machine {
     const cure = isLoss && program !== null ? CURE.exec(error.message) : null;
     if (!isDisk && !isCured && (program === null ? !isLoss : cure === null)) return onError(this.number, error);
     hub.emit("failed", { server: this.number, error });
-    if (this.life !== life) return;
+    if (this.boot !== boot) return;
     this.crash(false, isDisk ? "disk" : "lost files");
     if (isLoss && program === null) {
       this.isRetired = true;
@@ -228,9 +228,9 @@ export class KvMachine extends Machine {
 
   #startSoon(): void {
     const { runtime } = this.#context;
-    const ended = this.life;
+    const ended = this.boot;
     runtime.clock.setTimeout(() => {
-      if (this.life === ended) this.start();
+      if (this.boot === ended) this.start();
     }, RESTART_MS);
   }
 
@@ -263,7 +263,7 @@ export class KvMachine extends Machine {
 
   // ---- watching -----------------------------------------------------------------------------------------------------------
 
-  #watchLog(life: number): Watch {
+  #watchLog(boot: number): Watch {
     const { hub, onCore, runtime } = this.#context;
     const { number: server } = this;
     const { clock } = runtime;
@@ -272,10 +272,10 @@ export class KvMachine extends Machine {
       const released = hub.listeners(releases);
       return {
         begins: (state) => {
-          if (this.life === life) onCore(server, state as unknown as CoreState);
+          if (this.boot === boot) onCore(server, state as unknown as CoreState);
         },
         stepped: (input, effects, state: ReplicaState) => {
-          if (this.life !== life) return;
+          if (this.boot !== boot) return;
           const seq = hub.next();
           runtime.note(state.term * 4096 + state.commitIndex);
           if (stepped.length === 0) return;
@@ -283,7 +283,7 @@ export class KvMachine extends Machine {
           for (const listener of stepped) listener(event as never);
         },
         released: (effect, state: ReplicaState) => {
-          if (this.life !== life) return;
+          if (this.boot !== boot) return;
           const seq = hub.next();
           if (released.length === 0) return;
           const event = { type: releases, seq, atMs: clock.now(), server, effect, state };
@@ -293,19 +293,19 @@ export class KvMachine extends Machine {
     };
   }
 
-  #watchStorage({ clock, life }: Process, storage: Storage): Storage {
+  #watchStorage({ clock, boot }: Process, storage: Storage): Storage {
     const { hub, plan } = this.#context;
     const { number: server } = this;
     const { snapshotPartMs = 0 } = plan.kv;
     const watched = withWrite(storage, (write, done) => {
-      if (this.life !== life) return;
+      if (this.boot !== boot) return;
       hub.emit("writing", { server, write });
-      if (this.life !== life) return;
+      if (this.boot !== boot) return;
       storage.write(write, (error) => {
-        if (this.life !== life) return;
+        if (this.boot !== boot) return;
         if (error === null) hub.emit("durable", { server, write });
-        // Whoever heard of it may have ended this life: then nobody is told any more.
-        if (this.life === life) done(error);
+        // A listener may have crashed this boot. In that case no further listener is notified.
+        if (this.boot === boot) done(error);
       });
     });
     const take = storage.take?.bind(storage);
@@ -316,7 +316,7 @@ export class KvMachine extends Machine {
   #watchService(process: Process, state: Replicated<KvEntry, Results>): Replicated<KvEntry, Results> {
     const { hub, plan, runtime } = this.#context;
     const { number: server, processor } = this;
-    const { life } = process;
+    const { boot } = process;
     this.#service = state;
     let index = this.storage?.load().snapshot?.index ?? 0;
     /** The snapshot that is being taken. */
@@ -328,7 +328,7 @@ export class KvMachine extends Machine {
         taking?.beforeChange();
         const answers = state.apply(entry, place);
         if (entryMs > 0) this.#work(entryMs, entry);
-        if (this.life !== life) return answers;
+        if (this.boot !== boot) return answers;
         ({ index } = place);
         runtime.note(index);
         hub.emit("applied", { server, index, term: place.term, entry, answers });
@@ -339,7 +339,7 @@ export class KvMachine extends Machine {
         const at = index;
         const begun = new Taking(state, processor, (bytes, isWhole) => {
           if (taking === begun) taking = null;
-          if (this.life === life) hub.emit("snapshotTaken", { server, index: at, bytes, isWhole });
+          if (this.boot === boot) hub.emit("snapshotTaken", { server, index: at, bytes, isWhole });
         });
         taking = begun;
         return begun;
@@ -352,7 +352,7 @@ export class KvMachine extends Machine {
         taking?.beforeChange();
         index = at;
         const bytes = concatBytes(joinChunks(parts));
-        if (this.life === life) hub.emit("snapshotRestored", { server, index, bytes });
+        if (this.boot === boot) hub.emit("snapshotRestored", { server, index, bytes });
         return state.restore(new SlowChunks(bytes, process, processor, snapshotPartMs), at);
       },
     };

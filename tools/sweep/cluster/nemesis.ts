@@ -6,11 +6,11 @@ import type { Link, Range } from "../plan/shape.js";
 import type { SimulatedCluster } from "./simulated-cluster.js";
 
 type Of<K extends Fault["kind"]> = Extract<Fault, { kind: K }>;
-type Weather = Of<"loss" | "delay" | "late" | "duplicate">;
+type NetworkFault = Of<"loss" | "delay" | "late" | "duplicate">;
 type DiskFault = Of<"diskSlow" | "diskHung" | "diskFull" | "syncFails" | "writeFails" | "shortWrites">;
 
 /** What takes a fault back, and whom it struck. */
-interface Strike {
+interface ActiveFault {
   readonly servers: readonly number[];
   readonly end: () => void;
 }
@@ -20,22 +20,22 @@ const nothing = (): void => {};
 /** Why leadership may stay where it is. */
 const TRANSFER_CODES = new Set(["NOT_LEADER", "TRANSFER_FAILED", "TIMEOUT", "KILLED"]);
 
-/** Brings the faults of the plan over the world, each at its time, and takes them back. */
+/** Injects the plan's faults at their scheduled times, and heals them. */
 export class Nemesis {
-  readonly #world: SimulatedCluster;
-  readonly #weather: Weather[] = [];
+  readonly #sim: SimulatedCluster;
+  readonly #networkFaults: NetworkFault[] = [];
   readonly #hooks: HookWatch;
   readonly #active = new Map<number, { readonly fault: Fault; readonly end: () => void }>();
   #isOver = false;
 
-  constructor(world: SimulatedCluster) {
-    this.#world = world;
-    this.#hooks = new HookWatch(world, (number, fault, machine) => this.#onHook(number, fault, machine));
+  constructor(sim: SimulatedCluster) {
+    this.#sim = sim;
+    this.#hooks = new HookWatch(sim, (number, fault, machine) => this.#onHook(number, fault, machine));
   }
 
   start(): void {
-    const { faults, chaosMs, electionTimeouts = [] } = this.#world.plan;
-    const { clock, cluster } = this.#world;
+    const { faults, chaosMs, electionTimeouts = [] } = this.#sim.plan;
+    const { clock, cluster } = this.#sim;
     for (const [number, fault] of faults.entries()) {
       if (fault.atMs < chaosMs) clock.setTimeout(() => this.#begin(number, fault), fault.atMs);
     }
@@ -49,19 +49,19 @@ export class Nemesis {
     this.#isOver = true;
     this.#hooks.stop();
     for (const number of [...this.#active.keys()]) this.#end(number);
-    this.#weather.length = 0;
+    this.#networkFaults.length = 0;
   }
 
   #begin(number: number, fault: Fault): void {
     if (this.#isOver) return;
     if (fault.kind === "hook") return this.#hooks.add(number, fault);
-    this.#strike(number, fault, this.#apply(fault));
+    this.#injected(number, fault, this.#apply(fault));
   }
 
-  #strike(number: number, fault: Fault, { servers, end }: Strike): void {
+  #injected(number: number, fault: Fault, { servers, end }: ActiveFault): void {
     this.#active.set(number, { fault, end });
-    this.#world.hub.emit("faultBegan", { number, fault, servers });
-    this.#world.clock.setTimeout(() => this.#end(number), fault.forMs);
+    this.#sim.hub.emit("faultBegan", { number, fault, servers });
+    this.#sim.clock.setTimeout(() => this.#end(number), fault.forMs);
   }
 
   #end(number: number): void {
@@ -69,15 +69,15 @@ export class Nemesis {
     if (active === undefined) return;
     this.#active.delete(number);
     active.end();
-    this.#world.hub.emit("faultEnded", { number, fault: active.fault });
+    this.#sim.hub.emit("faultEnded", { number, fault: active.fault });
   }
 
   #onHook(number: number, fault: Of<"hook">, machine: KvMachine): void {
     if (this.#isOver || this.#active.has(number)) return;
-    this.#strike(number, fault, this.#crash([machine], fault.power, fault.hook));
+    this.#injected(number, fault, this.#crash([machine], fault.power, fault.hook));
   }
 
-  #apply(fault: Exclude<Fault, Of<"hook">>): Strike {
+  #apply(fault: Exclude<Fault, Of<"hook">>): ActiveFault {
     switch (fault.kind) {
       case "loss":
       case "delay":
@@ -94,14 +94,14 @@ export class Nemesis {
         return this.#flap(fault);
       case "crash":
         return this.#crash(
-          fault.servers.map((server) => this.#world.cluster.machine(server)),
+          fault.servers.map((server) => this.#sim.cluster.machine(server)),
           fault.power,
           "fault",
         );
       case "crashLeader":
         return this.#crash(this.#leaders(), fault.power, "fault");
       case "pause":
-        return this.#pause([this.#world.cluster.machine(fault.server)]);
+        return this.#pause([this.#sim.cluster.machine(fault.server)]);
       case "pauseLeader":
         return this.#pause(this.#leaders());
       case "clockRate":
@@ -115,7 +115,7 @@ export class Nemesis {
       case "stepDown":
         return this.#stepDown();
       case "snapshot":
-        this.#world.cluster.machine(fault.server).kv?.snapshot().catch(nothing);
+        this.#sim.cluster.machine(fault.server).kv?.snapshot().catch(nothing);
         return { servers: [fault.server], end: nothing };
       default:
         return this.#disk(fault);
@@ -124,28 +124,28 @@ export class Nemesis {
 
   // ---- network ------------------------------------------------------------------------------------------------------------
 
-  #worsen(fault: Weather): Strike {
-    this.#weather.push(fault);
+  #worsen(fault: NetworkFault): ActiveFault {
+    this.#networkFaults.push(fault);
     this.#setConditions();
     const end = (): void => {
-      const at = this.#weather.indexOf(fault);
-      if (at >= 0) this.#weather.splice(at, 1);
+      const at = this.#networkFaults.indexOf(fault);
+      if (at >= 0) this.#networkFaults.splice(at, 1);
       this.#setConditions();
     };
     return { servers: [], end };
   }
 
   #setConditions(): void {
-    let conditions: LinkConditions = this.#world.plan.network;
-    for (const fault of this.#weather) conditions = worse(conditions, fault);
-    this.#world.cluster.network.conditions = conditions;
+    let conditions: LinkConditions = this.#sim.plan.network;
+    for (const fault of this.#networkFaults) conditions = worse(conditions, fault);
+    this.#sim.cluster.network.conditions = conditions;
   }
 
-  #cut(links: readonly Link[], servers: readonly number[], clientLinks: readonly NetLink[]): Strike {
-    this.#world.cluster.cut(links);
+  #cut(links: readonly Link[], servers: readonly number[], clientLinks: readonly NetLink[]): ActiveFault {
+    this.#sim.cluster.cut(links);
     for (const link of clientLinks) link.cut();
     const end = (): void => {
-      this.#world.cluster.heal(links);
+      this.#sim.cluster.heal(links);
       for (const link of clientLinks) link.heal();
     };
     return { servers, end };
@@ -154,41 +154,41 @@ export class Nemesis {
   /** Between clients and the servers of other groups than theirs. */
   #sides({ groups, clients }: Of<"partition">): NetLink[] {
     const links: NetLink[] = [];
-    for (const [client, side] of clients.slice(0, this.#world.plan.clients.length).entries()) {
+    for (const [client, side] of clients.slice(0, this.#sim.plan.clients.length).entries()) {
       if (side < 0) continue;
       for (const [i, group] of groups.entries()) {
-        if (i !== side) links.push(...group.flatMap((server) => this.#world.cluster.clientLinks(client, server)));
+        if (i !== side) links.push(...group.flatMap((server) => this.#sim.cluster.clientLinks(client, server)));
       }
     }
     return links;
   }
 
-  #isolateLeader({ way, clients }: Of<"isolateLeader">): Strike {
+  #isolateLeader({ way, clients }: Of<"isolateLeader">): ActiveFault {
     const { number } = this.#leaders()[0] ?? {};
     if (number === undefined) return { servers: [], end: nothing };
-    const ways = this.#world.cluster.linksOf(number);
+    const ways = this.#sim.cluster.linksOf(number);
     const links = ways.filter(([from]) => way === "both" || (from === number) === (way === "out"));
-    const away = clients.filter((client) => client < this.#world.plan.clients.length);
+    const away = clients.filter((client) => client < this.#sim.plan.clients.length);
     return this.#cut(
       links,
       [number],
-      away.flatMap((client) => this.#world.cluster.clientLinks(client, number)),
+      away.flatMap((client) => this.#sim.cluster.clientLinks(client, number)),
     );
   }
 
-  #flap({ links, periodMs }: Of<"flap">): Strike {
-    const { clock } = this.#world;
+  #flap({ links, periodMs }: Of<"flap">): ActiveFault {
+    const { clock } = this.#sim;
     let isCut = false;
     const turn = (): void => {
-      if (isCut) this.#world.cluster.heal(links);
-      else this.#world.cluster.cut(links);
+      if (isCut) this.#sim.cluster.heal(links);
+      else this.#sim.cluster.cut(links);
       isCut = !isCut;
       timer = clock.setTimeout(turn, periodMs);
     };
     let timer = clock.setTimeout(turn, 0);
     const end = (): void => {
       clock.clearTimeout(timer);
-      if (isCut) this.#world.cluster.heal(links);
+      if (isCut) this.#sim.cluster.heal(links);
     };
     return { servers: [], end };
   }
@@ -196,23 +196,23 @@ export class Nemesis {
   // ---- processes ----------------------------------------------------------------------------------------------------------
 
   #leaders(): KvMachine[] {
-    const leader = this.#world.leader();
+    const leader = this.#sim.leader();
     return leader === null ? [] : [leader];
   }
 
-  #crash(machines: readonly KvMachine[], power: boolean, why: string): Strike {
+  #crash(machines: readonly KvMachine[], power: boolean, why: string): ActiveFault {
     const struck = machines.filter((machine) => machine.isOn);
-    const lives = struck.map((machine) => {
+    const boots = struck.map((machine) => {
       machine.crash(power, why);
-      return machine.life;
+      return machine.boot;
     });
     const end = (): void => {
-      for (const [i, machine] of struck.entries()) if (machine.life === lives[i]) machine.start();
+      for (const [i, machine] of struck.entries()) if (machine.boot === boots[i]) machine.start();
     };
     return { servers: struck.map(({ number }) => number), end };
   }
 
-  #pause(machines: readonly KvMachine[]): Strike {
+  #pause(machines: readonly KvMachine[]): ActiveFault {
     for (const machine of machines) machine.pause();
     const end = (): void => {
       for (const machine of machines) machine.resume();
@@ -220,50 +220,51 @@ export class Nemesis {
     return { servers: machines.map(({ number }) => number), end };
   }
 
-  #clock(server: number, rate: number, jumpMs: number): Strike {
-    const { clock } = this.#world.cluster.machine(server);
+  #clock(server: number, rate: number, jumpMs: number): ActiveFault {
+    const { clock } = this.#sim.cluster.machine(server);
     clock.change(rate === 1 ? clock.rate : rate, jumpMs);
-    this.#world.hub.emit("clockChanged", { server, rate: clock.rate, jumpMs });
+    this.#sim.hub.emit("clockChanged", { server, rate: clock.rate, jumpMs });
     const end = (): void => {
       if (rate === 1) return;
       clock.change(1, 0);
-      this.#world.hub.emit("clockChanged", { server, rate: 1, jumpMs: 0 });
+      this.#sim.hub.emit("clockChanged", { server, rate: 1, jumpMs: 0 });
     };
     return { servers: [server], end };
   }
 
-  #lose({ server, what }: Of<"lost">): Strike {
-    const { cluster, program } = this.#world;
+  #lose({ server, what }: Of<"lost">): ActiveFault {
+    const { cluster, program } = this.#sim;
     const machine = cluster.machine(server);
-    // Whole nodes come back while a majority has all its files, whoever else is being replaced.
+    // Whole nodes can recover while a majority has all its files, regardless of which other nodes are being replaced.
     const others = cluster.machines.filter((other) => other !== machine && other.isWhole);
     if (program !== null && others.length <= cluster.machines.length / 2) return { servers: [], end: nothing };
-    const strike = this.#crash([machine], false, "fault");
+    const injected = this.#crash([machine], false, "fault");
     machine.loseFiles(what);
-    return strike;
+    return injected;
   }
 
-  #transfer({ forMs, server }: Of<"transfer">): Strike {
-    const leader = this.#world.leader();
+  #transfer({ forMs, server }: Of<"transfer">): ActiveFault {
+    const leader = this.#sim.leader();
     const raft = leader?.kv?.raft;
     if (leader === null || raft === undefined) return { servers: [], end: nothing };
     const { term } = raft.getState();
-    const { life } = leader;
+    const { boot } = leader;
     // Whether it succeeds is the cluster's affair; that it says so is not.
     raft.transferLeadership(server ?? undefined, forMs > 0 ? { timeoutMs: forMs } : {}).then(
       () => {
         const now = raft.getState();
-        if (leader.life !== life || server === leader.number || !now.isLeader || now.term !== term) return;
-        this.#world.fail("errorFate", `server ${leader.number} has handed leadership over, and leads term ${term}`);
+        if (leader.boot !== boot || server === leader.number || !now.isLeader || now.term !== term) return;
+        this.#sim.fail("errorFate", `server ${leader.number} has transferred leadership, but still leads term ${term}`);
       },
       (error: { code?: string }) => {
-        if (!TRANSFER_CODES.has(error.code ?? "")) this.#world.failBy(`a hand-over by server ${leader.number}`, error);
+        if (!TRANSFER_CODES.has(error.code ?? ""))
+          this.#sim.failBy(`a leadership transfer by server ${leader.number}`, error);
       },
     );
     return { servers: [], end: nothing };
   }
 
-  #stepDown(): Strike {
+  #stepDown(): ActiveFault {
     const leaders = this.#leaders();
     for (const { kv } of leaders) kv?.raft.stepDown();
     return { servers: leaders.map(({ number }) => number), end: nothing };
@@ -271,16 +272,16 @@ export class Nemesis {
 
   // ---- disks --------------------------------------------------------------------------------------------------------------
 
-  #disk(fault: DiskFault): Strike {
-    const { disk, timing } = this.#world.cluster.machine(fault.server);
+  #disk(fault: DiskFault): ActiveFault {
+    const { disk, timing } = this.#sim.cluster.machine(fault.server);
     const { faults } = disk;
-    const done = (end: () => void): Strike => ({ servers: [fault.server], end });
+    const done = (end: () => void): ActiveFault => ({ servers: [fault.server], end });
     switch (fault.kind) {
       case "diskSlow":
         timing.factor = fault.factor;
         return done(() => void (timing.factor = 1));
       case "diskHung":
-        timing.hungUntil = this.#world.clock.now() + fault.forMs;
+        timing.hungUntil = this.#sim.clock.now() + fault.forMs;
         return done(() => void (timing.hungUntil = 0));
       case "diskFull":
         faults.capacityBytes = 0;
@@ -306,7 +307,7 @@ function linksBetween(groups: readonly (readonly number[])[]): Link[] {
   return links;
 }
 
-function worse(conditions: LinkConditions, fault: Weather): LinkConditions {
+function worse(conditions: LinkConditions, fault: NetworkFault): LinkConditions {
   const sum = (a: number): number => Math.min(0.9, a + fault.rate);
   const wider = (a: Range, b: Range): Range => [Math.min(a[0] || b[0], b[0]), Math.max(a[1], b[1])];
   switch (fault.kind) {

@@ -25,9 +25,9 @@ export interface ClusterEvents {
   duplicated: { readonly message: NetMessage };
 
   /** The process runs: it has recovered what `stored` holds. */
-  started: { readonly server: number; readonly life: number; readonly stored: StoredState; readonly tornBytes: number };
+  started: { readonly server: number; readonly boot: number; readonly stored: StoredState; readonly tornBytes: number };
   /** The process is gone, with all it had in memory. `power`: the machine lost its power. */
-  crashed: { readonly server: number; readonly life: number; readonly power: boolean; readonly why: string };
+  crashed: { readonly server: number; readonly boot: number; readonly power: boolean; readonly why: string };
   paused: { readonly server: number };
   resumed: { readonly server: number };
   clockChanged: { readonly server: number; readonly rate: number; readonly jumpMs: number };
@@ -124,7 +124,7 @@ export type CoreState = RaftState | PaxosState;
 export type ClusterObserver = { readonly [T in ClusterEventType]?: (event: ClusterEventOf<T>) => void } & {
   readonly any?: (event: ClusterEvent) => void;
   /** Called once, before the first event. */
-  readonly begins?: (world: ClusterState) => void;
+  readonly begins?: (cluster: ClusterState) => void;
   /** Called when a server has made its core, before the first step. This is no event, and has no number. */
   readonly coreBegins?: (server: number, state: CoreState, atMs: number) => void;
 };

@@ -7,13 +7,13 @@ import type { Plan } from "../plan/plan.js";
 
 /** What the machines of a run do, where they do more than run the store's server. It comes from outside: see tools/sweep/nodes. */
 export interface Program {
-  /** Begins a life on a machine. What it throws counts as `failed`. `replacesLost`: with a copy in place of lost files. */
+  /** Begins a boot on a machine. What it throws counts as `failed`. `replacesLost`: with a copy in place of lost files. */
   start(process: Process, watch: ProgramWatch, replacesLost: boolean, maxClusterVersion: number): Promise<void>;
   /** Where a server keeps its log, who it is, and everything. */
   pathsOf(server: number): Readonly<Record<"directory" | "identity" | "everything", string>>;
   /** Whether a server may take part. One that was never let in needs all others for that, and never again. */
   isLetIn(server: number): boolean;
-  /** Clients on `host`, for the present life of that host. */
+  /** Clients on `host`, for the current boot of that host. */
   makeClerks(host: Host, runtime: Runtime): ClerkMaker;
 }
 
@@ -25,7 +25,7 @@ export interface ClerkMaker {
 
 export type MakeProgram = (plan: Plan) => Program;
 
-/** Stands where the swarm looks: around the engine, its storage and its state machine. */
+/** The sweep's instrumentation around the engine, its storage and its state machine. */
 export interface ProgramWatch {
   storage(inner: Storage, durable: DurableStorage | null): Storage;
   state<E, R>(inner: Replicated<E, R>): Replicated<E, R>;

@@ -107,7 +107,7 @@ export class SimulatedCluster implements ClusterState {
     }
   }
 
-  /** After the chaos: a majority without faults for good, and each of the others in its fate for good. */
+  /** Ends the chaos phase: heals a majority permanently, and leaves each other server in its planned final state. */
   settle({ servers, others }: CorePlan): void {
     const calm: LinkConditions = { ...this.plan.network, loss: 0, late: 0, slow: 0, duplicate: 0 };
     const { cluster } = this;

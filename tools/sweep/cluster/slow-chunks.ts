@@ -40,7 +40,7 @@ export class Taking implements Iterable<Uint8Array> {
   }
 }
 
-/** The same pieces, after each of which everything else has its turn for so long. */
+/** Yields the same chunks, with a delay after each in which other tasks run. */
 export async function* slowly(
   pieces: AsyncIterable<Uint8Array>,
   clock: Clock,

@@ -8,7 +8,7 @@ interface Transfer {
   /** What its last try has read. */
   readonly seen: Map<string, Entry | null>;
   /** What its client was told in the end. Open: nothing, or that it may have happened. */
-  fate: "done" | "not done" | "open";
+  outcome: "done" | "not done" | "open";
 }
 
 /** All transactions of a run. Each must have happened as often as its client was told, on what it had read. */
@@ -16,19 +16,19 @@ export class Transfers {
   readonly #all: Transfer[] = [];
 
   begin(key: string): Transfer {
-    const transfer: Transfer = { key, id: `t${this.#all.length}`, seen: new Map(), fate: "open" };
+    const transfer: Transfer = { key, id: `t${this.#all.length}`, seen: new Map(), outcome: "open" };
     this.#all.push(transfer);
     return transfer;
   }
 
   /** Returns what is wrong. */
   check(store: ModelStore): string | null {
-    for (const { fate, id, key, seen } of this.#all) {
+    for (const { outcome, id, key, seen } of this.#all) {
       const places = store.revisions.filter(({ after }) => after.get(key)?.value === id);
       const [place] = places;
       if (places.length > 1) return `transfer ${id} has happened ${places.length} times`;
-      if (fate !== "open" && (place !== undefined) !== (fate === "done")) {
-        return `the client of transfer ${id} was told that it is ${fate}, and it is ${place ? "done" : "not done"}`;
+      if (outcome !== "open" && (place !== undefined) !== (outcome === "done")) {
+        return `the client of transfer ${id} was told that it is ${outcome}, and it is ${place ? "done" : "not done"}`;
       }
       if (place === undefined) continue;
       const then = new Map(store.at(place.revision - 1, "").map((entry) => [entry.key, entry]));

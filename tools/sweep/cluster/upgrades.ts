@@ -5,7 +5,7 @@ import type { SimulatedCluster } from "./simulated-cluster.js";
 
 /** Restarts each server at the time of its upgrade, and checks that the log never holds an entry that a server could not apply. */
 export class Upgrades implements ClusterObserver {
-  readonly #world: SimulatedCluster;
+  readonly #sim: SimulatedCluster;
   /** The servers that have not been started with the newest version yet. */
   readonly #pinned: Set<number>;
   /** An upgraded server had an empty log, so it may have begun a new cluster at the newest version. */
@@ -13,9 +13,9 @@ export class Upgrades implements ClusterObserver {
   #version = 1;
   #lastApplied = 0;
 
-  constructor(world: SimulatedCluster) {
-    const { clock, cluster, hub, plan } = world;
-    this.#world = world;
+  constructor(sim: SimulatedCluster) {
+    const { clock, cluster, hub, plan } = sim;
+    this.#sim = sim;
     this.#pinned = new Set(cluster.machines.map(({ number }) => number));
     hub.add(this);
     for (const { server, atMs } of plan.upgrades ?? []) {
@@ -30,13 +30,13 @@ export class Upgrades implements ClusterObserver {
 
   /** False while every server is healed and upgraded, but the cluster version has not risen yet. */
   get isDone(): boolean {
-    const { cluster, plan } = this.#world;
+    const { cluster, plan } = this.#sim;
     if (plan.core.others.length > 0 || this.#pinned.size > 0) return true;
     return cluster.machines.every(({ kv }) => kv?.versions.cluster === CLUSTER_VERSION);
   }
 
   started({ server, stored }: ClusterEventOf<"started">): void {
-    if (this.#world.cluster.machine(server).maxClusterVersion < CLUSTER_VERSION) return;
+    if (this.#sim.cluster.machine(server).maxClusterVersion < CLUSTER_VERSION) return;
     this.#pinned.delete(server);
     this.#mayBeNew ||= stored.snapshot === null && stored.rows.length === 0;
   }
@@ -56,6 +56,6 @@ export class Upgrades implements ClusterObserver {
   }
 
   #fail(message: string): void {
-    this.#world.fail("clusterVersion", message);
+    this.#sim.fail("clusterVersion", message);
   }
 }

@@ -10,15 +10,15 @@ interface Seen {
   isOn: boolean;
   role: string;
   term: number;
-  /** The last term in which this life has led. */
+  /** The last term in which this boot has led. */
   led: number;
-  writesUnderWay: number;
-  entriesUnderWay: number;
+  writesInFlight: number;
+  entriesInFlight: number;
   snapshotIndex: number;
 }
 
 const newSeen = (): Seen => ({
-  ...{ isOn: false, role: "follower", term: 0, led: 0, writesUnderWay: 0, entriesUnderWay: 0, snapshotIndex: 0 },
+  ...{ isOn: false, role: "follower", term: 0, led: 0, writesInFlight: 0, entriesInFlight: 0, snapshotIndex: 0 },
 });
 
 type Input = { readonly type: string };
@@ -61,7 +61,7 @@ export class Coverage implements ClusterObserver {
     this.#counts.set(mark, (this.#counts.get(mark) ?? 0) + 1);
   }
 
-  // ---- the world ----------------------------------------------------------------------------------------------------------
+  // ---- the simulation -----------------------------------------------------------------------------------------------------
 
   faultBegan({ fault }: ClusterEventOf<"faultBegan">): void {
     const kind = fault.kind === "hook" ? `fault.hook.${fault.hook}` : `fault.${fault.kind}`;
@@ -74,7 +74,7 @@ export class Coverage implements ClusterObserver {
     if (tornBytes > 0) this.mark("tornTail");
     if (stored.snapshot !== null) this.mark("recoveredSnapshot");
     if ((stored.snapshot?.index ?? 0) < before.snapshotIndex) this.mark("snapshotNotKept");
-    if (before.writesUnderWay > 0) this.mark(lastIndex < before.entriesUnderWay ? "lostUnsynced" : "keptUnsynced");
+    if (before.writesInFlight > 0) this.mark(lastIndex < before.entriesInFlight ? "lostUnsynced" : "keptUnsynced");
     this.#seen[server] = { ...newSeen(), isOn: true, term: (stored.head?.[0] as number | undefined) ?? 0 };
     this.#down--;
   }
@@ -101,13 +101,13 @@ export class Coverage implements ClusterObserver {
 
   writing({ server, write }: ClusterEventOf<"writing">): void {
     const seen = this.#at(server);
-    seen.writesUnderWay++;
-    if (write.rows.length > 0) seen.entriesUnderWay = write.firstIndex + write.rows.length - 1;
+    seen.writesInFlight++;
+    if (write.rows.length > 0) seen.entriesInFlight = write.firstIndex + write.rows.length - 1;
   }
 
   durable({ server, write }: ClusterEventOf<"durable">): void {
     const seen = this.#at(server);
-    seen.writesUnderWay--;
+    seen.writesInFlight--;
     if (write.snapshot !== null) seen.snapshotIndex = write.snapshot.index;
   }
 

@@ -19,7 +19,7 @@ interface Acceptor {
   commitIndex: number;
   /** The ballot that was last handed to the storage. */
   promised: number;
-  promiseUnderWay: boolean;
+  promiseInFlight: boolean;
   /** Its votes as they were handed to the storage, by instance. */
   readonly votes: Map<number, Vote>;
   /** Its own votes up to here are durable. */
@@ -30,7 +30,7 @@ interface Acceptor {
 }
 
 const newAcceptor = (): Acceptor => ({
-  ...{ commitIndex: 0, promised: 0, promiseUnderWay: false, votes: new Map<number, Vote>() },
+  ...{ commitIndex: 0, promised: 0, promiseInFlight: false, votes: new Map<number, Vote>() },
   ...{ durableTo: 0, learnFrom: null, incoming: null },
 });
 
@@ -56,14 +56,14 @@ export class PaxosCoverage extends Coverage {
 
   override crashed(event: ClusterEventOf<"crashed">): void {
     super.crashed(event);
-    if (this.#at(event.server).promiseUnderWay) this.mark("promiseLost");
+    if (this.#at(event.server).promiseInFlight) this.mark("promiseLost");
   }
 
   override writing(event: ClusterEventOf<"writing">): void {
     super.writing(event);
     const { server, write } = event;
     const acceptor = this.#at(server);
-    if (promiseIn(write) > acceptor.promised) acceptor.promiseUnderWay = true;
+    if (promiseIn(write) > acceptor.promised) acceptor.promiseInFlight = true;
     acceptor.promised = Math.max(acceptor.promised, promiseIn(write));
     const { led } = this.seenOf(server);
     for (const vote of votesIn(write.firstIndex, write.rows)) this.#voteMarks(acceptor, led, vote);
@@ -73,7 +73,7 @@ export class PaxosCoverage extends Coverage {
     super.durable(event);
     const { server, write } = event;
     const acceptor = this.#at(server);
-    if (promiseIn(write) === acceptor.promised) acceptor.promiseUnderWay = false;
+    if (promiseIn(write) === acceptor.promised) acceptor.promiseInFlight = false;
     if (write.rows.length > 0) {
       acceptor.durableTo = Math.max(acceptor.durableTo, write.firstIndex + write.rows.length - 1);
     }

@@ -6,8 +6,8 @@ import type { Plan } from "../plan/plan.js";
 
 /** What coverage remembers of one server's log. */
 interface Log {
-  /** A vote that is on its way to the disk. */
-  voteUnderWay: boolean;
+  /** Whether a vote is being written to the disk. */
+  voteInFlight: boolean;
   /** As it was written: terms by index. */
   terms: number[];
   /** How much of an incoming snapshot is there. */
@@ -19,7 +19,7 @@ interface Log {
 }
 
 const newLog = (): Log => ({
-  ...{ voteUnderWay: false, terms: [], received: 0, committedIn: 0, commitIndex: 0, hasLed: false },
+  ...{ voteInFlight: false, terms: [], received: 0, committedIn: 0, commitIndex: 0, hasLed: false },
 });
 
 /** Counts the rare states of Raft too. */
@@ -44,18 +44,18 @@ export class RaftCoverage extends Coverage {
 
   override crashed(event: ClusterEventOf<"crashed">): void {
     super.crashed(event);
-    if (this.#at(event.server).voteUnderWay) this.mark("voteLost");
+    if (this.#at(event.server).voteInFlight) this.mark("voteLost");
   }
 
   override writing(event: ClusterEventOf<"writing">): void {
     super.writing(event);
     const { head } = event.write;
-    if (head !== null && head[1] !== null) this.#at(event.server).voteUnderWay = true;
+    if (head !== null && head[1] !== null) this.#at(event.server).voteInFlight = true;
   }
 
   override durable(event: ClusterEventOf<"durable">): void {
     super.durable(event);
-    if (event.write.head !== null) this.#at(event.server).voteUnderWay = false;
+    if (event.write.head !== null) this.#at(event.server).voteInFlight = false;
   }
 
   stepped(event: ClusterEventOf<"stepped">): void {

@@ -45,7 +45,7 @@ export class DurableState implements Content {
 
   /**
    * Takes over what a recovery found. Null where that can be: everything that was acknowledged, and after it a first part of
-   * what was under way. Otherwise says what is wrong.
+   * what was in flight. Otherwise says what is wrong.
    */
   recover(stored: StoredState): string | null {
     const content = { head: this.head, base: this.base, rows: this.rows };

@@ -28,7 +28,7 @@ export abstract class LogOracle implements ClusterObserver {
   protected readonly majority: number;
   /** By index: hashes of the states that services have handed out there. It is one where nothing is broken. */
   protected readonly snapshots = new Map<number, Set<number>>();
-  /** By server: what its present life has applied. */
+  /** By server: what its current boot has applied. */
   readonly #applied: number[];
   readonly #results: (number | undefined)[] = [];
   readonly #stateHashes = new Map<number, number>();
@@ -47,7 +47,7 @@ export abstract class LogOracle implements ClusterObserver {
     return this.disks[server] as DurableState;
   }
 
-  /** A life begins with what was stored; returns the snapshot in it. `grows`: the rule for terms. */
+  /** A boot begins with what was stored; returns the snapshot in it. `grows`: the rule for terms. */
   protected recover(server: number, stored: StoredState, grows: Invariant): Snapshot | null {
     const disk = this.disk(server);
     const before = disk.term;
@@ -115,7 +115,8 @@ export abstract class LogOracle implements ClusterObserver {
     const hash = hashBytes(bytes);
     const known = this.snapshots.get(index) ?? new Set();
     this.snapshots.set(index, known.add(hash));
-    if (known.size > 1) this.fail("stateEqual", `server ${server} has another state at ${index} than others`);
+    if (known.size > 1)
+      this.fail("stateEqual", `server ${server} has a different state at ${index} than other servers`);
     if (!isWhole) this.fail("snapshotWhole", `later writes got into the snapshot of server ${server} at ${index}`);
     if (index > (this.#applied[server] as number)) {
       this.fail("snapshotWhole", `server ${server} takes a snapshot at ${index}, which it has not applied`);
@@ -129,7 +130,7 @@ export abstract class LogOracle implements ClusterObserver {
     }
     this.#applied[server] = index;
     if (!this.snapshots.get(index)?.has(hashBytes(bytes))) {
-      this.fail("snapshotWhole", `server ${server} restores ${bytes.length} bytes at ${index} that nobody put there`);
+      this.fail("snapshotWhole", `server ${server} restores ${bytes.length} bytes at ${index} that no server stored`);
     }
   }
 
@@ -140,14 +141,15 @@ export abstract class LogOracle implements ClusterObserver {
         `server ${server} has stored a snapshot up to (${index}, term ${term}), never committed`,
       );
     } else if (!this.snapshots.get(index)?.has(hashBytes(concatBytes(data.parts)))) {
-      this.fail("snapshotWhole", `server ${server} has stored a snapshot at ${index} that nobody made`);
+      this.fail("snapshotWhole", `server ${server} has stored a snapshot at ${index} that no server took`);
     }
   }
 
   stateHash({ server, index, hash }: ClusterEventOf<"stateHash">): void {
     const known = this.#stateHashes.get(index) ?? hash;
     this.#stateHashes.set(index, known);
-    if (known !== hash) this.fail("stateEqual", `server ${server} has another state at ${index} than others`);
+    if (known !== hash)
+      this.fail("stateEqual", `server ${server} has a different state at ${index} than other servers`);
   }
 }
 

@@ -30,7 +30,7 @@ interface Copy {
 type Draft = { before: Map<string, Known | null>; after: Map<string, Known | null> };
 
 /**
- * The store as its documentation has it, written down as plainly as possible: the truth that clients must have seen. It remembers
+ * The simplest implementation of the store's documented behaviour: the model that clients' results must match. It remembers
  * every revision, knows no limits of sizes, and shares no code with the store that ships.
  */
 export class ModelStore implements StateMachine<WriteOp, WriteResult> {
@@ -112,15 +112,15 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   }
 
   query(): never {
-    throw new Error("nobody asks the truth through its log");
+    throw new Error("the reference model does not support queries through its log");
   }
 
   snapshot(): never {
-    throw new Error("the truth is never cut short");
+    throw new Error("the reference model does not support taking snapshots");
   }
 
   restore(): never {
-    throw new Error("the truth has one beginning");
+    throw new Error("the reference model does not support restoring snapshots");
   }
 
   #apply(op: WriteOp): WriteResult {

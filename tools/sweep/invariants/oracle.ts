@@ -18,8 +18,8 @@ interface Committed extends CommittedEntry {
   readonly inTerm: number;
 }
 
-/** What is remembered of one server's present life. */
-interface Life {
+/** What is remembered of one server's current boot. */
+interface Boot {
   term: number;
   commitIndex: number;
   /** The term in which it leads; 0 while it does not. */
@@ -28,7 +28,7 @@ interface Life {
   state: RaftState | null;
 }
 
-const newLife = (): Life => ({ term: 0, commitIndex: 0, leads: 0, lastIndex: 0, state: null });
+const newBoot = (): Boot => ({ term: 0, commitIndex: 0, leads: 0, lastIndex: 0, state: null });
 
 /**
  * Checks after each event what must hold between all servers, counted on what is durable, also on those that are down:
@@ -36,7 +36,7 @@ const newLife = (): Life => ({ term: 0, commitIndex: 0, leads: 0, lastIndex: 0, 
  * source of the rules is the TLA+ specification of Raft. Each check looks only at what the event has changed.
  */
 export class Oracle extends LogOracle {
-  readonly #lives: Life[];
+  readonly #boots: Boot[];
   readonly #leaders = new Map<number, number>();
   /** By term * 16 + voter: to whom a vote has gone out. */
   readonly #votes = new Map<number, number>();
@@ -47,7 +47,7 @@ export class Oracle extends LogOracle {
 
   constructor(servers: number, fail: (rule: Invariant, message: string) => void) {
     super(servers, fail);
-    this.#lives = this.disks.map(newLife);
+    this.#boots = this.disks.map(newBoot);
     this.#askers = this.disks.map(() => new Map());
   }
 
@@ -55,16 +55,16 @@ export class Oracle extends LogOracle {
     return this.committed[index - 1];
   }
 
-  // ---- lives --------------------------------------------------------------------------------------------------------------
+  // ---- boots --------------------------------------------------------------------------------------------------------------
 
   started({ server, stored }: ClusterEventOf<"started">): void {
     const snapshot = this.recover(server, stored, "termsGrow");
-    const life = newLife();
+    const boot = newBoot();
     const base = snapshot?.index ?? 0;
-    life.term = this.disk(server).term;
-    life.commitIndex = base;
-    life.lastIndex = base + stored.rows.length;
-    this.#lives[server] = life;
+    boot.term = this.disk(server).term;
+    boot.commitIndex = base;
+    boot.lastIndex = base + stored.rows.length;
+    this.#boots[server] = boot;
     this.#askers[server]?.clear();
     this.#checkEntries(server, base + 1, stored.rows.map(entryOf), snapshot?.term);
     this.beginService(server, snapshot);
@@ -77,7 +77,7 @@ export class Oracle extends LogOracle {
     const { firstIndex } = write;
     if (firstIndex === 0) return;
     const entries = write.rows.map(entryOf);
-    const { state } = this.#life(server);
+    const { state } = this.#boot(server);
     this.#checkEntries(server, firstIndex, entries, state?.log.termAt(firstIndex - 1));
     if (state !== null) this.#checkOverwrite(server, firstIndex, entries, state);
   }
@@ -114,7 +114,7 @@ export class Oracle extends LogOracle {
       if (durable.termAt(index) !== term && inTerm <= durable.term) {
         this.fail(
           "committedDurable",
-          `server ${server} cuts the committed entry (${index}, term ${term}) off its disk`,
+          `server ${server} truncates the committed entry (${index}, term ${term}) on its disk`,
         );
         return;
       }
@@ -153,21 +153,21 @@ export class Oracle extends LogOracle {
   // ---- steps --------------------------------------------------------------------------------------------------------------
 
   stepped({ server, input, effects, state }: ClusterEventOf<"stepped">): void {
-    const life = this.#life(server);
-    life.state = state;
+    const boot = this.#boot(server);
+    boot.state = state;
     const { term, commitIndex, log } = state;
-    if (term < life.term) this.fail("termsGrow", `server ${server} goes from term ${life.term} to ${term}`);
-    life.term = term;
+    if (term < boot.term) this.fail("termsGrow", `server ${server} goes from term ${boot.term} to ${term}`);
+    boot.term = term;
     if (input.type === "request" && input.message.type === "requestVote" && !input.message.preVote) {
       this.#noteAsker(server, input.request, input.message.candidate, effects);
     }
-    if (state.role === "leader") this.#checkLeader(server, life, state, input.type === "reply" ? input.from : -1);
-    else life.leads = 0;
+    if (state.role === "leader") this.#checkLeader(server, boot, state, input.type === "reply" ? input.from : -1);
+    else boot.leads = 0;
     this.checkAlarms(server, effects);
     const { lastIndex } = log;
-    life.lastIndex = lastIndex;
+    boot.lastIndex = lastIndex;
     if (input.type === "persisted") this.#checkDurableIndex(server, state);
-    if (commitIndex !== life.commitIndex) this.#checkCommit(server, life, state, effects);
+    if (commitIndex !== boot.commitIndex) this.#checkCommit(server, boot, state, effects);
   }
 
   #noteAsker(server: number, request: number, candidate: number, effects: readonly RaftEffect[]): void {
@@ -179,11 +179,11 @@ export class Oracle extends LogOracle {
     }
   }
 
-  #checkLeader(server: number, life: Life, state: RaftState, from: number): void {
+  #checkLeader(server: number, boot: Boot, state: RaftState, from: number): void {
     const { term, log } = state;
-    if (life.leads !== term) this.#checkNewLeader(server, state);
-    else if (log.lastIndex < life.lastIndex) this.fail("leaderAppendOnly", `leader ${server} shortened its log`);
-    life.leads = term;
+    if (boot.leads !== term) this.#checkNewLeader(server, state);
+    else if (log.lastIndex < boot.lastIndex) this.fail("leaderAppendOnly", `leader ${server} shortened its log`);
+    boot.leads = term;
     if (from < 0) return;
     const { matchIndex = 0, nextIndex = 1 } = state.progressOf(from) ?? {};
     if (matchIndex >= nextIndex) {
@@ -220,14 +220,14 @@ export class Oracle extends LogOracle {
   #checkDurableIndex(server: number, { durableIndex, log }: RaftState): void {
     if (durableIndex <= log.lastIncludedIndex) return;
     if (!this.disk(server).holds(durableIndex, log.termAt(durableIndex) ?? -1)) {
-      this.fail("matchDurable", `server ${server} takes its entries up to ${durableIndex} for durable`);
+      this.fail("matchDurable", `server ${server} wrongly treats its entries up to ${durableIndex} as durable`);
     }
   }
 
-  #checkCommit(server: number, life: Life, state: RaftState, effects: readonly RaftEffect[]): void {
+  #checkCommit(server: number, boot: Boot, state: RaftState, effects: readonly RaftEffect[]): void {
     const { term, commitIndex, log, role } = state;
-    const before = life.commitIndex;
-    life.commitIndex = commitIndex;
+    const before = boot.commitIndex;
+    boot.commitIndex = commitIndex;
     if (!this.checkCommitGrows(server, before, commitIndex, effects)) return;
     if (commitIndex > log.lastIndex) {
       return this.fail("committedDurable", `server ${server} commits ${commitIndex}; its log ends at ${log.lastIndex}`);
@@ -314,7 +314,7 @@ export class Oracle extends LogOracle {
     }
   }
 
-  #life(server: number): Life {
-    return this.#lives[server] as Life;
+  #boot(server: number): Boot {
+    return this.#boots[server] as Boot;
   }
 }

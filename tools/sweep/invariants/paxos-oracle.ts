@@ -12,8 +12,8 @@ interface Proposal {
   voters: number;
 }
 
-/** What is remembered of one server's present life. */
-interface Life {
+/** What is remembered of one server's current boot. */
+interface Boot {
   readonly number: number;
   term: number;
   commitIndex: number;
@@ -28,7 +28,7 @@ interface Life {
  * the event has changed.
  */
 export class PaxosOracle extends LogOracle {
-  readonly #lives: Life[];
+  readonly #boots: Boot[];
   /** By instance, then by ballot. */
   readonly #proposals: Map<number, Proposal>[] = [];
   /** By instance: the value, and the lowest ballot in which it was chosen. */
@@ -42,7 +42,7 @@ export class PaxosOracle extends LogOracle {
 
   constructor(servers: number, fail: (rule: Invariant, message: string) => void) {
     super(servers, fail);
-    this.#lives = this.disks.map(() => ({ number: 0, term: 0, commitIndex: 0, leads: 0 }));
+    this.#boots = this.disks.map(() => ({ number: 0, term: 0, commitIndex: 0, leads: 0 }));
     this.#accepted = this.disks.map(() => new Set());
   }
 
@@ -50,14 +50,14 @@ export class PaxosOracle extends LogOracle {
     return this.chosen[instance]?.entry;
   }
 
-  // ---- lives and disks ----------------------------------------------------------------------------------------------------
+  // ---- boots and disks ----------------------------------------------------------------------------------------------------
 
-  started({ server, life, stored }: ClusterEventOf<"started">): void {
+  started({ server, boot, stored }: ClusterEventOf<"started">): void {
     const snapshot = this.recover(server, stored, "promisesGrow");
     const { head, term } = this.disk(server);
     const first = (snapshot?.index ?? 0) + 1;
     const chosen = Math.max(first - 1, (head?.[2] as number | undefined) ?? 0);
-    this.#lives[server] = { number: life, term, commitIndex: chosen, leads: 0 };
+    this.#boots[server] = { number: boot, term, commitIndex: chosen, leads: 0 };
     this.#accepted[server]?.clear();
     this.#promise(server, term);
     const votes = votesIn(first, stored.rows);
@@ -160,18 +160,18 @@ export class PaxosOracle extends LogOracle {
   // ---- steps --------------------------------------------------------------------------------------------------------------
 
   paxosStepped({ server, input, effects, state }: ClusterEventOf<"paxosStepped">): void {
-    const life = this.#life(server);
+    const boot = this.#boot(server);
     const { term, commitIndex, role } = state;
-    if (term < life.term) this.fail("promisesGrow", `server ${server} goes from promise ${life.term} to ${term}`);
-    life.term = term;
+    if (term < boot.term) this.fail("promisesGrow", `server ${server} goes from promise ${boot.term} to ${term}`);
+    boot.term = term;
     this.checkAlarms(server, effects);
     if (input.type === "request") this.#checkAnswers(server, input.request, input.message, effects);
-    if (role !== "leader") life.leads = 0;
-    else if (life.leads !== term) {
-      life.leads = term;
+    if (role !== "leader") boot.leads = 0;
+    else if (boot.leads !== term) {
+      boot.leads = term;
       this.#checkNewLeader(server, state);
     }
-    if (commitIndex !== life.commitIndex) this.#checkCommit(server, life, state, effects);
+    if (commitIndex !== boot.commitIndex) this.#checkCommit(server, boot, state, effects);
   }
 
   #checkAnswers(server: number, request: number, message: PaxosRequest, effects: readonly PaxosEffect[]): void {
@@ -217,7 +217,7 @@ export class PaxosOracle extends LogOracle {
     }
     for (let i = commitIndex + 1; i <= chosenBefore; i++) {
       if (this.chosen[i] === undefined) {
-        this.fail("committedChosen", `leader ${server} of ballot ${term} takes instance ${i} for chosen`);
+        this.fail("committedChosen", `leader ${server} of ballot ${term} wrongly treats instance ${i} as chosen`);
       }
     }
     for (let i = Math.max(commitIndex, chosenBefore) + 1; i < this.chosen.length; i++) {
@@ -230,16 +230,16 @@ export class PaxosOracle extends LogOracle {
   /** Ballots are made of the proposer's id, so only that may use them; and after a restart it must not use one again. */
   #use(server: number, ballot: number): void {
     const owner = proposerOf(ballot);
-    const user = `server ${server} in its life ${this.#life(server).number}`;
+    const user = `server ${server} in its boot ${this.#boot(server).number}`;
     const known = this.#users.get(ballot) ?? user;
     this.#users.set(ballot, known);
     if (owner !== server) this.fail("ballotOwner", `server ${server} proposes in ballot ${ballot}, server ${owner}'s`);
     if (known !== user) this.fail("ballotOwner", `${user} uses ballot ${ballot} of ${known}`);
   }
 
-  #checkCommit(server: number, life: Life, { commitIndex, log }: PaxosState, effects: readonly PaxosEffect[]): void {
-    const before = life.commitIndex;
-    life.commitIndex = commitIndex;
+  #checkCommit(server: number, boot: Boot, { commitIndex, log }: PaxosState, effects: readonly PaxosEffect[]): void {
+    const before = boot.commitIndex;
+    boot.commitIndex = commitIndex;
     if (!this.checkCommitGrows(server, before, commitIndex, effects)) return;
     this.maxCommitted = Math.max(this.maxCommitted, commitIndex);
     for (let index = before + 1; index <= commitIndex; index++) {
@@ -284,14 +284,17 @@ export class PaxosOracle extends LogOracle {
   /** Up to here everything is chosen: nobody may say so of more. */
   #checkTold(server: number, commitIndex: number): void {
     if (commitIndex <= this.maxCommitted) return;
-    this.fail("committedChosen", `server ${server} tells of ${commitIndex}, committed is ${this.maxCommitted}`);
+    this.fail(
+      "committedChosen",
+      `server ${server} reports commit index ${commitIndex}, but the highest committed is ${this.maxCommitted}`,
+    );
   }
 
   #checkReply(server: number, request: number, message: PaxosReply): void {
     if (message.type === "learnReply") {
       for (const { entry, instance } of message.chosen) {
         if (isSame(this.chosen[instance]?.entry, entry)) continue;
-        this.fail("committedChosen", `server ${server} tells of a value in instance ${instance} that is not chosen`);
+        this.fail("committedChosen", `server ${server} reports a value in instance ${instance} that is not chosen`);
       }
       return;
     }
@@ -304,13 +307,13 @@ export class PaxosOracle extends LogOracle {
       if (this.chosen[i] !== undefined || this.#hasVoted(server, i, message.ballot)) continue;
       this.fail(
         "saidDurable",
-        `server ${server} answers to have voted in ballot ${message.ballot} of instance ${i}; that is not durable`,
+        `server ${server} reports a vote in ballot ${message.ballot} of instance ${i}; that is not durable`,
       );
     }
   }
 
-  #life(server: number): Life {
-    return this.#lives[server] as Life;
+  #boot(server: number): Boot {
+    return this.#boots[server] as Boot;
   }
 }
 

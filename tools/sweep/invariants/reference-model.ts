@@ -29,7 +29,7 @@ export class ReferenceModel implements ClusterObserver {
     this.#fail = fail;
   }
 
-  /** Whether time may have passed faster for some server than for the world since then. */
+  /** Whether time may have passed faster for some server than for the simulation since then. */
   wasFastSince(atMs: number): boolean {
     return this.#fast.size > 0 || this.#fastUntilMs >= atMs;
   }
@@ -68,7 +68,7 @@ export class ReferenceModel implements ClusterObserver {
     const since = Math.max(grant.atMs, ledSince);
     if (atMs - since >= grant.ttlMs * (1 - SPEEDS) || this.wasFastSince(since)) return;
     const keys = [...(this.store.revisions.at(-1)?.after.keys() ?? [])].join(", ");
-    this.#fail("leaseTime", `${keys} had ${grant.ttlMs} ms to live, and went after ${Math.floor(atMs - since)} ms`);
+    this.#fail("leaseTime", `${keys} had ${grant.ttlMs} ms to live, but expired after ${Math.floor(atMs - since)} ms`);
   }
 }
 

@@ -36,8 +36,8 @@ export class NodeCluster {
     this.addresses = addressesOf(count, 1);
     const network = new LinkNetwork(runtime, { conditions });
     const { addresses, failures } = this;
-    const room = { runtime, network, disk, processor, addresses, failures };
-    this.cluster = new Cluster(network, count, (server) => new NodeMachine(server, room, this.#settings));
+    const context = { runtime, network, disk, processor, addresses, failures };
+    this.cluster = new Cluster(network, count, (server) => new NodeMachine(server, context, this.#settings));
   }
 
   /** Starts all nodes at once. */
@@ -65,7 +65,7 @@ export class NodeCluster {
     return this.cluster.machines.flatMap(({ node }) => node ?? []);
   }
 
-  /** Also after a crash. `settings` differ from those of the cluster for this life; another `dataDir` is an empty one. */
+  /** Also after a crash. `settings` differ from those of the cluster for this boot; another `dataDir` is an empty one. */
   start(id: number, settings: NodeSettings = {}): Promise<KvNode> {
     const machine = this.machine(id);
     machine.settings = { ...this.#settings, ...settings };

@@ -13,7 +13,7 @@ export interface NodeFailure {
 }
 
 /** The parts of a cluster that its machines share. */
-export interface NodeRoom extends Omit<ConstructorParameters<typeof Machine>[1], "servers"> {
+export interface NodeContext extends Omit<ConstructorParameters<typeof Machine>[1], "servers"> {
   readonly addresses: readonly NodeAddress[];
   readonly failures: NodeFailure[];
 }
@@ -23,26 +23,26 @@ export class NodeMachine extends Machine {
   readonly id: number;
   /** From the next start on. */
   settings: NodeSettings;
-  /** The node of this life, once it has started. */
+  /** The node of this boot, once it has started. */
   node: KvNode | null = null;
-  readonly #room: NodeRoom;
+  readonly #context: NodeContext;
   #starting: Promise<KvNode> | null = null;
 
-  constructor(number: number, room: NodeRoom, settings: NodeSettings) {
-    super(number, { ...room, servers: room.addresses.length });
-    this.#room = room;
-    this.id = (room.addresses[number] as NodeAddress).id;
+  constructor(number: number, context: NodeContext, settings: NodeSettings) {
+    super(number, { ...context, servers: context.addresses.length });
+    this.#context = context;
+    this.id = (context.addresses[number] as NodeAddress).id;
     this.settings = settings;
   }
 
   /** Starts the machine, and waits for its node. @throws what `startNode` throws; the machine is off then */
   async startNode(): Promise<KvNode> {
     this.start();
-    const { life } = this;
+    const { boot } = this;
     try {
       return await (this.#starting as Promise<KvNode>);
     } catch (error) {
-      if (this.life === life) this.crash(false);
+      if (this.boot === boot) this.crash(false);
       throw error;
     }
   }
@@ -52,7 +52,7 @@ export class NodeMachine extends Machine {
   }
 
   async #run(process: Process): Promise<KvNode> {
-    const { addresses: nodes, failures } = this.#room;
+    const { addresses: nodes, failures } = this.#context;
     const { disk, sockets } = process;
     const own = { nodes, myid: this.id, secret: SECRET, runtime: process, disk, sockets };
     const node = await startNode({ dataDir: "/data", ...this.settings, ...own });

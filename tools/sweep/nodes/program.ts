@@ -10,7 +10,7 @@ const LEAST_STATE_BYTES = 1000;
 
 type Limits = NonNullable<Plan["kv"]["limits"]>[number];
 
-/** Runs the plans of the swarm on whole nodes, over simulated TCP. Nodes have the numbers of their machines as ids. */
+/** Runs the sweep's plans on whole nodes, over simulated TCP. Nodes have the numbers of their machines as ids. */
 export function nodeProgram({ servers, kv, raft, engine = "raft" }: Plan): Program {
   const nodes = addressesOf(servers, 0);
   const { electionTimeoutMinMs: timeout = 500, heartbeatMs: learningInterval = timeout / 5 } = raft;
@@ -21,14 +21,14 @@ export function nodeProgram({ servers, kv, raft, engine = "raft" }: Plan): Progr
     start: async (process, watch, replaceLostData, maxClusterVersion) => {
       const { me: myid, disk, sockets } = process;
       running.delete(myid);
-      const world = {
+      const environment = {
         runtime: process,
         disk,
         sockets,
         watch: (group: string) => (group === GROUP ? watch : undefined),
       };
       const limits = { ...limitsOf(kv.limits?.[myid]), maxHistoryBytes: kv.historyBytes ?? 0, maxClusterVersion };
-      const node = await startNode({ ...settings, ...limits, maxRaftState, myid, replaceLostData, ...world });
+      const node = await startNode({ ...settings, ...limits, maxRaftState, myid, replaceLostData, ...environment });
       node.on("error", (error) => watch.failed(error));
       running.set(myid, node);
     },

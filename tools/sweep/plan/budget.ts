@@ -112,7 +112,7 @@ export class Budget implements ClusterObserver {
     const { raft, servers } = this.#plan;
     const elections = this.#electionsWon - this.#firstElections;
     if (elections > (limits.elections ?? Infinity)) {
-      this.#fail("elections", `${elections} more leaders were elected, where ${limits.elections} would do`);
+      this.#fail("elections", `${elections} more leaders were elected; at most ${limits.elections} are allowed`);
     }
     if (this.#slowestMs > (limits.slowestMs ?? Infinity)) {
       this.#fail("slowest", `one took ${Math.round(this.#slowestMs)} ms`);
@@ -131,7 +131,7 @@ export class Budget implements ClusterObserver {
     }
     const speed = this.#writtenUnderLoad / Math.max(1, this.#healedAtMs - this.#firstAnswerMs);
     if (speed < (limits.leastBytesPerMs ?? 0)) {
-      this.#fail("throughput", `${speed.toFixed(1)} bytes were acknowledged in a millisecond`);
+      this.#fail("throughput", `${speed.toFixed(1)} bytes were acknowledged per millisecond`);
     }
   }
 }

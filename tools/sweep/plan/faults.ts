@@ -21,25 +21,25 @@ export type Times = Readonly<Checked<typeof timed>>;
 interface FaultClass<F extends Checks> {
   /** The fields of such a fault, beside its kind. */
   readonly fields: F & typeof timed;
-  /** At most so many in a run. */
+  /** Maximum number of faults of this kind in a run. */
   readonly most: number;
   readonly forMs: Range;
   /** In half of the seeds each begins where the one before ends: the next leader is struck as the last comes back. */
   readonly isChained: boolean;
   /** May choose another length than `when` has. */
-  readonly draw: (random: Random, room: FaultContext, when: Times) => Checked<F> & Partial<Times>;
+  readonly generate: (random: Random, context: FaultContext, when: Times) => Checked<F> & Partial<Times>;
   /** The fault in a few words; `whom`: the servers it struck, where the plan left that open. */
   readonly words: (fault: Checked<F>, whom: string) => string;
 }
 
-/** Declares a kind of fault: the type of its fields, their check, how a seed draws them, and what to call it. */
+/** Declares a kind of fault: the type of its fields, their check, how they are generated, and what to call it. */
 function declare<F extends Checks>(
   fields: F,
   limits: { readonly most: number; readonly forMs: Range; readonly isChained?: true },
-  draw: FaultClass<F>["draw"],
+  generate: FaultClass<F>["generate"],
   words: FaultClass<F>["words"],
 ): FaultClass<F> {
-  return { fields: { ...timed, ...fields }, isChained: false, ...limits, draw, words };
+  return { fields: { ...timed, ...fields }, isChained: false, ...limits, generate, words };
 }
 
 // ---- parts of the drawing -------------------------------------------------------------------------------------------------
@@ -50,7 +50,7 @@ function minority(random: Random, { servers }: FaultContext, least: number): num
   return shuffled(random, servers).slice(0, random.int(least, Math.max(least, servers >> 1)));
 }
 
-function drawGroups(random: Random, { servers }: FaultContext): number[][] {
+function generateGroups(random: Random, { servers }: FaultContext): number[][] {
   const count = chance(random, 0.8) ? 2 : 3;
   const groups: number[][] = Array.from({ length: count }, () => []);
   for (const one of shuffled(random, servers)) groups[random.int(0, count - 1)]?.push(one);
@@ -58,39 +58,39 @@ function drawGroups(random: Random, { servers }: FaultContext): number[][] {
 }
 
 /** Half of the time all clients reach all servers; otherwise most of them are on one side. */
-function drawSides(random: Random, groups: number): number[] {
+function generateSides(random: Random, groups: number): number[] {
   if (chance(random, 0.5)) return [];
   return Array.from({ length: MOST_CLIENTS }, () => random.int(chance(random, 0.3) ? -1 : 0, groups - 1));
 }
 
 /** Some directions, or both of some links. */
-function drawLinks(random: Random, { servers }: FaultContext): Link[] {
-  const drawn: Link[] = [];
+function generateLinks(random: Random, { servers }: FaultContext): Link[] {
+  const generated: Link[] = [];
   const share = pick(random, [0.15, 0.3, 0.5]);
   const isBothWays = chance(random, 0.5);
   for (let from = 0; from < servers; from++) {
     for (let to = isBothWays ? from + 1 : 0; to < servers; to++) {
       if (from === to || !chance(random, share)) continue;
-      drawn.push([from, to]);
-      if (isBothWays) drawn.push([to, from]);
+      generated.push([from, to]);
+      if (isBothWays) generated.push([to, from]);
     }
   }
-  return drawn;
+  return generated;
 }
 
 /** Mostly a few; now and then all of them. */
-function drawVictims(random: Random, room: FaultContext): number[] {
-  const draw = random.next();
-  if (draw < 0.25) return shuffled(random, room.servers);
-  if (draw < 0.45) return shuffled(random, room.servers).slice(0, (room.servers >> 1) + 1);
-  return minority(random, room, 1);
+function generateVictims(random: Random, context: FaultContext): number[] {
+  const generate = random.next();
+  if (generate < 0.25) return shuffled(random, context.servers);
+  if (generate < 0.45) return shuffled(random, context.servers).slice(0, (context.servers >> 1) + 1);
+  return minority(random, context, 1);
 }
 
 const upTo = (min: number, max: number): Range => [min, max];
 
-/** For faults of one server that have nothing else to draw. */
-const ofOne = (random: Random, room: FaultContext): { readonly server: number } => ({
-  server: anyServer(random, room),
+/** Generates a fault whose only field is a server. */
+const ofOne = (random: Random, context: FaultContext): { readonly server: number } => ({
+  server: anyServer(random, context),
 });
 
 // ---- the parts of the words -----------------------------------------------------------------------------------------------
@@ -124,11 +124,11 @@ const hookName = oneOf([
   "leaderElected",
   /** A write has just become durable; the replies that waited for it have not left. */
   "beforeReply",
-  /** New entries have reached exactly `count` followers (acceptors); copies under way to others are lost. */
+  /** New entries have reached exactly `count` followers (acceptors); copies in flight to others are lost. */
   "appendReached",
   /** A snapshot was handed to the storage; `count` disk operations later. */
   "snapshot",
-  /** A segment or group is on its way to the disk; `count` disk operations later. */
+  /** A segment or group is being written; `count` disk operations later. */
   "write",
 ]);
 export type HookName = Of<typeof hookName>;
@@ -155,7 +155,7 @@ const serverOrAny: Check<number | null> = (value, field) => (value === null ? nu
 
 /** All kinds of faults. */
 export const FAULTS = {
-  // The weather: the conditions of all links get worse by these.
+  // These faults degrade the conditions of all links.
   loss: declare(
     { rate },
     { most: 2, forMs: [200, 2000] },
@@ -191,9 +191,9 @@ export const FAULTS = {
       clients: listOf(integer(-1), "groups"),
     },
     { most: 3, forMs: [200, 2000] },
-    (r, room) => {
-      const groups = drawGroups(r, room);
-      return { groups, clients: drawSides(r, groups.length) };
+    (r, context) => {
+      const groups = generateGroups(r, context);
+      return { groups, clients: generateSides(r, groups.length) };
     },
     ({ clients, groups }) => `partition ${groups.map((group, i) => names(group) || clientsOf(clients, i)).join(" | ")}`,
   ),
@@ -201,7 +201,7 @@ export const FAULTS = {
   cut: declare(
     { links },
     { most: 2, forMs: [200, 2000] },
-    (r, room) => ({ links: drawLinks(r, room) }),
+    (r, context) => ({ links: generateLinks(r, context) }),
     (fault) => `cut ${arrows(fault.links)}`,
   ),
   isolateLeader: declare(
@@ -228,7 +228,7 @@ export const FAULTS = {
       periodMs: number(1, MOST_MS),
     },
     { most: 1, forMs: [300, 2000] },
-    (r, room) => ({ links: drawLinks(r, room), periodMs: r.int(10, 300) }),
+    (r, context) => ({ links: generateLinks(r, context), periodMs: r.int(10, 300) }),
     (fault) => `flapping ${arrows(fault.links)}`,
   ),
 
@@ -236,7 +236,7 @@ export const FAULTS = {
   crash: declare(
     { servers: listOf(server, "servers"), power: boolean },
     { most: 3, forMs: [0, 800] },
-    (r, room) => ({ servers: drawVictims(r, room), power: chance(r, 0.6) }),
+    (r, context) => ({ servers: generateVictims(r, context), power: chance(r, 0.6) }),
     ({ servers, power }) => `crash of ${names(servers)}${powerLost(power)}`,
   ),
   crashLeader: declare(
@@ -256,9 +256,9 @@ export const FAULTS = {
   clockRate: declare(
     { server, rate: number(0.01, 100) },
     { most: 2, forMs: [500, 4000] },
-    (r, room) => {
-      const drawn = room.leaseReads ? 0.97 + r.next() * 0.06 : pick(r, [0.5, 0.9, 1.1, 2, 4]);
-      return { rate: drawn, server: anyServer(r, room) };
+    (r, context) => {
+      const generated = context.leaseReads ? 0.97 + r.next() * 0.06 : pick(r, [0.5, 0.9, 1.1, 2, 4]);
+      return { rate: generated, server: anyServer(r, context) };
     },
     (fault) => `clock of S${fault.server} at ${percent(fault.rate)}`,
   ),
@@ -266,9 +266,9 @@ export const FAULTS = {
   clockJump: declare(
     { server, byMs: number(-MOST_MS, MOST_MS) },
     { most: 2, forMs: [0, 0] },
-    (r, room) => {
-      const byMs = room.leaseReads ? 0 : pick(r, [-2000, -300, 100, 500, 3000, 60_000]);
-      return { byMs, server: anyServer(r, room) };
+    (r, context) => {
+      const byMs = context.leaseReads ? 0 : pick(r, [-2000, -300, 100, 500, 3000, 60_000]);
+      return { byMs, server: anyServer(r, context) };
     },
     (fault) => `clock of S${fault.server} jumps by ${fault.byMs} ms`,
   ),
@@ -277,7 +277,7 @@ export const FAULTS = {
   diskSlow: declare(
     { server, factor: number(0, 1e6) },
     { most: 2, forMs: [200, 2000] },
-    (r, room) => ({ server: anyServer(r, room), factor: pick(r, [5, 20, 100]) }),
+    (r, context) => ({ server: anyServer(r, context), factor: pick(r, [5, 20, 100]) }),
     (fault) => `disk of S${fault.server} ${fault.factor} times as slow`,
   ),
   diskHung: declare({ server }, { most: 1, forMs: [100, 1500] }, ofOne, (fault) => `disk of S${fault.server} hangs`),
@@ -285,19 +285,19 @@ export const FAULTS = {
   syncFails: declare(
     { server, rate },
     { most: 1, forMs: [50, 1000] },
-    (r, room) => ({ server: anyServer(r, room), rate: pick(r, [0.05, 0.3]) }),
+    (r, context) => ({ server: anyServer(r, context), rate: pick(r, [0.05, 0.3]) }),
     (fault) => `${percent(fault.rate)} of the syncs of S${fault.server} fail`,
   ),
   writeFails: declare(
     { server, rate },
     { most: 1, forMs: [50, 1000] },
-    (r, room) => ({ server: anyServer(r, room), rate: pick(r, [0.05, 0.3]) }),
+    (r, context) => ({ server: anyServer(r, context), rate: pick(r, [0.05, 0.3]) }),
     (fault) => `${percent(fault.rate)} of the writes of S${fault.server} fail`,
   ),
   shortWrites: declare(
     { server, rate },
     { most: 1, forMs: [200, 2000] },
-    (r, room) => ({ server: anyServer(r, room), rate: pick(r, [0.1, 0.5]) }),
+    (r, context) => ({ server: anyServer(r, context), rate: pick(r, [0.1, 0.5]) }),
     (fault) => `${percent(fault.rate)} of the writes of S${fault.server} end early`,
   ),
 
@@ -305,16 +305,16 @@ export const FAULTS = {
   hook: declare(
     { hook: hookName, nth: integer(1), /** Null: any. */ server: serverOrAny, count: integer(), power: boolean },
     { most: 5, forMs: [0, 500] },
-    (r, room, when) => {
+    (r, context, when) => {
       const hook = pick(r, HOOKS);
       const count =
-        hook === "appendReached" ? r.int(1, Math.max(1, room.servers - 1)) : r.int(0, hook === "snapshot" ? 8 : 2);
+        hook === "appendReached" ? r.int(1, Math.max(1, context.servers - 1)) : r.int(0, hook === "snapshot" ? 8 : 2);
       return {
         ...{ hook, count },
         // Mostly it is back at once, while all that it was part of is still going on.
         forMs: pick(r, [3, 30, when.forMs]),
         nth: r.int(1, hook === "beforeReply" || hook === "write" ? 20 : 2),
-        server: chance(r, 0.3) ? anyServer(r, room) : null,
+        server: chance(r, 0.3) ? anyServer(r, context) : null,
         power: chance(r, 0.7),
       };
     },
@@ -328,7 +328,7 @@ export const FAULTS = {
   lost: declare(
     { server, what: lostPart },
     { most: 2, forMs: [50, 800] },
-    (r, room) => ({ server: pick(r, room.spare), what: pick(r, LOST_PARTS) }),
+    (r, context) => ({ server: pick(r, context.spare), what: pick(r, LOST_PARTS) }),
     (fault) => `S${fault.server} loses ${LOST_WORDS[fault.what]}`,
   ),
 
@@ -336,7 +336,7 @@ export const FAULTS = {
   transfer: declare(
     { server: serverOrAny },
     { most: 2, forMs: [0, 0] },
-    (r, room) => ({ server: chance(r, 0.3) ? null : anyServer(r, room), forMs: pick(r, [0, 0, 30]) }),
+    (r, context) => ({ server: chance(r, 0.3) ? null : anyServer(r, context), forMs: pick(r, [0, 0, 30]) }),
     (fault) => `leadership goes to ${fault.server === null ? "another server" : `S${fault.server}`}`,
   ),
   stepDown: declare(
@@ -360,11 +360,11 @@ export const fault = kinds(
 );
 export type Fault = Of<typeof fault>;
 
-/** Draws a fault of this kind. */
-export function generateFault(kind: FaultKind, random: Random, room: FaultContext, when: Times): Fault {
+/** Generates a fault of this kind. */
+export function generateFault(kind: FaultKind, random: Random, context: FaultContext, when: Times): Fault {
   // The spreads come last, here and elsewhere: V8 (of Node 20) gives every object that begins with one, and then gets
   // new fields, a hidden class of its own. That makes each read of such a field slow.
-  return { kind, ...when, ...FAULTS[kind].draw(random, room, when) } as Fault;
+  return { kind, ...when, ...FAULTS[kind].generate(random, context, when) } as Fault;
 }
 
 export function describeFault(one: Fault, struck: readonly number[]): string {
@@ -375,12 +375,12 @@ export function describeFault(one: Fault, struck: readonly number[]): string {
 /** Each is off in about half of the seeds. */
 const CLASS_RATE = 0.5;
 
-/** Faults in order of time. Each kind draws from a stream of its own. */
-export function generateFaults(random: Random, room: FaultContext): Fault[] {
+/** Generates faults in time order. Each kind has its own random stream. */
+export function generateFaults(random: Random, context: FaultContext): Fault[] {
   const faults: Fault[] = [];
   for (const kind of FAULT_KINDS) {
     // A server that has lost files stays down, so there must be one to spare.
-    if (kind === "lost" && room.spare.length === 0) continue;
+    if (kind === "lost" && context.spare.length === 0) continue;
     const { most, forMs, isChained } = FAULTS[kind];
     const stream = forkRandom(random, kind);
     if (!chance(stream, CLASS_RATE)) continue;
@@ -388,11 +388,11 @@ export function generateFaults(random: Random, room: FaultContext): Fault[] {
     const follows = isChained && chance(stream, 0.5);
     let nextMs = 0;
     for (let i = 0; i < count; i++) {
-      const drawnMs = stream.int(100, room.chaosMs - 100);
-      const atMs = follows && i > 0 ? nextMs : drawnMs;
-      const drawn = generateFault(kind, stream, room, { atMs, forMs: stream.int(forMs[0], forMs[1]) });
-      nextMs = atMs + drawn.forMs;
-      faults.push(drawn);
+      const generatedMs = stream.int(100, context.chaosMs - 100);
+      const atMs = follows && i > 0 ? nextMs : generatedMs;
+      const generated = generateFault(kind, stream, context, { atMs, forMs: stream.int(forMs[0], forMs[1]) });
+      nextMs = atMs + generated.forMs;
+      faults.push(generated);
     }
   }
   return faults.sort((a, b) => a.atMs - b.atMs);

@@ -10,20 +10,23 @@ import { generateScenario, livenessMs, faultContextOf, type ScenarioName } from 
 
 /** The shipped code takes half of it. */
 const FIRST_ANSWER_MS = 4000;
-/** How long a client may wait for one server after a few failures: each failure doubles its patience. */
-const LOST_PATIENCE_MS = 4000;
-/** A snapshot in chunks of a few bytes takes about so long. */
+/** How long a client may wait for one server after a few failures, each of which doubles its attempt timeout. */
+const CLIENT_TIMEOUT_MS = 4000;
+/** The approximate time to transfer a snapshot in chunks of a few bytes. */
 const LEARN_MS = 4000;
 /** Election timeouts that differ by less than this are about as close as a question for a vote and its answer. */
 const CLOSE_MS = 100;
 
 /**
- * Everything that `seed` decides, the same for each engine, but for a limit. `world`: of this kind, whichever the seed would draw.
+ * Generates the plan of `seed`, which is the same for each engine except for one limit. `scenario` overrides the seed's choice.
  * "general" leaves the kind to the seed, but adds no scale load.
  */
-export function generatePlan(seed: number, name: EngineName = "raft", world?: ScenarioName | "general"): Plan {
+export function generatePlan(seed: number, name: EngineName = "raft", scenario?: ScenarioName | "general"): Plan {
   const root = new SeededRandom(seed);
-  const revised = drawRevisions(forkRandom(root, "revisions"), drawKind(root, drawOrdinary(root, seed), world));
+  const revised = generateRevisions(
+    forkRandom(root, "revisions"),
+    generateKind(root, generateOrdinary(root, seed), scenario),
+  );
   const plan = withUpgrades(root, revised);
   if (name === "raft") return plan;
   const { limits, raft } = plan;
@@ -32,14 +35,14 @@ export function generatePlan(seed: number, name: EngineName = "raft", world?: Sc
   return { ...plan, engine: name, limits: { ...limits, firstAnswerMs: limits.firstAnswerMs + LEARN_MS } };
 }
 
-function drawKind(root: Random, ordinary: Plan, world: ScenarioName | "general" | undefined): Plan {
-  if (isScaleScenario(world)) return withScaleLoad(root, ordinary, world);
-  const plan = generateScenario(forkRandom(root, "world"), ordinary, world === "general" ? undefined : world);
-  return plan === ordinary && world === undefined ? withScaleLoad(root, plan) : plan;
+function generateKind(root: Random, ordinary: Plan, scenario: ScenarioName | "general" | undefined): Plan {
+  if (isScaleScenario(scenario)) return withScaleLoad(root, ordinary, scenario);
+  const plan = generateScenario(forkRandom(root, "world"), ordinary, scenario === "general" ? undefined : scenario);
+  return plan === ordinary && scenario === undefined ? withScaleLoad(root, plan) : plan;
 }
 
-/** In every other world the clients hear of revisions. Where the load is the matter, it stays as it is. */
-function drawRevisions(random: Random, plan: Plan): Plan {
+/** In half of the plans, results include revisions. Scenarios that test behaviour under load keep their load. */
+function generateRevisions(random: Random, plan: Plan): Plan {
   if (chance(random, 0.5)) return plan;
   const { lagMs, leastBytesPerMs } = plan.limits;
   const isMeasured = (lagMs ?? leastBytesPerMs) !== undefined;
@@ -47,24 +50,24 @@ function drawRevisions(random: Random, plan: Plan): Plan {
   return { ...plan, clients, hasRevisions: true };
 }
 
-/** Faults of all kinds, and a load that leaves time for them. Each part is drawn from a stream of its own. */
-function drawOrdinary(root: Random, seed: number): Plan {
+/** Faults of all kinds, and a load that leaves time for them. Each part has its own random stream. */
+function generateOrdinary(root: Random, seed: number): Plan {
   const shape = forkRandom(root, "shape");
   // Mostly three: nearly every mistake shows there, and a run of seven takes as long as two of three.
   const servers = pick(shape, [3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 7]);
   const chaosMs = shape.int(2000, 6400);
-  const raft = drawRaft(forkRandom(root, "raft"));
+  const raft = generateRaft(forkRandom(root, "raft"));
   const clients = generateClients(forkRandom(root, "load"), chaosMs);
-  const kv = drawKv(forkRandom(root, "kv"));
-  const core = drawCore(forkRandom(root, "core"), servers, raft.checkQuorum && raft.preVote);
+  const kv = generateKv(forkRandom(root, "kv"));
+  const core = generateCore(forkRandom(root, "core"), servers, raft.checkQuorum && raft.preVote);
   return {
     seed,
     servers,
     raft,
     kv,
-    storage: drawStorage(forkRandom(root, "storage")),
-    disk: drawDisk(forkRandom(root, "disk")),
-    network: drawNetwork(forkRandom(root, "network")),
+    storage: generateStorage(forkRandom(root, "storage")),
+    disk: generateDisk(forkRandom(root, "disk")),
+    network: generateNetwork(forkRandom(root, "network")),
     clients,
     faults: generateFaults(forkRandom(root, "faults"), faultContextOf({ servers, chaosMs, raft, core })),
     chaosMs,
@@ -81,22 +84,22 @@ function drawOrdinary(root: Random, seed: number): Plan {
 
 /**
  * A leader that is heard but hears nobody blocks elections until it steps down. It checks once per election timeout whether it has
- * heard a majority. Leaders that never check can hold up clients until those lose patience. And where every vote is needed, two
+ * heard a majority. Leaders that never check can hold up clients until those time out. And if every vote is needed, two
  * candidates at a time are one too many: with timeouts close together that happens again and again.
  */
 function firstAnswerMs(
-  { electionTimeoutMinMs, electionTimeoutMaxMs, checkQuorum }: ReturnType<typeof drawRaft>,
+  { electionTimeoutMinMs, electionTimeoutMaxMs, checkQuorum }: ReturnType<typeof generateRaft>,
   { servers, others }: CorePlan,
 ): number {
   const isEachNeeded = servers.length === others.length + 1;
   const collisionsMs = isEachNeeded && electionTimeoutMaxMs - electionTimeoutMinMs < CLOSE_MS ? FIRST_ANSWER_MS : 0;
   // Some elections fail, and the next one comes an election timeout later.
   const enough = Math.max(FIRST_ANSWER_MS, 4 * electionTimeoutMaxMs) + collisionsMs;
-  if (!checkQuorum) return enough + (others.some(({ fate }) => fate !== "dead") ? LOST_PATIENCE_MS : 0);
+  if (!checkQuorum) return enough + (others.some(({ fate }) => fate !== "dead") ? CLIENT_TIMEOUT_MS : 0);
   return enough + (others.some(({ fate }) => fate === "deaf") ? 2 * electionTimeoutMaxMs : 0);
 }
 
-function drawRaft(random: Random) {
+function generateRaft(random: Random) {
   const heartbeatMs = random.int(70, 150);
   const electionTimeoutMinMs = heartbeatMs * random.int(2, 4);
   // Close together, elections collide more often.
@@ -118,7 +121,7 @@ function drawRaft(random: Random) {
   };
 }
 
-function drawKv(random: Random): Plan["kv"] {
+function generateKv(random: Random): Plan["kv"] {
   return {
     maxRaftState: pick(random, [-1, 200, 400, 800, 2000]),
     maxSessions: chance(random, 0.15) ? 3 : 10_000,
@@ -128,7 +131,7 @@ function drawKv(random: Random): Plan["kv"] {
   };
 }
 
-function drawStorage(random: Random): Plan["storage"] {
+function generateStorage(random: Random): Plan["storage"] {
   return {
     segmentBytes: pick(random, [1024, 2048, 8192]),
     recordBytes: pick(random, [60, 200, 1 << 20]),
@@ -136,7 +139,7 @@ function drawStorage(random: Random): Plan["storage"] {
   };
 }
 
-function drawDisk(random: Random): DiskPlan {
+function generateDisk(random: Random): DiskPlan {
   const syncMs: Range = pick<Range>(random, [
     [0.1, 0.5],
     [0.5, 3],
@@ -154,7 +157,7 @@ function drawDisk(random: Random): DiskPlan {
   };
 }
 
-function drawNetwork(random: Random): Plan["network"] {
+function generateNetwork(random: Random): Plan["network"] {
   const minMs = pick(random, [0.2, 1, 5]);
   const noticeMs = random.int(10, 300);
   return {
@@ -170,14 +173,17 @@ function drawNetwork(random: Random): Plan["network"] {
   };
 }
 
-function drawCore(random: Random, servers: number, mayBeDeaf: boolean): CorePlan {
+function generateCore(random: Random, servers: number, mayBeDeaf: boolean): CorePlan {
   const order = shuffled(random, servers);
   const size = random.int((servers >>> 1) + 1, servers);
   const others = order.slice(size).map((left) => {
-    // One that is heard but hears nobody holds the others up for ever: as leader where it does not look whether it has a
+    // One that is heard but hears nobody holds the others up forever: as leader where it does not look whether it has a
     // majority (§6.2), as candidate where it does not ask before it raises the term (§9.6).
-    const drawn = pick<MessageOutcome>(random, mayBeDeaf ? ["dead", "cut", "mute", "deaf"] : ["dead", "cut", "mute"]);
-    return { server: left, fate: drawn };
+    const generated = pick<MessageOutcome>(
+      random,
+      mayBeDeaf ? ["dead", "cut", "mute", "deaf"] : ["dead", "cut", "mute"],
+    );
+    return { server: left, fate: generated };
   });
   return { servers: order.slice(0, size).sort((a, b) => a - b), others };
 }

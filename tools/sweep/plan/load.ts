@@ -35,7 +35,7 @@ const operation = allOf(
     value: text,
     /** Pause before the operation. */
     thinkMs: ms,
-    /** The client gives up after so long. 0: never. */
+    /** The client's timeout for the operation. 0 means none. */
     timeoutMs: ms,
     /** Gives up by an AbortSignal rather than `timeoutMs` of the call. */
     byAbort: boolean,
@@ -87,13 +87,13 @@ export const MIXES: readonly Mix[] = [
 const READER: Mix = { get: 1 };
 
 /**
- * The clients' operations: together about as many as make a run worthwhile, spread over the chaos. `lives`: so many times as
- * much, on more keys, for a key with many writes whose fate is open is hard to judge.
+ * Generates the clients' operations, enough for a worthwhile run and spread over the chaos phase. `boots` multiplies their
+ * number and adds keys, because a key with many writes of unknown outcome is expensive to check.
  */
-export function generateClients(random: Random, chaosMs: number, lives = 1): ClientPlan[] {
+export function generateClients(random: Random, chaosMs: number, boots = 1): ClientPlan[] {
   const clients = random.int(2, MOST_CLIENTS);
-  const keys = random.int(1, 4) * lives;
-  const heavy = lives > 1 ? lives : random.next() < 0.02 ? 5 : 1;
+  const keys = random.int(1, 4) * boots;
+  const heavy = boots > 1 ? boots : random.next() < 0.02 ? 5 : 1;
   const each = Math.ceil((random.int(10, 32) * heavy) / clients);
   const mix = MIXES[random.int(0, MIXES.length - 1)] as Mix;
   const gaveUpRate = random.next() < 0.5 ? 0.1 : 0;
@@ -105,7 +105,7 @@ export function generateClients(random: Random, chaosMs: number, lives = 1): Cli
   return Array.from({ length: clients }, (_, c) => generateClient(forkRandom(random, `client ${c}`), c, settings));
 }
 
-/** How a client draws its operations. */
+/** The parameters from which a client's operations are generated. */
 export interface LoadSettings {
   readonly chaosMs: number;
   readonly keys: number;
@@ -125,8 +125,8 @@ export function generateClient(random: Random, client: number, settings: LoadSet
   const paceMs = (chaosMs * 0.9) / each;
   const operations: Operation[] = [];
   for (let i = 0; i < each; i++) {
-    // As many draws for each, whatever comes of them.
-    const [kindDraw, key, thinkDraw, gaveUpDraw, renewDraw, pipelinedDraw, limitMs] = [
+    // Every operation consumes the same amount of randomness, whether or not it uses it.
+    const [kindRoll, key, thinkRoll, gaveUpRoll, renewRoll, pipelinedRoll, limitMs] = [
       random.next(),
       random.int(0, keys - 1),
       random.next(),
@@ -135,28 +135,28 @@ export function generateClient(random: Random, client: number, settings: LoadSet
       random.next(),
       random.int(1, 600),
     ];
-    const drawn: Operation = {
-      kind: kindOf(mix, kindDraw),
+    const generated: Operation = {
+      kind: kindOf(mix, kindRoll),
       key: `k${key}`,
       value: (hasShortest ? SHORTEST[i * MOST_CLIENTS + client] : undefined) ?? `${client}.${i}${MARK}`,
       // Bursts and pauses, on the average the pace.
-      thinkMs: Math.round(paceMs * (thinkDraw < 0.5 ? thinkDraw * 0.4 : thinkDraw * 2.4) * 10) / 10,
-      timeoutMs: gaveUpDraw < gaveUpRate ? limitMs : 0,
-      byAbort: gaveUpDraw < gaveUpRate / 3,
-      pipelined: pipelinedDraw < pipelinedRate || renewDraw < renewRate,
+      thinkMs: Math.round(paceMs * (thinkRoll < 0.5 ? thinkRoll * 0.4 : thinkRoll * 2.4) * 10) / 10,
+      timeoutMs: gaveUpRoll < gaveUpRate ? limitMs : 0,
+      byAbort: gaveUpRoll < gaveUpRate / 3,
+      pipelined: pipelinedRoll < pipelinedRate || renewRoll < renewRate,
     };
-    operations.push(drawn);
-    if (renewDraw < renewRate) {
+    operations.push(generated);
+    if (renewRoll < renewRate) {
       const kind = limitMs % 3 === 0 ? "close" : "renew";
-      operations.push({ ...drawn, kind, thinkMs: limitMs % 30, timeoutMs: 0, byAbort: false });
+      operations.push({ ...generated, kind, thinkMs: limitMs % 30, timeoutMs: 0, byAbort: false });
     }
   }
   return { operations };
 }
 
-function kindOf(mix: Mix, draw: number): OperationKind {
+function kindOf(mix: Mix, roll: number): OperationKind {
   const weights = Object.entries(mix) as [OperationKind, number][];
-  let left = draw * weights.reduce((sum, [, weight]) => sum + weight, 0);
+  let left = roll * weights.reduce((sum, [, weight]) => sum + weight, 0);
   for (const [kind, weight] of weights) {
     left -= weight;
     if (left < 0) return kind;
@@ -167,23 +167,23 @@ function kindOf(mix: Mix, draw: number): OperationKind {
 /** Some of the operations become others that concern several keys, or time. Reads stay reads. */
 export function withRevisedKinds(random: Random, clients: readonly ClientPlan[]): ClientPlan[] {
   const keys = [...new Set(clients.flatMap(({ operations }) => operations.map(({ key }) => key)))];
-  const revise = (drawn: Operation): Operation => {
-    // As many draws for each, whatever comes of them.
+  const revise = (generated: Operation): Operation => {
+    // Every operation consumes the same amount of randomness, whether or not it uses it.
     const [luck, to, isWhole, ttlMs] = [random.next(), pick(random, keys), chance(random, 0.5), random.int(20, 1500)];
-    const { bytes: _, ...small } = drawn;
+    const { bytes: _, ...small } = generated;
     const range = { ...small, key: "k", ...(!isWhole && { before: to }) };
-    switch (drawn.kind) {
+    switch (generated.kind) {
       case "get":
       case "read":
-        return luck < 0.15 ? { ...range, kind: "list" } : drawn;
+        return luck < 0.15 ? { ...range, kind: "list" } : generated;
       case "put":
       case "append":
       case "putIf":
-        if (luck < 0.15) return { ...drawn, kind: "transaction", to };
-        if (luck < 0.25) return { ...drawn, kind: "putFor", ttlMs };
-        return luck < 0.28 ? { ...range, kind: "deleteRange" } : drawn;
+        if (luck < 0.15) return { ...generated, kind: "transaction", to };
+        if (luck < 0.25) return { ...generated, kind: "putFor", ttlMs };
+        return luck < 0.28 ? { ...range, kind: "deleteRange" } : generated;
       default:
-        return drawn;
+        return generated;
     }
   };
   return clients.map((client) => ({ ...client, operations: client.operations.map(revise) }));

@@ -30,17 +30,17 @@ const kv = allOf(
     readMode: oneOf(["barrier", "log"]),
   },
   {
-    /** Beyond so many bytes that wait to be applied a server refuses writes. */
+    /** A server refuses writes when more than this many bytes are waiting to be applied. */
     maxPendingBytes: integer(1),
     /** How large the store may get, by server: the limits of the leader count. Default: no limits. */
     limits: listOf(stateLimits, "limits of each server"),
-    /** A client that writes nothing for so long gives way to others. Default: a quarter of the chaos. */
+    /** The session of a client that has not written for this long may be evicted. Default: a quarter of the chaos phase. */
     sessionIdleMs: positive(),
     /** How much the store remembers of earlier revisions. Default: nothing. */
     historyBytes: integer(),
     /** Bounds a reply and a batch of expiries, as the size of a frame does in a node. Whole nodes ignore it. Default: no limit. */
     maxReplyBytes: integer(100),
-    /** Small snapshots are taken and restored as large ones are: part by part, each of which takes so long. Default: at once. */
+    /** If set, small snapshots are taken and restored in chunks like large ones, and each chunk takes this long. */
     snapshotPartMs: positive(),
   },
 );
@@ -55,7 +55,7 @@ const disk = allOf(
   {
     writeMs: range,
     syncMs: range,
-    /** So many of all syncs take `slowMs` instead. */
+    /** The fraction of syncs that take `slowMs` instead. */
     slowRate: rate,
     slowMs: range,
     blockBytes: integer(1),
@@ -78,10 +78,10 @@ const network = allOf(
   { bytesPerMs },
 );
 
-/** A server far from all others and from the clients: each message to it or from it takes so much longer. */
+/** A distant server: every message to or from it, including those of clients, is delayed by `delayMs`. */
 const farServer = allOf({ server, delayMs: ms }, { bytesPerMs });
 
-/** The server stands for election at this time, whatever timeout it has drawn; a leader does not. */
+/** The server starts an election at this time, regardless of its randomized timeout; a leader does not. */
 const electionTimeout = allOf({ server, atMs: ms });
 
 /** The server is pinned to cluster version 1 until this time. Then it restarts and supports the newest version. */
@@ -101,10 +101,10 @@ export type MessageOutcome = Of<typeof fate>;
 const core = allOf({ servers: listOf(server, "servers"), others: listOf(allOf({ server, fate }), "servers") });
 export type CorePlan = Of<typeof core>;
 
-/** Each of the optional ones is a rule that holds in some worlds only, and is checked where it is given. */
+/** Each optional limit is an invariant that holds only in some scenarios, and is checked if it is set. */
 const limits = allOf(
   {
-    /** All operations must have ended so long after the core was healed. */
+    /** All operations must finish within this time after the majority is healed. */
     livenessMs: ms,
     /** More events in a simulated second than this are a storm. */
     eventsPerSecond: number(1, 1e9),
@@ -112,7 +112,7 @@ const limits = allOf(
   {
     /** The first answer comes so soon after the core was healed. */
     firstAnswerMs: ms,
-    /** Once an operation was answered, so many leaders are elected beside those to whom leadership is handed over. */
+    /** Maximum number of leaders elected after the first reply, not counting leadership transfers. */
     elections: integer(),
     /** No operation takes longer, once the first one was answered. */
     slowestMs: ms,
@@ -120,9 +120,9 @@ const limits = allOf(
     messagesPerOperation: positive(),
     /** Bytes that each follower is sent for each byte of an acknowledged write, snapshots not counted. */
     sentPerByte: positive(),
-    /** So many bytes are acknowledged in a millisecond, from the first answer to the end of the chaos. */
+    /** Minimum bytes acknowledged per millisecond, from the first reply to the end of the chaos phase. */
     leastBytesPerMs: positive(),
-    /** At the end of the chaos, under full load, each server of the core has what was committed so long ago. */
+    /** Maximum replication lag of each server of the healed majority, at the end of the chaos phase and under full load. */
     lagMs: ms,
   },
 );
@@ -140,7 +140,7 @@ const plan = allOf(
     network,
     /** After `chaosMs` all faults end. */
     chaosMs: ms,
-    /** After the chaos: this majority is healed for good; each of the others gets its fate. */
+    /** The majority that is healed permanently after the chaos phase, and the final state (`fate`) of each other server. */
     core,
     limits,
     clients: listOf(clientPlan, "clients"),
@@ -172,8 +172,8 @@ const plan = allOf(
 
 /**
  * All that a run does. A run is a function of this value alone, and it goes through JSON unchanged: so it can be kept,
- * made smaller by leaving out faults and operations, and changed by hand. Each link, disk, server and client draws what
- * is left to chance (delays, torn writes) from a random stream of its own, so removing one part leaves the others
+ * made smaller by leaving out faults and operations, and changed by hand. Each link, disk, server and client takes what
+ * is random (delays, torn writes) from its own random stream, so removing one part leaves the others
  * unchanged. Times in milliseconds of simulated time, sizes in bytes. Servers are numbered from 0.
  */
 export type Plan = Of<typeof plan>;
@@ -189,7 +189,7 @@ export function checkPlan(value: unknown): Plan {
   }
   if (checked.kv.limits !== undefined && hasCoordination(checked)) {
     throw new InvalidArgumentError(
-      "kv.limits cannot be judged beside workers, watchers or scale loads; leave one of them out",
+      "kv.limits cannot be checked together with workers, watchers or scale loads; remove one of them",
     );
   }
   const needy = checked.clients
@@ -197,11 +197,12 @@ export function checkPlan(value: unknown): Plan {
     .find(({ kind }) => NEED_REVISIONS.includes(kind));
   if (needy !== undefined && checked.hasRevisions !== true) {
     throw new InvalidArgumentError(
-      `a client's ${needy.kind} can be judged only by revisions; set hasRevisions to true`,
+      `a client's ${needy.kind} can be checked only with revisions; set hasRevisions to true`,
     );
   }
-  // Progress is promised to a majority, and a server cannot be healed for good and have another fate.
-  if (healed.servers.length <= servers / 2) throw new InvalidArgumentError(`core.servers is no majority of ${servers}`);
+  // Progress is guaranteed only to a majority, and a server cannot be both healed and left faulty.
+  if (healed.servers.length <= servers / 2)
+    throw new InvalidArgumentError(`core.servers is not a majority of ${servers}`);
   const named = [...healed.servers, ...healed.others.map((other) => other.server)];
   const twice = named.find((one, i) => named.indexOf(one) < i);
   if (twice !== undefined) throw new InvalidArgumentError(`core names server ${twice} twice`);

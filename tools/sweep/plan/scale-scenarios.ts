@@ -16,25 +16,25 @@ const KB = 1024;
 const SHARE = 0.16;
 
 /** Each adds one load to an ordinary plan. */
-const SCALE_WORLDS = {
+const SCALE_SCENARIOS = {
   expiring: addExpiryLoad,
   queued: addQueueLoad,
   watched: addWatchLoad,
   scheduled: addJobLoad,
 } satisfies Readonly<Record<string, (random: Random, plan: Plan) => Plan>>;
 
-export type ScaleScenarioName = keyof typeof SCALE_WORLDS;
+export type ScaleScenarioName = keyof typeof SCALE_SCENARIOS;
 
 export function isScaleScenario(name: string | undefined): name is ScaleScenarioName {
-  return name !== undefined && Object.hasOwn(SCALE_WORLDS, name);
+  return name !== undefined && Object.hasOwn(SCALE_SCENARIOS, name);
 }
 
 /** Adds the named load to an ordinary plan. Without a name, most plans stay as they are. */
 export function withScaleLoad(root: Random, plan: Plan, name?: ScaleScenarioName): Plan {
   const random = forkRandom(root, "scale loads");
-  const names = Object.keys(SCALE_WORLDS) as ScaleScenarioName[];
+  const names = Object.keys(SCALE_SCENARIOS) as ScaleScenarioName[];
   const chosen = name ?? names[Math.floor((random.next() / SHARE) * names.length)];
-  return chosen === undefined ? plan : SCALE_WORLDS[chosen](forkRandom(random, chosen), withCapacity(plan));
+  return chosen === undefined ? plan : SCALE_SCENARIOS[chosen](forkRandom(random, chosen), withCapacity(plan));
 }
 
 /** Lifts the tiny limits of an ordinary plan, under which hundreds of keys would take minutes to replicate. */

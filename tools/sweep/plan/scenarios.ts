@@ -8,7 +8,7 @@ import type { Plan } from "./plan.js";
 import type { ScaleScenarioName } from "./scale-scenarios.js";
 import { addStress } from "./stress.js";
 
-interface WorldKind {
+interface ScenarioKind {
   /** Of all seeds; what is left over stays ordinary. */
   readonly share: number;
   readonly make: (random: Random, plan: Plan) => Plan;
@@ -16,7 +16,7 @@ interface WorldKind {
 
 const KB = 1024;
 
-/** The kinds of worlds that a seed may draw instead of an ordinary one, each made from that. */
+/** The scenarios that a seed may select. Each is derived from the ordinary plan. */
 export const SCENARIOS = {
   long: { share: 0.1, make: makeLong },
   calm: { share: 0.15, make: makeCalm },
@@ -28,19 +28,19 @@ export const SCENARIOS = {
   coordinated: { share: 0.12, make: makeCoordinated },
   silent: { share: 0.005, make: makeSilent },
   restoring: { share: 0.005, make: makeRestoring },
-} satisfies Readonly<Record<string, WorldKind>>;
+} satisfies Readonly<Record<string, ScenarioKind>>;
 
-type GeneralWorldName = keyof typeof SCENARIOS;
-export type ScenarioName = GeneralWorldName | ScaleScenarioName;
+type GeneralScenarioName = keyof typeof SCENARIOS;
+export type ScenarioName = GeneralScenarioName | ScaleScenarioName;
 
-/** Makes another world of an ordinary one, of this kind or of the one that chance gives. */
-export function generateScenario(random: Random, plan: Plan, name = drawName(random)): Plan {
+/** Derives a scenario from an ordinary plan: the named one, or else a random one. */
+export function generateScenario(random: Random, plan: Plan, name = generateName(random)): Plan {
   return name === null ? plan : SCENARIOS[name].make(forkRandom(random, name), plan);
 }
 
-function drawName(random: Random): GeneralWorldName | null {
+function generateName(random: Random): GeneralScenarioName | null {
   let left = random.next();
-  const names = Object.keys(SCENARIOS) as GeneralWorldName[];
+  const names = Object.keys(SCENARIOS) as GeneralScenarioName[];
   return names.find((name) => (left -= SCENARIOS[name].share) < 0) ?? null;
 }
 
@@ -69,20 +69,20 @@ const everybody = (servers: number): Plan["core"] => ({
   others: [],
 });
 
-/** Faults and load of several lives, one after the other. */
+/** Makes a long run: several rounds of faults and load, one after another. */
 function makeLong(random: Random, plan: Plan): Plan {
-  const lives = random.int(4, 8);
-  const chaosMs = plan.chaosMs * lives;
-  const clients = generateClients(forkRandom(random, "load"), chaosMs, lives);
+  const boots = random.int(4, 8);
+  const chaosMs = plan.chaosMs * boots;
+  const clients = generateClients(forkRandom(random, "load"), chaosMs, boots);
   const faults: Fault[] = [...plan.faults];
-  for (let life = 1; life < lives; life++) {
+  for (let boot = 1; boot < boots; boot++) {
     const more = generateFaults(forkRandom(random, "faults"), faultContextOf(plan));
-    faults.push(...more.map((fault) => ({ ...fault, atMs: fault.atMs + life * plan.chaosMs })));
+    faults.push(...more.map((fault) => ({ ...fault, atMs: fault.atMs + boot * plan.chaosMs })));
   }
   return {
     ...plan,
     ...{ chaosMs, clients, faults },
-    // Clients that are gone must give way as soon as in a single life: where sessions are few, others wait for that.
+    // Clients that are gone must give way as soon as in a single boot: where sessions are few, others wait for that.
     kv: { ...plan.kv, sessionIdleMs: plan.chaosMs / 4 },
     limits: { ...plan.limits, livenessMs: livenessMs(clients, plan) },
   };
@@ -162,7 +162,7 @@ function makeCoordinated(random: Random, plan: Plan): Plan {
   const hasClocks = chance(random, 0.3);
   return {
     ...plan,
-    // Nobody keeps up a short lease where one entry at a time may wait to be applied.
+    // A client cannot keep a short lease alive if only one entry at a time may wait to be applied.
     kv: {
       ...{ ...kv, maxSessions: 10_000, maxPendingBytes: 1000 * KB },
       historyBytes: pick(random, [500, 3000, 1000 * KB]),
@@ -209,7 +209,7 @@ function makeRestoring(random: Random, plan: Plan): Plan {
   };
 }
 
-/** What all worlds without faults have in common whose load is the matter. */
+/** The common base of the fault-free scenarios that test behaviour under load. */
 function withoutFaults(plan: Plan): Plan {
   const { disk, network, servers } = plan;
   const { heartbeatMs, electionTimeoutMaxMs, electionTimeoutMinMs } = defaultReplicaConfig;
@@ -248,7 +248,7 @@ function makeBusy(random: Random, plan: Plan): Plan {
   return {
     ...calm,
     chaosMs,
-    // What is under way when the time is over does not count: that must be little.
+    // What is in flight when the time is over does not count: that must be little.
     raft: { ...calm.raft, maxInflightBytes: 4 * bytes, maxAppendBytes: bytes },
     ...(isDisk ? { disk: { ...calm.disk, bytesPerMs } } : { network: { ...calm.network, bytesPerMs } }),
     clients: Array.from({ length: count }, (_, client) => ({

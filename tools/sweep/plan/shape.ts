@@ -20,12 +20,12 @@ export const MOST_MS = 1e9;
 
 /** A time in milliseconds. */
 export const ms = number(0, MOST_MS);
-/** A chance from 0 to 1. */
+/** A probability from 0 to 1. */
 export const rate = number(0, 1);
 
 export const text: Check<string> = (value, field) => {
   if (typeof value === "string") return value;
-  throw mustBe(field, "a text", value);
+  throw mustBe(field, "a string", value);
 };
 
 function pairOf<T>(item: Check<T>, what: string): Check<readonly [T, T]> {
@@ -42,7 +42,7 @@ export type Range = readonly [min: number, max: number];
 export const range: Check<Range> = (value, field) => {
   const found = pairOf(ms, "times")(value, field);
   if (found[0] <= found[1]) return found;
-  throw mustBe(field, "a range that begins with the lower number", value);
+  throw mustBe(field, "a range with the lower bound first", value);
 };
 
 /** As many as a Paxos group has at most. */

@@ -12,7 +12,7 @@ export interface ShowOptions {
   readonly engine?: EngineName;
   readonly servers: number;
   readonly clients: number;
-  /** Faults strike for so long; a short time follows in which all must recover. */
+  /** The duration of fault injection. A short period follows in which the cluster must recover. */
   readonly chaosMs: number;
   /** Default: all kinds. */
   readonly faults?: readonly FaultKind[];
@@ -27,25 +27,25 @@ const LEAST_FAULT_MS = 1000;
 /** Operations a second of all clients together, if each were answered at once. */
 const LOAD = 100;
 
-const WEATHER: readonly FaultKind[] = ["loss", "delay", "late", "duplicate"];
+const NETWORK_FAULTS: readonly FaultKind[] = ["loss", "delay", "late", "duplicate"];
 const LINKS: readonly FaultKind[] = ["partition", "isolateLeader", "cut", "flap"];
 const PROCESSES: readonly FaultKind[] = ["crashLeader", "crash", "pauseLeader", "pause", "hook"];
-const OTHERS = PASSING_FAULTS.filter((kind) => ![...WEATHER, ...LINKS, ...PROCESSES].includes(kind));
+const OTHERS = PASSING_FAULTS.filter((kind) => ![...NETWORK_FAULTS, ...LINKS, ...PROCESSES].includes(kind));
 
 /**
- * A plan for people who watch: steady load, and one fault at a time with calm in between, beside the weather of the
+ * A plan for people who watch: steady load, and one fault at a time with calm in between, beside the conditions of the
  * network. All servers are healed in the end.
  */
 export function generateShow(options: ShowOptions): Plan {
   const { seed, servers, chaosMs, faults = PASSING_FAULTS, engine = "raft" } = options;
   const root = new SeededRandom(seed);
-  const room = { servers, chaosMs, leaseReads: false, spare: [] };
+  const context = { servers, chaosMs, leaseReads: false, spare: [] };
   const random = forkRandom(root, "faults");
   const queue = (kinds: readonly FaultKind[]): FaultKind[] => {
     const wanted = kinds.filter((kind) => faults.includes(kind));
     return shuffled(random, wanted.length).map((i) => wanted[i] as FaultKind);
   };
-  const weather = queue(WEATHER);
+  const networkFaults = queue(NETWORK_FAULTS);
   // One server alone has no links.
   const links = queue(servers === 1 ? [] : LINKS);
   const processes = queue(PROCESSES);
@@ -70,8 +70,8 @@ export function generateShow(options: ShowOptions): Plan {
       untilMs: chaosMs,
     })),
     faults: [
-      ...drawActs(random, [links, processes, links, processes, queue(OTHERS)], room),
-      ...drawActs(random, [weather], room),
+      ...generateActs(random, [links, processes, links, processes, queue(OTHERS)], context),
+      ...generateActs(random, [networkFaults], context),
     ].sort((a, b) => a.atMs - b.atMs),
     chaosMs,
     core: { servers: Array.from({ length: servers }, (_, i) => i), others: [] },
@@ -81,28 +81,28 @@ export function generateShow(options: ShowOptions): Plan {
 }
 
 /** Faults one after the other, from each queue in turn; each kind goes back to the end of its queue. */
-function drawActs(random: Random, queues: readonly FaultKind[][], room: FaultContext): Fault[] {
+function generateActs(random: Random, queues: readonly FaultKind[][], context: FaultContext): Fault[] {
   const filled = queues.filter((queue) => queue.length > 0);
   const faults: Fault[] = [];
   let atMs = FIRST_CALM_MS;
   for (let turn = 0; filled.length > 0; turn++) {
     atMs += random.int(...CALM_MS);
-    if (atMs + LEAST_FAULT_MS > room.chaosMs) break;
+    if (atMs + LEAST_FAULT_MS > context.chaosMs) break;
     const queue = filled[turn % filled.length] as FaultKind[];
     const kind = queue.shift() as FaultKind;
     queue.push(kind);
-    const forMs = Math.min(random.int(...FAULT_MS), room.chaosMs - atMs);
+    const forMs = Math.min(random.int(...FAULT_MS), context.chaosMs - atMs);
     const isMomentary = FAULTS[kind].forMs[1] === 0;
     const when = { atMs, forMs: isMomentary ? 0 : forMs };
-    let fault = generateFault(kind, random, room, when);
-    while (!hasEffect(fault)) fault = generateFault(kind, random, room, when);
+    let fault = generateFault(kind, random, context, when);
+    while (!hasEffect(fault)) fault = generateFault(kind, random, context, when);
     faults.push({ ...fault, ...when });
     atMs += when.forMs;
   }
   return faults;
 }
 
-/** A sweep may also draw a partition into one group, or no link to cut. */
+/** A sweep may also generate a partition into one group, or no link to cut. */
 function hasEffect(fault: Fault): boolean {
   return "groups" in fault ? fault.groups.length > 1 : !("links" in fault) || fault.links.length > 0;
 }

@@ -19,12 +19,12 @@ const MOST_MS = 2000;
 /** Gives bytes, links, disks and processors their weight: large values, slow links, far servers. */
 export function addStress(random: Random, plan: Plan): Plan {
   const total = pick(random, TOTALS);
-  const linkSpeed = drawSpeed(forkRandom(random, "links"), total, [1, 10, 100]);
-  const diskSpeed = drawSpeed(forkRandom(random, "disks"), total, [100, 800]);
+  const linkSpeed = generateSpeed(forkRandom(random, "links"), total, [1, 10, 100]);
+  const diskSpeed = generateSpeed(forkRandom(random, "disks"), total, [100, 800]);
   const delayMs = chance(random, 0.4) ? random.int(25, 100) : 0;
   const isEveryoneFar = chance(random, 0.3);
   const { disk, limits, network } = plan;
-  const sizes = drawSizes(random, plan, total, delayMs > 0 ? 32 : 256);
+  const sizes = generateSizes(random, plan, total, delayMs > 0 ? 32 : 256);
   const [minMs, maxMs] = network.delayMs;
   const processor = { bytesPerMs: pick(random, [50, 200]) * KB, entryMs: pick(random, [0.01, 0.1]) };
   // To take the largest value in, and to hand it on.
@@ -33,7 +33,7 @@ export function addStress(random: Random, plan: Plan): Plan {
     ...plan,
     ...sizes,
     raft: stretch(sizes.raft, 4 * delayMs + busyMs),
-    clients: drawBytes(forkRandom(random, "values"), plan.clients, total),
+    clients: generateBytes(forkRandom(random, "values"), plan.clients, total),
     disk: { ...disk, ...(diskSpeed < Infinity && { bytesPerMs: diskSpeed }) },
     network: {
       ...network,
@@ -62,12 +62,12 @@ function stretch(raft: Plan["raft"], byMs: number): Plan["raft"] {
   };
 }
 
-function drawSpeed(random: Random, total: number, mbits: readonly number[]): number {
+function generateSpeed(random: Random, total: number, mbits: readonly number[]): number {
   return chance(random, 0.5) ? Infinity : Math.max(pick(random, mbits) * MBIT, Math.ceil(total / MOST_MS));
 }
 
 /** Windows, chunks and logs that go with values of this size; those of small runs would cut them into thousands of pieces. */
-function drawSizes(
+function generateSizes(
   random: Random,
   { kv, raft, storage }: Plan,
   total: number,
@@ -91,18 +91,18 @@ function drawSizes(
 }
 
 /** Mostly small, sometimes large; the runs with room for it have one of the largest. Values that grow by large texts would be read again and again: those are put instead. */
-function drawBytes(random: Random, clients: readonly ClientPlan[], total: number): ClientPlan[] {
+function generateBytes(random: Random, clients: readonly ClientPlan[], total: number): ClientPlan[] {
   let left = total;
   let hasLargest = total <= LARGEST;
-  const draw = (operation: Operation): Operation => {
+  const generate = (operation: Operation): Operation => {
     const [luck, extent] = [random.next(), random.next()];
     if (luck < 0.6 || !operation.value.endsWith(MARK)) return operation;
-    const drawn = hasLargest ? 16 * (LARGEST / 16) ** extent : (LARGEST * (1 + extent)) / 2;
-    const bytes = Math.min(left, Math.round(drawn));
+    const generated = hasLargest ? 16 * (LARGEST / 16) ** extent : (LARGEST * (1 + extent)) / 2;
+    const bytes = Math.min(left, Math.round(generated));
     if (bytes < 16 || !["put", "append", "putIf"].includes(operation.kind)) return operation;
     hasLargest = true;
     left -= bytes;
     return { ...operation, bytes, ...(bytes > 64 * KB && operation.kind === "append" && { kind: "put" }) };
   };
-  return clients.map((client) => ({ ...client, operations: client.operations.map(draw) }));
+  return clients.map((client) => ({ ...client, operations: client.operations.map(generate) }));
 }

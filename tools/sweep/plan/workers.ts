@@ -4,22 +4,22 @@ import { kinds, ms, text, type Of } from "./shape.js";
 
 const ttlMs = integer(1, 1e6);
 
-/** What befalls the process of a worker, so long after an errand has begun. It dies, sleeps, or no server hears it. */
-const trouble = allOf({ kind: oneOf(["dies", "sleeps", "cutOff"]), afterMs: ms, forMs: ms });
-export type ClientFault = Of<typeof trouble>;
+/** A fault that hits a worker's process `afterMs` into a task: the process crashes, pauses, or is cut off from the servers. */
+const clientFault = allOf({ kind: oneOf(["dies", "sleeps", "cutOff"]), afterMs: ms, forMs: ms });
+export type ClientFault = Of<typeof clientFault>;
 
 /** Each begins after a pause, and is given up after a time; 0: never. */
 const every = { thinkMs: ms, timeoutMs: ms };
-const may = { trouble };
+const may = { trouble: clientFault };
 
-const errand = kinds(
+const task = kinds(
   "kind",
   {
-    /** Holds one of so many places for a while, and uses what the lock protects. `isPatient`: waits for its turn. */
+    /** Holds one of `places` permits for a while and uses the protected resource. If `isPatient` is true, it waits in the queue. */
     lock: { ...every, name: text, places: integer(1, 100), ttlMs, holdMs: ms, isPatient: boolean },
     /** Moves money, in a transaction that also counts. */
     transfer: { ...every, from: text, to: text },
-    /** Reads all keys with this prefix at one revision, so many at a time; 0: as many as fit. */
+    /** Reads all keys with this prefix at one revision, in pages of `limit` keys. 0 means as many as fit. */
     list: { ...every, prefix: text, limit: integer() },
     /** Puts a key that goes by itself after this time; 0: it stays. */
     expire: { ...every, key: text, ttlMs: integer(0, 1e6) },
@@ -28,10 +28,10 @@ const errand = kinds(
   },
   { lock: may, transfer: may, list: may, expire: may, attach: may },
 );
-export type Task = Of<typeof errand>;
+export type Task = Of<typeof task>;
 
-/** A client that does one errand after the other; `rate`: how fast its clock runs. */
-export const worker = allOf({ rate: number(0.1, 10), errands: listOf(errand, "errands") });
+/** A client that runs its tasks in sequence. `rate` is the speed of its clock. */
+export const worker = allOf({ rate: number(0.1, 10), errands: listOf(task, "errands") });
 export type WorkerPlan = Of<typeof worker>;
 
 /** A client that watches until the end of the run. */
@@ -40,7 +40,7 @@ export const watcher = allOf({
   /** From the first revision on. Otherwise from now on. */
   isFromStart: boolean,
   hearsProgress: boolean,
-  /** It takes so long over each item. */
+  /** The time that the watcher spends on each item. */
   paceMs: ms,
   /** It stops after a while, and goes on later where it was. `dies`: its process does. */
   breaks: listOf(allOf({ afterMs: ms, awayMs: ms, dies: boolean }), "breaks"),
@@ -60,7 +60,7 @@ export function generateWorkers(random: Random, chaosMs: number): WorkerPlan[] {
   const names = random.int(1, 2);
   const places = pick(random, [1, 1, 1, 2]);
   const locks = pick(random, [0.3, 0.6, 0.9]);
-  const drawErrand = (who: number): Task => {
+  const generateTask = (who: number): Task => {
     const thinkMs = random.int(0, Math.round(paceMs));
     const timeoutMs = chance(random, 0.15) ? random.int(1, 1500) : 0;
     const kind = pick(random, ["dies", "sleeps", "cutOff"] as const);
@@ -71,13 +71,13 @@ export function generateWorkers(random: Random, chaosMs: number): WorkerPlan[] {
       const times = { ttlMs: random.int(300, 1500), holdMs: random.int(0, 600) };
       return { kind: "lock", ...common, name, places, ...times, isPatient: places > 1 || chance(random, 0.85) };
     }
-    const draw = random.next();
+    const roll = random.next();
     const account = (): string => `${ACCOUNTS}${random.int(0, 3)}`;
-    if (draw < 0.5) return { kind: "transfer", ...common, from: account(), to: account() };
-    if (draw < 0.8) {
+    if (roll < 0.5) return { kind: "transfer", ...common, from: account(), to: account() };
+    if (roll < 0.8) {
       const which = random.int(0, 2);
       const forMs = chance(random, 0.3) ? 0 : random.int(50, 1500);
-      if (draw < 0.7) return { kind: "expire", ...common, key: `${PASSING}${which}`, ttlMs: forMs };
+      if (roll < 0.7) return { kind: "expire", ...common, key: `${PASSING}${which}`, ttlMs: forMs };
       const keys = Array.from({ length: which + 1 }, (_, i) => `${OWN}${who}/${i}`);
       return { kind: "attach", ...common, keys, ttlMs: 300 + forMs, holdMs: forMs };
     }
@@ -85,7 +85,7 @@ export function generateWorkers(random: Random, chaosMs: number): WorkerPlan[] {
   };
   return Array.from({ length: count }, (_, who) => ({
     rate: 0.97 + random.int(0, 6) / 100,
-    errands: Array.from({ length: each }, () => drawErrand(who)),
+    errands: Array.from({ length: each }, () => generateTask(who)),
   }));
 }
 

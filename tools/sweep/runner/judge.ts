@@ -1,6 +1,6 @@
 import { generatePlan, runPlan, type EngineName, type MakeProgram, type Outcome, type Plan } from "../index.js";
 
-/** Which plans are drawn from seeds. */
+/** Selects which plans are generated from seeds. */
 export interface Drawing {
   readonly engine: EngineName;
   /** Those of whole nodes. */

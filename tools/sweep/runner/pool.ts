@@ -27,7 +27,7 @@ export const STUCK = "every run ends";
 /** Runs every seed once, in no certain order; stops early where `signal` says so. */
 export async function runSeeds(seeds: Iterator<number>, options: PoolOptions): Promise<void> {
   if (options.workers > 1) {
-    await Promise.all(Array.from({ length: options.workers }, () => new Hand(seeds, options).work()));
+    await Promise.all(Array.from({ length: options.workers }, () => new PoolWorker(seeds, options).work()));
     return;
   }
   for (let next = seeds.next(); next.done !== true && !options.signal.aborted; next = seeds.next()) {
@@ -36,7 +36,7 @@ export async function runSeeds(seeds: Iterator<number>, options: PoolOptions): P
 }
 
 /** One thread, and what it is busy with. */
-class Hand {
+class PoolWorker {
   readonly #seeds: Iterator<number>;
   readonly #options: PoolOptions;
   #worker: Worker | null = null;

@@ -22,12 +22,12 @@ export interface Shrunk {
 
 const DEFAULT_MAX_RUNS = 3000;
 
-/** Without what a failure hangs on, another draw of the delays may show it again: so many seeds are tried. */
+/** Removing an element changes the random delays and may hide the failure, so the shrinker tries this many seeds. */
 const SEEDS = 3;
 
 /**
  * Leaves out faults, clients and operations, and makes what is left plainer, for as long as the same rule breaks (delta
- * debugging: Zeller and Hildebrandt). Each part of a plan draws from a stream of its own, so the rest stays as it was.
+ * debugging: Zeller and Hildebrandt). Each part of a plan has its own random stream, so the rest stays as it was.
  * @returns null where `plan` breaks no rule.
  */
 export async function shrinkPlan(plan: Plan, options: ShrinkOptions = {}): Promise<Shrunk | null> {
@@ -126,7 +126,7 @@ function operationsOf(plan: Plan): Place[] {
   return plan.clients.flatMap(({ operations }, client) => operations.map((_, i): Place => [client, i]));
 }
 
-/** Clients keep their numbers, and with them their streams of chance. */
+/** Clients keep their numbers, and with them their random streams. */
 function withOperations(plan: Plan, places: readonly Place[]): Plan {
   const clients = plan.clients.map((one, client) => {
     const kept = new Set(places.filter(([owner]) => owner === client).map(([, i]) => i));

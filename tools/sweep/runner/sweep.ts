@@ -12,9 +12,9 @@ export interface SweepOptions extends CheckOptions {
   readonly workers: number;
   /** A run that takes longer on the wall clock than this is stuck, and counts as a failure. */
   readonly stuckMs: number;
-  /** No more seeds are begun after so many seconds. */
+  /** The sweep starts no more seeds after this many seconds. */
   readonly seconds: number;
-  /** No more seeds are begun after so many failures. */
+  /** The sweep starts no more seeds after this many failures. */
   readonly maxFailures: number;
   readonly signal: AbortSignal;
   /** Watches which code of the product runs. Takes about twice as long. */

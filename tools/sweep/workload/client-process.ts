@@ -5,7 +5,7 @@ import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 
 /** Where a client's program runs: it dies and comes back, sleeps, is cut off, and has a clock of its own speed. */
 export class ClientProcess {
-  readonly #world: SimulatedCluster;
+  readonly #sim: SimulatedCluster;
   readonly #number: number;
   readonly #host: Host;
   readonly #random: Random;
@@ -13,24 +13,24 @@ export class ClientProcess {
   readonly #wallClock: Pick<Runtime, "timeOfDay"> | undefined;
   clock: Clock;
   clerk: Clerk;
-  /** Resolves when this life is over. */
+  /** Resolves when this boot is over. */
   ended: Promise<void> = Promise.resolve();
   #end: () => void = () => {};
-  life = 0;
+  boot = 0;
   isAsleep = false;
   /** When it last woke up. */
   wokeAtMs = -Infinity;
   /** What waits for it to wake: timers that came due, and messages. */
   #waiting: (() => void)[] = [];
 
-  /** `rate`: of its clock, where 1 is that of the world. `timeOfDay`: its wall clock, if it has one. */
-  constructor(world: SimulatedCluster, number: number, rate: number, timeOfDay?: () => number) {
+  /** `rate`: of its clock, where 1 is that of the simulation. `timeOfDay`: its wall clock, if it has one. */
+  constructor(sim: SimulatedCluster, number: number, rate: number, timeOfDay?: () => number) {
     this.#wallClock = timeOfDay && { timeOfDay };
-    this.#world = world;
+    this.#sim = sim;
     this.#number = number;
-    this.#host = world.cluster.client(number);
-    this.#random = forkRandom(world.runtime.random, `client ${number}`);
-    this.#machineClock = new MachineClock(world.clock, (act) => (this.isAsleep ? this.#hold(act) : act()));
+    this.#host = sim.cluster.client(number);
+    this.#random = forkRandom(sim.runtime.random, `client ${number}`);
+    this.#machineClock = new MachineClock(sim.clock, (act) => (this.isAsleep ? this.#hold(act) : act()));
     this.#machineClock.change(rate, 0);
     [this.clock, this.clerk] = this.#begin();
   }
@@ -41,15 +41,15 @@ export class ClientProcess {
     this.ended = new Promise((resolve) => {
       this.#end = resolve;
     });
-    this.life++;
+    this.boot++;
     const clock = this.#machineClock.beginLife();
-    const runtime = { clock, random: forkRandom(this.#random, `life ${this.life}`), ...this.#wallClock };
-    const { cluster, program } = this.#world;
+    const runtime = { clock, random: forkRandom(this.#random, `life ${this.boot}`), ...this.#wallClock };
+    const { cluster, program } = this.#sim;
     const ends = (): Clerk => makeClerk(cluster.clientEnds(this.#number), { runtime });
     return [clock, program?.makeClerks(this.#host, runtime).make() ?? ends()];
   }
 
-  /** The process is killed, and another one takes its place. Nothing that the old one had under way goes on. */
+  /** The process is killed, and another one takes its place. Nothing that the old one had in flight goes on. */
   die(): void {
     this.#host.crash();
     this.#wake();
@@ -62,16 +62,16 @@ export class ClientProcess {
     if (this.isAsleep) return;
     this.isAsleep = true;
     this.#host.gate = this.#hold;
-    const { life } = this;
-    this.#world.clock.setTimeout(() => {
-      if (this.life !== life) return;
+    const { boot } = this;
+    this.#sim.clock.setTimeout(() => {
+      if (this.boot !== boot) return;
       const waiting = this.#wake();
-      for (const act of waiting) this.#world.clock.setTimeout(() => void (this.life === life && act()), 0);
+      for (const act of waiting) this.#sim.clock.setTimeout(() => void (this.boot === boot && act()), 0);
     }, ms);
   }
 
   #wake(): readonly (() => void)[] {
-    if (this.isAsleep) this.wokeAtMs = this.#world.clock.now();
+    if (this.isAsleep) this.wokeAtMs = this.#sim.clock.now();
     this.isAsleep = false;
     this.#host.gate = null;
     return this.#waiting.splice(0);
@@ -79,7 +79,7 @@ export class ClientProcess {
 
   /** No server hears it, and it hears none. */
   cutOff(ms: number): void {
-    const { clock, cluster } = this.#world;
+    const { clock, cluster } = this.#sim;
     const links = cluster.machines.flatMap(({ number }) => cluster.clientLinks(this.#number, number));
     for (const link of links) link.cut();
     clock.setTimeout(() => {

@@ -6,10 +6,10 @@ import type { Invariant } from "../invariant-list.js";
 import type { Transfers } from "../cluster/transfers.js";
 import type { ReferenceModel } from "../invariants/reference-model.js";
 
-/** What workers and watchers share: the truth that they are judged by, and whom to tell what they find. */
+/** The state that workers and watchers share: the reference model to check against, and the callbacks for violations. */
 export interface WorkloadContext {
   readonly clock: Clock;
-  readonly truth: ReferenceModel;
+  readonly model: ReferenceModel;
   readonly transfers: Transfers;
   /** Resolves when nobody pauses any more. */
   readonly hurried: Promise<void>;

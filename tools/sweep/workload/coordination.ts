@@ -22,54 +22,54 @@ const LOOK_MS = 20;
 /** The clients that hold locks, watch, and write several keys as one; and what they must have seen. */
 export class Coordination implements WorkloadContext {
   readonly clock: Clock;
-  readonly truth: ReferenceModel;
+  readonly model: ReferenceModel;
   readonly transfers = new Transfers();
   readonly hurried: Promise<void>;
-  readonly #world: SimulatedCluster;
+  readonly #sim: SimulatedCluster;
   readonly #resources = new Map<string, Resource>();
   readonly #workers: readonly Worker[];
   readonly #watchers: readonly Watching[];
   readonly #loads: ScaleLoad[] = [];
   #isCalm = false;
 
-  constructor(world: SimulatedCluster, hurried: Promise<void>) {
-    const { clients, expiryLoad, jobLoad, queueLoad, watchLoad, workers = [], watchers = [] } = world.plan;
-    this.#world = world;
-    this.clock = world.clock;
-    this.truth = new ReferenceModel(world.plan, this.fail);
-    world.hub.add(this.truth);
+  constructor(sim: SimulatedCluster, hurried: Promise<void>) {
+    const { clients, expiryLoad, jobLoad, queueLoad, watchLoad, workers = [], watchers = [] } = sim.plan;
+    this.#sim = sim;
+    this.clock = sim.clock;
+    this.model = new ReferenceModel(sim.plan, this.fail);
+    sim.hub.add(this.model);
     this.hurried = hurried.then(() => void (this.#isCalm = true));
     // Those of the load come first, and the one that reads every key in the end.
     let host = clients.length + 1;
-    this.#workers = workers.map((plan, i) => new Worker(this, i, plan, new ClientProcess(world, host++, plan.rate)));
-    const process = (): ClientProcess => new ClientProcess(world, host++, 1);
+    this.#workers = workers.map((plan, i) => new Worker(this, i, plan, new ClientProcess(sim, host++, plan.rate)));
+    const process = (): ClientProcess => new ClientProcess(sim, host++, 1);
     this.#watchers = watchers.map((plan, i) => new Watching(this, `watcher ${i}`, plan, process()));
-    if (expiryLoad) this.#loads.push(new ExpiryLoad(this, world, expiryLoad, process()));
+    if (expiryLoad) this.#loads.push(new ExpiryLoad(this, sim, expiryLoad, process()));
     if (queueLoad) this.#loads.push(new QueueLoad(this, queueLoad, Array.from({ length: queueLoad.clerks }, process)));
     if (watchLoad) this.#loads.push(new WatchLoad(this, watchLoad, process(), process()));
-    if (jobLoad) this.#loads.push(new JobLoad(this, jobLoad, (wall) => new ClientProcess(world, host++, 1, wall)));
+    if (jobLoad) this.#loads.push(new JobLoad(this, jobLoad, (wall) => new ClientProcess(sim, host++, 1, wall)));
   }
 
-  readonly fail = (rule: Invariant, message: string): void => this.#world.fail(rule, message);
+  readonly fail = (rule: Invariant, message: string): void => this.#sim.fail(rule, message);
   readonly isCalm = (): boolean => this.#isCalm;
 
   failBy(who: string, error: unknown): void {
-    this.#world.failBy(who, error);
+    this.#sim.failBy(who, error);
   }
 
   mark(mark: Mark): void {
-    this.#world.hub.emit("reached", { mark });
+    this.#sim.hub.emit("reached", { mark });
   }
 
   resource(name: string, places: number): Resource {
     let resource = this.#resources.get(name);
     if (resource === undefined) {
-      this.#resources.set(name, (resource = new Resource(name, places, this.truth, this.fail)));
+      this.#resources.set(name, (resource = new Resource(name, places, this.model, this.fail)));
     }
     return resource;
   }
 
-  /** Resolves when all workers have done their errands. Watchers go on until `finish`. */
+  /** Resolves when all workers have finished their tasks. Watchers continue until `finish`. */
   async run(): Promise<void> {
     for (const watcher of this.#watchers) void watcher.run();
     await Promise.all([...this.#workers, ...this.#loads].map((one) => one.run()));
@@ -78,7 +78,7 @@ export class Coordination implements WorkloadContext {
   /** What is still to come; null: nothing. */
   get missing(): string | null {
     for (const { missing } of this.#loads) if (missing !== null) return missing;
-    const passing = [...this.truth.store.items.values()].find(({ lease }) => lease !== 0);
+    const passing = [...this.model.store.items.values()].find(({ lease }) => lease !== 0);
     if (passing !== undefined) return `${passing.key} has a time to live, and is still there`;
     return this.#watchers.map(({ missing }) => missing).find((missing) => missing !== null) ?? null;
   }
@@ -88,12 +88,12 @@ export class Coordination implements WorkloadContext {
     for (const load of this.#loads) await load.finish?.();
     while (this.missing !== null) await this.clock.sleep(LOOK_MS);
     for (const one of [...this.#watchers, ...this.#loads]) one.stop?.();
-    const problem = this.transfers.check(this.truth.store);
+    const problem = this.transfers.check(this.model.store);
     if (problem !== null) this.fail("transactions", problem);
   }
 
   checkList(prefix: string, found: { before: number; revision: number; entries: readonly Entry[] }): void {
-    const { store } = this.truth;
+    const { store } = this.model;
     const { before, revision, entries } = found;
     if (revision < before || revision > store.revision) {
       return this.fail("lists", `a list shows revision ${revision}, asked for after ${before} of ${store.revision}`);
@@ -107,8 +107,8 @@ export class Coordination implements WorkloadContext {
   }
 
   checkCompacted(who: string, from: number, oldest: number): void {
-    const { store } = this.truth;
-    const { historyBytes = 0 } = this.#world.plan.kv;
+    const { store } = this.model;
+    const { historyBytes = 0 } = this.#sim.plan.kv;
     const said = `${who} asks for revision ${from}, and is told that the oldest is ${oldest}`;
     if (oldest <= from || oldest > store.revision + 1) return this.fail("watchOldest", said);
     const bytes = bytesSince(store, oldest - 1);

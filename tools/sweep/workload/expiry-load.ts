@@ -1,4 +1,4 @@
-// Puts bursts of keys with equal TTLs, and checks how they expire. Truth already checks that no key expires early.
+// Puts bursts of keys with equal TTLs, and checks how they expire. The reference model checks that no key expires early.
 //
 // Under faults nothing bounds how late a key may expire. So the restarts that must not prolong a TTL take place after healing,
 // when the time for which each leader serves is known.
@@ -29,7 +29,7 @@ interface Term {
 
 export class ExpiryLoad implements ScaleLoad, ClusterObserver {
   readonly #all: WorkloadContext;
-  readonly #world: SimulatedCluster;
+  readonly #sim: SimulatedCluster;
   readonly #plan: ExpiryPlan;
   readonly #process: ClientProcess;
   /** Names the deadline of each lease. Leases that one entry grants with the same TTL fall due together. */
@@ -39,12 +39,12 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
   #lastRevision = 0;
   #openBursts = 0;
 
-  constructor(all: WorkloadContext, world: SimulatedCluster, plan: ExpiryPlan, process: ClientProcess) {
+  constructor(all: WorkloadContext, sim: SimulatedCluster, plan: ExpiryPlan, process: ClientProcess) {
     this.#all = all;
-    this.#world = world;
+    this.#sim = sim;
     this.#plan = plan;
     this.#process = process;
-    world.hub.add(this);
+    sim.hub.add(this);
   }
 
   get missing(): string | null {
@@ -86,8 +86,8 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
 
   /** Returns the leader if it serves for all of the next `ms`, at a cluster version that continues TTLs. */
   async #servingLeader(ms: number): Promise<KvMachine | null> {
-    const { clock, cluster, plan } = this.#world;
-    const leader = this.#world.leader();
+    const { clock, cluster, plan } = this.#sim;
+    const leader = this.#sim.leader();
     const term = leader?.kv?.raft.getState().term;
     const isHealed = leader !== null && plan.core.servers.some((server) => cluster.machine(server) === leader);
     const isServing = (): boolean => {
@@ -103,15 +103,15 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
 
   /** Returns the shortest TTL of this load's remaining keys, or Infinity if all have expired. */
   #shortestTtlMs(): number {
-    const leases = [...this.#all.truth.store.leases].filter(([id]) => this.#deadlines.has(id));
+    const leases = [...this.#all.model.store.leases].filter(([id]) => this.#deadlines.has(id));
     return Math.min(...leases.map(([, { ttlMs }]) => ttlMs));
   }
 
-  /** Truth has seen the entry already. */
+  /** Called after the reference model has applied the entry. */
   applied({ index, entry }: ClusterEventOf<"applied">): void {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
-    const { leases, revision, revisions } = this.#all.truth.store;
+    const { leases, revision, revisions } = this.#all.model.store;
     for (const { after } of revisions.slice(this.#lastRevision)) {
       for (const [key, item] of after) {
         if (item === null || !key.startsWith(EXPIRING)) continue;
@@ -125,7 +125,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
 
   #checkBatch(index: number, termNumber: number, ids: readonly number[]): void {
     const fail = (message: string): void => this.#all.fail("expiryEntries", `entry ${index} ${message}`);
-    const { kv, nodes } = this.#world.plan;
+    const { kv, nodes } = this.#sim.plan;
     const maxBytes = (nodes === true ? undefined : kv.maxReplyBytes) ?? Infinity;
     if (ids.length * ID_BYTES > maxBytes) fail(`expires ${ids.length} leases, which exceed ${maxBytes} bytes`);
     const own = ids.filter((id) => this.#deadlines.has(id));

@@ -14,7 +14,7 @@ import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 
 /** What the clients of a run have seen: the history that decides in the end. */
 export class Load {
-  readonly world: SimulatedCluster;
+  readonly sim: SimulatedCluster;
   readonly history: HistoryRecorder;
   readonly clients: readonly Client[];
   readonly values: Values;
@@ -34,25 +34,25 @@ export class Load {
   /** Operations that were invoked and have not ended, for reports. */
   readonly open = new Map<number, Open>();
 
-  constructor(world: SimulatedCluster) {
-    this.world = world;
+  constructor(sim: SimulatedCluster) {
+    this.sim = sim;
     this.hurried = new Promise((resolve) => {
       this.hurry = resolve;
     });
-    this.history = new HistoryRecorder(world.clock);
-    this.values = new Values(world.plan.clients);
-    world.hub.add({
+    this.history = new HistoryRecorder(sim.clock);
+    this.values = new Values(sim.plan.clients);
+    sim.hub.add({
       applied: ({ entry, index }) => {
         if (entry[0] !== EntryKind.open || index <= this.#lastOpened) return;
         this.#lastOpened = index;
         this.#opened++;
       },
     });
-    if (world.plan.hasRevisions === true && hasCoordination(world.plan)) {
+    if (sim.plan.hasRevisions === true && hasCoordination(sim.plan)) {
       for (const prefix of OTHERS) this.history.invoke(this.nextProcess(), "others", prefix);
     }
-    this.clients = world.plan.clients.map((plan, number) => new Client(this, number, plan));
-    world.interventions.onOperation = (client, operation) => {
+    this.clients = sim.plan.clients.map((plan, number) => new Client(this, number, plan));
+    sim.interventions.onOperation = (client, operation) => {
       this.#keysByHand.add(operation.key);
       this.byHand.push((this.clients[client] as Client).operate(operation));
     };
@@ -70,18 +70,18 @@ export class Load {
 
   /** A client of its own that reads every key once. */
   async readAll(): Promise<void> {
-    const planned = this.world.plan.clients.flatMap(({ operations }) => operations.flatMap(keysOf));
+    const planned = this.sim.plan.clients.flatMap(({ operations }) => operations.flatMap(keysOf));
     const keys = new Set([...planned, ...this.#keysByHand]);
     const operations = [...keys].map((key): Operation => ({ key, ...READ }));
     await new Client(this, this.clients.length, { operations }).run();
   }
 
-  /** Whether so many sessions were opened that some had to go. */
+  /** Whether enough sessions were opened to force an eviction. */
   get wasFull(): boolean {
-    return this.#opened > this.world.plan.kv.maxSessions;
+    return this.#opened > this.sim.plan.kv.maxSessions;
   }
 
-  /** The run is over, however it ended: of what is still under way the history says what it may have done. */
+  /** Ends the run. For each operation in flight, the history records what it may have done. */
   end(): readonly HistoryEvent[] {
     for (const { token, steps = [] } of this.open.values()) if (token.f === "txn") this.history.info(token, steps);
     this.open.clear();
@@ -144,20 +144,20 @@ class Client {
   #pipelined: Promise<void>[] = [];
 
   constructor(load: Load, number: number, plan: ClientPlan) {
-    const { world } = load;
+    const { sim } = load;
     this.#load = load;
     this.#number = number;
     this.#plan = plan;
-    this.#host = world.cluster.client(number);
-    this.#random = forkRandom(world.runtime.random, `client ${number}`);
-    this.#machineClock = new MachineClock(world.clock, (act) => act());
+    this.#host = sim.cluster.client(number);
+    this.#random = forkRandom(sim.runtime.random, `client ${number}`);
+    this.#machineClock = new MachineClock(sim.clock, (act) => act());
     this.#process = load.nextProcess();
     this.#clock = this.#machineClock.beginLife();
     this.#makeClerks();
   }
 
   #makeClerks(): void {
-    const { cluster, program } = this.#load.world;
+    const { cluster, program } = this.#load.sim;
     const runtime = { clock: this.#clock, random: forkRandom(this.#random, "clerk") };
     const sharing = (): ClerkMaker => new Clerks(cluster.clientEnds(this.#number), { runtime });
     this.#maker = program?.makeClerks(this.#host, runtime) ?? sharing();
@@ -170,7 +170,7 @@ class Client {
 
   async run(): Promise<void> {
     const load = this.#load;
-    const { clock } = load.world;
+    const { clock } = load.sim;
     const { operations, untilMs = Infinity } = this.#plan;
     for (const operation of operations) {
       if (operation.thinkMs > 0) await Promise.race([load.hurried, clock.sleep(operation.thinkMs)]);
@@ -190,7 +190,7 @@ class Client {
     await Promise.all(this.#pipelined);
   }
 
-  /** This client is gone; what it still had under way may happen or not. Another takes its place. */
+  /** This client is gone; what it still had in flight may happen or not. Another takes its place. */
   #renew(): void {
     this.#host.crash();
     this.#clock = this.#machineClock.beginLife();
@@ -206,7 +206,7 @@ class Client {
     for (const clerk of this.#clerks) {
       await clerk.close();
       const error = await clerk.put("", "").catch((reason: { code?: string }) => reason);
-      if (error?.code !== "CLOSED") this.#load.world.fail("errorFate", `a closed client answers ${String(error)}`);
+      if (error?.code !== "CLOSED") this.#load.sim.fail("errorFate", `a closed client answers ${String(error)}`);
     }
     await this.#maker.close();
     this.#makeClerks();
@@ -220,13 +220,13 @@ class Client {
     const version = this.#versions.get(key) ?? 0;
     const f = HISTORY_NAMES[operation.kind];
     const token = load.history.invoke(process, f, f === "txn" ? "" : key, inputOf(operation, version));
-    const atMs = load.world.clock.now();
+    const atMs = load.sim.clock.now();
     const open: Open = {
       ...{ id: ++load.operations, client: this.#number, process, token, operation, atMs, isEnded: false },
     };
     load.open.set(open.id, open);
     this.#opens.push(open);
-    load.world.hub.emit("invoked", { id: open.id, client: this.#number, process, operation });
+    load.sim.hub.emit("invoked", { id: open.id, client: this.#number, process, operation });
     const clock = this.#clock;
     try {
       const result = await this.#call(open, version, clock);
@@ -242,7 +242,7 @@ class Client {
     const clerk = this.#clerkOf(operation);
     const limits = timeoutMs === 0 ? undefined : byAbort ? { signal: abortAfter(clock, timeoutMs) } : { timeoutMs };
     const onRevision = (revision: number): void => void (open.revision = revision);
-    const options = this.#load.world.plan.hasRevisions === true ? { ...limits, onRevision } : limits;
+    const options = this.#load.sim.plan.hasRevisions === true ? { ...limits, onRevision } : limits;
     switch (kind) {
       case "get":
         // No client writes an empty text: "" means that there is no such key.
@@ -300,25 +300,25 @@ class Client {
 
   /** What the history gets of a value: its texts without their padding. */
   #check(key: string, value: string): string {
-    const { values, world } = this.#load;
+    const { values, sim } = this.#load;
     if (this.#load.isByHand(key)) return values.plain(value, () => {});
     return values.read(value, (rule, message) => {
-      world.fail(rule, `client ${this.#number} reads ${key} = ${message}`);
+      sim.fail(rule, `client ${this.#number} reads ${key} = ${message}`);
     });
   }
 
   #onError(open: Open, error: unknown): void {
-    const { world, wasFull } = this.#load;
-    if (world.plan.kv.limits !== undefined && isRefusal(error)) {
-      if (error.maybeApplied) world.fail("errorFate", `client ${this.#number}: a refused write may have happened`);
+    const { sim, wasFull } = this.#load;
+    if (sim.plan.kv.limits !== undefined && isRefusal(error)) {
+      if (error.maybeApplied) sim.fail("errorFate", `client ${this.#number}: a refused write may have happened`);
       return this.#end(open, "fail");
     }
     const isLimit = error instanceof TimeoutError || error instanceof AbortError;
-    if (!isLimit && !(error instanceof SessionExpiredError)) return world.failBy(`client ${this.#number}`, error);
-    const problem = isLimit ? limitProblem(open.operation, world.clock.now() - open.atMs, error.maybeApplied) : null;
-    if (problem !== null) world.fail("errorFate", `client ${this.#number}: ${problem}`);
+    if (!isLimit && !(error instanceof SessionExpiredError)) return sim.failBy(`client ${this.#number}`, error);
+    const problem = isLimit ? limitProblem(open.operation, sim.clock.now() - open.atMs, error.maybeApplied) : null;
+    if (problem !== null) sim.fail("errorFate", `client ${this.#number}: ${problem}`);
     const rule = brokenByExpiry(error, wasFull);
-    if (rule !== null) world.fail(rule, `client ${this.#number}: no more than maxSessions were ever opened`);
+    if (rule !== null) sim.fail(rule, `client ${this.#number}: no more than maxSessions were ever opened`);
     this.#end(open, error.maybeApplied ? "info" : "fail");
   }
 
@@ -333,7 +333,7 @@ class Client {
       else load.history.info(open.token, open.token.f === "txn" ? (open.steps ?? []) : undefined);
     }
     const end = load.history.events.at(-1)!;
-    load.world.hub.emit("returned", { id: open.id, client: this.#number, process: open.process, end });
+    load.sim.hub.emit("returned", { id: open.id, client: this.#number, process: open.process, end });
   }
 }
 
@@ -362,8 +362,8 @@ export function limitProblem(operation: Operation, tookMs: number, maybeApplied:
   const { kind, timeoutMs } = operation;
   const isRead = kind === "get" || kind === "read" || kind === "list";
   if (timeoutMs > 0 && Math.abs(tookMs - timeoutMs) < 1 && !(isRead && maybeApplied)) return null;
-  const fate = maybeApplied ? "may have happened" : "has not happened";
-  return `${kind} with a limit of ${timeoutMs} ms ended after ${tookMs} ms; it ${fate}`;
+  const outcome = maybeApplied ? "may have happened" : "has not happened";
+  return `${kind} with a timeout of ${timeoutMs} ms ended after ${tookMs} ms; it ${outcome}`;
 }
 
 function abortAfter(clock: Clock, ms: number): AbortSignal {

@@ -6,7 +6,7 @@ import type { Invariant } from "../invariant-list.js";
 interface Holder {
   readonly lock: Lock;
   readonly process: ClientProcess;
-  readonly life: number;
+  readonly boot: number;
   /** Since when what happened to clocks may matter. */
   readonly sinceMs: number;
 }
@@ -18,20 +18,20 @@ interface Holder {
 export class Resource {
   readonly #prefix: string;
   readonly #places: number;
-  readonly #truth: ReferenceModel;
+  readonly #model: ReferenceModel;
   readonly #fail: (rule: Invariant, message: string) => void;
   readonly #tokens = new Set<number>();
   #highest = 0;
   #holders: Holder[] = [];
 
-  constructor(name: string, places: number, truth: ReferenceModel, fail: (rule: Invariant, message: string) => void) {
+  constructor(name: string, places: number, model: ReferenceModel, fail: (rule: Invariant, message: string) => void) {
     this.#prefix = `locks/${name}/`;
     this.#places = places;
-    this.#truth = truth;
+    this.#model = model;
     this.#fail = fail;
   }
 
-  /** Somebody was told that it holds the lock. `sinceMs`: earlier by the time of its lease, which was kept up after that. */
+  /** Records that a client acquired the lock. `sinceMs` is one lease TTL earlier; the lease was renewed after that time. */
   enter(lock: Lock, process: ClientProcess, sinceMs: number): void {
     const { token } = lock;
     if (this.#tokens.has(token)) this.#fail("lockTokens", `${this.#prefix} gives token ${token} out again`);
@@ -42,17 +42,17 @@ export class Resource {
     const others = this.#holders.filter((holder) => !this.#isExcused(holder));
     if (others.length >= this.#places) {
       const tokens = others.map((holder) => holder.lock.token).join(", ");
-      this.#fail("lockHolders", `${this.#prefix} is given to ${token}, and nobody has told ${tokens}`);
+      this.#fail("lockHolders", `${this.#prefix} is given to ${token}, but its loss was not reported to ${tokens}`);
     }
-    this.#holders.push({ lock, process, life: process.life, sinceMs });
+    this.#holders.push({ lock, process, boot: process.boot, sinceMs });
   }
 
   /** First come, first served: fewer than there are places may stand before the one who gets in. */
   #checkTurn(token: number): void {
-    const { items, revisions } = this.#truth.store;
+    const { items, revisions } = this.#model.store;
     const key = [...(revisions[token - 1]?.after.values() ?? [])].find((item) => item?.created === token)?.key;
     if (key?.startsWith(this.#prefix) !== true) {
-      return this.#fail("lockTokens", `${this.#prefix} gives out token ${token}, which nobody stood in line for`);
+      return this.#fail("lockTokens", `${this.#prefix} gives out token ${token}, which no waiter had queued for`);
     }
     const before = [...items.values()].filter((item) => item.key.startsWith(this.#prefix) && item.created < token);
     if (before.length < this.#places) return;
@@ -73,7 +73,7 @@ export class Resource {
     if (!lock.signal.aborted && holder !== undefined && !this.#isExcused(holder)) {
       this.#fail(
         "lockHolders",
-        `${this.#prefix} ${token} is refused, for ${this.#highest} came, and nobody has told it`,
+        `${this.#prefix} ${token} is fenced off by token ${this.#highest}, but its holder was not notified`,
       );
     }
     return false;
@@ -84,7 +84,7 @@ export class Resource {
   }
 
   #isExcused({ process, sinceMs }: Holder): boolean {
-    return mayNotKnow(process, this.#truth, sinceMs);
+    return mayNotKnow(process, this.#model, sinceMs);
   }
 }
 
@@ -92,8 +92,8 @@ export class Resource {
  * Whether a lease that was given after `sinceMs` may have ended before its owner could know: who sleeps or has just woken hears
  * nothing, and no lease allows for a leader's clock that runs too fast.
  */
-export function mayNotKnow(process: ClientProcess, truth: ReferenceModel, sinceMs: number): boolean {
-  return process.isAsleep || process.wokeAtMs >= sinceMs || truth.wasFastSince(sinceMs);
+export function mayNotKnow(process: ClientProcess, model: ReferenceModel, sinceMs: number): boolean {
+  return process.isAsleep || process.wokeAtMs >= sinceMs || model.wasFastSince(sinceMs);
 }
 
-const isHolding = ({ lock, process, life }: Holder): boolean => process.life === life && !lock.signal.aborted;
+const isHolding = ({ lock, process, boot }: Holder): boolean => process.boot === boot && !lock.signal.aborted;

@@ -54,7 +54,7 @@ export class Watching {
   /** Ends it as soon as it has heard all that has happened. Returns what it has not heard of; null once it has. */
   get missing(): string | null {
     const { prefix } = this.#plan;
-    const next = this.#told < 0 ? undefined : this.#all.truth.store.next(prefix, this.#told);
+    const next = this.#told < 0 ? undefined : this.#all.model.store.next(prefix, this.#told);
     return next === undefined ? null : `${this.#name} of "${prefix}" waits for revision ${next.revision}`;
   }
 
@@ -66,17 +66,17 @@ export class Watching {
 
   async #watch(): Promise<void> {
     const { prefix, hearsProgress, paceMs } = this.#plan;
-    const { clerk, clock, life } = this.#process;
+    const { clerk, clock, boot } = this.#process;
     this.#over = new AbortController();
     const { signal } = this.#over;
     const from = this.#told + 1;
-    if (from === 0) this.#begunAt = this.#all.truth.store.revision;
+    if (from === 0) this.#begunAt = this.#all.model.store.revision;
     else if (from > 1) this.#all.mark("watchResumed");
     const options = { signal, ...(from > 0 && { from }), ...(hearsProgress && { progress: true }) };
     try {
       const iterator = (this.#iterator = clerk.watch(prefix, options)[Symbol.asyncIterator]());
       for await (const item of { [Symbol.asyncIterator]: () => iterator }) {
-        if (this.#process.life !== life) return;
+        if (this.#process.boot !== boot) return;
         this.#check(item);
         if (paceMs > 0 && !this.#all.isCalm()) await this.#pause(clock, paceMs);
       }
@@ -98,7 +98,7 @@ export class Watching {
   }
 
   #check({ revision, changes }: Changes): void {
-    const { store } = this.#all.truth;
+    const { store } = this.#all.model;
     const { prefix } = this.#plan;
     const fail = (message: string): void =>
       this.#all.fail(

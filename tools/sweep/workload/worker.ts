@@ -29,56 +29,56 @@ export class Worker {
 
   async run(): Promise<void> {
     const { clock, hurried } = this.#all;
-    for (const errand of this.#plan.errands) {
-      if (errand.thinkMs > 0) await Promise.race([hurried, clock.sleep(errand.thinkMs)]);
-      this.#befall(errand);
+    for (const task of this.#plan.errands) {
+      if (task.thinkMs > 0) await Promise.race([hurried, clock.sleep(task.thinkMs)]);
+      this.#befall(task);
       const { ended } = this.#process;
-      const done = this.#carryOut(errand).catch((error: unknown) => {
-        if (!isLimit(error, errand)) this.#all.failBy(`worker ${this.#number}, ${errand.kind}`, error);
+      const done = this.#carryOut(task).catch((error: unknown) => {
+        if (!isLimit(error, task)) this.#all.failBy(`worker ${this.#number}, ${task.kind}`, error);
       });
-      // What a dead process had under way never ends.
+      // The operations in flight of a dead process never complete.
       await Promise.race([done, ended]);
     }
   }
 
-  #befall({ trouble }: Task): void {
+  #befall({ trouble: clientFault }: Task): void {
     const { clock, isCalm } = this.#all;
-    if (trouble === undefined || isCalm()) return;
+    if (clientFault === undefined || isCalm()) return;
     const process = this.#process;
-    const { life } = process;
+    const { boot } = process;
     clock.setTimeout(() => {
-      if (process.life !== life || isCalm()) return;
-      if (trouble.kind === "dies") process.die();
-      else if (trouble.kind === "sleeps") process.sleep(trouble.forMs);
-      else process.cutOff(trouble.forMs);
-    }, trouble.afterMs);
+      if (process.boot !== boot || isCalm()) return;
+      if (clientFault.kind === "dies") process.die();
+      else if (clientFault.kind === "sleeps") process.sleep(clientFault.forMs);
+      else process.cutOff(clientFault.forMs);
+    }, clientFault.afterMs);
   }
 
-  #carryOut(errand: Task): Promise<void> {
-    switch (errand.kind) {
+  #carryOut(task: Task): Promise<void> {
+    switch (task.kind) {
       case "lock":
-        return this.#lock(errand);
+        return this.#lock(task);
       case "transfer":
-        return this.#transfer(errand);
+        return this.#transfer(task);
       case "list":
-        return this.#list(errand);
+        return this.#list(task);
       case "expire":
-        return this.#process.clerk.put(errand.key, `${this.#number}`, {
-          ...limitOf(errand),
-          ...(errand.ttlMs > 0 && { ttlMs: errand.ttlMs }),
+        return this.#process.clerk.put(task.key, `${this.#number}`, {
+          ...limitOf(task),
+          ...(task.ttlMs > 0 && { ttlMs: task.ttlMs }),
         });
       case "attach":
-        return this.#attach(errand);
+        return this.#attach(task);
     }
   }
 
   // ---- locks --------------------------------------------------------------------------------------------------------------
 
-  async #lock(errand: Of<"lock">): Promise<void> {
-    const { name, places, ttlMs, holdMs, isPatient } = errand;
+  async #lock(task: Of<"lock">): Promise<void> {
+    const { name, places, ttlMs, holdMs, isPatient: shouldWait } = task;
     const { clerk, clock } = this.#process;
-    const options = { ...limitOf(errand), ttlMs };
-    const lock = isPatient
+    const options = { ...limitOf(task), ttlMs };
+    const lock = shouldWait
       ? await (places > 1 ? clerk.semaphore(name, places, options) : clerk.lock(name, options))
       : await clerk.tryLock(name, options);
     if (lock === null) return this.#all.mark("lockTaken");
@@ -98,24 +98,24 @@ export class Worker {
   }
 
   /** Puts keys with a lease. They must exist until the lease says that it may end. */
-  async #attach(errand: Of<"attach">): Promise<void> {
-    const { keys, ttlMs, holdMs } = errand;
-    const { truth } = this.#all;
+  async #attach(task: Of<"attach">): Promise<void> {
+    const { keys, ttlMs, holdMs } = task;
+    const { model } = this.#all;
     const { clerk, clock } = this.#process;
-    const lease = await clerk.lease({ ...limitOf(errand), ttlMs });
+    const lease = await clerk.lease({ ...limitOf(task), ttlMs });
     const sinceMs = this.#all.clock.now() - ttlMs;
     const check = (missing: string | undefined): void => {
-      if (missing === undefined || lease.signal.aborted || mayNotKnow(this.#process, truth, sinceMs)) return;
-      this.#all.fail("leaseTime", `${missing} has gone, and worker ${this.#number} was not told`);
+      if (missing === undefined || lease.signal.aborted || mayNotKnow(this.#process, model, sinceMs)) return;
+      this.#all.fail("leaseTime", `${missing} was deleted, but worker ${this.#number} was not notified`);
     };
     try {
       for (const key of keys) {
-        await clerk.put(key, `${this.#number}`, { ...limitOf(errand), lease });
-        check(truth.store.items.has(key) ? undefined : key);
+        await clerk.put(key, `${this.#number}`, { ...limitOf(task), lease });
+        check(model.store.items.has(key) ? undefined : key);
       }
       for (let i = 0; i < 3 && !lease.signal.aborted; i++) {
         await clock.sleep(holdMs / 2);
-        check(keys.find((key) => !truth.store.items.has(key)));
+        check(keys.find((key) => !model.store.items.has(key)));
       }
     } catch (error) {
       if (!(error instanceof LeaseEndedError)) throw error;
@@ -127,7 +127,7 @@ export class Worker {
 
   // ---- several keys -------------------------------------------------------------------------------------------------------
 
-  async #transfer(errand: Of<"transfer">): Promise<void> {
+  async #transfer(task: Of<"transfer">): Promise<void> {
     const { clerk } = this.#process;
     const key = `${TRANSFERS}${this.#number}`;
     const transfer = this.#all.transfers.begin(key);
@@ -141,37 +141,37 @@ export class Worker {
         return entry === null ? first : Number(entry.value);
       };
       const counter = await read(COUNTER, 0);
-      const [from, to] = [await read(errand.from, FIRST_BALANCE), await read(errand.to, FIRST_BALANCE)];
-      if (errand.from !== errand.to) {
-        tx.put(errand.from, String(from - 1));
-        tx.put(errand.to, String(to + 1));
+      const [from, to] = [await read(task.from, FIRST_BALANCE), await read(task.to, FIRST_BALANCE)];
+      if (task.from !== task.to) {
+        tx.put(task.from, String(from - 1));
+        tx.put(task.to, String(to + 1));
       }
       tx.put(COUNTER, String(counter + 1));
       tx.put(key, transfer.id);
     };
     try {
-      await clerk.transaction(body, limitOf(errand));
-      transfer.fate = "done";
+      await clerk.transaction(body, limitOf(task));
+      transfer.outcome = "done";
     } catch (error) {
-      transfer.fate = (error as { maybeApplied?: boolean }).maybeApplied === false ? "not done" : "open";
+      transfer.outcome = (error as { maybeApplied?: boolean }).maybeApplied === false ? "not done" : "open";
       throw error;
     }
   }
 
   /** By pages, which must all show the same revision. */
-  async #list(errand: Of<"list">): Promise<void> {
-    const { prefix, limit } = errand;
+  async #list(task: Of<"list">): Promise<void> {
+    const { prefix, limit } = task;
     const { clerk } = this.#process;
-    const { store } = this.#all.truth;
+    const { store } = this.#all.model;
     const before = store.revision;
     const entries: Entry[] = [];
-    let page = await clerk.list(prefix, { ...limitOf(errand), limit });
+    let page = await clerk.list(prefix, { ...limitOf(task), limit });
     const { revision } = page;
     entries.push(...page.entries);
     while (page.more) {
       const after = (entries.at(-1) as Entry).key;
       try {
-        page = await clerk.list(prefix, { ...limitOf(errand), limit, after, at: revision });
+        page = await clerk.list(prefix, { ...limitOf(task), limit, after, at: revision });
       } catch (error) {
         if (!(error instanceof CompactedError)) throw error;
         return this.#all.checkCompacted(`worker ${this.#number}`, revision + 1, error.oldest);

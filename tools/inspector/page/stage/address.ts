@@ -21,11 +21,11 @@ const unpack = (text: string): unknown =>
 /** `#engine=raft&servers=5&seed=1&ms=3200&do=...`; empty where the source is in no address. */
 export function addressOf({ interventions, ms, source }: Scene): string {
   if (source.type === "plan") return "";
-  const { type, ...world } = source;
+  const { type, ...scenario } = source;
   const parts = new URLSearchParams(
     type === "lesson"
       ? { lesson: source.name }
-      : Object.entries(world).map(([name, value]) => [name, String(value)] as [string, string]),
+      : Object.entries(scenario).map(([name, value]) => [name, String(value)] as [string, string]),
   );
   if (ms !== null) parts.set("ms", String(Math.round(ms * 10) / 10));
   if (interventions.length > 0) parts.set("do", pack(interventions.map(({ action, seq }) => [seq, action])));

@@ -4,7 +4,7 @@ import { byId } from "../dom.js";
 type Ask = Extract<Action, { type: "operation" }>;
 
 /**
- * Listens to the form with which a person asks the cluster for something. `clients`: how many the world has; the last one
+ * Listens to the form with which a person asks the cluster for something. `clients`: how many the simulation has; the last one
  * is this person.
  */
 export function listenToAsks(ask: (ask: Ask) => void, clients: () => number): void {

@@ -8,7 +8,7 @@ import type { Moment } from "./recording.js";
 
 /** A lost message comes half of the way, in the time that others take for it. */
 const LOST_AFTER_MS = 20;
-/** Its cross stays for so long of the person's time. */
+/** How long a lost message's cross stays visible, in real time. */
 const CROSS_MS = 700;
 /** At high speeds there would be too many of them. */
 const MOST_CROSS_MS = 150;
@@ -16,7 +16,7 @@ const MOST_CROSS_MS = 150;
 /** So near to a server there are too many messages to read what they say. */
 const CROWDED = 0.17;
 
-/** The messages under way. */
+/** The messages in flight. */
 export class Dots {
   readonly group = svg("g", { class: "dots" });
   readonly #press: (message: Message, at: Element) => void;

@@ -18,7 +18,7 @@ export type Target =
 
 const CROWN = "M-20 0L-24 -20L-11 -10L0 -25L11 -10L24 -20L20 0Z";
 const LEADER = 3;
-/** An answer stays beside its client for so long. */
+/** How long a reply stays visible beside its client. */
 const ANSWER_MS = 500;
 
 interface ServerFigure {

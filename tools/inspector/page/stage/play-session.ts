@@ -2,14 +2,14 @@ import type { Action, Intervention } from "../../../sweep/index.js";
 import { planOf, type Source } from "./source.js";
 import { Recording } from "./recording.js";
 
-/** The first recording of an endless world is short, so that the picture is there at once. */
+/** The first recording of an endless simulation is short, so that the picture is there at once. */
 const FIRST_MS = 20_000;
-/** A longer one is made once so little is left of it, and for a person who watches at some speed so many seconds. */
+/** The recording is extended when this little of it is left, or the corresponding viewing time at the current speed. */
 const LEFT_MS = 5000;
 const LEFT_SECONDS = 10;
 
 /**
- * The world on the stage: a source, what people have done to it, and the recording of both. Whatever changes, the whole is
+ * The simulation on the stage: a source, what people have done to it, and the recording of both. Whatever changes, the whole is
  * run again from its beginning, which takes less than a second and is the same up to the change.
  */
 export class PlaySession {
@@ -29,7 +29,7 @@ export class PlaySession {
     this.#onTake = onTake;
   }
 
-  /** @throws InvalidArgumentError where that is no world that can be run */
+  /** @throws InvalidArgumentError if the source cannot be simulated */
   async open(source: Source, interventions: readonly Intervention[] = [], untilMs = 0): Promise<void> {
     planOf(source, FIRST_MS, interventions);
     this.source = source;
@@ -45,7 +45,7 @@ export class PlaySession {
     await this.#change([...before, ...actions.map((action) => ({ seq, action }))]);
   }
 
-  /** Changes the fate of a message that is under way at an event. */
+  /** Changes the outcome of a message that is in flight at an event. */
   async divert(event: number, sent: number, action: Action): Promise<void> {
     const seqs = this.take?.loaded.run.seq;
     const [now, seq] = [seqs?.[event] ?? 0, seqs?.[sent] ?? 0];
@@ -66,7 +66,7 @@ export class PlaySession {
     if (before !== undefined) await this.#record(before);
   }
 
-  /** Makes a world that goes on longer, in good time for who watches it at this speed. */
+  /** Extends an endless simulation before playback at this speed reaches its end. */
   async keepGoing(ms: number, speed: number): Promise<void> {
     const left = this.#lengthMs - ms;
     if (this.source.type !== "endless" || this.#isExtending) return;

@@ -4,7 +4,7 @@ export const SPEEDS = [0.02, 0.05, 0.1, 0.25, 1, 4] as const;
 const FIRST_SPEED = 2;
 /** A tab that was in the background does not jump ahead. */
 const LONGEST_FRAME_MS = 100;
-/** Who wants no motion sees one happening after the other, each for so long. */
+/** With reduced motion, the player shows one event after another, each for this long. */
 const STILL_MS = 2500;
 
 export function speedText(speed: number): string {

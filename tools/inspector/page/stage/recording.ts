@@ -6,7 +6,7 @@ import type { Loaded } from "../scene.js";
 import { storyOf, type StoryEvent } from "./story.js";
 import { Watch } from "./watch.js";
 
-/** The simulation lets the page draw whenever so much virtual time has passed. */
+/** The simulation yields to the page for rendering at this interval of virtual time. */
 const BREATH_MS = 1500;
 /** The checker gives up on a question that is as hard as this; no history of people at a page is. */
 const MOST_NODES = 200_000;
@@ -35,7 +35,7 @@ export class Recording {
   readonly outcome: Outcome;
   /** What is worth a sentence, in order of time. */
   readonly story: readonly StoryEvent[];
-  /** The longest time that a message was under way. */
+  /** The longest time that a message was in flight. */
   readonly longestMs: number;
   readonly #history: readonly HistoryEvent[];
   #judged = { events: -1, verdict: null as Verdict | null };

@@ -3,7 +3,7 @@ import { quietConditions } from "../../../../sim/index.js";
 import { checkPlan, type EngineName, type Intervention, type Operation, type Plan } from "../../../sweep/index.js";
 import { planOfLesson, type Lesson } from "../../lesson.js";
 
-/** A world that goes on for as long as people watch it. */
+/** A simulation that goes on for as long as people watch it. */
 export interface Endless {
   readonly type: "endless";
   readonly engine: EngineName;
@@ -11,7 +11,7 @@ export interface Endless {
   readonly seed: number;
 }
 
-/** What the stage shows: a world of its own, a lesson, or the plan of a run that was recorded elsewhere. */
+/** What the stage shows: a simulation of its own, a lesson, or the plan of a run that was recorded elsewhere. */
 export type Source =
   | Endless
   | { readonly type: "lesson"; readonly name: string; readonly lesson: Lesson }
@@ -27,7 +27,7 @@ const PAUSE_MS = [500, 1500] as const;
 const NEVER_MS = 1e8;
 
 /**
- * The protocol as the papers have it. Timeouts are short beside the time under way, so that an election fits into a few
+ * The protocol as the papers have it. Timeouts are short relative to the network latency, so that an election fits into a few
  * seconds when a message can be read.
  */
 const SETTINGS: Plan["raft"] = {
@@ -38,7 +38,7 @@ const SETTINGS: Plan["raft"] = {
   checkQuorum: false,
 };
 
-/** The plan that shows a source for so long. A longer one begins with the same events. */
+/** Returns the plan that runs a source for `forMs`. A longer plan starts with the same events. */
 export function planOf(source: Source, forMs: number, interventions: readonly Intervention[]): Plan {
   const plan =
     source.type === "endless"
@@ -79,10 +79,10 @@ function endlessPlan({ engine, seed, servers }: Endless, chaosMs: number): Plan 
 /** Writes count up, so that everybody sees at once which is newer. */
 function operationsOf(seed: number, client: number, forMs: number): Operation[] {
   const random = forkRandom(new SeededRandom(seed), `client ${client}`);
-  const patience = { timeoutMs: 0, byAbort: false, pipelined: false };
+  const defaults = { timeoutMs: 0, byAbort: false, pipelined: false };
   return Array.from({ length: Math.ceil(forMs / PAUSE_MS[0]) }, (_, i) => {
     const [thinkMs, key, draw] = [random.int(...PAUSE_MS), random.int(0, KEYS.length - 1), random.next()];
     const value = String(i * CLIENTS + client + 1);
-    return { kind: draw < 0.7 ? "put" : "get", key: KEYS[key] as string, value, thinkMs, ...patience };
+    return { kind: draw < 0.7 ? "put" : "get", key: KEYS[key] as string, value, thinkMs, ...defaults };
   });
 }

@@ -16,13 +16,13 @@ import { PlaySession } from "./play-session.js";
 import { FIRST_SOURCE, SIZES, type Endless, type Source } from "./source.js";
 import type { Moment, Recording } from "./recording.js";
 
-/** A picture that opens by itself begins so long before something happens. */
+/** A view that opens automatically starts this long before the event. */
 const BEFORE_MS = 150;
-/** A sentence stays for at least so long, unless somebody steps. */
+/** Minimum time for which a sentence is shown, unless the user steps. */
 const READING_MS = 900;
 const ADDRESS_MS = 250;
 
-/** The live picture: a world that people watch, stop, and change. */
+/** The live picture: a simulation that people watch, stop, and change. */
 export class Stage {
   readonly #root = byId("stage");
   readonly #lessons: Lessons;
@@ -73,7 +73,7 @@ export class Stage {
 
   // ---- scenes ---------------------------------------------------------------------------------------------------------
 
-  /** Opens what an address says; where that makes no sense, the first world. */
+  /** Opens the simulation that a URL describes, or the default one if the URL is invalid. */
   async openAddress(hash: string): Promise<void> {
     if (hash === this.#address && hash !== "") return;
     try {
@@ -123,10 +123,10 @@ export class Stage {
     this.#guide = null;
   }
 
-  #openWorld(change: Partial<Endless>): void {
+  #openScenario(change: Partial<Endless>): void {
     const { source } = this.#show;
-    const world = source.type === "endless" ? source : FIRST_SOURCE;
-    void this.open({ source: { ...world, ...change }, interventions: [], ms: null });
+    const scenario = source.type === "endless" ? source : FIRST_SOURCE;
+    void this.open({ source: { ...scenario, ...change }, interventions: [], ms: null });
   }
 
   #showSource(source: Source): void {
@@ -190,7 +190,7 @@ export class Stage {
       [
         action("h", "heal all links, start all servers", () => this.#healAll()),
         action("u", "undo what you did last", () => void this.#undo()),
-        action("n", "another world, with other chances", () => this.#openWorld({ seed: this.#nextSeed() })),
+        action("n", "new run with another seed", () => this.#openScenario({ seed: this.#nextSeed() })),
         action("l", "lessons", () => this.#openLessons()),
         action("s", "copy a link to this very moment", () => void this.#share()),
         action("v", "why the answers are correct", () => this.#explain()),
@@ -199,9 +199,9 @@ export class Stage {
       ],
     ]);
     const engine = byId("stage-engine") as HTMLSelectElement;
-    engine.addEventListener("change", () => this.#openWorld({ engine: engine.value as Endless["engine"] }));
+    engine.addEventListener("change", () => this.#openScenario({ engine: engine.value as Endless["engine"] }));
     const size = byId("stage-size") as HTMLSelectElement;
-    size.addEventListener("change", () => this.#openWorld({ servers: Number(size.value) }));
+    size.addEventListener("change", () => this.#openScenario({ servers: Number(size.value) }));
     this.#scrubber.addEventListener("input", () => this.#goTo(Number(this.#scrubber.value)));
     new ResizeObserver(() => (this.#isDue = true)).observe(this.#root);
   }

@@ -3,7 +3,7 @@ import { isClusterAction, type Plan, type ClusterAction } from "../../../sweep/i
 import type { Run } from "../run.js";
 import { termText } from "./terms.js";
 
-/** Something that deserves a sentence, and a stop for whoever goes from one to the next. */
+/** An event that the narrator describes, and at which stepping stops. */
 export interface StoryEvent {
   readonly event: number;
   readonly ms: number;
@@ -32,10 +32,10 @@ export function clientName(plan: Plan, client: number): string {
 
 /** Tells a run in sentences. */
 export function storyOf(run: Run, plan: Plan): StoryEvent[] {
-  return new Teller(run, plan).tell();
+  return new Narrator(run, plan).tell();
 }
 
-class Teller {
+class Narrator {
   readonly #run: Run;
   readonly #plan: Plan;
   readonly #servers: readonly Known[];
@@ -59,11 +59,11 @@ class Teller {
       const text = this.#sentence(event);
       if (text === null) continue;
       const isBig = !SMALL.has(run.kind[event] as number) && !/^Entry|votes for/.test(text);
-      const happening = { event, ms: run.timeAt(event), text, isBig };
+      const storyEvent = { event, ms: run.timeAt(event), text, isBig };
       // Servers that start together are one thing.
       const last = this.#story.at(-1);
-      if (last?.text === text && last.ms === happening.ms) this.#story.pop();
-      this.#story.push(happening);
+      if (last?.text === text && last.ms === storyEvent.ms) this.#story.pop();
+      this.#story.push(storyEvent);
     }
     return this.#story;
   }

@@ -31,7 +31,7 @@ export class Watch implements ClusterObserver {
   readonly #timeouts: readonly Timeline<Timeout>[];
   readonly #links = new Timeline<readonly (readonly boolean[])[]>();
   readonly #slow = new Timeline<ReadonlySet<number>>();
-  #world: ClusterState | null = null;
+  #cluster: ClusterState | null = null;
 
   constructor(servers: number) {
     this.#timeouts = Array.from({ length: servers }, () => new Timeline<Timeout>());
@@ -51,8 +51,8 @@ export class Watch implements ClusterObserver {
 
   // ---- while the run is recorded --------------------------------------------------------------------------------------
 
-  begins(world: ClusterState): void {
-    this.#world = world;
+  begins(cluster: ClusterState): void {
+    this.#cluster = cluster;
   }
 
   coreBegins(server: number, state: CoreState, atMs: number): void {
@@ -65,7 +65,7 @@ export class Watch implements ClusterObserver {
 
   #timeout(server: number, state: CoreState, atMs: number): void {
     const timeline = this.#timeouts[server] as Timeline<Timeout>;
-    // The server's own clock may be another than the world's.
+    // The server's own clock may be another than the simulation's.
     const toMs = atMs + state.electionDeadline - state.now;
     if (Math.abs((timeline.last?.toMs ?? -1) - toMs) > 1e-3) timeline.set(atMs, { fromMs: atMs, toMs });
   }
@@ -96,10 +96,10 @@ export class Watch implements ClusterObserver {
   }
 
   #look(ms: number): void {
-    if (this.#world !== null)
+    if (this.#cluster !== null)
       this.#links.set(
         ms,
-        this.#world.look().map(({ reaches }) => reaches),
+        this.#cluster.look().map(({ reaches }) => reaches),
       );
   }
 }

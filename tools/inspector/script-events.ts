@@ -2,7 +2,7 @@ import type { Fault, Operation, Plan } from "../sweep/index.js";
 import { CLIENT, numbersOf, sentence, SERVER, SERVERS, WORD, type Sentence } from "./sentences.js";
 
 /** Adds something to the plan of a lesson, at a time. Returns the reason, in words, where that makes no sense. */
-type Happening = (script: Script, atMs: number) => string | undefined | void;
+type ScriptEvent = (script: Script, atMs: number) => string | undefined | void;
 
 /** A fault that lasts until the lesson ends it. */
 interface Open {
@@ -75,7 +75,7 @@ const ACTORS = "([Sc]\\d+(?: [Sc]\\d+)*)";
 const OPERATION_KINDS = { puts: "put", appends: "append", reads: "read", deletes: "delete" } as const;
 
 /** All that can happen in a lesson. */
-export const HAPPENINGS: readonly Sentence<Happening>[] = [
+export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
   sentence("S0 times out", `${SERVER} times out`, (server) => (script, atMs) => {
     script.electionTimeouts.push({ server: numberOf(server), atMs });
   }),
@@ -123,7 +123,7 @@ export const HAPPENINGS: readonly Sentence<Happening>[] = [
       ["c0 deletes x", "deletes", "()"],
     ] as const
   ).map(([form, verb, value]) =>
-    // Then it gives up. By default it waits for ever.
+    // Then it gives up. By default it waits forever.
     sentence(form, `${CLIENT} ${verb} ${WORD}${value}(?:, waiting (\\d+) ms)?`, (client, key, text, timeout) => {
       const operation = { kind: OPERATION_KINDS[verb], key, value: text, timeoutMs: Number(timeout ?? 0) };
       return (script: Script, atMs: number) => script.operate(numberOf(client), atMs, operation);
