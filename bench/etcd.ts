@@ -1,5 +1,5 @@
 /**
- * This version beside another cluster under the same loads, in turns of about a second: shared machines change their speed from
+ * This version beside another cluster under the same loads, alternating about every second: shared machines change their speed from
  * minute to minute, and so both sides meet the same. See --help.
  */
 import { spawn, type ChildProcess } from "node:child_process";
@@ -32,7 +32,7 @@ const HELP = `npm run bench:etcd -- [options]
   --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
   --mixes put,get        gets are linearizable; there are also lock and transaction
   --seconds 1            of each turn, after a quarter of that to warm up
-  --rounds 5             each side has so many turns with each load
+  --rounds 5             number of rounds per side and load
   --warm-up 10           seconds of load for each side before all that, in which V8 compiles
   --busy 0               other programs that run meanwhile, each of which keeps a core busy
   --delay 0              milliseconds from node to node; only beside another version

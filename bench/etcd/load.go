@@ -26,7 +26,7 @@ import (
 const (
 	keys       = 10_000
 	valueBytes = 256
-	warmUp     = 4 // One part in so many of the measured time comes before it.
+	warmUp     = 4 // The warm-up lasts the measured time divided by this.
 	timeout    = 5 * time.Minute
 )
 

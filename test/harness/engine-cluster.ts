@@ -128,7 +128,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     return taken;
   }
 
-  /** What is in flight now arrives; not what is sent in answer. */
+  /** Delivers the messages in flight, but not the replies to them. */
   deliver(match: Match<Q | A> = {}): Packet<Q | A>[] {
     const packets = this.take(match);
     for (const packet of packets) this.arrive(packet);

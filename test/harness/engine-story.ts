@@ -25,7 +25,7 @@ export class EngineStory<
 
   // ---- what happens
 
-  /** Messages that are in flight stay on it, until `arriveLate`. */
+  /** Messages in flight are held until `arriveLate`. */
   delay(match: Match<Q | A>): Packet<Q | A>[] {
     return this.take(match);
   }

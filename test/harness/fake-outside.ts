@@ -1,7 +1,7 @@
 import type { Outside } from "../../tools/demo/display.js";
 import type { RunRecord } from "../../sim/index.js";
 
-/** A simulation outside in which a sleep takes no time. */
+/** A fake environment in which a sleep takes no time. */
 export class FakeOutside implements Outside {
   printed = "";
   slept = 0;

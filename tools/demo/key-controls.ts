@@ -22,7 +22,7 @@ export interface KeyPress {
 export const isKeyAction = (key: string): key is KeyAction => Object.hasOwn(KEY_ACTIONS, key);
 
 /**
- * Turns keys into actions on the running simulation. What a key does depends on the simulation alone, so the same keys at the same
+ * Maps keys to actions on the running simulation. A key's effect depends only on the simulated state, so the same keys at the same
  * simulated moments make the same run.
  */
 export class KeyControls {

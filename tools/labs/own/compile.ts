@@ -31,7 +31,7 @@ const COMPILERS = ["typescript", "@typescript/typescript6"];
 const compiled = new Map<string, { readonly text: string; readonly file: CompiledFile }>();
 
 /**
- * Turns a file, and all that it imports from beside it, into JavaScript. Types are not checked: that takes longer than
+ * Compiles a file and its relative imports to JavaScript. Types are not checked: that takes longer than
  * the tests, and editors do it. What has not changed since the last call is not compiled again.
  * @throws CompileError, InvalidArgumentError where a file or the compiler is missing.
  */
