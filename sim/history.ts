@@ -124,11 +124,11 @@ interface Shape {
 
 /** What the values of events must be; those of functions that are not named may be anything. */
 const INVOKED: Partial<Record<HistoryFunction, Shape>> = {
-  put: { is: isTextOrNull, words: "the text to store, or null to make the key absent" },
-  append: { is: isText, words: "the text to append" },
+  put: { is: isTextOrNull, words: "the string to store, or null to make the key absent" },
+  append: { is: isText, words: "the string to append" },
   cas: {
     is: (value) => Array.isArray(value) && value.length === 2 && value.every(isTextOrNull),
-    words: "[expected, new], each a text or null",
+    words: "[expected, new], each a string or null",
   },
   putif: {
     is: (value) => isObject(value) && isText(value["value"]) && isCount(value["version"]),
@@ -138,20 +138,20 @@ const INVOKED: Partial<Record<HistoryFunction, Shape>> = {
     is: (value) => isObject(value) && isText(value["value"]) && isCount(value["ttlMs"]),
     words: "{ value, ttlMs } with a string and an integer",
   },
-  list: { is: isRange, words: "{ after, before, at } with texts and a revision, or nothing" },
-  deleterange: { is: isRange, words: "{ from, before } with texts, or nothing" },
+  list: { is: isRange, words: "{ after, before, at } with strings and a revision, or nothing" },
+  deleterange: { is: isRange, words: "{ from, before } with strings, or nothing" },
   txn: { is: (value) => isNothing(value) || isSteps(value), words: 'a list of ["r" or "w", key, value], or nothing' },
 };
 
 const COMPLETED: Partial<Record<HistoryFunction, Shape>> = {
-  get: { is: isTextOrNull, words: "the text read, or or null if the key was absent" },
+  get: { is: isTextOrNull, words: "the string read, or null if the key was absent" },
   delete: {
     is: (value) => typeof value === "boolean" || isNothing(value),
-    words: "whether the key existed, or null where that is not known",
+    words: "whether the key existed, or null if that is not known",
   },
   read: {
     is: (value) => value === null || (isObject(value) && isText(value["value"]) && isCount(value["version"])),
-    words: "{ value, version }, or or null if the key was absent",
+    words: "{ value, version }, or null if the key was absent",
   },
   putif: {
     is: (value) => isObject(value) && typeof value["ok"] === "boolean" && isCount(value["version"]),

@@ -30,10 +30,10 @@ describe("checker: history files", () => {
     ],
     key: [line({ key: 1 }), "line 1: key is 1, expected a string"],
     time: [line({ time: null }), "line 1: time is null, expected a number of nanoseconds"],
-    "value of a put": [line({ value: 3 }), "line 1: value of invoke put is 3, expected the text to store"],
+    "value of a put": [line({ value: 3 }), "line 1: value of invoke put is 3, expected the string to store"],
     "value of an append": [
       line({ f: "append", value: null }),
-      "value of invoke append is null, expected the text to append",
+      "value of invoke append is null, expected the string to append",
     ],
     "value of a cas": [line({ f: "cas", value: ["1"] }), `value of invoke cas is ["1"], expected [expected, new]`],
     "value of a putif": [line({ f: "putif", value: "1" }), "expected { value, version }"],

@@ -320,7 +320,7 @@ describe("checker: limits", () => {
   });
 
   test("limits must be positive", () => {
-    expect(() => checkLinearizable([], { timeoutMs: 0 })).toThrow("timeoutMs must be more than 0, not 0");
-    expect(() => checkLinearizable([], { maxNodes: -1 })).toThrow("maxNodes must be more than 0, not -1");
+    expect(() => checkLinearizable([], { timeoutMs: 0 })).toThrow("timeoutMs must be greater than 0, not 0");
+    expect(() => checkLinearizable([], { maxNodes: -1 })).toThrow("maxNodes must be greater than 0, not -1");
   });
 });
