@@ -2,47 +2,47 @@ import { assert, concatBytes, decode, KvraftError, MICROTASK, type Runtime } fro
 import { EntryType, type CommittedEntries, type Snapshot } from "./core/index.js";
 import type { ApplyMessages, ApplyMsg } from "./types.js";
 
-/** Messages made ready at once; the rest stays in the log, so a slow consumer holds up nothing and fills no queue. */
+/** Maximum messages decoded ahead. The rest stay in the log, so a slow consumer blocks nothing and fills no queue. */
 const BATCH = 64;
 /** A batch also ends at this many bytes, because decoded commands take heap. */
 const BATCH_BYTES = 1 << 20;
 /**
- * So long the consumer may work in a row; then everything else gets its turn. Promises alone would not let it: a long log,
- * or slow commands, would hold up heartbeats.
+ * The consumer's time slice, after which the channel yields to the event loop. Promises alone never yield, so a long log or
+ * slow commands would delay heartbeats.
  */
-const STREAK_MS = 5;
+const TIME_SLICE_MS = 5;
 
 type Result = IteratorResult<ApplyMsg, undefined>;
 
-/** Where the channel finds committed entries: the log itself is the queue. */
+/** The channel's source of committed entries. The log itself serves as the apply queue. */
 export interface CommittedLog {
   readonly commitIndex: number;
   readonly log: CommittedEntries;
 }
 
 /**
- * applyCh: committed commands in order, from the log as the consumer asks. Asking for the next message says that the one
- * before is done with: `appliedIndex` follows the consumer, and passes entries that carry no command by itself.
+ * applyCh: a pull-based iterator over the committed commands, in log order. Requesting a message acknowledges the previous
+ * one, so `appliedIndex` follows the consumer. Entries without a command count as applied without being delivered.
  */
 export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, undefined> {
-  /** The consumer has finished with everything up to here. */
+  /** The highest index that the consumer has finished applying (lastApplied in Figure 2). */
   appliedIndex: number;
   /** Called when `appliedIndex` grew. */
   onApplied: () => void = () => {};
   readonly #log: CommittedLog;
   #batch: ApplyMsg[] = [];
   #next = 0;
-  /** Handed out or passed over up to here. */
+  /** The highest index that was delivered to the consumer or skipped. */
   #takenIndex: number;
   #snapshot: Snapshot | null = null;
   #waiter: ((result: Result) => void) | null = null;
   readonly #runtime: Pick<Runtime, "atTurnEnd" | "clock">;
-  /** Since when the consumer has not waited. */
-  #busySince = 0;
-  /** It waits for others to get their turn, whatever there is for it. */
-  #isPausing = false;
-  /** The snapshot that the consumer is busy with. */
-  #handedOut: Snapshot | null = null;
+  /** The start of the consumer's current time slice. */
+  #sliceStartedAt = 0;
+  /** True while the channel yields to the event loop. It delivers nothing meanwhile, even if messages are ready. */
+  #isYielding = false;
+  /** The snapshot that the consumer is restoring. */
+  #deliveredSnapshot: Snapshot | null = null;
   #isIterated = false;
   #isClosed = false;
 
@@ -57,14 +57,14 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     return this.#waiter !== null;
   }
 
-  /** Up to here the consumer has at least seen everything. */
+  /** The highest index that was delivered or skipped. The consumer may still be applying it. */
   get takenIndex(): number {
     return this.#takenIndex;
   }
 
   [Symbol.asyncIterator](): AsyncIterator<ApplyMsg, undefined> {
     if (this.#isIterated) {
-      throw new KvraftError("APPLYCH_TAKEN", "applyCh is iterated once: two consumers would each see half of the log");
+      throw new KvraftError("APPLYCH_TAKEN", "applyCh already has a consumer; iterate it only once");
     }
     this.#isIterated = true;
     return this;
@@ -72,7 +72,9 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
 
   next(): Promise<Result> {
     if (this.#waiter !== null) {
-      return Promise.reject(new KvraftError("APPLYCH_BUSY", "await one next() of applyCh before the next"));
+      return Promise.reject(
+        new KvraftError("APPLYCH_BUSY", "applyCh.next() is already pending; await it before calling it again"),
+      );
     }
     const message = this.poll();
     if (message !== undefined) return Promise.resolve({ value: message, done: false });
@@ -83,49 +85,50 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   }
 
   poll(): ApplyMsg | undefined {
-    this.#pauseIfLong();
-    return this.#isPausing ? undefined : this.#take();
+    this.#yieldIfSliceUsed();
+    return this.#isYielding ? undefined : this.#take();
   }
 
-  #pauseIfLong(): void {
+  #yieldIfSliceUsed(): void {
     const { atTurnEnd, clock } = this.#runtime;
-    if (this.#isPausing || atTurnEnd === undefined || clock.now() - this.#busySince < STREAK_MS) return;
-    this.#isPausing = true;
+    if (this.#isYielding || atTurnEnd === undefined || clock.now() - this.#sliceStartedAt < TIME_SLICE_MS) return;
+    this.#isYielding = true;
     atTurnEnd(this.#resume);
   }
 
   /**
-   * Wakes the consumer after everything else in this turn. A follower hears of a commit together with new entries. The leader
-   * waits for these to be stored, so they go to the disk first, and the older ones are applied while it works.
+   * Wakes the consumer at the very end of this event-loop tick. A follower learns of a commit together with new entries. The
+   * leader waits for those to be stored, so their write starts first, and the committed ones are applied while the disk
+   * works.
    */
   wakeLast(): void {
     const { atTurnEnd } = this.#runtime;
     if (atTurnEnd === undefined) return this.wake();
-    if (!this.#isPausing) atTurnEnd(() => void MICROTASK.then(this.#resume));
-    this.#isPausing = true;
+    if (!this.#isYielding) atTurnEnd(() => void MICROTASK.then(this.#resume));
+    this.#isYielding = true;
   }
 
   readonly #resume = (): void => {
-    this.#isPausing = false;
+    this.#isYielding = false;
     this.wake();
   };
 
-  /** A consumer that leaves its loop has done with its last message and wants no more. */
+  /** Closes the channel when the consumer leaves its `for await` loop. */
   return(): Promise<Result> {
     this.close();
     return Promise.resolve({ value: undefined, done: true });
   }
 
-  /** More entries are committed, or a snapshot is there: hand it out if somebody waits. */
+  /** Delivers the next message if the consumer is waiting. Call it when entries commit or a snapshot arrives. */
   wake(): void {
-    if (this.#waiter === null || this.#isPausing) return;
+    if (this.#waiter === null || this.#isYielding) return;
     const message = this.#take();
     if (message === undefined) return;
-    this.#busySince = this.#runtime.clock.now();
+    this.#sliceStartedAt = this.#runtime.clock.now();
     this.#resolve({ value: message, done: false });
   }
 
-  /** The state of the service is to be replaced; what is older is skipped. */
+  /** Queues a snapshot that replaces the service's state. Older undelivered commands are skipped. */
   restore(snapshot: Snapshot): void {
     assert(snapshot.index > this.#takenIndex, "a snapshot was installed that is behind the service");
     this.#snapshot = snapshot;
@@ -147,12 +150,12 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     waiter?.(result);
   }
 
-  /** The next message, if there is one. Whoever asks has finished with all that was handed out before. */
+  /** Returns the next message, if any, and marks everything delivered before it as applied. */
   #take(): ApplyMsg | undefined {
     if (this.#isClosed) return undefined;
-    // Where a disk has it, its bytes need not stay in memory.
-    this.#handedOut?.data.release();
-    this.#handedOut = null;
+    // The consumer is done with the previous snapshot, so its memory can be freed if it is on disk.
+    this.#deliveredSnapshot?.data.release();
+    this.#deliveredSnapshot = null;
     if (this.#snapshot !== null) return this.#takeSnapshot(this.#snapshot);
     if (this.#next === this.#batch.length) this.#fill();
     const message = this.#batch[this.#next];
@@ -161,7 +164,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
       return undefined;
     }
     this.#next++;
-    // Entries in between carry no command: nothing needs doing for them.
+    // Skipped entries carry no command, so they count as applied.
     this.#takenIndex = message.index;
     this.#setApplied(message.index - 1);
     return message;
@@ -173,22 +176,22 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     this.#next = 0;
     this.#setApplied(this.#takenIndex);
     this.#takenIndex = snapshot.index;
-    this.#handedOut = snapshot;
+    this.#deliveredSnapshot = snapshot;
     const { index, term, data } = snapshot;
     const message: ApplyMsg = {
       type: "snapshot",
       index,
       term,
-      // A copy: what the service does to its bytes must not change what is sent to followers.
+      // Return a copy, so that the service cannot modify the bytes that are sent to followers.
       get snapshot() {
         return concatBytes(data.parts);
       },
     };
-    // Not enumerable: to whoever compares messages, they are those of the labs.
+    // `data` is not enumerable, so the message still equals the labs' ApplyMsg in a deep comparison.
     return Object.defineProperty(message, "data", { value: data });
   }
 
-  /** Decodes a batch of commands; passes over entries without one while no command stands before them. */
+  /** Decodes the next batch of commands, and skips the entries without a command that precede it. */
   #fill(): void {
     const { commitIndex, log } = this.#log;
     if (this.#batch.length > 0) this.#batch = [];

@@ -38,8 +38,8 @@ import type { ApplyMessages, Lag, ReplicatedLog, ReplicaStatus } from "./types.j
 type Gated<Q extends RequestMessage, A extends Message> = Extract<ReplicaEffect<Q, A>, { after: number }>;
 
 /**
- * Starts a server of an engine from what its storage holds. It runs until kill().
- * @throws InvalidArgumentError for wrong settings; InvariantError where the stored state contradicts itself.
+ * Starts a server of the given engine from its stored state. It runs until kill().
+ * @throws InvalidArgumentError if a setting is invalid; InvariantError if the stored state is inconsistent.
  */
 export function makeReplicatedLog<Q extends RequestMessage, A extends Message, S extends ReplicaState>(
   engine: Engine<Q, A, S>,
@@ -49,8 +49,11 @@ export function makeReplicatedLog<Q extends RequestMessage, A extends Message, S
 }
 
 /**
- * Owns time, storage and applyCh, and does what the core's effects say. All decisions are the core's; the
- * core is entered from one place at a time, and never across an await.
+ * The I/O shell around a deterministic core, like the Ready loop of etcd's raft library.
+ *
+ * The driver turns timers, messages and completed writes into events for the core, and executes the effects that the core
+ * returns: it writes to storage, sends messages and feeds applyCh. An effect that depends on a write is held back until that
+ * write is durable. The core makes all decisions. It is never re-entered, and no call into it spans an await.
  */
 class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState> implements ReplicatedLog {
   readonly id: number;
@@ -64,7 +67,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   readonly #runtime: Runtime;
   readonly #channel: ApplyChannel;
   readonly #listeners = new Set<() => void>();
-  /** Effects that wait for a write, in order of that write. */
+  /** Effects that are held back until their write is durable, in write order. */
   #gated: Gated<Q, A>[] = [];
   #isRunning = false;
   #isFlushScheduled = false;
@@ -75,7 +78,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   readonly #lag = new LagTracker();
   readonly #reads: ReadCalls;
   readonly #transfers: TransferCalls;
-  readonly #forgetReporter: (() => void) | undefined;
+  readonly #removeReporter: (() => void) | undefined;
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #onFollowerDataLoss: ReplicaOptions<Q, A, S>["onFollowerDataLoss"];
   readonly #observer: ReplicaObserver<Q, A, S> | undefined;
@@ -85,7 +88,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     const me = ids[options.me];
     if (me === undefined || ids.length !== peers.length) {
       throw new InvalidArgumentError(
-        `me must be the number of one of the ${peers.length} peers, not ${options.me}, and each needs an id`,
+        `me must be an index into the ${peers.length} peers, and each peer needs an id; got me ${options.me} and ${ids.length} ids`,
       );
     }
     this.id = me;
@@ -106,7 +109,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     const core = engine.makeCore(coreOptions);
     this.#core = options.observer === undefined ? core : new ObservedCore(core, options.observer);
     const { state } = this.#core;
-    // An engine may know of more that is committed than its snapshot holds, which the service has not seen.
+    // Start at the snapshot, not at the commit index: Paxos restores a commit index that the service has yet to reach.
     this.#channel = new ApplyChannel(state, state.snapshotIndex, runtime);
     this.applyCh = this.#channel;
     this.#reads = new ReadCalls(runtime.clock, this.#channel);
@@ -114,7 +117,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     const ends = new Map(ids.map((id, i) => [id, peers[i] as ClientEnd]));
     this.#messenger = new Messenger(engine, me, ends, (event) => this.#step(event));
     this.service = this.#messenger.service;
-    this.#forgetReporter = runtime.describeWaiting?.(() =>
+    this.#removeReporter = runtime.describeWaiting?.(() =>
       this.#channel.isWaiting
         ? [`applyCh of ${engine.name} server ${me} after index ${this.#channel.appliedIndex}`]
         : [],
@@ -129,8 +132,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     if (this.#isKilled || !state.isLeader()) return { index: -1, term: state.term, isLeader: false };
     const bytes = encodeBriefly(command, "command");
     if (bytes.length > this.#maxEntryBytes) {
-      const allowed = `and an entry of the log may take ${this.#maxEntryBytes}`;
-      throw new EncodeError(`the command takes ${bytes.length} bytes, ${allowed}; write less at a time`);
+      const limit = `the limit for a log entry is ${this.#maxEntryBytes}`;
+      throw new EncodeError(`the command takes ${bytes.length} bytes, but ${limit}; write less at a time`);
     }
     const index = this.#core.propose(this.#now(), [this.#entryBytes.own(bytes)]);
     if (index === 0) return { index: -1, term: state.term, isLeader: false };
@@ -177,27 +180,27 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   snapshot(index: number, snapshot: Uint8Array | readonly Uint8Array[]): void {
     if (this.#isKilled) return;
     this.#checkSnapshotIndex(index);
-    const parts = snapshot instanceof Uint8Array ? [concatBytes([snapshot])] : snapshot;
-    if (!Array.isArray(parts) || !parts.every((part) => part instanceof Uint8Array)) {
-      throw new InvalidArgumentError("a snapshot must be a Uint8Array, or a list of them");
+    const buffers = snapshot instanceof Uint8Array ? [concatBytes([snapshot])] : snapshot;
+    if (!Array.isArray(buffers) || !buffers.every((buffer) => buffer instanceof Uint8Array)) {
+      throw new InvalidArgumentError("a snapshot must be a Uint8Array or an array of them");
     }
-    this.#compact(index, new SnapshotBlob(parts));
+    this.#compact(index, new SnapshotBlob(buffers));
   }
 
-  async saveSnapshot(index: number, pieces: AsyncIterable<Uint8Array>): Promise<void> {
+  async saveSnapshot(index: number, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     if (this.#isKilled) return;
     this.#checkSnapshotIndex(index);
-    const data = await (this.#storage.take?.(index, pieces) ?? collect(pieces));
+    const data = await (this.#storage.take?.(index, chunks) ?? collect(chunks));
     if (!this.#isKilled) this.#compact(index, data);
   }
 
   #checkSnapshotIndex(index: number): void {
     if (!isCount(index)) {
-      throw new InvalidArgumentError(`snapshot index must be a whole number from 0, not ${String(index)}`);
+      throw new InvalidArgumentError(`snapshot index must be a non-negative integer, got ${String(index)}`);
     }
     if (index > this.#channel.takenIndex) {
       throw new InvalidArgumentError(
-        `snapshot at ${index} is ahead of applyCh, which has handed out ${this.#channel.takenIndex}`,
+        `snapshot at ${index} is ahead of applyCh, which has delivered up to ${this.#channel.takenIndex}`,
       );
     }
   }
@@ -244,7 +247,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#timer = null;
     this.#gated = [];
     this.#messenger.close();
-    this.#forgetReporter?.();
+    this.#removeReporter?.();
     this.#channel.close();
     this.#reads.calls.rejectAll(() => this.#notLeader());
     this.#transfers.calls.rejectAll(() => new KilledError(this.id));
@@ -263,7 +266,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
       this.#core.step(this.#now(), event);
     } catch (error) {
       this.#failIfBroken(error);
-      // A message may be refused after it told of a later term: that much has happened.
+      // The core may have adopted a higher term before it refused the message, so its effects must still run.
       this.#run();
       throw error;
     }
@@ -271,7 +274,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#run();
   }
 
-  /** A broken invariant must not spread: this server ends here, and loudly, for the error goes on to the caller. */
+  /** Stops this server on a broken invariant, so that the damage cannot spread. The caller rethrows the error. */
   #failIfBroken(error: unknown): void {
     if (error instanceof InvariantError) this.#fail(error);
   }
@@ -283,14 +286,14 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   #run(): void {
-    if (this.#isRunning) return; // A completion inside an effect: the loop below goes on with it.
+    if (this.#isRunning) return; // A write completed synchronously. The outer loop picks up its effects.
     this.#isRunning = true;
     try {
       while (this.#core.effects.length > 0 && !this.#isKilled) {
         for (const effect of this.#core.takeEffects()) if (!this.#isKilled) this.#perform(effect);
       }
     } catch (error) {
-      // The effects after this one are lost: what the core believes is no longer what was done.
+      // The remaining effects are lost, so the core's state has diverged from what was done. Stop the server.
       this.#fail(error as Error);
       throw error;
     } finally {
@@ -340,10 +343,10 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   #onPersisted(write: number, error: Error | null): void {
     if (this.#isKilled) return;
     if (error !== null) {
-      // Nobody knows what a failed write left behind (fsyncgate): go on only from a fresh start.
+      // After a failed write the file's contents are unknown (fsyncgate), so only a restart is safe.
       const failure = new StorageFailedError(this.id, error);
       this.#fail(failure);
-      // Nobody else hears of it, and this server would just be silent.
+      // Without a failure handler, raise an unhandled rejection so that the server does not stop silently.
       if (this.#onFailure === undefined) void Promise.reject(failure);
       return;
     }
@@ -362,7 +365,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
         this.#messenger.send(effect.to, effect.message, effect.slice);
         break;
       case "reply":
-        this.#messenger.answer(effect.request, effect.message, effect.slice);
+        this.#messenger.reply(effect.request, effect.message, effect.slice);
         break;
       case "restore":
         this.#channel.restore(effect.snapshot);
@@ -370,7 +373,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     }
   }
 
-  /** Once a turn, however many commands and reads came in it: they travel together. */
+  /** Schedules one flush per event-loop tick, so that all commands and reads of the tick are sent as a batch. */
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
@@ -390,7 +393,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#run();
   };
 
-  /** One timer, never set back: when it rings too early, it is set anew. */
+  /** Keeps a single timer for the core's deadline. A later deadline leaves it alone: it fires early and is set again. */
   #arm(): void {
     const at = this.#core.deadline();
     if (at >= this.#timerAt && this.#timer !== null) return;
@@ -416,8 +419,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 }
 
-async function collect(pieces: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
-  const parts: Uint8Array[] = [];
-  for await (const piece of pieces) parts.push(concatBytes([piece]));
-  return new SnapshotBlob(parts);
+async function collect(chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
+  const buffers: Uint8Array[] = [];
+  for await (const chunk of chunks) buffers.push(concatBytes([chunk]));
+  return new SnapshotBlob(buffers);
 }

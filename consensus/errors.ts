@@ -1,6 +1,6 @@
 import { KvraftError } from "../runtime/index.js";
 
-/** This server does not lead, or stopped leading before it was sure. Code `NOT_LEADER`; try `leader`, if it is known. */
+/** This server is not the leader, or lost leadership during the call. Code `NOT_LEADER`. Retry at `leader` if it is set. */
 export class NotLeaderError extends KvraftError {
   readonly leader: number | null;
 
@@ -8,14 +8,14 @@ export class NotLeaderError extends KvraftError {
     super(
       "NOT_LEADER",
       leader === null
-        ? "this server does not lead; no leader is known"
-        : `this server does not lead; ask server ${leader}`,
+        ? "this server is not the leader; no leader is known"
+        : `this server is not the leader; try server ${leader}`,
     );
     this.leader = leader;
   }
 }
 
-/** The chosen server did not take over within an election timeout; this one may still lead. Code `TRANSFER_FAILED`. */
+/** A leadership transfer did not complete, and this server may still be the leader. Code `TRANSFER_FAILED`. */
 export class TransferError extends KvraftError {
   constructor(message: string) {
     super("TRANSFER_FAILED", message);
@@ -32,8 +32,12 @@ export class KilledError extends KvraftError {
 /** A write to storage failed, and the server stopped; `cause` says why. Code `STORAGE_FAILED`. */
 export class StorageFailedError extends KvraftError {
   constructor(id: number, cause: Error) {
-    super("STORAGE_FAILED", `server ${id} stopped: its storage failed (${cause.message}); mend it and start again`, {
-      cause,
-    });
+    super(
+      "STORAGE_FAILED",
+      `server ${id} stopped: its storage failed (${cause.message}); fix the cause and restart it`,
+      {
+        cause,
+      },
+    );
   }
 }

@@ -4,20 +4,20 @@ import type { Message, ReplicaEvent, ReplicaState, RequestMessage, Slice } from 
 import type { Engine } from "./engine.js";
 import { KilledError } from "./errors.js";
 
-/** An answer that waits for the disk. */
+/** An incoming request whose reply is waiting for a disk write. */
 interface OpenRequest {
   resolve(reply: unknown): void;
   reject(error: Error): void;
 }
 
-/** Carries the messages of a core: its requests out, those of others in, and the answers of both. */
+/** The RPC layer of a core: it sends the core's requests and replies, and turns incoming ones into events. */
 export class Messenger<Q extends RequestMessage, A extends Message, S extends ReplicaState> {
   readonly service: Service;
   readonly #engine: Engine<Q, A, S>;
   readonly #id: number;
   readonly #peers: ReadonlyMap<number, ClientEnd>;
   readonly #step: (event: ReplicaEvent<Q, A>) => void;
-  /** By number. Most requests are answered within their own step: see `#current`. */
+  /** Unanswered requests by number. A request that is answered within its own step uses `#current` instead. */
   readonly #open = new RingMap<OpenRequest>();
   /** The full name of each method, built once: a new string takes longer to look up. */
   readonly #fullNames: ReadonlyMap<string, string>;
@@ -26,7 +26,7 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   #currentReply: unknown;
   #isClosed = false;
 
-  /** `peers` by id; `step` enters the core. */
+  /** `peers` maps server ids to endpoints, and `step` passes an event to the core. */
   constructor(
     engine: Engine<Q, A, S>,
     id: number,
@@ -49,10 +49,12 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     const message = this.#engine.wire.decodeRequest(type, args);
     const sender = this.#engine.senderOf(message);
     if (sender === this.#id || !this.#peers.has(sender)) {
-      throw new InvalidArgumentError(`a message from server ${sender}, which is not a peer of server ${this.#id}`);
+      throw new InvalidArgumentError(
+        `received a message from server ${sender}, which is not a peer of server ${this.#id}`,
+      );
     }
     if (caller !== undefined && caller.name !== String(sender)) {
-      throw new InvalidArgumentError(`node "${caller.name}" cannot speak for server ${sender}`);
+      throw new InvalidArgumentError(`node "${caller.name}" cannot send messages as server ${sender}`);
     }
     const request = ++this.#requests;
     this.#current = request;
@@ -64,7 +66,7 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     return new Promise((resolve, reject) => this.#open.set(request, { resolve, reject }));
   }
 
-  answer(request: number, message: A, slice?: Slice): void {
+  reply(request: number, message: A, slice?: Slice): void {
     const { wire, filled } = this.#engine;
     const reply =
       slice === undefined ? wire.encode(message) : read(slice).then((data) => wire.encode(filled(message, data)));
@@ -80,18 +82,18 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
 
   send(to: number, message: Q, slice?: Slice): void {
     const peer = this.#peers.get(to);
-    // The log names a member to which this server knows no way.
+    // The log may name a member for which this server has no endpoint.
     if (peer === undefined) return;
     const { type, seq } = message;
     const { wire, filled } = this.#engine;
     const call = (sent: Q): Promise<unknown> =>
       peer.call(this.#fullNames.get(wire.methodOf(sent)) as string, wire.encode(sent));
-    const answered = slice === undefined ? call(message) : read(slice).then((data) => call(filled(message, data)));
-    answered.then(
+    const replied = slice === undefined ? call(message) : read(slice).then((data) => call(filled(message, data)));
+    replied.then(
       (reply) => {
         if (!this.#isClosed) this.#step(this.#eventOf(to, type, seq, reply));
       },
-      // The peer refused, or is not ready to serve yet. To the core that is silence: its fault must not become ours.
+      // The peer refused the request or is not ready. Treat that as a lost reply, so that its fault cannot stop this server.
       () => {
         if (!this.#isClosed) this.#step({ type: "unanswered", to, seq });
       },
@@ -103,7 +105,7 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
       try {
         return { type: "reply", from: to, message: this.#engine.wire.decodeReply(type, reply) };
       } catch {
-        // Not an answer of this protocol: as good as none.
+        // A malformed reply counts as a lost one.
       }
     }
     return { type: "unanswered", to, seq };

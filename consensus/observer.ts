@@ -10,7 +10,7 @@ import type {
   ServerStatus,
 } from "./core/index.js";
 
-/** What a core was entered with: an event, or one of the calls from above. */
+/** An input to a core: an event, or a call from the service. */
 export type ReplicaInput<Q extends RequestMessage, A extends Message> =
   | ReplicaEvent<Q, A>
   | { readonly type: "propose"; readonly commands: readonly Uint8Array[] }
@@ -20,20 +20,17 @@ export type ReplicaInput<Q extends RequestMessage, A extends Message> =
   | { readonly type: "transfer"; readonly target: number | undefined }
   | { readonly type: "stepDown" };
 
-/** Watches a server from inside, for tests and tools. It changes nothing of what it is given, and must not throw. */
+/** Observes the inputs and effects of a server's core, for tests and tools. It must not modify its arguments or throw. */
 export interface ReplicaObserver<Q extends RequestMessage, A extends Message, S extends ReplicaState> {
-  /** The core is made, and has not done anything yet. */
+  /** Called once after the core is constructed, before its first input. */
   begins?(state: S): void;
-  /**
-   * The core has dealt with `input`; none of the `effects` that this brought was carried out yet. Also where the core
-   * refused the input by an error.
-   */
+  /** Called after the core has processed `input` and before the resulting `effects` run, even if the core threw. */
   stepped(input: ReplicaInput<Q, A>, effects: readonly ReplicaEffect<Q, A>[], state: S): void;
-  /** A send, reply or restore takes place: its write is durable, says the storage. */
+  /** Called when a send, reply or restore effect runs, which is after storage has reported its write as durable. */
   released(effect: ReplicaEffect<Q, A>, state: S): void;
 }
 
-/** A core that reports every step. */
+/** Wraps a core and reports every step to an observer. */
 export class ObservedCore<Q extends RequestMessage, A extends Message, S extends ReplicaState> implements ReplicaCore<
   Q,
   A,
@@ -42,7 +39,7 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
   readonly state: S;
   readonly #core: ReplicaCore<Q, A, S>;
   readonly #observer: ReplicaObserver<Q, A, S>;
-  /** Effects of earlier steps that were not taken yet. */
+  /** The number of effects that were already reported but that the driver has not taken yet. */
   #seen = 0;
 
   constructor(core: ReplicaCore<Q, A, S>, observer: ReplicaObserver<Q, A, S>) {

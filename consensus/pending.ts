@@ -5,22 +5,22 @@ interface Waiter<T> {
   reject(error: Error): void;
 }
 
-/** Calls that wait for an answer, by number, each with its limits. A number that is gone is ignored. */
+/** Pending calls by id, each with its own timeout and abort signal. Settling an unknown id does nothing. */
 export class Pending<T> {
   readonly #clock: Clock;
   readonly #what: string;
-  readonly #goesOn: boolean;
+  readonly #mayStillHappen: boolean;
   readonly #calls = new RingMap<Waiter<T>>();
   #count = 0;
 
-  /** `goesOn`: what a call has set off goes on after its limits have ended the call, and may still happen. */
-  constructor(clock: Clock, what: string, goesOn: boolean) {
+  /** `what` names the operation in errors. `mayStillHappen` says that it continues after a timeout or an abort. */
+  constructor(clock: Clock, what: string, mayStillHappen: boolean) {
     this.#clock = clock;
     this.#what = what;
-    this.#goesOn = goesOn;
+    this.#mayStillHappen = mayStillHappen;
   }
 
-  /** Whether the call still waits; one that its options did not let begin never does. */
+  /** Whether the call is pending. A call that `open` rejected because of its options never is. */
   has(id: number): boolean {
     return this.#calls.has(id);
   }
@@ -30,8 +30,10 @@ export class Pending<T> {
     const refused = refusal(this.#what, options);
     if (refused !== undefined) return { id, promise: Promise.reject(refused) };
     const promise = new Promise<T>((resolve, reject) => {
-      const release = watchDeadline(this.#clock, this.#what, options, (error) => this.reject(id, error(this.#goesOn)));
-      this.#calls.set(id, release === undefined ? { resolve, reject } : limited(resolve, reject, release));
+      const release = watchDeadline(this.#clock, this.#what, options, (error) =>
+        this.reject(id, error(this.#mayStillHappen)),
+      );
+      this.#calls.set(id, release === undefined ? { resolve, reject } : withCleanup(resolve, reject, release));
     });
     return { id, promise };
   }
@@ -53,7 +55,7 @@ export class Pending<T> {
   }
 }
 
-function limited<T>(resolve: (value: T) => void, reject: (error: Error) => void, release: () => void): Waiter<T> {
+function withCleanup<T>(resolve: (value: T) => void, reject: (error: Error) => void, release: () => void): Waiter<T> {
   return {
     resolve: (value) => {
       release();

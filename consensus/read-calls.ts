@@ -2,22 +2,22 @@ import type { Clock } from "../runtime/index.js";
 import type { ApplyChannel } from "./apply-channel.js";
 import { Pending } from "./pending.js";
 
-/** Calls of readBarrier: first the core confirms that this server still leads, then the service has to catch up. */
+/** Pending readBarrier calls (ReadIndex). The core confirms leadership, then the service must apply the read index. */
 export class ReadCalls {
   readonly calls: Pending<void>;
   readonly #channel: ApplyChannel;
-  /** Confirmed reads that wait for the service to apply up to an index, which only grows along the list. */
+  /** Confirmed reads that wait for the service to apply their read index, in ascending order of that index. */
   readonly #waits: { read: number; index: number }[] = [];
 
   constructor(clock: Clock, channel: ApplyChannel) {
     this.calls = new Pending(clock, "read barrier", false);
     this.#channel = channel;
-    // V8 makes a function that is written straight into a property of another object in its old generation, where it keeps
-    // all that it can see, here the whole server, until a major collection. So this is a field, and others are constants.
+    // V8 allocates a function literal that is assigned directly to another object's property in the old generation. There it
+    // would retain the whole server until a major collection, so the callback is a class field instead.
     channel.onApplied = this.#release;
   }
 
-  /** `reads` may be answered once entry `index` is applied. */
+  /** Resolves `reads` as soon as entry `index` is applied. */
   confirm(reads: readonly number[], index: number): void {
     for (const read of reads) {
       if (index <= this.#channel.appliedIndex) this.calls.resolve(read, undefined);

@@ -2,33 +2,33 @@ import type { Clock } from "../runtime/index.js";
 import { TransferError } from "./errors.js";
 import { Pending } from "./pending.js";
 
-/** Calls of transferLeadership: one transfer is under way at a time, and a new one takes the place of the old. */
+/** Pending transferLeadership calls. Only one transfer runs at a time, and a new one supersedes the old. */
 export class TransferCalls {
   readonly calls: Pending<void>;
-  /** Those that wait for the transfer under way. */
+  /** The ids of the calls that wait for the current transfer. */
   #waiting: number[] = [];
 
   constructor(clock: Clock) {
     this.calls = new Pending(clock, "leadership transfer", true);
   }
 
-  /** `start` begins the transfer for call `id`; false: there is nobody to hand over to. */
+  /** Runs `start` to begin the transfer for call `id`. `start` returns false if there is no transfer target. */
   begin(id: number, start: () => boolean): void {
     const replaced = this.#waiting;
-    // What the start ends must not be taken for the end of the new one.
+    // Starting a transfer ends the previous one, and that outcome must not be mistaken for the new transfer's.
     this.#waiting = [];
-    let isUnderWay = false;
+    let hasStarted = false;
     try {
-      isUnderWay = start();
-      if (!isUnderWay) this.calls.reject(id, new TransferError("there is no other server to take over"));
+      hasStarted = start();
+      if (!hasStarted) this.calls.reject(id, new TransferError("there is no other server to take over"));
     } catch (error) {
       this.calls.reject(id, error as Error);
     }
-    if (!isUnderWay) {
+    if (!hasStarted) {
       this.#waiting = replaced;
       return;
     }
-    for (const old of replaced) this.calls.reject(old, new TransferError("another transfer took its place"));
+    for (const old of replaced) this.calls.reject(old, new TransferError("the transfer was superseded by a newer one"));
     this.#waiting = [id];
   }
 

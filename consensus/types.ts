@@ -2,19 +2,19 @@ import type { SnapshotBlob, CallOptions } from "../runtime/index.js";
 import type { Service } from "../labrpc/index.js";
 import type { ServerStatus } from "./core/index.js";
 
-/** What a replicated log hands to the service above it, in order of index. */
+/** A message from a replicated log to its service. Messages arrive in index order. */
 export type ApplyMsg =
   | { type: "command"; index: number; term: number; command: unknown }
-  /** `snapshot` makes a copy in one piece; `data` are the same bytes without one, until the next message is asked for. */
+  /** Reading `snapshot` makes a contiguous copy. `data` avoids the copy, and is valid until the next message is requested. */
   | { type: "snapshot"; index: number; term: number; snapshot: Uint8Array; data?: SnapshotBlob };
 
-/** In order; each is handed out once. Asking for the next one says that the one before is done with. */
+/** Delivers each message once, in order. Requesting a message marks the previous one as applied. */
 export interface ApplyMessages extends AsyncIterable<ApplyMsg> {
-  /** The next one if it is there already, without the promises that waiting costs. */
+  /** Returns the next message if one is ready, without the cost of a promise. */
   poll?(): ApplyMsg | undefined;
 }
 
-/** Figures for people and tests; not a basis for decisions, which could be out of date before they are read. */
+/** A server's status, for monitoring and tests. It can be stale by the time it is read, so do not base decisions on it. */
 export interface ReplicaStatus extends ServerStatus {
   /** Highest index that the consumer of applyCh has finished with. */
   readonly appliedIndex: number;
@@ -31,41 +31,41 @@ export interface Lag {
 
 /** One server of a replicated log. The labs know it as a Raft server. */
 export interface ReplicatedLog {
-  /** Of this server; `makeRaft` says how servers get them. */
+  /** This server's id, as given by the `ids` option. */
   readonly id: number;
   /**
-   * Appends `command` to the log if this server leads, and starts agreement; returns at once. No guarantee that it will
-   * ever commit: the leader may lose its place. Not leading, or after kill(): index -1 and isLeader false.
-   * @throws EncodeError where the command cannot be carried, or takes more than `maxEntryBytes`.
+   * Appends `command` to the leader's log, starts replication and returns immediately. The entry may never commit, because
+   * the leader may be deposed. On a non-leader, or after kill(), `index` is -1 and `isLeader` is false.
+   * @throws EncodeError if the command cannot be encoded or exceeds `maxEntryBytes`.
    */
   start(command: unknown): { index: number; term: number; isLeader: boolean };
   getState(): { term: number; isLeader: boolean };
   /** Committed commands in order; ends after kill(). Iterate it once. The consumer may call snapshot() inside its loop. */
   readonly applyCh: ApplyMessages;
   /**
-   * The service has put everything up to `index` into `snapshot`; the log up to there is dropped. A list of byte strings
-   * counts as one stream, and they must not change afterwards; a single one is copied.
+   * Stores the service's state as of `index` and compacts the log up to there. A single array is copied. A list of arrays is
+   * treated as their concatenation and is not copied, so the caller must not modify them afterwards.
    */
   snapshot(index: number, snapshot: Uint8Array | readonly Uint8Array[]): void;
   /**
-   * The same for a snapshot that is made piece by piece: with storage on a disk it is never in memory as a whole. Resolves
-   * once the log up to `index` is dropped. Each piece is copied before the next one is asked for.
-   * @throws DiskFullError: nothing has changed, try again later; what `pieces` throws
+   * The streaming form of `snapshot`: with disk storage, the whole snapshot is never in memory. Each chunk is copied before
+   * the next is requested. Resolves once the log is compacted up to `index`.
+   * @throws DiskFullError if the disk is full (nothing has changed; retry later), or any error that `chunks` throws.
    */
-  saveSnapshot(index: number, pieces: AsyncIterable<Uint8Array>): Promise<void>;
-  /** Register it on a labrpc Server under its own name, that of the engine: "Raft", "Paxos". */
+  saveSnapshot(index: number, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /** The server's RPC handlers. Register them on a labrpc Server under the engine's name, "Raft" or "Paxos". */
   readonly service: Service;
   kill(): void;
 
   /**
-   * Dissertation §6.4: resolves once a read made now is linearizable, that is when this server was still leader after
-   * the call began and the consumer of applyCh has finished with everything committed by then.
-   * @throws NotLeaderError when this server does not lead or stops leading; TimeoutError, AbortError.
+   * ReadIndex (dissertation §6.4): resolves once a local read is linearizable. By then this server has confirmed that it was
+   * the leader after the call began, and the consumer of applyCh has applied everything committed at that point.
+   * @throws NotLeaderError if this server is not the leader or loses leadership; TimeoutError; AbortError.
    */
   readBarrier(options?: CallOptions): Promise<void>;
-  /** The id of the leader this server believes in, or null. A hint for clients. */
+  /** The id of the last known leader, or null. Clients can use it as a redirect hint. */
   leaderHint(): number | null;
-  /** Calls `listener` after the term or leadership of this server changed, and at kill(). Returns the unsubscribe. */
+  /** Calls `listener` when this server's term, role or leader changes, and on kill(). Returns a function that unsubscribes. */
   onStateChange(listener: () => void): () => void;
   /** Bytes of the persisted log and term/vote, without the snapshot. */
   stateSize(): number;
@@ -73,11 +73,11 @@ export interface ReplicatedLog {
   /** Needs `noopOnElection`: lag is unknown until the leader has committed an entry of its term. */
   lag?(): Lag;
   /**
-   * Dissertation §3.10: hands leadership to `target`, by default to the follower with the longest log. Resolves when this
+   * Transfers leadership to `target` (dissertation §3.10), by default the follower with the longest log. Resolves when this
    * server has stepped down for it.
-   * @throws NotLeaderError; TransferError when the target did not take over within an election timeout.
+   * @throws NotLeaderError; TransferError if the target did not take over within an election timeout.
    */
   transferLeadership(target?: number, options?: CallOptions): Promise<void>;
-  /** Gives up leadership at once and does not stand again for an election timeout. Does nothing on a follower. */
+  /** Steps down immediately and does not campaign for an election timeout. Does nothing on a follower. */
   stepDown(): void;
 }

@@ -21,8 +21,8 @@ const RAFT: Engine<Request, Reply, RaftState> = {
 };
 
 /**
- * Starts a Raft server from what its storage holds. It runs until kill().
- * @throws InvalidArgumentError for wrong settings; InvariantError where the stored state contradicts itself.
+ * Starts a Raft server from its stored state. It runs until kill().
+ * @throws InvalidArgumentError if a setting is invalid; InvariantError if the stored state is inconsistent.
  */
 export function makeRaft(options: RaftOptions): ReplicatedLog {
   return makeReplicatedLog(RAFT, options);

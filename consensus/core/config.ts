@@ -8,41 +8,41 @@ import {
   type Resolved,
 } from "../../runtime/index.js";
 
-/** Settings of one server, the same for each engine. Times in milliseconds of the runtime's clock, sizes in bytes. */
+/** The settings of one server, shared by all engines. Times are milliseconds on the runtime's clock, and sizes are bytes. */
 const replicaSettings = {
-  /** A leader sends each follower something at least this often. The labs allow ten a second. */
+  /** The heartbeat interval. The labs allow at most ten heartbeats per second. */
   heartbeatMs: setting(positive(), 100),
-  /** A follower that hears nothing stands for election after a random time between this and the maximum (§5.2, §9.3). */
+  /** The election timeout is chosen at random between this value and `electionTimeoutMaxMs` (§5.2, §9.3). */
   electionTimeoutMinMs: setting(positive(), 500),
   electionTimeoutMaxMs: setting(positive(), 1000),
-  /** Ask whether an election could be won before raising the term (dissertation §9.6). */
+  /** Pre-vote: a server checks that it could win an election before it increments its term (dissertation §9.6). */
   preVote: setting(boolean, true),
-  /** A leader that has not heard from a majority for an election timeout steps down (dissertation §6.2). */
+  /** Check-quorum: a leader steps down if no majority has replied for an election timeout (dissertation §6.2). */
   checkQuorum: setting(boolean, true),
-  /** Append an empty entry at the start of a term, so that entries of earlier terms commit without waiting (§8). */
+  /** A new leader appends a no-op entry, so that entries of earlier terms commit without waiting for a command (§8). */
   noopOnElection: setting(boolean, false),
-  /** Answer reads from the leader's lease (dissertation §6.4.1): no round trip, but correct only while clocks run at nearly the same rate. */
+  /** Lease reads (dissertation §6.4.1) save the round trip of ReadIndex, but are correct only if clock drift is bounded. */
   leaseReads: setting(boolean, false),
-  /** A follower that the majority did not need rests for this time: see rest.ts. 0: all get everything at once. */
+  /** How long the leader batches messages to a follower that the quorum does not need. 0 disables deferred replication. */
   restMs: setting(integer(0), 0),
-  /** How many appends to one follower, or chunks of a snapshot, may be unanswered. Beyond that entries wait and travel together. */
+  /** Maximum appends or snapshot chunks in flight to one follower. Further entries wait and are sent as a batch. */
   maxInflightMessages: setting(integer(1), 64),
-  /** The same in bytes. */
+  /** Maximum bytes in flight to one follower. */
   maxInflightBytes: setting(integer(1), 1 << 20),
-  /** Bytes of the entries in one append, but always at least one entry. */
+  /** Maximum bytes of entries in one append. A single larger entry is still sent. */
   maxAppendBytes: setting(integer(1), 256 << 10),
-  /** The most bytes of one entry. A larger one would fit into no message: it would never commit, nor would anything behind it. */
+  /** Maximum size of an entry. An entry that fits in no message would never commit, and would block all later ones. */
   maxEntryBytes: setting(integer(1), Number.MAX_SAFE_INTEGER),
-  /** Bytes of a snapshot in one message. Several are under way at a time. */
+  /** The size of a snapshot chunk. Several chunks can be in flight at once. */
   snapshotChunkBytes: setting(integer(1), 64 << 10),
   /**
-   * Bytes of the log that stay in memory behind a snapshot: a follower that lags by less needs no snapshot. One that is
-   * catching up gets as much as the snapshot has.
+   * Bytes of compacted log to keep in memory, so that a follower that lags by less needs no snapshot. While a follower is
+   * receiving a snapshot, the limit rises to that snapshot's size.
    */
   keptLogBytes: setting(integer(0), 0),
   /**
-   * The network may lose a message and not say so, as the labs' does: what has no answer after half an election timeout is
-   * sent again. Over TCP that would only add to what makes the answers late.
+   * Set if the network can drop messages silently, as the labs' does. Requests are then retransmitted after half an election
+   * timeout. Over TCP that would only add to the congestion that delays the replies.
    */
   lossyNetwork: setting(boolean, true),
 };
@@ -52,17 +52,20 @@ export type ReplicaConfig = Resolved<typeof replicaSettings>;
 export const defaultReplicaConfig: Readonly<ReplicaConfig> = resolveSettings(replicaSettings);
 
 /**
- * Fills in the defaults and refuses settings under which no engine could work. `field` names them in errors.
+ * Applies the defaults and validates the settings. `field` is the name that errors use for the settings object.
  * @throws InvalidArgumentError
  */
 export function resolveReplicaConfig(given?: Partial<ReplicaConfig>, field = "config"): ReplicaConfig {
   const config = resolveSettings(replicaSettings, given, field);
   if (config.electionTimeoutMaxMs < config.electionTimeoutMinMs) {
-    throw new InvalidArgumentError("electionTimeoutMaxMs must not be below electionTimeoutMinMs");
+    throw new InvalidArgumentError(
+      `electionTimeoutMaxMs must not be below electionTimeoutMinMs (${config.electionTimeoutMinMs}), got ${config.electionTimeoutMaxMs}`,
+    );
   }
   if (config.heartbeatMs * 2 > config.electionTimeoutMinMs) {
     throw new InvalidArgumentError(
-      "electionTimeoutMinMs must be at least twice heartbeatMs, or followers depose a healthy leader",
+      `electionTimeoutMinMs must be at least twice heartbeatMs (${config.heartbeatMs}), got ${config.electionTimeoutMinMs}; ` +
+        "otherwise followers depose a healthy leader",
     );
   }
   return config;

@@ -1,16 +1,16 @@
 import { assert, Queue } from "../../runtime/index.js";
 
-/** A disk write on its way. Once it is done, this server stores the log up to `lastIndex`. */
+/** A disk write in flight. Once it completes, the log is durable up to `lastIndex`. */
 interface PendingWrite {
   readonly write: number;
   lastIndex: number;
 }
 
-/** Which writes are durable, and up to where the log is. Writes are numbered, and complete in that order. */
+/** Tracks which writes, and how much of the log, are durable. Writes are numbered and complete in order. */
 export class DiskWrites {
   last = 0;
   durable = 0;
-  /** This server has the log on its disk up to here. */
+  /** The highest log index that is durable on this server. */
   index: number;
   readonly #pending = new Queue<PendingWrite>();
 
@@ -19,12 +19,12 @@ export class DiskWrites {
   }
 
   /**
-   * The last write stores the log from `firstIndex` up to `lastIndex` as it is now. An earlier write that is still on its way
-   * holds entries which are no longer in the log there: it must not make the new ones count when it is done.
+   * Records that the latest write stores entries `firstIndex` to `lastIndex`. An earlier write in flight may hold replaced
+   * entries at those indexes, and its completion must not mark the new ones as durable (the ABA problem).
    */
   awaitLog(firstIndex: number, lastIndex: number): void {
     if (this.index >= firstIndex) this.index = firstIndex - 1;
-    // Only the last ones can reach that far: a new entry must not cost more the more writes wait.
+    // Only the newest writes can overlap, so scan backwards and stop early. That keeps an append O(1) under a backlog.
     for (let i = this.#pending.length - 1; i >= 0; i--) {
       const pending = this.#pending.at(i) as PendingWrite;
       if (pending.lastIndex < firstIndex) break;
@@ -35,7 +35,7 @@ export class DiskWrites {
 
   /** All writes up to `write` are durable. */
   markDurable(write: number): void {
-    assert(write <= this.last, () => `write ${write} was never asked for`);
+    assert(write <= this.last, () => `write ${write} was never requested`);
     if (write <= this.durable) return;
     this.durable = write;
     const pending = this.#pending;

@@ -3,26 +3,26 @@ import { BadMessageError } from "./errors.js";
 import { EntryType, type Entry, type ServerLog } from "./types.js";
 import { majorityValue, voteResult, type VoteResult } from "./quorum.js";
 
-/** Of a server. Up to five digits, so that a Paxos ballot has room for it. */
+/** The highest server id. A Paxos ballot reserves five decimal digits for it. */
 export const MAX_SERVER_ID = 99_999;
-/** Votes are counted in the bits of one number. */
+/** The cluster size is limited because votes are collected in a 32-bit mask. */
 const MAX_MEMBERS = 31;
 
 /**
- * The servers that vote, by id. An id is never reused. Every question of "who" and "how many" is answered here, so that
- * membership changes (§6) have one place to go.
+ * The cluster configuration: the ids of the voting servers. An id is never reused. All quorum calculations go through this
+ * class, so that membership changes (§6) affect one place.
  */
 export class Members {
   readonly ids: readonly number[];
-  /** All but this server. */
+  /** The ids of all members except this server. */
   readonly others: readonly number[];
   readonly #scratch: number[] = [];
 
-  /** @throws InvalidArgumentError where `ids` cannot be those of a cluster. */
+  /** @throws InvalidArgumentError if `ids` is empty or too long, or has a duplicate or invalid id. */
   constructor(ids: readonly number[], me: number) {
     if (!canBeMembers(ids)) {
       throw new InvalidArgumentError(
-        `a cluster has up to ${MAX_MEMBERS} servers with distinct ids from 0 to ${MAX_SERVER_ID}, not [${ids.join(", ")}]`,
+        `a cluster needs 1 to ${MAX_MEMBERS} servers with distinct ids from 0 to ${MAX_SERVER_ID}, got [${ids.join(", ")}]`,
       );
     }
     this.ids = ids;
@@ -33,7 +33,7 @@ export class Members {
     return count * 2 > this.ids.length;
   }
 
-  /** The bit that stands for a server where votes are collected in one number; 0 for a server that has no vote. */
+  /** The server's bit in a vote mask, or 0 if it is not a member. */
   bitOf(id: number): number {
     const position = this.ids.indexOf(id);
     return position < 0 ? 0 : 1 << position;
@@ -49,13 +49,16 @@ export class Members {
     return voteResult(this.ids, votes);
   }
 
-  /** The largest value that a majority reaches, where this server, if it is one, has `own` and each other one `of(item)`. */
+  /**
+   * The largest value that a majority has reached. This server, if a member, counts with `own`, and the others with
+   * `of(item)`.
+   */
   majority<T>(own: number, others: readonly T[], of: (item: T) => number): number {
     const values = this.#scratch;
     let count = 0;
     if (this.others.length < this.ids.length) values[count++] = own;
     for (const other of others) values[count++] = of(other);
-    // Setting a length is slow, even if it does not change.
+    // Assigning an array's length is slow in V8, even if the length does not change.
     if (values.length > count) values.length = count;
     return majorityValue(values);
   }
@@ -66,10 +69,10 @@ function canBeMembers(ids: readonly unknown[]): boolean {
   return ids.length > 0 && ids.length <= MAX_MEMBERS && new Set(ids).size === ids.length && ids.every(isId);
 }
 
-/** The members that a log names in entries of their own. */
+/** Tracks the configuration entries in a log. */
 export class MembersInLog {
   readonly #log: ServerLog;
-  /** The entries that do, in order of index. */
+  /** The indexes of the configuration entries, in ascending order. */
   #entries: number[] = [];
 
   constructor(log: ServerLog) {
@@ -79,7 +82,10 @@ export class MembersInLog {
     }
   }
 
-  /** The log holds `entries` from `firstIndex` on; there may be holes. Whether this can change who votes. */
+  /**
+   * Records that the log holds `entries`, possibly with holes, from `firstIndex`. Returns whether the members may have
+   * changed.
+   */
   note(firstIndex: number, entries: readonly (Entry | undefined)[]): boolean {
     for (let i = 0; i < entries.length; i++) {
       if (entries[i]?.type === EntryType.members) this.#entries.push(firstIndex + i);
@@ -87,27 +93,27 @@ export class MembersInLog {
     return this.#entries.length > 0;
   }
 
-  /** Those that it names last, up to `index`; undefined where it names none. */
+  /** The members in the last configuration entry at or before `index`, or undefined if there is none. */
   at(index: number): readonly number[] | undefined {
-    // Some may have been replaced, or be in the snapshot now.
+    // Drop the entries that have been overwritten or compacted.
     this.#entries = this.#entries.filter((at) => this.#log.typeAt(at) === EntryType.members);
     const last = this.#entries.findLast((at) => at <= index);
     return last === undefined ? undefined : decodeMembers(this.#log.entryAt(last).data);
   }
 }
 
-/** The data of a log entry that names the members. */
+/** Encodes the payload of a configuration entry. */
 export function encodeMembers(ids: readonly number[]): Uint8Array {
   return encode(ids);
 }
 
-/** @throws BadMessageError where `data` names no members. */
+/** @throws BadMessageError if `data` is not a valid member list. */
 export function decodeMembers(data: Uint8Array): readonly number[] {
   return checkMembers(decode(data));
 }
 
-/** @throws BadMessageError where `value` is no list of members. */
+/** @throws BadMessageError if `value` is not a valid member list. */
 export function checkMembers(value: unknown): readonly number[] {
   if (Array.isArray(value) && canBeMembers(value)) return value as number[];
-  throw new BadMessageError("a message names members that cannot be those of a cluster");
+  throw new BadMessageError(`members must be 1 to ${MAX_MEMBERS} distinct ids from 0 to ${MAX_SERVER_ID}`);
 }

@@ -3,35 +3,35 @@ import { checkMembers, decodeMembers } from "./members.js";
 import { makeEntry, type Entry, EntryType, type Message, type RequestMessage } from "./types.js";
 
 /**
- * A part of a message: checks what has arrived, so that no sequence of bytes can bring a server down. `before` has the
- * parts in front of it.
+ * The codec of one message field. Calling it validates a received value, so that no input can crash a server. `before` holds
+ * the fields that precede it.
  * @throws BadMessageError
  */
-export interface Part<T> {
+export interface Field<T> {
   (value: unknown, name: string, before: Readonly<Record<string, unknown>>): T;
-  /** How it travels. Default: as it is. */
+  /** Converts the value to its wire form. By default it is sent unchanged. */
   write?(value: T): unknown;
 }
 
-type Parts = Readonly<Record<string, Part<unknown>>>;
-type ValuesOf<P extends Parts> = { readonly [Name in keyof P]: P[Name] extends Part<infer T> ? T : never };
+type Fields = Readonly<Record<string, Field<unknown>>>;
+type ValuesOf<P extends Fields> = { readonly [Name in keyof P]: P[Name] extends Field<infer T> ? T : never };
 
-/** One kind of message, and the tuple as which it travels. */
+/** The codec of one message type, which is sent as a tuple. */
 export interface MessageKind<M> {
   readonly type: string;
   encode(message: M): readonly unknown[];
-  /** @throws BadMessageError for what no server sends */
+  /** @throws BadMessageError if the tuple is malformed. */
   decode(wire: unknown): M;
 }
 
 export type MessageOf<K> = K extends MessageKind<infer M> ? M : never;
 
-/** The method for messages that only say that a leader is there. */
+/** The RPC method for heartbeats. */
 const HEARTBEAT = "Heartbeat";
 
-/** All messages of an engine: the methods of its RPC service, each with its request and its reply. */
+/** The wire format of an engine: its RPC methods, each with a request codec and a reply codec. */
 export class Wire<Q extends RequestMessage, A extends Message> {
-  /** With the type of their request. */
+  /** Maps each RPC method to the type of its request. */
   readonly methods = new Map<string, Q["type"]>();
   readonly #methodOf = new Map<string, string>();
   readonly #isHeartbeat: { of(message: Q): boolean };
@@ -39,8 +39,8 @@ export class Wire<Q extends RequestMessage, A extends Message> {
   readonly #replies = new Map<string, MessageKind<A>>();
 
   /**
-   * Appends without entries, as `isHeartbeat` finds them, have a method of their own. Requests of one method keep their order
-   * over TCP; these must not wait behind megabytes.
+   * Empty appends, which `isHeartbeat` recognizes, use a separate RPC method. The TCP transport keeps the requests of one
+   * method in order, and a heartbeat must not queue behind megabytes of entries (head-of-line blocking).
    */
   constructor(
     exchanges: Readonly<Record<string, readonly [request: MessageKind<Q>, reply: MessageKind<A>]>>,
@@ -65,78 +65,78 @@ export class Wire<Q extends RequestMessage, A extends Message> {
     return (this.#kinds.get(sent.type) as MessageKind<Q | A>).encode(sent);
   }
 
-  /** @throws BadMessageError for what no server of this engine sends. */
+  /** @throws BadMessageError if the request is malformed. */
   decodeRequest(type: Q["type"], wire: unknown): Q {
     return (this.#kinds.get(type) as MessageKind<Q>).decode(wire);
   }
 
-  /** The answer to a request of this type. @throws BadMessageError */
+  /** Decodes the reply to a request of the given type. @throws BadMessageError */
   decodeReply(type: Q["type"], wire: unknown): A {
     return (this.#replies.get(type) as MessageKind<A>).decode(wire);
   }
 }
 
-/** Declares a message: its type, how it travels and what is checked follow from its parts. */
-export function message<const Type extends string, P extends Parts>(
+/** Declares a message. Its TypeScript type, its encoding and its validation are derived from its fields. */
+export function message<const Type extends string, P extends Fields>(
   type: Type,
-  parts: P,
+  fields: P,
 ): MessageKind<{ readonly type: Type } & ValuesOf<P>> {
-  const fields = tuple(parts);
+  const codec = tuple(fields);
   return {
     type,
-    encode: (sent) => fields.write?.(sent) as readonly unknown[],
-    decode: (wire) => ({ type, ...fields(wire, type, {}) }),
+    encode: (sent) => codec.write?.(sent) as readonly unknown[],
+    decode: (wire) => ({ type, ...codec(wire, type, {}) }),
   };
 }
 
-/** Several values as one. */
-export function tuple<P extends Parts>(parts: P): Part<ValuesOf<P>> {
-  const named = Object.entries(parts);
-  const read: Part<ValuesOf<P>> = (value, name) => {
+/** Combines named fields into one field, which is sent as an array. */
+export function tuple<P extends Fields>(fields: P): Field<ValuesOf<P>> {
+  const named = Object.entries(fields);
+  const read: Field<ValuesOf<P>> = (value, name) => {
     const wire = list(value, name);
     const values: Record<string, unknown> = {};
-    for (const [i, [key, part]] of named.entries()) values[key] = part(wire[i], key, values);
+    for (const [i, [key, field]] of named.entries()) values[key] = field(wire[i], key, values);
     return values as ValuesOf<P>;
   };
   read.write = (values) =>
-    named.map(([key, part]) => (part.write === undefined ? values[key] : part.write(values[key])));
+    named.map(([key, field]) => (field.write === undefined ? values[key] : field.write(values[key])));
   return read;
 }
 
-export function orNull<T>(part: Part<T>): Part<T | null> {
-  const read: Part<T | null> = (value, name, before) => (value === null ? null : part(value, name, before));
-  read.write = (value) => (value === null || part.write === undefined ? value : part.write(value));
+export function orNull<T>(field: Field<T>): Field<T | null> {
+  const read: Field<T | null> = (value, name, before) => (value === null ? null : field(value, name, before));
+  read.write = (value) => (value === null || field.write === undefined ? value : field.write(value));
   return read;
 }
 
 // ---- values -----------------------------------------------------------------------------------------------------------------
 
 /**
- * The log on a disk has six bytes for a term and for an index. Half of what they hold is far beyond all that a group can
- * reach; and a server that was told of such a term still has as many to go, instead of none.
+ * The highest term or index that a message may carry. The on-disk log stores each in six bytes. Half of that range is far
+ * beyond what a cluster can reach, and a server that receives such a term still has the other half left.
  */
-const MOST = 2 ** 47;
+const MAX_COUNT = 2 ** 47;
 
-/** A term, an index, an id or a sequence number: all are whole numbers from 0. */
+/** Validates a term, index, id or sequence number: a non-negative integer. */
 export function count(value: unknown, name: string): number {
-  if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0 && value <= MOST) return value;
-  throw new BadMessageError(`${name} must be a whole number from 0 to ${MOST}, not ${inWords(value)}`);
+  if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0 && value <= MAX_COUNT) return value;
+  throw new BadMessageError(`${name} must be an integer from 0 to ${MAX_COUNT}, got ${formatValue(value)}`);
 }
 
-/** Indices and ballots begin with 1. */
+/** Validates an index or a ballot, which starts at 1. */
 export function positive(value: unknown, name: string): number {
   if (value !== 0) return count(value, name);
   throw new BadMessageError(`${name} must not be 0`);
 }
 
-/** A number that is at most as large as an earlier part: a term in the sender's log is not later than the sender's own. */
-export function upTo(limit: string): Part<number> {
+/** A number that must not exceed the earlier field `limit`. For example, a log term cannot exceed the sender's term. */
+export function upTo(limit: string): Field<number> {
   return (value, name, before) => countUpTo(value, name, before[limit] as number);
 }
 
-export function countUpTo(value: unknown, name: string, most: number): number {
-  if (count(value, name) <= most) return value as number;
-  throw new BadMessageError(`${name} must be at most ${most}, not ${String(value)}`);
+export function countUpTo(value: unknown, name: string, max: number): number {
+  if (count(value, name) <= max) return value as number;
+  throw new BadMessageError(`${name} must be at most ${max}, got ${String(value)}`);
 }
 
 export function flag(value: unknown, name: string): boolean {
@@ -154,31 +154,32 @@ export function list(value: unknown, name: string): readonly unknown[] {
   throw new BadMessageError(`${name} must be a list`);
 }
 
-export const members: Part<readonly number[]> = (value) => checkMembers(value);
+export const members: Field<readonly number[]> = (value) => checkMembers(value);
 
-/** What came from afar may be an object without a way to become a string. */
-function inWords(value: unknown): string {
+/** Formats a received value for an error. `String()` alone can throw on an untrusted object. */
+function formatValue(value: unknown): string {
   return typeof value === "object" && value !== null ? "an object" : String(value);
 }
 
 // ---- entries ----------------------------------------------------------------------------------------------------------------
 
-/** Three values an entry, in one flat array: cheaper both ways than a tuple each. */
+/** Encodes entries as one flat array with three values each, which is cheaper to encode and decode than nested tuples. */
 export function flatten(entries: readonly Entry[]): unknown[] {
   const flat: unknown[] = [];
   for (const entry of entries) flat.push(entry.term, entry.type, entry.data);
   return flat;
 }
 
-/** The entry at a place of a flat array; its term is from `least` to `most`. */
-export function entryAt(flat: readonly unknown[], at: number, least: number, most: number): Entry {
+/** Decodes the entry at offset `at` of a flat array. Its term must be between `minTerm` and `maxTerm`. */
+export function entryAt(flat: readonly unknown[], at: number, minTerm: number, maxTerm: number): Entry {
   const term = count(flat[at], "term");
-  if (term < least || term > most) throw new BadMessageError(`an entry of term ${term} cannot stand here`);
+  if (term < minTerm || term > maxTerm)
+    throw new BadMessageError(`an entry's term must be from ${minTerm} to ${maxTerm}, got ${term}`);
   const type = flat[at + 1] as EntryType;
   const data = bytes(flat[at + 2], "data");
   if (type === EntryType.members) decodeMembers(data);
   else if (type !== EntryType.command && type !== EntryType.noop) {
-    throw new BadMessageError(`unknown entry type ${inWords(type)}; is the sender of a newer version?`);
+    throw new BadMessageError(`unknown entry type ${formatValue(type)}; the sender may run a newer version`);
   }
   return makeEntry(term, type, data);
 }

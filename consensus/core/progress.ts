@@ -3,44 +3,49 @@ import { Window } from "./window.js";
 export type Duty = "reads" | "everything";
 
 /**
- * A leader's view of one other server: how far its log has come, whether it answers, and how much is on its way to it.
- * Each engine adds how it continues from there.
+ * The leader's view of one follower, like etcd's Progress: its match index, its liveness and the requests in flight to it.
+ * Each engine adds its own state transitions.
  */
 export abstract class Progress extends Window {
   readonly id: number;
   /**
-   * - probe: the leader does not know where to continue, or has had no answer for a while; one message at a time.
-   * - replicate: messages are sent ahead of their answers, within the limits of the window.
-   * - snapshot: the entries it needs are gone; it gets the leader's snapshot, in chunks.
+   * - probe: the match point is unknown, or replies have stopped. The leader sends one message at a time.
+   * - replicate: the leader pipelines messages, up to the in-flight limits.
+   * - snapshot: the entries that the follower needs are compacted, so the leader sends its snapshot in chunks.
    */
   abstract readonly state: "probe" | "replicate" | "snapshot";
-  /** It stores everything up to here. Falls only where it turns out to have lost data. */
+  /** The highest index known to be stored on the follower. It decreases only if the follower has lost data. */
   matchIndex = 0;
-  /** Requests beyond this one were sent after it had acknowledged `matchIndex`. */
+  /** Requests with a higher `seq` than this were sent after the follower acknowledged `matchIndex`. */
   matchSeq = 0;
   /** The next entry to send. */
   nextIndex: number;
-  /** When its last answer came. Check-quorum counts on it (dissertation §6.2). */
-  lastAnswerAt: number;
-  /** The newest read round that it has confirmed. */
+  /** The time of the follower's last reply, for check-quorum (dissertation §6.2). */
+  lastReplyAt: number;
+  /** The latest read round that the follower has confirmed. */
   readContext = 0;
-  /** Requests without an answer since its last answer. After the first, repeats wait for the heartbeat: no storms. */
+  /** Requests lost since the last reply. Only the first is retried immediately, which prevents a retry storm. */
   failures = 0;
-  /** One of the requests in flight will never be answered. */
+  /** True if the network has reported one of the requests in flight as lost. */
   hasLost = false;
-  /** The others are enough for now, so it is left out of read rounds, or gets its entries later too: see rest.ts. */
+  /** What the leader is withholding because the quorum does not need this follower. See deferred-replication.ts. */
   restsFrom: Duty | null = null;
-  /** The shortest time that it has taken to acknowledge entries. */
+  /** The shortest time that the follower has taken to acknowledge entries. */
   quickestMs = Infinity;
 
   constructor(id: number, nextIndex: number, now: number) {
     super();
     this.id = id;
     this.nextIndex = nextIndex;
-    this.lastAnswerAt = now;
+    this.lastReplyAt = now;
   }
 
-  /** Whether it has acknowledged anything to this leader. */
+  /** @deprecated Use `lastReplyAt`. */
+  get lastAnswerAt(): number {
+    return this.lastReplyAt;
+  }
+
+  /** Whether the follower has acknowledged any entry to this leader. */
   get hasStored(): boolean {
     return this.matchIndex > 0;
   }
@@ -49,7 +54,7 @@ export abstract class Progress extends Window {
     return this.state === "replicate" || (this.state === "snapshot" && super.isOpen);
   }
 
-  /** Gives up on everything unanswered and continues behind what is known to have arrived. Late answers still count. */
+  /** Abandons the requests in flight and resumes after the last acknowledged position. Late replies still count. */
   abstract retreat(): void;
 
   protected override removeAll(): void {

@@ -1,6 +1,6 @@
 /**
- * Majorities: the two questions on which commitment and elections rest, as pure functions. Joint forms need both
- * majorities (§6), for the time of a membership change.
+ * Quorum calculations for commitment and elections, as pure functions. The joint forms require a majority of both the old
+ * and the new configuration during a membership change (§6).
  */
 
 type Voters = ReadonlySet<number> | readonly number[];
@@ -8,8 +8,8 @@ type Voters = ReadonlySet<number> | readonly number[];
 export type VoteResult = "won" | "lost" | "pending";
 
 /**
- * The highest index that a majority of `voters` has stored. A voter without an entry in `acked` counts as 0. Without
- * voters nothing limits it: Infinity, so that an empty half of a joint configuration does not hold back the other.
+ * The highest index that a majority of `voters` has stored. A voter missing from `acked` counts as 0. With no voters the
+ * result is Infinity, so that an empty half of a joint configuration does not hold back the other.
  */
 export function committedIndex(voters: Voters, acked: ReadonlyMap<number, number>): number {
   const stored: number[] = [];
@@ -17,7 +17,7 @@ export function committedIndex(voters: Voters, acked: ReadonlyMap<number, number
   return majorityValue(stored);
 }
 
-/** The largest value that a majority of `values` reaches; sorts `values`. Insertion sort: they are three to seven. */
+/** The largest value that a majority of `values` reaches. Sorts in place, by insertion because there are only a few. */
 export function majorityValue(values: number[]): number {
   if (values.length === 0) return Infinity;
   for (let i = 1; i < values.length; i++) {
@@ -26,7 +26,7 @@ export function majorityValue(values: number[]): number {
     for (; j >= 0 && (values[j] as number) < value; j--) values[j + 1] = values[j] as number;
     values[j + 1] = value;
   }
-  // Descending: the value at place floor(n/2) is reached by floor(n/2)+1 voters.
+  // In descending order, the value at index floor(n/2) is reached by floor(n/2)+1 voters.
   return values[values.length >>> 1] as number;
 }
 
@@ -38,7 +38,7 @@ export function jointCommittedIndex(
   return Math.min(committedIndex(incoming, acked), committedIndex(outgoing, acked));
 }
 
-/** An election without voters is won, for the same reason as above. */
+/** Tallies an election. One without voters is won, so that an empty half of a joint configuration does not block the other. */
 export function voteResult(voters: Voters, votes: ReadonlyMap<number, boolean>): VoteResult {
   const unique = new Set(voters);
   let granted = 0;

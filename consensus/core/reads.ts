@@ -8,19 +8,19 @@ interface Round {
 }
 
 /**
- * The read barrier (dissertation §6.4): a read is linearizable once a majority has answered a message that was sent after
- * the read came in, and the service has applied what was committed then.
+ * ReadIndex (dissertation §6.4). A read is linearizable once a majority has replied to a message sent after the read
+ * arrived, and the service has applied what was committed at that time.
  *
- * Rounds are numbered by a counter of this leader (a number made by the caller could be confirmed by answers to its
- * earlier use). Every append carries the newest number and the follower returns it, so one answer confirms all rounds
- * up to it, and a lost message is made good by the next one. The counter goes on over terms; answers of another term are
- * never looked at. At most one round is under way; reads that come meanwhile share the next.
+ * The leader numbers the confirmation rounds itself, because a number supplied by the caller could be confirmed by replies
+ * to its earlier use. Every append carries the latest number and the follower echoes it, so one reply confirms all earlier
+ * rounds and the next message makes up for a lost one. The counter continues across terms, and replies from other terms are
+ * ignored. At most one round with reads is in flight. Reads that arrive meanwhile are batched into the next.
  */
 export class ReadRounds {
   #waiting: number[] = [];
   readonly #rounds: Round[] = [];
   #context = 0;
-  /** When the newest round that a majority confirmed began: from then a lease counts (§6.4.1). */
+  /** The start time of the latest round that a majority confirmed. The leader's lease runs from then (§6.4.1). */
   confirmedStart = -Infinity;
 
   get context(): number {
@@ -35,7 +35,7 @@ export class ReadRounds {
     return this.#rounds.length > 0;
   }
 
-  /** Rounds without reads are those that only renew a lease. */
+  /** Whether a round with reads is in flight. Rounds that only renew the lease do not count. */
   get isRoundOpen(): boolean {
     return this.#rounds.some((round) => round.reads.length > 0);
   }
@@ -49,12 +49,14 @@ export class ReadRounds {
     this.#rounds.push({ context: ++this.#context, index: commitIndex, startedAt: now, reads: this.takeWaiting() });
   }
 
-  /** Begins a round for the lease alone. Reads that wait do not join: it may be too early for them. */
+  /**
+   * Begins a round that only renews the lease. Waiting reads do not join, because the leader may not be ready to serve them.
+   */
   renewLease(now: number): void {
     this.#rounds.push({ context: ++this.#context, index: 0, startedAt: now, reads: NO_READS });
   }
 
-  /** A majority has answered up to `context`: the rounds that this confirms. */
+  /** Removes and returns the rounds up to `context`, which a majority has confirmed. */
   confirm(context: number): readonly Round[] {
     let count = 0;
     while (count < this.#rounds.length && (this.#rounds[count] as Round).context <= context) count++;
@@ -64,14 +66,13 @@ export class ReadRounds {
     return confirmed;
   }
 
-  /** Takes all waiting reads. */
   takeWaiting(): readonly number[] {
     const reads = this.#waiting;
     this.#waiting = [];
     return reads;
   }
 
-  /** Leadership ended: everything unconfirmed is lost. */
+  /** Clears all rounds when leadership ends, and returns the reads that were not confirmed. */
   reset(): readonly number[] {
     const lost = this.#rounds.flatMap((round) => round.reads).concat(this.#waiting);
     this.#rounds.length = 0;

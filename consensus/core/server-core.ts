@@ -15,44 +15,48 @@ import {
 
 const NO_DATA = new Uint8Array(0);
 
-/** Clocks may differ in rate by a tenth before a lease is wrong (dissertation §6.4.1 asks for a bound on drift). */
+/** The lease lasts this fraction of the election timeout, which tolerates 10% clock drift (dissertation §6.4.1). */
 const LEASE_FRACTION = 0.9;
 
-/** The parts of a protocol that differ from engine to engine: how a leader is made, and how it replicates. */
+/** The functions that differ between Raft and Paxos: how a leader is elected, and how it replicates. */
 export interface Protocol<Q extends RequestMessage, A extends Message, P extends Progress, S> {
-  /** By type of message. Each request is answered with exactly one `reply`. */
+  /** The handlers by message type. A request handler must emit exactly one `reply` effect. */
   readonly requests: { readonly [T in Q["type"]]: (state: S, request: number, message: Q & { type: T }) => void };
   readonly replies: { readonly [T in A["type"]]: (state: S, from: number, message: A & { type: T }) => void };
-  /** A request got no answer; beside what every leader does then. */
+  /** Optional extra handling of a lost request, before the common retry logic. */
   handleUnanswered?(state: S, seq: number): void;
 
-  /** Stands for election in a new term. */
-  campaign(state: S): void;
-  /** Asks one server for its vote, or in a pre-vote whether it would give it. */
+  /** Starts a pre-vote or an election when the election timer fires. */
+  handleElectionTimeout(state: S): void;
+  /** Sends one server a vote request, or a pre-vote request. */
   requestVote(state: S, voter: number): void;
-  /** A majority has voted for this server. */
-  becomeLeader(state: S): void;
+  /** Changes role if the current round of votes is decided. It runs after every event while this server campaigns. */
+  countVotes(state: S): void;
 
   /** Appends an entry for each of `data` to the leader's log; returns the index of the first. */
   append(state: S, type: EntryType, data: readonly Uint8Array[]): number;
-  /** Sends a follower what it lacks, as far as there is room. False where nothing was sent. */
+  /** Sends a follower the entries it lacks, up to the in-flight limits. Returns whether anything was sent. */
   replicate(state: S, follower: P): boolean;
-  /** Sends a follower a message that it can always answer. */
+  /** Sends a follower an empty message, regardless of the in-flight limits. */
   sendHeartbeat(state: S, follower: P): void;
-  /** Sends each follower something. */
+  /** Sends each follower pending entries or an empty message. */
   heartbeat(state: S): void;
   /** Commits what a majority has stored. */
   maybeCommit(state: S): void;
 
   /** Drops the log up to `index`, which the snapshot holds. */
   compactLog(state: S, index: number): void;
-  /** The message that asks `target` to take over; null while it is too early for that. */
-  handOver(state: S, target: number): Q | null;
+  /** Builds the request that tells `target` to take over, or returns null if the target is not ready. */
+  transferRequest(state: S, target: number): Q | null;
 }
 
 /**
- * The core of every engine with a stable leader: elections, heartbeats, reads, leases, check-quorum and handing over. An
- * event goes in, the protocol's functions change the state, and what has become possible by that happens at the end.
+ * The deterministic step function that Raft and Multi-Paxos share.
+ *
+ * `step` dispatches an event to the protocol's handlers, which update the state and queue effects. It then does whatever the
+ * event has made possible: count votes, confirm reads, continue a transfer and persist the hard state. This class also owns
+ * the timers and the extensions that do not depend on the protocol: retries, check-quorum, ReadIndex, leases and leadership
+ * transfer. Section numbers refer to the Raft paper, unless they name Ongaro's dissertation.
  */
 export class ServerCore<
   Q extends RequestMessage,
@@ -94,7 +98,7 @@ export class ServerCore<
       lastIndex: log.lastIndex,
       lastTerm: log.lastTerm,
       members: state.members.ids,
-      isSettled: state.isLeader() && state.isSettled(),
+      isSettled: state.isLeader() && state.hasCommittedInTerm(),
       followers: state.followers.map((progress) => ({
         id: progress.id,
         state: progress.state,
@@ -124,7 +128,7 @@ export class ServerCore<
   deadline(): number {
     const { state } = this;
     if (state.isLeader()) return Math.min(state.heartbeatAt, state.wakeAt, state.transferDeadline);
-    return Math.min(state.electionDeadline, state.askAgainAt);
+    return Math.min(state.electionDeadline, state.voteRetryAt);
   }
 
   step(now: number, event: ReplicaEvent<Q, A>): void {
@@ -147,12 +151,12 @@ export class ServerCore<
         if (state.isLeader()) this.#protocol.maybeCommit(state);
         break;
     }
-    if (state.role === "candidate" || state.role === "precandidate") this.#countVotes();
+    if (state.role === "candidate" || state.role === "precandidate") this.#continueElection();
     if (state.isLeader()) {
-      // The target may have just got what it lacked. Later the heartbeats ask again.
+      // The transfer target may have just caught up. After the first request, only heartbeats repeat it.
       if (state.transferTarget !== null && !state.leaseForfeited) this.#continueTransfer();
       this.#confirmReads();
-      // A write that completes at once must not send each proposal of a turn by itself: the caller flushes.
+      // With synchronous storage, flushing here would send every proposal separately. The driver flushes once per tick.
       const isOwnWrite = event.type === "persisted" && !state.reads.hasWaiting;
       if (state.needsFlush && event.type !== "request" && !isOwnWrite) this.flush(now);
     }
@@ -175,43 +179,39 @@ export class ServerCore<
       this.#heartbeat();
       this.#continueTransfer();
     } else if (state.now >= state.electionDeadline) {
-      // Dissertation §9.6: first ask whether it would be any use.
-      if (state.config.preVote) state.askForVotes("precandidate");
-      else this.#protocol.campaign(state);
-    } else if (state.now >= state.askAgainAt) {
+      this.#protocol.handleElectionTimeout(state);
+    } else if (state.now >= state.voteRetryAt) {
       this.#requestVotes();
     }
   }
 
   // ---- elections (§5.2) -------------------------------------------------------------------------------------------------
 
-  #countVotes(): void {
+  /** Lets the protocol count the votes, then sends the first messages of the new role, if any. */
+  #continueElection(): void {
     const { state } = this;
-    // A candidate's own vote counts once it is durable, like anybody's. In a pre-vote nothing is promised.
-    if (state.role === "precandidate" || state.durableWrite >= state.ownVoteWrite) state.votes.set(state.me, true);
-    const result = state.members.voteResult(state.votes);
-    if (result === "lost") return state.becomeFollower(state.term, null);
-    if (result === "won" && state.role === "candidate") {
-      this.#protocol.becomeLeader(state);
-      // §8: entries of earlier terms commit together with the first one of this term.
-      if (state.config.noopOnElection) this.#append(EntryType.noop, [NO_DATA]);
-      return this.#heartbeat();
-    }
-    if (result === "won") this.#protocol.campaign(state);
-    if (state.askAgainAt === -Infinity) this.#requestVotes();
+    this.#protocol.countVotes(state);
+    if (state.isLeader()) this.#announceLeadership();
+    else if (state.voteRetryAt === -Infinity) this.#requestVotes();
+  }
+
+  /** Sends a new leader's first heartbeat, with a no-op entry if configured, which commits the entries of earlier terms (§8). */
+  #announceLeadership(): void {
+    if (this.state.config.noopOnElection) this.#append(EntryType.noop, [NO_DATA]);
+    this.#heartbeat();
   }
 
   /**
-   * Asks everybody who has not answered; repeated, because requests and answers get lost, in growing pauses, because a server
-   * that is cut off would go on for ever.
+   * Requests a vote from every server that has not replied. Requests are retried because messages get lost, with exponential
+   * backoff because a partitioned server would retry forever.
    */
   #requestVotes(): void {
     const { state } = this;
-    state.askAgainAt = state.now + state.askPauseMs;
-    state.askPauseMs *= 2;
-    // Where losses are told, a question that is only slow must not be asked again: the answer may be large.
-    for (const voter of state.config.lossyNetwork ? state.members.others : [...state.unasked]) {
-      state.unasked.delete(voter);
+    state.voteRetryAt = state.now + state.voteBackoffMs;
+    state.voteBackoffMs *= 2;
+    // If the network reports losses, retry only lost requests. A slow one may have a large reply (a Paxos promise).
+    for (const voter of state.config.lossyNetwork ? state.members.others : [...state.votersToRequest]) {
+      state.votersToRequest.delete(voter);
       if (!state.votes.has(voter)) this.#protocol.requestVote(state, voter);
     }
   }
@@ -237,7 +237,7 @@ export class ServerCore<
     if (isRound) this.#confirmReads();
   }
 
-  /** Sends a follower what it lacks, and in a round of reads at least a heartbeat. False where nothing was sent. */
+  /** Sends a follower the entries it lacks, or at least a heartbeat during a read round. Returns whether anything was sent. */
   #update(follower: P, isRound: boolean): boolean {
     const wasSent = this.#protocol.replicate(this.state, follower);
     if (isRound && !wasSent) this.#protocol.sendHeartbeat(this.state, follower);
@@ -255,7 +255,7 @@ export class ServerCore<
     if (hasStored && oldestSentAt < Infinity)
       follower.quickestMs = Math.min(follower.quickestMs, state.now - oldestSentAt);
     if (!hasStored && follower.readContext === confirmed) return;
-    // A round of reads says nothing about disks: the server that confirmed it first may be the slowest to store.
+    // A read round says nothing about disks: the follower that confirmed it first may be the slowest to store entries.
     if (isSpare(state, follower)) rest(state, follower, hasStored ? "everything" : (follower.restsFrom ?? "reads"));
     else if (follower.restsFrom !== null) this.#wake(follower);
   }
@@ -265,7 +265,8 @@ export class ServerCore<
     state.wakeAt = Infinity;
     for (const follower of state.followers) {
       const duty = follower.restsFrom;
-      // Its answer will show whether it is needed. Where there was nothing to send, the next entry goes out at once.
+      // The follower's reply will show whether the quorum needs it. If nothing was sent, the next entry goes out
+      // immediately.
       if (duty !== null && this.#wake(follower)) rest(state, follower, duty);
     }
   }
@@ -276,7 +277,7 @@ export class ServerCore<
     return this.#update(follower, reads.isRoundOpen && follower.readContext < reads.context);
   }
 
-  /** Every follower hears something, and everything that went unanswered for too long is sent again. */
+  /** Sends every follower a message, and retransmits requests that are lost or overdue. */
   #heartbeat(): void {
     const { state } = this;
     state.heartbeatAt = state.now + state.config.heartbeatMs;
@@ -288,11 +289,11 @@ export class ServerCore<
     this.#protocol.heartbeat(state);
   }
 
-  /** No answer came. The first time it is sent again at once, then at heartbeat pace: a dead server must not cause a storm. */
+  /** Retries a lost request: immediately the first time, then once per heartbeat, so a dead server causes no retry storm. */
   #handleUnanswered(to: number, seq: number): void {
     const { state } = this;
     this.#protocol.handleUnanswered?.(state, seq);
-    state.unasked.add(to);
+    state.votersToRequest.add(to);
     const follower = state.progressOf(to);
     if (follower === undefined || !follower.isInflight(seq)) return;
     follower.hasLost = true;
@@ -301,20 +302,20 @@ export class ServerCore<
     this.#protocol.replicate(state, follower);
   }
 
-  /** Dissertation §6.2: a leader that cannot reach a majority must not keep clients waiting, nor protect itself. */
+  /** Check-quorum (dissertation §6.2). A leader without a majority must not keep clients waiting or block elections. */
   #hasQuorumContact(): boolean {
     const { config, followers, members, now } = this.state;
-    return now - members.majority(now, followers, lastAnswerAt) < config.electionTimeoutMaxMs;
+    return now - members.majority(now, followers, lastReplyAt) < config.electionTimeoutMaxMs;
   }
 
-  /** §7. */
+  /** Log compaction (§7): persists the service's snapshot and drops the entries that it covers. */
   compact(now: number, index: number, data: SnapshotBlob): boolean {
     const state = this.#at(now);
     if (index > state.commitIndex) {
       throw new InvalidArgumentError(`snapshot at ${index} is ahead of the commit index ${state.commitIndex}`);
     }
     if (index <= state.snapshotIndex) return false;
-    // Entries that are held back must leave before they are dropped.
+    // Deferred entries must be sent before they are compacted, or the follower would need a snapshot.
     this.#wakeFollowers();
     const { term } = state.log.entryAt(index);
     state.persistSnapshot({ index, term, data, members: state.membersAt(index) }, false, false);
@@ -333,13 +334,13 @@ export class ServerCore<
   }
 
   /**
-   * Opens a round for the waiting reads. True where there is one now: every follower must get a message. False while a
-   * round is under way (they share the next), and where none is needed or possible yet.
+   * Starts a read round for the waiting reads and returns true, in which case the followers must be sent a message. Returns
+   * false if a round is in flight, if the lease covers the reads, or if the leader cannot serve reads yet.
    */
   #openReadRound(): boolean {
     const { state } = this;
     const { reads } = state;
-    if (!reads.hasWaiting || reads.isRoundOpen || !state.isSettled()) return false;
+    if (!reads.hasWaiting || reads.isRoundOpen || !state.hasCommittedInTerm()) return false;
     if (this.#hasLease()) {
       state.effects.push({ type: "readReady", reads: reads.takeWaiting(), index: state.commitIndex });
       return false;
@@ -361,18 +362,18 @@ export class ServerCore<
     if (reads.hasWaiting && !reads.isRoundOpen) state.needsFlush = true;
   }
 
-  /** Counted from when the confirming messages were sent; none while leadership may be on its way to another server. */
+  /** Whether the leader holds a lease. It runs from when the confirmed messages were sent, and a transfer forfeits it. */
   #hasLease(): boolean {
     const { config, leaseForfeited, now, reads } = this.state;
     if (!config.leaseReads || leaseForfeited) return false;
     return now - reads.confirmedStart < config.electionTimeoutMinMs * LEASE_FRACTION;
   }
 
-  // ---- giving leadership away (dissertation §3.10) --------------------------------------------------------------------------
+  // ---- leadership transfer (dissertation §3.10) --------------------------------------------------------------------------
 
   /**
-   * Stops taking proposals, waits until the target can take over, and asks it to. Given up after an election timeout.
-   * By default the target is the follower with the longest log of those that answer, the first of equals.
+   * Stops accepting proposals, waits until the target is ready, and tells it to take over. The transfer is aborted after an
+   * election timeout. The default target is the first active follower with the longest log.
    */
   transfer(now: number, target?: number): boolean {
     const state = this.#at(now);
@@ -399,11 +400,11 @@ export class ServerCore<
     return best;
   }
 
-  /** Asks the target as soon as it is ready, and again at each heartbeat: the message may be lost. */
+  /** Sends the transfer request once the target is ready. Each heartbeat repeats it, because it may be lost. */
   #continueTransfer(): void {
     const { state } = this;
     if (state.transferTarget === null) return;
-    const message = this.#protocol.handOver(state, state.transferTarget);
+    const message = this.#protocol.transferRequest(state, state.transferTarget);
     if (message === null) return;
     state.leaseForfeited = true;
     state.send(state.transferTarget, message);
@@ -417,5 +418,5 @@ export class ServerCore<
   }
 }
 
-const lastAnswerAt = (follower: Progress): number => follower.lastAnswerAt;
+const lastReplyAt = (follower: Progress): number => follower.lastReplyAt;
 const readContext = (follower: Progress): number => follower.readContext;

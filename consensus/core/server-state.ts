@@ -1,67 +1,63 @@
 import { assert, type Random } from "../../runtime/index.js";
 import type { Row, StorageWrite, StoredSnapshot } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
+import { DeprecatedStateNames } from "./deprecated.js";
 import { RefusedMessageError } from "./errors.js";
 import { DiskWrites } from "./disk-writes.js";
 import { Members, MembersInLog } from "./members.js";
 import type { Progress } from "./progress.js";
+import type { VoteResult } from "./quorum.js";
 import { ReadRounds } from "./reads.js";
 import { snapshotOf, storedOf } from "./stored-entries.js";
-import { IncomingSnapshot } from "./snapshots.js";
-import type {
-  CoreOptions,
-  Entry,
-  Message,
-  ReplicaEffect,
-  ReplicaState,
-  RequestMessage,
-  Role,
-  ServerLog,
-  Slice,
-  Snapshot,
-} from "./types.js";
+import { compactionLimit, IncomingSnapshot } from "./snapshots.js";
+import type { CoreOptions, Entry, Message, ReplicaEffect, ReplicaState, RequestMessage } from "./types.js";
+import type { Role, ServerLog, Slice, Snapshot } from "./types.js";
 
-const NO_ROWS: readonly Row[] = [];
+const NO_ENTRIES: readonly Row[] = [];
 
 /**
- * The state of one server in any engine with a stable leader, and the steps that all parts of such a protocol share:
- * changing term and role, putting out effects, and keeping track of what is durable. `ServerCore` drives it; an engine
- * adds its log, and the functions that elect and replicate.
+ * The server state that Raft and Multi-Paxos share, with its role transitions.
+ *
+ * The methods do no I/O. They update fields and queue effects, and each message effect names the write that must be durable
+ * before it is sent. `ServerCore` drives this state, and an engine adds its log and its handlers.
  */
 export abstract class ServerState<
   Q extends RequestMessage,
   A extends Message,
   P extends Progress,
   L extends ServerLog = ServerLog,
-> implements ReplicaState {
+>
+  extends DeprecatedStateNames<P>
+  implements ReplicaState
+{
   readonly me: number;
   readonly config: Readonly<ReplicaConfig>;
   readonly random: Random;
   readonly log: L;
 
-  /** Who votes: the newest members that the log names, whether committed or not (§6). */
+  /** The latest configuration in the log, whether committed or not (§6). */
   members: Members;
-  readonly #named: MembersInLog;
-  /** Those that it was started with count until the log names some. */
+  readonly #membersInLog: MembersInLog;
+  /** The initial configuration, which applies until the log or a snapshot has one. */
   readonly #firstMembers: readonly number[];
 
   now: number;
   effects: ReplicaEffect<Q, A>[] = [];
 
-  // Persistent (figure 2 of the Raft paper), as last decided; on disk once `durableWrite` has caught up.
+  // Persistent state (Figure 2 of the Raft paper). The disk has these values once `durableWrite` reaches `lastWrite`.
   term: number;
   votedFor: number | null;
   snapshot: Snapshot | null;
-  #headChanged = false;
+  #hardStateChanged = false;
 
   // Volatile, on all servers.
   role: Role = "follower";
   leader: number | null = null;
   commitIndex: number;
   incomingSnapshot: IncomingSnapshot | null = null;
-  /** When this server stands for election, unless it hears from a leader or votes for somebody before. */
+  /** The time at which the election timer fires. A message from the leader or a granted vote resets it. */
   electionDeadline = 0;
-  /** When a leader last spoke to this server: it protects that leader from elections for a while (§4.2.3). */
+  /** The time of the last message from a leader, for leader stickiness (dissertation §4.2.3). */
   lastLeaderContact = -Infinity;
   /** The highest index that another server has reported as committed. This server's log may end before it. */
   knownCommit = 0;
@@ -70,37 +66,38 @@ export abstract class ServerState<
   readonly votes = new Map<number, boolean>();
   /** The write that makes this candidate's own vote durable; the vote counts from then on. */
   ownVoteWrite = 0;
-  /** When to ask again those that have not answered. -Infinity: they have not been asked yet. */
-  askAgainAt = Infinity;
-  /** The pause before that; it grows while nobody answers. */
-  askPauseMs = 0;
-  /** Who was not asked yet, or has not heard it. */
-  unasked = new Set<number>();
+  /** The time at which to retry unanswered vote requests, or -Infinity if the first ones are still to be sent. */
+  voteRetryAt = Infinity;
+  /** The backoff between vote requests, which doubles with each retry. */
+  voteBackoffMs = 0;
+  /** The voters whose vote request is unsent or was reported lost. */
+  votersToRequest = new Set<number>();
 
   // Volatile, on leaders.
-  /** All other servers. Empty while this server does not lead. */
+  /** The progress of every other member. It is empty unless this server is the leader. */
   followers: readonly P[] = [];
   heartbeatAt = Infinity;
-  /** When the followers that rest are woken. */
+  /** The time at which deferred followers get their next batch. */
   wakeAt = Infinity;
-  /** Requests up to this one belong to earlier roles of this server. */
+  /** Requests with a `seq` up to this one were sent before this server became leader. */
   seqBeforeLeading = 0;
   readonly reads = new ReadRounds();
-  /** Entries were appended or reads asked for since the last flush. */
+  /** True if entries were appended or reads requested since the last flush. */
   needsFlush = false;
   transferTarget: number | null = null;
   transferDeadline = Infinity;
-  /** The successor may already stand for election, past all protection: no lease until the next term. */
+  /** True once a transfer request is sent. The target bypasses leader stickiness, so leases are unsafe for this term. */
   leaseForfeited = false;
 
   readonly #writes: DiskWrites;
-  /** The last write that brought a new term or vote. */
-  #headWrite = 0;
+  /** The latest write that changed the term or the vote. */
+  #hardStateWrite = 0;
 
   seq = 0;
 
-  /** `makeLog` makes the log that is stored behind `snapshot`, by a server in `term`. */
+  /** `makeLog` rebuilds the stored log, given the stored snapshot and term. */
   constructor(options: CoreOptions, makeLog: (snapshot: Snapshot | null, term: number) => L) {
+    super();
     const { head, snapshot } = options.stored;
     this.me = options.me;
     this.config = options.config;
@@ -113,50 +110,38 @@ export abstract class ServerState<
     this.#writes = new DiskWrites(this.log.lastIndex);
     this.#firstMembers = options.members;
     this.members = new Members(options.members, options.me);
-    this.#named = new MembersInLog(this.log);
+    this.#membersInLog = new MembersInLog(this.log);
     this.#updateMembers();
-    // A restarted server no longer knows whether it has just promised a leader a lease: it waits one out.
+    // A restarted server may have granted a lease just before it stopped, so it refuses votes for one lease period.
     if (this.config.leaseReads && this.term > 0) this.lastLeaderContact = this.now;
     this.resetElectionTimer();
   }
 
-  /** Whether everything is committed that earlier leaders may have committed. Before that a leader cannot answer reads. */
-  abstract isSettled(): boolean;
+  /** Whether this leader has committed all that earlier leaders may have committed. Until then it cannot serve reads. */
+  abstract override hasCommittedInTerm(): boolean;
 
   /** Whether another server is getting a snapshot from this one. */
   abstract isCatchingUp(): boolean;
 
-  /** The term in which this server would stand for election. */
+  /** The term that this server's next election would use. */
   abstract nextTerm(): number;
 
-  /** Of a server that this one leads from now on. */
+  /** Creates the initial progress of a follower. */
   protected abstract newProgress(id: number): P;
 
-  /** The snapshot ends here. The log may go back further: see `droppable`. */
+  /** The last index in the snapshot. The log may still hold earlier entries: see `droppable`. */
   get snapshotIndex(): number {
     return this.snapshot?.index ?? 0;
   }
 
-  /**
-   * Up to where the log can be dropped. What another server will need once it has its snapshot stays, as long as that is
-   * cheaper than another snapshot. One that travels as a single message is not worth it.
-   */
+  /** The highest index that compaction may drop from the log in memory. */
   droppable(): number {
-    const { config, log, snapshotIndex } = this;
-    const snapshotBytes = this.snapshot?.data.length ?? 0;
-    const isWorthIt = snapshotBytes > config.snapshotChunkBytes && this.isCatchingUp();
-    let bytes = Math.max(isWorthIt ? snapshotBytes : 0, config.keptLogBytes);
-    let index = snapshotIndex;
-    while (index > log.lastIncludedIndex && bytes > 0) {
-      bytes -= log.sizeAt(index);
-      if (bytes >= 0) index--;
-    }
-    return index;
+    return compactionLimit(this.log, this.snapshot, this.config, this.isCatchingUp());
   }
 
   /** Whether the follower has answered within the last election timeout. */
   isActive(follower: P): boolean {
-    return this.now - follower.lastAnswerAt < this.config.electionTimeoutMaxMs;
+    return this.now - follower.lastReplyAt < this.config.electionTimeoutMaxMs;
   }
 
   get lastWrite(): number {
@@ -167,7 +152,7 @@ export abstract class ServerState<
     return this.#writes.durable;
   }
 
-  /** This server has the log on its disk up to here. */
+  /** The highest log index that is durable on this server. */
   get durableIndex(): number {
     return this.#writes.index;
   }
@@ -187,7 +172,7 @@ export abstract class ServerState<
 
   // ---- terms and roles --------------------------------------------------------------------------------------------
 
-  /** §5.2: a fresh random timeout each time keeps candidates from splitting votes for ever. */
+  /** Picks a new random election timeout, so that split votes do not repeat forever (§5.2). */
   resetElectionTimer(): void {
     const { electionTimeoutMinMs: min, electionTimeoutMaxMs: max } = this.config;
     this.electionDeadline = this.now + min + this.random.next() * (max - min);
@@ -201,7 +186,7 @@ export abstract class ServerState<
     if (term > this.term) this.effects.push({ type: "state" });
     this.term = term;
     this.votedFor = votedFor;
-    this.#headChanged = true;
+    this.#hardStateChanged = true;
   }
 
   setRole(role: Role, leader: number | null): void {
@@ -212,24 +197,24 @@ export abstract class ServerState<
   }
 
   /**
-   * Follows `leader` (or nobody yet) in `term`. Within a term the vote stays as it was. The election timer of followers and
-   * candidates keeps running: only a message of the leader or a granted vote resets it.
+   * Converts to follower in `term`, with `leader` null if it is unknown. The vote is cleared only if the term is new. A
+   * follower's or candidate's election timer keeps running: only a leader's message or a granted vote resets it.
    */
   becomeFollower(term: number, leader: number | null): void {
     assert(term >= this.term, () => `term going back from ${this.term} to ${term}`);
     const isNewTerm = term > this.term;
     if (isNewTerm) this.setTerm(term, null);
     if (this.isLeader()) this.#endLeadership(isNewTerm);
-    this.askAgainAt = Infinity;
+    this.voteRetryAt = Infinity;
     this.setRole("follower", leader);
   }
 
-  /** Somebody has told of `term`: a later one ends whatever this server was doing. */
+  /** Figure 2, all servers: a higher term in any message converts this server to follower. */
   observeTerm(term: number): void {
     if (term > this.term) this.becomeFollower(term, null);
   }
 
-  /** Follows the sender of a leader's message. False where the message is from an earlier term. */
+  /** Accepts the sender as leader of `term` and resets the election timer. Returns false if the term is stale. */
   followLeader(term: number, leader: number): boolean {
     if (term < this.term) return false;
     if (term === this.term && this.isLeader()) {
@@ -241,48 +226,54 @@ export abstract class ServerState<
     return true;
   }
 
-  /** §4.2.3: a server that hears from a leader keeps it; otherwise one that was cut off would depose it on its return. */
+  /** Leader stickiness (dissertation §4.2.3): while this is true, votes are refused, so a rejoining server cannot disrupt. */
   leaderIsAlive(): boolean {
     return this.isLeader() || this.now - this.lastLeaderContact < this.config.electionTimeoutMinMs;
   }
 
-  /** Begins to ask for votes; `ServerCore` sends the questions at the end of the step. */
-  askForVotes(role: "precandidate" | "candidate"): void {
+  /** Starts a round of pre-votes or votes. `ServerCore` sends the requests at the end of the step. */
+  startElection(role: "precandidate" | "candidate"): void {
     this.setRole(role, null);
     this.votes.clear();
     this.resetElectionTimer();
-    this.askAgainAt = -Infinity;
-    this.askPauseMs = this.config.heartbeatMs;
-    this.unasked = new Set(this.members.others);
+    this.voteRetryAt = -Infinity;
+    this.voteBackoffMs = this.config.heartbeatMs;
+    this.votersToRequest = new Set(this.members.others);
   }
 
-  /** §5.2: a new term, and a vote for oneself, which like any vote counts once it is durable. */
-  campaign(): void {
+  /** Converts to candidate (§5.2): moves to a new term, votes for itself, resets the election timer and requests votes. */
+  becomeCandidate(): void {
     this.setTerm(this.nextTerm(), this.me);
     this.persistHardState();
     this.ownVoteWrite = this.lastWrite;
-    this.askForVotes("candidate");
+    this.startElection("candidate");
   }
 
-  /** Whether this server is asking for votes in `term`, or in a pre-vote for it: answers to earlier campaigns do not count. */
-  isAsking(term: number, preVote: boolean): boolean {
+  /** Whether this server is collecting votes, or pre-votes, for `term`. Replies to earlier campaigns must not count. */
+  isCampaigning(term: number, preVote: boolean): boolean {
     if (preVote) return this.role === "precandidate" && term === this.nextTerm();
     return this.role === "candidate" && term === this.term;
   }
 
-  /** §5.2: the votes of a majority are in. */
-  lead(): void {
+  /** Tallies the current round. A candidate's own vote counts only once it is durable, but a pre-vote needs no write. */
+  tallyVotes(): VoteResult {
+    if (this.role === "precandidate" || this.durableWrite >= this.ownVoteWrite) this.votes.set(this.me, true);
+    return this.members.voteResult(this.votes);
+  }
+
+  /** Converts a candidate with the votes of a majority to leader (§5.2). */
+  becomeLeader(): void {
     assert(this.role === "candidate", () => `a ${this.role} cannot become leader`);
     assert(this.durableWrite >= this.ownVoteWrite || this.votes.size > 1, "leads without a durable majority");
     this.setRole("leader", this.me);
-    this.askAgainAt = Infinity;
+    this.voteRetryAt = Infinity;
     this.leaseForfeited = false;
     this.seqBeforeLeading = this.nextSeq();
-    this.meetFollowers();
+    this.resetProgress();
   }
 
-  /** A leader begins anew with everybody when the members change: what counts is said to these members. */
-  protected meetFollowers(): void {
+  /** Resets the progress of all followers. A membership change does so too: only replies to the new configuration count. */
+  protected resetProgress(): void {
     this.followers = this.members.others.map((id) => this.newProgress(id));
   }
 
@@ -294,7 +285,7 @@ export abstract class ServerState<
     const lost = this.reads.reset();
     if (lost.length > 0) this.effects.push({ type: "readLost", reads: lost });
     this.endTransfer(isNewTerm);
-    // The next leader must not find this server protecting itself.
+    // A former leader must not refuse its successor a vote because of leader stickiness.
     this.lastLeaderContact = -Infinity;
   }
 
@@ -306,30 +297,30 @@ export abstract class ServerState<
   }
 
   /**
-   * The sender of an answer from `term` to request `seq`, if the answer belongs to this very leadership; otherwise
-   * undefined. An answer from a later term ends the leadership.
+   * Records a reply to request `seq` and returns its sender's progress, or undefined if the request was not sent in the
+   * current leadership. A reply with a higher term converts this server to follower.
    */
-  acceptAnswer(from: number, term: number, seq: number): P | undefined {
+  acceptReply(from: number, term: number, seq: number): P | undefined {
     if (term > this.term) {
       this.becomeFollower(term, null);
       return undefined;
     }
-    // After a restart the requests are numbered from 1 again: the term shows that an answer is older.
+    // Sequence numbers restart with the process, so only the term identifies a reply from before a restart.
     if (!this.isLeader() || term < this.term) return undefined;
-    // The term is the follower's, which may refuse in our present term what we sent in an earlier one.
+    // A reply carries the follower's term, so the rejection of a request from an earlier term can carry the current one.
     if (seq <= this.seqBeforeLeading) return undefined;
     const progress = this.progressOf(from);
     if (progress === undefined) return undefined;
-    progress.lastAnswerAt = this.now;
+    progress.lastReplyAt = this.now;
     progress.failures = 0;
     return progress;
   }
 
   /**
-   * The answer to request `seq` says that the follower lacks entries which it had acknowledged. False where the answer was only
-   * overtaken. Otherwise the follower has lost data: that is reported, and it counts as if it had stored nothing.
+   * Handles a reply saying that the follower lacks entries it had acknowledged. Returns false if the reply was merely
+   * reordered. Otherwise the follower has lost data, so this reports the loss and resets its match index.
    */
-  noteAmnesia(progress: P, seq: number): boolean {
+  detectDataLoss(progress: P, seq: number): boolean {
     if (seq <= progress.matchSeq) return false;
     this.effects.push({ type: "amnesia", server: progress.id, index: progress.matchIndex });
     progress.matchIndex = 0;
@@ -337,7 +328,7 @@ export abstract class ServerState<
     return true;
   }
 
-  /** What has arrived so far of a snapshot of `size` bytes. Whatever came of another one is forgotten. */
+  /** Returns the reassembly buffer for the given snapshot, and discards that of any other snapshot. */
   incomingFrom(source: number, index: number, size: number): IncomingSnapshot {
     const known = this.incomingSnapshot;
     if (known?.source === source && known.index === index) return known;
@@ -353,14 +344,14 @@ export abstract class ServerState<
 
   /** The members after entry `index`. */
   membersAt(index: number): readonly number[] {
-    return this.#named.at(index) ?? this.snapshot?.members ?? this.#firstMembers;
+    return this.#membersInLog.at(index) ?? this.snapshot?.members ?? this.#firstMembers;
   }
 
   #updateMembers(): void {
     const ids = this.membersAt(Infinity);
     if (String(ids) === String(this.members.ids)) return;
     this.members = new Members(ids, this.me);
-    if (this.isLeader()) this.meetFollowers();
+    if (this.isLeader()) this.resetProgress();
   }
 
   // ---- effects ------------------------------------------------------------------------------------------------------
@@ -370,7 +361,7 @@ export abstract class ServerState<
     else this.effects.push({ type: "send", after, to, message, slice });
   }
 
-  /** An answer is a promise: it leaves once everything that was decided before it is durable. */
+  /** Queues a reply, which is sent once all earlier writes are durable (Figure 2: persist before responding). */
   reply(request: number, message: A, slice?: Slice): void {
     this.persistHardState();
     const after = this.lastWrite;
@@ -379,35 +370,36 @@ export abstract class ServerState<
   }
 
   /**
-   * Answers a leader that has sent no entries. That promises no more than the term, so it need not wait for megabytes on their
-   * way to the disk: the leader would take this server for dead. It may tell of the log up to `durableIndex`.
+   * Queues a heartbeat reply, which waits only for the term and vote to be durable. If it waited for megabytes of entries,
+   * the leader would consider this server dead. The reply must not acknowledge anything beyond `durableIndex`.
    */
   replyToHeartbeat(request: number, message: A): void {
     this.persistHardState();
-    this.effects.push({ type: "reply", after: this.#headWrite, request, message });
+    this.effects.push({ type: "reply", after: this.#hardStateWrite, request, message });
   }
 
   persistHardState(): void {
-    if (this.#headChanged) this.persist(null, false, 0, 0, NO_ROWS);
+    if (this.#hardStateChanged) this.persist(null, false, 0, 0, NO_ENTRIES);
   }
 
-  /** Stores entries from `firstIndex` on. `isCut`: the log went on there with others. */
-  persistEntries(firstIndex: number, entries: readonly Entry[], isCut: boolean): void {
-    this.persist(null, false, isCut ? firstIndex : 0, firstIndex, entries);
+  /** Persists entries from `firstIndex` on. `truncates` says that they replace existing entries. */
+  persistEntries(firstIndex: number, entries: readonly Entry[], truncates: boolean): void {
+    this.persist(null, false, truncates ? firstIndex : 0, firstIndex, entries);
     this.logChanged(firstIndex, entries);
   }
 
   /**
-   * `isForeign`: the log may not lead up to the snapshot, which came from another server. `isCut`: it begins anew behind it.
+   * Persists a snapshot. `isInstalled` says that it came from another server and that the local log may not lead up to it.
+   * `truncates` says that the entries after it are discarded.
    */
-  persistSnapshot(snapshot: Snapshot, isForeign: boolean, isCut: boolean): void {
+  persistSnapshot(snapshot: Snapshot, isInstalled: boolean, truncates: boolean): void {
     this.snapshot = snapshot;
-    this.persist(storedOf(snapshot), isForeign, isCut ? snapshot.index + 1 : 0, 0, NO_ROWS);
-    this.#awaitLog(isForeign ? 1 : Infinity);
+    this.persist(storedOf(snapshot), isInstalled, truncates ? snapshot.index + 1 : 0, 0, NO_ENTRIES);
+    this.#awaitLog(isInstalled ? 1 : Infinity);
     this.#updateMembers();
   }
 
-  /** What storage keeps beside the log: term and vote first. Null where the next write need not bring it. */
+  /** The hard state for the next write, starting with term and vote, or null if the write can omit it. */
   protected head(isChanged: boolean): Row | null {
     return isChanged ? [this.term, this.votedFor] : null;
   }
@@ -420,19 +412,19 @@ export abstract class ServerState<
     rows: StorageWrite["rows"],
   ): void {
     const write = ++this.#writes.last;
-    const head = this.head(this.#headChanged);
-    if (this.#headChanged) this.#headWrite = write;
-    this.#headChanged = false;
+    const head = this.head(this.#hardStateChanged);
+    if (this.#hardStateChanged) this.#hardStateWrite = write;
+    this.#hardStateChanged = false;
     this.effects.push({ type: "persist", write, head, snapshot, isForeign, cutFrom, firstIndex, rows });
   }
 
-  /** The log holds `entries` from `firstIndex` on, and the last write stores them. There may be holes. */
+  /** Records that the latest write stores `entries`, possibly with holes, from `firstIndex` on. */
   protected logChanged(firstIndex: number, entries: readonly (Entry | undefined)[]): void {
     this.#awaitLog(firstIndex);
-    if (this.#named.note(firstIndex, entries)) this.#updateMembers();
+    if (this.#membersInLog.note(firstIndex, entries)) this.#updateMembers();
   }
 
-  /** The last write stores the log from `firstIndex` on as it is now. */
+  /** Records that the latest write stores the current log from `firstIndex` on. */
   #awaitLog(firstIndex: number): void {
     this.#writes.awaitLog(firstIndex, this.log.lastIndex);
   }

@@ -1,16 +1,17 @@
 import type { SnapshotBlob } from "../../runtime/index.js";
-import type { Slice } from "./types.js";
+import type { ReplicaConfig } from "./config.js";
+import type { ServerLog, Slice, Snapshot } from "./types.js";
 
-/** A snapshot that is still arriving (figure 13). Chunks that come early are held until those before them are there. */
+/** Reassembles a snapshot from its chunks (Figure 13). Out-of-order chunks are buffered until the gap is filled. */
 export class IncomingSnapshot {
-  /** Two servers may put the same state into different bytes: all chunks are from one source. */
+  /** Identifies the sender. Two servers may serialize the same state differently, so their chunks must not be mixed. */
   readonly source: number;
   readonly index: number;
   readonly size: number;
   readonly parts: Uint8Array[] = [];
   received = 0;
-  /** By offset. */
-  readonly #early = new Map<number, Uint8Array>();
+  /** Out-of-order chunks, by offset. */
+  readonly #outOfOrder = new Map<number, Uint8Array>();
 
   constructor(source: number, index: number, size: number) {
     this.source = source;
@@ -23,15 +24,19 @@ export class IncomingSnapshot {
   }
 
   /**
-   * Keeps the chunk if it is the next one, or at most `maxAheadBytes` further on. No sender is further ahead, unless this server
-   * has started again and forgotten what came before. False where the chunk is of no use.
+   * Adds a chunk that starts at most `maxAheadBytes` past the received prefix, and returns whether it was kept. A sender is
+   * only further ahead if this server has restarted and lost the earlier chunks.
    */
   add(offset: number, data: Uint8Array, maxAheadBytes: number): boolean {
     if (offset < this.received || offset - this.received > maxAheadBytes) return false;
     if (offset + data.length > this.size) return false;
-    this.#early.set(offset, data);
-    for (let next = this.#early.get(this.received); next !== undefined; next = this.#early.get(this.received)) {
-      this.#early.delete(this.received);
+    this.#outOfOrder.set(offset, data);
+    for (
+      let next = this.#outOfOrder.get(this.received);
+      next !== undefined;
+      next = this.#outOfOrder.get(this.received)
+    ) {
+      this.#outOfOrder.delete(this.received);
       this.parts.push(next);
       this.received += next.length;
     }
@@ -42,16 +47,37 @@ export class IncomingSnapshot {
 const NO_BYTES = new Uint8Array(0);
 
 export interface Chunk {
-  /** Empty where the bytes are in `slice`. */
+  /** The chunk's bytes. It is empty if they must be read from disk through `slice`. */
   readonly data: Uint8Array;
   readonly slice: Slice | undefined;
   readonly length: number;
 }
 
-/** What a snapshot holds from `offset` on, at most `maxBytes` of it. */
+/** Returns the chunk of at most `maxBytes` that starts at `offset`. */
 export function chunkAt(data: SnapshotBlob, offset: number, maxBytes: number): Chunk {
   const length = Math.min(maxBytes, data.length - offset);
   const found = data.at(offset, length);
   const slice = found === null ? { data, offset, length } : undefined;
   return { data: found ?? NO_BYTES, slice, length };
+}
+
+/**
+ * The highest index that compaction may drop. While a follower is catching up, the entries that it will need after its
+ * snapshot are kept if they are smaller than another snapshot. That does not pay if the snapshot fits in one message.
+ */
+export function compactionLimit(
+  log: ServerLog,
+  snapshot: Snapshot | null,
+  config: ReplicaConfig,
+  isCatchingUp: boolean,
+): number {
+  const snapshotBytes = snapshot?.data.length ?? 0;
+  const isWorthIt = snapshotBytes > config.snapshotChunkBytes && isCatchingUp;
+  let bytes = Math.max(isWorthIt ? snapshotBytes : 0, config.keptLogBytes);
+  let index = snapshot?.index ?? 0;
+  while (index > log.lastIncludedIndex && bytes > 0) {
+    bytes -= log.sizeAt(index);
+    if (bytes >= 0) index--;
+  }
+  return index;
 }

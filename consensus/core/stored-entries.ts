@@ -2,14 +2,14 @@ import { assert } from "../../runtime/index.js";
 import type { Packed, Row, StoredSnapshot } from "../../storage/index.js";
 import { makeEntry, type Entry, type EntryType, type Snapshot } from "./types.js";
 
-// How storage keeps entries and snapshots. It looks into neither.
+// Converts entries and snapshots to and from their stored form, which is opaque to storage.
 
-/** @throws InvariantError for a row that is not of this engine */
+/** @throws InvariantError if another engine wrote the stored entry. */
 export function entryOf(row: Row | Packed | undefined): Entry {
   if (row !== undefined && "toRow" in row) return row as Entry;
   const [term, type, data] = row ?? [];
   const isEntry = row?.length === 3 && data instanceof Uint8Array;
-  assert(isEntry, "the storage holds something else than entries; was it written by another engine?");
+  assert(isEntry, "the storage holds a record that is not a log entry; was it written by another engine?");
   return makeEntry(term as number, type as EntryType, data);
 }
 
@@ -17,7 +17,7 @@ export function storedOf({ index, term, data, members }: Snapshot): StoredSnapsh
   return { index, about: [term, members], data };
 }
 
-/** Version 0.1 wrote snapshots without members: then they are `firstMembers`. */
+/** Decodes a stored snapshot. Those of version 0.1 have no member list, and get `firstMembers`. */
 export function snapshotOf({ index, about, data }: StoredSnapshot, firstMembers: readonly number[] = []): Snapshot {
   const [term, members = firstMembers] = about as [number, (readonly number[])?];
   return { index, term, members, data };

@@ -2,18 +2,18 @@ import type { SnapshotBlob, Random } from "../../runtime/index.js";
 import { sizeOf, type Packed, type Row, type StorageWrite, type StoredState } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
 
-/** What an entry means to the engine. The bytes of a command mean something only to the service above. */
+/** The kinds of log entry. A command's bytes are opaque to the engine, and only the service interprets them. */
 export const EntryType = { command: 0, noop: 1, members: 2 } as const;
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
-/** One log entry (Raft §5.3; in Paxos the value of one instance); its index is its place in the log. Immutable and shared. */
+/** A log entry (Raft §5.3), or the value of a Paxos instance. It does not store its index. Entries are immutable and shared. */
 export interface Entry extends Packed {
   readonly term: number;
   readonly type: EntryType;
   readonly data: Uint8Array;
 }
 
-/** A literal, no class: V8 puts those that live long where it need not move them. */
+/** Creates an entry as an object literal, because V8 can pretenure long-lived literals but not class instances. */
 export function makeEntry(term: number, type: EntryType, data: Uint8Array): Entry {
   return { term, size: 1 + sizeOf(term) + sizeOf(type) + sizeOf(data), type, data, toRow };
 }
@@ -27,26 +27,26 @@ export interface Snapshot {
   readonly index: number;
   readonly term: number;
   readonly data: SnapshotBlob;
-  /** Ids of the servers that vote from here on, unless the log names others. */
+  /** The configuration as of `index`. A later configuration entry overrides it. */
   readonly members: readonly number[];
 }
 
 export interface CoreOptions {
   readonly me: number;
-  /** Ids of the servers that vote, unless the stored log names others. */
+  /** The initial configuration. One in the stored log overrides it. */
   readonly members: readonly number[];
   readonly config: Readonly<ReplicaConfig>;
   readonly random: Random;
   readonly stored: StoredState;
-  /** Milliseconds; every later `now` must not be smaller. */
+  /** The current time in milliseconds, on a monotonic clock. */
   readonly now: number;
 }
 
 // ---- events in --------------------------------------------------------------------------------------------------------
 
 /**
- * Each request carries a `seq`, unique in the life of its sender: that ties an answer to what it answers, however late or
- * often it arrives.
+ * A protocol message. Each request carries a `seq` that is unique until its sender restarts, which matches even a late or
+ * duplicated reply to its request.
  */
 export interface Message {
   readonly type: string;
@@ -59,23 +59,23 @@ export interface RequestMessage extends Message {
 export type ReplicaEvent<Q extends RequestMessage, A extends Message> =
   /** Time has passed; due timers run. */
   | { readonly type: "tick" }
-  /** A peer asks; answered by exactly one `reply` effect with the same `request`. */
+  /** A peer's request. The core emits exactly one `reply` effect with the same `request` number. */
   | { readonly type: "request"; readonly request: number; readonly message: Q }
   | { readonly type: "reply"; readonly from: number; readonly message: A }
-  /** The network gave no answer to the request `seq`; it may have arrived all the same. */
+  /** Request `seq` got no reply. The peer may still have received it. */
   | { readonly type: "unanswered"; readonly to: number; readonly seq: number }
   /** All writes up to this one are durable. */
   | { readonly type: "persisted"; readonly write: number };
 
 // ---- effects out --------------------------------------------------------------------------------------------------------
 
-/** A change to stable storage: the head has term and vote, so that a vote never survives without its term; rows are entries. */
+/** A write to stable storage. `head` holds term and vote together, so that they persist atomically. `rows` are entries. */
 export interface PersistEffect extends StorageWrite {
   readonly type: "persist";
   readonly write: number;
 }
 
-/** A part of a snapshot that is not in memory: it must be read, and put into its message, before that leaves. */
+/** A byte range of a snapshot on disk. The driver reads it into its message before sending. */
 export interface Slice {
   readonly data: SnapshotBlob;
   readonly offset: number;
@@ -84,9 +84,9 @@ export interface Slice {
 
 export type ReplicaEffect<Q extends RequestMessage, A extends Message> =
   | PersistEffect
-  /** Send, but not before write `after` is durable. */
+  /** Sends a request once write `after` is durable. */
   | { readonly type: "send"; readonly after: number; readonly to: number; readonly message: Q; readonly slice?: Slice }
-  /** Answer, but not before write `after` is durable: an answer is a promise. */
+  /** Sends a reply once write `after` is durable, because the peer relies on what the reply acknowledges. */
   | {
       readonly type: "reply";
       readonly after: number;
@@ -98,7 +98,7 @@ export type ReplicaEffect<Q extends RequestMessage, A extends Message> =
   | { readonly type: "commit"; readonly index: number }
   /** Once write `after` is durable, the service must replace its state by this snapshot. */
   | { readonly type: "restore"; readonly after: number; readonly snapshot: Snapshot }
-  /** Reads of these numbers are linearizable after entry `index` is applied. */
+  /** These reads are linearizable once entry `index` is applied. */
   | { readonly type: "readReady"; readonly reads: readonly number[]; readonly index: number }
   /** This server stopped leading before these reads were confirmed. */
   | { readonly type: "readLost"; readonly reads: readonly number[] }
@@ -113,7 +113,7 @@ export type ReplicaEffect<Q extends RequestMessage, A extends Message> =
 
 export type Role = "follower" | "precandidate" | "candidate" | "leader";
 
-/** Figures for people and tests; not a basis for decisions, which could be out of date before they are read. */
+/** A server's status, for monitoring and tests. It can be stale by the time it is read, so do not base decisions on it. */
 export interface ServerStatus {
   readonly id: number;
   readonly role: Role;
@@ -123,50 +123,50 @@ export interface ServerStatus {
   readonly commitIndex: number;
   /** Highest index that is durable here. */
   readonly durableIndex: number;
-  /** The snapshot ends here; the log starts one later. */
+  /** The last index in the snapshot. The log starts at the next one. */
   readonly lastIncludedIndex: number;
   readonly lastIncludedTerm: number;
   readonly lastIndex: number;
   readonly lastTerm: number;
-  /** Ids of the servers that vote, as far as this one knows. */
+  /** The ids of the voting servers in this server's latest configuration. */
   readonly members: readonly number[];
-  /** It leads, and has committed everything that earlier leaders may have committed. */
+  /** Whether this server can serve reads: it is the leader and has committed all that earlier leaders may have committed. */
   readonly isSettled: boolean;
-  /** While leading: one row a follower. */
+  /** The progress of each follower. It is empty unless this server is the leader. */
   readonly followers: readonly FollowerStatus[];
 }
 
 export interface FollowerStatus {
   readonly id: number;
   readonly state: "probe" | "replicate" | "snapshot";
-  /** It stores everything up to here. */
+  /** The highest index known to be stored on the follower. */
   readonly matchIndex: number;
-  /** Whether it has acknowledged anything to this leader. */
+  /** Whether the follower has acknowledged any entry to this leader. */
   readonly hasStored: boolean;
   readonly nextIndex: number;
   readonly inflightMessages: number;
   readonly inflightBytes: number;
-  /** Whether it answered within the last election timeout. */
+  /** Whether the follower replied within the last election timeout. */
   readonly active: boolean;
 }
 
 // ---- the core of an engine ------------------------------------------------------------------------------------------------
 
-/** Where committed entries are found: the log itself is the queue of what is to be applied. */
+/** Read access to committed entries. The log itself serves as the apply queue. */
 export interface CommittedEntries {
-  /** Up to here they are in the snapshot only. */
+  /** Entries up to this index are compacted and exist only in the snapshot. */
   readonly lastIncludedIndex: number;
   entryAt(index: number): Entry;
 }
 
-/** A log behind a snapshot. */
+/** The log entries that follow a snapshot. */
 export interface ServerLog extends CommittedEntries {
   readonly lastIncludedTerm: number;
   readonly lastIndex: number;
   readonly lastTerm: number;
-  /** Undefined where there is no entry. */
+  /** The entry's type, or undefined if the log has no such entry. */
   typeAt(index: number): EntryType | undefined;
-  /** Bytes of the entry's data; 0 where there is no entry. */
+  /** The size of the entry's data in bytes, or 0 if the log has no such entry. */
   sizeAt(index: number): number;
 }
 
@@ -176,13 +176,13 @@ export interface LeaderCommit {
   readonly at: number;
 }
 
-/** What the driver looks at. */
+/** The part of a core's state that the driver reads. */
 export interface ReplicaState {
   readonly me: number;
   readonly term: number;
   readonly leader: number | null;
   readonly commitIndex: number;
-  /** The snapshot ends here. */
+  /** The last index in the snapshot. */
   readonly snapshotIndex: number;
   /** Writes up to this one are durable. */
   readonly durableWrite: number;
@@ -191,35 +191,35 @@ export interface ReplicaState {
 }
 
 /**
- * A consensus engine as a deterministic state machine. Nothing in it waits, draws from the outside, or does I/O: an event
- * goes in with the present time, and effects are collected by `takeEffects()`. Carry them out in order; those with an
- * `after` no sooner than that write is durable.
+ * A consensus engine as a deterministic state machine, without I/O or a clock. The caller passes in each event with the
+ * current time and collects the effects with `takeEffects()`. It must execute them in order, and hold back an effect that
+ * has an `after` until that write is durable.
  */
 export interface ReplicaCore<Q extends RequestMessage, A extends Message, S extends ReplicaState> {
   readonly state: S;
-  /** Not taken yet. */
+  /** The effects that `takeEffects` has not returned yet. */
   readonly effects: readonly ReplicaEffect<Q, A>[];
   /** The effects since the last call, in the order in which to carry them out. */
   takeEffects(): readonly ReplicaEffect<Q, A>[];
-  /** Plain data, which later changes do not touch. */
+  /** Returns a copy of the server's status as plain data. */
   describe(): ServerStatus;
   /** The leader's latest commit index. Null without a leader, and until an entry of its term is committed here. */
   leaderCommit?(): LeaderCommit | null;
-  /** When the next `tick` is due. It may move later without notice, sooner only within a call. */
+  /** The time at which the next `tick` is due. It can move earlier only during a call into the core. */
   deadline(): number;
   step(now: number, event: ReplicaEvent<Q, A>): void;
   /**
-   * Appends commands to the log of a leader; returns the index of the first, or 0 where this server does not lead or is
-   * handing over. They are persisted by the effects; call `flush` to send them, once for all that came in one turn.
+   * Appends commands to the leader's log and returns the index of the first, or 0 if this server is not the leader or is
+   * transferring leadership. The effects persist them. Call `flush` once per event-loop tick to send them as a batch.
    */
   propose(now: number, commands: readonly Uint8Array[]): number;
-  /** Asks for a read barrier under a number of the caller's; false where this server does not lead. Then `flush`. */
+  /** Registers a read under the caller's id, or returns false if this server is not the leader. Call `flush` afterwards. */
   read(now: number, read: number): boolean;
-  /** Sends what proposals and reads have left to send. */
+  /** Sends the messages for the proposals and reads since the last flush. */
   flush(now: number): void;
-  /** The service has put everything up to `index` into `data`. False where that is no news. */
+  /** Compacts the log with `data`, the service's state as of `index`. Returns false if a snapshot already covers `index`. */
   compact(now: number, index: number, data: SnapshotBlob): boolean;
-  /** Starts handing leadership over; false where this server does not lead or knows nobody to hand it to. */
+  /** Starts a leadership transfer. Returns false if this server is not the leader or there is no target. */
   transfer(now: number, target?: number): boolean;
   stepDown(now: number): void;
 }

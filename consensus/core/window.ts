@@ -1,9 +1,9 @@
 import { Queue } from "../../runtime/index.js";
 
-/** A request whose answer is awaited. */
+/** A request in flight. */
 export interface InflightRequest {
   readonly seq: number;
-  /** The entries that it carries; of a chunk, the bytes of the snapshot from `firstIndex` up to `lastIndex`. */
+  /** The first entry in the request. For a snapshot chunk, `firstIndex` and `lastIndex` are byte offsets. */
   readonly firstIndex: number;
   readonly lastIndex: number;
   readonly bytes: number;
@@ -11,25 +11,25 @@ export interface InflightRequest {
 }
 
 /**
- * What is on its way between this server and another one. A closed window has room for one message; an open one lets
- * messages go ahead of their answers, within limits.
+ * A sliding window of the requests in flight to one peer, for flow control. A closed window allows one request at a time,
+ * and an open one pipelines requests up to a count and a byte limit.
  *
- * A snapshot passes through it as consecutive chunks. The receiver has everything before `offset`, and may hold chunks that
- * came early; everything before `nextOffset` was sent or, by a learner of Paxos, asked for.
+ * The window also tracks a snapshot transfer. The receiver has every byte before `offset`, and may buffer out-of-order
+ * chunks. Every byte before `nextOffset` has been sent or, on a Paxos learner, requested.
  */
 export class Window {
   offset = 0;
   nextOffset = 0;
-  /** In the order of sending. */
+  /** The requests in flight, oldest first. */
   protected readonly inflight = new Queue<InflightRequest>();
   #bytes = 0;
-  /** Chunks in flight that were answered, while one before them is still missing. */
-  readonly #early = new Set<number>();
-  #isArriving = false;
+  /** The `seq` of each chunk that was acknowledged while an earlier one is still missing. */
+  readonly #outOfOrder = new Set<number>();
+  #isPipelining = false;
 
-  /** Chunks go ahead of their answers once one has arrived, until one is lost: a dead server must not cause a storm. */
+  /** Whether chunks are pipelined: from the first acknowledgement until a loss, so that a dead server is not flooded. */
   protected get isOpen(): boolean {
-    return this.#isArriving;
+    return this.#isPipelining;
   }
 
   get inflightMessages(): number {
@@ -44,7 +44,7 @@ export class Window {
     return this.inflight.at(0)?.sentAt ?? Infinity;
   }
 
-  /** Whether another message may be sent now. A message larger than the window travels alone. */
+  /** Whether the window has capacity for another message. A message larger than the window is sent alone. */
   canSend(maxMessages: number, maxBytes: number): boolean {
     const limit = this.isOpen ? maxMessages : 1;
     return this.inflight.length < limit && (this.#bytes < maxBytes || this.inflight.length === 0);
@@ -60,35 +60,35 @@ export class Window {
     return false;
   }
 
-  /** Forgets what is on its way. The next chunk is the one at `offset`, alone. */
+  /** Abandons the requests in flight and closes the window. The next chunk starts at `offset`. */
   restartAt(offset: number): void {
     this.removeAll();
-    this.#isArriving = false;
+    this.#isPipelining = false;
     this.offset = offset;
     this.nextOffset = offset;
   }
 
-  /** The next chunk, of `bytes`, is on its way. */
+  /** Records that the next chunk, of size `bytes`, was sent. */
   sentChunk(seq: number, bytes: number, sentAt: number): void {
     const firstIndex = this.nextOffset;
     this.nextOffset += bytes;
     this.sent({ seq, firstIndex, lastIndex: this.nextOffset, bytes, sentAt });
   }
 
-  /** Chunk `seq` has arrived at a receiver that now has everything before `offset`. */
+  /** Records the acknowledgement of chunk `seq` by a receiver that has every byte before `offset`. */
   acknowledgeChunk(seq: number, offset: number): void {
-    if (this.isInflight(seq)) this.#early.add(seq);
+    if (this.isInflight(seq)) this.#outOfOrder.add(seq);
     if (offset > this.offset) {
-      this.#isArriving = true;
+      this.#isPipelining = true;
       this.offset = offset;
       this.nextOffset = Math.max(this.nextOffset, offset);
       this.removeUpTo(offset);
     }
-    // The first in flight is the first that is missing. A receiver that got it and still lacks it has started again.
-    if (this.#early.has(this.inflight.at(0)?.seq ?? 0)) this.restartAt(offset);
+    // The oldest chunk in flight is the first one missing. If the receiver has already acknowledged it, it has restarted.
+    if (this.#outOfOrder.has(this.inflight.at(0)?.seq ?? 0)) this.restartAt(offset);
   }
 
-  /** Everything up to `lastIndex` has arrived. */
+  /** Removes the requests that an acknowledgement of `lastIndex` covers. */
   protected removeUpTo(lastIndex: number): void {
     for (
       let first = this.inflight.at(0);
@@ -99,18 +99,18 @@ export class Window {
     }
   }
 
-  /** The request at place `at` is no longer awaited. */
+  /** Removes the request at position `at` of the window. */
   protected remove(at: number): void {
     const { bytes, seq } = this.inflight.at(at) as InflightRequest;
     this.#bytes -= bytes;
-    this.#early.delete(seq);
+    this.#outOfOrder.delete(seq);
     if (at === 0) this.inflight.shift();
     else this.inflight.remove(at);
   }
 
   protected removeAll(): void {
     this.inflight.clear();
-    this.#early.clear();
+    this.#outOfOrder.clear();
     this.#bytes = 0;
   }
 }

@@ -17,16 +17,20 @@ const PAXOS: Protocol<Request, Reply, AcceptorProgress, PaxosState> = {
     takeOverReply: (state, _, { ballot }) => state.observeTerm(ballot),
   },
   handleUnanswered: handleLearnUnanswered,
-  campaign: prepare,
+  handleElectionTimeout: (state) => (state.config.preVote ? state.startElection("precandidate") : prepare(state)),
   requestVote: requestPromise,
-  becomeLeader,
+  countVotes(state) {
+    const result = state.tallyVotes();
+    if (result === "lost") state.becomeFollower(state.term, null);
+    else if (result === "won") (state.role === "precandidate" ? prepare : becomeLeader)(state);
+  },
   append,
   replicate: sendAccepts,
   sendHeartbeat,
   heartbeat,
   maybeCommit,
   compactLog: (state, index) => state.log.compactTo(index, state.log.termAt(index), state.term),
-  handOver,
+  transferRequest: handOver,
 };
 
 /** Multi-Paxos as a deterministic state machine: the shared server core with a log of instances and one ballot for all. */

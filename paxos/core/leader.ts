@@ -19,7 +19,7 @@ export function becomeLeader(state: PaxosState): void {
   state.preparedAt = -Infinity;
   const { adopted, log, term: ballot } = state;
   const chosenBefore = Math.max(state.chosenBefore, state.commitIndex);
-  state.lead();
+  state.becomeLeader();
   state.chosenBefore = chosenBefore;
   // `log.lastIndex` also covers instances that this server, as an earlier leader, knew to be chosen but never received.
   let last = Math.max(chosenBefore, log.lastIndex);
@@ -118,13 +118,13 @@ function send(state: PaxosState, to: number, first: number, entries: readonly En
 
 export function handleAcceptReply(state: PaxosState, from: number, message: AcceptReply): void {
   // A reply with a higher ballot deposes this leader, because that ballot's proposer may already have more promises.
-  const acceptor = state.acceptAnswer(from, message.ballot, message.seq);
+  const acceptor = state.acceptReply(from, message.ballot, message.seq);
   if (acceptor === undefined) return;
   acceptor.answered(message.seq);
   if (message.readContext > acceptor.readContext) acceptor.readContext = message.readContext;
   // An acceptor drops votes only when a snapshot covers them, so a shorter log suggests data loss.
   const isShort = message.wholeTo < acceptor.matchIndex;
-  if (isShort && state.noteAmnesia(acceptor, message.seq)) forgetVotes(state, acceptor);
+  if (isShort && state.detectDataLoss(acceptor, message.seq)) forgetVotes(state, acceptor);
   if (!isShort) acceptor.learned(message.commitIndex, state.seq);
   const last = message.first + message.count - 1;
   if (message.count > 0 && last <= state.log.lastIndex) {

@@ -15,7 +15,7 @@ import {
   type Entry,
   type MessageKind,
   type MessageOf,
-  type Part,
+  type Field,
   type ReplicaEffect,
   type ReplicaEvent,
 } from "../../consensus/core/index.js";
@@ -35,7 +35,7 @@ export interface InstanceVote extends Vote {
 }
 
 /** The codec for votes in strictly ascending instance order. A flat array is cheaper to encode and decode than tuples. */
-const votes: Part<readonly InstanceVote[]> = (value, name) => {
+const votes: Field<readonly InstanceVote[]> = (value, name) => {
   const flat = list(value, name);
   const found: InstanceVote[] = [];
   let last = 0;

@@ -12,7 +12,7 @@ export function prepare(state: PaxosState, handover = 0): void {
   const isRepeated = state.config.preVote && handover === 0 && state.lastLeaderContact < state.preparedAt;
   state.unheardBallots = isRepeated ? state.unheardBallots + 1 : 0;
   state.preparedAt = state.now;
-  state.campaign();
+  state.becomeCandidate();
   state.waitForPromises(MAX_PREPARE_TIMEOUTS);
   state.handover = handover;
   state.missingFrom.clear();
@@ -48,7 +48,7 @@ export function handlePrepareReply(state: PaxosState, from: number, message: Pre
     state.becomeFollower(message.ballot, null);
     return;
   }
-  if (!state.isAsking(message.requestBallot, message.probe) || state.votes.has(from)) return;
+  if (!state.isCampaigning(message.requestBallot, message.probe) || state.votes.has(from)) return;
   if (message.granted && !message.probe && !takePromise(state, from, message)) return;
   state.votes.set(from, message.granted);
 }

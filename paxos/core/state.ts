@@ -85,7 +85,7 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   }
 
   /** What phase 1 found may have been chosen and acknowledged under an earlier leader. */
-  isSettled(): boolean {
+  hasCommittedInTerm(): boolean {
     return this.commitIndex >= this.recoveredTo;
   }
 
@@ -104,9 +104,9 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   }
 
   /** Their bits are others now. They vote in a ballot again when they are asked again. */
-  protected override meetFollowers(): void {
+  protected override resetProgress(): void {
     this.acks.clear();
-    super.meetFollowers();
+    super.resetProgress();
   }
 
   /** Returns this server's next ballot, which is above all that it has seen. */

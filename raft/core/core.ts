@@ -1,11 +1,19 @@
 import { ServerCore, type CoreOptions, type Protocol } from "../../consensus/core/index.js";
-import { campaign, handleRequestVote, handleRequestVoteReply, requestVote } from "./election.js";
-import { handleAppendEntries, handleInstallSnapshot, handleTimeoutNow } from "./follower.js";
+import { campaignSoonIfAhead } from "./deferred-replication.js";
+import {
+  countVotes,
+  handleElectionTimeout,
+  handleRequestVote,
+  handleRequestVoteReply,
+  handleTimeoutNow,
+  requestVote,
+} from "./election.js";
+import { handleAppendEntries, handleInstallSnapshot } from "./follower.js";
 import {
   append,
   handleAppendEntriesReply,
   handleInstallSnapshotReply,
-  handOver,
+  transferRequest,
   heartbeat,
   maybeCommit,
   sendAppends,
@@ -17,7 +25,10 @@ import type { Reply, Request } from "./messages.js";
 
 const RAFT: Protocol<Request, Reply, FollowerProgress, RaftState> = {
   requests: {
-    requestVote: handleRequestVote,
+    requestVote(state, request, message) {
+      campaignSoonIfAhead(state, message);
+      handleRequestVote(state, request, message);
+    },
     appendEntries: handleAppendEntries,
     installSnapshot: handleInstallSnapshot,
     timeoutNow: handleTimeoutNow,
@@ -28,19 +39,19 @@ const RAFT: Protocol<Request, Reply, FollowerProgress, RaftState> = {
     installSnapshotReply: handleInstallSnapshotReply,
     timeoutNowReply: (state, _, { term }) => state.observeTerm(term),
   },
-  campaign,
+  handleElectionTimeout,
   requestVote,
-  becomeLeader: (state) => state.lead(),
+  countVotes,
   append,
   replicate: sendAppends,
   sendHeartbeat,
   heartbeat,
   maybeCommit,
   compactLog: (state, index) => state.log.compactTo(index),
-  handOver,
+  transferRequest,
 };
 
-/** Raft as a deterministic state machine: the common core with Raft's elections (§5.2, §5.4.1) and replication (§5.3). */
+/** Raft as a deterministic state machine: the shared core with Raft's elections (§5.2, §5.4.1) and replication (§5.3). */
 export class RaftCore extends ServerCore<Request, Reply, FollowerProgress, RaftState> {
   constructor(options: CoreOptions) {
     super(RAFT, new RaftState(options));

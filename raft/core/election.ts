@@ -1,12 +1,33 @@
+// Leader election (§5.2, §5.4.1), in the order in which it happens:
+//
+//     follower --timeout--> precandidate --majority--> candidate --majority--> leader
+//
+// The precandidate stage is pre-vote (dissertation §9.6): the server checks that it could win before it increments its term.
+// A higher term or a lost round leads back to follower. `ServerCore` calls these functions when a timer fires or a message
+// arrives, and the `become...` methods of the state do the bookkeeping of each transition.
 import type { RaftState } from "./state.js";
-import type { RequestVote, RequestVoteReply } from "./messages.js";
+import type { RequestVote, RequestVoteReply, TimeoutNow } from "./messages.js";
 
-/** §5.2: the election timer ran out, and if there was a pre-vote, a majority is in favour. */
-export function campaign(state: RaftState): void {
-  state.campaignIsTransfer = false;
-  state.campaign();
+/** Figure 2, followers and candidates: when the election timeout elapses, start a new election. */
+export function handleElectionTimeout(state: RaftState): void {
+  if (state.config.preVote) state.startElection("precandidate");
+  else campaign(state, false);
 }
 
+/** Leadership transfer (dissertation §3.10): the leader tells this server to start an election now, without a pre-vote. */
+export function handleTimeoutNow(state: RaftState, request: number, message: TimeoutNow): void {
+  const isCurrent = state.followLeader(message.term, message.leader);
+  state.reply(request, { type: "timeoutNowReply", term: state.term });
+  if (isCurrent) campaign(state, true);
+}
+
+/** Figure 2, candidates: increment the term, vote for itself, reset the election timer, and request votes from all others. */
+function campaign(state: RaftState, isTransfer: boolean): void {
+  state.campaignIsTransfer = isTransfer;
+  state.becomeCandidate();
+}
+
+/** Sends RequestVote to one voter, once the candidate's own term and vote are durable. A pre-vote waits for no write. */
 export function requestVote(state: RaftState, voter: number): void {
   const preVote = state.role === "precandidate";
   const message: RequestVote = {
@@ -22,6 +43,7 @@ export function requestVote(state: RaftState, voter: number): void {
   state.send(voter, message, preVote ? 0 : state.ownVoteWrite);
 }
 
+/** The RequestVote receiver. A granted vote is durable before the reply is sent, and resets the election timer. */
 export function handleRequestVote(state: RaftState, request: number, message: RequestVote): void {
   const granted = decideVote(state, message);
   if (granted && !message.preVote) {
@@ -37,32 +59,35 @@ export function handleRequestVote(state: RaftState, request: number, message: Re
   });
 }
 
+/** The vote rule, with the steps of Figure 2. */
 function decideVote(state: RaftState, message: RequestVote): boolean {
+  // Step 1: refuse a stale term.
   if (message.term < state.term) return false;
+  // Leader stickiness (dissertation §4.2.3): refuse while the leader is alive, unless it requested this election.
   if (!message.transfer && state.leaderIsAlive()) return false;
   const upToDate = state.log.isUpToDate(message.lastLogIndex, message.lastLogTerm);
-  if (message.preVote && !upToDate) standInstead(state);
   // A pre-vote changes neither term nor vote, and never delays this server's own election.
   if (message.preVote) return message.term > state.term && upToDate;
   if (message.term > state.term) state.becomeFollower(message.term, null);
+  // Step 2: grant the vote if the candidate's log is up-to-date and no other candidate has this term's vote.
   return upToDate && (state.votedFor === null || state.votedFor === message.candidate);
 }
 
-/**
- * A follower that rested when its leader died lacks the last entries, and cannot win. Its timer must not run out in vain, so the
- * followers that refuse it stand soon. They draw their times, because there may be several.
- */
-function standInstead(state: RaftState): void {
-  const { restMs } = state.config;
-  if (restMs === 0 || state.leader === null) return;
-  state.electionDeadline = Math.min(state.electionDeadline, state.now + state.random.next() * restMs);
-}
-
+/** Records a vote, if it belongs to the current round. */
 export function handleRequestVoteReply(state: RaftState, from: number, message: RequestVoteReply): void {
   if (message.term > state.term) {
-    // Also from a voter that refuses: without its term a server with a shorter log could block an election.
+    // Adopt the term of a refusal too, or a server with a higher term and a shorter log could block every election.
     state.becomeFollower(message.term, null);
-  } else if (state.isAsking(message.requestTerm, message.preVote)) {
+  } else if (state.isCampaigning(message.requestTerm, message.preVote)) {
     state.votes.set(from, message.granted);
   }
+}
+
+/** Figure 2, candidates: become leader with the votes of a majority. A majority of pre-votes starts the real election. */
+export function countVotes(state: RaftState): void {
+  const result = state.tallyVotes();
+  if (result === "pending") return;
+  if (result === "lost") state.becomeFollower(state.term, null);
+  else if (state.role === "precandidate") campaign(state, false);
+  else state.becomeLeader();
 }

@@ -1,24 +1,28 @@
 import { SnapshotBlob } from "../../runtime/index.js";
 import { RefusedMessageError } from "../../consensus/core/index.js";
 import type { RaftState } from "./state.js";
-import type { AppendEntries, AppendEntriesReply, Entry, InstallSnapshot, Snapshot, TimeoutNow } from "./messages.js";
+import type { AppendEntries, AppendEntriesReply, Entry, InstallSnapshot, Snapshot } from "./messages.js";
 
+/** The AppendEntries receiver, with the steps of Figure 2. A rejection carries a hint for skipping whole terms (§5.3). */
 export function handleAppendEntries(state: RaftState, request: number, message: AppendEntries): void {
   const { log } = state;
-  const isCurrent = state.followLeader(message.term, message.leader);
   const { prevLogIndex, prevLogTerm } = message;
+  // Step 1: reject a stale term. Otherwise the sender is the leader: become its follower and reset the election timer.
+  const isCurrent = state.followLeader(message.term, message.leader);
   if (!isCurrent) return replyMismatch(state, request, message, 0, 0);
   state.knownCommit = Math.max(state.knownCommit, message.leaderCommit);
+  // Step 2: reject if the log has no entry at prevLogIndex with prevLogTerm.
   if (prevLogIndex >= log.lastIncludedIndex && log.termAt(prevLogIndex) !== prevLogTerm) {
     const hintIndex = log.lastIndexWithTermAtMost(Math.min(prevLogIndex, log.lastIndex), prevLogTerm);
     return replyMismatch(state, request, message, hintIndex, log.termAt(hintIndex) as number);
   }
-  // The prefix up to our snapshot is committed, and the leader has every committed entry (§5.4.3): it matches.
+  // Entries in the snapshot are committed, and the leader has every committed entry (§5.4.3), so they match.
   const lastNew = Math.max(prevLogIndex + message.entries.length, log.lastIncludedIndex);
+  // Steps 3 and 4: delete conflicting entries, and append the new ones.
   storeEntries(state, prevLogIndex, message.entries);
-  // Only up to the last entry that this message vouches for: what lies beyond may be another leader's.
+  // Step 5: follow leaderCommit, but only up to the last new entry. Later ones may come from another leader.
   state.advanceCommit(Math.min(message.leaderCommit, lastNew));
-  // Where a snapshot is on its way to the disk, the point up to which the leader knows of may be there all the same.
+  // While a snapshot is being written, a heartbeat acknowledges only prevLogIndex, which may already be durable.
   const index = lastNew > state.durableIndex && message.entries.length === 0 ? prevLogIndex : lastNew;
   const reply: AppendEntriesReply = {
     type: "appendEntriesReply",
@@ -45,7 +49,7 @@ function replyMismatch(
     type: "appendEntriesReply",
     term: state.term,
     seq: message.seq,
-    // A mismatch still confirms that its sender leads; an answer from a later term confirms nothing.
+    // A log mismatch still confirms the sender's leadership for reads. A rejection of a stale term does not.
     readContext: message.term === state.term ? message.readContext : 0,
     success: false,
     index: message.prevLogIndex,
@@ -55,8 +59,8 @@ function replyMismatch(
 }
 
 /**
- * §5.3: what is there already stays; from the first entry that differs, ours go. Never cut off because a message ends
- * early: it may be an old one.
+ * Steps 3 and 4 of AppendEntries: skips matching entries, truncates at the first conflict, and appends the rest. A message
+ * that merely ends early truncates nothing, because it may be a delayed one.
  */
 function storeEntries(state: RaftState, prevLogIndex: number, entries: readonly Entry[]): void {
   const { log } = state;
@@ -64,25 +68,25 @@ function storeEntries(state: RaftState, prevLogIndex: number, entries: readonly 
   while (skip < entries.length && log.termAt(prevLogIndex + 1 + skip) === (entries[skip] as Entry).term) skip++;
   if (skip === entries.length) return;
   const firstIndex = prevLogIndex + 1 + skip;
-  // Where the message reaches back into our snapshot, its entries were not compared with what is in there.
+  // Entries that overlap the snapshot were skipped unchecked, so verify that terms do not decrease.
   if ((entries[skip] as Entry).term < (log.termAt(firstIndex - 1) as number)) {
-    throw new RefusedMessageError(`entry ${firstIndex} has a term before that of the entry in front of it`);
+    throw new RefusedMessageError(`entry ${firstIndex} has a lower term than the entry before it`);
   }
-  const isCut = firstIndex <= log.lastIndex;
-  if (isCut) {
+  const truncates = firstIndex <= log.lastIndex;
+  if (truncates) {
     if (firstIndex <= state.commitIndex) {
       throw new RefusedMessageError(
-        `entry ${firstIndex} differs from the one committed here (commit ${state.commitIndex})`,
+        `entry ${firstIndex} conflicts with a committed entry (commit index ${state.commitIndex})`,
       );
     }
     log.truncateFrom(firstIndex);
   }
   const fresh = skip === 0 ? entries : entries.slice(skip);
   log.append(fresh);
-  state.persistEntries(firstIndex, fresh, isCut);
+  state.persistEntries(firstIndex, fresh, truncates);
 }
 
-/** Figure 13, follower's side. Never goes back: a snapshot of what is committed here already is not needed. */
+/** The InstallSnapshot receiver (Figure 13). It acknowledges, but ignores, a snapshot that is not beyond the commit index. */
 export function handleInstallSnapshot(state: RaftState, request: number, message: InstallSnapshot): void {
   const { lastIncludedIndex } = message;
   if (!state.followLeader(message.term, message.leader)) return replySnapshot(state, request, message, 0, false);
@@ -92,7 +96,7 @@ export function handleInstallSnapshot(state: RaftState, request: number, message
     return replySnapshot(state, request, message, 0, true);
   }
   const { lastIncludedTerm, members, offset, data, size, term } = message;
-  // Chunks of two leaders are never mixed.
+  // The term identifies the sender, so chunks from two leaders are never mixed.
   const incoming = state.incomingFrom(term, lastIncludedIndex, size);
   incoming.add(offset, data, state.config.maxInflightBytes);
   const { isWhole, parts, received } = incoming;
@@ -105,7 +109,7 @@ export function handleInstallSnapshot(state: RaftState, request: number, message
 
 function install(state: RaftState, snapshot: Snapshot): void {
   const { log } = state;
-  // §7: if the log goes on beyond the snapshot with the same history, the rest stays; otherwise all of it goes.
+  // Figure 13, steps 6 and 7: keep the entries after the snapshot if the log matches its last entry, else discard the log.
   const extendsSnapshot = log.termAt(snapshot.index) === snapshot.term;
   if (extendsSnapshot) log.compactTo(snapshot.index);
   else log.reset(snapshot.index, snapshot.term);
@@ -129,13 +133,4 @@ function replySnapshot(
     offset,
     done,
   });
-}
-
-/** The leader asks this server to take over: it stands for election at once (dissertation §3.10). */
-export function handleTimeoutNow(state: RaftState, request: number, message: TimeoutNow): void {
-  const isCurrent = state.followLeader(message.term, message.leader);
-  state.reply(request, { type: "timeoutNowReply", term: state.term });
-  if (!isCurrent) return;
-  state.campaign();
-  state.campaignIsTransfer = true;
 }

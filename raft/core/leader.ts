@@ -14,7 +14,7 @@ import {
 } from "./messages.js";
 
 const NO_ENTRIES: readonly Entry[] = [];
-/** Up to this size a needless copy pays off: it joins appends that may overtake each other again. */
+/** Up to this many bytes in flight, a redundant retransmission pays off: it merges appends that could be reordered again. */
 const CHEAP_COPY_BYTES = 64 << 10;
 
 /** Appends to the leader's own log. Its disk write runs in parallel with replication (dissertation §10.2.1). */
@@ -33,7 +33,7 @@ export function heartbeat(state: RaftState): void {
 
 const matchIndex = (progress: FollowerProgress): number => progress.matchIndex;
 
-/** Sends appends or chunks while there is something to send and room for it. False where nothing was sent. */
+/** Sends entries from nextIndex, or snapshot chunks, until the window is full. Returns whether anything was sent. */
 export function sendAppends(state: RaftState, progress: FollowerProgress): boolean {
   const { log, config } = state;
   let sent = false;
@@ -46,13 +46,13 @@ export function sendAppends(state: RaftState, progress: FollowerProgress): boole
     const prevLogIndex = progress.nextIndex - 1;
     const prevLogTerm = log.termAt(prevLogIndex);
     if (prevLogTerm === undefined) {
-      // §7: the entries it needs are in the snapshot.
+      // The entries that the follower needs are compacted, so send the snapshot (§7).
       assert(state.snapshot !== null, "entries are compacted but there is no snapshot");
       progress.becomeSnapshot(state.snapshot);
       continue;
     }
     const pending = log.lastIndex - prevLogIndex;
-    // A probe goes out even with nothing to carry: it looks for the point where the logs agree.
+    // A probe is sent even without entries, because it searches for the point where the logs match.
     if (pending === 0 && (progress.state === "replicate" || progress.matchIndex === log.lastIndex)) return sent;
     const entries = pending > 0 ? log.slice(prevLogIndex + 1, log.lastIndex, config.maxAppendBytes) : NO_ENTRIES;
     const seq = send(state, progress, prevLogIndex, prevLogTerm, entries);
@@ -63,9 +63,9 @@ export function sendAppends(state: RaftState, progress: FollowerProgress): boole
   return sent;
 }
 
-/** An empty append at a point that is known to match: it cannot fail, whatever is still on its way. */
+/** Sends an empty AppendEntries at matchIndex, which passes the consistency check whatever else is in flight. */
 export function sendHeartbeat(state: RaftState, progress: FollowerProgress): void {
-  // A follower that is storing a snapshot vouches for nothing else meanwhile.
+  // A follower that is storing a snapshot cannot acknowledge anything else, so use index 0.
   const term = progress.state === "snapshot" ? undefined : state.log.termAt(progress.matchIndex);
   if (term === undefined) send(state, progress, 0, 0, NO_ENTRIES);
   else send(state, progress, progress.matchIndex, term, NO_ENTRIES);
@@ -100,7 +100,7 @@ function bytesOf(entries: readonly Entry[]): number {
 }
 
 export function handleAppendEntriesReply(state: RaftState, from: number, message: AppendEntriesReply): void {
-  const progress = state.acceptAnswer(from, message.term, message.seq);
+  const progress = state.acceptReply(from, message.term, message.seq);
   if (progress === undefined) return;
   if (message.readContext > progress.readContext) progress.readContext = message.readContext;
   if (message.success) onMatch(state, progress, message.index);
@@ -108,53 +108,53 @@ export function handleAppendEntriesReply(state: RaftState, from: number, message
   sendAppends(state, progress);
 }
 
-/** The follower's log equals ours up to `index`. */
+/** Handles a successful reply: the follower's log matches the leader's up to `index`. */
 function onMatch(state: RaftState, progress: FollowerProgress, index: number): void {
-  if (index > state.log.lastIndex) return; // Nobody can match what does not exist: not a message of this protocol.
-  const isNews = progress.acknowledge(index);
-  if (isNews) progress.matchSeq = state.seq;
+  if (index > state.log.lastIndex) return; // No correct follower acknowledges an entry that the leader lacks.
+  const hasAdvanced = progress.acknowledge(index);
+  if (hasAdvanced) progress.matchSeq = state.seq;
   if (progress.state === "probe" && index >= progress.nextIndex - 1) progress.becomeReplicate();
   // One more copy of a committed entry changes nothing.
-  if (isNews && index > state.commitIndex) maybeCommit(state);
+  if (hasAdvanced && index > state.commitIndex) maybeCommit(state);
 }
 
-/** §5.3: step back over everything that cannot match. Answers that are out of date must not move anything. */
+/** Handles a rejection (§5.3): moves nextIndex back past every entry that cannot match. Stale rejections are ignored. */
 function onMismatch(state: RaftState, progress: FollowerProgress, message: AppendEntriesReply): void {
   if (progress.state === "snapshot") return;
   if (message.index <= progress.matchIndex) {
-    // Within a term nobody cuts off what it has acknowledged.
-    if (!state.noteAmnesia(progress, message.seq)) {
-      // It overtook the append before it, which has arrived since. All that was sent after it is refused too.
+    // A follower never truncates what it acknowledged in this term, so this is either reordering or data loss.
+    if (!state.detectDataLoss(progress, message.seq)) {
+      // This append overtook its predecessor, which has since arrived. Later appends were rejected too, so resend them.
       if (progress.isInflight(message.seq)) progress.retreat();
       return;
     }
     progress.becomeProbe(message.index + 1);
   }
-  // These entries were sent again since. A further copy for each late refusal would fill a slow link.
+  // If these entries were already retransmitted, another copy for each late rejection would saturate a slow link.
   const isRepeated = progress.state === "replicate" && !progress.isInflight(message.seq);
   if (isRepeated && progress.inflightBytes > CHEAP_COPY_BYTES) return;
   if (progress.state === "probe" && message.index !== progress.nextIndex - 1) return;
   const match = state.log.lastIndexWithTermAtMost(message.hintIndex, message.hintTerm);
-  // Where that is in our snapshot the terms are unknown. Going below its end makes sendAppends turn to the snapshot.
+  // Terms inside the snapshot are unknown. A nextIndex within it makes sendAppends switch to the snapshot.
   progress.becomeProbe(Math.min(match, message.hintIndex, message.index - 1) + 1);
 }
 
-/** §5.3, §5.4.2: commit what a majority has stored, but count only entries of the current term (figure 8). */
+/** Commits the highest index that a majority has stored, if that entry is from the current term (§5.4.2, Figure 8). */
 export function maybeCommit(state: RaftState): void {
   const index = state.members.majority(state.durableIndex, state.followers, matchIndex);
   if (index <= state.commitIndex || state.log.termAt(index) !== state.term) return;
   state.advanceCommit(index);
 }
 
-/** Figure 13, leader's side, but several chunks are under way at a time. False where all of them are. */
+/** Sends the next InstallSnapshot chunk (Figure 13, but pipelined). Returns false if the last one is already in flight. */
 function sendSnapshotChunk(state: RaftState, progress: FollowerProgress): boolean {
   const { me, now, term } = state;
-  // A follower that has nothing of it yet gets the newest, and so does one whose snapshot is gone meanwhile.
+  // Switch to the newest snapshot if the follower has received nothing yet, or if the old one has been deleted.
   if ((progress.offset === 0 && progress.snapshot !== state.snapshot) || progress.snapshot?.data.isGone) {
     progress.becomeSnapshot(state.snapshot as Snapshot);
   }
   const { nextOffset: offset, snapshot } = progress;
-  assert(snapshot !== null, "state snapshot without a snapshot");
+  assert(snapshot !== null, "a follower in state snapshot has no snapshot to send");
   const { index: lastIncludedIndex, term: lastIncludedTerm, members } = snapshot;
   const size = snapshot.data.length;
   if (offset === size && progress.inflightMessages > 0) return false;
@@ -167,7 +167,7 @@ function sendSnapshotChunk(state: RaftState, progress: FollowerProgress): boolea
 }
 
 export function handleInstallSnapshotReply(state: RaftState, from: number, message: InstallSnapshotReply): void {
-  const progress = state.acceptAnswer(from, message.term, message.seq);
+  const progress = state.acceptReply(from, message.term, message.seq);
   if (progress === undefined) return;
   if (message.done) onMatch(state, progress, message.lastIncludedIndex);
   const snapshot = progress.snapshot;
@@ -178,8 +178,8 @@ export function handleInstallSnapshotReply(state: RaftState, from: number, messa
   sendAppends(state, progress);
 }
 
-/** §3.10: once the target has the whole log it can win, and may stand for election at once. */
-export function handOver(state: RaftState, target: number): Request | null {
+/** Builds TimeoutNow once the target has the whole log and can win an election (dissertation §3.10). */
+export function transferRequest(state: RaftState, target: number): Request | null {
   if (state.progressOf(target)?.matchIndex !== state.log.lastIndex) return null;
   return { type: "timeoutNow", term: state.term, leader: state.me, seq: state.nextSeq() };
 }

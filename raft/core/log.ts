@@ -1,16 +1,16 @@
 import { assert, ChunkedArray } from "../../runtime/index.js";
 import type { Entry, EntryType } from "./messages.js";
 
-/** What an entry adds to a message or a file, roughly: its bytes and a header. */
+/** The approximate size of an entry's header in a message or a file. */
 export const ENTRY_OVERHEAD_BYTES = 12;
 
 /**
- * The log (§5.3) behind a snapshot (§7): entries lastIncludedIndex+1 .. lastIndex.
+ * The log (§5.3) after a snapshot (§7): entries lastIncludedIndex+1 .. lastIndex.
  *
  *     1 .. lastIncludedIndex | lastIncludedIndex+1 ........ lastIndex
  *         in the snapshot    |             entries
  *
- * Terms never decrease along a log (a leader appends only in its own, newest term), so terms are found by bisection.
+ * Terms never decrease along a log (a leader appends only in its own, newest term), so terms are found by binary search.
  */
 export class RaftLog {
   readonly #entries: ChunkedArray<Entry>;
@@ -38,7 +38,7 @@ export class RaftLog {
     return this.#entries.at(this.#entries.last)?.term ?? this.#lastIncludedTerm;
   }
 
-  /** The term of the entry at `index`; undefined where it is in the snapshot or beyond the end. */
+  /** The term of the entry at `index`, or undefined if it is before the snapshot's last entry or beyond the log. */
   termAt(index: number): number | undefined {
     return index === this.#entries.base ? this.#lastIncludedTerm : this.#entries.at(index)?.term;
   }
@@ -82,13 +82,13 @@ export class RaftLog {
     this.#lastIncludedTerm = term;
   }
 
-  /** Forgets all entries: the log continues after a snapshot that replaces them. */
+  /** Discards all entries and restarts the log after an installed snapshot. */
   reset(lastIncludedIndex: number, lastIncludedTerm: number): void {
     this.#entries.clear(lastIncludedIndex);
     this.#lastIncludedTerm = lastIncludedTerm;
   }
 
-  /** Entries from `from` up to `to` included, at most `maxBytes` of data but always one. */
+  /** Returns the entries `from` to `to` inclusive, limited to `maxBytes` but at least one. */
   slice(from: number, to: number, maxBytes: number): readonly Entry[] {
     if (from === to && to === this.lastIndex) return [this.entryAt(from)];
     let bytes = 0;
@@ -102,7 +102,7 @@ export class RaftLog {
 
   /**
    * The last index up to `limit` whose term is at most `term`, not below the snapshot's end. Both sides of a failed append
-   * use it (§5.3): entries above it cannot match, because terms only grow along a log. So each answer skips whole terms.
+   * use it (§5.3): entries above it cannot match, because terms only grow along a log. So each rejection skips whole terms.
    *
    *     index      1  2  3  4  5  6  7  8  9
    *     leader     1  1  1  5  5  5  5  5  5     1. "Does your entry 9 have term 5?"
@@ -121,7 +121,7 @@ export class RaftLog {
     return low;
   }
 
-  /** §5.4.1: does a log that ends with (lastTerm, lastIndex) hold at least as much as this one? Terms decide first. */
+  /** The election restriction (§5.4.1): whether a log with this last entry is at least as up-to-date as this log. */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     return lastTerm !== this.lastTerm ? lastTerm > this.lastTerm : lastIndex >= this.lastIndex;
   }

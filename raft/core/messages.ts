@@ -19,7 +19,7 @@ import {
 
 export { makeEntry, type Entry, EntryType, type PersistEffect, type Snapshot } from "../../consensus/core/index.js";
 
-// Messages are most of all traffic, and appends are most of the messages: these two are written out by hand.
+// AppendEntries and its reply make up most of the traffic, so their codecs are written out for speed.
 
 export interface AppendEntries {
   readonly type: "appendEntries";
@@ -56,14 +56,14 @@ const appendEntries: MessageKind<AppendEntries> = {
   },
 };
 
-/** Terms never decrease along a log and never exceed the sender's; a log built on less could not be searched. */
+/** Decodes entries and checks that their terms never decrease or exceed the sender's. The log's binary search relies on it. */
 function readEntries(flat: readonly unknown[], prevTerm: number, senderTerm: number): readonly Entry[] {
   const entries: Entry[] = [];
-  let least = prevTerm;
+  let minTerm = prevTerm;
   for (let i = 0; i < flat.length; i += 3) {
-    const entry = entryAt(flat, i, least, senderTerm);
+    const entry = entryAt(flat, i, minTerm, senderTerm);
     entries.push(entry);
-    least = entry.term;
+    minTerm = entry.term;
   }
   return entries;
 }
@@ -74,16 +74,16 @@ export interface AppendEntriesReply {
   readonly seq: number;
   readonly readContext: number;
   readonly success: boolean;
-  /** success: the follower's log equals the leader's up to here. Otherwise: the prevLogIndex that did not match. */
+  /** On success, the index up to which the logs match. On rejection, the prevLogIndex that did not match. */
   readonly index: number;
-  /** Not success: the follower's last index that could match, and its term; see `RaftLog.lastIndexWithTermAtMost`. */
+  /** On rejection, the follower's last index that could match, and its term. See `RaftLog.lastIndexWithTermAtMost`. */
   readonly hintIndex: number;
   readonly hintTerm: number;
 }
 
 const appendEntriesReply: MessageKind<AppendEntriesReply> = {
   type: "appendEntriesReply",
-  // The usual answer has no hints.
+  // A successful reply omits the hints.
   encode: (m) =>
     m.success
       ? [m.term, m.seq, m.readContext, m.index]
@@ -112,14 +112,14 @@ const requestVote = message("requestVote", {
   lastLogIndex: count,
   lastLogTerm: count,
   preVote: flag,
-  /** Sent on the leader's own request (§3.10): voters do not protect the present leader from it. */
+  /** True if the leader requested this election (dissertation §3.10), so voters skip leader stickiness. */
   transfer: flag,
 });
 
 const requestVoteReply = message("requestVoteReply", {
   /** The voter's term. */
   term: count,
-  /** The term that was asked for, so that an answer to an earlier campaign is never counted. */
+  /** The request's term, so that a reply to an earlier campaign is never counted. */
   requestTerm: count,
   preVote: flag,
   granted: flag,
@@ -145,7 +145,7 @@ const installSnapshotReply = message("installSnapshotReply", {
   lastIncludedIndex: count,
   /** The first byte that the follower still needs. */
   offset: count,
-  /** The follower's log and state reach at least `lastIncludedIndex`. */
+  /** The follower's log and state reach at minTerm `lastIncludedIndex`. */
   done: flag,
 });
 

@@ -3,14 +3,12 @@ import { Progress, type InflightRequest } from "../../consensus/core/index.js";
 import type { Snapshot } from "./messages.js";
 
 /**
- * The leader's view of one follower: nextIndex and matchIndex of figure 2, and how it looks for the point where the
- * logs agree. In state "probe" one append at a time does that; once one matches, the state is "replicate".
- *
- * Always matchIndex < nextIndex.
+ * The leader's view of one follower: nextIndex and matchIndex of Figure 2. In state "probe" the leader sends one append at a
+ * time to find where the logs match, then switches to "replicate". Invariant: matchIndex < nextIndex.
  */
 export class FollowerProgress extends Progress {
   state: "probe" | "replicate" | "snapshot" = "probe";
-  /** In state "snapshot": what is being sent. */
+  /** The snapshot being sent, in state "snapshot". */
   snapshot: Snapshot | null = null;
 
   override canSend(maxMessages: number, maxBytes: number): boolean {
@@ -22,7 +20,7 @@ export class FollowerProgress extends Progress {
     if (this.state === "replicate") this.nextIndex = Math.max(this.nextIndex, request.lastIndex + 1);
   }
 
-  /** The follower's log equals the leader's up to `index`. True where that is news. */
+  /** Records that the follower's log matches up to `index`. Returns whether matchIndex advanced. */
   acknowledge(index: number): boolean {
     if (this.state !== "snapshot") this.removeUpTo(index);
     if (index <= this.matchIndex) return false;

@@ -4,17 +4,9 @@ import { RaftLog } from "./log.js";
 import { FollowerProgress } from "./progress.js";
 import type { Reply, Request } from "./messages.js";
 
-/**
- * The state of a Raft server. Figure 2 of the paper, and where it is here:
- *
- *     currentTerm, votedFor      term, votedFor               persistent
- *     log[]                      log, behind snapshot         persistent
- *     commitIndex                commitIndex                  volatile
- *     lastApplied                appliedIndex of applyCh      volatile (consensus/apply-channel.ts)
- *     nextIndex[], matchIndex[]  followers[], one each        volatile, on leaders
- */
+/** The state of a Raft server: the fields of `ServerState` with a Raft log. raft/README.md maps them to Figure 2. */
 export class RaftState extends ServerState<Request, Reply, FollowerProgress, RaftLog> {
-  /** The present leader asked this candidate to stand (dissertation §3.10). */
+  /** True if the leader requested this server's current campaign (dissertation §3.10). */
   campaignIsTransfer = false;
 
   constructor(options: CoreOptions) {
@@ -23,8 +15,8 @@ export class RaftState extends ServerState<Request, Reply, FollowerProgress, Raf
     assert(this.log.lastTerm <= this.term, () => `stored term ${this.term} is behind the log's ${this.log.lastTerm}`);
   }
 
-  /** §6.4, §8: until an entry of its own term is committed, a leader may not know the latest commit of earlier terms. */
-  isSettled(): boolean {
+  /** A leader may not know the latest commit index until it commits an entry of its own term (§8, dissertation §6.4). */
+  hasCommittedInTerm(): boolean {
     return this.log.termAt(this.commitIndex) === this.term;
   }
 
@@ -32,7 +24,7 @@ export class RaftState extends ServerState<Request, Reply, FollowerProgress, Raf
     return this.followers.some((follower) => follower.state === "snapshot" && this.isActive(follower));
   }
 
-  /** §5.3: nextIndex starts at the end of the log, matchIndex at 0; nothing is kept of an earlier leadership. */
+  /** After each election, nextIndex starts just past the end of the log and matchIndex at 0 (§5.3). */
   protected newProgress(id: number): FollowerProgress {
     return new FollowerProgress(id, this.log.lastIndex + 1, this.now);
   }

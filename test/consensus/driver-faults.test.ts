@@ -250,9 +250,9 @@ describe("messages that no server sends", () => {
       };
       const one = encode(1);
       // Entry 3 is in the snapshot, with term 2; so entry 4 cannot be of term 1.
-      refuse("AppendEntries", [5, 1, 1, 2, 1, 0, 0, [1, 0, one, 1, 0, one]], "before that of the entry in front of it");
-      refuse("AppendEntries", [5, 1, 1, 5, 3, 0, 0, [2, 0, one]], "cannot stand here");
-      refuse("AppendEntries", [5, 1, 1, 5, 3, 0, 0, [6, 0, one]], "cannot stand here");
+      refuse("AppendEntries", [5, 1, 1, 2, 1, 0, 0, [1, 0, one, 1, 0, one]], "lower term than the entry before it");
+      refuse("AppendEntries", [5, 1, 1, 5, 3, 0, 0, [2, 0, one]], "an entry's term must be from 3 to 5");
+      refuse("AppendEntries", [5, 1, 1, 5, 3, 0, 0, [6, 0, one]], "an entry's term must be from 3 to 5");
       refuse("AppendEntries", [5, 1, 1, 5, 6, 0, 0, []], "at most 5");
       refuse("InstallSnapshot", [5, 1, 1, 9, 6, 0, bytes(1), true], "at most 5");
     });
@@ -265,7 +265,7 @@ describe("messages that no server sends", () => {
       }
       expect(() => call(cluster.rafts[0]!, "AppendEntries", [])).toThrow(BadMessageError);
       expect(() => call(cluster.rafts[0]!, "AppendEntries", [9, 1, 1, 0, 0, 0, 0, [1, 7, bytes(1)]])).toThrow(
-        "is the sender of a newer version?",
+        "the sender may run a newer version",
       );
     });
   });
@@ -281,7 +281,7 @@ describe("messages that no server sends", () => {
       await runtime.clock.sleep(10);
       const startedAt = runtime.clock.now();
       const overwrite = [9, (leader + 1) % 3, 1, 0, 0, 0, 0, [9, 0, bytes(1)]];
-      expect(() => call(raft, "AppendEntries", overwrite)).toThrow("differs from the one committed here");
+      expect(() => call(raft, "AppendEntries", overwrite)).toThrow("conflicts with a committed entry");
       await expect(barrier).rejects.toThrow(NotLeaderError);
       expect(runtime.clock.now()).toBe(startedAt);
     }),

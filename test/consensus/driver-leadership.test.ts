@@ -128,7 +128,7 @@ describe("leadership", () => {
       const first = raft.transferLeadership(target);
       expect(raft.start("refused meanwhile")).toMatchObject(NOT_LEADING);
       const second = raft.transferLeadership(target);
-      await expect(first).rejects.toThrow("another transfer took its place");
+      await expect(first).rejects.toThrow("superseded by a newer one");
       await expect(second).rejects.toThrow(TransferError);
       expect(runtime.clock.now() - startedAt).toBe(1000);
       expect(raft.start("taken again").isLeader).toBe(true);

@@ -73,7 +73,7 @@ describe("start and getState", () => {
 
   test("wrong settings are refused", () => {
     const options = { peers: [], me: 0, persister: new Persister(), runtime: realRuntime(1) };
-    expect(() => makeRaft(options)).toThrow("me must be the number of one of the 0 peers");
+    expect(() => makeRaft(options)).toThrow("me must be an index into the 0 peers");
     const peers = [{ call: () => Promise.resolve(null) }];
     for (const me of [1, -1, 0.5, NaN]) expect(() => makeRaft({ ...options, peers, me })).toThrow(InvalidArgumentError);
     expect(() => makeRaft({ ...options, peers, config: { heartbeatMs: -1 } })).toThrow("heartbeatMs");
@@ -85,7 +85,7 @@ describe("applyCh", () => {
     "is iterated once, by one caller at a time, and ends with kill",
     story(async (cluster, leader) => {
       const raft = cluster.rafts[leader]!;
-      expect(() => raft.applyCh[Symbol.asyncIterator]()).toThrow("applyCh is iterated once");
+      expect(() => raft.applyCh[Symbol.asyncIterator]()).toThrow("applyCh already has a consumer");
       raft.kill();
       await cluster.nodes[leader]!.ended;
       const single = new DriverCluster(cluster.runtime, 1);
@@ -99,7 +99,7 @@ describe("applyCh", () => {
       });
       const iterator = alone.applyCh[Symbol.asyncIterator]();
       const waiting = iterator.next();
-      await expect(iterator.next()).rejects.toThrow("await one next() of applyCh before the next");
+      await expect(iterator.next()).rejects.toThrow("applyCh.next() is already pending");
       alone.kill();
       expect(await waiting).toEqual({ value: undefined, done: true });
       expect(await iterator.next()).toEqual({ value: undefined, done: true });
@@ -201,7 +201,7 @@ describe("snapshots", () => {
       const raft = cluster.rafts[leader]!;
       raft.start("a");
       await cluster.until(() => cluster.nodes[leader]!.applied.length === 1);
-      expect(() => raft.snapshot(2, bytes(1))).toThrow("ahead of applyCh, which has handed out 1");
+      expect(() => raft.snapshot(2, bytes(1))).toThrow("ahead of applyCh, which has delivered up to 1");
       expect(() => raft.snapshot(0.5, bytes(1))).toThrow(InvalidArgumentError);
       expect(() => raft.snapshot(-1, bytes(1))).toThrow(InvalidArgumentError);
       expect(() => raft.snapshot(1, "x" as unknown as Uint8Array)).toThrow("must be a Uint8Array");

@@ -51,7 +51,7 @@ describe("Members", () => {
 
   test("have distinct ids for which a ballot has room", () => {
     for (const ids of [[0, 1, 1], [-1], [1.5], [100_000], Array.from({ length: 32 }, (_, id) => id)]) {
-      expect(() => new Members(ids, 0)).toThrow("up to 31 servers with distinct ids from 0 to 99999, not [");
+      expect(() => new Members(ids, 0)).toThrow("1 to 31 servers with distinct ids from 0 to 99999, got [");
     }
   });
 });

@@ -188,7 +188,7 @@ test("a node cannot impersonate another node", async () => {
     third.call("kv/Raft.RequestVote", [from, incarnation(1), [term, 2, 1, 100, 100, false, false]]);
   // Once the two have met.
   const refusal = (): Promise<string> => vote(incarnation(3)).then(String, (error: Error) => error.message);
-  await expect.poll(refusal, { timeout: 20_000 }).toMatch(/node "3" cannot speak for server 2/);
+  await expect.poll(refusal, { timeout: 20_000 }).toMatch(/node "3" cannot send messages as server 2/);
   await expect(vote(incarnation(2))).rejects.toThrow(/not the one that its peer knows/);
   await expect(vote(null)).rejects.toThrow(/not the one that its peer knows/);
   expect(nodes.node(1).status().groups["kv"]!.term).toBeLessThan(term);

@@ -42,7 +42,7 @@ describe.each(["raft", "paxos"] as const)(
           for (const { clerk } of [...cluster.running, cluster.connect()]) {
             await expect(clerk.put("k", "x".repeat(19_900))).rejects.toMatchObject({
               code: "ENCODE",
-              message: expect.stringContaining("an entry of the log may take 18976") as string,
+              message: expect.stringContaining("the limit for a log entry is 18976") as string,
               maybeApplied: false,
             });
             await clerk.put("k", "small", { timeoutMs: 1000 });

@@ -1,0 +1,63 @@
+/** Deprecated member names of `ServerState`, which observers reach through `RaftState` and `PaxosState`. */
+export abstract class DeprecatedStateNames<P> {
+  abstract voteRetryAt: number;
+  abstract voteBackoffMs: number;
+  abstract votersToRequest: Set<number>;
+  abstract hasCommittedInTerm(): boolean;
+  abstract startElection(role: "precandidate" | "candidate"): void;
+  abstract becomeCandidate(): void;
+  abstract becomeLeader(): void;
+  abstract isCampaigning(term: number, preVote: boolean): boolean;
+  abstract acceptReply(from: number, term: number, seq: number): P | undefined;
+  abstract detectDataLoss(progress: P, seq: number): boolean;
+
+  /** @deprecated Use `voteRetryAt`. */
+  get askAgainAt(): number {
+    return this.voteRetryAt;
+  }
+
+  /** @deprecated Use `voteBackoffMs`. */
+  get askPauseMs(): number {
+    return this.voteBackoffMs;
+  }
+
+  /** @deprecated Use `votersToRequest`. */
+  get unasked(): Set<number> {
+    return this.votersToRequest;
+  }
+
+  /** @deprecated Use `hasCommittedInTerm`. */
+  isSettled(): boolean {
+    return this.hasCommittedInTerm();
+  }
+
+  /** @deprecated Use `startElection`. */
+  askForVotes(role: "precandidate" | "candidate"): void {
+    this.startElection(role);
+  }
+
+  /** @deprecated Use `becomeCandidate`. */
+  campaign(): void {
+    this.becomeCandidate();
+  }
+
+  /** @deprecated Use `becomeLeader`. */
+  lead(): void {
+    this.becomeLeader();
+  }
+
+  /** @deprecated Use `isCampaigning`. */
+  isAsking(term: number, preVote: boolean): boolean {
+    return this.isCampaigning(term, preVote);
+  }
+
+  /** @deprecated Use `acceptReply`. */
+  acceptAnswer(from: number, term: number, seq: number): P | undefined {
+    return this.acceptReply(from, term, seq);
+  }
+
+  /** @deprecated Use `detectDataLoss`. */
+  noteAmnesia(progress: P, seq: number): boolean {
+    return this.detectDataLoss(progress, seq);
+  }
+}
