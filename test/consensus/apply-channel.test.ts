@@ -4,12 +4,12 @@ import { ApplyChannel } from "../../consensus/apply-channel.js";
 import { makeEntry, EntryType } from "../../consensus/core/index.js";
 import { encode, realRuntime } from "../../runtime/index.js";
 
-test("a long log is handed out in streaks, between which everything else has its turn", async () => {
+test("a long log is delivered in time slices, and the event loop runs between them", async () => {
   const turns: (() => void)[] = [];
   const commitIndex = 1000;
   const data = encode("command");
   const log = { commitIndex, log: { lastIncludedIndex: 0, entryAt: () => makeEntry(1, EntryType.command, data) } };
-  // Each look at the clock finds a millisecond more.
+  // Each clock reading advances time by a millisecond.
   let now = 0;
   const clock = { ...realRuntime().clock, now: () => now++ };
   const channel = new ApplyChannel(log, 0, { clock, atTurnEnd: (fn) => void turns.push(fn) });
@@ -19,7 +19,7 @@ test("a long log is handed out in streaks, between which everything else has its
   })();
   const perTurn: number[] = [];
   for (let before = 0; seen.length < commitIndex; before = seen.length) {
-    // All that promises alone can do.
+    // Drain the microtask queue.
     await new Promise(setImmediate);
     perTurn.push(seen.length - before);
     // More entries are committed, which does not end the pause.

@@ -7,7 +7,7 @@ import { startKVServer } from "../../kvraft/index.js";
 import { NO_CHANGE, Persister, type StorageWrite } from "../../storage/index.js";
 import { DriverCluster, HeldStorage, story } from "../harness/driver-cluster.js";
 
-/** A world of three servers over storage that the test can hold up. */
+/** A simulation of three servers whose disk writes the test can hold back. */
 function slowDisks(
   tell: (cluster: DriverCluster, disks: HeldStorage[], leader: number, runtime: SimRuntime) => Promise<void>,
 ): () => Promise<void> {
@@ -94,7 +94,7 @@ describe("storage that completes later", () => {
     }),
   );
 
-  test("a write that fails where nobody asked to be told is an error of the whole process", async () => {
+  test("without onFailure, a failed write is an unhandled rejection", async () => {
     const listeners = process.listeners("unhandledRejection");
     const heard: unknown[] = [];
     process.removeAllListeners("unhandledRejection");
@@ -156,7 +156,7 @@ describe("storage that completes later", () => {
   );
 
   test(
-    "what was kept back when a server is killed is never sent, and who waits for it is told",
+    "a killed server never sends held-back replies, and rejects the waiting requests",
     slowDisks(async (cluster, disks, leader, runtime) => {
       const follower = (leader + 1) % 3;
       disks[follower]!.isHeld = true;
@@ -195,7 +195,7 @@ describe("kill", () => {
     }),
   );
 
-  test("no timer stays: a world of killed servers stands still", async () => {
+  test("killed servers leave no timers behind", async () => {
     let killedAt = 0;
     const run = simulate({ seed: 1 }, async (runtime) => {
       const cluster = new DriverCluster(runtime, 3);
@@ -213,7 +213,7 @@ describe("kill", () => {
     expect((error as Error).message).toContain(`at ${killedAt} ms`);
   });
 
-  test("a world that stands still names the consumers that wait for applyCh", async () => {
+  test("a deadlocked simulation names the consumers that wait for applyCh", async () => {
     const run = simulate({ seed: 1, limitMs: 2000 }, async (runtime) => {
       await new DriverCluster(runtime, 1).nodes[0]!.ended;
     });
@@ -221,7 +221,7 @@ describe("kill", () => {
   });
 });
 
-describe("messages that no server sends", () => {
+describe("invalid messages", () => {
   /** A follower with a snapshot up to 3, of term 2, and a log of two entries beyond. */
   function stored(): Persister {
     const persister = new Persister();
@@ -241,7 +241,7 @@ describe("messages that no server sends", () => {
     });
   }
 
-  test("terms that cannot stand where they stand are refused before anything is cut off", async () => {
+  test("impossible terms are refused before anything is truncated", async () => {
     await follower((cluster) => {
       const refuse = (method: string, args: unknown[], message: string): void => {
         expect(() => call(cluster.rafts[0]!, method, args)).toThrow(message);
@@ -258,7 +258,7 @@ describe("messages that no server sends", () => {
     });
   });
 
-  test("those that claim to come from this server or from nobody are refused by name", async () => {
+  test("a message from this server's own id or an unknown id is refused, naming the id", async () => {
     await follower((cluster) => {
       for (const sender of [0, 3]) {
         expect(() => call(cluster.rafts[0]!, "TimeoutNow", [9, sender, 1])).toThrow(`a message from server ${sender}`);
@@ -271,7 +271,7 @@ describe("messages that no server sends", () => {
   });
 
   test(
-    "a refused message still tells of a later term: the reads of the deposed leader end at once",
+    "a refused message with a higher term still deposes the leader and fails its reads",
     story(async (cluster, leader, runtime) => {
       const raft = cluster.rafts[leader]!;
       raft.start("a");
@@ -287,7 +287,7 @@ describe("messages that no server sends", () => {
     }),
   );
 
-  test("answers that are none count as silence", async () => {
+  test("a malformed reply counts as lost", async () => {
     await simulate({ seed: 2, limitMs: 60_000 }, async (runtime) => {
       const random = forkRandom(runtime.random, "nonsense");
       const nonsense = [{}, [], "x", [1], [1, 2, 3, 4], [NaN, 0, 0, true, 0, 0, 0], [99, 0, 0, "yes", 0, 0, 0]];

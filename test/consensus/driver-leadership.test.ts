@@ -29,7 +29,7 @@ describe("readBarrier", () => {
   );
 
   test(
-    "many in one turn share a round",
+    "reads in one tick share a round",
     story(async (cluster, leader, runtime) => {
       cluster.rafts[leader]!.start("a");
       await cluster.until(() => cluster.nodes.every((node) => node.applied.length === 1));
@@ -41,7 +41,7 @@ describe("readBarrier", () => {
   );
 
   test(
-    "elsewhere it rejects with a hint, and at kill or at the loss of leadership too",
+    "rejects with a leader hint on a follower, and also on kill or loss of leadership",
     story(async (cluster, leader) => {
       const error = await cluster.rafts[(leader + 1) % 3]!.readBarrier().catch((reason: unknown) => reason);
       expect(error).toBeInstanceOf(NotLeaderError);
@@ -59,7 +59,7 @@ describe("readBarrier", () => {
   );
 
   test(
-    "its limits end it, and only sensible ones are taken",
+    "honors its timeout and signal, and rejects invalid options",
     story(async (cluster, leader, runtime) => {
       const raft = cluster.rafts[leader]!;
       cluster.connect(leader, false);
@@ -101,7 +101,7 @@ describe("readBarrier", () => {
 
 describe("leadership", () => {
   test(
-    "transferLeadership hands over to the one that is named, without a pause",
+    "transferLeadership moves leadership to the named server without delay",
     story(async (cluster, leader, runtime) => {
       const target = (leader + 1) % 3;
       const startedAt = runtime.clock.now();
@@ -116,7 +116,7 @@ describe("leadership", () => {
   );
 
   test(
-    "a transfer that cannot be is an error that says why",
+    "an impossible transfer fails with the reason",
     story(async (cluster, leader, runtime) => {
       const raft = cluster.rafts[leader]!;
       const target = (leader + 1) % 3;
@@ -133,7 +133,7 @@ describe("leadership", () => {
       expect(runtime.clock.now() - startedAt).toBe(1000);
       expect(raft.start("taken again").isLeader).toBe(true);
       const limited = await raft.transferLeadership(target, { timeoutMs: 5 }).catch((error: unknown) => error);
-      // The request is on its way: it may still happen.
+      // The request is in flight: it may still happen.
       expect(limited).toBeInstanceOf(TimeoutError);
       expect(limited).toMatchObject({ maybeApplied: true });
       const killed = raft.transferLeadership(target);
@@ -156,7 +156,7 @@ describe("leadership", () => {
   );
 
   test(
-    "onStateChange tells of every new term and leader, and of the end",
+    "onStateChange fires on every new term and leader, and on kill",
     story(async (cluster, leader) => {
       const raft = cluster.rafts[leader]!;
       const seen: string[] = [];
@@ -176,7 +176,7 @@ describe("leadership", () => {
   );
 
   test(
-    "status() is plain data with a row for each follower",
+    "status() is plain data with an entry for each follower",
     story(async (cluster, leader) => {
       cluster.rafts[leader]!.start("a");
       await cluster.until(() => cluster.nodes.every((node) => node.applied.length === 1));

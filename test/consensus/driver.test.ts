@@ -24,7 +24,7 @@ describe("start and getState", () => {
   );
 
   test(
-    "elsewhere, and after kill, start says no and getState says that it does not lead",
+    "on a follower and after kill, start and getState report isLeader false",
     story(async (cluster, leader) => {
       const follower = cluster.rafts[(leader + 1) % 3]!;
       expect(follower.start("x")).toMatchObject(NOT_LEADING);
@@ -40,7 +40,7 @@ describe("start and getState", () => {
   );
 
   test(
-    "a command that cannot be carried is an error, and nothing is appended",
+    "a command that cannot be encoded throws, and nothing is appended",
     story(async (cluster, leader) => {
       expect(() => cluster.rafts[leader]!.start(() => 1)).toThrow(EncodeError);
       expect(cluster.rafts[leader]!.start("x").index).toBe(1);
@@ -60,7 +60,7 @@ describe("start and getState", () => {
   );
 
   test(
-    "what is started in one turn travels in one message to each server",
+    "commands started in one tick are batched into one message per server",
     story(async (cluster, leader, runtime) => {
       const count = (): number => cluster.network.getTotalCount();
       await runtime.clock.sleep(1);
@@ -107,7 +107,7 @@ describe("applyCh", () => {
   );
 
   test(
-    "a slow consumer, even the leader's, holds up nobody but itself",
+    "a slow consumer does not block replication, even on the leader",
     story(async (cluster, leader) => {
       let resume = (): void => {};
       const gate = new Promise<void>((resolve) => (resume = resolve));
@@ -196,7 +196,7 @@ describe("snapshots", () => {
   );
 
   test(
-    "what is not a snapshot of what came out is refused",
+    "a snapshot with an invalid index or invalid data is refused",
     story(async (cluster, leader) => {
       const raft = cluster.rafts[leader]!;
       raft.start("a");
@@ -217,7 +217,7 @@ describe("snapshots", () => {
   );
 
   test(
-    "the pieces of a snapshot may come in the same memory, one after the other",
+    "the chunks of a snapshot may reuse one buffer",
     story(async (cluster, leader) => {
       const raft = cluster.rafts[leader]!;
       raft.start("a");
@@ -288,7 +288,7 @@ describe("snapshots", () => {
         cluster.connect(away, true);
         await cluster.until(() => cluster.rafts[away]!.status().lastIncludedIndex === until);
       }
-      // Its own snapshot of long ago is no news.
+      // Its own snapshot of long ago is ignored.
       cluster.rafts[away]!.snapshot(1, bytes(1));
       cluster.rafts[leader]!.start("last");
       await cluster.until(() => cluster.rafts[away]!.status().commitIndex === 61);

@@ -22,7 +22,7 @@ describe("what is committed (§5.4.2)", () => {
     expect(cluster.commitIndex(0)).toBe(1);
   });
 
-  test("an answer counts up to what it answers, not up to what was sent since", () => {
+  test("a reply acknowledges only its own request, not later ones", () => {
     const cluster = new CoreCluster(3);
     cluster.elect(0);
     cluster.propose(0, "a");
@@ -32,7 +32,7 @@ describe("what is committed (§5.4.2)", () => {
     expect(cluster.commitIndex(0)).toBe(1);
   });
 
-  test("a heartbeat commits nothing beyond the entries that it vouches for", () => {
+  test("a heartbeat commits nothing beyond the entries that it acknowledges", () => {
     // Its tail of an earlier leader is not ours, and the leader learns nothing of it.
     const disks = [
       { log: terms("1x2"), term: 3 },
@@ -51,7 +51,7 @@ describe("what is committed (§5.4.2)", () => {
     expect(cluster.logTerms(1)).toHaveLength(52);
   });
 
-  test("neither counts nor answers of an earlier leadership count", () => {
+  test("match indexes and replies from an earlier leadership do not count", () => {
     const cluster = new CoreCluster(5);
     cluster.elect(0);
     cluster.propose(0, "a");
@@ -62,7 +62,7 @@ describe("what is committed (§5.4.2)", () => {
     cluster.mail = [];
     expect(cluster.core(0).state.progressOf(1)!.matchIndex).toBe(1);
     cluster.stepDown(0);
-    // A leader of term 2, which nobody hears of again, cuts the entries off.
+    // A leader of term 2, which nobody learns of again, cuts the entries off.
     cluster.ask(1, appendEntries({ term: 2, leader: 2, prevLogIndex: 0, entries: entriesFrom(1, "2") }));
     expect(cluster.logTerms(1)).toEqual([2]);
     cluster.elect(0, [2, 3, 4]);
@@ -71,7 +71,7 @@ describe("what is committed (§5.4.2)", () => {
     expect(cluster.core(0).state.progressOf(1)!.matchIndex).toBe(0);
     for (const packet of late) cluster.arrive(packet);
     expect(cluster.core(0).state.progressOf(1)!.matchIndex).toBe(0);
-    // Answers that nobody could honestly give are not believed either.
+    // Impossible replies are ignored too.
     cluster.answer(0, 1, appendReply({ term: cluster.core(0).state.term, seq: 1e9, index: 99 }));
     expect(cluster.core(0).state.progressOf(1)!.matchIndex).toBe(0);
     expect(cluster.commitIndex(0)).toBe(0);
@@ -79,7 +79,7 @@ describe("what is committed (§5.4.2)", () => {
 });
 
 describe("what is durable", () => {
-  test("what a later write left of an earlier one counts once it is durable", () => {
+  test("the surviving prefix of a partly overwritten write counts once it is durable", () => {
     const cluster = new CoreCluster(3);
     cluster.holdDisk(0);
     cluster.ask(0, appendEntries({ entries: entriesFrom(1, "1x4") }));

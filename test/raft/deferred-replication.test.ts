@@ -12,21 +12,24 @@ function commits(cluster: CoreCluster | PaxosCluster): boolean {
   return cluster.commitIndex(0) === index;
 }
 
-describe("followers that the majority does not need rest", () => {
-  test.each([2, 3, 4, 5, 7])("of %i servers a bare majority works, and the others get all in one message", (size) => {
-    const cluster = serving({ restMs }, size);
-    for (let i = 0; i < 10; i++) expect(commits(cluster)).toBe(true);
-    cluster.run(restMs);
-    const followers = cluster.all.slice(1);
-    expect(followers.map((to) => cluster.count({ to }))).toEqual(followers.map((n) => (n <= size / 2 ? 10 : 1)));
-    for (const n of followers) expect(cluster.logTerms(n)).toEqual(cluster.logTerms(0));
-  });
+describe("deferred replication", () => {
+  test.each([2, 3, 4, 5, 7])(
+    "with %i servers a bare majority replicates immediately, and the others get one batch",
+    (size) => {
+      const cluster = serving({ restMs }, size);
+      for (let i = 0; i < 10; i++) expect(commits(cluster)).toBe(true);
+      cluster.run(restMs);
+      const followers = cluster.all.slice(1);
+      expect(followers.map((to) => cluster.count({ to }))).toEqual(followers.map((n) => (n <= size / 2 ? 10 : 1)));
+      for (const n of followers) expect(cluster.logTerms(n)).toEqual(cluster.logTerms(0));
+    },
+  );
 
   test.each([
     ["the working follower dies", (cluster: CoreCluster) => cluster.crash(1)],
     ["its disk stalls", (cluster: CoreCluster) => cluster.holdDisk(1)],
     ["the leader's disk stalls", (cluster: CoreCluster) => cluster.holdDisk(0)],
-  ])("when %s, one write waits for the end of the rest, and no other", (_, stall) => {
+  ])("when %s, only one write waits for the batch interval", (_, stall) => {
     const cluster = serving({ restMs });
     stall(cluster);
     expect(commits(cluster)).toBe(false);
@@ -41,7 +44,7 @@ describe("followers that the majority does not need rest", () => {
   test.each([
     ["Raft", () => serving({ restMs })],
     ["Paxos", () => PaxosCluster.led(3, { config: { restMs } })],
-  ])("%s: reads ask one follower, and the other one when that dies", (_, make) => {
+  ])("%s: reads contact one follower, and switch to the other when it dies", (_, make) => {
     const cluster = make();
     const read = (ms = 0): unknown => {
       const number = cluster.read(0);
@@ -65,7 +68,7 @@ describe("followers that the majority does not need rest", () => {
     expect(commits(cluster)).toBe(true);
   });
 
-  test("followers that are far away never rest", () => {
+  test("distant followers are never deferred", () => {
     const cluster = new CoreCluster(3, { config: { restMs } }).begin();
     for (let i = 0; i < 3; i++) {
       cluster.propose(0, "x");
@@ -75,7 +78,7 @@ describe("followers that the majority does not need rest", () => {
     }
   });
 
-  test("a follower that rests takes over at once when it is asked to", () => {
+  test("a leadership transfer to a deferred follower is immediate", () => {
     const cluster = serving({ restMs });
     commits(cluster);
     cluster.act(0, (core) => core.transfer(cluster.now, 2));
@@ -92,7 +95,7 @@ describe("followers that the majority does not need rest", () => {
     expect(commits(cluster)).toBe(true);
   });
 
-  test("a rest never costs a snapshot", () => {
+  test("deferral never forces a snapshot", () => {
     const cluster = serving({ restMs });
     commits(cluster);
     cluster.compact(0);
@@ -100,7 +103,7 @@ describe("followers that the majority does not need rest", () => {
     expect([cluster.restores, cluster.core(2).state.log.lastIndex]).toEqual([0, 2]);
   });
 
-  test("when the leader dies, the first timer starts the election, even that of the follower that rested", () => {
+  test("when the leader dies, the first timeout starts the election, even on a deferred follower", () => {
     const cluster = serving({ restMs });
     commits(cluster);
     cluster.crash(0);

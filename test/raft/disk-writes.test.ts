@@ -9,7 +9,7 @@ const timeOf = (act: () => void): number => {
   return process.cpuUsage(begun).user / 1000;
 };
 
-test("what a write costs does not depend on how many others wait", () => {
+test("the cost of a write does not depend on the backlog", () => {
   const count = 50_000;
   const writes = new DiskWrites(0);
   const asked = timeOf(() => {
@@ -22,12 +22,12 @@ test("what a write costs does not depend on how many others wait", () => {
     for (let i = 1; i <= count; i++) writes.markDurable(i);
   });
   expect(writes.index).toBe(count);
-  // Each is a matter of some 10 ms; it was seconds where each write looked at, or moved, all the others.
+  // Each run takes about 10 ms. It would take seconds if each write scanned or moved all the others.
   expect(asked).toBeLessThan(1000);
   expect(done).toBeLessThan(1000);
 });
 
-test("entries that took the place of others count once their own write is done", () => {
+test("replacement entries are durable only when their own write completes", () => {
   const writes = new DiskWrites(0);
   const store = (from: number, to: number): void => {
     writes.last++;

@@ -7,7 +7,7 @@ import { appendEntries, appendReply, requestVote, terms } from "../harness/core-
 const granted = (reply: unknown): boolean => (reply as RequestVoteReply).granted;
 
 describe("election timers (§5.2)", () => {
-  test("timeouts are random within their bounds, and drawn afresh each time", () => {
+  test("timeouts are random within their bounds, and chosen anew each time", () => {
     const cluster = new CoreCluster(1, { config: { electionTimeoutMinMs: 300, electionTimeoutMaxMs: 450 } });
     const drawn = new Set<number>();
     for (let i = 0; i < 200; i++) {
@@ -21,7 +21,7 @@ describe("election timers (§5.2)", () => {
     expect(Math.max(...drawn) - Math.min(...drawn)).toBeGreaterThan(130);
   });
 
-  test("an append and a granted vote put the election off, a denied vote does not", () => {
+  test("an append or a granted vote resets the election timer, and a denied vote does not", () => {
     const cluster = new CoreCluster(3, { disks: [{ log: terms("1") }] });
     const deadline = (): number => cluster.core(0).deadline();
     cluster.now = 400;
@@ -37,19 +37,19 @@ describe("election timers (§5.2)", () => {
     expect(deadline()).toBeGreaterThanOrEqual(1300);
     const afterAppend = deadline();
     cluster.now = 1200;
-    // An append of a deposed leader is no sign of life of a leader.
+    // An append from a deposed leader does not reset the timer.
     cluster.ask(0, appendEntries({ term: 5, leader: 1 }));
     expect(deadline()).toBe(afterAppend);
   });
 
-  test("a candidate that hears of a later term stands again when it would have", () => {
+  test("a candidate that sees a higher term keeps its election timer running", () => {
     const cluster = new CoreCluster(3, { config: { preVote: false }, disks: [{ log: terms("1") }] });
     const { state } = cluster.core(0);
     cluster.tick(0);
     expect(state.role).toBe("candidate");
     const { electionDeadline } = state;
     cluster.now += 100;
-    // Otherwise one with too short a log, which never wins, could keep the others from their turn for long.
+    // Otherwise a candidate whose log is too short to win could keep delaying the others' elections.
     expect(granted(cluster.ask(0, requestVote({ term: state.term + 1 })))).toBe(false);
     expect(state.role).toBe("follower");
     expect(state.electionDeadline).toBe(electionDeadline);
@@ -111,7 +111,7 @@ describe("votes", () => {
     }
   });
 
-  test("one vote a term; a repeated question gets the same answer", () => {
+  test("a server votes once per term, and repeats its vote for a retried request", () => {
     const cluster = new CoreCluster(3);
     expect(granted(cluster.ask(0, requestVote({ candidate: 1 })))).toBe(true);
     expect(granted(cluster.ask(0, requestVote({ candidate: 2 })))).toBe(false);
@@ -132,7 +132,7 @@ describe("votes", () => {
     expect(granted(cluster.ask(0, requestVote({ term: 7, candidate: 1 })))).toBe(true);
   });
 
-  test("a candidate's own vote counts, and is told to others, only once it is durable", () => {
+  test("a candidate counts its own vote and requests others only once it is durable", () => {
     for (const size of [1, 3]) {
       const cluster = new CoreCluster(size, { config: { preVote: false } });
       cluster.holdDisk(0);
@@ -145,7 +145,7 @@ describe("votes", () => {
     }
   });
 
-  test("answers to an earlier campaign do not count in a later one", () => {
+  test("replies to an earlier campaign do not count in a later one", () => {
     const cluster = new CoreCluster(5, { config: { preVote: false } });
     cluster.tick(0);
     const late = cluster.take({ from: 0, type: "requestVote" });
@@ -170,7 +170,7 @@ describe("votes", () => {
     expect(cluster.core(0).state.role).toBe("leader");
   });
 
-  test("questions are repeated in growing pauses to those who have not answered, and to nobody else", () => {
+  test("vote requests are retried with backoff, and only to servers that have not replied", () => {
     const cluster = new CoreCluster(5, { config: { preVote: false, electionTimeoutMinMs: 900 } });
     cluster.tick(0);
     cluster.deliver({ to: 1 });
@@ -187,7 +187,7 @@ describe("votes", () => {
     expect(cluster.core(0).state.role).toBe("leader");
   });
 
-  test("a split vote is drawn again until somebody wins", () => {
+  test("a split vote is retried until a candidate wins", () => {
     const cluster = new CoreCluster(4, { config: { preVote: false } });
     cluster.now = 1000;
     for (const n of cluster.all) cluster.act(n, (core) => core.step(1000, { type: "tick" }));
@@ -198,7 +198,7 @@ describe("votes", () => {
 });
 
 describe("terms and roles", () => {
-  test("a leader that hears of a later term steps down, whatever tells it", () => {
+  test("a leader steps down on a higher term in any message", () => {
     const tell: ((cluster: CoreCluster) => unknown)[] = [
       (cluster) => cluster.answer(0, 1, { type: "timeoutNowReply", term: 9 }),
       (cluster) =>
@@ -224,7 +224,7 @@ describe("terms and roles", () => {
     }
   });
 
-  test("messages of an earlier term change nothing and are told the later one", () => {
+  test("a message with a stale term changes nothing, and the reply carries the current term", () => {
     const cluster = new CoreCluster(3, { disks: [{ log: terms("1 4"), term: 5 }] });
     const reply = cluster.ask(0, appendEntries({ term: 4, prevLogIndex: 0, entries: [], leaderCommit: 2 }));
     expect(reply).toMatchObject({ term: 5, success: false, readContext: 0 });
@@ -232,14 +232,14 @@ describe("terms and roles", () => {
     expect(cluster.core(0).state).toMatchObject({ leader: null, commitIndex: 0 });
   });
 
-  test("a second leader in a term is refused loudly", () => {
+  test("a message from a second leader of the same term throws", () => {
     const cluster = new CoreCluster(3);
     cluster.elect(0);
     expect(() => cluster.ask(0, appendEntries({ term: 1, leader: 1 }))).toThrow(RefusedMessageError);
     expect(cluster.core(0).state.role).toBe("leader");
   });
 
-  test("stepDown gives up leadership at once, and does not stand again for an election timeout", () => {
+  test("stepDown gives up leadership at once, and does not campaign again for an election timeout", () => {
     const cluster = new CoreCluster(3);
     cluster.elect(0);
     const { now } = cluster;
@@ -254,7 +254,7 @@ describe("terms and roles", () => {
     expect(cluster.core(0).deadline()).toBe(deadline);
   });
 
-  test("each new term is announced, also to a candidate that stands again", () => {
+  test("each new term is announced, also to a candidate that campaigns again", () => {
     const cluster = new CoreCluster(3, { config: { preVote: false } });
     for (let campaign = 1; campaign <= 3; campaign++) {
       cluster.now = cluster.core(0).state.electionDeadline;

@@ -33,7 +33,7 @@ class Server {
     for (const effect of this.core.takeEffects()) if (effect.type === "persist") this.disk.write(effect, () => {});
   }
 
-  /** Who votes, in its opinion, and again after a restart. */
+  /** The server's configuration, both now and after a restart. */
   get members(): readonly (readonly number[])[] {
     const before = this.core.state.members.ids;
     this.core = this.#start();
@@ -43,8 +43,8 @@ class Server {
 
 const twice = (...ids: number[]) => [ids, ids];
 
-describe("who votes (§6)", () => {
-  test("the newest members that the log names, committed or not, and those before again if that entry goes", () => {
+describe("membership (§6)", () => {
+  test("the latest configuration applies even if uncommitted, and is rolled back with its entry", () => {
     const server = new Server();
     expect(server.members).toEqual(twice(0, 1, 2));
     server.hear(appendEntries({ entries: [command(1), named(0, 1, 2, 3), named(0, 1, 2, 3, 4)] }));
@@ -58,7 +58,7 @@ describe("who votes (§6)", () => {
   test.each([
     { engine: "Raft", story: Story, append: appendRaft },
     { engine: "Paxos", story: PaxosCluster, append: appendPaxos },
-  ])("a leader counts those that it has just named, over $engine", ({ story, append }) => {
+  ])("a leader counts quorums by the configuration it has just appended, over $engine", ({ story, append }) => {
     const cluster = story.led(5);
     cluster.act(0, ({ state }) => append(state as never, EntryType.members, [encodeMembers([1, 2, 0])]));
     cluster.tick(0);
@@ -67,7 +67,7 @@ describe("who votes (§6)", () => {
     expect([commitIndex, ...followers.map(({ id }) => id)]).toEqual([log.lastIndex, 1, 2]);
   });
 
-  test("a snapshot names the members at its end and not later ones; who gets it takes them over", () => {
+  test("a snapshot carries the configuration at its last index, and its receiver adopts it", () => {
     const server = new Server();
     const entries = [named(0, 1, 2, 3), command(1), named(0, 1, 2)];
     server.hear(appendEntries({ entries, leaderCommit: 2 }));

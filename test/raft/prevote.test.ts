@@ -8,7 +8,7 @@ const granted = (reply: unknown): boolean => (reply as RequestVoteReply).granted
 const term = (cluster: CoreCluster, n: number): number => cluster.core(n).state.term;
 
 describe("pre-vote (dissertation §9.6)", () => {
-  test("a server that was cut off comes back in the term in which it left, and disturbs nobody", () => {
+  test("a partitioned server rejoins in its old term without disrupting the leader", () => {
     const cluster = new CoreCluster(3);
     cluster.elect(0);
     cluster.isolate(2);
@@ -22,7 +22,7 @@ describe("pre-vote (dissertation §9.6)", () => {
     expect(cluster.core(2).state.leader).toBe(0);
   });
 
-  test("a server that is cut off asks ever less often between two elections", () => {
+  test("a partitioned server backs off its requests between two elections", () => {
     const cluster = new CoreCluster(3);
     cluster.elect(0);
     cluster.isolate(2);
@@ -34,7 +34,7 @@ describe("pre-vote (dissertation §9.6)", () => {
     expect(asked).toBeLessThan(800);
   });
 
-  test("without it the same server's term grows, and its return costs the leader its place", () => {
+  test("without pre-vote, a partitioned server's term grows and its return deposes the leader", () => {
     const cluster = new CoreCluster(3, { config: { preVote: false } });
     cluster.elect(0);
     cluster.isolate(2);
@@ -46,7 +46,7 @@ describe("pre-vote (dissertation §9.6)", () => {
     expect(cluster.leader()).not.toBeNull();
   });
 
-  test("asking and answering change nothing on either side: no term, no vote, no write, no timer", () => {
+  test("a pre-vote changes no term, vote, disk or timer on either side", () => {
     const cluster = new CoreCluster(3);
     const writes = (n: number): number => cluster.core(n).state.lastWrite;
     const deadline = cluster.core(1).deadline();
@@ -70,7 +70,7 @@ describe("pre-vote (dissertation §9.6)", () => {
     expect(cluster.all.map((n) => term(cluster, n))).toEqual([8, 8, 8]);
   });
 
-  test("a pre-candidate that hears of a leader follows it", () => {
+  test("a pre-candidate that learns of a leader follows it", () => {
     const cluster = new CoreCluster(3);
     cluster.tick(0);
     cluster.ask(0, appendEntries({ term: 1 }));
@@ -81,7 +81,7 @@ describe("pre-vote (dissertation §9.6)", () => {
 });
 
 describe("leader stickiness (§4.2.3)", () => {
-  test("who hears from a leader refuses votes and pre-votes, and does not take over the term", () => {
+  test("a follower with a live leader refuses votes and pre-votes, and keeps its term", () => {
     const cluster = new CoreCluster(3);
     cluster.elect(0);
     for (const preVote of [true, false]) {
@@ -94,7 +94,7 @@ describe("leader stickiness (§4.2.3)", () => {
     expect(cluster.leader()).toBe(0);
   });
 
-  test("the protection lasts the shortest election timeout, and no longer", () => {
+  test("stickiness lasts exactly the minimum election timeout", () => {
     const cluster = new CoreCluster(3);
     cluster.elect(0);
     const heardAt = cluster.core(1).state.lastLeaderContact;
@@ -104,13 +104,13 @@ describe("leader stickiness (§4.2.3)", () => {
     expect(granted(cluster.ask(1, requestVote({ term: 2, candidate: 2 })))).toBe(true);
   });
 
-  test("a candidate whom the leader itself has called is not refused", () => {
+  test("a transfer target is not refused", () => {
     const cluster = new CoreCluster(3);
     cluster.elect(0);
     expect(granted(cluster.ask(1, requestVote({ term: 2, candidate: 2, transfer: true })))).toBe(true);
   });
 
-  test("a leader that stepped down does not protect itself", () => {
+  test("a leader that stepped down grants votes immediately", () => {
     const cluster = new CoreCluster(3);
     cluster.elect(0);
     cluster.stepDown(0);
@@ -146,7 +146,7 @@ describe("check-quorum (dissertation §6.2)", () => {
     expect(cluster.core(0).state.role).not.toBe("leader");
   });
 
-  test("a leader that hears but cannot send is replaced", () => {
+  test("a leader that can receive but not send is replaced", () => {
     const cluster = new CoreCluster(3);
     cluster.elect(0);
     for (const n of [1, 2]) cluster.cut(0, n);
@@ -156,7 +156,7 @@ describe("check-quorum (dissertation §6.2)", () => {
     expect(cluster.core(0).state).toMatchObject({ role: "follower", leader: next });
   });
 
-  test("switched off, a leader that is cut off goes on leading its term", () => {
+  test("without check-quorum, a partitioned leader keeps leading its term", () => {
     const cluster = new CoreCluster(3, { config: { checkQuorum: false } });
     cluster.elect(0);
     cluster.isolate(0);

@@ -19,7 +19,7 @@ import { entriesFrom, entryOf } from "../harness/core-messages.js";
 import { SnapshotBlob } from "../../runtime/index.js";
 
 describe("quorum functions", () => {
-  test("the edges that the contract names", () => {
+  test("handle the documented edge cases", () => {
     expect(committedIndex([], new Map([[1, 5]]))).toBe(Infinity);
     expect(committedIndex([1], new Map())).toBe(0);
     expect(committedIndex([1, 2, 3], new Map([[1, 7]]))).toBe(0);
@@ -32,7 +32,7 @@ describe("quorum functions", () => {
 });
 
 describe("Members", () => {
-  test("know who votes, and take majorities of this server's figure and the others'", () => {
+  test("lists the voters and computes the value that a majority has reached", () => {
     const members = new Members([2, 3, 5, 7, 99_999], 5);
     expect(members.others).toEqual([2, 3, 7, 99_999]);
     expect(members.majority(9, [1, 5, 7, 3], (value) => value)).toBe(5);
@@ -42,14 +42,14 @@ describe("Members", () => {
     expect([2, 3].map((count) => members.isMajority(count))).toEqual([false, true]);
   });
 
-  test("count votes that are collected in one number, a bit for each member", () => {
+  test("counts votes in a bit mask", () => {
     const members = new Members([2, 3, 5, 7, 99_999], 5);
     const votes = (...ids: number[]): number => ids.reduce((mask, id) => mask | members.bitOf(id), 0);
     expect(members.hasMajority(votes(2, 3, 3, 4))).toBe(false);
     expect(members.hasMajority(votes(3, 7, 99_999))).toBe(true);
   });
 
-  test("have distinct ids for which a ballot has room", () => {
+  test("requires distinct ids that fit in a ballot", () => {
     for (const ids of [[0, 1, 1], [-1], [1.5], [100_000], Array.from({ length: 32 }, (_, id) => id)]) {
       expect(() => new Members(ids, 0)).toThrow("1 to 31 servers with distinct ids from 0 to 99999, got [");
     }
@@ -57,7 +57,7 @@ describe("Members", () => {
 });
 
 describe("settings", () => {
-  test("the defaults stand where nothing is given", () => {
+  test("defaults apply to omitted settings", () => {
     expect(resolveReplicaConfig()).toEqual(defaultReplicaConfig);
     expect(resolveReplicaConfig({ heartbeatMs: 50 })).toEqual({ ...defaultReplicaConfig, heartbeatMs: 50 });
     expect(defaultReplicaConfig.leaseReads).toBe(false);
@@ -85,7 +85,7 @@ describe("settings", () => {
 });
 
 describe("RaftLog", () => {
-  test("what would break it is refused", () => {
+  test("rejects operations that would break its invariants", () => {
     const log = new RaftLog(2, 1, entriesFrom(3, "1 2"));
     expect(() => log.append([entryOf(5, 1)])).toThrow("entry 5 has term 1 after term 2");
     expect(() => log.truncateFrom(2)).toThrow("inside the snapshot");
@@ -110,7 +110,7 @@ describe("RaftLog", () => {
 });
 
 describe("Progress", () => {
-  test("counts what is in flight, and forgets it with the answers", () => {
+  test("tracks requests in flight until they are acknowledged", () => {
     const progress = new FollowerProgress(1, 5, 0);
     expect(progress.canSend(10, 100)).toBe(true);
     progress.sent({ seq: 1, firstIndex: 5, lastIndex: 4, bytes: 0, sentAt: 10 });
@@ -132,7 +132,7 @@ describe("Progress", () => {
   });
 });
 
-test("concatBytes joins any number of pieces", () => {
+test("concatBytes joins any number of arrays", () => {
   fc.assert(
     fc.property(fc.array(fc.uint8Array()), (pieces) => {
       expect([...concatBytes(pieces)]).toEqual(pieces.flatMap((piece) => [...piece]));
@@ -140,7 +140,7 @@ test("concatBytes joins any number of pieces", () => {
   );
 });
 
-test("chunks that come early are held, as far ahead as allowed, and repeated ones change nothing", () => {
+test("out-of-order chunks are buffered up to the limit, and duplicates are ignored", () => {
   const data = new SnapshotBlob([new Uint8Array(50).map((_, i) => i)]);
   const incoming = new IncomingSnapshot(1, 5, data.length);
   const add = (offset: number): boolean => incoming.add(offset, chunkAt(data, offset, 10).data, 30);
@@ -155,7 +155,7 @@ test("chunks that come early are held, as far ahead as allowed, and repeated one
   expect(concatBytes(incoming.parts)).toEqual(concatBytes(data.parts));
 });
 
-test("a snapshot in parts is cut into the chunks of one stream, wherever its parts end", () => {
+test("a snapshot of several buffers is chunked as one stream", () => {
   fc.assert(
     fc.property(
       fc.array(fc.uint8Array({ maxLength: 9 }), { maxLength: 6 }),

@@ -64,7 +64,7 @@ describe("read barrier (dissertation §6.4)", () => {
     expect(cluster.reads.get(read)).toBe(1);
   });
 
-  test("a round whose messages are all lost is made good by the next heartbeat", () => {
+  test("a round whose messages are all lost is made up for by the next heartbeat", () => {
     const cluster = serving();
     const read = cluster.read(0);
     cluster.drop();
@@ -116,7 +116,7 @@ describe("read barrier (dissertation §6.4)", () => {
     expect(cluster.reads.get(read)).toBe(1);
   });
 
-  test("a follower that must have its log mended still confirms who leads", () => {
+  test("a follower with a log mismatch still confirms leadership", () => {
     const cluster = serving();
     cluster.crash(2);
     cluster.propose(0, "lost on its way");

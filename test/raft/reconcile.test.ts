@@ -6,7 +6,7 @@ import { bytes, terms } from "../harness/core-messages.js";
 const WIDE = { maxAppendBytes: 1 << 26, maxInflightBytes: 1 << 27 };
 
 /** Servers 0 and 2 hold `leader`, server 1 holds `follower`; 0 is elected by 2 and then meets 1. */
-function meet(leader: number[], follower: number[], config = WIDE): CoreCluster {
+function electWithLogs(leader: number[], follower: number[], config = WIDE): CoreCluster {
   const term = Math.max(leader.at(-1) ?? 0, follower.at(-1) ?? 0);
   const disks = [
     { log: leader, term },
@@ -52,7 +52,7 @@ describe("figure 7: whatever the followers hold, the leader's log wins", () => {
   };
 
   test.each(Object.entries(FOLLOWERS))("(%s)", (_, follower) => {
-    const cluster = meet(terms(LEADER), terms(follower));
+    const cluster = electWithLogs(terms(LEADER), terms(follower));
     // Down to the last common entry in at most one step for each term that differs.
     expect(reconcile(cluster)).toBeLessThanOrEqual(4);
   });
@@ -77,17 +77,17 @@ describe("100,000 entries that differ, in many shapes", () => {
   const COUNT = 100_000;
 
   test("the follower has a long tail of few terms", () => {
-    const cluster = meet([...terms("1x10"), 60], [...terms("1x10"), ...runs(5, COUNT / 5, 2)]);
+    const cluster = electWithLogs([...terms("1x10"), 60], [...terms("1x10"), ...runs(5, COUNT / 5, 2)]);
     expect(reconcile(cluster)).toBeLessThanOrEqual(4);
   });
 
   test("the follower has a long tail of many terms, all later than the leader's entries before them", () => {
-    const cluster = meet([...terms("1x10"), 200], [...terms("1x10"), ...runs(100, COUNT / 100, 2)]);
+    const cluster = electWithLogs([...terms("1x10"), 200], [...terms("1x10"), ...runs(100, COUNT / 100, 2)]);
     expect(reconcile(cluster)).toBeLessThanOrEqual(4);
   });
 
   test("the leader has a long tail of many terms, the follower a short one", () => {
-    const cluster = meet([...terms("1x10"), ...runs(100, COUNT / 100, 3)], terms("1x10 2x10"));
+    const cluster = electWithLogs([...terms("1x10"), ...runs(100, COUNT / 100, 3)], terms("1x10 2x10"));
     expect(reconcile(cluster)).toBeLessThanOrEqual(5);
   });
 
@@ -95,9 +95,9 @@ describe("100,000 entries that differ, in many shapes", () => {
     const TERMS = 50;
     const leader = [1, ...runs(TERMS, COUNT / TERMS, 3, 2)];
     const follower = [1, ...runs(TERMS, COUNT / TERMS, 2, 2)];
-    expect(reconcile(meet(leader, follower))).toBeLessThanOrEqual(TERMS + 5);
+    expect(reconcile(electWithLogs(leader, follower))).toBeLessThanOrEqual(TERMS + 5);
     // In small messages too the search itself is no longer.
-    const cluster = meet(leader.slice(0, 3000), follower.slice(0, 3000), {
+    const cluster = electWithLogs(leader.slice(0, 3000), follower.slice(0, 3000), {
       maxAppendBytes: 100,
       maxInflightBytes: 100,
     });
@@ -112,7 +112,7 @@ describe("100,000 entries that differ, in many shapes", () => {
   });
 
   test("a follower that has nothing at all", () => {
-    expect(reconcile(meet(runs(100, COUNT / 100), []))).toBeLessThanOrEqual(4);
+    expect(reconcile(electWithLogs(runs(100, COUNT / 100), []))).toBeLessThanOrEqual(4);
   });
 });
 

@@ -6,7 +6,7 @@ import { CoreCluster, serving } from "../harness/core-cluster.js";
 import type { Packet } from "../harness/core-packets.js";
 import { appendEntries, appendReply, bytes, entriesFrom } from "../harness/core-messages.js";
 
-/** Three servers, the first of which leads; nothing is on its way. */
+/** Three servers, the first of which leads; nothing is in flight. */
 function led(config: Partial<ReplicaConfig> = {}): CoreCluster {
   return new CoreCluster(3, { config }).begin();
 }
@@ -32,7 +32,7 @@ describe("replication (§5.3)", () => {
     for (const n of cluster.all) expect(cluster.committed(n)).toEqual(["x"]);
   });
 
-  test("what is proposed before a flush travels in one message", () => {
+  test("what is proposed before a flush is sent in one message", () => {
     const cluster = led();
     for (const command of ["a", "b", "c"]) {
       cluster.act(0, (core) => expect(core.propose(cluster.now, [bytes(command)])).toBeGreaterThan(0));
@@ -41,7 +41,7 @@ describe("replication (§5.3)", () => {
     expect(sizes(cluster.mail)).toEqual([3, 3]);
   });
 
-  test("appends are pipelined up to the window; what comes then waits, and travels together", () => {
+  test("appends are pipelined up to the window; what comes then waits, and is sent together", () => {
     const cluster = led({ maxInflightMessages: 3 });
     for (let i = 0; i < 10; i++) cluster.propose(0, `x${i}`);
     expect(sizes(cluster.mail.filter(({ to }) => to === 1))).toEqual([1, 1, 1]);
@@ -89,7 +89,7 @@ describe("replication (§5.3)", () => {
 });
 
 describe("losses", () => {
-  test("a reported loss is made good at once, the next one at heartbeat pace", () => {
+  test("the first reported loss is retried immediately, and later ones at each heartbeat", () => {
     const cluster = led();
     cluster.propose(0, "x");
     cluster.drop({ to: 2 });
@@ -101,7 +101,7 @@ describe("losses", () => {
     expect(sizes(cluster.mail.filter(({ to }) => to === 1))).toEqual([1]);
     cluster.deliverAll();
     expect(cluster.committed(0)).toEqual(["x"]);
-    // An answer makes it trust again.
+    // A reply resets the failure count.
     cluster.propose(0, "y");
     expect(cluster.lose({ to: 1 })).toHaveLength(1);
     expect(sizes(cluster.mail.filter(({ to }) => to === 1))).toEqual([1]);
@@ -154,7 +154,7 @@ describe("repeated and reordered messages: no storms", () => {
     return cluster;
   }
 
-  test("in order and whole: one message and one answer an append", () => {
+  test("in order and without loss, each append takes one request and one reply", () => {
     expect(flood({}, (packets) => packets).sent.length).toBe(COMMANDS * 4);
   });
 
@@ -175,7 +175,7 @@ describe("repeated and reordered messages: no storms", () => {
     expect(cluster.count({ from: 0 })).toBeLessThan(COMMANDS * 2 * 2);
   });
 
-  test("old answers move nothing back", () => {
+  test("stale replies move no index back", () => {
     const cluster = led();
     cluster.propose(0, "a");
     cluster.deliverAll();
@@ -190,7 +190,7 @@ describe("repeated and reordered messages: no storms", () => {
     expect(cluster.sent).toEqual([]);
   });
 
-  test("entries are taken only after an equal one, and a differing tail goes as a whole", () => {
+  test("entries are appended only after a matching entry, and a conflicting tail is truncated", () => {
     const disks = [{}, {}, { log: [1, 2, 2, 2] }];
     const cluster = new CoreCluster(3, { disks });
     const entries = entriesFrom(2, "3");
@@ -208,8 +208,8 @@ describe("repeated and reordered messages: no storms", () => {
   });
 });
 
-describe("a follower that has forgotten what it acknowledged", () => {
-  test("is told of, and gets everything again; an answer that is only late changes nothing", () => {
+describe("a follower that has lost acknowledged entries", () => {
+  test("is reported and gets them again, while a merely late reply changes nothing", () => {
     const cluster = led();
     for (const command of ["a", "b", "c"]) cluster.propose(0, command);
     cluster.run(200);

@@ -8,7 +8,7 @@ import type { Packet } from "../harness/core-packets.js";
 import { appendEntries, bytes, entriesFrom, installSnapshot, terms } from "../harness/core-messages.js";
 
 const STATE = new Uint8Array(1000).map((_, i) => i);
-/** Three chunks may be under way at a time. */
+/** Three chunks may be in flight at a time. */
 const CHUNKS = { config: { snapshotChunkBytes: 100, maxInflightBytes: 300 } };
 const TO_1 = { to: 1, type: "installSnapshot" } as const;
 
@@ -25,7 +25,7 @@ function behind(data: Uint8Array = STATE, options: { config: object } = CHUNKS):
   return cluster;
 }
 
-/** Runs until the leader turns to the snapshot: its first chunk is on its way. */
+/** Runs until the leader turns to the snapshot: its first chunk is in flight. */
 function firstChunk(cluster: CoreCluster): Packet {
   for (let heartbeat = 0; heartbeat < 20; heartbeat++) {
     const [chunk] = cluster.take(TO_1);
@@ -47,8 +47,8 @@ function next(cluster: CoreCluster, packets: readonly Packet[]): Packet[] {
   return cluster.take(TO_1);
 }
 
-/** The follower has the first 400 bytes. Those from 400, 500 and 600 on are on their way to it. */
-function amid(cluster: CoreCluster): Packet[] {
+/** The follower has the first 400 bytes. Those from 400, 500 and 600 on are in flight to it. */
+function midTransfer(cluster: CoreCluster): Packet[] {
   const packets = next(cluster, next(cluster, [firstChunk(cluster)]));
   expect(offsets(packets)).toEqual([400, 500, 600]);
   return packets;
@@ -77,7 +77,7 @@ describe("taking a snapshot (§7)", () => {
     expect(cluster.committed(0)).toEqual(["c", "d"]);
   });
 
-  test("an older one is no news; one of what is not committed is an error", () => {
+  test("an older snapshot is ignored, and one beyond the commit index is an error", () => {
     const cluster = new CoreCluster(3);
     cluster.elect(0);
     cluster.propose(0, "a");
@@ -135,7 +135,7 @@ describe("sending a snapshot (figure 13)", () => {
 
   test("of several chunks only the lost one is sent again", () => {
     const cluster = behind();
-    const [lost, ...others] = amid(cluster) as [Packet, ...Packet[]];
+    const [lost, ...others] = midTransfer(cluster) as [Packet, ...Packet[]];
     expect(next(cluster, others)).toEqual([]);
     expect(cluster.core(1).state.incomingSnapshot?.received).toBe(400);
     cluster.tellLoss(lost);
@@ -144,16 +144,16 @@ describe("sending a snapshot (figure 13)", () => {
     expect(offsets(next(cluster, again))).toEqual([700, 800, 900]);
   });
 
-  test("where answers are lost, the follower says that it has the chunks", () => {
+  test("if replies are lost, the follower reports the chunks it already has", () => {
     const cluster = behind();
-    for (const packet of amid(cluster)) cluster.arrive(packet);
+    for (const packet of midTransfer(cluster)) cluster.arrive(packet);
     expect(cluster.lose({ from: 1, type: "installSnapshotReply" })).toHaveLength(3);
     const again = cluster.take(TO_1);
     expect(offsets(again)).toEqual([400]);
     expect(offsets(next(cluster, again))).toEqual([700, 800, 900]);
   });
 
-  test("chunks and answers that vanish unreported are sent again within half an election timeout", () => {
+  test("chunks and replies that vanish unreported are sent again within half an election timeout", () => {
     const cluster = behind();
     firstChunk(cluster);
     const lostAt = cluster.now;
@@ -167,7 +167,7 @@ describe("sending a snapshot (figure 13)", () => {
     expect(cluster.now - lostAt).toBeLessThanOrEqual(400);
   });
 
-  test("repeated chunks and answers send nothing twice", () => {
+  test("repeated chunks and replies send nothing twice", () => {
     const cluster = behind();
     let packets = [firstChunk(cluster)];
     for (let i = 0; i < 20 && packets.length > 0; i++) {
@@ -181,7 +181,7 @@ describe("sending a snapshot (figure 13)", () => {
     expect(cluster.count(TO_1)).toBe(10);
   });
 
-  test("chunks and answers in any order make the same snapshot, and nothing is sent twice", () => {
+  test("chunks and replies in any order make the same snapshot, and nothing is sent twice", () => {
     const cluster = behind();
     let packets = [firstChunk(cluster)];
     while (packets.length > 0) {
@@ -195,7 +195,7 @@ describe("sending a snapshot (figure 13)", () => {
 
   test("a follower that crashes in between starts over, and the leader finds out", () => {
     const cluster = behind();
-    const packets = amid(cluster);
+    const packets = midTransfer(cluster);
     cluster.restart(1);
     const again = next(cluster, packets);
     expect(offsets(again)).toEqual([0]);
@@ -207,7 +207,7 @@ describe("sending a snapshot (figure 13)", () => {
 
   test("a new leader starts over with its own snapshot; chunks of two leaders are never mixed", () => {
     const cluster = behind();
-    const packets = amid(cluster);
+    const packets = midTransfer(cluster);
     cluster.run(0);
     cluster.compact(2, STATE.toReversed());
     cluster.stepDown(0);
@@ -219,9 +219,9 @@ describe("sending a snapshot (figure 13)", () => {
     expect(stateOf(cluster)).toEqual(STATE.toReversed());
   });
 
-  test("the leader goes on and takes another snapshot while the first is on its way", () => {
+  test("the leader goes on and takes another snapshot while the first is in flight", () => {
     const cluster = behind();
-    const packets = amid(cluster);
+    const packets = midTransfer(cluster);
     cluster.propose(0, "later");
     cluster.deliverAll({ with: 2 });
     expect(cluster.compact(0, STATE.toReversed())).toBe(true);
@@ -292,7 +292,7 @@ describe("installing a snapshot (figure 13, follower's side)", () => {
     }
   });
 
-  test("one that is behind what is committed changes nothing, and is said to be there", () => {
+  test("a snapshot behind the commit index is acknowledged and ignored", () => {
     const cluster = behind();
     cluster.run(1000);
     cluster.propose(0, "y");
@@ -307,7 +307,7 @@ describe("installing a snapshot (figure 13, follower's side)", () => {
     expect(cluster.appliedIndex(1)).toBe(11);
   });
 
-  test("one of a deposed leader changes nothing", () => {
+  test("a snapshot from a deposed leader is ignored", () => {
     const cluster = follower("");
     const reply = cluster.ask(0, installSnapshot({ term: 2, ...snapshot }));
     expect(reply).toMatchObject({ term: 3, done: false });

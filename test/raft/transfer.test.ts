@@ -21,7 +21,7 @@ function untilGivenUp(cluster: CoreCluster): void {
 }
 
 describe("leadership transfer (dissertation §3.10)", () => {
-  test("a target that has everything stands at once, past all protection, and wins the next term", () => {
+  test("an up-to-date target campaigns immediately, bypasses stickiness and wins the next term", () => {
     const cluster = serving();
     expect(transfer(cluster, 2)).toBe(true);
     expect(cluster.mail.map(({ to, message }) => [to, message.type])).toEqual([[2, "timeoutNow"]]);
@@ -87,7 +87,7 @@ describe("leadership transfer (dissertation §3.10)", () => {
     expect(cluster.appliedIndex(2)).toBe(5);
   });
 
-  test("proposals are refused meanwhile, and taken again if it comes to nothing", () => {
+  test("proposals are refused during a transfer, and accepted again if it fails", () => {
     const cluster = serving();
     transfer(cluster, 2);
     expect(cluster.propose(0, "x")).toBe(0);
@@ -112,7 +112,7 @@ describe("leadership transfer (dissertation §3.10)", () => {
     expect(cluster.leader()).toBe(2);
   });
 
-  test("one transfer takes the place of another", () => {
+  test("a new transfer supersedes the current one", () => {
     const cluster = serving();
     transfer(cluster, 1);
     cluster.drop();
@@ -160,7 +160,7 @@ describe("leadership transfer (dissertation §3.10)", () => {
     }
   });
 
-  test("only a leader hands over, only to a follower, and not when it is alone", () => {
+  test("only a leader with followers can transfer, and only to a follower", () => {
     const cluster = serving();
     let started = true;
     cluster.act(1, (core) => (started = core.transfer(cluster.now, 2)));

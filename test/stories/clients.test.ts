@@ -5,7 +5,7 @@ import { clerkStory } from "../harness/clerk-story.js";
 import { append, logStory, register, write } from "../harness/log-story.js";
 import { track } from "../harness/waiting.js";
 
-test("a client that gave up is told so too, and its write is found afterwards", () =>
+test("a client that times out learns that the outcome is unknown, and its write is visible later", () =>
   clerkStory(1, {}, async ({ clerk, tap }) => {
     // No reply of a write reaches the client, and it gives up after a second.
     await clerk.put("k", "a");

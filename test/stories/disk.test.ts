@@ -4,7 +4,7 @@ import { kvOf, nodeStory } from "../harness/node-story.js";
 import { FIRST_SEGMENT, snapshotAt, storageStory } from "../harness/storage-story.js";
 import { Story } from "../harness/story.js";
 
-test("a server on its own acknowledges nothing that is not on its disk", () => {
+test("a server without peers acknowledges nothing that is not on its disk", () => {
   // Its disk is slow when two commands come.
   const story = Story.led(1);
   story.holdDisk(0);
@@ -15,14 +15,14 @@ test("a server on its own acknowledges nothing that is not on its disk", () => {
   // Each command is committed when its own write is done.
   story.releaseDisk(0, 1);
   story.expectCommitted(0, "a");
-  // A crash takes the second, of which nobody was told.
+  // A crash loses the second command, which was never acknowledged.
   story.crash(0);
   story.restart(0);
   story.expectLog(0, "1");
 });
 
-test("nor does a candidate count its own vote before it is on its disk", () => {
-  // The disk is slow when a server on its own stands for election, in term 1 and, some time later, in term 2.
+test("a candidate does not count its own vote before it is durable", () => {
+  // The disk is slow when a server without peers campaigns, in term 1 and, some time later, in term 2.
   const story = new Story(1, { config: { preVote: false } });
   story.holdDisk(0);
   story.standForElection(0);
@@ -38,7 +38,7 @@ test("nor does a candidate count its own vote before it is on its disk", () => {
 });
 
 test(
-  "of two records that were not synced only the second reaches the disk: that is a torn end, and no damage",
+  "if only the second of two unsynced records reaches the disk, that is a torn tail and not corruption",
   storageStory(
     async (story) => {
       // The first entry is durable; the next two, a record each, wait for their sync.
@@ -49,7 +49,7 @@ test(
       const lost = story.append(2, "b", "c");
       await story.settled();
       const middle = (end + story.disk.size(FIRST_SEGMENT)) / 2;
-      // The power goes: the disk has written the second record, and a hole where the first should be.
+      // Power is lost: the disk has written the second record, and a hole where the first should be.
       story.disk.losePower(({ path, position }) => path === FIRST_SEGMENT && position >= middle, false);
       // The server starts all the same, with what was acknowledged, and says what it has cut off.
       await story.start();
@@ -79,7 +79,7 @@ test(
       const fourth = story.append(4, "d");
       await story.settled();
       expect([first, second, third, fourth].every(({ settled }) => settled)).toBe(true);
-      // The power goes: what was not synced is gone, and names that were not are as they were before.
+      // Power is lost: what was not synced is gone, and names that were not are as they were before.
       story.disk.losePower(() => false, false);
       await story.start();
       // Everything that was acknowledged is there, and nothing is there under an unfinished name.
@@ -92,7 +92,7 @@ test(
 );
 
 test(
-  "an unsynced end that became garbage, with a length beyond all measure, is cut off",
+  "a torn tail with a huge garbage length is truncated",
   storageStory(async (story) => {
     // One entry is durable, another is being written.
     story.append(1, "a");
@@ -101,7 +101,7 @@ test(
     story.disk.holdSyncs();
     story.append(2, "b");
     await story.settled();
-    // The power goes; where the record should begin there is garbage, which says that four gigabytes follow.
+    // Power is lost; where the record should begin there is garbage, which says that four gigabytes follow.
     story.disk.losePower(() => false, false);
     story.disk.scribble(FIRST_SEGMENT, end, new Uint8Array(100).fill(0xff));
     // The server starts with the first entry, and cuts the garbage off.
@@ -115,12 +115,12 @@ test(
 test(
   "nothing is acknowledged whose sync is still to come",
   storageStory(async (story) => {
-    // An entry is written, and the sync takes for ever.
+    // An entry is written, and the sync takes forever.
     story.disk.holdSyncs();
     const write = story.append(1, "a");
     await story.settled();
     expect(story.disk.heldSyncs).toBe(1);
-    // Nobody is told that it is done, and after a loss of power it is not there.
+    // The write is not acknowledged, and it is gone after a power loss.
     expect(write.settled).toBe(false);
     story.disk.losePower(() => false, false);
     await story.start();
@@ -168,7 +168,7 @@ test(
 );
 
 test(
-  "a full disk costs a server leadership, not its life: its store stays, and it continues when there is space",
+  "a full disk makes a leader step down but not stop, and it resumes when there is space",
   nodeStory(async (cluster, leader, clerk) => {
     // The leader's disk is full when a write comes; the two others store it.
     const { faults } = cluster.machine(leader).disk;
@@ -197,7 +197,7 @@ test(
 );
 
 test(
-  "a server that lost committed entries to damage elects nobody and is not elected",
+  "a server that lost committed entries to corruption neither votes nor campaigns",
   storageStory(async (disk) => {
     // Servers 0 and 1 have committed three entries, of which server 2 has none; what 0 has is also on this disk.
     const cluster = Story.led();

@@ -19,7 +19,7 @@ test("a crash between term and vote: they reach the disk together or not at all"
     // It knows nothing of term 5, or the term and the vote.
     const { term, votedFor } = story.core(0).state;
     expect({ term, votedFor }).toEqual(reachedDisk === 0 ? { term: 0, votedFor: null } : { term: 5, votedFor: 1 });
-    // Server 2 gets the vote of term 5 only where server 1 cannot have it.
+    // Server 2 gets the vote of term 5 only if server 1 cannot have received it.
     const reply = story.ask(0, requestVote({ term: 5, candidate: 2 })) as RequestVoteReply;
     expect(reply.granted).toBe(reachedDisk === 0);
   }
@@ -36,7 +36,7 @@ test("after a restart of all servers the terms go on where they were", () => {
   story.expectLeads(0, 8);
   story.propose(0, "new");
   story.carry(0, 2);
-  // Server 1, which knows terms 5 and 7 only, stands with the shorter log: nobody takes it for the newer one.
+  // Server 1, which knows only terms 5 and 7, campaigns with the shorter log. No voter considers it up-to-date.
   story.drop();
   story.silence();
   story.standForElection(1);
@@ -46,7 +46,7 @@ test("after a restart of all servers the terms go on where they were", () => {
 
 test("a candidate that becomes follower within its term keeps the vote that it gave itself", () => {
   const story = new Story(5, { ...NO_PREVOTE, disks: logs("1", "1x2", "1x2", "1x2", "1x2") });
-  // Servers 0 and 4 stand in term 2; what 0 sends is lost, and what 4 asks of 0 is slow.
+  // Servers 0 and 4 campaign in term 2. Server 0's messages are lost, and 4's request to 0 is delayed.
   story.standForElection(0);
   story.drop();
   story.standForElection(4);
@@ -59,7 +59,7 @@ test("a candidate that becomes follower within its term keeps the vote that it g
   story.deliver({ from: 1, to: 0 });
   story.expectFollows(0, 1, 2);
   story.drop();
-  // When nobody protects that leader any more, the question of server 4 arrives. There is no vote left to give.
+  // Once leader stickiness has expired, server 4's vote request arrives. The vote is already taken.
   story.silence();
   story.arriveLate(slow);
   expect(story.votes(story.deliver({ from: 0, to: 4 }))).toEqual([false]);
@@ -102,14 +102,14 @@ test("pre-vote answers that come after the election is won start no second one",
   for (const n of [1, 2, 3, 4]) story.expectFollows(n, 0, 1);
 });
 
-test("from a refusal a server learns the term, not that it leads it", () => {
+test("a server adopts the term of a refusal without believing that it leads that term", () => {
   // In term 3 servers 1 and 2 voted for server 0 and took its entries; then server 0 lost all that it had.
   const voter = { log: terms("1x2 3"), term: 3, votedFor: 0 };
   const story = new Story(3, { disks: [{}, voter, voter] });
   // It asks to be elected in term 1 and is told of term 3, in which it once led.
   story.standForElection(0);
   story.carry(0, 1, 2);
-  // That term is all that it takes from the answers.
+  // That term is all that it takes from the replies.
   story.expectFollows(0, null, 3);
   expect(story.core(0).state.votedFor).toBeNull();
   // Without the log it wins no later term either; server 1 does, and gives it its entries back.
@@ -120,7 +120,7 @@ test("from a refusal a server learns the term, not that it leads it", () => {
   story.expectLog(0, "1x2 3");
 });
 
-test("two servers that reach only the third take no turns at deposing each other", () => {
+test("two servers that reach only the third do not keep deposing each other", () => {
   // The link between servers 0 and 2 is cut both ways; both reach server 1, and 0 leads.
   const story = Story.led();
   story.cut(0, 2);
@@ -172,7 +172,7 @@ test("a deposed leader appends nothing in the term that deposed it", () => {
   expect(story.propose(0, "second")).toBe(0);
   expect(story.count({ from: 0, type: "appendEntries" })).toBe(0);
   story.expectLog(0, "1");
-  // The entry of term 2 at that place is the new leader's alone.
+  // Only the new leader has written an entry of term 2 at that index.
   story.commit(1, "other");
   for (const n of [0, 1, 2]) story.expectCommitted(n, "other");
 });
@@ -204,8 +204,8 @@ test(
   }),
 );
 
-test("writes during a transfer of leadership are refused, and a late order to take over wins nothing", () => {
-  // Leader 0 orders server 1 to take over, and the order is slow.
+test("writes are refused during a leadership transfer, and a late TimeoutNow wins no election", () => {
+  // Leader 0 sends TimeoutNow to server 1, and the message is delayed.
   const story = Story.led();
   story.commit(0, "before");
   story.act(0, (core) => expect(core.transfer(story.now, 1)).toBe(true));
@@ -224,11 +224,11 @@ test("writes during a transfer of leadership are refused, and a late order to ta
   story.propose(0, "after");
   story.carry(0, 2);
   story.drop();
-  // The order arrives now: server 1 stands, and is refused, for it lacks what was committed since.
+  // TimeoutNow arrives. Server 1 campaigns and is refused, because it lacks the entries committed since.
   story.arriveLate(order);
   story.carry(1, 2);
   expect(story.core(1).state.role).not.toBe("leader");
-  // Whoever is elected next has both.
+  // The next leader has both entries.
   story.run(5000);
   story.commit(story.leader()!, "last");
   story.expectCommitted(1, "before", "after", "last");

@@ -34,8 +34,8 @@ test(
   }),
 );
 
-test("nor do they go on as a new cluster when the third comes back", async () => {
-  // Which of the messages between them comes first is chance: a heartbeat, or the question whether they know each other.
+test("two empty replacements do not continue as a new cluster when the third server returns", async () => {
+  // Either a heartbeat or the identity check may arrive first.
   for (let seed = 1; seed <= 10; seed++) {
     await withNodes(
       async (cluster) => {
@@ -50,7 +50,7 @@ test("nor do they go on as a new cluster when the third comes back", async () =>
         const { clerk } = cluster.connect();
         for (let i = 0; i < 5; i++) await clerk.append("k", "new");
         expect(kvOf(cluster, 2).term).toBeGreaterThanOrEqual(term);
-        // Node 1 comes back, and knows better.
+        // Node 1 comes back, and remembers their former identities.
         const survivor = await cluster.start(1);
         const leaders: (number | null)[] = [];
         survivor.on("leader", ({ leader }) => leaders.push(leader));
@@ -67,7 +67,7 @@ test("nor do they go on as a new cluster when the third comes back", async () =>
 });
 
 test(
-  "nodes that have met before need not all be there to elect a leader after a restart",
+  "nodes that know each other can elect a leader after a restart with one of them down",
   nodeStory(async (cluster, _, clerk) => {
     for (const id of cluster.ids) cluster.crash(id, true);
     // One of them stays away.

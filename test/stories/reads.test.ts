@@ -36,7 +36,7 @@ for (const leaseReads of [false, true]) {
   });
 }
 
-test("answers to what was sent before the read confirm nothing", () => {
+test("replies to messages sent before a read do not confirm it", () => {
   // Leader 0 sends heartbeats, and they arrive.
   const story = serving();
   story.heartbeat(0);
@@ -45,7 +45,7 @@ test("answers to what was sent before the read confirm nothing", () => {
   // Then a read comes in; another leader could have been elected since those heartbeats arrived.
   const read = story.read(0);
   story.drop();
-  // Their answers come back from everybody: no quorum has confirmed this read yet.
+  // Their replies come back from everybody: no quorum has confirmed this read yet.
   story.arriveLate(answers);
   story.expectRead(read, "waiting");
   // The next round does.
@@ -66,13 +66,13 @@ test("with leases, answers to a round that only renews the lease and began befor
   story.now += 10;
   const read = story.read(0);
   story.drop();
-  // The answers to the heartbeats are older than the read.
+  // The replies to the heartbeats are older than the read.
   story.arriveLate(answers);
   story.expectRead(read, "waiting");
 });
 
 test("a delayed answer to an earlier use of a read round does not confirm a later read", () => {
-  // Leader 0 confirms a read with the answer of server 1; that of server 2 is slow.
+  // Leader 0 confirms a read with the reply of server 1; that of server 2 is slow.
   const story = serving();
   const first = story.read(0);
   story.deliver({ from: 0 });
@@ -87,7 +87,7 @@ test("a delayed answer to an earlier use of a read round does not confirm a late
   story.propose(1, "new");
   story.carry(1, 2);
   story.expectCommitIndex(1, 2);
-  // A second read comes to the old leader, then the slow answer, then the first one again.
+  // A second read comes to the old leader, then the slow reply, then the first one again.
   story.heal();
   const second = story.read(0);
   story.drop();
@@ -96,8 +96,8 @@ test("a delayed answer to an earlier use of a read round does not confirm a late
   story.expectRead(second, "waiting");
 });
 
-test("nor do answers to an earlier leadership of the same server", () => {
-  // The answers to a read of leader 0 in term 1 are slow.
+test("replies from an earlier leadership of the same server do not confirm a read", () => {
+  // The replies to a read of leader 0 in term 1 are slow.
   const story = serving();
   story.read(0);
   story.deliver({ from: 0 });
@@ -108,7 +108,7 @@ test("nor do answers to an earlier leadership of the same server", () => {
   story.stepDown(1);
   story.elect(0);
   story.commit(0, "again");
-  // A read of term 3 waits, and the answers of term 1 arrive.
+  // A read of term 3 waits, and the replies of term 1 arrive.
   const read = story.read(0);
   story.drop();
   story.arriveLate(slow);
@@ -125,7 +125,7 @@ test("a lease counts from when the heartbeats were sent, and ends before the fol
   // Just before nine tenths of the shortest election timeout have passed since the sending, a read costs nothing.
   story.now = sentAt + 449;
   story.expectRead(story.read(0), 1);
-  // From then on it takes a round, although the answers are younger.
+  // From then on it takes a round, although the replies are younger.
   story.now = sentAt + 450;
   const read = story.read(0);
   story.expectRead(read, "waiting");
@@ -148,7 +148,7 @@ test("a leader that slept through its lease answers nothing from it", () => {
   story.drop();
   const read = story.read(0);
   story.expectRead(read, "waiting");
-  // Its question who leads gets the answer that it does not.
+  // The replies to its read round show that it is deposed.
   story.deliverAll();
   story.expectRead(read, "lost");
 });
@@ -172,8 +172,8 @@ test("a server that restarts keeps the promise that it may have given to a leade
   story.expectRead(story.read(0), 1);
 });
 
-test("who has ordered another to take over has no lease for the rest of the term, also if that fails", () => {
-  // Leader 0 has a lease, orders server 1 to take over, and the order is slow.
+test("a leader that has sent TimeoutNow has no lease for the rest of the term, even if the transfer fails", () => {
+  // Leader 0 has a lease and sends TimeoutNow to server 1, and the message is delayed.
   const story = serving({ leaseReads: true });
   story.heartbeat(0);
   story.deliverAll();
@@ -189,7 +189,7 @@ test("who has ordered another to take over has no lease for the rest of the term
       story.deliverAll();
     },
   );
-  // A read takes a round all the same: the order may still arrive, past everybody's protection of the leader.
+  // A read still takes a round, because TimeoutNow may yet arrive and bypass leader stickiness.
   story.drop();
   const read = story.read(0);
   story.expectRead(read, "waiting");
@@ -204,7 +204,7 @@ test("who has ordered another to take over has no lease for the rest of the term
 });
 
 test("a server that restarts does not answer from before what it has shown", () => {
-  // A server on its own has committed three entries, and answered a read at the third.
+  // A server without peers has committed three entries, and answered a read at the third.
   const story = Story.led(1);
   story.commit(0, "a", "b", "c");
   story.expectRead(story.read(0), 3);

@@ -20,7 +20,7 @@ test("a shorter append that arrives late cuts nothing off", () => {
   story.expectLog(1, "1x3");
 });
 
-test("a follower's answer to a heartbeat vouches for nothing beyond the heartbeat", () => {
+test("a follower's answer to a heartbeat acknowledges nothing beyond the heartbeat", () => {
   // Server 1 has a tail of an old leader, (3, term 2) and (4, term 2), which nobody else has.
   const story = new Story(3, { disks: logs("1x2", "1x2 2x2", "1x2") });
   story.elect(0, [2]);
@@ -49,7 +49,7 @@ test("a refusal of what was sent in an earlier leadership does not rewind the fo
   story.compact(0);
   story.heartbeat(0);
   const slow = story.delay({ to: 1 });
-  // Leadership goes to server 2 and comes back; server 1 hears of the new term before the slow message arrives.
+  // Leadership goes to server 2 and comes back; server 1 learns of the new term before the slow message arrives.
   story.stepDown(0);
   story.elect(2, [1]);
   story.stepDown(2);
@@ -58,16 +58,16 @@ test("a refusal of what was sent in an earlier leadership does not rewind the fo
   story.drop();
   story.ask(1, appendEntries({ term: 3, leader: 0, prevLogIndex: 9, prevLogTerm: 1 }));
   story.drop();
-  // It refuses the message of term 1, in an answer of term 3.
+  // It refuses the message of term 1, in a reply of term 3.
   story.arriveLate(slow);
   expect(story.mail.map(({ message }) => message)).toMatchObject([{ term: 3, success: false, index: 3 }]);
-  // Leader 0 does not take that for an answer to what it sent in term 3: it sends nothing from far back.
+  // Leader 0 does not take that for a reply to what it sent in term 3: it sends nothing from far back.
   story.deliver();
   expect(story.core(0).state.progressOf(1)).toMatchObject({ state: "probe", nextIndex: 4 });
   expect(story.mail).toEqual([]);
 });
 
-test("whoever asks, a follower cuts off nothing that is committed", () => {
+test("a follower never truncates committed entries", () => {
   // Server 1 knows that two entries are committed.
   const story = Story.led();
   story.commit(0, "a", "b");
@@ -107,7 +107,7 @@ test("a voter that is ahead already and advances does not lift the commit index"
 });
 
 test("the completed write of an entry that was replaced meanwhile makes nothing durable", () => {
-  // Three leaders in turn write to places 1 and 2 of server 0, faster than its disk.
+  // Three successive leaders write indexes 1 and 2 of server 0, faster than its disk can follow.
   const story = new Story(3);
   story.holdDisk(0);
   for (const [term, leader] of [
@@ -118,7 +118,7 @@ test("the completed write of an entry that was replaced meanwhile makes nothing 
     story.ask(0, appendEntries({ term, leader, entries: entriesFrom(1, `${term}x2`) }));
   }
   expect(story.heldWrites(0)).toHaveLength(3);
-  // The first write is done, then the second: neither is what stands there now.
+  // The first write completes, then the second. The entries of both have been replaced.
   for (const durableIndex of [0, 0, 2]) {
     story.releaseDisk(0, 1);
     expect(story.core(0).state.durableIndex).toBe(durableIndex);
@@ -128,8 +128,8 @@ test("the completed write of an entry that was replaced meanwhile makes nothing 
   expect(answers.filter(({ term }) => term === 3)).toMatchObject([{ success: true, index: 2 }]);
 });
 
-test("of two writes the completion of the first comes last, and takes nothing back", () => {
-  // A server on its own has two commands on their way to the disk.
+test("a late completion of an earlier write does not lower the durable index", () => {
+  // A server without peers has two commands in flight to the disk.
   const story = Story.led(1);
   story.holdDisk(0);
   story.propose(0, "a");
@@ -162,7 +162,7 @@ test("an entry is never on the disk without its term", () => {
 });
 
 test("an append is acknowledged only when it is on the disk", () => {
-  // Server 2 hears nothing, and the disk of server 1 is slow.
+  // Server 2 receives nothing, and the disk of server 1 is slow.
   const story = Story.led();
   story.holdDisk(1);
   story.propose(0, "x");
@@ -185,7 +185,7 @@ test("an append is acknowledged only when it is on the disk", () => {
 });
 
 test("a window of appends that are all lost, silently, moves again", () => {
-  // The window is four messages wide, ten commands come, and everything on its way is lost; nobody is told.
+  // The window holds four messages, ten commands arrive, and everything in flight is lost silently.
   const story = Story.led(3, { config: { maxInflightMessages: 4 } });
   for (let i = 1; i <= 10; i++) story.propose(0, `x${i}`);
   story.drop();

@@ -116,7 +116,7 @@ test(
     expect(story.failures).toMatchObject([{ code: "STATE_MACHINE" }]);
     expect(story.value("k")).toBeNull();
     expect(story.log.killed).toBe(true);
-    // Whoever asks it is told, not left waiting.
+    // Its callers get an error instead of waiting.
     await expect(story.rsm.submit(register())).rejects.toBe(story.failures[0]);
   }),
 );
@@ -129,7 +129,7 @@ test("a crash at any step of an installed snapshot leaves the old state or the n
         // The log holds four entries of term 1, which the snapshot up to (3, term 2) contradicts.
         story.append(1, "a", "b", "c", "d");
         await story.settled();
-        // The snapshot is installed in place of all of them; the power goes after so many operations of the disk.
+        // The snapshot replaces all of them. Power is lost after the given number of disk operations.
         story.disk.endPowerAfter(steps);
         const install = story.save({ snapshot: snapshotAt(3, "abc", 2), isForeign: true, cutFrom: 4 });
         await story.settled();
@@ -152,7 +152,7 @@ test("a crash at any step of an installed snapshot leaves the old state or the n
 });
 
 test("two snapshots in quick succession, of which neither is on the disk yet", () => {
-  // Three commands are committed, by the followers' disks: that of the leader is slow. A fourth is on its way.
+  // Three commands are committed, by the followers' disks: that of the leader is slow. A fourth is in flight.
   const story = Story.led();
   story.holdDisk(0);
   story.propose(0, "a", "b", "c");

@@ -10,7 +10,7 @@ export function messageText(message: Request | Reply): string {
     case "requestVote": {
       const { term, lastLogIndex, lastLogTerm, preVote } = message;
       const kind = preVote ? "PreVote" : "RequestVote";
-      return `${kind} for term ${term}, last entry ${place(lastLogIndex, lastLogTerm)}`;
+      return `${kind} for term ${term}, last entry ${position(lastLogIndex, lastLogTerm)}`;
     }
     case "requestVoteReply": {
       const { term, requestTerm, preVote, granted } = message;
@@ -20,12 +20,12 @@ export function messageText(message: Request | Reply): string {
     case "appendEntries": {
       const { term, prevLogIndex, prevLogTerm, leaderCommit, entries } = message;
       const what = entries.length === 0 ? "nothing" : entriesText(prevLogIndex + 1, entries);
-      const after = `after ${place(prevLogIndex, prevLogTerm)}`;
+      const after = `after ${position(prevLogIndex, prevLogTerm)}`;
       return `AppendEntries in term ${term} ${after}: ${what}, commit ${leaderCommit}`;
     }
     case "appendEntriesReply": {
       const { term, success, index, hintIndex, hintTerm } = message;
-      const answer = success ? `matches up to ${index}` : `no match at ${index}, try ${place(hintIndex, hintTerm)}`;
+      const answer = success ? `matches up to ${index}` : `no match at ${index}, try ${position(hintIndex, hintTerm)}`;
       return `AppendEntries ${answer}, in term ${term}`;
     }
     default:
@@ -33,7 +33,7 @@ export function messageText(message: Request | Reply): string {
   }
 }
 
-function place(index: number, term: number): string {
+function position(index: number, term: number): string {
   return index === 0 ? "nothing" : `(${index}, term ${term})`;
 }
 

@@ -12,7 +12,7 @@ const KINDS: Readonly<Record<string, readonly Packet["message"]["type"][]>> = {
   appends: ["appendEntries", "appendEntriesReply"],
 };
 
-/** How much of what happens is told: sends only where their arrival is not told anyway. */
+/** How much the transcript reports. Sends appear only if their arrival is not reported anyway. */
 type Voice = "all" | "arrivals" | "states";
 
 /**
@@ -149,7 +149,7 @@ export class Interpreter {
     const where = (packet: Packet): boolean =>
       isVote(packet) && voters.includes(packet.from === n ? packet.to : packet.from);
     for (let attempt = 0; attempt < 5 && !this.#cluster.core(n).state.isLeader(); attempt++) {
-      // Until nobody is protected by an earlier leader any more.
+      // Wait until leader stickiness has expired everywhere.
       this.#cluster.now += this.#cluster.config.electionTimeoutMaxMs;
       this.#timeout(n);
       this.#cluster.deliverAll({ with: n, where });

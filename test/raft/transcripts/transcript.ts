@@ -3,7 +3,7 @@
  * (lines that begin with a space belong to the command above them), "----", and exactly what came of them, up to an empty
  * line or the end of the file:
  *
- *     # S1 hears nothing from a leader.
+ *     # S1 receives nothing from a leader.
  *     timeout S1
  *     ----
  *     S1: candidate, term 1

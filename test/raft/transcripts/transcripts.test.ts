@@ -48,7 +48,7 @@ describe("the interpreter of transcripts", () => {
     ["cluster 3\nwait long\n----\n", '"long" is not a number'],
     ["cluster 3 hartbeatMs=5\n----\n", "unknown setting config.hartbeatMs; did you mean heartbeatMs?"],
     ["cluster\n  S1: logs 1\n----\n", 'a server has log and term, not "logs"'],
-  ])("%j is refused with its place", (text, message) => {
+  ])("%j is refused with its position", (text, message) => {
     expect(() => play("a.txt", text)).toThrow(message);
   });
 });
