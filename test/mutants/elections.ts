@@ -199,8 +199,8 @@ export const electionMutants: readonly Mutant[] = [
       ],
       [
         ELECTION,
-        "without its term a server with a shorter log could block an election.\n    state.becomeFollower(message.term, null);",
-        "without its term a server with a shorter log could block an election.",
+        "could block every election.\n    state.becomeFollower(message.term, null);",
+        "could block every election.",
       ],
     ],
     scripts: elections,
@@ -229,7 +229,7 @@ export const electionMutants: readonly Mutant[] = [
   {
     name: "members-of-the-election-count",
     bug: "a leader counts those who voted when it was elected, whatever the log names since",
-    edits: [["consensus/core/server-state.ts", "    if (this.isLeader()) this.meetFollowers();\n", ""]],
+    edits: [["consensus/core/server-state.ts", "    if (this.isLeader()) this.resetProgress();\n", ""]],
     scripts: ["test/raft/members.test.ts"],
     note: "nobody changes the members yet",
   },

@@ -47,7 +47,7 @@ export const logMutants: readonly Mutant[] = [
   {
     name: "log-not-stored",
     bug: "entries are written nowhere",
-    edits: [[STATE, "isCut ? firstIndex : 0, firstIndex, entries)", "0, 0, NO_ROWS)"]],
+    edits: [[STATE, "truncates ? firstIndex : 0, firstIndex, entries)", "0, 0, NO_ENTRIES)"]],
     scripts: commits,
     swarm: 200,
     blackBox: 200,
@@ -92,7 +92,7 @@ export const logMutants: readonly Mutant[] = [
           "    const cut = Math.max(prevLogIndex + skip, state.commitIndex) + 1;",
           "    if (cut > log.lastIndex) return;",
           "    log.truncateFrom(cut);",
-          "    return state.persistEntries(cut, []);",
+          "    return state.persistEntries(cut, [], true);",
           "  }",
         ].join("\n"),
       ],
@@ -210,9 +210,9 @@ export const logMutants: readonly Mutant[] = [
       ],
       [
         STATE,
-        "    this.meetFollowers();\n  }\n\n",
+        "    this.resetProgress();\n  }\n\n",
         [
-          "    this.meetFollowers();",
+          "    this.resetProgress();",
           "    for (const progress of this.followers) {",
           "      progress.matchIndex = Math.min(this.formerMatch.get(progress.id) ?? 0, this.log.lastIndex);",
           "    }\n  }\n\n",

@@ -38,7 +38,7 @@ export const readMutants: readonly Mutant[] = [
   {
     name: "reads-before-the-first-commit",
     bug: "a new leader answers reads before an entry of its term is committed",
-    edits: [[CORE, " || !state.isSettled()) return false;", ") return false;"]],
+    edits: [[CORE, " || !state.hasCommittedInTerm()) return false;", ") return false;"]],
     scripts: reads,
     swarm: 1500,
   },

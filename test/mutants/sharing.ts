@@ -137,11 +137,15 @@ export const sharingMutants: readonly Mutant[] = [
     "    this.#continueTransfer",
   ]),
   ofRests("rest-slows-elections", "only the timer of the follower that did not rest starts an election", [
-    "raft/core/election.ts",
+    "raft/core/deferred-replication.ts",
     "restMs === 0",
     "restMs >= 0",
   ]),
-  ofRests("far-followers-rest", "followers rest over long links", [REST, "NEAR_PART = 1 / 4", "NEAR_PART = 100"]),
+  ofRests("far-followers-rest", "followers rest over long links", [
+    REST,
+    "NEAR_FRACTION = 1 / 4",
+    "NEAR_FRACTION = 100",
+  ]),
   ofTurns("bundle-shares-one-answer", "all requests of a bundle get the answer of the first", [
     BUNDLER,
     "results?.[i]",

@@ -90,7 +90,7 @@ export const snapshotMutants: readonly Mutant[] = [
     edits: [
       [
         "consensus/core/window.ts",
-        "    if (this.#early.has(this.inflight.at(0)?.seq ?? 0)) this.restartAt(offset);\n",
+        "    if (this.#outOfOrder.has(this.inflight.at(0)?.seq ?? 0)) this.restartAt(offset);\n",
         "",
       ],
     ],
@@ -229,7 +229,7 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "snapshot-pieces-are-views",
     bug: "a snapshot in memory is kept as views of the buffer in which its pieces come one after the other",
-    edits: [["consensus/driver.ts", "parts.push(concatBytes([piece]))", "parts.push(piece)"]],
+    edits: [["consensus/driver.ts", "buffers.push(concatBytes([chunk]))", "buffers.push(chunk)"]],
     scripts: ["test/consensus/driver.test.ts"],
     note: "the servers of the swarm keep their snapshots on disks",
   },

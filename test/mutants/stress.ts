@@ -85,7 +85,7 @@ export const stressMutants: readonly Mutant[] = [
     edits: [
       [
         "paxos/core/leader.ts",
-        "if (isShort && state.noteAmnesia(acceptor, message.seq)) forgetVotes(state, acceptor);",
+        "if (isShort && state.detectDataLoss(acceptor, message.seq)) forgetVotes(state, acceptor);",
         "",
       ],
     ],
@@ -119,7 +119,7 @@ export const stressMutants: readonly Mutant[] = [
     edits: [
       [
         "consensus/core/server-state.ts",
-        'this.effects.push({ type: "reply", after: this.#headWrite, request, message });',
+        'this.effects.push({ type: "reply", after: this.#hardStateWrite, request, message });',
         "this.reply(request, message);",
       ],
     ],
@@ -147,7 +147,7 @@ export const stressMutants: readonly Mutant[] = [
   {
     name: "cut-off-server-asks-without-a-pause",
     bug: "a server that is cut off asks for votes at the pace of heartbeats, for ever",
-    edits: [[CORE, "    state.askPauseMs *= 2;\n", ""]],
+    edits: [[CORE, "    state.voteBackoffMs *= 2;\n", ""]],
     scripts: ["test/raft/prevote.test.ts"],
     quick: true,
   },
@@ -223,14 +223,14 @@ export const stressMutants: readonly Mutant[] = [
   {
     name: "apply-without-a-pause",
     bug: "a slow state machine works on while everything else waits",
-    edits: [[APPLY, "const STREAK_MS = 5;", "const STREAK_MS = 5000;"]],
+    edits: [[APPLY, "const TIME_SLICE_MS = 5;", "const TIME_SLICE_MS = 5000;"]],
     scripts: applied,
     quick: true,
   },
   {
     name: "commit-ends-the-pause",
     bug: "new entries end the pause in which everything else gets its turn",
-    edits: [[APPLY, "if (this.#waiter === null || this.#isPausing) return;", "if (this.#waiter === null) return;"]],
+    edits: [[APPLY, "if (this.#waiter === null || this.#isYielding) return;", "if (this.#waiter === null) return;"]],
     scripts: applied,
     quick: true,
   },
@@ -238,7 +238,7 @@ export const stressMutants: readonly Mutant[] = [
   {
     name: "one-chunk-at-a-time",
     bug: "a snapshot's next chunk waits for the answer to the one before, and the link is idle meanwhile",
-    edits: [["consensus/core/window.ts", "      this.#isArriving = true;\n", ""]],
+    edits: [["consensus/core/window.ts", "      this.#isPipelining = true;\n", ""]],
     scripts: load,
   },
   {
