@@ -302,7 +302,6 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       runtime: this.#runtime,
       engine: engines[engine],
       config: {
-        restMs: Math.min(this.#config.followerRest, heartbeatInterval),
         heartbeatMs: heartbeatInterval,
         electionTimeoutMinMs: electionTimeout,
         electionTimeoutMaxMs: 2 * electionTimeout,

@@ -1,5 +1,4 @@
 import { ServerCore, type CoreOptions, type Protocol } from "../../consensus/core/index.js";
-import { campaignSoonIfAhead } from "./deferred-replication.js";
 import {
   countVotes,
   handleElectionTimeout,
@@ -25,10 +24,7 @@ import type { Reply, Request } from "./messages.js";
 
 const RAFT: Protocol<Request, Reply, FollowerProgress, RaftState> = {
   requests: {
-    requestVote(state, request, message) {
-      campaignSoonIfAhead(state, message);
-      handleRequestVote(state, request, message);
-    },
+    requestVote: handleRequestVote,
     appendEntries: handleAppendEntries,
     installSnapshot: handleInstallSnapshot,
     timeoutNow: handleTimeoutNow,
