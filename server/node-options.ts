@@ -1,6 +1,6 @@
 import type { Disk, Runtime, Sockets } from "../runtime/index.js";
 import type { Waiting } from "../service/index.js";
-import type { DeprecatedNodeOptions, OpaqueOnePieceMachine } from "./deprecated.js";
+import type { DeprecatedNodeOptions, OpaqueOnePieceMachine } from "./deprecated-options.js";
 import type { NodeConfig } from "./settings.js";
 import type { AnyStateMachine, GroupSettings } from "./group.js";
 import type { GroupWatcher } from "./observer.js";

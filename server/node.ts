@@ -13,7 +13,7 @@ import { AdmissionFilter } from "./admission.js";
 import { Access } from "./access.js";
 import { clusterViewOf } from "./cluster-view.js";
 import type { ResolvedNode } from "./config.js";
-import { addServices } from "./deprecated.js";
+import { addServices } from "./deprecated-options.js";
 import { engines } from "./engines.js";
 import { CloseTimeoutError, Group, groupDirectory, type AnyStateMachine, type GroupListener } from "./group.js";
 import type { GroupClient } from "./group-client.js";

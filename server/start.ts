@@ -1,7 +1,7 @@
 import { mustBe } from "../runtime/index.js";
 import { ConfigError, configured } from "./config-error.js";
 import { resolveNode } from "./config.js";
-import type { AnyOnePieceMachine } from "./deprecated.js";
+import type { AnyOnePieceMachine } from "./deprecated-options.js";
 import { KvNode } from "./node.js";
 import type { NodeOptions } from "./node-options.js";
 import { checkGroupName, nameCheck } from "./settings.js";

@@ -1,7 +1,7 @@
 export type { Result } from "./results.js";
 export { endEarly, type Call, type Claim, type Span } from "./client/call.js";
 export { Client, DISPOSE_TIMEOUT_MS, type ClientOptions, type ServiceCallOptions } from "./client/client.js";
-export type { OnePieceStateMachine } from "./deprecated.js";
+export type { OnePieceStateMachine } from "./deprecated-machine.js";
 export {
   batchesIn,
   randomToken,

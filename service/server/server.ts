@@ -10,7 +10,7 @@ import { makeService, type Caller, type Service } from "../../labrpc/index.js";
 import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.js";
 import { firstResults } from "../results.js";
 import { ProposalBatcher } from "./proposal-batcher.js";
-import { needsUniqueIndexes } from "../deprecated.js";
+import { needsUniqueIndexes } from "../deprecated-machine.js";
 import { clusterTag, END_SESSION, EntryKind, NO_SESSION, REGISTER } from "../entries.js";
 import { parseFields, parseList, parseRequest } from "../entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "../entries.js";

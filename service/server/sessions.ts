@@ -7,7 +7,7 @@
 import { decode, encode, InvariantError } from "../../runtime/index.js";
 import { bytesOf, toCachedResult, type Result } from "../results.js";
 import { LruMap, Linked } from "./lru-map.js";
-import { restoreInto, snapshotOf } from "../deprecated.js";
+import { restoreInto, snapshotOf } from "../deprecated-machine.js";
 import { clusterTag, EntryKind, splitClusterTag, type Batch, type Entry, type Proof, type Slot } from "../entries.js";
 import { limitsIn, NO_LIMITS, writtenLimits } from "../state-machine.js";
 import type {
