@@ -1,6 +1,6 @@
 /**
- * The main names of every room; each room has the rest under its own path: "kvraft/labrpc", "kvraft/raft",
- * "kvraft/paxos", "kvraft/kvraft", "kvraft/sim". The real cluster is "kvraft/server".
+ * The main names of each module, and the errors and runtime types that all modules share.
+ * @module kvraft
  */
 export {
   AbortError,
@@ -12,7 +12,7 @@ export {
   SeededRandom,
   TimeoutError,
 } from "./runtime/index.js";
-export type { CallOptions, Clock, Random, Runtime, TimerHandle } from "./runtime/index.js";
+export type { CallOptions, Clock, LastReply, Random, Runtime, TimerHandle } from "./runtime/index.js";
 export { makeService, Network, RemoteError, Server } from "./labrpc/index.js";
 export type { ClientEnd, Service } from "./labrpc/index.js";
 export { makeRaft, Persister } from "./raft/index.js";
@@ -22,12 +22,15 @@ export type { PaxosKV } from "./paxos/index.js";
 export { makeClerk, startKVServer } from "./kvraft/index.js";
 export type { Change, Changes, Clerk, Entry, Holder, KVServer, Lease, Lock, Job, JobRun } from "./kvraft/index.js";
 export type { Transaction } from "./kvraft/index.js";
-export { startRsm, type Rsm } from "./kvraft/index.js";
 export { Client, startService } from "./service/index.js";
 export type { StateMachine } from "./service/index.js";
 export { checkLinearizable, HistoryRecorder, simulate, SimulationDeadlock } from "./sim/index.js";
 export type { HistoryEvent } from "./sim/index.js";
-/** @deprecated Use `Job`. */
-export type { Job as Repeated } from "./kvraft/index.js";
-/** @deprecated Use `JobRun`. */
-export type { JobRun as Run } from "./kvraft/index.js";
+
+export { startRsm, type Rsm } from "./kvraft/index.js";
+export type {
+  /** @deprecated Use `Job`. */
+  Job as Repeated,
+  /** @deprecated Use `JobRun`. */
+  JobRun as Run,
+} from "./kvraft/index.js";

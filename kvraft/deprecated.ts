@@ -1,4 +1,4 @@
-// Names that "kvraft/kvraft" exported in 0.1.0 (39510c9). docs/deprecated.md lists their replacements.
+// The deprecated names of "kvraft/kvraft". The comment on each name gives its replacement.
 
 import * as service from "../service/index.js";
 import type { OpKind, ReadResult, WriteOp, WriteResult } from "./commands.js";
@@ -50,21 +50,46 @@ export type Slot = Op | null;
 export type OpResult = ReadResult | WriteResult;
 /** @deprecated Use `Results` of "kvraft/service". */
 export type Results = readonly OpResult[] | null;
-/** @deprecated Use `QueryKind`. */
-export { QueryKind as QuestionKind } from "./commands.js";
-/** @deprecated Use `touchedByQuery`. */
-export { touchedByQuery as touchedByQuestion } from "./commands.js";
-/** @deprecated Use `QueryResult`. */
-export type { QueryResult as Answer } from "./commands.js";
-/** @deprecated Use `Query`. */
-export type { Query as Question } from "./commands.js";
-/** @deprecated Use `KeyValue`. */
-export type { KeyValue as Row } from "./commands.js";
-/** @deprecated Use `TxnResult`. */
-export type { TxnResult as Outcome } from "./client/transaction.js";
-/** @deprecated Use `TxnOp`. */
-export type { TxnOp as Step } from "./client/transaction.js";
-/** @deprecated Use `Job`. */
-export type { Job as Repeated } from "./client/every.js";
-/** @deprecated Use `JobRun`. */
-export type { JobRun as Run } from "./client/every.js";
+
+export {
+  /** @deprecated Use `makeClerk`, or `connect` of "kvraft/server", whose clerks share sessions. */
+  Clerks,
+} from "./client/clerks.js";
+export type {
+  /** @deprecated Use `Job`. */
+  Job as Repeated,
+  /** @deprecated Use `JobRun`. */
+  JobRun as Run,
+} from "./client/every.js";
+export type {
+  /** @deprecated Use `TxnResult`. */
+  TxnResult as Outcome,
+  /** @deprecated Use `TxnOp`. */
+  TxnOp as Step,
+} from "./client/transaction.js";
+export {
+  /** @deprecated Use `startKVServer`, which validates every operation. */
+  isWriteOp,
+  /** @deprecated Restrict keys with the users of a cluster: `KvClient.users` of "kvraft/server". */
+  touchedByWrite,
+  /** @deprecated Restrict keys with the users of a cluster: `KvClient.users` of "kvraft/server". */
+  type Touched,
+  /** @deprecated Restrict keys with the users of a cluster: `KvClient.users` of "kvraft/server". */
+  touchedByQuery as touchedByQuestion,
+  /** @deprecated Use `QueryKind`. */
+  QueryKind as QuestionKind,
+  /** @deprecated Use `QueryResult`. */
+  type QueryResult as Answer,
+  /** @deprecated Use `Query`. */
+  type Query as Question,
+  /** @deprecated Use `KeyValue`. */
+  type KeyValue as Row,
+} from "./commands.js";
+export {
+  /** @deprecated Omit `historyBytes` to get the default. */
+  DEFAULT_HISTORY_BYTES,
+} from "./server/server.js";
+export {
+  /** @deprecated Read the size of the store from `KVServer.status()`. */
+  ITEM_BYTES,
+} from "./store/items.js";

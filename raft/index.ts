@@ -1,5 +1,8 @@
+/**
+ * Raft: a replicated log, its storage contract and the quorum functions.
+ * @module kvraft/raft
+ */
 export { makeRaft, type RaftInput, type RaftObserver, type RaftOptions } from "./raft.js";
-export type { HardState } from "./deprecated.js";
 export type { Effect as RaftEffect, RaftState, Reply as RaftReply, Request as RaftRequest } from "./core/index.js";
 export {
   BadMessageError,
@@ -9,7 +12,6 @@ export {
   jointCommittedIndex,
   jointVoteResult,
   KilledError,
-  makeEntry,
   NotLeaderError,
   Persister,
   RefusedMessageError,
@@ -29,3 +31,5 @@ export {
   type StoredState,
   type VoteResult,
 } from "../consensus/index.js";
+export type { SnapshotBlob } from "../runtime/index.js";
+export * from "./deprecated.js";

@@ -1,14 +1,17 @@
+/**
+ * A real cluster: nodes with a disk and TCP, and their clients.
+ * @module kvraft/server
+ */
 export { DataLostError } from "./admission.js";
 export type { ClusterUsers, UserSettings } from "./cluster-users.js";
 export type { UserRecord } from "./users.js";
 export { ConfigError } from "./config-error.js";
 export type { ClusterConfig, LogLevel, NodeAddress, NodeConfig, TlsConfig } from "./settings.js";
 export { connect, KvClient, RequestRefusedError, UnavailableError, type ClientOptions } from "./connect.js";
-export { ForwardedError } from "./deprecated-options.js";
 export { connectTo, listen } from "./deprecated-transport.js";
 export type { ConnectOptions, ListenOptions, TcpEnd, TransportServer } from "./deprecated-transport.js";
 export type { GroupClient } from "./group-client.js";
-export { CloseTimeoutError } from "./group.js";
+export { CloseTimeoutError, type GroupSettings } from "./group.js";
 export { WrongDirectoryError } from "./identity.js";
 export { inspect } from "./inspect.js";
 export { KvNode } from "./node.js";
@@ -28,8 +31,8 @@ export { PaxosClient, type PaxosClientOptions } from "./mypaxos/client.js";
 export type { PaxosConfig } from "./mypaxos/config.js";
 export { PaxosNode, startPaxosNode, type PaxosNodeEvents, type PaxosNodeOptions } from "./mypaxos/node.js";
 export type { Sample as NodeAnswer } from "./load.js";
-export type { GroupStatus, NodeStatus, PeerStatus } from "./status.js";
-export { VersionError, type Waiting } from "../service/index.js";
+export type { GroupStatus, NodeStatus, PeerStatus, StoreStatus } from "./status.js";
+export { VersionError, type Waiting } from "../service/internal.js";
 export {
   CorruptLogError,
   DiskFailedError,
@@ -42,3 +45,6 @@ export {
   type StorageOptions,
 } from "../storage/index.js";
 export { ListenError, RefusedError, UnsafeBindError, type Logger, type TransportLimits } from "../transport/index.js";
+export type { RecoveryReport, StorageHealth, StorageStats } from "../storage/index.js";
+export type { EndState, RefusalReason } from "../transport/index.js";
+export * from "./deprecated.js";

@@ -1,12 +1,81 @@
+/**
+ * The deterministic simulator: virtual time, network and disks, the linearizability checker and the recorder.
+ * @module kvraft/sim
+ */
 export { realRuntime, SeededRandom } from "../runtime/index.js";
 export type { CallOptions, Clock, Disk, DiskFile, DiskLock, Random, Runtime, TimerHandle } from "../runtime/index.js";
 export { SimulationDeadlock, SimulationTimeout, simulate } from "./simulate.js";
 export type { Pace, SimReport, SimRuntime, SimulateOptions } from "./simulate.js";
-export { keepGuard, SimulationGuardError } from "./guard.js";
-export * from "./history.js";
-export * from "./checker/index.js";
-export * from "./cluster/index.js";
-export * from "./disk/index.js";
-export * from "./net/index.js";
-export * from "./record/index.js";
-export { describeData } from "./describe.js";
+export { SimulationGuardError } from "./guard.js";
+export {
+  HistoryError,
+  HistoryRecorder,
+  type HistoryEvent,
+  type HistoryEventType,
+  type HistoryFunction,
+  type HistoryList,
+  type HistoryRange,
+  type HistoryStep,
+  type HistoryToken,
+  type HistoryValue,
+} from "./history.js";
+export {
+  checkLinearizable,
+  parseHistory,
+  toJsonLines,
+  type CheckedOperation,
+  type CheckOptions,
+  type CheckResult,
+  type Reason,
+  type Verdict,
+} from "./checker/index.js";
+export {
+  clientName,
+  Cluster,
+  Machine,
+  MachineClock,
+  serverName,
+  startCluster,
+  type ClusterOptions,
+  type Process,
+  type ProcessorSpeed,
+} from "./cluster/index.js";
+export {
+  DiskTiming,
+  instantDisk,
+  SimDisk,
+  type DiskOperation,
+  type DiskTimes,
+  type SimDiskFaults,
+  type SimDiskOptions,
+} from "./disk/index.js";
+export {
+  Host,
+  Link,
+  LinkNetwork,
+  Pipe,
+  quietConditions,
+  type Computer,
+  type Diversion,
+  type Leg,
+  type LinkConditions,
+  type NetLoss,
+  type NetMessage,
+  type NetObserver,
+} from "./net/index.js";
+export {
+  inspectorHtml,
+  InspectorMissingError,
+  RecordError,
+  ROLES,
+  RunRecorder,
+  type IllegalOperation,
+  type LogChange,
+  type RecordedOutcome,
+  type RecordEnding,
+  type RecorderOptions,
+  type RunRecord,
+  type ServerFigures,
+  type StoredLog,
+} from "./record/index.js";
+export * from "./deprecated.js";

@@ -17,7 +17,7 @@ describe("tidy", () => {
       expect.arrayContaining(["index.ts", "raft/core/index.ts", "test/repo/tidy.test.ts"]),
     );
   });
-  test("no import goes upwards or past a room's index.ts", () => expect(layerProblems(tree)).toEqual([]));
+  test("no import goes upwards or past a module's entry point", () => expect(layerProblems(tree)).toEqual([]));
   test("no import cycle", () => expect(cycleProblems(tree)).toEqual([]));
   test("no file that nothing reaches", () => {
     expect(reachProblems(tree, entriesOf(manifest, [...tree.keys()]))).toEqual([]);
@@ -25,7 +25,8 @@ describe("tidy", () => {
   test("imports name existing files with their ending, or known packages", () => {
     expect(specifierProblems(tree, manifest)).toEqual([]);
   });
-  test("no wall clock or global randomness in the deterministic rooms", () => expect(purityProblems(tree)).toEqual([]));
+  test("no wall clock or global randomness in the deterministic modules", () =>
+    expect(purityProblems(tree)).toEqual([]));
   test("no test set aside", () => expect(skippedTestProblems(tree)).toEqual([]));
   test("no file over 450 lines", () => expect(lengthProblems(tree)).toEqual([]));
 });
@@ -50,15 +51,15 @@ describe("tidy rules", () => {
     ]);
   });
 
-  test("imports that go down through index.ts, or stay in the room, are fine", () => {
+  test("imports that go down through an entry point, or stay in the module, are fine", () => {
     const files = {
       "index.ts": 'export * from "./raft/index.js";',
       "raft/core/index.ts": 'import "./log.js"; import "../../runtime/index.js";',
       "raft/core/log.ts": "",
-      "raft/index.ts": 'import "./core/index.js"; import "./part.js"; import "../labrpc/index.js";',
+      "raft/index.ts": 'import "./core/index.js"; import "./part.js"; import "../labrpc/internal.js";',
       "raft/part.ts": "",
       "runtime/index.ts": "",
-      "labrpc/index.ts": 'import "../runtime/index.js";',
+      "labrpc/internal.ts": 'import "../runtime/index.js";',
       "sim/checker/index.ts": 'import "../history.js";',
       "sim/history.ts": "",
       "test/log.test.ts": 'import "../raft/core/log.js";',
@@ -66,11 +67,23 @@ describe("tidy rules", () => {
     expect(layerProblems(parseTree(files))).toEqual([]);
   });
 
-  test("an import past index.ts and a file outside all rooms are found", () => {
+  test("an import past index.ts and a file outside all modules are found", () => {
     expect(layerProblems(parseTree({ "raft/a.ts": 'import "./core/log.js";', "raft/core/log.ts": "" }))).toEqual([
       "raft/a.ts:1: import raft/core/ through raft/core/index.ts, not raft/core/log.ts",
     ]);
     expect(layerProblems(parseTree({ "utils/a.ts": "" }))).toHaveLength(1);
+  });
+
+  test("a published module is imported through internal.ts, except by the top index.ts and by tests", () => {
+    const problems = (path: string, specifier: string): string[] =>
+      layerProblems(parseTree({ "kvraft/index.ts": "", "kvraft/internal.ts": "", [path]: `import "${specifier}";` }));
+    expect(problems("server/a.ts", "../kvraft/index.js")).toEqual([
+      "server/a.ts:1: import kvraft/ through kvraft/internal.ts, not kvraft/index.ts",
+    ]);
+    expect(problems("tools/cli/a.ts", "../../kvraft/index.js")).toHaveLength(1);
+    expect(problems("index.ts", "./kvraft/internal.js")).toHaveLength(1);
+    expect(problems("server/a.ts", "../kvraft/internal.js")).toEqual([]);
+    expect(problems("test/a.test.ts", "../kvraft/index.js")).toEqual([]);
   });
 
   test("cycles are found through types too", () => {
@@ -107,9 +120,9 @@ describe("tidy rules", () => {
     );
     expect(entries.toSorted()).toEqual([
       "bench/a.ts",
-      "tools/demo/main.ts",
       "index.ts",
       "test/a.test.ts",
+      "tools/demo/main.ts",
       "vitest.config.ts",
     ]);
     expect(reachProblems(parseTree(files), [...entries, "tools/cli/main.ts"])).toEqual([
@@ -148,9 +161,9 @@ describe("tidy rules", () => {
     "const options = { setTimeout };",
     'import { randomInt } from "node:crypto";',
     'import { setTimeout as sleep } from "node:timers/promises";',
-  ])("found in a deterministic room: %s", (text) => {
-    for (const room of ["runtime", "labrpc", "consensus", "consensus/core", "raft", "raft/core", "kvraft", "paxos"]) {
-      expect(purityProblems(parseTree({ [`${room}/a.ts`]: text })), room).not.toEqual([]);
+  ])("found in a deterministic module: %s", (text) => {
+    for (const module of ["runtime", "labrpc", "consensus", "consensus/core", "raft", "raft/core", "kvraft", "paxos"]) {
+      expect(purityProblems(parseTree({ [`${module}/a.ts`]: text })), module).not.toEqual([]);
     }
     expect(purityProblems(parseTree({ "runtime/real.ts": text, "sim/a.ts": text, "tools/demo/a.ts": text }))).toEqual(
       [],

@@ -3,8 +3,8 @@ import { posix } from "node:path";
 import type { SourceFile, Tree } from "./tree.js";
 
 /**
- * The rooms of the house and what each may import: only what lies on floors below it. `raft/core` is a room of its own
- * inside `raft`, so that the pure core cannot reach the network. Who adds a room adds it here.
+ * The modules, each with the modules of lower layers that it may import. `raft/core` is a separate module inside `raft`, so
+ * that the pure core cannot reach the network. Add every new module here.
  */
 const LAYERS: Readonly<Record<string, readonly string[]>> = {
   runtime: [],
@@ -39,7 +39,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   server: ["runtime", "labrpc", "transport", "consensus", "raft", "paxos", "service", "kvraft", "storage"],
   /** The live page that a node serves; it looks like the inspector's. */
   "tools/dashboard": ["server", "tools/inspector"],
-  /** Whole nodes in virtual time: the one room that sees both the simulation and the server. */
+  /** Whole nodes in virtual time: the one module that sees both the simulation and the server. */
   "tools/sweep/nodes": ["runtime", "kvraft", "sim", "tools/sweep", "server"],
   "tools/demo": ["runtime", "sim", "tools/sweep", "tools/inspector"],
   "tools/cli": [
@@ -55,18 +55,21 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "tools/labs",
     "server",
   ],
-  /** The package's own door: index.ts at the top. */
+  /** The package's main entry point: index.ts at the top. */
   "": ["runtime", "labrpc", "raft", "paxos", "service", "kvraft", "sim"],
   get bench() {
-    return Object.keys(LAYERS).filter((room) => room !== "test" && room !== "bench");
+    return Object.keys(LAYERS).filter((module) => module !== "test" && module !== "bench");
   },
   get test() {
-    return Object.keys(LAYERS).filter((room) => room !== "test");
+    return Object.keys(LAYERS).filter((module) => module !== "test");
   },
 };
 
-/** Nothing imports these, and they use parts that the package does not publish. */
-const MAY_OPEN_ANY_FILE = new Set(["tools/cli", "tools/dashboard", "test", "bench"]);
+/** The published modules that other modules import. Their index.ts is for users, and their internal.ts for this repository. */
+const HAS_INTERNAL_ENTRY = new Set(["labrpc", "raft", "paxos", "service", "kvraft", "sim", "server"]);
+
+/** These programs import single files, so that their bundles stay small. */
+const MAY_IMPORT_ANY_FILE = new Set(["tools/cli", "tools/dashboard"]);
 
 export function moduleOf(path: string): string | undefined {
   let folder = posix.dirname(path);
@@ -76,32 +79,43 @@ export function moduleOf(path: string): string | undefined {
   return path.startsWith("vitest.") ? "test" : "";
 }
 
-/** Each import stays on its floor or goes down, and enters another room through its index.ts. */
+/** Each import stays in its module or goes to a lower layer, and enters that module through its entry point. */
 export function layerProblems(tree: Tree): string[] {
   const problems: string[] = [];
   for (const file of tree.values()) {
-    const room = moduleOf(file.path);
-    if (room === undefined) {
-      problems.push(`${file.path}: is in no known room; add the room to ROOMS in test/repo/tidy/layout.ts`);
+    const module = moduleOf(file.path);
+    if (module === undefined) {
+      problems.push(`${file.path}: is in no known module; add the module to LAYERS in test/repo/tidy/layout.ts`);
       continue;
     }
     for (const { target, line } of file.imports) {
       if (target === undefined) continue;
       const other = moduleOf(target);
-      if (other === undefined || other === room) continue;
+      if (other === undefined || other === module) continue;
       const where = `${file.path}:${line}`;
-      if (!(LAYERS[room] as readonly string[]).includes(other)) {
-        problems.push(`${where}: ${nameOf(room)} must not import ${nameOf(other)} (${target})`);
-      } else if (!MAY_OPEN_ANY_FILE.has(room) && posix.basename(target) !== "index.ts") {
-        problems.push(`${where}: import ${nameOf(other)} through ${posix.join(other, "index.ts")}, not ${target}`);
+      const entry = entryPointOf(other, module);
+      if (!(LAYERS[module] as readonly string[]).includes(other)) {
+        problems.push(`${where}: ${nameOf(module)} must not import ${nameOf(other)} (${target})`);
+      } else if (target !== entry && !mayBypassEntryPoint(module, other, target)) {
+        problems.push(`${where}: import ${nameOf(other)} through ${entry}, not ${target}`);
       }
     }
   }
   return problems;
 }
 
-function nameOf(room: string): string {
-  return room === "" ? "the top folder" : `${room}/`;
+/** The top index.ts imports index.ts files, so that it can only re-export names that are published already. */
+function entryPointOf(module: string, importer: string): string {
+  return posix.join(module, HAS_INTERNAL_ENTRY.has(module) && importer !== "" ? "internal.ts" : "index.ts");
+}
+
+function mayBypassEntryPoint(importer: string, module: string, target: string): boolean {
+  if (importer === "test" || importer === "bench") return true;
+  return MAY_IMPORT_ANY_FILE.has(importer) && target !== posix.join(module, "index.ts");
+}
+
+function nameOf(module: string): string {
+  return module === "" ? "the top folder" : `${module}/`;
 }
 
 /** No file imports itself by any path, types included: such files can only be understood, and loaded, together. */
@@ -181,7 +195,8 @@ export function entriesOf(manifest: Manifest, paths: readonly string[]): string[
   }
   const shipped = (path: string): boolean => (manifest.files ?? []).some((folder) => path.startsWith(`${folder}/`));
   for (const path of paths) if (shipped(path)) entries.add(path);
-  for (const path of paths) if (/\.test\.ts$|^[^/]+\.config\.ts$|\/page\/main\.ts$/.test(path)) entries.add(path);
+  for (const path of paths)
+    if (/\.test\.ts$|^[^/]+\.config\.ts$|\/(page|dashboard)\/main\.ts$/.test(path)) entries.add(path);
   return [...entries];
 }
 

@@ -2,9 +2,9 @@ import ts from "@typescript/typescript6";
 
 import { lineOf, walk, type SourceFile, type Tree } from "./tree.js";
 
-/** Rooms whose runs must be functions of a seed. `runtime/real.ts` is the one door to the real clock and real chance. */
+/** Modules whose runs must be functions of a seed. `runtime/real.ts` is the only access to the real clock and real randomness. */
 const DETERMINISTIC = /^(runtime|labrpc|consensus|raft|paxos|service|kvraft)\//;
-const REAL_DOOR = "runtime/real.ts";
+const REAL_RUNTIME = "runtime/real.ts";
 const PURE_CORE = /^(consensus|raft|paxos)\/core\//;
 
 const IMPURE_GLOBALS = new Set([
@@ -27,14 +27,14 @@ const IMPURE_MEMBERS = new Set(["Math.random", "AbortSignal.timeout"]);
 /** In the pure core nothing waits, and nothing happens that its caller does not see as an effect. */
 const WAITING_GLOBALS = new Set(["Promise", "AbortSignal", "AbortController", "queueMicrotask", "console"]);
 
-/** No wall clock and no global randomness in the deterministic rooms; nothing that waits in a core. */
+/** No wall clock and no global randomness in the deterministic modules; nothing that waits in a core. */
 export function purityProblems(tree: Tree): string[] {
   const problems: string[] = [];
   for (const file of tree.values()) {
-    if (!DETERMINISTIC.test(file.path) || file.path === REAL_DOOR) continue;
+    if (!DETERMINISTIC.test(file.path) || file.path === REAL_RUNTIME) continue;
     const isCore = PURE_CORE.test(file.path);
     for (const { specifier, line } of file.imports) {
-      if (specifier.startsWith("node:")) problems.push(`${file.path}:${line}: ${specifier} in a deterministic room`);
+      if (specifier.startsWith("node:")) problems.push(`${file.path}:${line}: ${specifier} in a deterministic module`);
     }
     walk(file.ast, (node) => {
       const found = impurityOf(node) ?? (isCore ? waitOf(node) : undefined);
@@ -46,10 +46,10 @@ export function purityProblems(tree: Tree): string[] {
 
 function impurityOf(node: ts.Node): string | undefined {
   if (ts.isPropertyAccessExpression(node) && IMPURE_MEMBERS.has(node.getText())) {
-    return `${node.getText()} in a deterministic room; take time and chance from the Runtime`;
+    return `${node.getText()} in a deterministic module; take time and randomness from the Runtime`;
   }
   if (ts.isIdentifier(node) && IMPURE_GLOBALS.has(node.text) && isGlobalUse(node)) {
-    return `${node.text} in a deterministic room; take time and chance from the Runtime`;
+    return `${node.text} in a deterministic module; take time and randomness from the Runtime`;
   }
   return undefined;
 }
@@ -104,7 +104,7 @@ function rootOf(node: ts.Expression): ts.Expression {
 
 const MAX_LINES = 450;
 
-/** A file that grows beyond this has become two rooms. */
+/** A file that grows beyond this should be split. */
 export function lengthProblems(tree: Tree): string[] {
   return [...tree.values()].filter((file) => countLines(file) > MAX_LINES).map(describeLength);
 }

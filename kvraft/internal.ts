@@ -1,0 +1,9 @@
+// The entry point for other modules of this repository. Unlike index.ts, it is not published.
+
+export * from "./index.js";
+export { Clerks } from "./client/clerks.js";
+export { type LeaderOp, type Touched, minClusterVersion, touchedByQuery, touchedByWrite } from "./commands.js";
+export type { KvGuard } from "./server/lease-guard.js";
+export { DEFAULT_HISTORY_BYTES } from "./server/server.js";
+export { STREAM_TIMEOUT_MS } from "./server/stream-hub.js";
+export { ITEM_BYTES } from "./store/items.js";

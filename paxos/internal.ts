@@ -1,0 +1,3 @@
+// The entry point for other modules of this repository. Unlike index.ts, it is not published.
+
+export * from "./index.js";

@@ -1,0 +1,19 @@
+// The entry point for other modules of this repository. Unlike index.ts, it is not published.
+
+export * from "./index.js";
+export { describeData } from "./describe.js";
+export { keepGuard } from "./guard.js";
+export { socketsOf } from "./net/index.js";
+export {
+  EventKind,
+  type KvEntry,
+  MESSAGE_FIELDS,
+  MESSAGE_KINDS,
+  MessageRecorder,
+  type StepData,
+  type StoreChange,
+  checkRecord,
+  clientActor,
+  findIllegal,
+  pageWith,
+} from "./record/index.js";
