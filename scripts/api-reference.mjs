@@ -1,0 +1,165 @@
+// Generates the API reference from the doc comments with TypeDoc: docs/reference/api.md, and one page for each import path in
+// docs/reference/api/. It documents the names in test/repo/exports.txt that are not deprecated.
+//
+//   node scripts/api-reference.mjs            writes the pages
+//   node scripts/api-reference.mjs --check    fails if a page is stale
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { register } from "node:module";
+import { posix } from "node:path";
+import { fileURLToPath } from "node:url";
+import { parseArgs } from "node:util";
+
+const REFERENCE = "docs/reference";
+const SCRATCH = "build/api";
+/** A name that several import paths export is documented under the first of them in this order, and linked from the others. */
+const ORDER = ["labrpc", "raft", "paxos", "service", "kvraft", "server", "sim", "index", "labs"];
+/** Matches a table of parameters without descriptions, or a return type without one. */
+const BARE_SECTION =
+  /^#+ (?:(?:Type )?Parameters\n\n\| (?:Parameter \| Type|Type Parameter) \|\n(?:\|.*\n)+|Returns\n\n.*\n)\n(?=#|\*{3})/gm;
+
+const OPTIONS = {
+  plugin: ["typedoc-plugin-markdown"],
+  tsconfig: `${SCRATCH}/tsconfig.json`,
+  out: `${SCRATCH}/pages`,
+  logLevel: "Warn",
+  readme: "none",
+  router: "module",
+  entryFileName: "modules",
+  sort: ["kind", "alphabetical-ignoring-documents"],
+  sortEntryPoints: false,
+  // `npm run types` checks the types.
+  skipErrorChecking: true,
+  validation: { notExported: false, invalidPath: false },
+  disableSources: true,
+  excludeExternals: true,
+  excludeInternal: true,
+  excludeProtected: true,
+  hideBreadcrumbs: true,
+  hidePageHeader: true,
+  useCodeBlocks: true,
+  expandObjects: true,
+  expandParameters: true,
+  parametersFormat: "table",
+  interfacePropertiesFormat: "table",
+  classPropertiesFormat: "table",
+  typeAliasPropertiesFormat: "table",
+  typeDeclarationFormat: "table",
+  propertyMembersFormat: "table",
+  tableColumnSettings: { hideInherited: true, hideModifiers: true, hideOverrides: true, hideSources: true },
+};
+
+// TypeDoc imports "typescript" for the compiler API, which only version 6 has. `overrides` in package.json lets npm install it.
+const HOOK = `export const resolve = (name, context, next) => next(name === "typescript" ? "@typescript/typescript6" : name, context);`;
+register(`data:text/javascript,${encodeURIComponent(HOOK)}`);
+const { Application, Converter, ReflectionKind, TSConfigReader } = await import("typedoc");
+
+const { values: flags } = parseArgs({ options: { check: { type: "boolean" } } });
+process.chdir(fileURLToPath(new URL("..", import.meta.url)));
+const modules = publishedModules();
+const pages = await generate();
+if (flags.check) check();
+else write();
+
+/** Returns each import path with its page, its entry point, the summary at the top of that file, and its documented names. */
+function publishedModules() {
+  const exported = read("test/repo/exports.txt")
+    .split("\n")
+    .map((line) => line.split(" "));
+  const subpaths = Object.entries(JSON.parse(read("package.json")).exports).filter(([, target]) => target.default);
+  return subpaths.map(([subpath, target]) => {
+    const path = `kvraft${subpath.slice(1)}`;
+    const entry = target.default.replace("./dist/", "");
+    const summary = /^\/\*\*\n \* (.*)/.exec(read(entry.replace(/\.js$/, ".ts")))[1];
+    const names = exported.filter(([from, , , deprecated]) => from === path && !deprecated).map(([, name]) => name);
+    return { path, page: subpath.slice(2) || "index", entry, summary, names };
+  });
+}
+
+/** Returns the text of each page by its path below `REFERENCE`. */
+async function generate() {
+  rmSync(SCRATCH, { recursive: true, force: true });
+  mkdirSync(SCRATCH, { recursive: true });
+  // TypeDoc ignores `@deprecated` on a re-export, so it gets entry points that export only the documented names.
+  for (const { page, entry, names } of modules) {
+    writeFileSync(
+      `${SCRATCH}/${page}.ts`,
+      `/** @module ${page} */\nexport { ${names.join(", ")} } from "../../${entry}";\n`,
+    );
+  }
+  writeFileSync(OPTIONS.tsconfig, JSON.stringify({ extends: "../../tsconfig.json", include: ["*.ts"], exclude: [] }));
+
+  const entryPoints = [...new Set([...ORDER, ...modules.map(({ page }) => page)])].map(
+    (page) => `${SCRATCH}/${page}.ts`,
+  );
+  const app = await Application.bootstrapWithPlugins({ ...OPTIONS, entryPoints }, [new TSConfigReader()]);
+  app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => prune(project), -1000);
+  const project = await app.convert();
+  if (project === undefined) throw new Error("TypeDoc could not read the sources; see its errors above");
+  for (const { path, page, names } of modules) {
+    const missing = names.filter((name) => project.getChildByName([page, name]) === undefined);
+    if (missing.length > 0)
+      throw new Error(`${path} exports ${missing.join(", ")}, which the reference lacks; is it marked @internal?`);
+  }
+  await app.generateOutputs(project);
+  return new Map([["api.md", overview()], ...modules.map((module) => [`api/${module.page}.md`, pageOf(module)])]);
+}
+
+/** Removes deprecated members and overloads. */
+function prune(project) {
+  for (const reflection of project.getReflectionsByKind(ReflectionKind.All)) {
+    if (reflection.isDeprecated()) project.removeReflection(reflection);
+  }
+}
+
+function overview() {
+  const rows = modules.map(({ path, page, summary }) => `| [\`${path}\`](api/${page}.md) | ${summary} |`);
+  return (
+    [
+      "<!-- Generated by scripts/api-reference.mjs. Edit the doc comments instead. -->",
+      "# API reference",
+      "Each import path has one page. To use the store from a program, start with [`connect`](api/server.md#connect) and " +
+        "[`Clerk`](api/kvraft.md#clerk). Deprecated names are in [deprecated.md](../deprecated.md).",
+      ["| import path | contents |", "| --- | --- |", ...rows].join("\n"),
+    ].join("\n\n") + "\n"
+  );
+}
+
+/** Replaces TypeDoc's title with the import path and its summary, and drops the sections that only repeat a signature. */
+function pageOf({ path, page, summary }) {
+  const body = read(`${OPTIONS.out}/${page}.md`)
+    .replace(/^# .*\n+/, "")
+    .replaceAll(BARE_SECTION, (section) => (section.includes("](") ? section : ""))
+    .replaceAll(/(?<=\]\()[\w./-]+\.md/g, linkTo);
+  return `# ${path}\n\n${summary} Part of the [API reference](../api.md).\n\n${body}`;
+}
+
+/** A doc comment links to a page of the manual by its file name. Returns the path to that page from the generated pages. */
+function linkTo(target) {
+  if (modules.some(({ page }) => target === `${page}.md`)) return target;
+  const name = posix.basename(target);
+  const folder = ["docs", REFERENCE].find((candidate) => existsSync(`${candidate}/${name}`));
+  if (folder === undefined)
+    throw new Error(`a doc comment links to ${target}, which is in neither docs nor ${REFERENCE}`);
+  return posix.relative(`${REFERENCE}/api`, `${folder}/${name}`);
+}
+
+function check() {
+  const folder = `${REFERENCE}/api`;
+  const present = existsSync(folder) ? readdirSync(folder).map((name) => `api/${name}`) : [];
+  const stale = [...new Set([...pages.keys(), ...present])].filter(
+    (page) => !existsSync(`${REFERENCE}/${page}`) || read(`${REFERENCE}/${page}`) !== pages.get(page),
+  );
+  if (stale.length === 0) return;
+  console.error(`stale in ${REFERENCE}: ${stale.join(", ")}; run \`node scripts/api-reference.mjs\``);
+  process.exitCode = 1;
+}
+
+function write() {
+  rmSync(`${REFERENCE}/api`, { recursive: true, force: true });
+  mkdirSync(`${REFERENCE}/api`, { recursive: true });
+  for (const [page, text] of pages) writeFileSync(`${REFERENCE}/${page}`, text);
+}
+
+function read(path) {
+  return readFileSync(path, "utf8").replaceAll("\r\n", "\n");
+}
