@@ -13,7 +13,7 @@ import {
   type Runtime,
   type TimerHandle,
 } from "../runtime/index.js";
-import type { ClientEnd, Service } from "../labrpc/index.js";
+import type { ClientEnd, Service } from "../labrpc/internal.js";
 import { ApplyChannel } from "./apply-channel.js";
 import {
   resolveReplicaConfig,

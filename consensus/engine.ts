@@ -1,5 +1,5 @@
 import type { Runtime } from "../runtime/index.js";
-import type { ClientEnd } from "../labrpc/index.js";
+import type { ClientEnd } from "../labrpc/internal.js";
 import type {
   CoreOptions,
   Message,

@@ -1,5 +1,5 @@
 import { assert, InvalidArgumentError, RingMap } from "../runtime/index.js";
-import { makeService, type Caller, type ClientEnd, type Service } from "../labrpc/index.js";
+import { makeService, type Caller, type ClientEnd, type Service } from "../labrpc/internal.js";
 import type { Message, ReplicaEvent, ReplicaState, RequestMessage, Slice } from "./core/index.js";
 import type { Engine } from "./engine.js";
 import { KilledError } from "./errors.js";

@@ -1,5 +1,5 @@
 import type { SnapshotBlob, CallOptions } from "../runtime/index.js";
-import type { Service } from "../labrpc/index.js";
+import type { Service } from "../labrpc/internal.js";
 import type { ServerStatus } from "./core/index.js";
 
 /** A message from a replicated log to its service. Messages arrive in index order. */

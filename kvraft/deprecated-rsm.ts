@@ -10,8 +10,8 @@ import {
   type Runtime,
 } from "../runtime/index.js";
 import type { ReplicatedLog as FullLog, Storage } from "../consensus/index.js";
-import { Rsm as RsmCore } from "../service/index.js";
-import type { OnePieceStateMachine, LogPosition, Replicated, ServerOptions } from "../service/index.js";
+import { Rsm as RsmCore } from "../service/internal.js";
+import type { OnePieceStateMachine, LogPosition, Replicated, ServerOptions } from "../service/internal.js";
 
 /** @deprecated Use `startService` and `Client` of "kvraft/service", or `GroupClient` on a node. */
 export interface Rsm<C, R> {

@@ -1,6 +1,6 @@
 // The deprecated names of "kvraft/kvraft". The comment on each name gives its replacement.
 
-import * as service from "../service/index.js";
+import * as service from "../service/internal.js";
 import type { OpKind, ReadResult, WriteOp, WriteResult } from "./commands.js";
 
 export { makeRsm, startRsm } from "./deprecated-rsm.js";

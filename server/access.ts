@@ -1,7 +1,7 @@
 import { errorOf, KvraftError, type Clock } from "../runtime/index.js";
-import type { Caller } from "../labrpc/index.js";
-import { touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../kvraft/index.js";
-import { NotPermittedError } from "../service/index.js";
+import type { Caller } from "../labrpc/internal.js";
+import { touchedByQuery, touchedByWrite, type KvGuard, type Touched } from "../kvraft/internal.js";
+import { NotPermittedError } from "../service/internal.js";
 import { RateLimitedLogger, type Logger } from "../transport/index.js";
 import type { UserStore } from "./users.js";
 

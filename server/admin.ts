@@ -1,6 +1,6 @@
 import { InvalidArgumentError, KvraftError } from "../runtime/index.js";
-import { makeService, type Service } from "../labrpc/index.js";
-import { NotLeaderError } from "../raft/index.js";
+import { makeService, type Service } from "../labrpc/internal.js";
+import { NotLeaderError } from "../raft/internal.js";
 import type { Access } from "./access.js";
 import type { KnownPeer } from "./identity.js";
 import type { NodeStatus } from "./status.js";

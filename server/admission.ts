@@ -6,7 +6,7 @@
 
 import { InvalidArgumentError, KvraftError, type Clock } from "../runtime/index.js";
 import { Members } from "../consensus/index.js";
-import { makeService, type Caller, type ClientEnd, type Service } from "../labrpc/index.js";
+import { makeService, type Caller, type ClientEnd, type Service } from "../labrpc/internal.js";
 import type { MeetReply } from "./admin.js";
 import type { Identity } from "./identity.js";
 import type { NodeStatus } from "./status.js";

@@ -1,5 +1,5 @@
-import type { Handler } from "../labrpc/index.js";
-import { Status, type Reply } from "../service/index.js";
+import type { Handler } from "../labrpc/internal.js";
+import { Status, type Reply } from "../service/internal.js";
 import { LATENCY_STEPS_MS } from "./load.js";
 import type { Answered } from "./status.js";
 

@@ -1,4 +1,4 @@
-import { CLUSTER_VERSION, type ClusterView } from "../service/index.js";
+import { CLUSTER_VERSION, type ClusterView } from "../service/internal.js";
 import { MIN_PROTOCOL_VERSION, type ConnectionInfo } from "../transport/index.js";
 import type { Group } from "./group.js";
 

@@ -1,7 +1,7 @@
 import { errorOf, KvraftError, number, realRuntime, TimeoutError, withDeadline } from "../runtime/index.js";
 import type { CallOptions, Runtime, Sockets } from "../runtime/index.js";
-import { Clerks, type Clerk } from "../kvraft/index.js";
-import { WAITING_MS, type Waiting } from "../service/index.js";
+import { Clerks, type Clerk } from "../kvraft/internal.js";
+import { WAITING_MS, type Waiting } from "../service/internal.js";
 import { NODE_SERVICE, type AdminReply } from "./admin.js";
 import { ClusterUsers } from "./cluster-users.js";
 import { ConfigError } from "./config-error.js";

@@ -2,7 +2,7 @@
 // A group is a prefix of the method name, as on a node (see group-routes.ts).
 
 import { InvalidArgumentError, type CallOptions } from "../runtime/index.js";
-import type { CallHint, Server } from "../labrpc/index.js";
+import type { CallHint, Server } from "../labrpc/internal.js";
 import * as transport from "../transport/index.js";
 import { groupServices, type Offering } from "./group-routes.js";
 

@@ -1,6 +1,6 @@
-import { makePaxos, upgradeVotes } from "../paxos/index.js";
-import { makeRaft } from "../raft/index.js";
-import type { MakeLog } from "../service/index.js";
+import { makePaxos, upgradeVotes } from "../paxos/internal.js";
+import { makeRaft } from "../raft/internal.js";
+import type { MakeLog } from "../service/internal.js";
 import type { Describer, StoredState } from "../storage/index.js";
 import type { EngineName } from "./settings.js";
 

@@ -1,5 +1,5 @@
-import { makeService, type ClientEnd, type Handler, type Service } from "../labrpc/index.js";
-import { Status, type Reply } from "../service/index.js";
+import { makeService, type ClientEnd, type Handler, type Service } from "../labrpc/internal.js";
+import { Status, type Reply } from "../service/internal.js";
 
 /**
  * Wraps a service for clients that can reach only one node. If this node is not the leader, it forwards the request to the leader

@@ -1,6 +1,6 @@
 import { refusal, withDeadline, type CallOptions, type Clock } from "../runtime/index.js";
-import { NotLeaderError } from "../raft/index.js";
-import { Client, StoppedError, type ClientOptions, type ReplicatedService } from "../service/index.js";
+import { NotLeaderError } from "../raft/internal.js";
+import { Client, StoppedError, type ClientOptions, type ReplicatedService } from "../service/internal.js";
 import type { Group } from "./group.js";
 
 /** A client of a group with a custom state machine. It runs on a node that is a member of the group. */

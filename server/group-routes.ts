@@ -1,5 +1,5 @@
 import { getOrMake } from "../runtime/index.js";
-import { RemoteError, type ClientEnd, type Handler, type Server, type Services } from "../labrpc/index.js";
+import { RemoteError, type ClientEnd, type Handler, type Server, type Services } from "../labrpc/internal.js";
 import type { Role, TcpEnd } from "../transport/index.js";
 
 // All groups of a node share its port and its connections. The transport knows nothing of groups, so the group is a prefix of the

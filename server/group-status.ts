@@ -1,4 +1,4 @@
-import type { KVServer, KVServerStatus } from "../kvraft/index.js";
+import type { KVServer, KVServerStatus } from "../kvraft/internal.js";
 import type { DurableStorage, RecoveryReport } from "../storage/index.js";
 import type { GroupStatus } from "./status.js";
 

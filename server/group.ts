@@ -4,11 +4,11 @@
 import { join } from "node:path";
 
 import { KvraftError, withDeadline, type Disk, type Runtime, type TimerHandle } from "../runtime/index.js";
-import { makeService, Server, type ClientEnd, type Handler, type Service } from "../labrpc/index.js";
+import { makeService, Server, type ClientEnd, type Handler, type Service } from "../labrpc/internal.js";
 import { Members } from "../consensus/index.js";
-import { Persister, type Raft, type RaftConfig, type StorageWrite } from "../raft/index.js";
-import { startKVServer, type KVServer, type Query, type WriteOp } from "../kvraft/index.js";
-import { startService } from "../service/index.js";
+import { Persister, type Raft, type RaftConfig, type StorageWrite } from "../raft/internal.js";
+import { startKVServer, type KVServer, type Query, type WriteOp } from "../kvraft/internal.js";
+import { startService } from "../service/internal.js";
 import type {
   ClusterView,
   Guard,
@@ -17,7 +17,7 @@ import type {
   ServiceOptions,
   StateLimits,
   StateMachine,
-} from "../service/index.js";
+} from "../service/internal.js";
 import { AnswerCounter, timedHandler } from "./answer-counter.js";
 import type { AdmissionFilter } from "./admission.js";
 import { watchDisk } from "./disk-watch.js";

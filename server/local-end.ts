@@ -1,6 +1,6 @@
 import { decode, encode } from "../runtime/index.js";
-import { RemoteError, type CallHint, type ClientEnd, type Server } from "../labrpc/index.js";
-import { StoppedError } from "../service/index.js";
+import { RemoteError, type CallHint, type ClientEnd, type Server } from "../labrpc/internal.js";
+import { StoppedError } from "../service/internal.js";
 import { RefusedError, type TcpEnd } from "../transport/index.js";
 
 /** Returns an end that calls a server in this process. */

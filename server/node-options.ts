@@ -1,5 +1,5 @@
 import type { Disk, Runtime, Sockets } from "../runtime/index.js";
-import type { Waiting } from "../service/index.js";
+import type { Waiting } from "../service/internal.js";
 import type { DeprecatedNodeOptions, OpaqueOnePieceMachine } from "./deprecated-options.js";
 import type { NodeConfig } from "./settings.js";
 import type { AnyStateMachine, GroupSettings } from "./group.js";

@@ -4,10 +4,10 @@ import { EventEmitter } from "node:events";
 
 import { InvalidArgumentError, KvraftError, realRuntime, withDeadline } from "../runtime/index.js";
 import type { CallOptions, Disk, Runtime, Sockets } from "../runtime/index.js";
-import { Server } from "../labrpc/index.js";
+import { Server } from "../labrpc/internal.js";
 import { Members } from "../consensus/index.js";
-import type { Clerk } from "../kvraft/index.js";
-import { CLUSTER_VERSION } from "../service/index.js";
+import type { Clerk } from "../kvraft/internal.js";
+import { CLUSTER_VERSION } from "../service/internal.js";
 import { makeNodeService, makePeerService } from "./admin.js";
 import { AdmissionFilter } from "./admission.js";
 import { Access } from "./access.js";

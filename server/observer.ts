@@ -1,8 +1,8 @@
 import type { Clock, Disk, DiskFile } from "../runtime/index.js";
 import { fieldsOf, withWrite } from "../storage/index.js";
 import type { DurableStorage, Storage, StorageWrite } from "../storage/index.js";
-import type { KVServer } from "../kvraft/index.js";
-import type { MakeLog, Replicated } from "../service/index.js";
+import type { KVServer } from "../kvraft/internal.js";
+import type { MakeLog, Replicated } from "../service/internal.js";
 
 /** Receives the latencies of one group, in milliseconds. */
 export interface GroupObserver {

@@ -1,7 +1,7 @@
 import { closeWithin, getOrMake, InvalidArgumentError, type Runtime } from "../runtime/index.js";
-import type { ClientEnd } from "../labrpc/index.js";
-import { makeClerk, type Clerk } from "../kvraft/index.js";
-import { ClosedError, type ClientOptions, type Waiting } from "../service/index.js";
+import type { ClientEnd } from "../labrpc/internal.js";
+import { makeClerk, type Clerk } from "../kvraft/internal.js";
+import { ClosedError, type ClientOptions, type Waiting } from "../service/internal.js";
 import { GROUP_SERVICE, type Group } from "./group.js";
 import { GroupClient } from "./group-client.js";
 import { withFailFast, untilClosed } from "./local-end.js";

@@ -1,5 +1,5 @@
 import { withDeadline, type Clock } from "../runtime/index.js";
-import type { ClientEnd } from "../labrpc/index.js";
+import type { ClientEnd } from "../labrpc/internal.js";
 import type { ResolvedNode } from "./config.js";
 import { groupEnd } from "./group-routes.js";
 import { NODE_SERVICE, type AdminReply } from "./admin.js";

@@ -1,4 +1,4 @@
-export { CLUSTER_VERSION } from "../service/index.js";
+export { CLUSTER_VERSION } from "../service/internal.js";
 
 /** The version of this package. A test compares it with package.json. */
 export const RELEASE = "0.2.0";

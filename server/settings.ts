@@ -1,5 +1,5 @@
 import { MAX_SERVER_ID } from "../consensus/index.js";
-import { DEFAULT_HISTORY_BYTES } from "../kvraft/index.js";
+import { DEFAULT_HISTORY_BYTES } from "../kvraft/internal.js";
 import {
   allOf,
   hidden,
@@ -16,7 +16,7 @@ import {
   boolean,
 } from "../runtime/index.js";
 import type { Check, Checked, Settings } from "../runtime/index.js";
-import { DEFAULT_MAX_PENDING_BYTES, DEFAULT_MAX_SESSIONS } from "../service/index.js";
+import { DEFAULT_MAX_PENDING_BYTES, DEFAULT_MAX_SESSIONS } from "../service/internal.js";
 
 // Every setting of a node is declared here, once. The types, validation, defaults, flags and environment variables derive from
 // these tables. So does the configuration reference in the manual, which quotes the doc comments below.

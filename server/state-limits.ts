@@ -4,9 +4,9 @@
 // it began. So keys get a third of a group's share, and the history a sixteenth. The log keeps its bytes outside the heap, but
 // each entry has objects in it.
 
-import { DEFAULT_HISTORY_BYTES } from "../kvraft/index.js";
+import { DEFAULT_HISTORY_BYTES } from "../kvraft/internal.js";
 import type { Runtime } from "../runtime/index.js";
-import type { StateLimits } from "../service/index.js";
+import type { StateLimits } from "../service/internal.js";
 import type { ResolvedNode } from "./config.js";
 
 type Config = Pick<ResolvedNode, "groups" | "maxValueBytes" | "maxStateBytes" | "maxKeys" | "maxHistoryBytes">;

@@ -1,4 +1,4 @@
-import type { FollowerStatus, Role } from "../raft/index.js";
+import type { FollowerStatus, Role } from "../raft/internal.js";
 import type { StorageStats } from "../storage/index.js";
 import type { EndState } from "../transport/index.js";
 

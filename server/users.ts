@@ -1,5 +1,5 @@
 import { decode, encode, InvariantError } from "../runtime/index.js";
-import type { StateMachine } from "../service/index.js";
+import type { StateMachine } from "../service/internal.js";
 import { DEFAULT_USER, type User, type Users } from "../transport/index.js";
 
 /** A user and its permissions. A prefix matches all keys that start with it, so "" matches every key. */

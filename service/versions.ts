@@ -5,7 +5,7 @@
 // each of them supports the version. A new cluster has nothing to stay compatible with, and does not wait for absent servers.
 
 import { isCount, KvraftError, withDeadline, type Clock, type TimerHandle } from "../runtime/index.js";
-import type { ClientEnd } from "../labrpc/index.js";
+import type { ClientEnd } from "../labrpc/internal.js";
 import type { ReplicatedLog } from "../consensus/index.js";
 import { Status, type Reply } from "./messages.js";
 

@@ -1,6 +1,6 @@
 import type { X509Certificate } from "node:crypto";
 
-import type { Caller } from "../labrpc/index.js";
+import type { Caller } from "../labrpc/internal.js";
 import { credentialForUser, noCredential, secretOfClients, secretOfNodes, sharedSecret } from "./credentials.js";
 import type { Credential, Secret } from "./credentials.js";
 import { RefusedError } from "./errors.js";

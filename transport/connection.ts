@@ -1,5 +1,5 @@
 import { Backoff, EncodeError, forkRandom, RingMap, type Clock, type TimerHandle } from "../runtime/index.js";
-import { RemoteError, type RemoteErrorCode } from "../labrpc/index.js";
+import { RemoteError, type RemoteErrorCode } from "../labrpc/internal.js";
 import type { Channel } from "./channel.js";
 import { Dial, type DialOwner, type DialTarget } from "./dial.js";
 import { decodeSent, DisconnectedError, FrameError, RefusedError } from "./errors.js";

@@ -1,6 +1,6 @@
 import { encode, InvalidArgumentError, refusal, TimeoutError, withDeadline, integer } from "../runtime/index.js";
 import type { CallOptions } from "../runtime/index.js";
-import { checkMethod, RemoteError, type CallHint, type ClientEnd } from "../labrpc/index.js";
+import { checkMethod, RemoteError, type CallHint, type ClientEnd } from "../labrpc/internal.js";
 import { noCredential, parseUserSecret, secretOfNodes, sharedSecret, userCredential } from "./credentials.js";
 import type { Credential, Secret, UserSecret } from "./credentials.js";
 import type { DialTarget } from "./dial.js";

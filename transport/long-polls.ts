@@ -1,5 +1,5 @@
 import { Queue, type Clock, type TimerHandle } from "../runtime/index.js";
-import type { LongPoll } from "../labrpc/index.js";
+import type { LongPoll } from "../labrpc/internal.js";
 import { SentRequest, type Connection } from "./connection.js";
 import type { TransportLimits } from "./limits.js";
 

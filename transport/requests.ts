@@ -1,5 +1,5 @@
 import { decode, DecodeError, encode, valuesDecoded } from "../runtime/index.js";
-import { carryOut, RemoteError, type Caller, type Handler, type Services } from "../labrpc/index.js";
+import { carryOut, RemoteError, type Caller, type Handler, type Services } from "../labrpc/internal.js";
 import type { Channel } from "./channel.js";
 import { FrameError } from "./errors.js";
 import { FrameKind, HEAD_BYTES } from "./frames.js";

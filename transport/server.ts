@@ -1,7 +1,7 @@
 import type { AddressInfo } from "node:net";
 import { createServer as createTlsServer, type TLSSocket } from "node:tls";
 
-import type { Caller, Services } from "../labrpc/index.js";
+import type { Caller, Services } from "../labrpc/internal.js";
 import { InvalidArgumentError, portNumber } from "../runtime/index.js";
 import type { CallOptions, Listener, Socket } from "../runtime/index.js";
 import type { AuthPolicy, Users } from "./auth-policy.js";

@@ -1,7 +1,7 @@
 import { TLSSocket } from "node:tls";
 
 import type { Socket, TimerHandle } from "../runtime/index.js";
-import type { Caller, Services } from "../labrpc/index.js";
+import type { Caller, Services } from "../labrpc/internal.js";
 import { authMethodsFor, type AuthMethod, type AuthPolicy } from "./auth-policy.js";
 import { Channel, type ChannelOwner } from "./channel.js";
 import { DisconnectedError, FrameError, RefusedError } from "./errors.js";

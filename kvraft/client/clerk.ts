@@ -7,14 +7,14 @@
 import { forkRandom, InvalidArgumentError, isCount, KvraftError, randomBytes } from "../../runtime/index.js";
 import { mustBe, within } from "../../runtime/index.js";
 import type { CallOptions, Random, Runtime } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import {
   Client,
   type ClientOptions,
   type BatcherPool,
   type ServiceCallOptions,
   type Span,
-} from "../../service/index.js";
+} from "../../service/internal.js";
 import { checkBytes, checkCount, checkKey, checkOptions, checkValue, sizeOf } from "./arguments.js";
 import { ClientStream } from "./client-stream.js";
 import {

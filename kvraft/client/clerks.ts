@@ -1,6 +1,6 @@
 import { closeWithin, refusal, withDeadline, type CallOptions } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/index.js";
-import { Client, ClosedError, DISPOSE_TIMEOUT_MS, BatcherPool, type ClientOptions } from "../../service/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
+import { Client, ClosedError, DISPOSE_TIMEOUT_MS, BatcherPool, type ClientOptions } from "../../service/internal.js";
 import { KVClerk, type ClerkOptions } from "./clerk.js";
 import { sizeOf } from "./arguments.js";
 import { ClientStream } from "./client-stream.js";

@@ -4,8 +4,15 @@
 // subscription is sent again from its current position, a limited number at a time, so that other calls are not held up.
 
 import { Queue, type Clock, type Runtime } from "../../runtime/index.js";
-import { ClosedError, randomToken, endEarly, NotPermittedError, type Call, type Client } from "../../service/index.js";
-import type { ServiceCallOptions } from "../../service/index.js";
+import {
+  ClosedError,
+  randomToken,
+  endEarly,
+  NotPermittedError,
+  type Call,
+  type Client,
+} from "../../service/internal.js";
+import type { ServiceCallOptions } from "../../service/internal.js";
 import { TooManyWatchesError } from "../errors.js";
 import { EventKind, MAX_UNSUBSCRIBE_IDS, StreamKind } from "../stream-protocol.js";
 import type { PollResult, StreamEvent, StreamQuery, SubscribeQuery, SubscribeResult } from "../stream-protocol.js";

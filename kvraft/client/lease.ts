@@ -1,6 +1,6 @@
 import { InvalidArgumentError, KvraftError, within, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { TimerHandle } from "../../runtime/index.js";
-import { ClosedError } from "../../service/index.js";
+import { ClosedError } from "../../service/internal.js";
 import { isTtl, MAX_TTL_MS } from "../commands.js";
 import { LeaseEndedError } from "../errors.js";
 

@@ -1,5 +1,5 @@
 import { KvraftError, onAbort, within, type CallOptions } from "../../runtime/index.js";
-import { ClosedError } from "../../service/index.js";
+import { ClosedError } from "../../service/internal.js";
 import { isInQueue } from "../commands.js";
 import type { Changes, Entry } from "../entry.js";
 import { LockLostError } from "../errors.js";

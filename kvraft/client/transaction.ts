@@ -1,5 +1,5 @@
 import { InvalidArgumentError, isCount, onAbort } from "../../runtime/index.js";
-import type { Span } from "../../service/index.js";
+import type { Span } from "../../service/internal.js";
 import { Field, MAX_TRANSACTION_OPS, OpKind } from "../commands.js";
 import type {
   Compacted,

@@ -4,7 +4,7 @@
 // falls behind leaves the stream, and subscribes again when its buffer is empty.
 
 import { AbortError, InvalidArgumentError, onAbort, Queue } from "../../runtime/index.js";
-import { ClosedError, endEarly, type Call, type Client, type ServiceCallOptions } from "../../service/index.js";
+import { ClosedError, endEarly, type Call, type Client, type ServiceCallOptions } from "../../service/internal.js";
 import type { ClientStream, StreamListener } from "./client-stream.js";
 import { QueryKind, type ChangesResult, type Compacted, type Query, type RevisionRow } from "../commands.js";
 import { changesOf, type Changes } from "../entry.js";

@@ -5,8 +5,8 @@
 // with each grant, and refuses to attach such a key. Ownership itself gives no right: it only decides which attachments are
 // refused.
 
-import type { Caller } from "../../labrpc/index.js";
-import type { Guard } from "../../service/index.js";
+import type { Caller } from "../../labrpc/internal.js";
+import type { Guard } from "../../service/internal.js";
 import { OpKind, QueryKind, type Query, type TransactionOp, type WriteOp } from "../commands.js";
 import type { KvStore } from "../store/kv-store.js";
 import { prefixEnd } from "../store/ordered-map.js";

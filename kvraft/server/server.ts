@@ -1,6 +1,6 @@
 import { type Clock, type TimerHandle } from "../../runtime/index.js";
-import type { Caller } from "../../labrpc/index.js";
-import { NO_LIMITS, ReplicatedService, type ServiceOptions, type StateLimits } from "../../service/index.js";
+import type { Caller } from "../../labrpc/internal.js";
+import { NO_LIMITS, ReplicatedService, type ServiceOptions, type StateLimits } from "../../service/internal.js";
 import {
   isQuery,
   isWriteOp,

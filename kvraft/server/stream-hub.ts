@@ -12,8 +12,8 @@ import {
   type Runtime,
   type TimerHandle,
 } from "../../runtime/index.js";
-import type { Caller } from "../../labrpc/index.js";
-import type { Guard } from "../../service/index.js";
+import type { Caller } from "../../labrpc/internal.js";
+import type { Guard } from "../../service/internal.js";
 import { QueryKind, type Query, type WriteOp } from "../commands.js";
 import type { KvStore } from "../store/kv-store.js";
 import { LockWaiter, QueueIndexes } from "./lock-waiters.js";

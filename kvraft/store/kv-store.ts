@@ -3,7 +3,7 @@
 // `Fanout` (watches). Replicas must agree, so behaviour that differs between cluster versions depends on `context.rules`.
 
 import { utf8Length } from "../../runtime/index.js";
-import { SnapshotChunks, type StateMachine } from "../../service/index.js";
+import { SnapshotChunks, type StateMachine } from "../../service/internal.js";
 import { MAX_READ_BYTES, minClusterVersion, OpKind, QueryKind, Refused } from "../commands.js";
 import type { QueryResult, LeaderOp, Query, ReadResult, Refusal, KeyValue, SimpleOp, Span } from "../commands.js";
 import type { TransactionOp, TransactionResult, Value, WriteOp, WriteResult } from "../commands.js";

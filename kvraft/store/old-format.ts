@@ -1,5 +1,5 @@
 import { decode, encode, InvariantError } from "../../runtime/index.js";
-import { EntryKind, type OldFormat, type SessionRow } from "../../service/index.js";
+import { EntryKind, type OldFormat, type SessionRow } from "../../service/internal.js";
 import type { WriteOp } from "../commands.js";
 import { FORMAT, ChunkKind, type SnapshotHeader } from "./store-snapshot.js";
 

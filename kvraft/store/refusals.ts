@@ -1,4 +1,4 @@
-import type { ApplyContext } from "../../service/index.js";
+import type { ApplyContext } from "../../service/internal.js";
 import { Refused, type Refusal } from "../commands.js";
 import type { Item } from "./items.js";
 import { growthOf, type Keyspace } from "./keyspace.js";

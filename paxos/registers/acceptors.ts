@@ -1,5 +1,5 @@
 import { InvalidArgumentError, type Clock } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import { BadMessageError } from "../../consensus/index.js";
 import type { Ballot } from "./ballot.js";
 import { QuorumFailedError, TrimmedError } from "./errors.js";

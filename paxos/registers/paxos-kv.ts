@@ -1,5 +1,5 @@
 import { forkRandom, InvalidArgumentError, type CallOptions, type Random, type Runtime } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import { Acceptors } from "./acceptors.js";
 import { TrimmedError } from "./errors.js";
 import { quorumRead, type QuorumRead } from "./look.js";

@@ -1,6 +1,6 @@
 import { assert, forkRandom, InvalidArgumentError } from "../../runtime/index.js";
 import type { CallOptions, Random, Runtime } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import type { AcceptorState } from "./acceptor.js";
 import { Acceptors } from "./acceptors.js";
 import { compareBallots, highestBallot, type Ballot } from "./ballot.js";

@@ -1,5 +1,5 @@
 import { allOf, InvalidArgumentError, mustBe, integer, type Check } from "../../runtime/index.js";
-import { makeService, type Service } from "../../labrpc/index.js";
+import { makeService, type Service } from "../../labrpc/internal.js";
 import { BadMessageError } from "../../consensus/index.js";
 import type { Storage } from "../../storage/index.js";
 import { AcceptorStore, type AcceptorStats } from "./acceptor-store.js";

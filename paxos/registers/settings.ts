@@ -1,5 +1,5 @@
 import { decode, encode, InvalidArgumentError, integer, type Random, type Runtime } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import type { Ballot } from "./ballot.js";
 import type { Register } from "./messages.js";
 

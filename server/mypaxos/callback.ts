@@ -5,7 +5,7 @@ import {
   type OldFormat,
   type SessionRow,
   type StateMachine,
-} from "../../service/index.js";
+} from "../../service/internal.js";
 import { CallbackError } from "./errors.js";
 
 /**

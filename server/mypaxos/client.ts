@@ -7,8 +7,8 @@ import {
   withDeadline,
 } from "../../runtime/index.js";
 import type { CallOptions, Runtime } from "../../runtime/index.js";
-import { RemoteError, type ClientEnd } from "../../labrpc/index.js";
-import { StateMachineError } from "../../service/index.js";
+import { RemoteError, type ClientEnd } from "../../labrpc/internal.js";
+import { StateMachineError } from "../../service/internal.js";
 import { NODE_SERVICE, type AdminReply } from "../admin.js";
 import { configured } from "../config-error.js";
 import { resolveCluster, type ResolvedCluster } from "../config.js";

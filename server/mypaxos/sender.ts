@@ -1,6 +1,6 @@
-import type { ClientEnd } from "../../labrpc/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import type { Clock, TimerHandle } from "../../runtime/index.js";
-import { Client, type Call, type ClientOptions } from "../../service/index.js";
+import { Client, type Call, type ClientOptions } from "../../service/internal.js";
 import type { Command } from "./callback.js";
 
 /** The encoding overhead of one item in a message. */

@@ -1,5 +1,5 @@
 import { forkRandom, getOrMake, InvalidArgumentError, type Runtime } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import { bytesOf, type Call, type CallOwner } from "./call.js";
 import { CommandBatcher } from "./command-batcher.js";
 import type { Servers } from "./copy.js";

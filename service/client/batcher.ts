@@ -8,7 +8,7 @@ import pRetry from "p-retry";
 
 import { Backoff, describeLastReplies, Queue, MICROTASK } from "../../runtime/index.js";
 import type { Clock, LastReply, Random, Runtime, TimerHandle } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import { voteResult } from "../../consensus/index.js";
 import { bytesOf, endEarly, fail, type Call, type CallQueue } from "./call.js";
 import { Copy, type CopySender, type Servers } from "./copy.js";
@@ -321,6 +321,11 @@ export abstract class Batcher implements CallQueue {
     if (route.target === this.#lastTarget) return route.moveOn(this.#hint, isLarge(request));
     // Another batcher has already changed the route. It may not have found the leader either, so back off after a round.
     return ++this.#detours >= ends.length;
+  }
+
+  /** @deprecated Use `send`. */
+  ask(method: string, args: unknown, key?: unknown): Promise<Reply | null> {
+    return this.send(method, args, key);
   }
 
   /**

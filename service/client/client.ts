@@ -22,9 +22,9 @@ export interface ServiceCallOptions extends CallOptions {
   readonly name?: string;
   /** Calls of this client that name the same key take effect in the order in which they were made. */
   readonly key?: string | undefined;
-  /** Replaces `key` for a command that touches several keys. */
+  /** @internal Replaces `key` for a command that touches several keys. */
   readonly span?: Span | undefined;
-  /** The call takes this claim's position in the order, and not the last one. */
+  /** @internal The call takes this claim's position in the order, and not the last one. */
   readonly claim?: Claim | undefined;
   /** Marks a query that may wait forever. It is never batched, and it is cancelled when the client closes. */
   readonly longPoll?: boolean;
@@ -38,7 +38,7 @@ export interface ServiceCallOptions extends CallOptions {
   readonly isTracked?: boolean;
   /** @deprecated Use `isTracked`. */
   readonly isPart?: boolean;
-  /** Receives the call, so that it can be cancelled with `endEarly`. This is cheaper than a signal for a caller that polls. */
+  /** @internal Receives the call, so that it can be cancelled with `endEarly`. This is cheaper than a signal for a caller that polls. */
   readonly onBegin?: (call: Call) => void;
 }
 

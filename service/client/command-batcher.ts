@@ -1,5 +1,5 @@
 import { EncodeError, InvalidArgumentError, KvraftError, type Runtime } from "../../runtime/index.js";
-import { RemoteError } from "../../labrpc/index.js";
+import { RemoteError } from "../../labrpc/internal.js";
 import { decodeResult, type Result } from "../results.js";
 import { fail, settle, type Call } from "./call.js";
 import { randomToken } from "../entries.js";

@@ -1,5 +1,5 @@
 import type { Clock } from "../../runtime/index.js";
-import type { ClientEnd, LongPoll } from "../../labrpc/index.js";
+import type { ClientEnd, LongPoll } from "../../labrpc/internal.js";
 import { Attempt, type Failover } from "./failover.js";
 import type { LastReplies } from "./last-replies.js";
 import type { Reply } from "../messages.js";

@@ -4,7 +4,7 @@
 // slow, so it is safe to suspect a server early.
 
 import { Queue, type Clock, type TimerHandle } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import { Linked } from "../server/lru-map.js";
 import { NO_SESSION } from "../entries.js";
 import { Status, type Method, type Reply } from "../messages.js";

@@ -1,5 +1,5 @@
 import type { LastReply } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import { Status, type Reply } from "../messages.js";
 
 /** A server counts as unresponsive after this time without a reply. */

@@ -1,4 +1,4 @@
-import { RemoteError } from "../../labrpc/index.js";
+import { RemoteError } from "../../labrpc/internal.js";
 import { decodeResult } from "../results.js";
 import { fail, settle, type Call } from "./call.js";
 import { deny, isReplyTooLarge, mayBeCausedByOneCall } from "./command-batcher.js";

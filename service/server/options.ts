@@ -1,5 +1,5 @@
 import { integer } from "../../runtime/index.js";
-import type { Caller } from "../../labrpc/index.js";
+import type { Caller } from "../../labrpc/internal.js";
 import type { Check, Entry } from "../entries.js";
 import type { ServerOptions } from "./rsm.js";
 import type { Results, OldFormat } from "./sessions.js";
@@ -51,7 +51,7 @@ export interface ServiceOptions<C, R, Q, A> extends ServerOptions {
   readonly maxRules?: number | undefined;
   /** Holds the cluster version at this value or below, so that a server can go back to an older release. */
   readonly maxClusterVersion?: number | undefined;
-  /** Set by a node whose groups share one cluster version. */
+  /** @internal Set by a node whose groups share one cluster version. */
   readonly clusterView?: ClusterView;
   readonly old?: OldFormat<C>;
   /** Wraps the replicated state in order to observe it. The wrapper must forward every call unchanged. */

@@ -1,5 +1,5 @@
 import { MICROTASK, type Runtime } from "../../runtime/index.js";
-import type { Caller } from "../../labrpc/index.js";
+import type { Caller } from "../../labrpc/internal.js";
 import type { Field } from "../../storage/index.js";
 import { copyResult, firstResults } from "../results.js";
 import { Status, type Reply } from "../messages.js";

@@ -1,7 +1,7 @@
 // The replies with which a server turns a request down.
 
 import { EncodeError } from "../../runtime/index.js";
-import type { Caller } from "../../labrpc/index.js";
+import type { Caller } from "../../labrpc/internal.js";
 import { NotLeaderError, type ReplicatedLog } from "../../consensus/index.js";
 import type { Slot } from "../entries.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "../errors.js";

@@ -13,10 +13,10 @@ import {
   type CallOptions,
   type Runtime,
 } from "../../runtime/index.js";
-import type { ClientEnd } from "../../labrpc/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import { NotLeaderError } from "../../consensus/index.js";
 import type { ApplyMsg, LogOptions, ReplicatedLog, ReplicaConfig, Storage } from "../../consensus/index.js";
-import { makeRaft } from "../../raft/index.js";
+import { makeRaft } from "../../raft/internal.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "../errors.js";
 import { joinChunks, SnapshotChunks, streamChunks } from "../snapshot-chunks.js";
 import type { Replicated } from "../state-machine.js";

@@ -6,7 +6,7 @@
 // agree.
 
 import { InvalidArgumentError, isCount, RingMap, type CallOptions, type Clock } from "../../runtime/index.js";
-import { makeService, type Caller, type Service } from "../../labrpc/index.js";
+import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.js";
 import { firstResults } from "../results.js";
 import { ProposalBatcher } from "./proposal-batcher.js";

@@ -1,4 +1,4 @@
-import type { ClientEnd } from "../../labrpc/index.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import type { Runtime } from "../../runtime/index.js";
 import { LinkNetwork, type Host, type Link, type LinkConditions, type NetObserver } from "../net/index.js";
 import { MessageRecorder, type RunRecorder } from "../record/index.js";

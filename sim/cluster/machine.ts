@@ -1,4 +1,4 @@
-import { Server, type ClientEnd, type Service } from "../../labrpc/index.js";
+import { Server, type ClientEnd, type Service } from "../../labrpc/internal.js";
 import { forkRandom, type Disk, type Random, type Runtime, type Sockets } from "../../runtime/index.js";
 import { DiskTiming, instantDisk, SimDisk, type DiskTimes, type SimDiskOptions } from "../disk/index.js";
 import { socketsOf, type Host, type LinkNetwork } from "../net/index.js";

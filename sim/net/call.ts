@@ -1,5 +1,5 @@
 import { decode } from "../../runtime/index.js";
-import { RemoteError, serve, type Server } from "../../labrpc/index.js";
+import { RemoteError, serve, type Server } from "../../labrpc/internal.js";
 import type { NetLoss, NetMessage } from "./message.js";
 import type { Delivery } from "./conditions.js";
 import type { Fabric, Handled, Host, Link } from "./host.js";

@@ -1,5 +1,5 @@
 import { forkRandom, type Clock, type Random } from "../../runtime/index.js";
-import type { ClientEnd, Server } from "../../labrpc/index.js";
+import type { ClientEnd, Server } from "../../labrpc/internal.js";
 import type { Delivery, LinkConditions } from "./conditions.js";
 import type { NetObserver } from "./message.js";
 import { Pipe } from "./pipe.js";

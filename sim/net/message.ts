@@ -1,4 +1,4 @@
-import type { RemoteError } from "../../labrpc/index.js";
+import type { RemoteError } from "../../labrpc/internal.js";
 
 export type Leg = "request" | "reply";
 

@@ -1,5 +1,5 @@
 import { forkRandom, InvalidArgumentError, type Clock, type Random, type Runtime } from "../../runtime/index.js";
-import { encodeRequest } from "../../labrpc/index.js";
+import { encodeRequest } from "../../labrpc/internal.js";
 import { deliveryOf, quietConditions, type Delivery, type LinkConditions } from "./conditions.js";
 import { LinkCall } from "./call.js";
 import { Host, type Fabric, type Link } from "./host.js";

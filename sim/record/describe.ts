@@ -7,8 +7,8 @@ import {
   type Value,
   type LeaderOp,
   type WriteOp,
-} from "../../kvraft/index.js";
-import { EntryKind, type Result, type Entry, type Slot } from "../../service/index.js";
+} from "../../kvraft/internal.js";
+import { EntryKind, type Result, type Entry, type Slot } from "../../service/internal.js";
 import { quote } from "../describe.js";
 
 /** Longest text of a value that a record holds. */

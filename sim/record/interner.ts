@@ -1,4 +1,4 @@
-import { EntryType, type Entry } from "../../raft/index.js";
+import { EntryType, type Entry } from "../../raft/internal.js";
 import { decode, getOrMake } from "../../runtime/index.js";
 
 /** Each text and each entry of a record once: the same command travels to and rests on every server. */

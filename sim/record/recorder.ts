@@ -2,7 +2,7 @@ import { concatBytes } from "../../runtime/index.js";
 import { describeValue } from "../describe.js";
 import { checkLinearizable } from "../checker/index.js";
 import type { HistoryEvent, HistoryFunction, HistoryValue } from "../history.js";
-import type { Entry, Snapshot } from "../../raft/index.js";
+import type { Entry, Snapshot } from "../../raft/internal.js";
 import {
   EventKind,
   RECORD_FORMAT,

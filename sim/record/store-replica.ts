@@ -7,8 +7,8 @@ import {
   type ReadResult,
   type SimpleOp,
   type WriteOp,
-} from "../../kvraft/index.js";
-import { batchesIn, EntryKind, Sessions, SnapshotChunks } from "../../service/index.js";
+} from "../../kvraft/internal.js";
+import { batchesIn, EntryKind, Sessions, SnapshotChunks } from "../../service/internal.js";
 import type { StoreChange } from "./format.js";
 import type { Interner } from "./interner.js";
 import { textOf, type KvEntry } from "./describe.js";

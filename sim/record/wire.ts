@@ -1,7 +1,7 @@
-import type { Query, WriteOp } from "../../kvraft/index.js";
-import type { Result, Slot } from "../../service/index.js";
+import type { Query, WriteOp } from "../../kvraft/internal.js";
+import type { Result, Slot } from "../../service/internal.js";
 import { assert } from "../../runtime/index.js";
-import { EntryType, makeEntry, type Entry } from "../../raft/index.js";
+import { EntryType, makeEntry, type Entry } from "../../raft/internal.js";
 import { MESSAGE_FIELDS, MESSAGE_KINDS, type MessageKind } from "./format.js";
 import type { Interner } from "./interner.js";
 import { describeData } from "../describe.js";

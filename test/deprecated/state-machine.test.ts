@@ -6,7 +6,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import type { ApplyContext } from "../../kvraft/index.js";
 import { SnapshotBlob } from "../../runtime/index.js";
 import { startNode, type KvNode, type NodeOptions } from "../../server/index.js";
-import { joinChunks, Sessions, SnapshotChunks, type StateMachine } from "../../service/index.js";
+import { joinChunks, Sessions, SnapshotChunks, type StateMachine } from "../../service/internal.js";
 import { ROOT } from "../harness/documents.js";
 import { withNodes } from "../harness/node-story.js";
 import { freePorts, scratch } from "../harness/nodes.js";

@@ -1,6 +1,14 @@
 import { KvStore, oldFormat, OpKind, type WriteOp, type WriteResult } from "../../kvraft/index.js";
 import { concatBytes } from "../../runtime/index.js";
-import { EntryKind, joinChunks, Sessions, type Results, type Entry, type Rsm, type Slot } from "../../service/index.js";
+import {
+  EntryKind,
+  joinChunks,
+  Sessions,
+  type Results,
+  type Entry,
+  type Rsm,
+  type Slot,
+} from "../../service/internal.js";
 import { simulate } from "../../sim/index.js";
 import { FakeLog, rsmOn } from "./fake-log.js";
 

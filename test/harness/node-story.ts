@@ -1,6 +1,6 @@
 import type { Clerk } from "../../kvraft/index.js";
 import type { GroupStatus, Logger } from "../../server/index.js";
-import { CLUSTER_VERSION } from "../../service/index.js";
+import { CLUSTER_VERSION } from "../../service/internal.js";
 import { simulate } from "../../sim/index.js";
 import { NodeCluster, type NodeClusterOptions } from "../../tools/sweep/nodes/index.js";
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { Clerk, Transaction } from "../../kvraft/index.js";
-import { touchedByQuery, touchedByWrite } from "../../kvraft/index.js";
+import { touchedByQuery, touchedByWrite } from "../../kvraft/internal.js";
 import { oneServer } from "../harness/distant-clerks.js";
 import { forSeeds } from "../harness/seeds.js";
 

@@ -4,7 +4,7 @@ import { KvStore, oldFormat, OpKind, QueryKind } from "../../kvraft/index.js";
 import type { ChangesResult } from "../../kvraft/commands.js";
 import type { Value, WriteOp } from "../../kvraft/index.js";
 import { SnapshotBlob, concatBytes, decode, DecodeError, encode, InvariantError } from "../../runtime/index.js";
-import { SnapshotChunks, EntryKind, joinChunks, Sessions, splitChunks } from "../../service/index.js";
+import { SnapshotChunks, EntryKind, joinChunks, Sessions, splitChunks } from "../../service/internal.js";
 import type { Results, Entry, Slot } from "../../service/index.js";
 
 const TOKEN = "t";

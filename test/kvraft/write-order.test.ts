@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { Clerk } from "../../kvraft/index.js";
 import { SeededRandom } from "../../runtime/index.js";
-import type { Call, Span } from "../../service/index.js";
+import type { Call, Span } from "../../service/internal.js";
 import { KeyOrder } from "../../service/client/key-order.js";
 import { SequenceQueue, type Sequenced } from "../../service/client/sequence-queue.js";
 import { story } from "../harness/store-story.js";

@@ -8,7 +8,7 @@ const mutant = (name: string, bug: string, ...edit: Edit): Mutant => ({
   bug,
   edits: [edit],
   scripts: ["test/security/users.test.ts"],
-  note: "the swarm's clients are honest, and may do everything",
+  note: "the sweep's clients are honest, and may do everything",
 });
 
 /** Who may do what. */
@@ -80,7 +80,7 @@ export const callerMutants: readonly Mutant[] = [
     "operators-all-at-once",
     "commands of operators run as fast as they come",
     ACCESS,
-    "if (restMs > 0) await this.#clock.sleep(restMs);",
+    "if (cooldownMs > 0) await this.#clock.sleep(cooldownMs);",
     "",
   ),
 ];

@@ -61,7 +61,7 @@ export function inChild(copy: string, job: Job): Promise<Answer> {
       clearTimeout(watchdog);
       process.off("exit", killAll);
       killAll();
-      // Without an answer the mistake ended the whole process; before the first run that says nothing of the mistake.
+      // Without an answer the bug ended the whole process; before the first run that says nothing of the bug.
       const died = { caught: last.run > 0, by: "the process lives", detail: errors.trim() || "the process ended" };
       resolve({ ...(answer ?? died), runs: last.run, seed: last.seed });
     });

@@ -18,25 +18,25 @@ const EDGES = "test/kvraft/edges.test.ts";
 const RPCS = "test/kvraft/server.test.ts";
 const KEYSPACE = "kvraft/store/keyspace.ts";
 const SCALE = "test/kvraft/scale.test.ts";
-const ANSWER = "return [shown.revision + 1, page];";
+const ANSWER = "return [view.revision + 1, page];";
 
 /** One that the clients who coordinate must notice within so many seeds. */
-const seen = (name: string, bug: string, swarm: number, ...edits: readonly Edit[]): Mutant => ({
-  ...{ name, bug, edits, swarm },
-  world: "coordinated",
-  ...(swarm <= 40 && { quick: true }),
+const seen = (name: string, bug: string, sweep: number, ...edits: readonly Edit[]): Mutant => ({
+  ...{ name, bug, edits, sweep },
+  scenario: "coordinated",
+  ...(sweep <= 40 && { quick: true }),
 });
 
 const watchMutants: readonly Mutant[] = [
   seen("watch-skips-the-last-revision", "a watch that comes back misses the last of several revisions", 400, [
     READS,
     ANSWER,
-    "return [shown.revision + 1, page.slice(0, Math.max(1, page.length - 1))];",
+    "return [view.revision + 1, page.slice(0, Math.max(1, page.length - 1))];",
   ]),
   seen("watch-repeats-the-last-revision", "a watch that comes back hears the last revision twice", 400, [
     READS,
     ANSWER,
-    "return [shown.revision + (page.length > 0 ? 0 : 1), page];",
+    "return [view.revision + (page.length > 0 ? 0 : 1), page];",
   ]),
   seen("watch-splits-a-revision", "a watch hears of one key for each revision, though several have changed", 400, [
     WATCHERS,
@@ -56,7 +56,7 @@ const watchMutants: readonly Mutant[] = [
   ),
   seen("watchers-stay", "the questions of watchers that have gone are kept for ever", 400, [
     SERVER,
-    "    store.watchers.onFirst = () => this.#ring();\n",
+    "    store.watchers.onFirst = () => this.#startIdleTimer();\n",
     "",
   ]),
   seen(
@@ -112,7 +112,7 @@ const leaseMutants: readonly Mutant[] = [
   ]),
 ];
 
-/** One that a test must notice: the clients of the swarm do nothing of the kind. */
+/** One that a test must notice: the clients of the sweep do nothing of the kind. */
 const told = (name: string, bug: string, script: string, ...edits: readonly Edit[]): Mutant => ({
   ...{ name, bug, edits, scripts: [script] },
 });
@@ -120,13 +120,13 @@ const told = (name: string, bug: string, script: string, ...edits: readonly Edit
 const toldMutants: readonly Mutant[] = [
   told("future-counts-as-past", "a deposed leader answers a read at a revision that it does not have", RPCS, [
     STORE,
-    "(revision <= this.#revision || question[0] === QueryKind.changes)",
+    "(revision <= this.#revision || query[0] === QueryKind.changes)",
     "true",
   ]),
   told("one-timeless-question-is-enough", "a read skips the majority if it travels with one about the past", RPCS, [
     "service/server/queries.ts",
-    "questions.every(this.#isHistorical",
-    "questions.some(this.#isHistorical",
+    "queries.every(this.#isHistorical",
+    "queries.some(this.#isHistorical",
   ]),
   told("leader-trusted-for-ever", "a leader that is cut off keeps its watchers", RPCS, [
     "service/server/queries.ts",
@@ -135,8 +135,8 @@ const toldMutants: readonly Mutant[] = [
   ]),
   told("compare-reads-without-end", "one request makes all servers keep gigabytes as its answer", COORDINATION, [
     STORE,
-    "const isTooMuch = readBytes > MAX_READ_BYTES;",
-    "const isTooMuch = false;",
+    "const exceedsReadLimit = readBytes > MAX_READ_BYTES;",
+    "const exceedsReadLimit = false;",
   ]),
   told(
     "watch-gets-all-at-once",
@@ -146,17 +146,17 @@ const toldMutants: readonly Mutant[] = [
   ),
   told("reads-at-two-revisions", "reads of a transaction that overlap see different revisions", COORDINATION, [
     TRANSACTION,
-    "if (revision !== (this.#revision ??= revision)) [revision, row] = this.#remembered(await this.#read(key));\n    if (revision !== this.#revision)",
+    "if (revision !== (this.#revision ??= revision)) [revision, row] = this.#unlessCompacted(await this.#read(key));\n    if (revision !== this.#revision)",
     "this.#revision ??= revision;\n    if (this.#revision < 0)",
   ]),
   told("endless-body-has-no-limit", "a transaction whose function waits for something else never ends", COORDINATION, [
     TRANSACTION,
-    "await unlessAborted(steps.signal, () => body(attempt))",
+    "await unlessAborted(host.signal, () => body(attempt))",
     "await body(attempt)",
   ]),
   told("job-stands-in-another-line", "what is known of the job a/b counts as somebody in the line of a", RECIPES, [
     "kvraft/commands.ts",
-    ' && key[line.length] !== "."',
+    ' && key[queue.length] !== "."',
     "",
   ]),
   told("sleeper-repeats-a-period", "a process that slept runs a period that another one has done", RECIPES, [
@@ -170,8 +170,8 @@ const toldMutants: readonly Mutant[] = [
     "test/service/service.test.ts",
     [
       "service/server/sessions.ts",
-      "if (context.rules === 0) this.#makeRoom(Infinity);",
-      "if (context.rules >= 0) this.#makeRoom(Infinity);",
+      "if (context.rules === 0) this.#evictSessions(Infinity);",
+      "if (context.rules >= 0) this.#evictSessions(Infinity);",
     ],
   ),
 ];
@@ -189,8 +189,8 @@ const transactionMutants: readonly Mutant[] = [
   ]),
   seen("transaction-ignores-absent-keys", "a transaction does not check that a key is still absent", 400, [
     TRANSACTION,
-    "this.#seen.set(key, unchanged(key, row));",
-    "if (row !== null) this.#seen.set(key, unchanged(key, row));",
+    "this.#readSet.set(key, unchanged(key, row));",
+    "if (row !== null) this.#readSet.set(key, unchanged(key, row));",
   ]),
   seen("transaction-checks-nothing", "a transaction writes although others have changed what it read", 400, [
     CLERK,
@@ -237,30 +237,30 @@ const lockMutants: readonly Mutant[] = [
   ]),
   seen("one-holder-too-many", "a lock has room for one holder more than it should", 40, [
     LOCK,
-    "if (before.length < this.#places) return",
-    "if (before.length <= this.#places) return",
+    "if (before.length < this.#permits) return",
+    "if (before.length <= this.#permits) return",
   ]),
   seen("lock-lost-in-silence", "a holder that is cut off does not hear that its lock is lost", 1500, [
     LEASE,
-    "    this.#isPromised = true;\n    this.#watchEnd();\n",
-    "    this.#isPromised = true;\n",
+    "    this.#isConfirmed = true;\n    this.#armExpiryTimer();\n",
+    "    this.#isConfirmed = true;\n",
   ]),
   seen("lease-lost-in-silence", "nobody hears that a lease has ended", 400, [
     LEASE,
-    "    this.#isLost = true;\n    this.#lost.abort(this.#terms.lossOf());\n",
-    "    if (this.isClosed) this.#lost.abort(this.#terms.lossOf());\n",
+    "    this.#isLost = true;\n    this.#lost.abort(this.#options.lostError());\n",
+    "    if (this.isClosed) this.#lost.abort(this.#options.lostError());\n",
   ]),
   seen("waiter-misses-the-release", "who waits for a lock misses a release right after it has looked", 1500, [
     LOCK,
-    "this.#untilLess(watched, revision + 1, signal)",
-    "this.#untilLess(watched, revision + 2, signal)",
+    "this.#waitForDelete(watched, revision + 1, signal)",
+    "this.#waitForDelete(watched, revision + 2, signal)",
   ]),
   {
     name: "late-lock",
     bug: "a client gets a lock by an answer so late that others may have it",
     edits: [
-      [LEASE, "    if (this.#isLate || this.#isLost) return false;\n", ""],
-      [LEASE, "    if (this.#isLate) await this.#keep(signal);\n", ""],
+      [LEASE, "    if (this.#mayHaveExpired || this.#isLost) return false;\n", ""],
+      [LEASE, "    if (this.#mayHaveExpired) await this.#renew(signal);\n", ""],
     ],
     scripts: leases,
     note: "needs an answer that takes nearly as long as the lease, and another client that gets in meanwhile",
@@ -318,7 +318,7 @@ const scaleMutants: readonly Mutant[] = [
   ]),
   told("append-keeps-the-old-text", "each append puts the whole old value into the history", SCALE, [
     STORE,
-    "by.rules >= 2 && !this.leases.isInTransaction",
+    "context.rules >= 2 && !this.leases.isInTransaction",
     "false",
   ]),
 ];

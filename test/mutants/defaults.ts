@@ -54,7 +54,7 @@ export const defaultMutants: readonly Mutant[] = [
   {
     name: "data-open-to-others",
     bug: "every user of the machine can read the data, where an earlier version made the directory",
-    edits: [["storage/node-disk.ts", "return isPrivate ? narrow(path) : undefined;", "return;"]],
+    edits: [["storage/node-disk.ts", "return isPrivate ? restrictToOwner(path) : undefined;", "return;"]],
     scripts: files,
   },
   {
@@ -66,7 +66,7 @@ export const defaultMutants: readonly Mutant[] = [
   {
     name: "foreign-host-answered",
     bug: "a page of another site reads the state of a node on this machine, by a name that points here",
-    edits: [["server/http.ts", "(isLocal || !FOR_PROBES.includes(path))", "!isLocal"]],
+    edits: [["server/http.ts", "(isLocal || !PROBE_PATHS.includes(path))", "!isLocal"]],
     scripts: pages,
   },
   {

@@ -17,7 +17,7 @@ export const diskMutants: readonly Mutant[] = [
     bug: "writes are reported done before the sync",
     edits: [[WAL, "await this.#file.sync();", "this.#file.sync().catch(() => {});"]],
     power: { runs: 200 },
-    swarm: 200,
+    sweep: 200,
     quick: true,
   },
   {
@@ -25,7 +25,7 @@ export const diskMutants: readonly Mutant[] = [
     bug: "a second group goes to the disk while the first is on its way, and to the same place",
     edits: [[STORAGE, "this.#writing ??= ", "this.#writing = "]],
     power: { runs: 200 },
-    swarm: 200,
+    sweep: 200,
     quick: true,
   },
   {
@@ -33,7 +33,7 @@ export const diskMutants: readonly Mutant[] = [
     bug: "a new file's name is not made durable",
     edits: [[FILES, "    await this.#directory.syncNames();\n    return this.file;", "    return this.file;"]],
     power: { runs: 200 },
-    swarm: 200,
+    sweep: 200,
     quick: true,
   },
   {
@@ -42,12 +42,12 @@ export const diskMutants: readonly Mutant[] = [
     edits: [
       [
         FILES,
-        "      await this.file.sync();\n      await this.#directory.patiently(() => disk.rename(from, to));",
-        "      await this.#directory.patiently(() => disk.rename(from, to));\n      await this.#directory.syncNames();\n      await this.file.sync();",
+        "      await this.file.sync();\n      await this.#directory.retryable(() => disk.rename(from, to));",
+        "      await this.#directory.retryable(() => disk.rename(from, to));\n      await this.#directory.syncNames();\n      await this.file.sync();",
       ],
     ],
     power: { runs: 600 },
-    swarm: 1500,
+    sweep: 1500,
     quick: true,
   },
   {
@@ -56,8 +56,8 @@ export const diskMutants: readonly Mutant[] = [
     edits: [
       [
         STORAGE,
-        "this.#tidying = this.#tidying.then(() => this.#removeReplaced());",
-        "this.#tidying = this.#removeReplaced();",
+        "this.#cleaning = this.#cleaning.then(() => this.#removeReplaced());",
+        "this.#cleaning = this.#removeReplaced();",
       ],
     ],
     scripts: ["test/storage/storage.test.ts"],

@@ -15,7 +15,7 @@ export const electionMutants: readonly Mutant[] = [
     bug: "the term is written down, whom it was given to is not",
     edits: [[STATE, "isChanged ? [this.term, this.votedFor] : null", "isChanged ? [this.term, null] : null"]],
     scripts: elections,
-    swarm: 200,
+    sweep: 200,
   },
   {
     name: "vote-told-before-stored",
@@ -28,7 +28,7 @@ export const electionMutants: readonly Mutant[] = [
       ],
     ],
     scripts: elections,
-    swarm: 200,
+    sweep: 200,
     quick: true,
   },
   {
@@ -42,7 +42,7 @@ export const electionMutants: readonly Mutant[] = [
       ],
     ],
     scripts: elections,
-    swarm: 200,
+    sweep: 200,
     quick: true,
   },
   {
@@ -50,7 +50,7 @@ export const electionMutants: readonly Mutant[] = [
     bug: "a candidate counts its own vote, and asks for others, before it is durable",
     edits: [[STATE, "this.ownVoteWrite = this.lastWrite;", "this.ownVoteWrite = 0;"]],
     scripts: elections,
-    swarm: 200,
+    sweep: 200,
   },
   {
     name: "any-log-gets-votes",
@@ -63,7 +63,7 @@ export const electionMutants: readonly Mutant[] = [
       ],
     ],
     scripts: elections,
-    swarm: 200,
+    sweep: 200,
     blackBox: 1000,
   },
   {
@@ -77,7 +77,7 @@ export const electionMutants: readonly Mutant[] = [
       ],
     ],
     scripts: elections,
-    swarm: 1500,
+    sweep: 1500,
     blackBox: 1500,
   },
   {
@@ -104,7 +104,7 @@ export const electionMutants: readonly Mutant[] = [
       ],
     ],
     scripts: elections,
-    swarm: 200,
+    sweep: 200,
     blackBox: 200,
     quick: true,
   },
@@ -119,7 +119,7 @@ export const electionMutants: readonly Mutant[] = [
       ],
     ],
     scripts: elections,
-    swarm: 1500,
+    sweep: 1500,
   },
   {
     name: "losers-wait-anew",
@@ -138,7 +138,7 @@ export const electionMutants: readonly Mutant[] = [
     bug: "an election is won with one vote too few",
     edits: [[QUORUM, "const quorum = (unique.size >>> 1) + 1;", "const quorum = unique.size >>> 1;"]],
     scripts: elections,
-    swarm: 200,
+    sweep: 200,
     blackBox: 200,
     quick: true,
   },
@@ -147,7 +147,7 @@ export const electionMutants: readonly Mutant[] = [
     bug: "answers to an earlier campaign count in the present one",
     edits: [[STATE, 'return this.role === "candidate" && term === this.term;', 'return this.role === "candidate";']],
     scripts: elections,
-    swarm: 200,
+    sweep: 200,
   },
   {
     name: "no-random-timeouts",
@@ -160,7 +160,7 @@ export const electionMutants: readonly Mutant[] = [
       ],
     ],
     scripts: elections,
-    swarm: 1000,
+    sweep: 1000,
   },
   {
     name: "denied-votes-reset-the-timer",
@@ -173,7 +173,7 @@ export const electionMutants: readonly Mutant[] = [
       ],
     ],
     scripts: elections,
-    swarm: 1000,
+    sweep: 1000,
   },
   {
     name: "deposed-leader-resets-the-timer",
@@ -204,7 +204,7 @@ export const electionMutants: readonly Mutant[] = [
       ],
     ],
     scripts: elections,
-    swarm: 1000,
+    sweep: 1000,
   },
   {
     name: "leader-not-protected",
@@ -224,7 +224,7 @@ export const electionMutants: readonly Mutant[] = [
       ],
     ],
     scripts: elections,
-    swarm: 3000,
+    sweep: 3000,
   },
   {
     name: "members-of-the-election-count",

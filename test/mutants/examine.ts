@@ -6,7 +6,7 @@ import { inChild, type Answer } from "./child.js";
 import type { Mutant } from "./mutant.js";
 import type { Job, Page } from "./job.js";
 
-export const ALL_CHECKS = ["script", "power", "swarm", "blackBox", "registers"] as const;
+export const ALL_CHECKS = ["script", "power", "sweep", "blackBox", "registers"] as const;
 export type CheckName = (typeof ALL_CHECKS)[number];
 
 const MISSING_NAME = /\b(ReferenceError|SyntaxError)\b| is not defined\b/;
@@ -31,11 +31,11 @@ export interface Tools {
   readonly compiled: string;
   /** Where copies of it are made. */
   readonly scratch: string;
-  /** In place of the swarm's budgets. */
+  /** In place of the sweep's budgets. */
   readonly seeds: number | undefined;
   readonly firstSeed: number;
   readonly checks: readonly CheckName[];
-  /** Where to put a page of the inspector for each mutant that the swarm finds, and the page without a run. */
+  /** Where to put a page of the inspector for each mutant that the sweep finds, and the page without a run. */
   readonly pages?: { readonly folder: string; readonly template: string } | undefined;
 }
 
@@ -52,7 +52,7 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
     const isCrash = mutant.edits.length > 0 && MISSING_NAME.test(answer.detail);
     findings.push({ ...answer, caught: answer.caught && !isCrash, check, budget, ms: performance.now() - start });
   };
-  const { engine = "raft", scripts, power, registers, world } = mutant;
+  const { engine = "raft", scripts, power, registers, scenario } = mutant;
   try {
     if (scripts !== undefined) {
       const changed = [...copy.changed].map(([file, text]) => [join(tools.root, file), text] as const);
@@ -61,13 +61,13 @@ export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
     if (power !== undefined) {
       await look("power", power.runs, { kind: "power", shape: "mixed", syncErrorRate: 0, ...power });
     }
-    for (const kind of ["swarm", "blackBox"] as const) {
+    for (const kind of ["sweep", "blackBox"] as const) {
       if (mutant[kind] === undefined) continue;
       const runs = tools.seeds ?? mutant[kind];
-      const page = kind === "swarm" ? pageOf(mutant, tools) : {};
+      const page = kind === "sweep" ? pageOf(mutant, tools) : {};
       await look(kind, runs, {
         ...{ kind, engine, firstSeed: tools.firstSeed, runs },
-        ...(world && { world }),
+        ...(scenario && { scenario }),
         ...page,
       });
     }
@@ -87,7 +87,7 @@ function pageOf({ name, bug }: Mutant, { pages }: Tools): { page?: Page } {
   return { page: { file: join(folder, `${name}.html`), template, title: `${name}: ${bug}` } };
 }
 
-/** The compiled tree with the mistake in it. */
+/** The compiled tree with the bug in it. */
 function makeCopy(
   mutant: Mutant,
   { root, compiled, scratch }: Tools,
@@ -120,7 +120,7 @@ const FOLDERS = [
   "tools/sweep",
   "tools/inspector",
   "test/storage",
-  "test/paxos/registers-swarm",
+  "test/paxos/registers-sweep",
   "test/mutants",
 ];
 

@@ -13,18 +13,18 @@ export interface ScriptJob {
 /** Lets one storage after the other live on a disk that loses its power. */
 export type PowerJob = { readonly kind: "power" } & Required<Power>;
 
-/** Runs one seed of the swarm after the other. */
+/** Runs one seed of the sweep after the other. */
 export interface SweepJob {
-  readonly kind: "swarm" | "blackBox";
+  readonly kind: "sweep" | "blackBox";
   readonly engine: EngineName;
-  readonly world?: ScenarioName;
+  readonly scenario?: ScenarioName;
   readonly firstSeed: number;
   readonly runs: number;
   /** Write the run that shows the bug, as a page of the inspector. */
   readonly page?: Page;
 }
 
-/** Runs one seed of the swarm of registers after the other. */
+/** Runs one seed of the sweep of registers after the other. */
 export interface RegistersJob {
   readonly kind: "registers";
   readonly firstSeed: number;

@@ -34,7 +34,7 @@ export const largeLeaseMutants: readonly Mutant[] = [
   ),
   mutant("large-lease-in-one-step", "the keys of a large lease are deleted one by one in a single step", LARGE_TEST, [
     "kvraft/store/kv-store.ts",
-    "keyCount > LARGE_LEASE_KEYS && by.rules >= 2",
+    "keyCount > LARGE_LEASE_KEYS && context.rules >= 2",
     "false",
   ]),
   mutant(

@@ -12,17 +12,17 @@ import { findBroken } from "./type-check.js";
 
 const USAGE = `npm run mutants -- [NAME...] [--quick] [--list] [--seeds N] [--from SEED] [--json FILE] [--pages DIR]
 
-Puts each known mistake into a copy of the code and lets the checks look for it.
+Puts each known bug into a copy of the code and lets the checks look for it.
   NAME...      only these
   --quick      only those that are found within seconds, and only by seeds
   --list       print each mutant's name and bug
-  --seeds N    give the swarm N seeds instead of each mutant's own budget
-  --from SEED  first seed of the swarm (default 1)
-  --pages DIR  write the run in which the swarm finds each, as a page of the inspector (after npm run build)
+  --seeds N    give the sweep N seeds instead of each mutant's own budget
+  --from SEED  first seed of the sweep (default 1)
+  --pages DIR  write the run in which the sweep finds each, as a page of the inspector (after npm run build)
   --json FILE  write the results there too (default build/mutants.json)
 Exit code 1 if one does not compile or survives a check that should catch it, or if a check finds something in the code as it ships.`;
 
-/** The swarm has a command of its own for the code as it ships. */
+/** The sweep has a command of its own for the code as it ships. */
 const BASELINE_SEEDS = { quick: 60, whole: 300 };
 
 const { values, positionals } = readArguments();
@@ -93,7 +93,7 @@ function list(): void {
 
 async function run(): Promise<boolean> {
   const scratch = mkdtempSync(join(tmpdir(), "kvraft-mutants-"));
-  console.error(`looking for ${chosen.length} mutants, after the same search in code without a mistake ...`);
+  console.error(`looking for ${chosen.length} mutants, after the same search in code without a bug ...`);
   try {
     const tools: Tools = {
       root,
@@ -102,7 +102,7 @@ async function run(): Promise<boolean> {
       seeds: values.seeds === undefined ? undefined : integer("seeds", values.seeds),
       firstSeed: integer("from", values.from),
       // The scripts run among the tests anyway.
-      checks: values.quick ? ["power", "swarm", "registers"] : ALL_CHECKS,
+      checks: values.quick ? ["power", "sweep", "registers"] : ALL_CHECKS,
       pages: values.pages === undefined ? undefined : preparePages(values.pages),
     };
     // The quick run is the one in CI, so it checks the whole list.

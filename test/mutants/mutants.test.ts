@@ -9,7 +9,7 @@ import { changedSources, transpile } from "./apply.js";
 import { ALL_CHECKS, compileTree, examine, type Tools } from "./examine.js";
 import type { Mutant } from "./mutant.js";
 import { isSurvivor, lineOf, problemOf, toJson } from "./report.js";
-import { baselineOf, mutants, noMistake } from "./table.js";
+import { baselineOf, mutants, noBug } from "./table.js";
 import { findBroken } from "./type-check.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
@@ -22,10 +22,10 @@ describe("the list of mutants", () => {
 
   test("has a name and a check for each", () => {
     expect(new Set(mutants.map(({ name }) => name)).size).toBe(mutants.length);
-    for (const { name, scripts, swarm, blackBox, power, registers } of mutants) {
+    for (const { name, scripts, sweep, blackBox, power, registers } of mutants) {
       expect(name).toMatch(/^[a-z0-9]+(-[a-z0-9]+)*$/);
       expect(
-        [scripts, swarm, blackBox, power, registers].some((check) => check !== undefined),
+        [scripts, sweep, blackBox, power, registers].some((check) => check !== undefined),
         name,
       ).toBe(true);
     }
@@ -37,7 +37,7 @@ describe("the list of mutants", () => {
   });
 
   test("has a quick quarter of those that seeds find: --quick asks nothing else", () => {
-    const found = mutants.filter(({ power, swarm, registers }) => power ?? swarm ?? registers);
+    const found = mutants.filter(({ power, sweep, registers }) => power ?? sweep ?? registers);
     const quick = found.filter((mutant) => mutant.quick).length / found.length;
     expect(quick).toBeGreaterThan(0.2);
     expect(quick).toBeLessThan(0.4);
@@ -47,7 +47,7 @@ describe("the list of mutants", () => {
 describe("changing sources", () => {
   const source = "let a = 1;\nlet b = 1;\n";
   const mutant = (find: string, replace: string): Mutant => ({
-    ...noMistake,
+    ...noBug,
     name: "m",
     edits: [["x.ts", find, replace]],
   });
@@ -88,12 +88,12 @@ describe("a search from end to end", () => {
 
   test("every kind of check catches its bug, and says how", async () => {
     const voting = await examine(
-      { ...named("votes-of-a-minority"), scripts: ["test/raft/election.test.ts"], swarm: 100, blackBox: 300 },
+      { ...named("votes-of-a-minority"), scripts: ["test/raft/election.test.ts"], sweep: 100, blackBox: 300 },
       tools,
     );
     expect(voting.findings.map(({ check, caught }) => [check, caught])).toEqual([
       ["script", true],
-      ["swarm", true],
+      ["sweep", true],
       ["blackBox", true],
     ]);
     expect(voting.findings[0]?.by).toContain("election");
@@ -105,18 +105,18 @@ describe("a search from end to end", () => {
   }, 240_000);
 
   test("a mutant that a check lets pass has survived", async () => {
-    const report = await examine({ ...noMistake, name: "harmless", power: { runs: 5 }, swarm: 2 }, tools);
+    const report = await examine({ ...noBug, name: "harmless", power: { runs: 5 }, sweep: 2 }, tools);
     expect(report.findings.map(({ caught, runs }) => [caught, runs])).toEqual([
       [false, 5],
       [false, 2],
     ]);
     expect(isSurvivor(report)).toBe(true);
-    expect(problemOf(report)).toContain("passed swarm, 2 runs");
+    expect(problemOf(report)).toContain("passed sweep, 2 runs");
     expect(JSON.parse(toJson([report]))).toMatchObject([{ name: "harmless", survived: true }]);
   }, 240_000);
 
   const planting = (name: string, replace: string): Mutant => ({
-    ...noMistake,
+    ...noBug,
     name,
     edits: [["runtime/queue.ts", "return this.#length;", replace]],
   });
@@ -127,19 +127,19 @@ describe("a search from end to end", () => {
   }, 240_000);
 
   test("a mutant that only crashes on a missing name has survived", async () => {
-    const report = await examine({ ...planting("crashing", "return missing;"), swarm: 1 }, tools);
+    const report = await examine({ ...planting("crashing", "return missing;"), sweep: 1 }, tools);
     expect(report.findings).toMatchObject([{ caught: false, detail: expect.stringContaining("missing") }]);
     expect(isSurvivor(report)).toBe(true);
   }, 240_000);
 
-  test("code without a mistake passes, and a false alarm there counts as a failure", async () => {
-    const baseline = baselineOf([{ ...noMistake, power: { runs: 5 }, swarm: 50 }], 3);
-    expect(baseline).toMatchObject({ power: { runs: 5 }, swarm: 3 });
+  test("code without a bug passes, and a false alarm there counts as a failure", async () => {
+    const baseline = baselineOf([{ ...noBug, power: { runs: 5 }, sweep: 50 }], 3);
+    expect(baseline).toMatchObject({ power: { runs: 5 }, sweep: 3 });
     const report = await examine(baseline, tools);
     expect(isSurvivor(report)).toBe(false);
     const [finding] = report.findings;
     const alarm = { ...report, findings: [{ ...finding!, caught: true, by: "Log Matching", detail: "it differs" }] };
     expect(isSurvivor(alarm)).toBe(true);
-    expect(problemOf(alarm)).toContain("in code without a mistake");
+    expect(problemOf(alarm)).toContain("in code without a bug");
   }, 240_000);
 });

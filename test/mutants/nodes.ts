@@ -4,14 +4,14 @@ const ADMISSION = "server/admission.ts";
 const IDENTITY = "server/identity.ts";
 const GROUP = "server/group.ts";
 const admission = ["test/server/admission.test.ts"];
-const note = "the swarm of the mutants runs servers alone, without what a node has around them";
+const note = "the sweep of the mutants runs servers alone, without what a node has around them";
 
 /** What decides who may vote, and what a node does around its groups. */
 export const nodeMutants: readonly Mutant[] = [
   {
     name: "gate-lets-strangers-in",
     bug: "a node takes messages of Raft from one that has other data than it remembers",
-    edits: [[ADMISSION, "if (!isAdmitted || !isBetweenUs) {", "if (!isAdmitted) {"]],
+    edits: [[ADMISSION, "if (!isAdmitted || !incarnationsMatch) {", "if (!isAdmitted) {"]],
     scripts: admission,
     note,
   },
@@ -56,14 +56,14 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: "hanging-disk-leads",
     bug: "a leader whose disk hangs goes on leading",
-    edits: [["server/disk-watch.ts", "if (idleLooks * LOOK_MS > ", "if (idleLooks < -"]],
+    edits: [["server/disk-watch.ts", "if (idlePolls * POLL_INTERVAL_MS > ", "if (idlePolls < -"]],
     scripts: ["test/stories/elections.test.ts"],
     note,
   },
   {
     name: "full-disk-leads",
     bug: "a leader whose disk is full goes on leading until its writes have waited for too long",
-    edits: [[GROUP, '        if (health.state === "full") group?.giveWay();\n', ""]],
+    edits: [[GROUP, '        if (health.state === "full") group?.resign();\n', ""]],
     scripts: ["test/stories/disk.test.ts"],
     note,
   },

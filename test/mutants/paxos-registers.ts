@@ -163,7 +163,7 @@ export const registerMutants: readonly Mutant[] = [
     name: "latest-after-one-look",
     bug: "the latest version is what one look shows",
     edits: [
-      [KV, "settled = (await this.#settle(key, top, signal)) ?? settled;", "return this.#settle(key, top, signal);"],
+      [KV, "settled = (await this.#repair(key, top, signal)) ?? settled;", "return this.#repair(key, top, signal);"],
     ],
     scripts: stores,
     note: "needs two versions that are chosen in the wrong order while a third looks",
@@ -180,6 +180,6 @@ export const registerMutants: readonly Mutant[] = [
       [SERVICE, "import { checkKey,", 'import type { Ballot } from "./ballot.js";\nimport { checkKey,'],
     ],
     scripts: acceptors,
-    note: "no caller of the swarm sends nonsense",
+    note: "no caller of the sweep sends nonsense",
   },
 ];

@@ -17,7 +17,7 @@ const phase1: readonly Mutant[] = [
     name: "paxos-promises-cross",
     engine: "paxos",
     bug: "servers whose promises take long give each other no time, and take turns with new ballots for ever",
-    edits: [[PROMISES, "state.waitForPromises(MAX_PATIENCE / 4)", "state.resetElectionTimer()"]],
+    edits: [[PROMISES, "state.waitForPromises(MAX_PREPARE_TIMEOUTS / 4)", "state.resetElectionTimer()"]],
     scripts: ["test/paxos/acceptor.test.ts"],
   },
   {
@@ -25,7 +25,7 @@ const phase1: readonly Mutant[] = [
     bug: "an acceptor does not write its promises down",
     edits: [[PAXOS_STATE, "return [this.term, this.votedFor, this.commitIndex];", "return null;"]],
     scripts: acceptor,
-    swarm: 100,
+    sweep: 100,
     quick: true,
   },
   {
@@ -35,14 +35,14 @@ const phase1: readonly Mutant[] = [
       [STATE, "const after = this.lastWrite;", 'const after = message.type === "prepareReply" ? 0 : this.lastWrite;'],
     ],
     scripts: acceptor,
-    swarm: 100,
+    sweep: 100,
     quick: true,
   },
   {
     name: "paxos-own-promise-before-stored",
     bug: "a proposer counts its own promise, and asks for others, before it is durable",
     edits: [[STATE, "this.ownVoteWrite = this.lastWrite;", "this.ownVoteWrite = 0;"]],
-    swarm: 100,
+    sweep: 100,
   },
   {
     name: "paxos-ballot-used-again",
@@ -55,7 +55,7 @@ const phase1: readonly Mutant[] = [
       ],
     ],
     scripts: acceptor,
-    swarm: 200,
+    sweep: 200,
   },
   {
     name: "paxos-old-ballots-kept",
@@ -71,21 +71,21 @@ const phase1: readonly Mutant[] = [
       ["consensus/core/quorum.ts", "const quorum = (unique.size >>> 1) + 1;", "const quorum = unique.size >>> 1;"],
     ],
     scripts: proposer,
-    swarm: 100,
+    sweep: 100,
   },
   {
     name: "paxos-lower-ballot-adopted",
     bug: "of the votes in an instance that of the lowest ballot is proposed again",
     edits: [[PREPARE, "known.ballot < ballot", "known.ballot > ballot"]],
     scripts: proposer,
-    swarm: 1000,
+    sweep: 1000,
   },
   {
     name: "paxos-noop-over-a-vote",
     bug: "a new leader puts a value of its own into instances that have votes",
     edits: [[LEADER, "entries.push(adopted.get(i)?.entry ?? noop);", "entries.push(noop);"]],
     scripts: proposer,
-    swarm: 100,
+    sweep: 100,
     quick: true,
   },
   {
@@ -108,14 +108,14 @@ const phase1: readonly Mutant[] = [
       [PROMISES, "const from = Math.max(message.from, state.commitIndex + 1);", "const from = state.log.lastIndex;"],
     ],
     scripts: acceptor,
-    swarm: 200,
+    sweep: 200,
   },
   {
     name: "paxos-first-part-is-enough",
     bug: "a promise counts before all of its votes are there",
     edits: [[PREPARE, "if (message.next === 0) return true;", "if (message.next >= 0) return true;"]],
     scripts: proposer,
-    swarm: 1000,
+    sweep: 1000,
   },
   {
     name: "paxos-part-remembered",
@@ -132,7 +132,7 @@ const phase2: readonly Mutant[] = [
     bug: "an acceptor votes whatever it has promised",
     edits: [[PROMISES, "const isAccepted = ballot >= state.term;", "const isAccepted = true;"]],
     scripts: acceptor,
-    swarm: 200,
+    sweep: 200,
     quick: true,
   },
   {
@@ -140,7 +140,7 @@ const phase2: readonly Mutant[] = [
     bug: "an acceptor does not write its votes down",
     edits: [[PROMISES, "state.persistVotes(votes);", ""]],
     scripts: acceptor,
-    swarm: 100,
+    sweep: 100,
   },
   {
     name: "paxos-vote-told-before-stored",
@@ -149,7 +149,7 @@ const phase2: readonly Mutant[] = [
       [STATE, "const after = this.lastWrite;", 'const after = message.type === "acceptReply" ? 0 : this.lastWrite;'],
     ],
     scripts: acceptor,
-    swarm: 100,
+    sweep: 100,
     quick: true,
   },
   {
@@ -157,7 +157,7 @@ const phase2: readonly Mutant[] = [
     bug: "a leader counts its own vote before it is durable",
     edits: [[COMMIT, "index < durableIndex ? votes | ownBit : votes", "votes | ownBit"]],
     scripts: proposer,
-    swarm: 100,
+    sweep: 100,
   },
   {
     name: "paxos-chosen-by-a-minority",
@@ -166,7 +166,7 @@ const phase2: readonly Mutant[] = [
       ["consensus/core/members.ts", "return count * 2 > this.ids.length;", "return (count + 1) * 2 > this.ids.length;"],
     ],
     scripts: proposer,
-    swarm: 100,
+    sweep: 100,
     blackBox: 1000,
   },
   {
@@ -205,7 +205,7 @@ const phase2: readonly Mutant[] = [
       ],
     ],
     scripts: proposer,
-    swarm: 200,
+    sweep: 200,
   },
 ];
 
@@ -215,20 +215,20 @@ const learning: readonly Mutant[] = [
     bug: "a learner takes its vote of an earlier ballot for what the leader says is chosen",
     edits: [[LEARNER, "state.log.voteAt(index + 1)?.ballot === ballot", "state.log.voteAt(index + 1) !== undefined"]],
     scripts: acceptor,
-    swarm: 500,
+    sweep: 500,
   },
   {
     name: "paxos-votes-taught-as-chosen",
     bug: "a server that is asked for chosen values tells of its votes",
     edits: [[LEARNER, "log.votesFrom(from, commitIndex, ", "log.votesFrom(from, log.lastIndex, "]],
-    swarm: 200,
+    sweep: 200,
   },
   {
     name: "paxos-snapshot-drops-votes",
     bug: "with a snapshot the votes beyond it go too",
     edits: [[CORE, "state.membersAt(index) }, false, false);", "state.membersAt(index) }, false, true);"]],
     scripts: acceptor,
-    swarm: 200,
+    sweep: 200,
     quick: true,
   },
   {
@@ -244,7 +244,7 @@ const learning: readonly Mutant[] = [
     name: "paxos-reads-without-quorum",
     bug: "a leader answers reads without asking whether it still leads",
     edits: [[CORE, "if (this.#hasLease()) {", "if (state.isLeader()) {"]],
-    swarm: 1000,
+    sweep: 1000,
   },
   {
     name: "paxos-restart-forgets-the-lease",
@@ -255,7 +255,7 @@ const learning: readonly Mutant[] = [
   },
 ];
 
-/** Multi-Paxos: promises, votes, and what is learned of them. Its swarm runs on that engine. */
+/** Multi-Paxos: promises, votes, and what is learned of them. Its sweep runs on that engine. */
 export const paxosMutants: readonly Mutant[] = [...phase1, ...phase2, ...learning].map((mutant) => ({
   ...mutant,
   engine: "paxos",

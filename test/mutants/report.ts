@@ -4,12 +4,12 @@ import { isClean } from "./table.js";
 const CHECKS: Readonly<Record<CheckName, string>> = {
   script: "script",
   power: "power loss",
-  swarm: "swarm",
-  blackBox: "swarm, black box",
+  sweep: "sweep",
+  blackBox: "sweep, black box",
   registers: "registers",
 };
 
-/** One that passed a check that should have caught it; or code without a mistake in which a check found one. */
+/** One that passed a check that should have caught it; or code without a bug in which a check found one. */
 export function isSurvivor({ mutant, findings }: Report): boolean {
   return findings.some(({ caught }) => caught === isClean(mutant));
 }
@@ -18,8 +18,8 @@ const COLUMNS = [
   "mutation",
   "script that fails",
   "power loss",
-  "swarm",
-  "swarm, black box",
+  "sweep",
+  "sweep, black box",
   "registers",
   "time",
 ] as const;
@@ -39,7 +39,7 @@ export function lineOf(report: Report): string {
     mutant.name,
     cell("script"),
     cell("power"),
-    cell("swarm"),
+    cell("sweep"),
     cell("blackBox"),
     cell("registers"),
     `${(ms / 1000).toFixed(1)} s`,
@@ -64,7 +64,7 @@ export function problemOf(report: Report): string {
     .filter(({ caught }) => caught === isClean(mutant))
     .map(({ check, by, detail, seed, budget }) =>
       isClean(mutant)
-        ? `  ${CHECKS[check]} finds "${by}" in code without a mistake (seed ${seed}): ${detail}`
+        ? `  ${CHECKS[check]} finds "${by}" in code without a bug (seed ${seed}): ${detail}`
         : `  passed ${CHECKS[check]}${check === "script" ? "" : `, ${budget} runs`}`,
     );
   return [`${mutant.name}: ${mutant.bug}`, ...lines].join("\n");

@@ -6,9 +6,9 @@ const STORE = "kvraft/store/kv-store.ts";
 const TRANSACTION = "kvraft/client/transaction.ts";
 
 /** One that only the revisions in clients' answers show: none of these clients is judged by anything else. */
-const told = (name: string, bug: string, swarm: number, ...edits: readonly Edit[]): Mutant => ({
-  ...{ name, bug, edits, swarm },
-  ...(swarm <= 40 && { quick: true }),
+const told = (name: string, bug: string, sweep: number, ...edits: readonly Edit[]): Mutant => ({
+  ...{ name, bug, edits, sweep },
+  ...(sweep <= 40 && { quick: true }),
 });
 
 /** Answers that do not fit the order of revisions. */
@@ -20,22 +20,22 @@ export const revisionMutants: readonly Mutant[] = [
   ]),
   told("reply-names-the-newest-revision", "a write that arrives again hears of the newest revision, not its own", 400, [
     SESSIONS,
-    "if (seq <= last) return kept[seq - 1 - last + kept.length] ?? null;",
+    "if (seq <= last) return cached[seq - 1 - last + cached.length] ?? null;",
     "if (seq <= last) {\n" +
-      "        const own = kept[seq - 1 - last + kept.length] ?? null;\n" +
+      "        const own = cached[seq - 1 - last + cached.length] ?? null;\n" +
       "        return typeof own === 'number' ? (this.#machine as never as { revision: number }).revision : own;\n" +
       "      }",
   ]),
   told("read-names-the-last-change", "a read names the revision that last changed its key, not the one it saw", 40, [
     CLERK,
-    "const [revision, row] = answer as EntryResult;\n    options?.onRevision?.(revision);",
-    "const [revision, row] = answer as EntryResult;\n    options?.onRevision?.(row?.[4] ?? revision);",
+    "const [revision, row] = result as EntryResult;\n    options?.onRevision?.(revision);",
+    "const [revision, row] = result as EntryResult;\n    options?.onRevision?.(row?.[4] ?? revision);",
   ]),
   told("list-of-two-revisions", "a list has its first key from one revision, and the others from a later one", 400, [
     CLERK,
-    "const [revision, rows, more] = answer;",
-    "const [revision, first, more] = answer;\n" +
-      '    const next = (await this.#client.query(question, { ...limits, name: "list" })) as ListResult;\n' +
+    "const [revision, rows, more] = result;",
+    "const [revision, first, more] = result;\n" +
+      '    const next = (await this.#client.query(query, { ...callOptions, name: "list" })) as ListResult;\n' +
       "    const rows = [...first.slice(0, 1), ...next[1].slice(1)];",
   ]),
   told("transaction-misses-a-delete", "a transaction does not see that a key it has read was deleted since", 400, [
@@ -55,8 +55,8 @@ export const revisionMutants: readonly Mutant[] = [
   ]),
   told("refused-write-makes-a-revision", "a conditional put that is refused makes a revision all the same", 40, [
     STORE,
-    "return stored === op[3] ? this.#put(op[1], item, op[2], by) : 0 - stored;",
-    "return stored === op[3] ? this.#put(op[1], item, op[2], by) : (this.#next(), 0 - stored);",
+    "return stored === op[3] ? this.#put(op[1], item, op[2], context) : 0 - stored;",
+    "return stored === op[3] ? this.#put(op[1], item, op[2], context) : (this.#next(), 0 - stored);",
   ]),
   told("expiry-without-a-revision", "a key whose time is over goes within the revision of the last write", 40, [
     STORE,

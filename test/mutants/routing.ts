@@ -36,8 +36,8 @@ export const routingMutants: readonly Mutant[] = [
   ]),
   ofTransport("long-polls-fill-the-client", "long polls use up a client's maxInFlight", [
     POLLS,
-    "SHARED_PART = 1 / 4",
-    "SHARED_PART = 1",
+    "SHARED_FRACTION = 1 / 4",
+    "SHARED_FRACTION = 1",
   ]),
   ofTransport("long-polls-fill-the-server", "long polls use up a server's maxInFlight", [
     "transport/requests.ts",
@@ -71,7 +71,7 @@ export const routingMutants: readonly Mutant[] = [
   ]),
   ofScale("unbounded-requests-in-flight", "a burst of reads puts any number of requests in flight", [
     "service/client/batcher-pool.ts",
-    "if (lanes.length === MAX_BATCHERS)",
+    "if (batchers.length === MAX_BATCHERS)",
     "if (false)",
   ]),
 ];

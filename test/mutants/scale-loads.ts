@@ -6,11 +6,11 @@ const HISTORY = "kvraft/store/history.ts";
 const KEEPER = "kvraft/server/lease-expiry.ts";
 const LEASES = "kvraft/store/leases.ts";
 
-/** Returns a maker of mutants that the sweep must find in this world, within `swarm` seeds. */
+/** Returns a maker of mutants that the sweep must find in this scenario, within `sweep` seeds. */
 const foundIn =
-  (world: ScenarioName) =>
-  (name: string, bug: string, swarm: number, ...edits: readonly Edit[]): Mutant => ({
-    ...{ name, bug, edits, swarm, world },
+  (scenario: ScenarioName) =>
+  (name: string, bug: string, sweep: number, ...edits: readonly Edit[]): Mutant => ({
+    ...{ name, bug, edits, sweep, scenario },
   });
 
 const expiring = foundIn("expiring");
@@ -31,8 +31,8 @@ export const scaleLoadMutants: readonly Mutant[] = [
   ]),
   expiring("expiry-one-by-one", "a leader proposes an entry for each lease that is due", 100, [
     KEEPER,
-    "room -= Math.max(1, lease.keyCount);",
-    "room = 0;",
+    "capacity -= Math.max(1, lease.keyCount);",
+    "capacity = 0;",
   ]),
   expiring("expiry-beyond-an-entry", "a batch of expiries ignores the largest size of an entry", 100, [
     KEEPER,

@@ -6,7 +6,7 @@ const CLIENT = "service/client/client.ts";
 const COMMANDS = "service/client/command-batcher.ts";
 const READS = "consensus/core/reads.ts";
 const EXPIRED = "throw new SessionExpiredError();";
-const REFUSED = "    if (reply?.[0] !== Status.ok) return false;\n    const answers = reply[2] as readonly Result[];";
+const REFUSED = "    if (reply?.[0] !== Status.ok) return false;\n    const results = reply[2] as readonly Result[];";
 const SENT = "    for (const call of calls) call.wasSent = true;";
 const RSM = "service/server/rsm.ts";
 const SESSIONS = "service/server/sessions.ts";
@@ -26,21 +26,21 @@ export const readMutants: readonly Mutant[] = [
     bug: "a leader answers reads without asking whether it still leads",
     edits: [[CORE, "if (this.#hasLease()) {", "if (state.isLeader()) {"]],
     scripts: reads,
-    swarm: 3000,
+    sweep: 3000,
   },
   {
     name: "any-server-reads-locally",
     bug: "whoever is asked answers reads from what it has applied",
     edits: [[RSM, "    await this.log.readBarrier(options);\n", ""]],
     scripts: [...store, ...machine],
-    swarm: 1000,
+    sweep: 1000,
   },
   {
     name: "reads-before-the-first-commit",
     bug: "a new leader answers reads before an entry of its term is committed",
     edits: [[CORE, " || !state.hasCommittedInTerm()) return false;", ") return false;"]],
     scripts: reads,
-    swarm: 1500,
+    sweep: 1500,
   },
   {
     name: "reads-join-the-round-under-way",
@@ -79,8 +79,8 @@ export const readMutants: readonly Mutant[] = [
       ],
     ],
     scripts: ["test/consensus/driver-leadership.test.ts", ...store],
-    swarm: 100,
-    world: "restoring",
+    sweep: 100,
+    scenario: "restoring",
   },
   {
     name: "lease-from-the-answer",
@@ -109,7 +109,7 @@ export const readMutants: readonly Mutant[] = [
       [READS, "index: 0, startedAt: now, reads: NO_READS", "index: 0, startedAt: now, reads: this.takeWaiting()"],
     ],
     scripts: reads,
-    swarm: 6000,
+    sweep: 6000,
   },
   {
     name: "lease-during-transfer",
@@ -139,7 +139,7 @@ const limitMutants: readonly Mutant[] = [
         "      this.#timeMs = timeMs;\n",
       ],
     ],
-    swarm: 1000,
+    sweep: 1000,
   },
   {
     name: "append-without-a-limit",
@@ -175,7 +175,7 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "patience-falls-too-low",
     bug: "a client waits less for the next answer than the last one has taken",
-    edits: [["service/client/batcher.ts", "Math.min(2 * tookMs, mostMs), ", ""]],
+    edits: [["service/client/batcher.ts", "Math.min(2 * rttMs, maxMs), ", ""]],
     scripts: ["test/service/route.test.ts"],
     note: "costs values that are carried several times",
   },
@@ -183,9 +183,9 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "no-dedup",
     bug: "a write that comes again is applied again",
-    edits: [[SESSIONS, "if (seq <= last) return kept", "if (seq < 0) return kept"]],
+    edits: [[SESSIONS, "if (seq <= last) return cached", "if (seq < 0) return cached"]],
     scripts: [...store, ...clerks],
-    swarm: 200,
+    sweep: 200,
     quick: true,
   },
   {
@@ -193,7 +193,7 @@ export const serviceMutants: readonly Mutant[] = [
     bug: "a client that asks again numbers its writes anew",
     edits: [[COMMANDS, REFUSED, `    if (reply?.[0] !== Status.ok) request.firstSeq = 0;\n${REFUSED}`]],
     scripts: clerks,
-    swarm: 200,
+    sweep: 200,
     quick: true,
   },
   {
@@ -201,13 +201,13 @@ export const serviceMutants: readonly Mutant[] = [
     bug: "a write whose session expired is sent in a new one although it may have happened",
     edits: [[COMMANDS, EXPIRED, "request.firstSeq = 0;\n      return false;"]],
     scripts: clerks,
-    swarm: 1500,
+    sweep: 1500,
   },
   {
     name: "expired-write-in-a-new-session",
     bug: "a write whose session expired is sent in a new one where it was sent but once: the network made a copy",
     edits: [
-      [COMMANDS, "const IDLE_PART =", "const again = new WeakSet();\nconst IDLE_PART ="],
+      [COMMANDS, "const IDLE_FRACTION =", "const again = new WeakSet();\nconst IDLE_FRACTION ="],
       [COMMANDS, SENT, `    if (calls.some((call) => call.wasSent)) again.add(request);\n${SENT}`],
       [COMMANDS, EXPIRED, `if (again.has(request)) ${EXPIRED}\n      request.firstSeq = 0;\n      return false;`],
     ],
@@ -237,14 +237,14 @@ export const serviceMutants: readonly Mutant[] = [
   {
     name: "answer-of-another-write",
     bug: "a write that comes again gets the newest reply of its session, not its own",
-    edits: [[SESSIONS, "return kept[seq - 1 - last + kept.length] ?? null;", "return kept.at(-1) ?? null;"]],
+    edits: [[SESSIONS, "return cached[seq - 1 - last + cached.length] ?? null;", "return cached.at(-1) ?? null;"]],
     scripts: [...store, ...clerks],
     note: "needs a repeated request of several writes whose replies differ",
   },
   {
     name: "left-session-still-counts",
     bug: "a write that was given up takes effect after a later one, because its session was left and not ended",
-    edits: [[COMMANDS, "if (this.#session !== 0 && !this.#isSettled) {", "if (this.#session < 0) {"]],
+    edits: [[COMMANDS, "if (this.#session !== 0 && !this.#isAcknowledged) {", "if (this.#session < 0) {"]],
     scripts: clerks,
   },
   {
@@ -258,7 +258,7 @@ export const serviceMutants: readonly Mutant[] = [
     bug: "a client that waits for an answer sends its next write in another session, which may be quicker",
     edits: [[CLIENT, "this.#commands++ === 0 && this.#newestInDoubt", "this.#commands++ >= 0 && this.#newestInDoubt"]],
     scripts: ["test/kvraft/clerks.test.ts"],
-    swarm: 1000,
+    sweep: 1000,
   },
   {
     name: "large-request-goes-to-everybody",
@@ -278,10 +278,10 @@ export const serviceMutants: readonly Mutant[] = [
     edits: [
       [RSM, "    if (waiter.term !== term) return this.#reject(index, false);\n", ""],
       [RSM, "if (waiter.term === term) continue;", "if (waiter.term >= 0 || term < 0) continue;"],
-      [RSM, "its entry was cut from this log.\n        this.#reject(index, true);", "its entry was cut from this log."],
+      [RSM, "truncated from this log.\n        this.#reject(index, true);", "truncated from this log."],
     ],
     scripts: machine,
-    swarm: 3000,
+    sweep: 3000,
   },
   {
     name: "waiters-by-index",

@@ -15,7 +15,7 @@ const ofTurns = caughtBy("test/kvraft/batching.test.ts");
 export const sharingMutants: readonly Mutant[] = [
   ofTurns("watchers-before-the-writer", "the answer to a write waits behind those to all watchers that it wakes", [
     "service/server/queries.ts",
-    "this.#turnEnded().then(",
+    "this.#tickEnded().then(",
     "Promise.resolve().then(",
   ]),
   ofClerks("backlogs-share-one-lane", "the backlogs of many clients travel 8 KB a round trip", [
@@ -40,28 +40,28 @@ export const sharingMutants: readonly Mutant[] = [
   ]),
   ofClerks("calls-of-a-turn-scatter", "the calls of one turn travel in several requests", [
     "service/client/batcher-pool.ts",
-    "if (!lane.isIdle) return lane;",
-    "if (!lane.isIdle) continue;",
+    "if (!batcher.isIdle) return batcher;",
+    "if (!batcher.isIdle) continue;",
   ]),
   ofPatience("client-waits-for-its-own-session", "a client asks for a second session while its first one is idle", [
     "service/client/batcher-pool.ts",
-    "idle.needsSession && !lane.needsSession",
+    "idle.needsSession && !batcher.needsSession",
     "false",
   ]),
   ofPatience("quiet-watch-warns", "a watch without changes is reported as a call without an answer", [
     LANE,
-    "this.isLongPoll ? SILENCE_MS : WAITING_MS",
+    "this.isLongPoll ? LONG_POLL_TIMEOUT_MS : WAITING_MS",
     "WAITING_MS",
   ]),
   ofPatience("quiet-watch-learns-patience", "a watch takes the silence of a healthy server for a slow link", [
     LANE,
-    "this.isLongPoll && tookMs < SILENCE_MS",
+    "this.isLongPoll && rttMs < LONG_POLL_TIMEOUT_MS",
     "false",
   ]),
   ofPatience("watch-does-not-back-off", "a watch repeats its question every five seconds over a slow link", [
     LANE,
-    "Math.min(patienceMs * 2,",
-    "Math.min(this.#patienceMs * 2,",
+    "Math.min(timeoutMs * 2,",
+    "Math.min(this.#attemptTimeoutMs * 2,",
   ]),
   caughtBy("test/service/route.test.ts")(
     "hint-of-a-stranger-ignored",
@@ -75,13 +75,13 @@ export const sharingMutants: readonly Mutant[] = [
   ),
   ofPatience("calls-gather-behind-a-farewell", "calls gather in a lane that is ending its session", [
     LANE,
-    "    if (this.#open !== null) return true;\n",
+    "    if (this.#inFlight !== null) return true;\n",
     "",
   ]),
   ofPatience("quiet-watch-leaves-the-leader", "a quiet watch turns its client away from the leader", [
     LANE,
-    "SILENCE_MS = 5000",
-    "SILENCE_MS = 0",
+    "LONG_POLL_TIMEOUT_MS = 5000",
+    "LONG_POLL_TIMEOUT_MS = 0",
   ]),
   ofPatience("watch-stays-with-a-frozen-leader", "a watch waits at a leader that its client has left", [
     "service/client/copy.ts",
@@ -90,13 +90,13 @@ export const sharingMutants: readonly Mutant[] = [
   ]),
   ofPatience("slow-answer-lowers-patience", "copies of large answers fill a slow link", [
     LANE,
-    "Math.max(MAX_LEARNED_MS, this.#patienceMs)",
-    "MAX_LEARNED_MS",
+    "Math.max(MAX_ADAPTED_TIMEOUT_MS, this.#attemptTimeoutMs)",
+    "MAX_ADAPTED_TIMEOUT_MS",
   ]),
   caughtBy("test/kvraft/server.test.ts")(
     "former-leader-keeps-registrations",
     "a former leader lets every copy of a registration wait",
-    ["service/server/server.ts", "this.#elsewhere() ?? this.#register(token)", "this.#register(token)"],
+    ["service/server/server.ts", "this.#refuseUnlessLeader() ?? this.#register(token)", "this.#register(token)"],
   ),
   ofTurns("bundle-shares-one-answer", "all requests of a bundle get the answer of the first", [
     BUNDLER,

@@ -11,7 +11,7 @@ const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts
 const machine = ["test/service/rsm.test.ts"];
 
 const storeProperties = ["test/properties/store.test.ts"];
-const AT_ONCE = "the servers of the swarm read a snapshot to its end before they apply the next entry";
+const AT_ONCE = "the servers of the sweep read a snapshot to its end before they apply the next entry";
 
 /** Snapshots and compaction. */
 export const snapshotMutants: readonly Mutant[] = [
@@ -26,7 +26,7 @@ export const snapshotMutants: readonly Mutant[] = [
       ],
     ],
     scripts: snapshots,
-    swarm: 200,
+    sweep: 200,
     blackBox: 200,
     quick: true,
   },
@@ -35,7 +35,7 @@ export const snapshotMutants: readonly Mutant[] = [
     bug: "compaction takes the first entry behind the snapshot too",
     edits: [["raft/core/log.ts", "this.#entries.drop(index);", "this.#entries.drop(index + 1);"]],
     scripts: snapshots,
-    swarm: 200,
+    sweep: 200,
     blackBox: 200,
     quick: true,
   },
@@ -62,7 +62,7 @@ export const snapshotMutants: readonly Mutant[] = [
       ],
     ],
     scripts: snapshots,
-    swarm: 3000,
+    sweep: 3000,
   },
   {
     name: "chunks-of-two-leaders-mixed",
@@ -95,7 +95,7 @@ export const snapshotMutants: readonly Mutant[] = [
       ],
     ],
     scripts: snapshots,
-    swarm: 3000,
+    sweep: 3000,
   },
   {
     name: "restored-before-stored",
@@ -113,9 +113,9 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "snapshot-without-sessions",
     bug: "a snapshot leaves the sessions out",
-    edits: [[SESSIONS, "partsOf(this.#sessions)", "partsOf([])"]],
+    edits: [[SESSIONS, "chunksOf(this.#sessions)", "chunksOf([])"]],
     scripts: [...store, ...clerks],
-    swarm: 200,
+    sweep: 200,
     blackBox: 200,
     quick: true,
   },
@@ -123,10 +123,14 @@ export const snapshotMutants: readonly Mutant[] = [
     name: "snapshot-forgets-what-was-applied",
     bug: "a snapshot holds the sessions, but not which writes they have seen",
     edits: [
-      [SESSIONS, "part.push([id, token, last, usedAtMs, answers]);", "part.push([id, token, 0 * last, usedAtMs, []]);"],
+      [
+        SESSIONS,
+        "chunk.push([id, token, last, usedAtMs, results]);",
+        "chunk.push([id, token, 0 * last, usedAtMs, []]);",
+      ],
     ],
     scripts: [...store, ...clerks],
-    swarm: 1000,
+    sweep: 1000,
     blackBox: 1000,
   },
   {
@@ -134,14 +138,14 @@ export const snapshotMutants: readonly Mutant[] = [
     bug: "a server that restarts, or gets a snapshot, does not take over its sessions",
     edits: [[SESSIONS, "this.#sessions.add(id, session);", "void token;"]],
     scripts: [...store, ...clerks],
-    swarm: 1000,
+    sweep: 1000,
   },
   {
     name: "snapshot-forgotten-at-restart",
     bug: "a server that restarts begins with an empty state behind its snapshot",
     edits: [[RSM, 'this.#restore(snapshot.data, snapshot.index, "the snapshot this server starts with")', "null"]],
     scripts: [...machine, ...clerks],
-    swarm: 1000,
+    sweep: 1000,
     blackBox: 1000,
   },
   {
@@ -155,7 +159,7 @@ export const snapshotMutants: readonly Mutant[] = [
       ],
     ],
     scripts: store,
-    swarm: 3000,
+    sweep: 3000,
   },
   {
     name: "snapshot-of-a-later-moment",
@@ -194,7 +198,7 @@ export const snapshotMutants: readonly Mutant[] = [
       ],
     ],
     scripts: [...machine, ...clerks],
-    swarm: 1000,
+    sweep: 1000,
   },
   {
     name: "waiters-stranded-by-a-snapshot",
@@ -208,7 +212,13 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "snapshot-rests-as-long-as-it-slept",
     bug: "a snapshot that a sleeping process or a hanging disk held up rests for twice that time",
-    edits: [["service/snapshot-chunks.ts", "Math.min(workedMs * REST, LONGEST_REST_MS)", "workedMs * REST"]],
+    edits: [
+      [
+        "service/snapshot-chunks.ts",
+        "Math.min(workedMs * THROTTLE_FACTOR, MAX_THROTTLE_MS)",
+        "workedMs * THROTTLE_FACTOR",
+      ],
+    ],
     scripts: ["test/service/snapshot-chunks.test.ts"],
     quick: true,
   },
@@ -217,21 +227,21 @@ export const snapshotMutants: readonly Mutant[] = [
     bug: "a snapshot is kept as a view of its caller's buffer, which is used again",
     edits: [["consensus/driver.ts", "[concatBytes([snapshot])]", "[snapshot.slice()]"]],
     scripts: ["test/consensus/driver.test.ts"],
-    note: "the swarm's services make a new buffer for each snapshot",
+    note: "the sweep's services make a new buffer for each snapshot",
   },
   {
     name: "snapshot-parts-are-views",
     bug: "the parts of a snapshot are kept as views of the service's buffer, which is used again",
-    edits: [["service/snapshot-chunks.ts", "concatBytes([part])", "part"]],
+    edits: [["service/snapshot-chunks.ts", "concatBytes([chunk])", "chunk"]],
     scripts: ["test/service/service.test.ts"],
-    note: "the swarm's services make a new buffer for each part",
+    note: "the sweep's services make a new buffer for each part",
   },
   {
     name: "snapshot-pieces-are-views",
     bug: "a snapshot in memory is kept as views of the buffer in which its pieces come one after the other",
     edits: [["consensus/driver.ts", "buffers.push(concatBytes([chunk]))", "buffers.push(chunk)"]],
     scripts: ["test/consensus/driver.test.ts"],
-    note: "the servers of the swarm keep their snapshots on disks",
+    note: "the servers of the sweep keep their snapshots on disks",
   },
   {
     name: "watched-storage-takes-no-snapshot",
@@ -251,12 +261,12 @@ export const snapshotMutants: readonly Mutant[] = [
       ],
     ],
     scripts: ["test/service/snapshot-chunks.test.ts"],
-    note: "the swarm's services read their snapshot, and keep nothing of it",
+    note: "the sweep's services read their snapshot, and keep nothing of it",
   },
   {
     name: "answers-of-a-later-moment",
     bug: "a question is answered with a part of the state, which changes before the answer is sent",
-    edits: [["service/server/queries.ts", "copyResult(answer ?? null);", "answer as never;"]],
+    edits: [["service/server/queries.ts", "copyResult(result ?? null);", "result as never;"]],
     scripts: ["test/service/service.test.ts"],
     note: "the answers of the store are made for each question",
   },

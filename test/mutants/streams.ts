@@ -59,6 +59,6 @@ export const streamMutants: readonly Mutant[] = [
     bug: "a new leader admits lock waiters in the order of their keys",
     edits: [[WAITERS, "(a, b) => a.created - b.created", "(a, b) => (a.key < b.key ? -1 : 1)"]],
     scripts: [STREAMS],
-    swarm: 300,
+    sweep: 300,
   },
 ];

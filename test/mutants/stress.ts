@@ -56,7 +56,7 @@ export const stressMutants: readonly Mutant[] = [
   {
     name: "copy-starves-under-load",
     bug: "lost data are replaced only at a moment in which all others have everything",
-    edits: [["server/admission.ts", "matchIndex >= floor.index", "matchIndex >= leader.commitIndex"]],
+    edits: [["server/admission.ts", "matchIndex >= target.index", "matchIndex >= leader.commitIndex"]],
     scripts: lost,
   },
   {
@@ -97,20 +97,20 @@ export const stressMutants: readonly Mutant[] = [
     bug: "a node that was busy takes its disk for a hanging one, before it has looked at the disk's answers",
     edits: [
       [WATCH, '"syncs" | "waitingWrites" | "busyBytes"', '"syncs" | "waitingWrites" | "busyBytes" | "oldestWaitMs"'],
-      [WATCH, "if (idleLooks * LOOK_MS > ", "if (idleLooks > 0 && stats().oldestWaitMs > "],
+      [WATCH, "if (idlePolls * POLL_INTERVAL_MS > ", "if (idlePolls > 0 && stats().oldestWaitMs > "],
     ],
     scripts: watch,
   },
   {
     name: "slow-disk-taken-for-a-hanging-one",
     bug: "a disk that needs more than an election timeout for one write counts as hanging",
-    edits: [[WATCH, "PATIENCE_MS + busyBytes / LEAST_BYTES_PER_MS", "1000"]],
+    edits: [[WATCH, "HANG_TIMEOUT_MS + busyBytes / MIN_BYTES_PER_MS", "1000"]],
     scripts: watch,
   },
   {
     name: "large-write-taken-for-a-hanging-disk",
     bug: "a disk gets no more time for a large write than for a small one",
-    edits: [[WATCH, "PATIENCE_MS + busyBytes / LEAST_BYTES_PER_MS", "PATIENCE_MS"]],
+    edits: [[WATCH, "HANG_TIMEOUT_MS + busyBytes / MIN_BYTES_PER_MS", "HANG_TIMEOUT_MS"]],
     scripts: watch,
   },
   {
@@ -129,7 +129,7 @@ export const stressMutants: readonly Mutant[] = [
     name: "leads-no-more-though-nobody-else-can",
     bug: "a leader with a bad disk gives way where the others have no majority",
     edits: [
-      [GROUP, "this.#isGivingWay || !this.#isReplaceable()) return;", "this.#isGivingWay) return;"],
+      [GROUP, "this.#isResigning || !this.#isReplaceable()) return;", "this.#isResigning) return;"],
       [
         GROUP,
         "if (this.#isReplaceable(this.raft.status().durableIndex)) this.raft.stepDown();",
@@ -167,7 +167,7 @@ export const stressMutants: readonly Mutant[] = [
   {
     name: "busy-socket-keeps-its-turn",
     bug: "a node reads all that a client has sent before it looks at its timers, and its heartbeats come too late",
-    edits: [["transport/channel.ts", "const TURN_BYTES = 256 << 10;", "const TURN_BYTES = Infinity;"]],
+    edits: [["transport/channel.ts", "const YIELD_BYTES = 256 << 10;", "const YIELD_BYTES = Infinity;"]],
     scripts: load,
   },
   {
@@ -197,7 +197,7 @@ export const stressMutants: readonly Mutant[] = [
   {
     name: "large-answer-fails-its-neighbours",
     bug: "one answer that fits into no message ends all calls that travelled with it",
-    edits: [[COMMANDS, "      if (!isAnswerTooLarge(error)) throw error;\n", "      throw error;\n"]],
+    edits: [[COMMANDS, "      if (!isReplyTooLarge(error)) throw error;\n", "      throw error;\n"]],
     scripts: load,
   },
   {
@@ -298,7 +298,7 @@ export const stressMutants: readonly Mutant[] = [
     edits: [
       [
         "storage/files.ts",
-        "await this.patiently(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));",
+        "await this.retryable(() => this.disk.remove(this.pathOf(name)).catch(ignoreAbsence));",
         "await this.disk.remove(this.pathOf(name)).catch(ignoreAbsence);",
       ],
     ],

@@ -49,20 +49,20 @@ export const mutants: readonly Mutant[] = [
   ...paxosMutants,
 ];
 
-/** No mistake at all: what the checks of others find here proves that a catch of theirs means nothing. */
-export const noMistake: Mutant = { name: "none", bug: "the code as it ships", edits: [] };
+/** No bug at all: what the checks of others find here proves that a catch of theirs means nothing. */
+export const noBug: Mutant = { name: "none", bug: "the code as it ships", edits: [] };
 
 /** The same on the other engine. */
-export const noMistakeInPaxos: Mutant = { ...noMistake, name: "none-paxos", engine: "paxos" };
+export const noBugInPaxos: Mutant = { ...noBug, name: "none-paxos", engine: "paxos" };
 
-export const isClean = ({ name }: Mutant): boolean => name === noMistake.name || name === noMistakeInPaxos.name;
+export const isClean = ({ name }: Mutant): boolean => name === noBug.name || name === noBugInPaxos.name;
 
 /** The baseline of each engine that `chosen` is about. */
 export function baselinesOf(chosen: readonly Mutant[], limit: number): Mutant[] {
   const isPaxos = ({ engine }: Mutant): boolean => engine === "paxos";
   const groups = [chosen.filter((mutant) => !isPaxos(mutant)), chosen.filter(isPaxos)] as const;
   return groups.flatMap((group, i) =>
-    group.length === 0 ? [] : [{ ...baselineOf(group, limit), ...(i > 0 && noMistakeInPaxos) }],
+    group.length === 0 ? [] : [{ ...baselineOf(group, limit), ...(i > 0 && noBugInPaxos) }],
   );
 }
 
@@ -71,13 +71,13 @@ export function baselineOf(chosen: readonly Mutant[], limit: number): Mutant {
   const most = (budgets: readonly (number | undefined)[]): number =>
     Math.max(0, ...budgets.map((budget) => budget ?? 0));
   const scripts = [...new Set(chosen.flatMap((mutant) => mutant.scripts ?? []))];
-  const seeds = Math.min(limit, most(chosen.map(({ swarm }) => swarm)));
+  const seeds = Math.min(limit, most(chosen.map(({ sweep }) => sweep)));
   const registers = Math.min(limit, most(chosen.map((mutant) => mutant.registers)));
   const lives = most(chosen.map(({ power }) => power?.runs));
   return {
-    ...noMistake,
+    ...noBug,
     ...(scripts.length > 0 && { scripts }),
-    ...(seeds > 0 && { swarm: seeds }),
+    ...(seeds > 0 && { sweep: seeds }),
     ...(registers > 0 && { registers }),
     ...(lives > 0 && { power: { runs: Math.min(lives, 1000), syncErrorRate: 0.02 } }),
   };

@@ -43,7 +43,7 @@ export const strangerMutants: readonly Mutant[] = [
       [
         "transport/handshake-limiter.ts",
         "    this.closeOldest();\n    return true;",
-        "    guest.destroy();\n    return true;",
+        "    socket.destroy();\n    return true;",
       ],
     ],
     scripts: outsiders,
@@ -93,7 +93,7 @@ export const strangerMutants: readonly Mutant[] = [
   {
     name: "heavy-client-first",
     bug: "whoever sends thousands of requests keeps all others waiting behind them",
-    edits: [["transport/fair-queue.ts", "if (visitor.queue.length === 0 && (", "if (turn.cost > 0 || ("]],
+    edits: [["transport/fair-queue.ts", "if (flow.queue.length === 0 && (", "if (request.cost > 0 || ("]],
     scripts: ["test/security/fairness.test.ts"],
     note: NO_STRANGERS,
   },

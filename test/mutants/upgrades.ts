@@ -16,19 +16,19 @@ export const upgradeMutants: readonly Mutant[] = [
     bug: "the cluster version rises although a server has not answered",
     edits: [[VERSIONS, "others.length === peers.length || isNewCluster", "true"]],
     scripts: [UPGRADES],
-    swarm: 400,
+    sweep: 400,
   },
   {
     name: "version-of-the-newest-server",
     bug: "the cluster version rises as soon as one server supports it",
     edits: [[VERSIONS, "Math.min(...reports.map(([, max =", "Math.max(...reports.map(([, max ="]],
-    swarm: 400,
+    sweep: 400,
   },
   {
     name: "version-not-in-the-snapshot",
     bug: "a snapshot does not record the cluster version",
-    edits: [["service/server/sessions.ts", "...clusterTag(this.#clusterVersion), ...head", "...head"]],
-    swarm: 40,
+    edits: [["service/server/sessions.ts", "...clusterTag(this.#clusterVersion), ...head", "...header"]],
+    sweep: 40,
     quick: true,
   },
   tested("empty-group-is-a-new-cluster", "an unused group of an old cluster starts at the newest version", UPGRADES, [
@@ -58,7 +58,7 @@ export const upgradeMutants: readonly Mutant[] = [
   ]),
   tested("watch-checked-once", "a waiting watch is not checked again when it is answered", RESTARTS, [
     "service/server/queries.ts",
-    "this.#leader.authorize([question], caller) ?? ",
+    "this.#leader.authorize([query], caller) ?? ",
     "",
   ]),
 ];

@@ -2,7 +2,7 @@ import { writeFileSync } from "node:fs";
 
 import { inspectorHtml, recordPlan } from "../../tools/inspector/index.js";
 import { generatePlan, runPlan } from "../../tools/sweep/index.js";
-import { runRegisters } from "../paxos/registers-swarm/run.js";
+import { runRegisters } from "../paxos/registers-sweep/run.js";
 import { runBoots } from "../storage/boots.js";
 import type { Job, PowerJob, RegistersJob, SweepJob, Told } from "./job.js";
 import { findFailingTest } from "./scripts.js";
@@ -38,15 +38,15 @@ async function findRegisters({ firstSeed, runs }: RegistersJob): Promise<Told> {
 }
 
 async function findSeed({ kind, engine, firstSeed, runs, page, ...job }: SweepJob): Promise<Told> {
-  // A mutant gets scale loads only if it names their world, so a new load leaves the budgets of the others valid.
-  const { world = "general" } = job;
+  // A mutant gets scale loads only if it names their scenario, so a new load leaves the budgets of the others valid.
+  const { scenario = "general" } = job;
   for (let run = 1; run <= runs; run++) {
     const seed = firstSeed + run - 1;
     tell({ run, seed });
-    const { violation } = await runPlan(generatePlan(seed, engine, world), { oracles: kind === "swarm" });
+    const { violation } = await runPlan(generatePlan(seed, engine, scenario), { oracles: kind === "sweep" });
     if (violation === null) continue;
     if (page !== undefined) {
-      const { record } = await recordPlan(generatePlan(seed, engine, world), { title: page.title });
+      const { record } = await recordPlan(generatePlan(seed, engine, scenario), { title: page.title });
       writeFileSync(page.file, inspectorHtml(record, page.template));
     }
     return { caught: true, by: violation.rule, detail: violation.message };

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { noCounts, runRegisters, type Counts } from "./registers-swarm/run.js";
+import { noCounts, runRegisters, type Counts } from "./registers-sweep/run.js";
 import { soakCount } from "../harness/soak.js";
 
 /** PAXOS_SEEDS=10000 runs as many; PAXOS_SEED=17 replays one. */

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 
 import { KvStore, oldFormat, OpKind, type SimpleOp, type Value, type WriteOp } from "../../kvraft/index.js";
 import { SnapshotBlob, concatBytes, decode, encode, KvraftError } from "../../runtime/index.js";
-import { EntryKind, joinChunks, Sessions, SnapshotChunks, splitChunks } from "../../service/index.js";
+import { EntryKind, joinChunks, Sessions, SnapshotChunks, splitChunks } from "../../service/internal.js";
 import type { Result, Results, Entry, Slot } from "../../service/index.js";
 import { outcome } from "./bits.js";
 import { holds } from "./property.js";

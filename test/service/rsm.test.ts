@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { LeadershipLostError, Rsm, splitChunks, StateMachineError, StoppedError } from "../../service/index.js";
+import { LeadershipLostError, Rsm, splitChunks, StateMachineError, StoppedError } from "../../service/internal.js";
 import type { Replicated } from "../../service/index.js";
 import { NotLeaderError } from "../../raft/index.js";
 import type { Raft } from "../../raft/index.js";

@@ -13,7 +13,7 @@ import {
   Sessions,
   SnapshotChunks,
   Status,
-} from "../../service/index.js";
+} from "../../service/internal.js";
 import type { Entry, Reply, StateMachine } from "../../service/index.js";
 import { MAX_BATCHERS } from "../../service/client/batcher-pool.js";
 import { SLICE_WORK } from "../../service/server/query-slices.js";

@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import type { Command } from "commander";
 
 import { KvraftError, positive, setting } from "../../runtime/index.js";
-import { checkLinearizable, parseHistory, type CheckResult } from "../../sim/index.js";
+import { checkLinearizable, parseHistory, type CheckResult } from "../../sim/internal.js";
 import { addCommand, readFlags } from "./command.js";
 import type { Outside } from "./outside.js";
 import { visible } from "./visible.js";

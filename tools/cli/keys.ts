@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 
 import { setting, integer, boolean } from "../../runtime/index.js";
-import type { Change, Entry } from "../../kvraft/index.js";
+import type { Change, Entry } from "../../kvraft/internal.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
 import { addActions, clientFlags, withClient, type CommandResult, type ClientContext } from "./options.js";
 import { Exit, type Outside } from "./outside.js";

@@ -1,5 +1,5 @@
 import { forkRandom, TimeoutError, withDeadline, type Runtime } from "../../runtime/index.js";
-import type { Clerk } from "../../kvraft/index.js";
+import type { Clerk } from "../../kvraft/internal.js";
 
 /** The workloads. "mixed" chooses at random, with nine reads to one write. Reads are linearizable. */
 export const MIXES = ["put", "get", "mixed"] as const;

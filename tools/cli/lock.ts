@@ -5,7 +5,7 @@ import { isatty } from "node:tty";
 import type { Command } from "commander";
 
 import { InvalidArgumentError, KvraftError, nonEmpty, setting, TimeoutError, integer } from "../../runtime/index.js";
-import type { Holder, Lock } from "../../kvraft/index.js";
+import type { Holder, Lock } from "../../kvraft/internal.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
 import { clientFlags, withClient, type ClientContext } from "./options.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";

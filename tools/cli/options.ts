@@ -8,7 +8,7 @@ import { ConfigError } from "../../server/config-error.js";
 import { clusterPart, combine, readConfigFile } from "../../server/config-sources.js";
 import { connect, type KvClient } from "../../server/connect.js";
 import { clusterSettings, DEFAULT_DATA_DIR, DEFAULT_GROUP, type ClusterConfig } from "../../server/settings.js";
-import type { Waiting } from "../../kvraft/index.js";
+import type { Waiting } from "../../kvraft/internal.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
 import { visible } from "./visible.js";

@@ -1,5 +1,5 @@
 import { InvalidArgumentError, nearest } from "../../runtime/index.js";
-import type { Comparison, TxnOp } from "../../kvraft/index.js";
+import type { Comparison, TxnOp } from "../../kvraft/internal.js";
 
 /** A transaction, parsed from the input of `kvraft txn`. */
 export interface Parsed {

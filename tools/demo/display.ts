@@ -1,4 +1,4 @@
-import type { Pace, RunRecord } from "../../sim/index.js";
+import type { Pace, RunRecord } from "../../sim/internal.js";
 import type { EventLog } from "./event-log.js";
 import { isKeyAction, STEP_MS, type KeyControls } from "./key-controls.js";
 import type { DemoOptions } from "./options.js";

@@ -1,5 +1,5 @@
 import { recordPlan } from "../inspector/index.js";
-import { toJsonLines, type HistoryEvent } from "../../sim/index.js";
+import { toJsonLines, type HistoryEvent } from "../../sim/internal.js";
 import { generateShow, PASSING_FAULTS, runPlan } from "../sweep/index.js";
 import { EventLog } from "./event-log.js";
 import { Display, type Outside } from "./display.js";

@@ -1,4 +1,4 @@
-import { checkLinearizable, type CheckResult, type HistoryEvent } from "../../sim/index.js";
+import { checkLinearizable, type CheckResult, type HistoryEvent } from "../../sim/internal.js";
 import { describeViolation, PASSING_FAULTS, INVARIANTS, type Outcome } from "../sweep/index.js";
 import { countDone, type EventLog, type ActiveFault } from "./event-log.js";
 import { count, seconds } from "./text.js";

@@ -2,7 +2,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 import { InvalidArgumentError, nearest } from "../../runtime/index.js";
-import { EventKind, type RunRecord } from "../../sim/index.js";
+import { EventKind, type RunRecord } from "../../sim/internal.js";
 import { checkLesson, findMoments, planOfLesson, type Lesson, type Moments } from "./lesson.js";
 import { Run } from "./page/run.js";
 import { eventText } from "./page/format.js";

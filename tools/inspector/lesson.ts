@@ -8,7 +8,7 @@ import {
   integer,
   type Check,
 } from "../../runtime/index.js";
-import { quietConditions } from "../../sim/index.js";
+import { quietConditions } from "../../sim/internal.js";
 import { checkPlan, ENGINE_NAMES, type Plan } from "../sweep/index.js";
 import { SCRIPT_EVENTS, Script } from "./script-events.js";
 import { MOMENTS, type Moment } from "./moments.js";

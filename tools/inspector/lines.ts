@@ -1,4 +1,4 @@
-import type { RunRecord } from "../../sim/index.js";
+import type { RunRecord } from "../../sim/internal.js";
 import { Run } from "./page/run.js";
 import { eventText, seconds } from "./page/format.js";
 

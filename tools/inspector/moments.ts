@@ -1,4 +1,4 @@
-import { EventKind, MESSAGE_KINDS, ROLES } from "../../sim/index.js";
+import { EventKind, MESSAGE_KINDS, ROLES } from "../../sim/internal.js";
 import type { Run } from "./page/run.js";
 import type { ServerState } from "./page/state.js";
 import { CLIENT, numbersOf, sentence, SERVER, SERVERS, WORD, type Sentence } from "./sentences.js";

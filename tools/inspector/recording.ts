@@ -5,7 +5,7 @@ import {
   RunRecorder,
   type HistoryEvent,
   type RunRecord,
-} from "../../sim/index.js";
+} from "../../sim/internal.js";
 import {
   describeAction,
   describeFault,

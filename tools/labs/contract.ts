@@ -1,5 +1,5 @@
 import type { ApplyMsg } from "../../consensus/index.js";
-import type { ClientEnd, Service } from "../../labrpc/index.js";
+import type { ClientEnd, Service } from "../../labrpc/internal.js";
 import type { Runtime } from "../../runtime/index.js";
 
 /** One server of a replicated log, as `makeRaft` returns it. */

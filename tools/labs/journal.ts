@@ -1,5 +1,5 @@
 import type { ApplyMsg } from "../../consensus/index.js";
-import type { CallObserver, ObservedCall, RemoteError } from "../../labrpc/index.js";
+import type { CallObserver, ObservedCall, RemoteError } from "../../labrpc/internal.js";
 import type { Clock } from "../../runtime/index.js";
 import type { Raft } from "./contract.js";
 

@@ -1,7 +1,7 @@
 import type { ApplyMsg } from "../../consensus/index.js";
-import type { Network } from "../../labrpc/index.js";
+import type { Network } from "../../labrpc/internal.js";
 import { forkRandom, type Random } from "../../runtime/index.js";
-import { HistoryRecorder } from "../../sim/index.js";
+import { HistoryRecorder } from "../../sim/internal.js";
 import { shuffled } from "../sweep/index.js";
 import { Channel } from "./channel.js";
 import type { Clerk, KVServer } from "./contract.js";

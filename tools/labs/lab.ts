@@ -1,4 +1,4 @@
-import type { Network } from "../../labrpc/index.js";
+import type { Network } from "../../labrpc/internal.js";
 import { forkRandom, type Clock, type Random, type Runtime } from "../../runtime/index.js";
 import { Journal, type Watched } from "./journal.js";
 import type { Promised } from "./promises.js";

@@ -1,4 +1,4 @@
-import { checkLinearizable, type HistoryEvent } from "../../sim/index.js";
+import { checkLinearizable, type HistoryEvent } from "../../sim/internal.js";
 import { LabError } from "./lab.js";
 
 /**

@@ -1,4 +1,4 @@
-import type { Network } from "../../labrpc/index.js";
+import type { Network } from "../../labrpc/internal.js";
 import type { ApplyMsg } from "../../consensus/index.js";
 import { CommitRecord, encodeSnapshot, type Value } from "./commit-record.js";
 import type { Raft } from "./contract.js";

@@ -1,7 +1,7 @@
 import { EntryType, makeEntry } from "../../consensus/index.js";
-import { RemoteError, type ObservedCall } from "../../labrpc/index.js";
+import { RemoteError, type ObservedCall } from "../../labrpc/internal.js";
 import { decode, encode, getOrMake } from "../../runtime/index.js";
-import { clientActor, describeData, RunRecorder, type HistoryFunction, type RunRecord } from "../../sim/index.js";
+import { clientActor, describeData, RunRecorder, type HistoryFunction, type RunRecord } from "../../sim/internal.js";
 import { pathOf, type Fact, type Journal } from "./journal.js";
 
 const LONGEST = 200;

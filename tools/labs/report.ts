@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 
-import { type ObservedCall } from "../../labrpc/index.js";
+import { type ObservedCall } from "../../labrpc/internal.js";
 import { decode } from "../../runtime/index.js";
-import { describeData } from "../../sim/index.js";
+import { describeData } from "../../sim/internal.js";
 import { hintsOf } from "./hints.js";
 import { nameOf, pathOf, type Fact, type Journal, type Sight } from "./journal.js";
 import { LabError } from "./lab.js";

@@ -1,5 +1,5 @@
 import { realRuntime, type Runtime } from "../../runtime/index.js";
-import { simulate, type Pace } from "../../sim/index.js";
+import { simulate, type Pace } from "../../sim/internal.js";
 import { type Figures, Lab, LabError, LIMIT_MS } from "./lab.js";
 import type { Subject } from "./subjects.js";
 import type { LabTest } from "./test.js";

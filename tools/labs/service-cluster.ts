@@ -1,5 +1,5 @@
-import { Network, Server } from "../../labrpc/index.js";
-import type { ClientEnd, Service } from "../../labrpc/index.js";
+import { Network, Server } from "../../labrpc/internal.js";
+import type { ClientEnd, Service } from "../../labrpc/internal.js";
 import { Persister } from "../../storage/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import type { Raft } from "./contract.js";

@@ -1,7 +1,7 @@
 import type { LogOptions, ReplicatedLog } from "../../consensus/index.js";
-import { makeClerk, startKVServer } from "../../kvraft/index.js";
-import { makePaxos } from "../../paxos/index.js";
-import { makeRaft } from "../../raft/index.js";
+import { makeClerk, startKVServer } from "../../kvraft/internal.js";
+import { makePaxos } from "../../paxos/internal.js";
+import { makeRaft } from "../../raft/internal.js";
 import type { Persister } from "../../storage/index.js";
 import type { Clerk, ClerkOptions, KVServer, KVServerOptions, Raft, RaftOptions } from "./contract.js";
 

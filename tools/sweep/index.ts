@@ -28,4 +28,4 @@ export { logChanges, storedLog } from "./invariants/logs.js";
 export type { ScenarioName } from "./plan/scenarios.js";
 export { runPlan, runSeed, type RunOptions } from "./run.js";
 export { testOfPlan } from "./plan/test-text.js";
-export { keepGuard } from "../../sim/index.js";
+export { keepGuard } from "../../sim/internal.js";

@@ -1,4 +1,4 @@
-import { STREAM_TIMEOUT_MS } from "../../kvraft/index.js";
+import { STREAM_TIMEOUT_MS } from "../../kvraft/internal.js";
 import { InvalidArgumentError } from "../../runtime/index.js";
 import {
   checkLinearizable,
@@ -7,7 +7,7 @@ import {
   SimulationTimeout,
   type Pace,
   type SimRuntime,
-} from "../../sim/index.js";
+} from "../../sim/internal.js";
 import type { Intervention, ClusterAction } from "./cluster/actions.js";
 import { Budget } from "./plan/budget.js";
 import { Coordination } from "./workload/coordination.js";
@@ -21,7 +21,7 @@ import type { Plan } from "./plan/plan.js";
 import { hasCoordination } from "./plan/scale.js";
 import { leftOver } from "./invariants/left-over.js";
 import { hashBytes } from "./hash.js";
-import type { HistoryEvent } from "../../sim/index.js";
+import type { HistoryEvent } from "../../sim/internal.js";
 import type { Outcome, Violation } from "./outcome.js";
 import type { MakeProgram, Program } from "./cluster/program.js";
 import { INVARIANTS } from "./invariant-list.js";

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { PaxosNode } from "../../../server/index.js";
 import { CallbackMachine, oldFormat, type Command } from "../../../server/mypaxos/callback.js";
 import { SnapshotBlob, encode } from "../../../runtime/index.js";
-import { NO_LIMITS, SnapshotChunks, Sessions, type Entry } from "../../../service/index.js";
+import { NO_LIMITS, SnapshotChunks, Sessions, type Entry } from "../../../service/internal.js";
 import { bytesOf, Journal, textOf } from "./virtual-group.js";
 
 const CONTEXT = { index: 2, term: 1, rules: 1, limits: NO_LIMITS };

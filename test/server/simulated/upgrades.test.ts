@@ -6,7 +6,14 @@ import { KvStore } from "../../../kvraft/index.js";
 import { RELEASE } from "../../../server/release.js";
 import { ENGINE_NAMES } from "../../../server/settings.js";
 import { UserStore } from "../../../server/users.js";
-import { Client, CLUSTER_VERSION, EntryKind, NO_LIMITS, Sessions, type StateMachine } from "../../../service/index.js";
+import {
+  Client,
+  CLUSTER_VERSION,
+  EntryKind,
+  NO_LIMITS,
+  Sessions,
+  type StateMachine,
+} from "../../../service/internal.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { readText } from "../../harness/documents.js";
 import { withNodes } from "../../harness/node-story.js";

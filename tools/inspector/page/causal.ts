@@ -1,4 +1,4 @@
-import { EventKind, MESSAGE_KINDS } from "../../../sim/index.js";
+import { EventKind, MESSAGE_KINDS } from "../../../sim/internal.js";
 import type { Message, Operation, Run } from "./run.js";
 import { actorName, entriesOf, fieldOf, isRound } from "./format.js";
 

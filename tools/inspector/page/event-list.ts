@@ -1,4 +1,4 @@
-import { EventKind } from "../../../sim/index.js";
+import { EventKind } from "../../../sim/internal.js";
 import { el } from "./dom.js";
 import type { Run } from "./run.js";
 import { eventText, seconds } from "./format.js";

@@ -1,5 +1,5 @@
 import { recordPlan } from "../recording.js";
-import type { RunRecord } from "../../../sim/index.js";
+import type { RunRecord } from "../../../sim/internal.js";
 import { testOfPlan, type Action, type Intervention, type Link, type Outcome, type Plan } from "../../sweep/index.js";
 import { load } from "./app.js";
 import type { Message, Run } from "./run.js";

@@ -1,4 +1,4 @@
-import { EventKind, MESSAGE_FIELDS, MESSAGE_KINDS, ROLES, type StepData } from "../../../sim/index.js";
+import { EventKind, MESSAGE_FIELDS, MESSAGE_KINDS, ROLES, type StepData } from "../../../sim/internal.js";
 import type { Message, Operation, Run } from "./run.js";
 
 export function actorName(actor: number): string {

@@ -1,4 +1,4 @@
-import { clientActor } from "../../../sim/index.js";
+import { clientActor } from "../../../sim/internal.js";
 import type { Run } from "./run.js";
 import type { Visible } from "./visible.js";
 

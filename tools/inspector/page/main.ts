@@ -1,4 +1,4 @@
-import type { RunRecord } from "../../../sim/index.js";
+import type { RunRecord } from "../../../sim/internal.js";
 import type { StageContent } from "../index.js";
 import { load } from "./app.js";
 import { byId } from "./dom.js";

@@ -1,4 +1,4 @@
-import { checkRecord, EventKind, type RunRecord, type StepData } from "../../../sim/index.js";
+import { checkRecord, EventKind, type RunRecord, type StepData } from "../../../sim/internal.js";
 import { firstPlace, lowerBound } from "./lower-bound.js";
 
 /** A message with what became of it. */

@@ -1,4 +1,4 @@
-import { EventKind, type StepData, type StoreChange } from "../../../sim/index.js";
+import { EventKind, type StepData, type StoreChange } from "../../../sim/internal.js";
 import type { Run } from "./run.js";
 
 export interface Stored {

@@ -1,4 +1,4 @@
-import { EventKind } from "../../../sim/index.js";
+import { EventKind } from "../../../sim/internal.js";
 import type { Surface } from "./draw.js";
 import { firstPlace } from "./lower-bound.js";
 import type { Operation } from "./run.js";

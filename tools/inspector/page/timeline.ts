@@ -1,4 +1,4 @@
-import { EventKind } from "../../../sim/index.js";
+import { EventKind } from "../../../sim/internal.js";
 import type { Surface } from "./draw.js";
 import { drawClients, drawServers } from "./timeline-lanes.js";
 import { drawMessages } from "./timeline-messages.js";

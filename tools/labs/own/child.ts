@@ -2,7 +2,7 @@ import { mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 
 import { writeInspector } from "../../inspector/index.js";
-import type { RunRecord } from "../../../sim/index.js";
+import type { RunRecord } from "../../../sim/internal.js";
 import type { Lab } from "../lab.js";
 import { recordOf } from "../recording.js";
 import { explain, messageOf } from "../report.js";

@@ -1,5 +1,5 @@
-import { makePaxos } from "../../../paxos/index.js";
-import { makeRaft } from "../../../raft/index.js";
+import { makePaxos } from "../../../paxos/internal.js";
+import { makeRaft } from "../../../raft/internal.js";
 import type {
   LogOptions,
   Message,

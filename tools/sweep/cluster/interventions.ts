@@ -1,5 +1,5 @@
 import type { Clock } from "../../../runtime/index.js";
-import type { Cluster, Diversion, Link as NetLink } from "../../../sim/index.js";
+import type { Cluster, Diversion, Link as NetLink } from "../../../sim/internal.js";
 import { isClusterAction, type Action, type ClusterAction, type ClusterIntervention } from "./actions.js";
 import type { Hub } from "./hub.js";
 import type { KvMachine } from "./machine.js";

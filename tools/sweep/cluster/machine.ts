@@ -1,9 +1,9 @@
 import { concatBytes } from "../../../runtime/index.js";
-import { startKVServer, type KVServer, type WriteOp } from "../../../kvraft/index.js";
-import { batchesIn, joinChunks, NO_LIMITS, type Results, type Replicated } from "../../../service/index.js";
+import { startKVServer, type KVServer, type WriteOp } from "../../../kvraft/internal.js";
+import { batchesIn, joinChunks, NO_LIMITS, type Results, type Replicated } from "../../../service/internal.js";
 import { resolveReplicaConfig, type ReplicaState } from "../../../consensus/index.js";
 import { openStorage, withWrite, type DurableStorage, type Storage } from "../../../storage/index.js";
-import { Machine, type KvEntry, type LinkNetwork, type Process, type SimRuntime } from "../../../sim/index.js";
+import { Machine, type KvEntry, type LinkNetwork, type Process, type SimRuntime } from "../../../sim/internal.js";
 import { engineOf, type Watch } from "./engine.js";
 import { hashBytes } from "../hash.js";
 import type { Hub } from "./hub.js";

@@ -1,4 +1,4 @@
-import type { Link as NetLink, LinkConditions } from "../../../sim/index.js";
+import type { Link as NetLink, LinkConditions } from "../../../sim/internal.js";
 import { HookWatch } from "./hooks.js";
 import type { KvMachine } from "./machine.js";
 import type { Fault } from "../plan/faults.js";

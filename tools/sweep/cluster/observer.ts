@@ -1,9 +1,9 @@
-import type { PaxosEffect, PaxosInput, PaxosState } from "../../../paxos/index.js";
-import type { RaftEffect, RaftInput, RaftState, StorageWrite, StoredState } from "../../../raft/index.js";
+import type { PaxosEffect, PaxosInput, PaxosState } from "../../../paxos/internal.js";
+import type { RaftEffect, RaftInput, RaftState, StorageWrite, StoredState } from "../../../raft/internal.js";
 import type { ReplicaStatus } from "../../../consensus/index.js";
-import type { KVServerStatus } from "../../../kvraft/index.js";
-import type { Results } from "../../../service/index.js";
-import type { HistoryEvent, KvEntry, NetMessage, NetLoss } from "../../../sim/index.js";
+import type { KVServerStatus } from "../../../kvraft/internal.js";
+import type { Results } from "../../../service/internal.js";
+import type { HistoryEvent, KvEntry, NetMessage, NetLoss } from "../../../sim/internal.js";
 import type { ClusterIntervention } from "./actions.js";
 import type { Fault } from "../plan/faults.js";
 import type { Violation } from "../outcome.js";

@@ -1,8 +1,8 @@
-import type { Clerk, KVServer } from "../../../kvraft/index.js";
+import type { Clerk, KVServer } from "../../../kvraft/internal.js";
 import type { Runtime } from "../../../runtime/index.js";
-import type { MakeLog, Replicated } from "../../../service/index.js";
+import type { MakeLog, Replicated } from "../../../service/internal.js";
 import type { DurableStorage, Storage } from "../../../storage/index.js";
-import type { Host, Process } from "../../../sim/index.js";
+import type { Host, Process } from "../../../sim/internal.js";
 import type { Plan } from "../plan/plan.js";
 
 /** What the machines of a run do, where they do more than run the store's server. It comes from outside: see tools/sweep/nodes. */

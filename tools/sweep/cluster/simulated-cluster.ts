@@ -1,5 +1,5 @@
 import type { Clock } from "../../../runtime/index.js";
-import { Cluster, LinkNetwork, type LinkConditions, type NetMessage, type SimRuntime } from "../../../sim/index.js";
+import { Cluster, LinkNetwork, type LinkConditions, type NetMessage, type SimRuntime } from "../../../sim/internal.js";
 import { Hub } from "./hub.js";
 import { KvMachine } from "./machine.js";
 import type { CoreState, ServerView, ClusterObserver, ClusterState } from "./observer.js";

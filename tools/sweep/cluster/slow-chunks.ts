@@ -1,6 +1,6 @@
 import { SnapshotBlob, concatBytes, type Clock, type Runtime } from "../../../runtime/index.js";
-import { joinChunks, SnapshotChunks, type Replicated } from "../../../service/index.js";
-import type { Computer } from "../../../sim/index.js";
+import { joinChunks, SnapshotChunks, type Replicated } from "../../../service/internal.js";
+import type { Computer } from "../../../sim/internal.js";
 import { hashBytes } from "../hash.js";
 
 type Worker = Pick<Computer, "code"> | null;

@@ -1,4 +1,4 @@
-import type { Entry } from "../../../kvraft/index.js";
+import type { Entry } from "../../../kvraft/internal.js";
 import type { ModelStore } from "../invariants/model-store.js";
 
 interface Transfer {

@@ -1,5 +1,5 @@
-import { minClusterVersion, type WriteOp } from "../../../kvraft/index.js";
-import { batchesIn, CLUSTER_VERSION, EntryKind } from "../../../service/index.js";
+import { minClusterVersion, type WriteOp } from "../../../kvraft/internal.js";
+import { batchesIn, CLUSTER_VERSION, EntryKind } from "../../../service/internal.js";
 import type { ClusterEventOf, ClusterObserver } from "./observer.js";
 import type { SimulatedCluster } from "./simulated-cluster.js";
 

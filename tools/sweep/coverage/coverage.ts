@@ -1,4 +1,4 @@
-import { EntryKind, type Results, type Batch } from "../../../service/index.js";
+import { EntryKind, type Results, type Batch } from "../../../service/internal.js";
 import type { Mark, PaxosMark } from "../marks.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
 import type { Plan } from "../plan/plan.js";

@@ -5,7 +5,7 @@ import {
   type PaxosRequest,
   type PaxosState,
   type Vote,
-} from "../../../paxos/index.js";
+} from "../../../paxos/internal.js";
 import { EntryType, type StorageWrite } from "../../../consensus/index.js";
 import { Coverage } from "./coverage.js";
 import { bits } from "../hash.js";

@@ -1,5 +1,5 @@
 import { entryOf, type Entry } from "../../../consensus/index.js";
-import type { RaftEffect, RaftRequest, RaftState } from "../../../raft/index.js";
+import type { RaftEffect, RaftRequest, RaftState } from "../../../raft/internal.js";
 import { Coverage } from "./coverage.js";
 import type { ClusterEventOf } from "../cluster/observer.js";
 import type { Plan } from "../plan/plan.js";

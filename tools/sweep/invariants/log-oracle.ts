@@ -1,5 +1,5 @@
 import { concatBytes } from "../../../runtime/index.js";
-import type { Results } from "../../../service/index.js";
+import type { Results } from "../../../service/internal.js";
 import { EntryType, snapshotOf, type Snapshot } from "../../../consensus/index.js";
 import type { StoredState } from "../../../storage/index.js";
 import { DurableState } from "./durable.js";

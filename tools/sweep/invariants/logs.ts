@@ -1,8 +1,8 @@
 import { entryOf, EntryType, snapshotOf, makeEntry, type Entry } from "../../../consensus/index.js";
-import type { PaxosEffect } from "../../../paxos/index.js";
-import type { RaftEffect } from "../../../raft/index.js";
+import type { PaxosEffect } from "../../../paxos/internal.js";
+import type { RaftEffect } from "../../../raft/internal.js";
 import type { Row, StoredState } from "../../../storage/index.js";
-import type { LogChange, StoredLog } from "../../../sim/index.js";
+import type { LogChange, StoredLog } from "../../../sim/internal.js";
 
 // Stored states as logs, for recorders and tests that show logs. An acceptor may have no vote in an instance: a no-op of nobody.
 

@@ -1,7 +1,7 @@
-import type { ApplyContext, StateMachine } from "../../../service/index.js";
-import { OpKind, Refused } from "../../../kvraft/index.js";
-import type { Condition, Entry, Refusal, KeyValue, SimpleOp, TransactionOp } from "../../../kvraft/index.js";
-import type { LeaderOp, Value, WriteOp, WriteResult } from "../../../kvraft/index.js";
+import type { ApplyContext, StateMachine } from "../../../service/internal.js";
+import { OpKind, Refused } from "../../../kvraft/internal.js";
+import type { Condition, Entry, Refusal, KeyValue, SimpleOp, TransactionOp } from "../../../kvraft/internal.js";
+import type { LeaderOp, Value, WriteOp, WriteResult } from "../../../kvraft/internal.js";
 
 /** A key at one revision. Nobody changes one. */
 interface Known extends Entry {

@@ -1,5 +1,5 @@
 import { entryOf, EntryType, type Entry } from "../../../consensus/index.js";
-import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/index.js";
+import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/internal.js";
 import { equalBytes } from "../hash.js";
 import { LogOracle, type CommittedEntry } from "./log-oracle.js";
 import type { ClusterEventOf } from "../cluster/observer.js";

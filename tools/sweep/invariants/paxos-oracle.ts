@@ -1,6 +1,6 @@
 import type { Entry } from "../../../consensus/index.js";
-import { proposerOf, votesIn, type InstanceVote, type PaxosEffect, type PaxosReply } from "../../../paxos/index.js";
-import type { PaxosRequest, PaxosState, Vote } from "../../../paxos/index.js";
+import { proposerOf, votesIn, type InstanceVote, type PaxosEffect, type PaxosReply } from "../../../paxos/internal.js";
+import type { PaxosRequest, PaxosState, Vote } from "../../../paxos/internal.js";
 import { bits, equalBytes } from "../hash.js";
 import { LogOracle } from "./log-oracle.js";
 import type { ClusterEventOf } from "../cluster/observer.js";

@@ -1,5 +1,5 @@
-import { EntryKind, Sessions, type Result, type Results } from "../../../service/index.js";
-import { OpKind, type LeaderOp, type WriteOp, type WriteResult } from "../../../kvraft/index.js";
+import { EntryKind, Sessions, type Result, type Results } from "../../../service/internal.js";
+import { OpKind, type LeaderOp, type WriteOp, type WriteResult } from "../../../kvraft/internal.js";
 import { equalBytes } from "../hash.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
 import type { Plan } from "../plan/plan.js";

@@ -1,5 +1,5 @@
-import type { NodeAddress } from "../../../server/index.js";
-import { serverName } from "../../../sim/index.js";
+import type { NodeAddress } from "../../../server/internal.js";
+import { serverName } from "../../../sim/internal.js";
 
 const PORT = 7000;
 

@@ -1,6 +1,6 @@
 import { forkRandom, type Runtime } from "../../../runtime/index.js";
-import { connect, type ClientOptions, type KvClient, type KvNode, type NodeAddress } from "../../../server/index.js";
-import { Cluster, LinkNetwork, socketsOf, type ClusterOptions } from "../../../sim/index.js";
+import { connect, type ClientOptions, type KvClient, type KvNode, type NodeAddress } from "../../../server/internal.js";
+import { Cluster, LinkNetwork, socketsOf, type ClusterOptions } from "../../../sim/internal.js";
 import { addressesOf, SECRET } from "./addresses.js";
 import { NodeMachine, type NodeFailure, type NodeSettings } from "./machine.js";
 

@@ -1,5 +1,5 @@
-import { startNode, type KvNode, type NodeAddress, type NodeOptions } from "../../../server/index.js";
-import { Machine, type Process } from "../../../sim/index.js";
+import { startNode, type KvNode, type NodeAddress, type NodeOptions } from "../../../server/internal.js";
+import { Machine, type Process } from "../../../sim/internal.js";
 import { SECRET } from "./addresses.js";
 
 /** What a node is told beside what its machine gives it. */

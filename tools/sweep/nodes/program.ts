@@ -1,5 +1,5 @@
-import { connect, startNode, type KvNode, type NodeOptions } from "../../../server/index.js";
-import { socketsOf } from "../../../sim/index.js";
+import { connect, startNode, type KvNode, type NodeOptions } from "../../../server/internal.js";
+import { socketsOf } from "../../../sim/internal.js";
 import type { Plan, Program } from "../index.js";
 import { addressesOf, SECRET } from "./addresses.js";
 

@@ -1,5 +1,5 @@
 import { allOf, forkRandom, listOf, oneOf, integer, boolean, type Random } from "../../../runtime/index.js";
-import type { HistoryFunction } from "../../../sim/index.js";
+import type { HistoryFunction } from "../../../sim/internal.js";
 import { chance, pick } from "./random.js";
 import { ms, text, type Of } from "./shape.js";
 

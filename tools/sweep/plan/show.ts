@@ -1,6 +1,6 @@
 import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
 import { defaultReplicaConfig } from "../../../consensus/index.js";
-import { quietConditions } from "../../../sim/index.js";
+import { quietConditions } from "../../../sim/internal.js";
 import { generateFault, PASSING_FAULTS, FAULTS, type Fault, type FaultKind, type FaultContext } from "./faults.js";
 import { generateClient, MIXES } from "./load.js";
 import type { EngineName, Plan } from "./plan.js";

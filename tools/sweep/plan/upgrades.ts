@@ -1,5 +1,5 @@
 import { forkRandom, type Random } from "../../../runtime/index.js";
-import { CLUSTER_VERSION } from "../../../service/index.js";
+import { CLUSTER_VERSION } from "../../../service/internal.js";
 import { chance } from "./random.js";
 import type { Plan } from "./plan.js";
 

@@ -1,6 +1,6 @@
 import { forkRandom, type Clock, type Random, type Runtime } from "../../../runtime/index.js";
-import { makeClerk, type Clerk } from "../../../kvraft/index.js";
-import { MachineClock, type Host } from "../../../sim/index.js";
+import { makeClerk, type Clerk } from "../../../kvraft/internal.js";
+import { MachineClock, type Host } from "../../../sim/internal.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 
 /** Where a client's program runs: it dies and comes back, sleeps, is cut off, and has a clock of its own speed. */

@@ -1,5 +1,5 @@
 import type { Clock } from "../../../runtime/index.js";
-import type { Entry } from "../../../kvraft/index.js";
+import type { Entry } from "../../../kvraft/internal.js";
 import type { Mark } from "../marks.js";
 import type { Resource } from "./resource.js";
 import type { Invariant } from "../invariant-list.js";

@@ -1,5 +1,5 @@
 import type { Clock } from "../../../runtime/index.js";
-import { ITEM_BYTES, type Entry } from "../../../kvraft/index.js";
+import { ITEM_BYTES, type Entry } from "../../../kvraft/internal.js";
 import { ClientProcess } from "./client-process.js";
 import { ExpiryLoad } from "./expiry-load.js";
 import { JobLoad } from "./job-load.js";

@@ -3,8 +3,8 @@
 // Under faults nothing bounds how late a key may expire. So the restarts that must not prolong a TTL take place after healing,
 // when the time for which each leader serves is known.
 
-import { OpKind, type LeaderOp, type WriteOp } from "../../../kvraft/index.js";
-import { EntryKind } from "../../../service/index.js";
+import { OpKind, type LeaderOp, type WriteOp } from "../../../kvraft/internal.js";
+import { EntryKind } from "../../../service/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { KvMachine } from "../cluster/machine.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";

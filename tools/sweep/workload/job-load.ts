@@ -2,7 +2,7 @@
 //
 // Every run is compared with the true time. A job is at-least-once, so a runner that takes over may repeat the latest period.
 
-import type { Job, JobRun } from "../../../kvraft/index.js";
+import type { Job, JobRun } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { WorkloadContext } from "./context.js";
 import type { JobPlan } from "../plan/scale.js";

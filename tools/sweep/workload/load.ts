@@ -1,9 +1,9 @@
 import { AbortError, forkRandom, hashString, TimeoutError, type Clock, type Random } from "../../../runtime/index.js";
-import { EntryKind } from "../../../service/index.js";
-import { Clerks, SessionExpiredError, StoreFullError, ValueTooLargeError } from "../../../kvraft/index.js";
-import type { Clerk, Transaction } from "../../../kvraft/index.js";
-import { HistoryRecorder, MachineClock, type Host } from "../../../sim/index.js";
-import type { HistoryEvent, HistoryStep, HistoryToken, HistoryValue } from "../../../sim/index.js";
+import { EntryKind } from "../../../service/internal.js";
+import { Clerks, SessionExpiredError, StoreFullError, ValueTooLargeError } from "../../../kvraft/internal.js";
+import type { Clerk, Transaction } from "../../../kvraft/internal.js";
+import { HistoryRecorder, MachineClock, type Host } from "../../../sim/internal.js";
+import type { HistoryEvent, HistoryStep, HistoryToken, HistoryValue } from "../../../sim/internal.js";
 import { HISTORY_NAMES, type ClientPlan, type Operation } from "../plan/load.js";
 import { hasCoordination } from "../plan/scale.js";
 import { ACCOUNTS, PASSING } from "../plan/workers.js";

@@ -1,5 +1,5 @@
 import { AbortError, TimeoutError, type CallOptions } from "../../../runtime/index.js";
-import type { Lock } from "../../../kvraft/index.js";
+import type { Lock } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { WorkloadContext } from "./context.js";
 import type { QueuePlan, WaiterPlan } from "../plan/scale.js";

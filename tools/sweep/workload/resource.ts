@@ -1,4 +1,4 @@
-import type { Lock } from "../../../kvraft/index.js";
+import type { Lock } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { ReferenceModel } from "../invariants/reference-model.js";
 import type { Invariant } from "../invariant-list.js";

@@ -1,4 +1,4 @@
-import { CompactedError, type Entry, type TxnOp } from "../../../kvraft/index.js";
+import { CompactedError, type Entry, type TxnOp } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { WorkloadContext } from "./context.js";
 import { WATCHED, type LateWatchPlan, type WatchLoadPlan, type WritesPlan } from "../plan/scale.js";

@@ -1,5 +1,5 @@
 import { AbortError, type Clock } from "../../../runtime/index.js";
-import { CompactedError, type Changes, type Entry } from "../../../kvraft/index.js";
+import { CompactedError, type Changes, type Entry } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { WorkloadContext } from "./context.js";
 import type { WatcherPlan } from "../plan/workers.js";

@@ -1,5 +1,5 @@
 import { AbortError, TimeoutError } from "../../../runtime/index.js";
-import { CompactedError, LeaseEndedError, type Entry, type Lock, type Transaction } from "../../../kvraft/index.js";
+import { CompactedError, LeaseEndedError, type Entry, type Lock, type Transaction } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { WorkloadContext } from "./context.js";
 import { ACCOUNTS, type Task, type WorkerPlan } from "../plan/workers.js";

@@ -1,4 +1,4 @@
-import { MESSAGE_KINDS } from "../../../../sim/index.js";
+import { MESSAGE_KINDS } from "../../../../sim/internal.js";
 import type { Message, Run } from "../run.js";
 import { classOf, entriesOf, fieldOf, type MessageClass } from "../format.js";
 

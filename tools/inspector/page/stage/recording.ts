@@ -1,4 +1,4 @@
-import { checkLinearizable, type HistoryEvent } from "../../../../sim/index.js";
+import { checkLinearizable, type HistoryEvent } from "../../../../sim/internal.js";
 import type { Outcome, Plan } from "../../../sweep/index.js";
 import { recordPlan } from "../../recording.js";
 import { load } from "../app.js";

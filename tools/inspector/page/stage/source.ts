@@ -1,5 +1,5 @@
 import { forkRandom, SeededRandom } from "../../../../runtime/index.js";
-import { quietConditions } from "../../../../sim/index.js";
+import { quietConditions } from "../../../../sim/internal.js";
 import { checkPlan, type EngineName, type Intervention, type Operation, type Plan } from "../../../sweep/index.js";
 import { planOfLesson, type Lesson } from "../../lesson.js";
 

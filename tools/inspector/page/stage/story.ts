@@ -1,4 +1,4 @@
-import { EventKind, type StepData } from "../../../../sim/index.js";
+import { EventKind, type StepData } from "../../../../sim/internal.js";
 import { isClusterAction, type Plan, type ClusterAction } from "../../../sweep/index.js";
 import type { Run } from "../run.js";
 import { termText } from "./terms.js";
