@@ -21,7 +21,7 @@ const NODES = 3;
 const WARM_UP_CLIENTS = 64;
 const WARM_UP_SECONDS = 1.5;
 
-const HELP = `npm run bench:cluster -- [options]
+const HELP = `npm run bench -- cluster [options]
 
   --parts load,failover,restart   which parts
   --clients 1,64,256,1000         of the load

@@ -20,7 +20,7 @@ const NODES = 3;
 /** Leaders let others hear from them this often, unless it is set otherwise. */
 const HEARTBEAT_MS = 50;
 
-const HELP = `npm run bench:coordination -- [options]
+const HELP = `npm run bench -- coordination [options]
 
   --parts etcd,hand-over,watches   which parts; the first needs Debian's ${PACKAGES}
   --clients 64                     of locks and transactions

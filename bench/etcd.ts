@@ -22,7 +22,7 @@ const EXPIRIES = [
   { keys: 100_000, keysPerLease: 1000 },
 ];
 
-const HELP = `npm run bench:etcd -- [options]
+const HELP = `npm run bench -- etcd [options]
 
   --rival etcd           needs Debian's ${PACKAGES};
                          or the folder "build" of another version, made there with: node scripts/build.mjs build bench

@@ -18,7 +18,7 @@ const IDS = [1, 2, 3];
 /** All items must have arrived within this time. */
 const END_MS = 600_000;
 
-const HELP = `npm run bench:groups -- [options]
+const HELP = `npm run bench -- groups [options]
 
   --engine ${ENGINE_NAMES.join()}   which engines, one after the other
   --items 100000   integers, before the "end"

@@ -119,7 +119,7 @@ export class Nodes {
   }
 
   connect(): KvClient {
-    return connect({ nodes: this.addresses, limits: { patienceMs: RPC_TIMEOUT_MS } });
+    return connect({ nodes: this.addresses, limits: { rpcTimeoutMs: RPC_TIMEOUT_MS } });
   }
 
   /** Milliseconds of CPU time of each node so far, by id; null where the system does not say. */

@@ -23,7 +23,7 @@ const MIN_SIZE = 10;
 const MAX_RATIO = 1.5;
 const MAX_PAUSE_MS = 50;
 
-const HELP = `npm run bench:scale -- [options]
+const HELP = `npm run bench -- scale [options]
 
   --parts ${Object.keys(SCALE_LOADS).join()}   which loads; ttl includes mass expiry
   --engine raft       or paxos

@@ -22,7 +22,7 @@ const PROBE = new URL("./probe.js", import.meta.url).href;
 const NODES = 3;
 const CATCH_UP_LIMIT_SECONDS = 90;
 
-const HELP = `npm run bench:weight -- [options]
+const HELP = `npm run bench -- stress [options]
 
   --parts snapshots,catch-up,slow-link,memory,fairness   which parts
   --seconds 20                                           measured for each load

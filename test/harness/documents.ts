@@ -99,10 +99,15 @@ export function filesNamedIn(text: string): string[] {
 
 /** Returns the anchors of a page's headings, as GitHub derives them. */
 export function anchorsOf(text: string): string[] {
-  return [...text.matchAll(/^#+ (.*)$/gm)].map(([, heading]) =>
-    (heading as string)
+  const counts = new Map<string, number>();
+  return [...text.matchAll(/^#+ (.*)$/gm)].map(([, heading]) => {
+    const anchor = (heading as string)
       .toLowerCase()
       .replace(/[^\p{L}\p{N} _-]/gu, "")
-      .replaceAll(" ", "-"),
-  );
+      .replaceAll(" ", "-");
+    // GitHub numbers repeated headings.
+    const count = counts.get(anchor) ?? 0;
+    counts.set(anchor, count + 1);
+    return count === 0 ? anchor : `${anchor}-${count}`;
+  });
 }

@@ -38,6 +38,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   "tools/sweep/runner": ["tools/sweep", "tools/sweep/nodes"],
   server: ["runtime", "labrpc", "transport", "consensus", "raft", "paxos", "service", "kvraft", "storage"],
   /** The live page that a node serves; it looks like the inspector's. */
+  scripts: [],
   "tools/dashboard": ["server", "tools/inspector"],
   /** Whole nodes in virtual time: the one module that sees both the simulation and the server. */
   "tools/sweep/nodes": ["runtime", "kvraft", "sim", "tools/sweep", "server"],
@@ -196,7 +197,7 @@ export function entriesOf(manifest: Manifest, paths: readonly string[]): string[
   const shipped = (path: string): boolean => (manifest.files ?? []).some((folder) => path.startsWith(`${folder}/`));
   for (const path of paths) if (shipped(path)) entries.add(path);
   for (const path of paths)
-    if (/\.test\.ts$|^[^/]+\.config\.ts$|\/(page|dashboard)\/main\.ts$/.test(path)) entries.add(path);
+    if (/\.(test|browser|config)\.ts$|\/(page|dashboard)\/main\.ts$/.test(path)) entries.add(path);
   return [...entries];
 }
 
@@ -206,7 +207,7 @@ export function specifierProblems(tree: Tree, manifest: Manifest): string[] {
   const runtimePackages = Object.keys(manifest.dependencies ?? {});
   const allPackages = [...runtimePackages, ...Object.keys(manifest.devDependencies ?? {})];
   for (const file of tree.values()) {
-    const forDevelopment = /^(test|bench)\/|^[^/]+\.config\.ts$/.test(file.path);
+    const forDevelopment = /^(test|bench|scripts)\/|^[^/]+\.config\.ts$/.test(file.path);
     const packages = forDevelopment ? allPackages : runtimePackages;
     for (const { specifier, target, line, isUrl } of file.imports) {
       const where = `${file.path}:${line}`;
