@@ -302,6 +302,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       runtime: this.#runtime,
       engine: engines[engine],
       config: {
+        restMs: Math.min(this.#config.followerRest, heartbeatInterval),
         heartbeatMs: heartbeatInterval,
         electionTimeoutMinMs: electionTimeout,
         electionTimeoutMaxMs: 2 * electionTimeout,

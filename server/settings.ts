@@ -215,7 +215,7 @@ export const nodeSettings = {
    * applies to reads, and with Raft also to writes. If another node stalls, calls wait up to this long. Capped at
    * `heartbeatInterval`; 0 turns it off.
    */
-  followerRest: setting(milliseconds(0), 20, "<ms>", "deprecated and ignored"),
+  followerRest: setting(milliseconds(0), 20, "<ms>", "batch messages to followers that the majority does not need"),
   /** The node keeps its data in `<dataDir>/node-<myid>/<group>`. It must be on a local file system. */
   dataDir: setting(
     nonEmpty,

@@ -23,7 +23,7 @@ const replicaSettings = {
   noopOnElection: setting(boolean, false),
   /** Lease reads (dissertation §6.4.1) save the round trip of ReadIndex, but are correct only if clock drift is bounded. */
   leaseReads: setting(boolean, false),
-  /** @deprecated Accepted and ignored: the leader replicates to all followers immediately. */
+  /** How long the leader batches messages to a follower that the quorum does not need. 0 disables deferred replication. */
   restMs: setting(integer(0), 0),
   /** Maximum appends or snapshot chunks in flight to one follower. Further entries wait and are sent as a batch. */
   maxInflightMessages: setting(integer(1), 64),

@@ -11,11 +11,6 @@ export abstract class DeprecatedStateNames<P> {
   abstract acceptReply(from: number, term: number, seq: number): P | undefined;
   abstract detectDataLoss(progress: P, seq: number): boolean;
 
-  /** @deprecated Always Infinity: the leader does not defer replication. */
-  get wakeAt(): number {
-    return Infinity;
-  }
-
   /** @deprecated Use `voteRetryAt`. */
   get askAgainAt(): number {
     return this.voteRetryAt;

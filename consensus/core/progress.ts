@@ -1,5 +1,7 @@
 import { Window } from "./window.js";
 
+export type Duty = "reads" | "everything";
+
 /**
  * The leader's view of one follower, like etcd's Progress: its match index, its liveness and the requests in flight to it.
  * Each engine adds its own state transitions.
@@ -26,22 +28,16 @@ export abstract class Progress extends Window {
   failures = 0;
   /** True if the network has reported one of the requests in flight as lost. */
   hasLost = false;
+  /** What the leader is withholding because the quorum does not need this follower. See deferred-replication.ts. */
+  restsFrom: Duty | null = null;
+  /** The shortest time that the follower has taken to acknowledge entries. */
+  quickestMs = Infinity;
 
   constructor(id: number, nextIndex: number, now: number) {
     super();
     this.id = id;
     this.nextIndex = nextIndex;
     this.lastReplyAt = now;
-  }
-
-  /** @deprecated Always null: the leader does not defer replication. */
-  get restsFrom(): "reads" | "everything" | null {
-    return null;
-  }
-
-  /** @deprecated Always Infinity: the leader does not measure round trips. */
-  get quickestMs(): number {
-    return Infinity;
   }
 
   /** @deprecated Use `lastReplyAt`. */

@@ -1,5 +1,6 @@
 import { assert, InvalidArgumentError, type SnapshotBlob } from "../../runtime/index.js";
 import type { Progress } from "./progress.js";
+import { isSpare, rest } from "./deferred-replication.js";
 import type { ServerState } from "./server-state.js";
 import {
   EntryType,
@@ -126,7 +127,7 @@ export class ServerCore<
 
   deadline(): number {
     const { state } = this;
-    if (state.isLeader()) return Math.min(state.heartbeatAt, state.transferDeadline);
+    if (state.isLeader()) return Math.min(state.heartbeatAt, state.wakeAt, state.transferDeadline);
     return Math.min(state.electionDeadline, state.voteRetryAt);
   }
 
@@ -140,7 +141,7 @@ export class ServerCore<
         this.#protocol.requests[event.message.type as Q["type"]](state, event.request, event.message);
         break;
       case "reply":
-        this.#protocol.replies[event.message.type as A["type"]](state, event.from, event.message);
+        this.#handleReply(event.from, event.message);
         break;
       case "unanswered":
         this.#handleUnanswered(event.to, event.seq);
@@ -172,6 +173,7 @@ export class ServerCore<
     const { state } = this;
     if (state.isLeader()) {
       if (state.now >= state.transferDeadline) state.endTransfer(false);
+      if (state.now >= state.wakeAt) this.#wakeFollowers();
       if (state.now < state.heartbeatAt) return;
       if (state.config.checkQuorum && !this.#hasQuorumContact()) return state.becomeFollower(state.term, null);
       this.#heartbeat();
@@ -231,12 +233,48 @@ export class ServerCore<
     if (!state.needsFlush) return;
     state.needsFlush = false;
     const isRound = this.#openReadRound();
-    for (const follower of state.followers) {
-      const wasSent = this.#protocol.replicate(state, follower);
-      // A read round needs a reply even from a follower that has no entries to receive.
-      if (isRound && !wasSent) this.#protocol.sendHeartbeat(state, follower);
-    }
+    for (const follower of state.followers) this.#update(follower, isRound && follower.restsFrom === null);
     if (isRound) this.#confirmReads();
+  }
+
+  /** Sends a follower the entries it lacks, or at least a heartbeat during a read round. Returns whether anything was sent. */
+  #update(follower: P, isRound: boolean): boolean {
+    const wasSent = this.#protocol.replicate(this.state, follower);
+    if (isRound && !wasSent) this.#protocol.sendHeartbeat(this.state, follower);
+    return wasSent || isRound;
+  }
+
+  #handleReply(from: number, message: A): void {
+    const { state } = this;
+    const handle = this.#protocol.replies[message.type as A["type"]];
+    const follower = state.config.restMs > 0 ? state.progressOf(from) : undefined;
+    if (follower === undefined) return handle(state, from, message);
+    const { matchIndex: stored, readContext: confirmed, oldestSentAt } = follower;
+    handle(state, from, message);
+    const hasStored = follower.matchIndex > stored;
+    if (hasStored && oldestSentAt < Infinity)
+      follower.quickestMs = Math.min(follower.quickestMs, state.now - oldestSentAt);
+    if (!hasStored && follower.readContext === confirmed) return;
+    // A read round says nothing about disks: the follower that confirmed it first may be the slowest to store entries.
+    if (isSpare(state, follower)) rest(state, follower, hasStored ? "everything" : (follower.restsFrom ?? "reads"));
+    else if (follower.restsFrom !== null) this.#wake(follower);
+  }
+
+  #wakeFollowers(): void {
+    const { state } = this;
+    state.wakeAt = Infinity;
+    for (const follower of state.followers) {
+      const duty = follower.restsFrom;
+      // The follower's reply will show whether the quorum needs it. If nothing was sent, the next entry goes out
+      // immediately.
+      if (duty !== null && this.#wake(follower)) rest(state, follower, duty);
+    }
+  }
+
+  #wake(follower: P): boolean {
+    const { reads } = this.state;
+    follower.restsFrom = null;
+    return this.#update(follower, reads.isRoundOpen && follower.readContext < reads.context);
   }
 
   /** Sends every follower a message, and retransmits requests that are lost or overdue. */
@@ -277,6 +315,8 @@ export class ServerCore<
       throw new InvalidArgumentError(`snapshot at ${index} is ahead of the commit index ${state.commitIndex}`);
     }
     if (index <= state.snapshotIndex) return false;
+    // Deferred entries must be sent before they are compacted, or the follower would need a snapshot.
+    this.#wakeFollowers();
     const { term } = state.log.entryAt(index);
     state.persistSnapshot({ index, term, data, members: state.membersAt(index) }, false, false);
     this.#protocol.compactLog(state, state.droppable());
@@ -346,6 +386,7 @@ export class ServerCore<
     state.endTransfer(false);
     state.transferTarget = to;
     state.transferDeadline = now + state.config.electionTimeoutMaxMs;
+    this.#wakeFollowers();
     this.#continueTransfer();
     return true;
   }

@@ -77,6 +77,8 @@ export abstract class ServerState<
   /** The progress of every other member. It is empty unless this server is the leader. */
   followers: readonly P[] = [];
   heartbeatAt = Infinity;
+  /** The time at which deferred followers get their next batch. */
+  wakeAt = Infinity;
   /** Requests with a `seq` up to this one were sent before this server became leader. */
   seqBeforeLeading = 0;
   readonly reads = new ReadRounds();
@@ -278,7 +280,7 @@ export abstract class ServerState<
   #endLeadership(isNewTerm: boolean): void {
     this.resetElectionTimer();
     this.followers = [];
-    this.heartbeatAt = Infinity;
+    this.heartbeatAt = this.wakeAt = Infinity;
     this.needsFlush = false;
     const lost = this.reads.reset();
     if (lost.length > 0) this.effects.push({ type: "readLost", reads: lost });

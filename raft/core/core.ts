@@ -1,4 +1,5 @@
 import { ServerCore, type CoreOptions, type Protocol } from "../../consensus/core/index.js";
+import { campaignSoonIfAhead } from "./deferred-replication.js";
 import {
   countVotes,
   handleElectionTimeout,
@@ -24,7 +25,10 @@ import type { Reply, Request } from "./messages.js";
 
 const RAFT: Protocol<Request, Reply, FollowerProgress, RaftState> = {
   requests: {
-    requestVote: handleRequestVote,
+    requestVote(state, request, message) {
+      campaignSoonIfAhead(state, message);
+      handleRequestVote(state, request, message);
+    },
     appendEntries: handleAppendEntries,
     installSnapshot: handleInstallSnapshot,
     timeoutNow: handleTimeoutNow,

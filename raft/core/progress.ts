@@ -11,6 +11,10 @@ export class FollowerProgress extends Progress {
   /** The snapshot being sent, in state "snapshot". */
   snapshot: Snapshot | null = null;
 
+  override canSend(maxMessages: number, maxBytes: number): boolean {
+    return this.restsFrom !== "everything" && super.canSend(maxMessages, maxBytes);
+  }
+
   override sent(request: InflightRequest): void {
     super.sent(request);
     if (this.state === "replicate") this.nextIndex = Math.max(this.nextIndex, request.lastIndex + 1);

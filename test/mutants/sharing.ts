@@ -1,13 +1,16 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-// Mistakes in the ways in which a leader saves work: requests that share an entry or a barrier.
+// Mistakes in the ways in which a leader saves work: followers that rest, and requests that share an entry or a barrier.
 
+const CORE = "consensus/core/server-core.ts";
+const REST = "consensus/core/deferred-replication.ts";
 const LANE = "service/client/batcher.ts";
 const BUNDLER = "service/server/proposal-batcher.ts";
 
 const caughtBy =
   (script: string) =>
   (name: string, bug: string, ...edits: readonly Edit[]): Mutant => ({ name, bug, edits, scripts: [script] });
+const ofRests = caughtBy("test/raft/deferred-replication.test.ts");
 const ofPatience = caughtBy("test/kvraft/clerk-timeouts.test.ts");
 const ofClerks = caughtBy("test/kvraft/clerks.test.ts");
 const ofTurns = caughtBy("test/kvraft/batching.test.ts");
@@ -98,6 +101,51 @@ export const sharingMutants: readonly Mutant[] = [
     "a former leader lets every copy of a registration wait",
     ["service/server/server.ts", "this.#refuseUnlessLeader() ?? this.#register(token)", "this.#register(token)"],
   ),
+  ofRests("rest-has-no-timer", "a follower rests until the next heartbeat", [
+    CORE,
+    "state.heartbeatAt, state.wakeAt,",
+    "state.heartbeatAt,",
+  ]),
+  ofRests("needed-follower-rests-on", "a follower keeps resting although every write waits for it", [
+    CORE,
+    "    else if (follower.restsFrom !== null) this.#wake(follower);\n",
+    "",
+  ]),
+  ofRests("rest-ignores-the-leaders-disk", "a follower rests although the leader's disk has stalled", [
+    REST,
+    "without(leader.durableIndex,",
+    "without(leader.log.lastIndex,",
+  ]),
+  ofRests("rest-ignores-reads", "the only follower that confirms reads rests", [
+    REST,
+    ">= follower.readContext",
+    ">= 0",
+  ]),
+  ofRests("read-rests-the-fast-disk", "a follower that reads did not need gets its entries late", [
+    CORE,
+    '?? "reads"',
+    '?? "everything"',
+  ]),
+  ofRests("rest-costs-a-snapshot", "entries are dropped that a resting follower lacks", [
+    CORE,
+    "    this.#wakeFollowers();\n    const { term }",
+    "    const { term }",
+  ]),
+  ofRests("successor-rests", "a handover waits for the end of a rest", [
+    CORE,
+    "    this.#wakeFollowers();\n    this.#continueTransfer",
+    "    this.#continueTransfer",
+  ]),
+  ofRests("rest-slows-elections", "only the timer of the follower that did not rest starts an election", [
+    "raft/core/deferred-replication.ts",
+    "restMs === 0",
+    "restMs >= 0",
+  ]),
+  ofRests("far-followers-rest", "followers rest over long links", [
+    REST,
+    "NEAR_FRACTION = 1 / 4",
+    "NEAR_FRACTION = 100",
+  ]),
   ofTurns("bundle-shares-one-answer", "all requests of a bundle get the answer of the first", [
     BUNDLER,
     "results?.[i]",

@@ -78,15 +78,6 @@ describe("replication (§5.3)", () => {
     expect(cluster.commitIndex(0)).toBe(22);
   });
 
-  test("the deprecated restMs is accepted and delays no follower", () => {
-    const cluster = led({ restMs: 20 });
-    for (let i = 0; i < 3; i++) {
-      cluster.propose(0, "x");
-      expect(cluster.mail.map(({ to }) => to)).toEqual([1, 2]);
-      cluster.deliverAll();
-    }
-  });
-
   test("an idle group sends heartbeats that carry nothing", () => {
     const cluster = led();
     cluster.propose(0, "x");

@@ -117,6 +117,7 @@ function generateRaft(random: Random) {
     snapshotChunkBytes: pick(random, [16, 48, 64 << 10]),
     // The simulated network tells of every loss, sooner or later.
     lossyNetwork: chance(random, 0.5),
+    restMs: pick(random, [0, 20, 60]),
   };
 }
 

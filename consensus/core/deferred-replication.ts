@@ -1,0 +1,42 @@
+import type { Duty, Progress } from "./progress.js";
+import type { ServerState } from "./server-state.js";
+import type { Message, RequestMessage } from "./types.js";
+
+// Deferred replication ("thrifty" in Moraru et al., EPaxos). A leader needs only a majority, yet every message to a further
+// follower costs both sides a wake-up and the follower an fsync. So the leader defers a follower whose reply it did not
+// need, and sends it one batch per interval. If another server stalls, the quorum needs that follower's next reply and the
+// deferral ends.
+//
+// Paxos defers only read rounds, because an acceptor that misses a vote has to fetch the value, which costs more.
+// Safety does not depend on any of this: deferral is indistinguishable from a slow network.
+
+/**
+ * A follower is deferred only if its round trip is within this fraction of the batch interval. On longer links jitter
+ * outweighs the cost of a message, so the leader should use whichever reply comes first.
+ */
+const NEAR_FRACTION = 1 / 4;
+
+type Leader = Pick<
+  ServerState<RequestMessage, Message, Progress>,
+  "config" | "durableIndex" | "followers" | "log" | "members" | "now" | "reads" | "transferTarget" | "wakeAt"
+>;
+
+/** Returns whether a majority of servers that are not deferred has got as far as this follower without counting it. */
+export function isSpare(leader: Leader, follower: Progress): boolean {
+  const { followers, members } = leader;
+  const without = (own: number, field: "matchIndex" | "readContext"): number =>
+    members.majority(own, followers, (other) => (other === follower || other.restsFrom !== null ? -1 : other[field]));
+  return (
+    without(leader.durableIndex, "matchIndex") >= follower.matchIndex &&
+    without(leader.reads.context, "readContext") >= follower.readContext
+  );
+}
+
+/** Defers a follower, unless it is distant or catching up, or a leadership transfer is in progress. */
+export function rest(leader: Leader, follower: Progress, duty: Duty): void {
+  const { restMs } = leader.config;
+  if (follower.quickestMs > restMs * NEAR_FRACTION || leader.transferTarget !== null) return;
+  if (follower.state !== "replicate" || follower.nextIndex <= leader.log.lastIndex) return;
+  follower.restsFrom = duty;
+  leader.wakeAt = Math.min(leader.wakeAt, leader.now + restMs);
+}
