@@ -302,7 +302,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       runtime: this.#runtime,
       engine: engines[engine],
       config: {
-        restMs: Math.min(this.#config.followerRest, heartbeatInterval),
+        followerBatchMs: Math.min(this.#config.followerBatchMs, heartbeatInterval),
         heartbeatMs: heartbeatInterval,
         electionTimeoutMinMs: electionTimeout,
         electionTimeoutMaxMs: 2 * electionTimeout,

@@ -24,6 +24,8 @@ const replicaSettings = {
   /** Lease reads (dissertation §6.4.1) save the round trip of ReadIndex, but are correct only if clock drift is bounded. */
   leaseReads: setting(boolean, false),
   /** How long the leader batches messages to a follower that the quorum does not need. 0 disables deferred replication. */
+  followerBatchMs: setting(integer(0), 0),
+  /** @deprecated Use `followerBatchMs`. This value applies if that one is 0. */
   restMs: setting(integer(0), 0),
   /** Maximum appends or snapshot chunks in flight to one follower. Further entries wait and are sent as a batch. */
   maxInflightMessages: setting(integer(1), 64),
@@ -68,5 +70,5 @@ export function resolveReplicaConfig(given?: Partial<ReplicaConfig>, field = "co
         "otherwise followers depose a healthy leader",
     );
   }
-  return config;
+  return { ...config, followerBatchMs: config.followerBatchMs || config.restMs };
 }

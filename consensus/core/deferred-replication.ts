@@ -1,4 +1,4 @@
-import type { Duty, Progress } from "./progress.js";
+import type { Deferral, Progress } from "./progress.js";
 import type { ServerState } from "./server-state.js";
 import type { Message, RequestMessage } from "./types.js";
 
@@ -18,14 +18,14 @@ const NEAR_FRACTION = 1 / 4;
 
 type Leader = Pick<
   ServerState<RequestMessage, Message, Progress>,
-  "config" | "durableIndex" | "followers" | "log" | "members" | "now" | "reads" | "transferTarget" | "wakeAt"
+  "config" | "durableIndex" | "followers" | "log" | "members" | "now" | "reads" | "transferTarget" | "nextBatchAt"
 >;
 
 /** Returns whether a majority of servers that are not deferred has got as far as this follower without counting it. */
-export function isSpare(leader: Leader, follower: Progress): boolean {
+export function isOutsideQuorum(leader: Leader, follower: Progress): boolean {
   const { followers, members } = leader;
   const without = (own: number, field: "matchIndex" | "readContext"): number =>
-    members.majority(own, followers, (other) => (other === follower || other.restsFrom !== null ? -1 : other[field]));
+    members.majority(own, followers, (other) => (other === follower || other.deferred !== null ? -1 : other[field]));
   return (
     without(leader.durableIndex, "matchIndex") >= follower.matchIndex &&
     without(leader.reads.context, "readContext") >= follower.readContext
@@ -33,10 +33,10 @@ export function isSpare(leader: Leader, follower: Progress): boolean {
 }
 
 /** Defers a follower, unless it is distant or catching up, or a leadership transfer is in progress. */
-export function rest(leader: Leader, follower: Progress, duty: Duty): void {
-  const { restMs } = leader.config;
-  if (follower.quickestMs > restMs * NEAR_FRACTION || leader.transferTarget !== null) return;
+export function defer(leader: Leader, follower: Progress, deferral: Deferral): void {
+  const { followerBatchMs } = leader.config;
+  if (follower.minRoundTripMs > followerBatchMs * NEAR_FRACTION || leader.transferTarget !== null) return;
   if (follower.state !== "replicate" || follower.nextIndex <= leader.log.lastIndex) return;
-  follower.restsFrom = duty;
-  leader.wakeAt = Math.min(leader.wakeAt, leader.now + restMs);
+  follower.deferred = deferral;
+  leader.nextBatchAt = Math.min(leader.nextBatchAt, leader.now + followerBatchMs);
 }

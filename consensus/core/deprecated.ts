@@ -1,5 +1,6 @@
 /** Deprecated member names of `ServerState`, which observers reach through `RaftState` and `PaxosState`. */
 export abstract class DeprecatedStateNames<P> {
+  abstract nextBatchAt: number;
   abstract voteRetryAt: number;
   abstract voteBackoffMs: number;
   abstract votersToRequest: Set<number>;
@@ -10,6 +11,11 @@ export abstract class DeprecatedStateNames<P> {
   abstract isCampaigning(term: number, preVote: boolean): boolean;
   abstract acceptReply(from: number, term: number, seq: number): P | undefined;
   abstract detectDataLoss(progress: P, seq: number): boolean;
+
+  /** @deprecated Use `nextBatchAt`. */
+  get wakeAt(): number {
+    return this.nextBatchAt;
+  }
 
   /** @deprecated Use `voteRetryAt`. */
   get askAgainAt(): number {

@@ -1,6 +1,6 @@
 import { Window } from "./window.js";
 
-export type Duty = "reads" | "everything";
+export type Deferral = "reads" | "everything";
 
 /**
  * The leader's view of one follower, like etcd's Progress: its match index, its liveness and the requests in flight to it.
@@ -29,15 +29,25 @@ export abstract class Progress extends Window {
   /** True if the network has reported one of the requests in flight as lost. */
   hasLost = false;
   /** What the leader is withholding because the quorum does not need this follower. See deferred-replication.ts. */
-  restsFrom: Duty | null = null;
+  deferred: Deferral | null = null;
   /** The shortest time that the follower has taken to acknowledge entries. */
-  quickestMs = Infinity;
+  minRoundTripMs = Infinity;
 
   constructor(id: number, nextIndex: number, now: number) {
     super();
     this.id = id;
     this.nextIndex = nextIndex;
     this.lastReplyAt = now;
+  }
+
+  /** @deprecated Use `deferred`. */
+  get restsFrom(): Deferral | null {
+    return this.deferred;
+  }
+
+  /** @deprecated Use `minRoundTripMs`. */
+  get quickestMs(): number {
+    return this.minRoundTripMs;
   }
 
   /** @deprecated Use `lastReplyAt`. */

@@ -1,6 +1,6 @@
 import { assert, InvalidArgumentError, type SnapshotBlob } from "../../runtime/index.js";
 import type { Progress } from "./progress.js";
-import { isSpare, rest } from "./deferred-replication.js";
+import { isOutsideQuorum, defer } from "./deferred-replication.js";
 import type { ServerState } from "./server-state.js";
 import {
   EntryType,
@@ -127,7 +127,7 @@ export class ServerCore<
 
   deadline(): number {
     const { state } = this;
-    if (state.isLeader()) return Math.min(state.heartbeatAt, state.wakeAt, state.transferDeadline);
+    if (state.isLeader()) return Math.min(state.heartbeatAt, state.nextBatchAt, state.transferDeadline);
     return Math.min(state.electionDeadline, state.voteRetryAt);
   }
 
@@ -173,7 +173,7 @@ export class ServerCore<
     const { state } = this;
     if (state.isLeader()) {
       if (state.now >= state.transferDeadline) state.endTransfer(false);
-      if (state.now >= state.wakeAt) this.#wakeFollowers();
+      if (state.now >= state.nextBatchAt) this.#sendBatches();
       if (state.now < state.heartbeatAt) return;
       if (state.config.checkQuorum && !this.#hasQuorumContact()) return state.becomeFollower(state.term, null);
       this.#heartbeat();
@@ -233,7 +233,7 @@ export class ServerCore<
     if (!state.needsFlush) return;
     state.needsFlush = false;
     const isRound = this.#openReadRound();
-    for (const follower of state.followers) this.#update(follower, isRound && follower.restsFrom === null);
+    for (const follower of state.followers) this.#update(follower, isRound && follower.deferred === null);
     if (isRound) this.#confirmReads();
   }
 
@@ -247,33 +247,34 @@ export class ServerCore<
   #handleReply(from: number, message: A): void {
     const { state } = this;
     const handle = this.#protocol.replies[message.type as A["type"]];
-    const follower = state.config.restMs > 0 ? state.progressOf(from) : undefined;
+    const follower = state.config.followerBatchMs > 0 ? state.progressOf(from) : undefined;
     if (follower === undefined) return handle(state, from, message);
     const { matchIndex: stored, readContext: confirmed, oldestSentAt } = follower;
     handle(state, from, message);
     const hasStored = follower.matchIndex > stored;
     if (hasStored && oldestSentAt < Infinity)
-      follower.quickestMs = Math.min(follower.quickestMs, state.now - oldestSentAt);
+      follower.minRoundTripMs = Math.min(follower.minRoundTripMs, state.now - oldestSentAt);
     if (!hasStored && follower.readContext === confirmed) return;
     // A read round says nothing about disks: the follower that confirmed it first may be the slowest to store entries.
-    if (isSpare(state, follower)) rest(state, follower, hasStored ? "everything" : (follower.restsFrom ?? "reads"));
-    else if (follower.restsFrom !== null) this.#wake(follower);
+    if (isOutsideQuorum(state, follower))
+      defer(state, follower, hasStored ? "everything" : (follower.deferred ?? "reads"));
+    else if (follower.deferred !== null) this.#resume(follower);
   }
 
-  #wakeFollowers(): void {
+  #sendBatches(): void {
     const { state } = this;
-    state.wakeAt = Infinity;
+    state.nextBatchAt = Infinity;
     for (const follower of state.followers) {
-      const duty = follower.restsFrom;
+      const deferral = follower.deferred;
       // The follower's reply will show whether the quorum needs it. If nothing was sent, the next entry goes out
       // immediately.
-      if (duty !== null && this.#wake(follower)) rest(state, follower, duty);
+      if (deferral !== null && this.#resume(follower)) defer(state, follower, deferral);
     }
   }
 
-  #wake(follower: P): boolean {
+  #resume(follower: P): boolean {
     const { reads } = this.state;
-    follower.restsFrom = null;
+    follower.deferred = null;
     return this.#update(follower, reads.isRoundOpen && follower.readContext < reads.context);
   }
 
@@ -316,7 +317,7 @@ export class ServerCore<
     }
     if (index <= state.snapshotIndex) return false;
     // Deferred entries must be sent before they are compacted, or the follower would need a snapshot.
-    this.#wakeFollowers();
+    this.#sendBatches();
     const { term } = state.log.entryAt(index);
     state.persistSnapshot({ index, term, data, members: state.membersAt(index) }, false, false);
     this.#protocol.compactLog(state, state.droppable());
@@ -386,7 +387,7 @@ export class ServerCore<
     state.endTransfer(false);
     state.transferTarget = to;
     state.transferDeadline = now + state.config.electionTimeoutMaxMs;
-    this.#wakeFollowers();
+    this.#sendBatches();
     this.#continueTransfer();
     return true;
   }

@@ -78,7 +78,7 @@ export abstract class ServerState<
   followers: readonly P[] = [];
   heartbeatAt = Infinity;
   /** The time at which deferred followers get their next batch. */
-  wakeAt = Infinity;
+  nextBatchAt = Infinity;
   /** Requests with a `seq` up to this one were sent before this server became leader. */
   seqBeforeLeading = 0;
   readonly reads = new ReadRounds();
@@ -280,7 +280,7 @@ export abstract class ServerState<
   #endLeadership(isNewTerm: boolean): void {
     this.resetElectionTimer();
     this.followers = [];
-    this.heartbeatAt = this.wakeAt = Infinity;
+    this.heartbeatAt = this.nextBatchAt = Infinity;
     this.needsFlush = false;
     const lost = this.reads.reset();
     if (lost.length > 0) this.effects.push({ type: "readLost", reads: lost });

@@ -7,9 +7,9 @@ import type { RaftState } from "./state.js";
  * own election timer. The delay is random, because several followers may do so.
  */
 export function campaignSoonIfAhead(state: RaftState, message: RequestVote): void {
-  const { restMs } = state.config;
-  if (restMs === 0 || state.leader === null || !message.preVote || message.term < state.term) return;
+  const { followerBatchMs } = state.config;
+  if (followerBatchMs === 0 || state.leader === null || !message.preVote || message.term < state.term) return;
   if (!message.transfer && state.leaderIsAlive()) return;
   if (state.log.isUpToDate(message.lastLogIndex, message.lastLogTerm)) return;
-  state.electionDeadline = Math.min(state.electionDeadline, state.now + state.random.next() * restMs);
+  state.electionDeadline = Math.min(state.electionDeadline, state.now + state.random.next() * followerBatchMs);
 }

@@ -12,7 +12,7 @@ export class FollowerProgress extends Progress {
   snapshot: Snapshot | null = null;
 
   override canSend(maxMessages: number, maxBytes: number): boolean {
-    return this.restsFrom !== "everything" && super.canSend(maxMessages, maxBytes);
+    return this.deferred !== "everything" && super.canSend(maxMessages, maxBytes);
   }
 
   override sent(request: InflightRequest): void {

@@ -35,7 +35,7 @@ function randomConfig(random: SeededRandom): Partial<ReplicaConfig> {
     maxInflightBytes: random.int(1, 200),
     maxAppendBytes: random.int(1, 120),
     snapshotChunkBytes: random.int(1, 40),
-    restMs: random.fork("rest").int(0, 1) * 50,
+    followerBatchMs: random.fork("rest").int(0, 1) * 50,
   };
 }
 
