@@ -103,12 +103,12 @@ export const sharingMutants: readonly Mutant[] = [
   ),
   ofRests("rest-has-no-timer", "a follower rests until the next heartbeat", [
     CORE,
-    "state.heartbeatAt, state.wakeAt,",
+    "state.heartbeatAt, state.nextBatchAt,",
     "state.heartbeatAt,",
   ]),
   ofRests("needed-follower-rests-on", "a follower keeps resting although every write waits for it", [
     CORE,
-    "    else if (follower.restsFrom !== null) this.#wake(follower);\n",
+    "    else if (follower.deferred !== null) this.#resume(follower);\n",
     "",
   ]),
   ofRests("rest-ignores-the-leaders-disk", "a follower rests although the leader's disk has stalled", [
@@ -128,18 +128,18 @@ export const sharingMutants: readonly Mutant[] = [
   ]),
   ofRests("rest-costs-a-snapshot", "entries are dropped that a resting follower lacks", [
     CORE,
-    "    this.#wakeFollowers();\n    const { term }",
+    "    this.#sendBatches();\n    const { term }",
     "    const { term }",
   ]),
   ofRests("successor-rests", "a handover waits for the end of a rest", [
     CORE,
-    "    this.#wakeFollowers();\n    this.#continueTransfer",
+    "    this.#sendBatches();\n    this.#continueTransfer",
     "    this.#continueTransfer",
   ]),
   ofRests("rest-slows-elections", "only the timer of the follower that did not rest starts an election", [
     "raft/core/deferred-replication.ts",
-    "restMs === 0",
-    "restMs >= 0",
+    "followerBatchMs === 0",
+    "followerBatchMs >= 0",
   ]),
   ofRests("far-followers-rest", "followers rest over long links", [
     REST,
