@@ -51,9 +51,17 @@ class Crowd {
   /** To be killed as soon as one does this. */
   readonly victims = new Set<Use["what"]>();
   readonly #orders: Omit<Orders, "locks">;
+  #pauseBelow = Infinity;
+  readonly #paused: (() => void)[] = [];
 
   constructor(orders: Omit<Orders, "locks">) {
     this.#orders = orders;
+  }
+
+  /** Lets holders come and go until fewer than `left` remain. Otherwise all could finish before the test has killed one. */
+  runUntil(left: number): void {
+    this.#pauseBelow = left;
+    for (const resume of this.#paused.splice(0)) resume();
   }
 
   /** With a holder for each of these locks. */
@@ -75,7 +83,8 @@ class Crowd {
         waiting.splice(waiting.indexOf(use.name), 1);
         this.left--;
       }
-      answer(child, id, isAllowed);
+      if (use.what === "leave" && this.left < this.#pauseBelow) this.#paused.push(() => answer(child, id, isAllowed));
+      else answer(child, id, isAllowed);
     };
     child.on("message", listener);
   }
@@ -105,10 +114,13 @@ test(
     }
 
     const story = async (): Promise<void> => {
+      const goalOf = (wave: number): number => (wave > WAVES ? 0 : HOLDERS * (1 - wave / (WAVES + 2)));
+      crowd.runUntil(goalOf(1));
       for (let wave = 1; wave <= WAVES; wave++) {
-        const goal = HOLDERS * (1 - wave / (WAVES + 2));
+        const goal = goalOf(wave);
         await until(LIMIT_MS, "holders come and go", () => crowd.left < goal && resource.runs.length > 0);
         victims.add("enter").add("begin");
+        crowd.runUntil(goalOf(wave + 1));
         await until(LIMIT_MS, "two processes are killed", () => victims.size === 0);
         const { id } = await cluster.leader();
         await cluster.kill(id);
