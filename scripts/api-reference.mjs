@@ -27,13 +27,16 @@ const OPTIONS = {
   entryFileName: "modules",
   sort: ["kind", "alphabetical-ignoring-documents"],
   sortEntryPoints: false,
-  // `npm run types` checks the types.
+  // `npm run check` checks the types.
   skipErrorChecking: true,
   validation: { notExported: false, invalidPath: false },
   disableSources: true,
   excludeExternals: true,
   excludeInternal: true,
   excludeProtected: true,
+  // TypeDoc and GitHub number repeated headings differently.
+  useHTMLAnchors: true,
+  anchorPrefix: "api-",
   hideBreadcrumbs: true,
   hidePageHeader: true,
   useCodeBlocks: true,

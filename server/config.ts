@@ -80,6 +80,7 @@ export function resolveNode(values: object): ResolvedNode {
       heartbeatInterval,
       timeout: electionTimeout,
       learningInterval: heartbeatInterval,
+      followerRest: config.followerBatchMs,
       dataDir: resolve(dataDir),
       http: httpOf(httpHost, httpPort, config.allowUnauthenticated),
     };

@@ -213,9 +213,15 @@ export const nodeSettings = {
   /**
    * The leader batches its messages to a nearby follower that the majority does not need, and sends them at this interval. This
    * applies to reads, and with Raft also to writes. If another node stalls, calls wait up to this long. Capped at
-   * `heartbeatInterval`; 0 turns it off.
+   * `heartbeatInterval`; 0 turns it off. Deprecated name: `followerRest` (`--follower-rest`, `KVRAFT_FOLLOWER_REST`).
    */
-  followerRest: setting(milliseconds(0), 20, "<ms>", "batch messages to followers that the majority does not need"),
+  followerBatchMs: setting(
+    milliseconds(0),
+    20,
+    "<ms>",
+    "batch messages to followers that the majority does not need",
+    "followerRest",
+  ),
   /** The node keeps its data in `<dataDir>/node-<myid>/<group>`. It must be on a local file system. */
   dataDir: setting(
     nonEmpty,
@@ -330,6 +336,8 @@ export type DeprecatedNodeSettings = {
   readonly timeout: number;
   /** @deprecated Use `heartbeatInterval`. */
   readonly learningInterval: number;
+  /** @deprecated Use `followerBatchMs`. */
+  readonly followerRest: number;
 };
 
 /** The settings with which a `PaxosClient` batches items. */

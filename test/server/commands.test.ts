@@ -257,7 +257,7 @@ describe("errors", () => {
     [["put", "k", "--file", "/no/such/file"], 2, /--file \/no\/such\/file cannot be read \(ENOENT\)/],
     [["put", "k", "--file", process.execPath], 2, /is not UTF-8 text; values are text; encode bytes first/],
     [["put", "k", "a\uFFFD"], 2, /the argument "a\uFFFD" is not UTF-8 text/],
-    [["put", "k", "v", "--ttl", "0"], 2, /--ttl must be an integer of milliseconds from 1/],
+    [["put", "k", "v", "--ttl", "0"], 2, /--ttl must be an integer number of milliseconds from 1/],
     [["txn", "if value a = 1"], 2, /the transaction has no operations/],
     [["txn", "puts a b"], 2, /puts a b: unknown keyword "puts"; did you mean put\?/],
     [["txn", "if missing a", "put a 1"], 2, /put a 1: this is not a comparison; write "then" before it/],
