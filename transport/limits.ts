@@ -42,8 +42,8 @@ export const transportLimits = {
   handshakeMs: limit(3000),
   /** How long a call waits for a connection attempt in progress before it resolves with null. */
   connectWaitMs: limit(100),
-  /** A call waits this long for its reply, then it answers null. Longer than a Clerk waits for one server (16 s). */
-  rpcTimeoutMs: setting(positive(2 ** 31 - 1), 20_000 as number, "", "", "patienceMs"),
+  /** A call resolves to null if no reply arrives within this time. It exceeds the Clerk's longest attempt timeout (16 s). */
+  rpcTimeoutMs: setting(positive(2 ** 31 - 1), 20_000, "", "", "patienceMs"),
   /** The interval between keep-alive pings. */
   pingMs: limit(1000),
   /** The idle timeout: a connection that receives nothing, or cannot send, for this long is closed and reopened. */

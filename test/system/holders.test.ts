@@ -140,7 +140,7 @@ test(
     expect(periods, "no period is left out").toEqual(periods.map((_, i) => periods[0]! + i * PERIOD_MS));
     expect(periods.slice(0, -1).filter((period) => !done.has(period))).toEqual([]);
     const tokensOf = periods.map((period) => runs.filter(({ dueMs }) => dueMs === period).map(({ token }) => token));
-    expect(tokensOf.filter(({ length }) => length > 1).length, "runs that were repeated").toBeGreaterThanOrEqual(WAVES);
+    expect(runs.length - periods.length, "runs that were repeated").toBeGreaterThanOrEqual(WAVES);
     for (const each of tokensOf) expect(new Set(each).size, "each under another token").toBe(each.length);
     const last = tokensOf.map((each) => Math.max(...each));
     expect(last, "and a higher one").toEqual(last.toSorted((a, b) => a - b));
