@@ -51,7 +51,7 @@ export class GroupClient<C, R, Q = never, A = unknown> extends Client<C, R, Q, A
    */
   kill(): void {
     this.#service.kill();
-    this.pool.abort(() => new StoppedError("this node's replica of the group was stopped"));
+    this.lanes.abort(() => new StoppedError("this node's replica of the group was stopped"));
     this.close().catch(() => {});
   }
 

@@ -37,8 +37,6 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   readonly watchers: Watchers;
   /** @internal Called when there is deferred work for `work`. */
   onWork: (() => void) | undefined;
-  /** @deprecated Use `isHistorical`. */
-  readonly isTimeless = (query: Query): boolean => this.isHistorical(query);
   /** @internal Called after a snapshot has replaced the state. */
   onRestore: (() => void) | undefined;
   #keys = new Keyspace();
@@ -141,11 +139,13 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     }
   }
 
-  /**
-   * Whether a query needs no read barrier. A read at an applied revision always has the same result, and a watch's reply names
-   * the revision up to which it is complete.
-   */
+  /** A read at an applied revision needs no read barrier, nor does a watch, whose reply says how far it is complete. */
   isHistorical(query: Query): boolean {
+    return this.isTimeless(query);
+  }
+
+  /** @deprecated Use `isHistorical`, which calls this method because a subclass may override it. */
+  isTimeless(query: Query): boolean {
     if (typeof query === "string" || query[0] === QueryKind.renewLease) return false;
     const revision = query[0] === QueryKind.list ? query[6] : query[2];
     return revision > 0 && (revision <= this.#revision || query[0] === QueryKind.changes);

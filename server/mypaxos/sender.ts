@@ -32,7 +32,7 @@ export class GroupSender extends Client<Command, unknown> {
 
   /** Replaces the list of nodes, which are tried in order. */
   set servers(ends: readonly ClientEnd[]) {
-    this.pool.servers = ends;
+    this.lanes.servers = ends;
   }
 
   set bufferSize(size: number) {
@@ -51,7 +51,7 @@ export class GroupSender extends Client<Command, unknown> {
   /** Fails every pending call. */
   abort(errorOf: (maybeApplied: boolean) => Error): void {
     this.flush();
-    this.pool.abort(errorOf);
+    this.lanes.abort(errorOf);
   }
 
   /** Sends the buffered items. */

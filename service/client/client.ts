@@ -69,8 +69,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   readonly #maxBytes: number;
   readonly #sizeOf: ClientOptions["sizeOf"];
   readonly #onClosed: ClientOptions["onClosed"];
-  protected readonly pool: BatcherPool;
-  /** @deprecated Use `pool`. */
+  readonly #pool: BatcherPool;
+  /** The batcher pool, for subclasses. */
   protected readonly lanes: BatcherPool;
   readonly #ownsPool: boolean;
   /** The batchers that took the last command and the last query. */
@@ -100,7 +100,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#maxBytes = options.maxBytes ?? Infinity;
     this.#sizeOf = options.sizeOf;
     this.#onClosed = options.onClosed;
-    this.pool = this.lanes = pool ?? new BatcherPool(options, 1);
+    this.#pool = this.lanes = pool ?? new BatcherPool(options, 1);
     this.#ownsPool = pool === undefined;
   }
 
@@ -115,18 +115,24 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return this.#call(false, query, options);
   }
 
+  // The aliases must not call their successors: a subclass may have its own `query` or `track` that calls the alias.
+
   /** @deprecated Use `query`. */
-  ask(query: Q, options?: ServiceCallOptions): Promise<A> {
-    return this.query(query, options);
+  ask(query: Q, options: ServiceCallOptions = {}): Promise<A> {
+    return this.#call(false, query, options);
   }
 
   /** @deprecated Use `track`. */
   whole<T>(work: () => Promise<T>): Promise<T> {
-    return this.track(work);
+    return this.#track(work);
   }
 
   /** Runs an operation of several calls as a unit: `close` waits until `work` has finished. */
-  async track<T>(work: () => Promise<T>): Promise<T> {
+  track<T>(work: () => Promise<T>): Promise<T> {
+    return this.#track(work);
+  }
+
+  async #track<T>(work: () => Promise<T>): Promise<T> {
     if (this.#closing !== undefined) throw new ClosedError();
     this.#pending++;
     try {
@@ -162,7 +168,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     for (const call of this.#longPolls) endEarly(call, () => new ClosedError());
     await this.idle();
     this.#onClosed?.();
-    if (this.#ownsPool) await this.pool.close();
+    if (this.#ownsPool) await this.#pool.close();
   }
 
   /** Calls `close()` with a timeout of one second. A session that was not ended expires eventually. */
@@ -222,7 +228,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
    * ensures that no copy of a cancelled command is applied after a later command.
    */
   #batcherFor(isCommand: boolean, bytes: number, { waits, longPoll = waits, isUrgent }: ServiceCallOptions): CallQueue {
-    const { pool } = this;
+    const pool = this.#pool;
     if (!isCommand) {
       if (isUrgent === true) return pool.forUrgent(bytes);
       return longPoll === true ? pool.forLongPoll() : (this.#queryBatcher = pool.forQuery(this.#queryBatcher, bytes));
@@ -235,7 +241,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   #lastReplies(): readonly LastReply[] {
-    return this.pool.lastReplies.describe(this.#clock.now());
+    return this.#pool.lastReplies.describe(this.#clock.now());
   }
 
   /** Queues the call in its batcher once earlier calls with the same key allow it. */
@@ -253,7 +259,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       }
       for (const next of this.#order.leave(call)) next.carrier.add(next);
       if (this.#barrier !== undefined) for (const next of this.#barrier.open()) this.begin(next);
-      if (call.carrier instanceof LongPoller) this.pool.free(call.carrier);
+      if (call.carrier instanceof LongPoller) this.#pool.free(call.carrier);
       this.#onFinished();
     },
     onAlone: (call) => {
@@ -262,7 +268,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       // The query may be waiting for a later command with the same key, so it must stop blocking that command.
       for (const next of this.#order.leave(call)) next.carrier.add(next);
       call.key = undefined;
-      call.carrier = this.pool.forLongPoll();
+      call.carrier = this.#pool.forLongPoll();
       call.carrier.add(call);
     },
     moveTo: (batcher: CommandBatcher, count) => {
