@@ -6,7 +6,7 @@ export type ReadSource = (file: string) => string;
 
 /**
  * The changed sources of a mutant, by path.
- * @throws Error where a place is not found exactly once: the code has changed, and the mutant must follow.
+ * @throws Error if a `find` string does not occur exactly once: the code has changed, and the mutant needs an update.
  */
 export function changedSources(mutant: Mutant, read: ReadSource): Map<string, string> {
   const changed = new Map<string, string>();
@@ -24,7 +24,7 @@ function replaceOnce(name: string, text: string, [file, find, replace]: Edit): s
   return text.slice(0, at) + replace + text.slice(at + find.length);
 }
 
-/** JavaScript of a TypeScript source. @throws Error where it is no TypeScript; types are not looked at. */
+/** Compiles TypeScript to JavaScript without a type check. @throws Error on a syntax error. */
 export function transpile(file: string, text: string): string {
   // The same compiler and options as in scripts/build.mjs.
   const { code, errors } = transformSync(file, text, { target: "es2023", typescript: { onlyRemoveTypeImports: true } });

@@ -11,7 +11,7 @@ const mutant = (name: string, bug: string, ...edit: Edit): Mutant => ({
   note: "the sweep's clients are honest, and may do everything",
 });
 
-/** Who may do what. */
+/** Bugs in authentication and authorization. */
 export const callerMutants: readonly Mutant[] = [
   mutant(
     "message-in-anothers-name",
@@ -29,14 +29,14 @@ export const callerMutants: readonly Mutant[] = [
   ),
   mutant(
     "message-without-a-name-for-its-data",
-    "a node that has introduced itself may leave out with what data it speaks",
+    "a node that has introduced itself may omit its incarnation from messages",
     "server/admission.ts",
     "(from === known && ",
     "(from === null || from === known) && (",
   ),
   mutant(
     "any-name-for-a-node",
-    "whoever knows the secret of the nodes may call itself a node that the cluster does not have",
+    "a caller with the nodes' secret can claim a node id that is not in the cluster",
     CALLERS,
     "members?.includes(name) === false",
     "false",
@@ -50,7 +50,7 @@ export const callerMutants: readonly Mutant[] = [
   ),
   mutant(
     "called-node-proves-nothing",
-    "a client believes whoever answers",
+    "a client does not authenticate the server",
     "transport/dial.ts",
     '!credential.check("called", this.#transcript as Uint8Array, welcome.proof)',
     "false",
@@ -71,14 +71,14 @@ export const callerMutants: readonly Mutant[] = [
   ),
   mutant(
     "clients-operate",
-    "a client may hand over leadership, take snapshots and change users",
+    "a client may transfer leadership, take snapshots and change users",
     ACCESS,
     'if (caller === undefined || (!isUser(caller) && caller.role !== "client")) return;',
     "return;",
   ),
   mutant(
     "operators-all-at-once",
-    "commands of operators run as fast as they come",
+    "operator commands are not rate-limited",
     ACCESS,
     "if (cooldownMs > 0) await this.#clock.sleep(cooldownMs);",
     "",

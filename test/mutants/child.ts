@@ -5,34 +5,34 @@ import type { Job, Told } from "./job.js";
 
 export interface Answer {
   readonly caught: boolean;
-  /** The rule that was broken. */
+  /** The invariant that was violated. */
   readonly by: string;
   readonly detail: string;
   /** How many runs it took, the one that caught it included. */
   readonly runs: number;
-  /** Of the last run. */
+  /** Describes the last run. */
   readonly seed: number;
 }
 
 const WORKER = new URL("./worker.js", import.meta.url);
 
-/** A run that does not end for so long will never end. */
+/** A run that takes this long counts as hung. */
 const STUCK_MS = 120_000;
 
-/** Carries out a job in a process of its own, with the modules of `copy`. */
+/** Runs a job in a child process, with the modules of `copy`. */
 export function inChild(copy: string, job: Job): Promise<Answer> {
   return new Promise((resolve) => {
     const child = fork(join(copy, "test/mutants", basename(WORKER.pathname)), {
       execArgv: [],
       stdio: ["ignore", "ignore", "pipe", "ipc"],
-      // A group of its own: the tests run in processes that the child starts, and one that never ends would be left behind.
+      // The child gets its own process group, so that killing the group also ends any hung test process that it started.
       detached: true,
     });
     const killAll = (): void => {
       try {
         process.kill(-(child.pid as number), "SIGKILL");
       } catch {
-        // Nobody is left.
+        // The process group has already exited.
       }
     };
     process.once("exit", killAll);
@@ -61,7 +61,7 @@ export function inChild(copy: string, job: Job): Promise<Answer> {
       clearTimeout(watchdog);
       process.off("exit", killAll);
       killAll();
-      // Without an answer the bug ended the whole process; before the first run that says nothing of the bug.
+      // No reply means that the bug crashed the process. A crash before the first run proves nothing about the bug.
       const died = { caught: last.run > 0, by: "the process lives", detail: errors.trim() || "the process ended" };
       resolve({ ...(answer ?? died), runs: last.run, seed: last.seed });
     });

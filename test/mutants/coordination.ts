@@ -20,7 +20,7 @@ const KEYSPACE = "kvraft/store/keyspace.ts";
 const SCALE = "test/kvraft/scale.test.ts";
 const ANSWER = "return [view.revision + 1, page];";
 
-/** One that the clients who coordinate must notice within so many seeds. */
+/** Creates a mutant that the sweep's coordination workloads must catch within `sweep` seeds. */
 const seen = (name: string, bug: string, sweep: number, ...edits: readonly Edit[]): Mutant => ({
   ...{ name, bug, edits, sweep },
   scenario: "coordinated",
@@ -28,48 +28,52 @@ const seen = (name: string, bug: string, sweep: number, ...edits: readonly Edit[
 });
 
 const watchMutants: readonly Mutant[] = [
-  seen("watch-skips-the-last-revision", "a watch that comes back misses the last of several revisions", 400, [
+  seen("watch-skips-the-last-revision", "a resumed watch misses the last of several revisions", 400, [
     READS,
     ANSWER,
     "return [view.revision + 1, page.slice(0, Math.max(1, page.length - 1))];",
   ]),
-  seen("watch-repeats-the-last-revision", "a watch that comes back hears the last revision twice", 400, [
+  seen("watch-repeats-the-last-revision", "a resumed watch delivers the last revision twice", 400, [
     READS,
     ANSWER,
     "return [view.revision + (page.length > 0 ? 0 : 1), page];",
   ]),
-  seen("watch-splits-a-revision", "a watch hears of one key for each revision, though several have changed", 400, [
+  seen("watch-splits-a-revision", "a watch delivers one key per revision, although several have changed", 400, [
     WATCHERS,
     "[changes[0] + 1, [changes]]",
     "[changes[0] + 1, [changes.slice(0, 2) as never]]",
   ]),
-  seen("watch-misses-the-whole-key", "who watches a key by its whole name hears nothing", 400, [
+  seen("watch-misses-the-whole-key", "a watch whose prefix is a whole key delivers nothing", 400, [
     "kvraft/store/prefix-tree.ts",
     "if (node.value !== undefined) visit(",
     "if (node.value !== undefined && node.prefix !== key) visit(",
   ]),
-  seen(
-    "progress-runs-ahead",
-    "an idle watch hears that nothing has happened up to a revision that is still to come",
-    400,
-    [SERVER, "turn(this.#store.revision + 1)", "turn(this.#store.revision + 2)"],
-  ),
-  seen("watchers-stay", "the questions of watchers that have gone are kept for ever", 400, [
+  seen("progress-runs-ahead", "an idle watch reports progress up to a future revision", 400, [
+    SERVER,
+    "turn(this.#store.revision + 1)",
+    "turn(this.#store.revision + 2)",
+  ]),
+  seen("watchers-stay", "the long polls of departed watchers are kept forever", 400, [
     SERVER,
     "    store.watchers.onFirst = () => this.#startIdleTimer();\n",
     "",
   ]),
   seen(
     "history-not-in-the-snapshot",
-    "a server that starts from a snapshot has forgotten what it says it remembers",
+    "a server that starts from a snapshot lacks history that it claims to have",
     400,
     [STORE, "items.copy(this.#revision).scan(), changes)", "items.copy(this.#revision).scan(), [])"],
   ),
-  seen("half-forgotten-revision", "a store counts a revision as remembered whose first change is forgotten", 1500, [
-    HISTORY,
-    "this.oldest = revision + 1;\n    this.#changes.drop(",
-    "this.oldest = revision;\n    this.#changes.drop(",
-  ]),
+  seen(
+    "half-forgotten-revision",
+    "a store counts a revision as available although its first change is compacted",
+    1500,
+    [
+      HISTORY,
+      "this.oldest = revision + 1;\n    this.#changes.drop(",
+      "this.oldest = revision;\n    this.#changes.drop(",
+    ],
+  ),
 ];
 
 const leaseMutants: readonly Mutant[] = [
@@ -83,12 +87,12 @@ const leaseMutants: readonly Mutant[] = [
     // With Raft a server that restores its state hardly ever leads before that is done.
     engine: "paxos",
   },
-  seen("lease-ends-by-its-grant", "a lease ends when its time since the grant is over, though it was kept up", 400, [
+  seen("lease-ends-by-its-grant", "a lease expires one TTL after its grant, although it was renewed", 400, [
     LEASES,
     "    this.listener?.onKept(id, lease.ttlMs, lease);\n",
     "",
   ]),
-  seen("expiry-not-in-the-log", "the leader lets keys go without an entry in the log", 40, [
+  seen("expiry-not-in-the-log", "the leader expires keys without a log entry", 40, [
     SERVER,
     "this.commit(op as WriteOp)",
     "Promise.resolve(store.apply(op as WriteOp, { rules: this.versions.rules, limits: this.limits }))",
@@ -100,19 +104,19 @@ const leaseMutants: readonly Mutant[] = [
   ]),
   seen(
     "lease-outlives-its-key",
-    "a key that is written again goes when its first lease ends",
+    "a rewritten key is deleted when its first lease expires",
     400,
     [KEYSPACE, "      this.leases.detach(own.lease, own.key);\n", ""],
     [STORE, "item?.lease === lease", "item !== undefined"],
   ),
-  seen("put-keeps-the-lease", "a key with a time to live goes although it was written again without one", 400, [
+  seen("put-keeps-the-lease", "a key with a TTL expires although it was rewritten without one", 400, [
     KEYSPACE,
     "if (own.lease !== lease) {",
     "if (lease !== 0 && own.lease !== lease) {",
   ]),
 ];
 
-/** One that a test must notice: the clients of the sweep do nothing of the kind. */
+/** Creates a mutant that a test file must catch, because the sweep's clients never trigger it. */
 const told = (name: string, bug: string, script: string, ...edits: readonly Edit[]): Mutant => ({
   ...{ name, bug, edits, scripts: [script] },
 });
@@ -123,27 +127,27 @@ const toldMutants: readonly Mutant[] = [
     "(revision <= this.#revision || query[0] === QueryKind.changes)",
     "true",
   ]),
-  told("one-timeless-question-is-enough", "a read skips the majority if it travels with one about the past", RPCS, [
-    "service/server/queries.ts",
-    "queries.every(this.#isHistorical",
-    "queries.some(this.#isHistorical",
-  ]),
+  told(
+    "one-timeless-question-is-enough",
+    "a read skips the read barrier if it is batched with a historical read",
+    RPCS,
+    ["service/server/queries.ts", "queries.every(this.#isHistorical", "queries.some(this.#isHistorical"],
+  ),
   told("leader-trusted-for-ever", "a leader that is cut off keeps its watchers", RPCS, [
     "service/server/queries.ts",
     "TRUSTED_MS = 100;",
     "TRUSTED_MS = Infinity;",
   ]),
-  told("compare-reads-without-end", "one request makes all servers keep gigabytes as its answer", COORDINATION, [
+  told("compare-reads-without-end", "one request makes all servers keep gigabytes as its result", COORDINATION, [
     STORE,
     "const exceedsReadLimit = readBytes > MAX_READ_BYTES;",
     "const exceedsReadLimit = false;",
   ]),
-  told(
-    "watch-gets-all-at-once",
-    "a watch that comes back asks for more than an answer carries",
-    "test/kvraft/store.test.ts",
-    [READS, "page.length > 1 && bytes + count * ITEM_BYTES > pageBytes", "false"],
-  ),
+  told("watch-gets-all-at-once", "a resumed watch requests more than fits into a reply", "test/kvraft/store.test.ts", [
+    READS,
+    "page.length > 1 && bytes + count * ITEM_BYTES > pageBytes",
+    "false",
+  ]),
   told("reads-at-two-revisions", "reads of a transaction that overlap see different revisions", COORDINATION, [
     TRANSACTION,
     "if (revision !== (this.#revision ??= revision)) [revision, row] = this.#unlessCompacted(await this.#read(key));\n    if (revision !== this.#revision)",
@@ -154,19 +158,19 @@ const toldMutants: readonly Mutant[] = [
     "await unlessAborted(host.signal, () => body(attempt))",
     "await body(attempt)",
   ]),
-  told("job-stands-in-another-line", "what is known of the job a/b counts as somebody in the line of a", RECIPES, [
+  told("job-stands-in-another-line", "the state of the job a/b counts as a waiter in the queue of the job a", RECIPES, [
     "kvraft/commands.ts",
     ' && key[queue.length] !== "."',
     "",
   ]),
-  told("sleeper-repeats-a-period", "a process that slept runs a period that another one has done", RECIPES, [
+  told("sleeper-repeats-a-period", "a paused process repeats a period that another one has run", RECIPES, [
     "kvraft/client/every.ts",
     "      if (!(await lock.isStillHeld(signal))) return;\n",
     "",
   ]),
   told(
     "large-answers-end-sessions",
-    "large answers to one client end the sessions of others",
+    "large results for one client evict the sessions of others",
     "test/service/service.test.ts",
     [
       "service/server/sessions.ts",
@@ -197,12 +201,12 @@ const transactionMutants: readonly Mutant[] = [
     "[OpKind.transaction, conditions, ops, []]",
     "[OpKind.transaction, [], ops, []]",
   ]),
-  seen("lost-transaction-is-done", "a transaction that met another one says that it is done", 400, [
+  seen("lost-transaction-is-done", "a transaction reports success after a conflict", 400, [
     TRANSACTION,
     "if (!attempt.hasConflict && (await attempt.commit())) return result as T;",
     "if (!attempt.hasConflict) return (await attempt.commit(), result as T);",
   ]),
-  seen("transaction-in-several-revisions", "each write of a transaction makes a revision of its own", 40, [
+  seen("transaction-in-several-revisions", "each write of a transaction gets its own revision", 40, [
     STORE,
     "if (this.#steps.length === 0) this.#revision++;",
     "this.#revision++;",
@@ -230,47 +234,47 @@ const lockMutants: readonly Mutant[] = [
     "return own.created;",
     "return own.version;",
   ]),
-  seen("lock-to-the-newest", "a lock goes to the one who came last", 40, [
+  seen("lock-to-the-newest", "a lock goes to the newest waiter", 40, [
     LOCK,
     "created < own.created",
     "created > own.created",
   ]),
-  seen("one-holder-too-many", "a lock has room for one holder more than it should", 40, [
+  seen("one-holder-too-many", "a lock admits one holder too many", 40, [
     LOCK,
     "if (before.length < this.#permits) return",
     "if (before.length <= this.#permits) return",
   ]),
-  seen("lock-lost-in-silence", "a holder that is cut off does not hear that its lock is lost", 1500, [
+  seen("lock-lost-in-silence", "a partitioned holder is not notified that its lock is lost", 1500, [
     LEASE,
     "    this.#isConfirmed = true;\n    this.#armExpiryTimer();\n",
     "    this.#isConfirmed = true;\n",
   ]),
-  seen("lease-lost-in-silence", "nobody hears that a lease has ended", 400, [
+  seen("lease-lost-in-silence", "a lease's owner is not notified that it has expired", 400, [
     LEASE,
     "    this.#isLost = true;\n    this.#lost.abort(this.#options.lostError());\n",
     "    if (this.isClosed) this.#lost.abort(this.#options.lostError());\n",
   ]),
-  seen("waiter-misses-the-release", "who waits for a lock misses a release right after it has looked", 1500, [
+  seen("waiter-misses-the-release", "a lock waiter misses a release that comes right after its check", 1500, [
     LOCK,
     "this.#waitForDelete(watched, revision + 1, signal)",
     "this.#waitForDelete(watched, revision + 2, signal)",
   ]),
   {
     name: "late-lock",
-    bug: "a client gets a lock by an answer so late that others may have it",
+    bug: "a client accepts a lock from a reply so late that another client may hold it",
     edits: [
       [LEASE, "    if (this.#mayHaveExpired || this.#isLost) return false;\n", ""],
       [LEASE, "    if (this.#mayHaveExpired) await this.#renew(signal);\n", ""],
     ],
     scripts: leases,
-    note: "needs an answer that takes nearly as long as the lease, and another client that gets in meanwhile",
+    note: "needs a reply that takes nearly as long as the lease, and another client that acquires the lock meanwhile",
   },
   {
     name: "kept-after-its-end",
-    bug: "a leader says that a lease is kept whose end stands in the log",
+    bug: "a leader confirms the renewal of a lease whose expiry is already in the log",
     edits: [[KEEPER, "      this.ending.add(lease.id);\n", ""]],
     scripts: leases,
-    note: "needs a leader that still has a majority, whose disks take longer than a lease, and a holder that asks right then",
+    note: "needs a leader that still has a majority, disks that take longer than a lease, and a holder that renews right then",
   },
 ];
 
@@ -296,7 +300,7 @@ const scaleMutants: readonly Mutant[] = [
     "clusterVersion < 2 ? this.leases.ended() : null",
     "this.leases.ended()",
   ]),
-  told("garbage-fills-the-store", "a write is refused for the room of keys that are deleted already", SCALE, [
+  told("garbage-fills-the-store", "deleted keys count towards the store's size, so a write is refused", SCALE, [
     KEYSPACE,
     "if (!this.collect(1)) return bytes() <= limit;",
     "return false;",
@@ -336,7 +340,7 @@ export const coordinationMutants: readonly Mutant[] = [
     "goesFirst: this.#next === 0",
     "goesFirst: false",
   ]),
-  told("small-log-small-history", "a running server remembers only what its snapshots keep", EDGES, [
+  told("small-log-small-history", "a running server keeps only as much history as its snapshots do", EDGES, [
     SERVER,
     "historyBytes = DEFAULT_HISTORY_BYTES",
     "historyBytes = Math.min(savedHistoryOf(options), DEFAULT_HISTORY_BYTES)",
@@ -358,7 +362,7 @@ export const coordinationMutants: readonly Mutant[] = [
   ]),
   {
     name: "future-watcher-kept",
-    bug: "a server keeps every question of a watch from a future revision",
+    bug: "a server keeps every long poll of a watch from a future revision",
     edits: [["kvraft/store/watchers.ts", "if (poll.isOld) this", "if (poll.isOld && poll.next <= next) this"]],
     scripts: ["test/kvraft/watch-ahead.test.ts"],
   },
@@ -370,7 +374,7 @@ export const coordinationMutants: readonly Mutant[] = [
   },
   {
     name: "no-history-by-default",
-    bug: "a server without settings remembers no change, so its watches fail",
+    bug: "a server without settings keeps no history, so its watches fail",
     edits: [[SERVER, "historyBytes = DEFAULT_HISTORY_BYTES", "historyBytes = 0"]],
     scripts: ["test/repo/contract.test.ts"],
   },
@@ -382,7 +386,7 @@ export const coordinationMutants: readonly Mutant[] = [
   },
   {
     name: "job-error-ends-the-job",
-    bug: "a process leaves a job without a word when the job uses a closed client",
+    bug: "a process silently leaves a job when the job uses a closed client",
     edits: [["kvraft/client/every.ts", 'new JobFailure("the job has failed", { cause: error })', "error"]],
     scripts: [RECIPES],
   },

@@ -11,7 +11,7 @@ const pages = ["test/security/web-pages.test.ts"];
 const native = ["test/security/native-code.test.ts"];
 const sessions = ["test/security/sessions.test.ts"];
 
-/** What protects a cluster without anybody asking for it. */
+/** Bugs in the protections that are on by default. */
 export const defaultMutants: readonly Mutant[] = [
   {
     name: "session-without-its-token",
@@ -28,7 +28,7 @@ export const defaultMutants: readonly Mutant[] = [
   },
   {
     name: "token-from-the-seed",
-    bug: "who knows one number of a client's chance knows the tokens of its sessions",
+    bug: "one output of a client's random generator reveals its session tokens",
     edits: [
       [
         "service/entries.ts",
@@ -41,7 +41,7 @@ export const defaultMutants: readonly Mutant[] = [
   },
   {
     name: "secret-shown-in-an-error",
-    bug: "who writes the secret into the wrong setting finds it in an error, and so in a log",
+    bug: "a secret in the wrong setting appears in an error, and thus in a log",
     edits: [[SETTINGS, "secretFile: setting(hidden(nonEmpty)", "secretFile: setting(nonEmpty"]],
     scripts: secrets,
   },
@@ -53,25 +53,25 @@ export const defaultMutants: readonly Mutant[] = [
   },
   {
     name: "data-open-to-others",
-    bug: "every user of the machine can read the data, where an earlier version made the directory",
+    bug: "every user of the machine can read the data if an earlier version created the directory",
     edits: [["storage/node-disk.ts", "return isPrivate ? restrictToOwner(path) : undefined;", "return;"]],
     scripts: files,
   },
   {
     name: "orders-to-the-terminal",
-    bug: "a value that somebody wrote moves the cursor of who reads it, or worse",
+    bug: "a stored value can inject escape sequences into the reader's terminal",
     edits: [["tools/cli/visible.ts", "return text.replace(", 'if (text !== "") return text;\n  return text.replace(']],
     scripts: terminal,
   },
   {
     name: "foreign-host-answered",
-    bug: "a page of another site reads the state of a node on this machine, by a name that points here",
+    bug: "a page of another site reads a local node's status through DNS rebinding",
     edits: [["server/http.ts", "(isLocal || !PROBE_PATHS.includes(path))", "!isLocal"]],
     scripts: pages,
   },
   {
     name: "native-code-loaded",
-    bug: "messages of strangers are read by native code, which comes with msgpackr",
+    bug: "msgpackr's native code parses messages from unauthenticated peers",
     edits: [["runtime/codec.ts", 'RESET_BUFFER_MODE } from "msgpackr/pack";', 'RESET_BUFFER_MODE } from "msgpackr";']],
     scripts: native,
   },

@@ -10,7 +10,7 @@ const WAL = "storage/wal.ts";
 
 const storage = ["test/storage/storage.test.ts"];
 
-/** The log on the disk, and what a crash leaves of it. */
+/** Bugs in the write-ahead log and in crash recovery. */
 export const diskMutants: readonly Mutant[] = [
   {
     name: "sync-not-awaited",
@@ -22,7 +22,7 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "appends-overlap",
-    bug: "a second group goes to the disk while the first is on its way, and to the same place",
+    bug: "a second group commit starts while the first is in flight, at the same offset",
     edits: [[STORAGE, "this.#writing ??= ", "this.#writing = "]],
     power: { runs: 200 },
     sweep: 200,
@@ -52,7 +52,7 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "removed-by-two-at-once",
-    bug: "two who remove old files at the same time take the one after next for removed too",
+    bug: "two concurrent removals of old files count a file as removed that is not",
     edits: [
       [
         STORAGE,
@@ -78,13 +78,13 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "torn-tail-left",
-    bug: "a torn end of the log is written over, not cut off: what was behind it may come back",
+    bug: "a torn tail is overwritten instead of truncated, so stale records after it may come back",
     edits: [[OPEN, "  if (end < bytes.length) await file.truncate(end);\n", ""]],
     power: { runs: 4000, shape: "fixed" },
   },
   {
     name: "append-behind-the-torn-tail",
-    bug: "the log goes on behind a torn record",
+    bug: "the log continues after a torn record",
     edits: [[SURVEY, "bytes: content.end,", "bytes: segments.at(-1)!.bytes.length,"]],
     power: { runs: 600 },
     quick: true,
@@ -100,7 +100,7 @@ export const diskMutants: readonly Mutant[] = [
       ],
     ],
     power: { runs: 4000 },
-    note: "needs two ends of a process right after each other, the second with a loss of power",
+    note: "needs two crashes in quick succession, the second with a power loss",
   },
   {
     name: "failed-sync-tried-again",
@@ -112,7 +112,7 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "recovered-end-not-written-again",
-    bug: "after a failed sync the next process believes what it reads from memory",
+    bug: "after a failed sync the next process trusts what it reads from the page cache",
     edits: [[OPEN, "  await writeAll(file, bytes.subarray(syncedEnd, end), syncedEnd);\n", ""]],
     power: { runs: 4000, syncErrorRate: 0.05 },
   },
@@ -145,7 +145,7 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "missing-snapshot-not-noted",
-    bug: "a record whose snapshot never arrived stays in the log, and a later snapshot brings it to life",
+    bug: "a record whose snapshot never arrived stays in the log, and a later snapshot activates it",
     edits: [[OPEN, "if (log.awaited !== null) await", 'if (log.awaited === "arrived") await']],
     power: { runs: 600 },
     quick: true,
@@ -153,7 +153,7 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "segment-dropped-too-early",
-    bug: "a file of the log goes although its last row is not in the snapshot",
+    bug: "a log file is removed although its last entry is not in the snapshot",
     edits: [[WAL, "(this.segments[1] as Segment).start <= index", "(this.segments[1] as Segment).start <= index + 1"]],
     power: { runs: 2000 },
   },
@@ -173,19 +173,19 @@ export const diskMutants: readonly Mutant[] = [
   },
   {
     name: "failed-zeros-forgotten",
-    bug: "the log goes on in a file whose next place the disk could not write",
+    bug: "the log continues in a file that the disk failed to preallocate",
     edits: [["storage/node-disk.ts", "if (!isDiskFull(error)) this.#failure = error as Error;", ""]],
     scripts: ["test/storage/zeros.test.ts"],
   },
   {
     name: "zeros-over-records",
-    bug: "a write does not wait for the zeros that are on their way to the same place",
+    bug: "a write does not wait for the in-flight preallocation of the same range",
     edits: [["storage/node-disk.ts", "    await this.#filling;\n    if (this.#failure", "    if (this.#failure"]],
     scripts: ["test/storage/zeros.test.ts"],
   },
   {
     name: "damage-taken-for-a-torn-tail",
-    bug: "a bad record with good ones behind it is cut off with all that follows",
+    bug: "a corrupt record in the middle of the log is truncated with all valid records after it",
     edits: [[REPLAY, "      if (proof >= 0)\n", "      if (proof > bytes.length)\n"]],
     scripts: storage,
     note: "needs bits that flip on the disk, which a loss of power does not do",

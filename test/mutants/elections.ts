@@ -12,14 +12,14 @@ const elections = ["test/raft/election.test.ts", "test/raft/prevote.test.ts", "t
 export const electionMutants: readonly Mutant[] = [
   {
     name: "vote-not-stored",
-    bug: "the term is written down, whom it was given to is not",
+    bug: "the term is persisted, but the vote is not",
     edits: [[STATE, "isChanged ? [this.term, this.votedFor] : null", "isChanged ? [this.term, null] : null"]],
     scripts: elections,
     sweep: 200,
   },
   {
     name: "vote-told-before-stored",
-    bug: "a vote is told before it is durable",
+    bug: "a vote is sent before it is durable",
     edits: [
       [
         STATE,
@@ -47,7 +47,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "own-vote-before-stored",
-    bug: "a candidate counts its own vote, and asks for others, before it is durable",
+    bug: "a candidate counts its own vote, and requests others, before it is durable",
     edits: [[STATE, "this.ownVoteWrite = this.lastWrite;", "this.ownVoteWrite = 0;"]],
     scripts: elections,
     sweep: 200,
@@ -82,7 +82,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "newer-and-longer-log-wins",
-    bug: "a log must be ahead by its term and by its length: nobody may be able to win",
+    bug: "a log must be ahead in both term and length, so there may be no electable candidate",
     edits: [
       [
         LOG,
@@ -91,7 +91,7 @@ export const electionMutants: readonly Mutant[] = [
       ],
     ],
     scripts: elections,
-    note: "liveness only: nobody wins where the one log is longer and the other newer, and chance rarely leaves exactly those two in the healed majority",
+    note: "liveness only: no candidate wins if one log is longer and the other newer, and a seed rarely leaves exactly those two in the healed majority",
   },
   {
     name: "two-votes-in-a-term",
@@ -144,14 +144,14 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "votes-of-an-earlier-term",
-    bug: "answers to an earlier campaign count in the present one",
+    bug: "replies from an earlier election count in the current one",
     edits: [[STATE, 'return this.role === "candidate" && term === this.term;', 'return this.role === "candidate";']],
     scripts: elections,
     sweep: 200,
   },
   {
     name: "no-random-timeouts",
-    bug: "all servers wait equally long before they stand for election",
+    bug: "election timeouts are not randomized",
     edits: [
       [
         STATE,
@@ -164,7 +164,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "denied-votes-reset-the-timer",
-    bug: "any question for a vote puts the own candidacy off, also one that is denied",
+    bug: "every vote request resets the election timer, even a denied one",
     edits: [
       [
         ELECTION,
@@ -177,7 +177,7 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "deposed-leader-resets-the-timer",
-    bug: "messages of a leader of an earlier term put the own candidacy off",
+    bug: "messages from a leader of an earlier term reset the election timer",
     edits: [
       [
         STATE,
@@ -186,11 +186,11 @@ export const electionMutants: readonly Mutant[] = [
       ],
     ],
     scripts: elections,
-    note: "liveness only: while a deposed leader goes on sending for ever elections are slow, but checked leadership ends that",
+    note: "liveness only: elections are slow while a deposed leader keeps sending, but check-quorum stops it",
   },
   {
     name: "later-term-in-answers-ignored",
-    bug: "a leader or candidate that is told of a later term goes on as before",
+    bug: "a leader or candidate does not step down when it sees a later term",
     edits: [
       [
         STATE,
@@ -208,14 +208,14 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "leader-not-protected",
-    bug: "who hears from a leader votes for another all the same",
+    bug: "a server grants a vote although it has a live leader",
     edits: [[ELECTION, "  if (!message.transfer && state.leaderIsAlive()) return false;\n", ""]],
     scripts: elections,
-    note: "liveness only: a server that comes back deposes a leader once, which chance hardly ever repeats until nothing gets done",
+    note: "liveness only: a returning server deposes a leader once, and a seed hardly ever repeats that often enough to stop progress",
   },
   {
     name: "no-check-quorum",
-    bug: "a leader that reaches nobody goes on leading",
+    bug: "a leader that reaches no follower does not step down",
     edits: [
       [
         CORE,
@@ -228,9 +228,9 @@ export const electionMutants: readonly Mutant[] = [
   },
   {
     name: "members-of-the-election-count",
-    bug: "a leader counts those who voted when it was elected, whatever the log names since",
+    bug: "a leader counts the voters from the time of its election, and ignores later membership entries",
     edits: [["consensus/core/server-state.ts", "    if (this.isLeader()) this.resetProgress();\n", ""]],
     scripts: ["test/raft/members.test.ts"],
-    note: "nobody changes the members yet",
+    note: "membership changes are not implemented",
   },
 ];

@@ -13,7 +13,7 @@ const MISSING_NAME = /\b(ReferenceError|SyntaxError)\b| is not defined\b/;
 
 export interface Finding extends Answer {
   readonly check: CheckName;
-  /** Most runs it was given. */
+  /** The maximum number of runs that the check was allowed. */
   readonly budget: number;
   readonly ms: number;
 }
@@ -25,21 +25,21 @@ export interface Report {
 }
 
 export interface Tools {
-  /** Top of the project: the sources. */
+  /** The project root, which holds the sources. */
   readonly root: string;
   /** The compiled tree. */
   readonly compiled: string;
-  /** Where copies of it are made. */
+  /** The directory for copies of the compiled tree. */
   readonly scratch: string;
-  /** In place of the sweep's budgets. */
+  /** Overrides each mutant's seed budget for the sweep. */
   readonly seeds: number | undefined;
   readonly firstSeed: number;
   readonly checks: readonly CheckName[];
-  /** Where to put a page of the inspector for each mutant that the sweep finds, and the page without a run. */
+  /** The directory for an inspector page of each mutant that the sweep catches, and the page template. */
   readonly pages?: { readonly folder: string; readonly template: string } | undefined;
 }
 
-/** Lets every check that the mutant names, and that is wanted, look for it, the cheapest first. */
+/** Runs each check that the mutant names and that is enabled, the cheapest first. */
 export async function examine(mutant: Mutant, tools: Tools): Promise<Report> {
   const begun = performance.now();
   const copy = makeCopy(mutant, tools);
@@ -97,14 +97,14 @@ function makeCopy(
   cpSync(compiled, folder, { recursive: true });
   for (const [file, text] of changed) {
     const place = join(folder, jsName(file));
-    // Only test files look at the command line: the worker has no copy of it.
+    // Only test files use the command line, so the worker has no copy of it.
     mkdirSync(dirname(place), { recursive: true });
     writeFileSync(place, transpile(file, text));
   }
   return { folder, changed };
 }
 
-/** What the worker needs, which is all but the tests of others. */
+/** Selects the files that the worker needs: everything except unrelated tests. */
 const FOLDERS = [
   "runtime",
   "labrpc",
@@ -124,7 +124,7 @@ const FOLDERS = [
   "test/mutants",
 ];
 
-/** Compiles the sources below `scratch`, where the copies will be too, and where the project's packages are found. */
+/** Compiles the sources into `scratch`, which also holds the copies and can resolve the project's packages. */
 export function compileTree(root: string, scratch: string): string {
   symlinkSync(join(root, "node_modules"), join(scratch, "node_modules"), "dir");
   writeFileSync(join(scratch, "package.json"), '{ "type": "module" }');

@@ -10,10 +10,10 @@ export interface ScriptJob {
   readonly changed: readonly (readonly [path: string, text: string])[];
 }
 
-/** Lets one storage after the other live on a disk that loses its power. */
+/** Boots the storage repeatedly on a disk that loses power. */
 export type PowerJob = { readonly kind: "power" } & Required<Power>;
 
-/** Runs one seed of the sweep after the other. */
+/** Runs the sweep, one seed at a time. */
 export interface SweepJob {
   readonly kind: "sweep" | "blackBox";
   readonly engine: EngineName;
@@ -24,7 +24,7 @@ export interface SweepJob {
   readonly page?: Page;
 }
 
-/** Runs one seed of the sweep of registers after the other. */
+/** Runs the sweep of Paxos registers, one seed at a time. */
 export interface RegistersJob {
   readonly kind: "registers";
   readonly firstSeed: number;
@@ -33,14 +33,14 @@ export interface RegistersJob {
 
 export interface Page {
   readonly file: string;
-  /** The page without a run in it. */
+  /** The page template, without a run. */
   readonly template: string;
   readonly title: string;
 }
 
 export type Job = ScriptJob | PowerJob | SweepJob | RegistersJob;
 
-/** What the runner is told: before each run its number from 1, and at the end what came of it. */
+/** The worker's messages to the runner: the number of each run (from 1) before it starts, and finally the result. */
 export type Told =
   | { readonly run: number; readonly seed: number }
   | { readonly caught: boolean; readonly by: string; readonly detail: string };

@@ -44,7 +44,7 @@ export const orderMutants: readonly Mutant[] = [
     "this.#want([...(this.#changed ?? [])]);",
     "this.#want([]);",
   ]),
-  ofContention("winner-ignores-the-queue", "a clerk that never loses does not look for waiting transactions", [
+  ofContention("winner-ignores-the-queue", "a clerk that never loses does not check for waiting transactions", [
     CONTENTION,
     "++recent.commits % CHECK_INTERVAL !== 0 && !isRetry",
     "!isRetry",

@@ -71,7 +71,7 @@ export const largeLeaseMutants: readonly Mutant[] = [
   ),
   mutant(
     "small-entries-fill-the-heap",
-    "only the bytes of the log lead to a snapshot",
+    "only the log's size in bytes triggers a snapshot",
     "test/service/rsm-snapshots.test.ts",
     ["service/server/rsm.ts", "++this.#newEntries >= this.#maxLogEntries", "false"],
   ),

@@ -12,21 +12,21 @@ import { findBroken } from "./type-check.js";
 
 const USAGE = `npm run mutants -- [NAME...] [--quick] [--list] [--seeds N] [--from SEED] [--json FILE] [--pages DIR]
 
-Puts each known bug into a copy of the code and lets the checks look for it.
-  NAME...      only these
-  --quick      only those that are found within seconds, and only by seeds
+Injects each known bug into a copy of the code, and verifies that the checks catch it.
+  NAME...      run only these mutants
+  --quick      run only the mutants that are caught within seconds, and skip their test files
   --list       print each mutant's name and bug
   --seeds N    give the sweep N seeds instead of each mutant's own budget
   --from SEED  first seed of the sweep (default 1)
-  --pages DIR  write the run in which the sweep finds each, as a page of the inspector (after npm run build)
-  --json FILE  write the results there too (default build/mutants.json)
-Exit code 1 if one does not compile or survives a check that should catch it, or if a check finds something in the code as it ships.`;
+  --pages DIR  write an inspector page for each mutant that the sweep catches (after npm run build)
+  --json FILE  also write the results to FILE (default build/mutants.json)
+Exit code 1 if a mutant does not compile or survives one of its checks, or if a check fails on the unmodified code.`;
 
-/** The sweep has a command of its own for the code as it ships. */
+/** The baseline needs few seeds, because the sweep command tests the unmodified code. */
 const BASELINE_SEEDS = { quick: 60, whole: 300 };
 
 const { values, positionals } = readArguments();
-// So that what runs on "exit" does, which ends the processes of the tests.
+// Exiting explicitly runs the "exit" handlers, which kill the test processes.
 for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => process.exit(130));
 if (values.help) {
   console.log(USAGE);
@@ -78,7 +78,7 @@ function choose(): readonly Mutant[] {
   return values.quick ? mutants.filter(({ quick }) => quick) : mutants;
 }
 
-/** The sources: the compiled files lie below them. */
+/** The project root, which contains the compiled tree. */
 function findRoot(): string {
   let folder = dirname(fileURLToPath(import.meta.url));
   while (!existsSync(join(folder, "package.json"))) folder = dirname(folder);
@@ -101,7 +101,7 @@ async function run(): Promise<boolean> {
       scratch,
       seeds: values.seeds === undefined ? undefined : integer("seeds", values.seeds),
       firstSeed: integer("from", values.from),
-      // The scripts run among the tests anyway.
+      // The test files already run as part of the test suite.
       checks: values.quick ? ["power", "sweep", "registers"] : ALL_CHECKS,
       pages: values.pages === undefined ? undefined : preparePages(values.pages),
     };
@@ -134,7 +134,7 @@ function preparePages(folder: string): { folder: string; template: string } {
   return { folder: resolve(folder), template: readFileSync(template, "utf8") };
 }
 
-/** One on each core; lines come out in the order of the list. */
+/** Examines one mutant per core, and prints the results in the order of the list. */
 async function examineAll(queue: readonly Mutant[], tools: Tools): Promise<Report[]> {
   const reports: (Report | undefined)[] = [];
   let next = 0;

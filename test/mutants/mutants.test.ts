@@ -36,7 +36,7 @@ describe("the list of mutants", () => {
       expect(existsSync(join(root, file)), file).toBe(true);
   });
 
-  test("has a quick quarter of those that seeds find: --quick asks nothing else", () => {
+  test("marks about a quarter of those that seeds catch as quick, because --quick runs only seeds", () => {
     const found = mutants.filter(({ power, sweep, registers }) => power ?? sweep ?? registers);
     const quick = found.filter((mutant) => mutant.quick).length / found.length;
     expect(quick).toBeGreaterThan(0.2);
@@ -54,7 +54,7 @@ describe("changing sources", () => {
   const change = (find: string, replace: string): string | undefined =>
     changedSources(mutant(find, replace), () => source).get("x.ts");
 
-  test("happens at one place, and what is put there is taken as it is", () => {
+  test("replaces exactly one occurrence, and inserts the replacement literally", () => {
     expect(change("a = 1", "a = '$&'")).toBe("let a = '$&';\nlet b = 1;\n");
     expect(() => change("c = 1", "")).toThrow('mutant m: x.ts no longer holds "c = 1"');
     expect(() => change(" = 1", "")).toThrow("more than once");
@@ -71,7 +71,7 @@ describe("changing sources", () => {
     expect(changedSources(two, () => source).get("x.ts")).toContain("a = 3");
   });
 
-  test("what is no TypeScript is refused", () => {
+  test("invalid TypeScript is refused", () => {
     expect(() => transpile("x.ts", "let a = ;")).toThrow("x.ts");
   });
 });
@@ -104,7 +104,7 @@ describe("a search from end to end", () => {
     expect(lineOf(disk)).toMatch(/ \d+: CORRUPT_LOG /);
   }, 240_000);
 
-  test("a mutant that a check lets pass has survived", async () => {
+  test("a mutant that a check misses has survived", async () => {
     const report = await examine({ ...noBug, name: "harmless", power: { runs: 5 }, sweep: 2 }, tools);
     expect(report.findings.map(({ caught, runs }) => [caught, runs])).toEqual([
       [false, 5],

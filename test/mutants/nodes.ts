@@ -6,18 +6,18 @@ const GROUP = "server/group.ts";
 const admission = ["test/server/admission.test.ts"];
 const note = "the sweep of the mutants runs servers alone, without what a node has around them";
 
-/** What decides who may vote, and what a node does around its groups. */
+/** Bugs in admission, and in a node's supervision of its groups. */
 export const nodeMutants: readonly Mutant[] = [
   {
     name: "gate-lets-strangers-in",
-    bug: "a node takes messages of Raft from one that has other data than it remembers",
+    bug: "a node accepts Raft messages from a peer whose incarnation has changed",
     edits: [[ADMISSION, "if (!isAdmitted || !incarnationsMatch) {", "if (!isAdmitted) {"]],
     scripts: admission,
     note,
   },
   {
     name: "absent-at-once",
-    bug: "an empty node takes another one for absent before that one could have connected",
+    bug: "an empty node counts a peer as absent before that peer could have connected",
     edits: [[ADMISSION, " && clock.now() >= absentFrom) absent++;", ") absent++;"]],
     scripts: admission,
     note,
@@ -33,7 +33,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: "met-before-it-is-stored",
-    bug: "a node tells another one that it remembers it before that is durable",
+    bug: "a node tells a peer that it is known before that is durable",
     edits: [
       [
         IDENTITY,
@@ -46,7 +46,7 @@ export const nodeMutants: readonly Mutant[] = [
   },
   {
     name: "nothing-forwarded",
-    bug: "a node tells a client who leads, which the client cannot reach, in place of asking the leader itself",
+    bug: "a node redirects a client to a leader that the client cannot reach, instead of forwarding the request",
     edits: [
       ["server/forward.ts", "return (await leader?.call<Reply>(`${name}.${method}`, args)) ?? reply;", "return reply;"],
     ],

@@ -52,7 +52,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "lower-vote-adopted",
-    bug: "of the votes that phase 1 finds the one in the lowest ballot is adopted",
+    bug: "a proposer adopts the vote with the lowest ballot from phase 1",
     edits: [
       [
         PROPOSER,
@@ -91,7 +91,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "answer-before-stored",
-    bug: "an acceptor answers before what it says is durable",
+    bug: "an acceptor replies before its state is durable",
     edits: [[STORE, "    await this.#lastWrite;\n", ""]],
     scripts: acceptors,
     registers: 200,
@@ -113,7 +113,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "last-refusal-counts",
-    bug: "not the highest ballot that was seen is returned, but the last one",
+    bug: "the last ballot seen is returned instead of the highest",
     edits: [
       [
         PROPOSER,
@@ -126,7 +126,7 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "lost-reply-counts",
-    bug: "the network's null is taken for an answer",
+    bug: "a null from the network counts as a reply",
     edits: [[ACCEPTORS, "if (reply !== null) replies.push(reply);", "replies.push(reply as Reply);"]],
     scripts: acceptors,
     registers: 200,
@@ -134,21 +134,21 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "vote-of-one-is-chosen",
-    bug: "a read takes the vote of a single acceptor for what is chosen",
+    bug: "a read treats the vote of a single acceptor as the chosen value",
     edits: [[LOOK, "vote.isChosen || last.length >= quorum", "vote.isChosen || last.length > 0"]],
     scripts: acceptors,
     registers: 500,
   },
   {
     name: "learned-whatever-was-voted",
-    bug: "an acceptor takes what it voted for long ago for what it is told is chosen",
+    bug: "an acceptor that learns of a decision treats its own old vote as the chosen value",
     edits: [[STORE, "if (state && compareBallots(state.votedBallot, ballot) >= 0)", "if (state)"]],
     scripts: stores,
     registers: 1500,
   },
   {
     name: "no-means-maybe",
-    bug: "a write that may be chosen ends with an error that says no",
+    bug: "a write that may have been chosen is reported as a definite failure",
     edits: [[PROPOSER, "        this.#hasProposed = true;\n", ""]],
     scripts: acceptors,
     registers: 500,
@@ -161,16 +161,16 @@ export const registerMutants: readonly Mutant[] = [
   },
   {
     name: "latest-after-one-look",
-    bug: "the latest version is what one look shows",
+    bug: "the search for the latest version stops after one round",
     edits: [
       [KV, "settled = (await this.#repair(key, top, signal)) ?? settled;", "return this.#repair(key, top, signal);"],
     ],
     scripts: stores,
-    note: "needs two versions that are chosen in the wrong order while a third looks",
+    note: "needs two versions that are chosen out of order while a third client reads",
   },
   {
     name: "message-half-checked",
-    bug: "the ballot of a message is not looked at",
+    bug: "the ballot of a message is not validated",
     edits: [
       [
         SERVICE,
@@ -180,6 +180,6 @@ export const registerMutants: readonly Mutant[] = [
       [SERVICE, "import { checkKey,", 'import type { Ballot } from "./ballot.js";\nimport { checkKey,'],
     ],
     scripts: acceptors,
-    note: "no caller of the sweep sends nonsense",
+    note: "no caller in the sweep sends malformed messages",
   },
 ];

@@ -16,13 +16,13 @@ const phase1: readonly Mutant[] = [
   {
     name: "paxos-promises-cross",
     engine: "paxos",
-    bug: "servers whose promises take long give each other no time, and take turns with new ballots for ever",
+    bug: "proposers livelock when promises are slow: they preempt each other with new ballots forever",
     edits: [[PROMISES, "state.waitForPromises(MAX_PREPARE_TIMEOUTS / 4)", "state.resetElectionTimer()"]],
     scripts: ["test/paxos/acceptor.test.ts"],
   },
   {
     name: "paxos-promise-not-stored",
-    bug: "an acceptor does not write its promises down",
+    bug: "an acceptor does not persist its promises",
     edits: [[PAXOS_STATE, "return [this.term, this.votedFor, this.commitIndex];", "return null;"]],
     scripts: acceptor,
     sweep: 100,
@@ -30,7 +30,7 @@ const phase1: readonly Mutant[] = [
   },
   {
     name: "paxos-promise-told-before-stored",
-    bug: "a promise is told before it is durable",
+    bug: "a promise is sent before it is durable",
     edits: [
       [STATE, "const after = this.lastWrite;", 'const after = message.type === "prepareReply" ? 0 : this.lastWrite;'],
     ],
@@ -40,7 +40,7 @@ const phase1: readonly Mutant[] = [
   },
   {
     name: "paxos-own-promise-before-stored",
-    bug: "a proposer counts its own promise, and asks for others, before it is durable",
+    bug: "a proposer counts its own promise, and requests others, before it is durable",
     edits: [[STATE, "this.ownVoteWrite = this.lastWrite;", "this.ownVoteWrite = 0;"]],
     sweep: 100,
   },
@@ -62,7 +62,7 @@ const phase1: readonly Mutant[] = [
     bug: "ballots of version 0.1 keep their numbers, which new ones of other proposers may have too",
     edits: [["paxos/version-1.ts", "old === 0 ? 0 :", "old >= 0 ? old :"]],
     scripts: ["test/server/old-data.test.ts"],
-    note: "no cluster of a test comes to a hundred thousand ballots",
+    note: "no test cluster reaches 100,000 ballots",
   },
   {
     name: "paxos-promises-of-a-minority",
@@ -75,14 +75,14 @@ const phase1: readonly Mutant[] = [
   },
   {
     name: "paxos-lower-ballot-adopted",
-    bug: "of the votes in an instance that of the lowest ballot is proposed again",
+    bug: "a new leader re-proposes the vote with the lowest ballot in an instance",
     edits: [[PREPARE, "known.ballot < ballot", "known.ballot > ballot"]],
     scripts: proposer,
     sweep: 1000,
   },
   {
     name: "paxos-noop-over-a-vote",
-    bug: "a new leader puts a value of its own into instances that have votes",
+    bug: "a new leader proposes its own value in instances that have votes",
     edits: [[LEADER, "entries.push(adopted.get(i)?.entry ?? noop);", "entries.push(noop);"]],
     scripts: proposer,
     sweep: 100,
@@ -90,7 +90,7 @@ const phase1: readonly Mutant[] = [
   },
   {
     name: "paxos-hole-not-filled",
-    bug: "a hole is closed by what stands behind it",
+    bug: "a hole in the log is filled with the value that follows it",
     edits: [
       [
         LEADER,
@@ -99,11 +99,11 @@ const phase1: readonly Mutant[] = [
       ],
     ],
     scripts: proposer,
-    note: "holes with votes behind them come up in one seed of two hundred",
+    note: "a hole followed by votes occurs in one seed in 200",
   },
   {
     name: "paxos-votes-not-told",
-    bug: "a promise tells of the last vote alone",
+    bug: "a promise reports only the last vote",
     edits: [
       [PROMISES, "const from = Math.max(message.from, state.commitIndex + 1);", "const from = state.log.lastIndex;"],
     ],
@@ -112,17 +112,17 @@ const phase1: readonly Mutant[] = [
   },
   {
     name: "paxos-first-part-is-enough",
-    bug: "a promise counts before all of its votes are there",
+    bug: "a promise counts before all of its votes have arrived",
     edits: [[PREPARE, "if (message.next === 0) return true;", "if (message.next >= 0) return true;"]],
     scripts: proposer,
     sweep: 1000,
   },
   {
     name: "paxos-part-remembered",
-    bug: "how far a promise in parts had come outlives its ballot",
+    bug: "the progress of a chunked promise carries over to the next ballot",
     edits: [[PREPARE, "  state.missingFrom.clear();\n", ""]],
     scripts: proposer,
-    note: "no wrong answer: a server that asks from too early is refused; one seed of twenty-five thousand shows it",
+    note: "no wrong result: a request from too early an instance is refused; one seed in 25,000 shows it",
   },
 ];
 
@@ -137,14 +137,14 @@ const phase2: readonly Mutant[] = [
   },
   {
     name: "paxos-vote-not-stored",
-    bug: "an acceptor does not write its votes down",
+    bug: "an acceptor does not persist its votes",
     edits: [[PROMISES, "state.persistVotes(votes);", ""]],
     scripts: acceptor,
     sweep: 100,
   },
   {
     name: "paxos-vote-told-before-stored",
-    bug: "a vote is told before it is durable",
+    bug: "a vote is sent before it is durable",
     edits: [
       [STATE, "const after = this.lastWrite;", 'const after = message.type === "acceptReply" ? 0 : this.lastWrite;'],
     ],
@@ -177,7 +177,7 @@ const phase2: readonly Mutant[] = [
       [STATE, "    if (seq <= this.seqBeforeLeading) return undefined;\n", ""],
     ],
     scripts: proposer,
-    note: "the same proposer must lead twice, and an answer be late by all that is in between",
+    note: "the same proposer must lead twice, and a reply must be delayed from the first leadership to the second",
   },
   {
     name: "paxos-own-votes-of-an-earlier-leadership",
@@ -188,7 +188,7 @@ const phase2: readonly Mutant[] = [
   },
   {
     name: "paxos-refusal-counts",
-    bug: "a refusal counts as a vote where it names the ballot in which the leader came back",
+    bug: "a refusal counts as a vote if it names the ballot in which the leader was re-elected",
     edits: [[PROMISES, "count: isAccepted ? entries.length : 0,", "count: entries.length,"]],
     scripts: acceptor,
     note: "an accept must be late by two changes of leader, and the first leader be the third",
@@ -212,20 +212,20 @@ const phase2: readonly Mutant[] = [
 const learning: readonly Mutant[] = [
   {
     name: "paxos-old-vote-taken-for-chosen",
-    bug: "a learner takes its vote of an earlier ballot for what the leader says is chosen",
+    bug: "a learner treats its vote from an earlier ballot as the value that the leader says is chosen",
     edits: [[LEARNER, "state.log.voteAt(index + 1)?.ballot === ballot", "state.log.voteAt(index + 1) !== undefined"]],
     scripts: acceptor,
     sweep: 500,
   },
   {
     name: "paxos-votes-taught-as-chosen",
-    bug: "a server that is asked for chosen values tells of its votes",
+    bug: "a server replies to a request for chosen values with its votes",
     edits: [[LEARNER, "log.votesFrom(from, commitIndex, ", "log.votesFrom(from, log.lastIndex, "]],
     sweep: 200,
   },
   {
     name: "paxos-snapshot-drops-votes",
-    bug: "with a snapshot the votes beyond it go too",
+    bug: "a snapshot also discards the votes after its index",
     edits: [[CORE, "state.membersAt(index) }, false, false);", "state.membersAt(index) }, false, true);"]],
     scripts: acceptor,
     sweep: 200,
@@ -233,16 +233,16 @@ const learning: readonly Mutant[] = [
   },
   {
     name: "paxos-foreign-snapshot-not-kept",
-    bug: "storage is told of a snapshot from another server as of one whose values it has",
+    bug: "an installed snapshot is passed to the storage as a local one",
     edits: [
       [LEARNER, "state.persistSnapshot(snapshot, true, false);", "state.persistSnapshot(snapshot, false, false);"],
     ],
     scripts: acceptor,
-    note: "a crash must come between the answer of the storage and the end of the snapshot's own write",
+    note: "needs a crash between the storage's reply and the end of the snapshot's own write",
   },
   {
     name: "paxos-reads-without-quorum",
-    bug: "a leader answers reads without asking whether it still leads",
+    bug: "a leader serves reads without confirming its leadership",
     edits: [[CORE, "if (this.#hasLease()) {", "if (state.isLeader()) {"]],
     sweep: 1000,
   },
@@ -255,7 +255,7 @@ const learning: readonly Mutant[] = [
   },
 ];
 
-/** Multi-Paxos: promises, votes, and what is learned of them. Its sweep runs on that engine. */
+/** Bugs in Multi-Paxos promises, votes and learning. The sweep runs these mutants on that engine. */
 export const paxosMutants: readonly Mutant[] = [...phase1, ...phase2, ...learning].map((mutant) => ({
   ...mutant,
   engine: "paxos",

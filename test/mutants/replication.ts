@@ -15,7 +15,7 @@ const replication = [
   "test/stories/replication.test.ts",
 ];
 
-/** The log, what counts as stored, and what as committed. */
+/** Bugs in log replication, durability and commitment. */
 export const logMutants: readonly Mutant[] = [
   {
     name: "old-terms-commit-by-counting",
@@ -32,7 +32,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "old-terms-commit-by-counting-no-op-dropped",
-    bug: "figure 8, and leaders begin without an entry of their own",
+    bug: "figure 8, and new leaders append no no-op entry",
     edits: [
       [
         LEADER,
@@ -46,7 +46,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "log-not-stored",
-    bug: "entries are written nowhere",
+    bug: "entries are not persisted",
     edits: [[STATE, "truncates ? firstIndex : 0, firstIndex, entries)", "0, 0, NO_ENTRIES)"]],
     scripts: commits,
     sweep: 200,
@@ -69,7 +69,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "duplicate-told-before-stored",
-    bug: "an answer waits for the writes of its own message only: a duplicate or heartbeat speaks of entries too early",
+    bug: "a reply waits only for the writes of its own message, so a duplicate or heartbeat acknowledges entries too early",
     edits: [
       [
         STATE,
@@ -82,7 +82,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "always-truncates",
-    bug: "an append cuts off what follows its last entry: a late one takes away what was acknowledged since",
+    bug: "an append truncates the log after its last entry, so a late one removes acknowledged entries",
     edits: [
       [
         FOLLOWER,
@@ -104,7 +104,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "previous-term-not-compared",
-    bug: "an append fits wherever there is an entry before it, whatever its term",
+    bug: "the consistency check accepts any entry at prevLogIndex, whatever its term",
     edits: [
       [
         FOLLOWER,
@@ -118,7 +118,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "conflict-keeps-tail",
-    bug: "entries that differ are replaced one by one, what stands behind them stays",
+    bug: "conflicting entries are overwritten one by one, and the entries after them are kept",
     edits: [
       [
         FOLLOWER,
@@ -174,7 +174,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "answers-count-for-everything-sent",
-    bug: "an answer counts for all entries that the leader has by now",
+    bug: "a reply counts as acknowledging the leader's whole current log",
     edits: [
       [
         LEADER,
@@ -196,7 +196,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "counts-kept-from-an-earlier-leadership",
-    bug: "a server that leads again goes on with what its followers held when it led before",
+    bug: "a re-elected leader reuses the followers' progress from its earlier term",
     edits: [
       [
         STATE,
@@ -220,21 +220,21 @@ export const logMutants: readonly Mutant[] = [
       ],
     ],
     scripts: commits,
-    note: "needs a server that leads twice and a follower that was cut back in between; a script does that in a few steps",
+    note: "needs a server that leads twice and a follower that was truncated in between; a script does that in a few steps",
   },
   {
     name: "answers-of-an-earlier-leadership",
-    bug: "answers to what was sent in an earlier term are taken for answers of this one",
+    bug: "replies from an earlier term count as replies of the current one",
     edits: [
       [STATE, "if (!this.isLeader() || term < this.term) return undefined;", "if (!this.isLeader()) return undefined;"],
       [STATE, "    if (seq <= this.seqBeforeLeading) return undefined;\n", ""],
     ],
     scripts: [...commits, ...replication],
-    note: "needs an answer that comes a whole leadership late, to the same server, of a follower that was cut back since",
+    note: "needs a reply that is delayed until the same server leads again, from a follower that was truncated since",
   },
   {
     name: "stale-refusal-rewinds",
-    bug: "a refusal that is out of date moves nextIndex back",
+    bug: "a stale rejection moves nextIndex back",
     edits: [
       [LEADER, '  if (progress.state === "snapshot") return;\n', ""],
       [
@@ -245,18 +245,18 @@ export const logMutants: readonly Mutant[] = [
       [LEADER, '  if (progress.state === "probe" && message.index !== progress.nextIndex - 1) return;\n', ""],
     ],
     scripts: replication,
-    note: "harmless to the log: matchIndex holds nextIndex up, and nobody cuts off what is committed; it costs messages sent twice",
+    note: "harmless to the log: matchIndex bounds nextIndex, and committed entries are never truncated; it costs duplicate messages",
   },
   {
     name: "refused-append-stays-in-flight",
-    bug: "an append that overtook another one is waited for although it was refused",
+    bug: "the leader keeps waiting for an append that overtook another one and was rejected",
     edits: [[LEADER, "      if (progress.isInflight(message.seq)) progress.retreat();\n", ""]],
     scripts: ["test/raft/replication.test.ts"],
     sweep: 3000,
   },
   {
     name: "match-goes-back",
-    bug: "matchIndex follows an answer that is out of date",
+    bug: "a stale reply sets matchIndex",
     edits: [
       [
         "raft/core/progress.ts",
@@ -276,17 +276,17 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "late-write-counts-for-its-successor",
-    bug: "the end of a write makes durable what has replaced its entries since (ABA)",
+    bug: "a completed write marks entries as durable that have since replaced its own (ABA)",
     edits: [[WRITES, "      pending.lastIndex = firstIndex - 1;\n", ""]],
     scripts: commits,
-    note: "needs a leader whose own entries were replaced while they were on their way to its disk, and that leads again before the replacement is on it",
+    note: "needs a leader whose entries were replaced while their write was in flight, and that leads again before the replacement is durable",
   },
   {
     name: "durable-index-survives-truncation",
-    bug: "what replaces durable entries counts as durable at once",
+    bug: "entries that replace durable ones count as durable at once",
     edits: [[WRITES, "    if (this.index >= firstIndex) this.index = firstIndex - 1;\n", ""]],
     scripts: commits,
-    note: "needs a server that leads right after it was cut back, before its disk has caught up",
+    note: "needs a server that leads right after its log was truncated, before its disk has caught up",
   },
   {
     name: "ack-before-commit",
@@ -331,7 +331,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "full-window-never-moves",
-    bug: "a window of messages that were all lost is waited for",
+    bug: "the leader keeps waiting for a window of messages that were all lost",
     edits: [
       [
         CORE,
@@ -351,7 +351,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "resends-without-progress",
-    bug: "each answer is followed by another message, whether it told anything or not",
+    bug: "each reply triggers another message, even if it brought no progress",
     edits: [
       [
         LEADER,
@@ -365,7 +365,7 @@ export const logMutants: readonly Mutant[] = [
   },
   {
     name: "dead-server-stormed",
-    bug: "what goes unanswered is sent again at once, each time",
+    bug: "a message without a reply is resent immediately, without backoff",
     edits: [[CORE, "if (follower.failures++ > 0) return;", "follower.failures++;"]],
     scripts: replication,
     note: "a silent server costs one message for each that the network gives up, which is far from a storm of events",
@@ -395,6 +395,6 @@ export const logMutants: readonly Mutant[] = [
       ],
     ],
     scripts: [...commits, "test/raft/pure.test.ts"],
-    note: "the driver encodes a message before the log changes; only who keeps messages, as the tests of the core do, sees it",
+    note: "the driver encodes a message before the log changes; only a caller that keeps messages, such as the core's tests, sees it",
   },
 ];

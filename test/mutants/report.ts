@@ -9,7 +9,7 @@ const CHECKS: Readonly<Record<CheckName, string>> = {
   registers: "registers",
 };
 
-/** One that passed a check that should have caught it; or code without a bug in which a check found one. */
+/** Whether a check missed the mutant's bug, or raised a false alarm on the unmodified code. */
 export function isSurvivor({ mutant, findings }: Report): boolean {
   return findings.some(({ caught }) => caught === isClean(mutant));
 }
@@ -57,7 +57,7 @@ function rowOf(cells: readonly string[]): string {
   return `| ${cells.map((text, i) => text.padEnd(WIDTHS[i] as number)).join(" | ")} |`;
 }
 
-/** What a survivor, or a false alarm, needs to be looked into. */
+/** Describes a survivor or a false alarm in enough detail to investigate it. */
 export function problemOf(report: Report): string {
   const { mutant, findings } = report;
   const lines = findings
@@ -70,7 +70,7 @@ export function problemOf(report: Report): string {
   return [`${mutant.name}: ${mutant.bug}`, ...lines].join("\n");
 }
 
-/** The same for machines. */
+/** Formats the reports as JSON. */
 export function toJson(reports: readonly Report[]): string {
   const rows = reports.map((report) => ({
     name: report.mutant.name,

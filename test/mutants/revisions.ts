@@ -5,20 +5,20 @@ const SESSIONS = "service/server/sessions.ts";
 const STORE = "kvraft/store/kv-store.ts";
 const TRANSACTION = "kvraft/client/transaction.ts";
 
-/** One that only the revisions in clients' answers show: none of these clients is judged by anything else. */
+/** Creates a mutant that only the revisions in the clients' results reveal; no other check covers these clients. */
 const told = (name: string, bug: string, sweep: number, ...edits: readonly Edit[]): Mutant => ({
   ...{ name, bug, edits, sweep },
   ...(sweep <= 40 && { quick: true }),
 });
 
-/** Answers that do not fit the order of revisions. */
+/** Bugs that make results inconsistent with the order of revisions. */
 export const revisionMutants: readonly Mutant[] = [
   told("write-names-the-revision-before", "a write says that it made the revision before its own", 40, [
     "kvraft/store/revisions.ts",
     "? 0 - revision : revision;",
     "? 0 - revision : revision - 1;",
   ]),
-  told("reply-names-the-newest-revision", "a write that arrives again hears of the newest revision, not its own", 400, [
+  told("reply-names-the-newest-revision", "a retried write returns the newest revision instead of its own", 400, [
     SESSIONS,
     "if (seq <= last) return cached[seq - 1 - last + cached.length] ?? null;",
     "if (seq <= last) {\n" +
@@ -48,7 +48,7 @@ export const revisionMutants: readonly Mutant[] = [
     "[...this.#writes.values()]);",
     "[...this.#writes.values()].filter((op) => op[0] !== OpKind.delete));",
   ]),
-  told("range-with-its-end", "a range that is deleted takes the key with it before which it ends", 1500, [
+  told("range-with-its-end", "a range delete includes its exclusive end key", 1500, [
     "kvraft/store/reads.ts",
     "? to : end];",
     "? `${to}\\0` : end];",
@@ -58,7 +58,7 @@ export const revisionMutants: readonly Mutant[] = [
     "return stored === op[3] ? this.#put(op[1], item, op[2], context) : 0 - stored;",
     "return stored === op[3] ? this.#put(op[1], item, op[2], context) : (this.#next(), 0 - stored);",
   ]),
-  told("expiry-without-a-revision", "a key whose time is over goes within the revision of the last write", 40, [
+  told("expiry-without-a-revision", "a key's expiry reuses the revision of the last write", 40, [
     STORE,
     "    const revision = this.#next();\n    for (const item of items)",
     "    const revision = this.#revision;\n    for (const item of items)",

@@ -17,20 +17,20 @@ const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
 const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
 const machine = ["test/service/rsm.test.ts"];
 const limits = ["test/kvraft/limits.test.ts"];
-const NO_LIMITS = "how much room is left in the end does not show in answers that all servers give alike";
+const NO_LIMITS = "the remaining capacity does not show in results on which all servers agree";
 
-/** Reads that are linearizable without an entry in the log, and leases. */
+/** Bugs in linearizable reads that bypass the log: ReadIndex and leader leases. */
 export const readMutants: readonly Mutant[] = [
   {
     name: "leader-reads-locally",
-    bug: "a leader answers reads without asking whether it still leads",
+    bug: "a leader serves reads without confirming its leadership",
     edits: [[CORE, "if (this.#hasLease()) {", "if (state.isLeader()) {"]],
     scripts: reads,
     sweep: 3000,
   },
   {
     name: "any-server-reads-locally",
-    bug: "whoever is asked answers reads from what it has applied",
+    bug: "any server serves reads from its applied state",
     edits: [[RSM, "    await this.log.readBarrier(options);\n", ""]],
     scripts: [...store, ...machine],
     sweep: 1000,
@@ -44,7 +44,7 @@ export const readMutants: readonly Mutant[] = [
   },
   {
     name: "reads-join-the-round-under-way",
-    bug: "a read is confirmed by answers to what was sent before it came",
+    bug: "a read is confirmed by replies to messages that were sent before it arrived",
     edits: [
       [
         READS,
@@ -57,7 +57,7 @@ export const readMutants: readonly Mutant[] = [
   },
   {
     name: "any-answer-confirms-reads",
-    bug: "any answer confirms the newest round, whatever round it answers",
+    bug: "any reply confirms the newest round, whichever round it belongs to",
     edits: [
       [
         LEADER,
@@ -66,7 +66,7 @@ export const readMutants: readonly Mutant[] = [
       ],
     ],
     scripts: reads,
-    note: "needs a leader that wakes up deposed, gets a read first, and only then the answers that were under way when it fell asleep",
+    note: "needs a paused leader that resumes deposed, and gets a read before the replies that were in flight when it paused",
   },
   {
     name: "read-not-waiting-for-apply",
@@ -84,7 +84,7 @@ export const readMutants: readonly Mutant[] = [
   },
   {
     name: "lease-from-the-answer",
-    bug: "a lease counts from when its confirmation came, not from when it was asked for",
+    bug: "a lease starts when its confirmation arrives, instead of when it was requested",
     edits: [
       [
         CORE,
@@ -93,11 +93,11 @@ export const readMutants: readonly Mutant[] = [
       ],
     ],
     scripts: reads,
-    note: "a stale answer needs a round trip that is slow by a tenth of an election timeout, and a successor at the earliest moment",
+    note: "a stale read needs a round trip that is slow by a tenth of an election timeout, and a successor at the earliest moment",
   },
   {
     name: "lease-too-long",
-    bug: "a lease lasts as long as an election may take at most",
+    bug: "a lease lasts as long as the maximum election timeout",
     edits: [[CORE, "config.electionTimeoutMinMs * LEASE_FRACTION", "config.electionTimeoutMaxMs"]],
     scripts: reads,
     note: "needs lease reads, a leader cut off from all but a reader, and a write to its successor within a part of an election timeout",
@@ -113,7 +113,7 @@ export const readMutants: readonly Mutant[] = [
   },
   {
     name: "lease-during-transfer",
-    bug: "a leader that hands over goes on answering reads from its lease",
+    bug: "a leader keeps serving lease reads during a leadership transfer",
     edits: [[CORE, "if (!config.leaseReads || leaseForfeited) return false;", "if (!config.leaseReads) return false;"]],
     scripts: reads,
     note: "needs lease reads, a transfer, and a reader that stays with the old leader for the few milliseconds before it learns",
@@ -127,7 +127,7 @@ export const readMutants: readonly Mutant[] = [
   },
 ];
 
-/** What the store may hold. */
+/** Bugs in the store's size limits. */
 const limitMutants: readonly Mutant[] = [
   {
     name: "limits-not-in-the-snapshot",
@@ -174,15 +174,15 @@ const limitMutants: readonly Mutant[] = [
 export const serviceMutants: readonly Mutant[] = [
   {
     name: "patience-falls-too-low",
-    bug: "a client waits less for the next answer than the last one has taken",
+    bug: "a client's attempt timeout falls below the last round trip",
     edits: [["service/client/batcher.ts", "Math.min(2 * rttMs, maxMs), ", ""]],
     scripts: ["test/service/route.test.ts"],
-    note: "costs values that are carried several times",
+    note: "only costs values that are sent several times",
   },
   ...limitMutants,
   {
     name: "no-dedup",
-    bug: "a write that comes again is applied again",
+    bug: "a retried write is applied again",
     edits: [[SESSIONS, "if (seq <= last) return cached", "if (seq < 0) return cached"]],
     scripts: [...store, ...clerks],
     sweep: 200,
@@ -190,7 +190,7 @@ export const serviceMutants: readonly Mutant[] = [
   },
   {
     name: "retry-under-a-new-number",
-    bug: "a client that asks again numbers its writes anew",
+    bug: "a client gives its writes new sequence numbers when it retries",
     edits: [[COMMANDS, REFUSED, `    if (reply?.[0] !== Status.ok) request.firstSeq = 0;\n${REFUSED}`]],
     scripts: clerks,
     sweep: 200,
@@ -205,25 +205,25 @@ export const serviceMutants: readonly Mutant[] = [
   },
   {
     name: "expired-write-in-a-new-session",
-    bug: "a write whose session expired is sent in a new one where it was sent but once: the network made a copy",
+    bug: "a write whose session expired is resent in a new one if it was sent only once, although the network duplicated it",
     edits: [
       [COMMANDS, "const IDLE_FRACTION =", "const again = new WeakSet();\nconst IDLE_FRACTION ="],
       [COMMANDS, SENT, `    if (calls.some((call) => call.wasSent)) again.add(request);\n${SENT}`],
       [COMMANDS, EXPIRED, `if (again.has(request)) ${EXPIRED}\n      request.firstSeq = 0;\n      return false;`],
     ],
     scripts: clerks,
-    note: "needs a copy made by the network, two others that open sessions before it comes, and its answer to be the first",
+    note: "needs a duplicated message, two other clients that open sessions before it arrives, and its reply to come first",
   },
   {
     name: "refused-write-cannot-happen",
-    bug: "a caller is told that its write cannot happen because a server refused it: the network made a copy",
+    bug: "a refused write is reported as definitely not applied, although the network duplicated it",
     edits: [[COMMANDS, REFUSED, `    for (const call of calls) call.wasSent = reply === null;\n${REFUSED}`]],
     scripts: clerks,
     note: "needs a caller that gives up between the refusal and a copy of the same request, which another leader gets",
   },
   {
     name: "given-up-write-leaves-its-place",
-    bug: "a write whose caller gave up is left out, and those behind it get its number",
+    bug: "a cancelled write is dropped, and later writes reuse its sequence number",
     edits: [
       [
         COMMANDS,
@@ -232,49 +232,49 @@ export const serviceMutants: readonly Mutant[] = [
       ],
     ],
     scripts: [...clerks, ...store],
-    note: "needs a caller that gives up a write while it is under way, others behind it in the same request, and a copy of the first that comes late",
+    note: "needs a write that is cancelled in flight, later writes in the same request, and a late duplicate of the first",
   },
   {
     name: "answer-of-another-write",
-    bug: "a write that comes again gets the newest reply of its session, not its own",
+    bug: "a retried write gets the newest result of its session instead of its own",
     edits: [[SESSIONS, "return cached[seq - 1 - last + cached.length] ?? null;", "return cached.at(-1) ?? null;"]],
     scripts: [...store, ...clerks],
     note: "needs a repeated request of several writes whose replies differ",
   },
   {
     name: "left-session-still-counts",
-    bug: "a write that was given up takes effect after a later one, because its session was left and not ended",
+    bug: "a cancelled write takes effect after a later one, because its session was abandoned instead of ended",
     edits: [[COMMANDS, "if (this.#session !== 0 && !this.#isAcknowledged) {", "if (this.#session < 0) {"]],
     scripts: clerks,
   },
   {
     name: "given-up-write-is-left-behind",
-    bug: "a client that gave up a write goes on in another session, and a late copy of that write takes effect after it",
+    bug: "a client that cancelled a write moves to another session, and a late duplicate of that write takes effect afterwards",
     edits: [[CLIENT, "this.#commands++ === 0 && this.#newestInDoubt === 0", "this.#commands++ === 0"]],
     scripts: ["test/kvraft/clerks.test.ts"],
   },
   {
     name: "writes-of-one-client-go-apart",
-    bug: "a client that waits for an answer sends its next write in another session, which may be quicker",
+    bug: "a client that waits for a reply sends its next write in another session, which may overtake the first",
     edits: [[CLIENT, "this.#commands++ === 0 && this.#newestInDoubt", "this.#commands++ >= 0 && this.#newestInDoubt"]],
     scripts: ["test/kvraft/clerks.test.ts"],
     sweep: 1000,
   },
   {
     name: "large-request-goes-to-everybody",
-    bug: "a client sends a large value to each follower before it asks a slow leader again",
+    bug: "a client sends a large value to each follower before it retries a slow leader",
     edits: [["service/client/route.ts", "const isWorthIt = isLarge ||", "const isWorthIt = !isLarge ||"]],
     scripts: ["test/service/route.test.ts"],
   },
   {
     name: "all-told-of-room-for-one",
-    bug: "whenever a command is done, all that wait for room are told, and most come in vain",
+    bug: "each completed command wakes all callers that wait for capacity (thundering herd)",
     edits: [[RSM, "const isOver = this.#failure !== null || !this.log.getState().isLeader;", "const isOver = true;"]],
     scripts: machine,
   },
   {
     name: "waiters-by-index-alone",
-    bug: "a call is answered by whatever entry comes to stand at its index, also after leadership was lost",
+    bug: "a call gets the result of whichever entry ends up at its index, even after leadership was lost",
     edits: [
       [RSM, "    if (waiter.term !== term) return this.#reject(index, false);\n", ""],
       [RSM, "if (waiter.term === term) continue;", "if (waiter.term >= 0 || term < 0) continue;"],
@@ -288,13 +288,13 @@ export const serviceMutants: readonly Mutant[] = [
     bug: "a call is answered whatever the term of its entry",
     edits: [[RSM, "    if (waiter.term !== term) return this.#reject(index, false);\n", ""]],
     scripts: machine,
-    note: "behind Raft nothing changes: the term that replaces an entry has released its caller before; only a log that does not announce terms shows it",
+    note: "no effect on Raft: the term that replaces an entry has already released its caller; only a log that does not announce terms shows it",
   },
   {
     name: "waiters-kept-after-step-down",
     bug: "a call goes on waiting when a later term begins",
     edits: [[RSM, "if (waiter.term === term) continue;", "if (waiter.term >= 0 || term < 0) continue;"]],
     scripts: machine,
-    note: "no wrong answer, the terms still differ; a caller waits longer, and a Clerk asks elsewhere after a second",
+    note: "no wrong result, because the terms still differ; a caller waits longer, and a Clerk tries another server after a second",
   },
 ];

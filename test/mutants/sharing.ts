@@ -1,6 +1,6 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-// Mistakes in the ways in which a leader saves work: followers that rest, and requests that share an entry or a barrier.
+// Bugs in the leader's optimizations: deferred replication, and requests that share a log entry or a read barrier.
 
 const CORE = "consensus/core/server-core.ts";
 const REST = "consensus/core/deferred-replication.ts";
@@ -16,17 +16,17 @@ const ofClerks = caughtBy("test/kvraft/clerks.test.ts");
 const ofTurns = caughtBy("test/kvraft/batching.test.ts");
 
 export const sharingMutants: readonly Mutant[] = [
-  ofTurns("watchers-before-the-writer", "the answer to a write waits behind those to all watchers that it wakes", [
+  ofTurns("watchers-before-the-writer", "the reply to a write waits behind the replies to all watchers that it wakes", [
     "service/server/queries.ts",
     "this.#tickEnded().then(",
     "Promise.resolve().then(",
   ]),
-  ofClerks("backlogs-share-one-lane", "the backlogs of many clients travel 8 KB a round trip", [
+  ofClerks("backlogs-share-one-lane", "the backlogs of many clients are sent at 8 KB per round trip", [
     LANE,
     "this.options.spread(queued);",
     "",
   ]),
-  ofClerks("last-call-left-behind", "the call that fills a lane waits for a second round trip", [
+  ofClerks("last-call-left-behind", "the call that fills a batch waits for a second round trip", [
     LANE,
     "isShared && bytes >= SHARED_BYTES",
     "isShared && bytes + call.bytes > SHARED_BYTES",
@@ -41,7 +41,7 @@ export const sharingMutants: readonly Mutant[] = [
     " || this.#newestInDoubt > 0",
     "",
   ]),
-  ofClerks("calls-of-a-turn-scatter", "the calls of one turn travel in several requests", [
+  ofClerks("calls-of-a-turn-scatter", "the calls of one tick are sent in several requests", [
     "service/client/batcher-pool.ts",
     "if (!batcher.isIdle) return batcher;",
     "if (!batcher.isIdle) continue;",
@@ -51,7 +51,7 @@ export const sharingMutants: readonly Mutant[] = [
     "idle.needsSession && !batcher.needsSession",
     "false",
   ]),
-  ofPatience("quiet-watch-warns", "a watch without changes is reported as a call without an answer", [
+  ofPatience("quiet-watch-warns", "a watch without changes is reported as a call without a reply", [
     LANE,
     "this.isLongPoll ? LONG_POLL_TIMEOUT_MS : WAITING_MS",
     "WAITING_MS",
@@ -61,22 +61,22 @@ export const sharingMutants: readonly Mutant[] = [
     "this.isLongPoll && rttMs < LONG_POLL_TIMEOUT_MS",
     "false",
   ]),
-  ofPatience("watch-does-not-back-off", "a watch repeats its question every five seconds over a slow link", [
-    LANE,
-    "Math.min(timeoutMs * 2,",
-    "Math.min(this.#attemptTimeoutMs * 2,",
-  ]),
+  ofPatience(
+    "watch-does-not-back-off",
+    "a watch repeats its long poll every five seconds over a slow link, without backoff",
+    [LANE, "Math.min(timeoutMs * 2,", "Math.min(this.#attemptTimeoutMs * 2,"],
+  ),
   caughtBy("test/service/route.test.ts")(
     "hint-of-a-stranger-ignored",
-    "a new client asks every server before the leader that they name",
+    "a new client ignores the leader hint and tries every server first",
     ["service/client/route.ts", "this.#positionOf(hint)", "this.#serverAt.indexOf(hint)"],
   ),
   caughtBy("test/service/route.test.ts")(
     "winner-asked-last",
-    "a client that has asked a candidate asks all others before it returns there",
+    "a client that has tried a candidate tries all other servers before it returns there",
     ["service/client/route.ts", "this.#undecided[this.target] = this.#round;", ""],
   ),
-  ofPatience("calls-gather-behind-a-farewell", "calls gather in a lane that is ending its session", [
+  ofPatience("calls-gather-behind-a-farewell", "calls queue up in a batcher that is ending its session", [
     LANE,
     "    if (this.#inFlight !== null) return true;\n",
     "",
@@ -91,7 +91,7 @@ export const sharingMutants: readonly Mutant[] = [
     "this.#sender.giveUp();",
     "return;",
   ]),
-  ofPatience("slow-answer-lowers-patience", "copies of large answers fill a slow link", [
+  ofPatience("slow-answer-lowers-patience", "duplicates of large replies fill a slow link", [
     LANE,
     "Math.max(MAX_ADAPTED_TIMEOUT_MS, this.#attemptTimeoutMs)",
     "MAX_ADAPTED_TIMEOUT_MS",
@@ -101,22 +101,22 @@ export const sharingMutants: readonly Mutant[] = [
     "a former leader lets every copy of a registration wait",
     ["service/server/server.ts", "this.#refuseUnlessLeader() ?? this.#register(token)", "this.#register(token)"],
   ),
-  ofRests("rest-has-no-timer", "a follower rests until the next heartbeat", [
+  ofRests("rest-has-no-timer", "replication to a follower is deferred until the next heartbeat", [
     CORE,
     "state.heartbeatAt, state.nextBatchAt,",
     "state.heartbeatAt,",
   ]),
-  ofRests("needed-follower-rests-on", "a follower keeps resting although every write waits for it", [
+  ofRests("needed-follower-rests-on", "a follower stays deferred although every write waits for it", [
     CORE,
     "    else if (follower.deferred !== null) this.#resume(follower);\n",
     "",
   ]),
-  ofRests("rest-ignores-the-leaders-disk", "a follower rests although the leader's disk has stalled", [
+  ofRests("rest-ignores-the-leaders-disk", "a follower is deferred although the leader's disk has stalled", [
     REST,
     "without(leader.durableIndex,",
     "without(leader.log.lastIndex,",
   ]),
-  ofRests("rest-ignores-reads", "the only follower that confirms reads rests", [
+  ofRests("rest-ignores-reads", "the only follower that confirms reads is deferred", [
     REST,
     ">= follower.readContext",
     ">= 0",
@@ -126,27 +126,27 @@ export const sharingMutants: readonly Mutant[] = [
     '?? "reads"',
     '?? "everything"',
   ]),
-  ofRests("rest-costs-a-snapshot", "entries are dropped that a resting follower lacks", [
+  ofRests("rest-costs-a-snapshot", "entries that a deferred follower lacks are compacted", [
     CORE,
     "    this.#sendBatches();\n    const { term }",
     "    const { term }",
   ]),
-  ofRests("successor-rests", "a handover waits for the end of a rest", [
+  ofRests("successor-rests", "a leadership transfer waits for the target's deferred batch", [
     CORE,
     "    this.#sendBatches();\n    this.#continueTransfer",
     "    this.#continueTransfer",
   ]),
-  ofRests("rest-slows-elections", "only the timer of the follower that did not rest starts an election", [
+  ofRests("rest-slows-elections", "only the timer of the follower that was not deferred starts an election", [
     "raft/core/deferred-replication.ts",
     "followerBatchMs === 0",
     "followerBatchMs >= 0",
   ]),
-  ofRests("far-followers-rest", "followers rest over long links", [
+  ofRests("far-followers-rest", "replication is deferred on high-latency links", [
     REST,
     "NEAR_FRACTION = 1 / 4",
     "NEAR_FRACTION = 100",
   ]),
-  ofTurns("bundle-shares-one-answer", "all requests of a bundle get the answer of the first", [
+  ofTurns("bundle-shares-one-answer", "all requests of a proposal batch get the result of the first", [
     BUNDLER,
     "results?.[i]",
     "results?.[0]",

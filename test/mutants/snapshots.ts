@@ -17,7 +17,7 @@ const AT_ONCE = "the servers of the sweep read a snapshot to its end before they
 export const snapshotMutants: readonly Mutant[] = [
   {
     name: "append-skips-one-behind-the-snapshot",
-    bug: "an append that reaches back into the snapshot loses the first entry behind it",
+    bug: "an append that overlaps the snapshot loses the first entry after it",
     edits: [
       [
         FOLLOWER,
@@ -32,7 +32,7 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "compaction-drops-one-too-many",
-    bug: "compaction takes the first entry behind the snapshot too",
+    bug: "compaction also removes the first entry after the snapshot",
     edits: [["raft/core/log.ts", "this.#entries.drop(index);", "this.#entries.drop(index + 1);"]],
     scripts: snapshots,
     sweep: 200,
@@ -53,7 +53,7 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "snapshot-keeps-foreign-log",
-    bug: "behind an installed snapshot a log of another history stays",
+    bug: "a conflicting log suffix is kept after a snapshot is installed",
     edits: [
       [
         FOLLOWER,
@@ -75,7 +75,7 @@ export const snapshotMutants: readonly Mutant[] = [
       ],
     ],
     scripts: snapshots,
-    note: "needs two leaders within one transfer whose snapshots differ: equal ones are made at equal places",
+    note: "needs two leaders within one transfer whose snapshots differ, but snapshots at the same index are identical",
   },
   {
     name: "early-chunks-dropped",
@@ -86,7 +86,7 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "restarted-follower-keeps-its-place",
-    bug: "a leader goes on in the middle of a snapshot whose beginning the follower has forgotten",
+    bug: "a leader continues in the middle of a snapshot whose first chunks the follower has lost",
     edits: [
       [
         "consensus/core/window.ts",
@@ -135,14 +135,14 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "sessions-not-restored",
-    bug: "a server that restarts, or gets a snapshot, does not take over its sessions",
+    bug: "a server that restarts or installs a snapshot does not restore its sessions",
     edits: [[SESSIONS, "this.#sessions.add(id, session);", "void token;"]],
     scripts: [...store, ...clerks],
     sweep: 1000,
   },
   {
     name: "snapshot-forgotten-at-restart",
-    bug: "a server that restarts begins with an empty state behind its snapshot",
+    bug: "a server that restarts begins with an empty state at its snapshot's index",
     edits: [[RSM, 'this.#restore(snapshot.data, snapshot.index, "the snapshot this server starts with")', "null"]],
     scripts: [...machine, ...clerks],
     sweep: 1000,
@@ -163,21 +163,21 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "snapshot-of-a-later-moment",
-    bug: "a snapshot holds what the store has when its parts are read, not when it was taken",
+    bug: "a snapshot holds the state from when its chunks are read, not from when it was taken",
     edits: [[STORE, "items.copy(this.#revision).scan()", "items.scan()"]],
     scripts: storeProperties,
     note: AT_ONCE,
   },
   {
     name: "copy-shows-later-values",
-    bug: "a write changes an item that a copy of the store still shows",
+    bug: "a write changes an item that a copy-on-write view of the store still shares",
     edits: [[MAP, "if (item.modified > this.#copiedAt) return item;", "if (item.modified > -1) return item;"]],
     scripts: [...storeProperties, "test/properties/ordered-map.test.ts"],
     note: AT_ONCE,
   },
   {
     name: "copy-shows-later-keys",
-    bug: "a write puts its key into a block that a copy of the store still shows",
+    bug: "a write inserts its key into a block that a copy-on-write view of the store still shares",
     edits: [[MAP, "if (block.owner === this.#owner) return block;", "if (block.owner !== null) return block;"]],
     scripts: ["test/properties/ordered-map.test.ts"],
     note: AT_ONCE,
@@ -202,16 +202,16 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "waiters-stranded-by-a-snapshot",
-    bug: "calls whose entry came within a snapshot wait for ever",
+    bug: "calls whose entry is covered by an installed snapshot wait forever",
     edits: [
       [RSM, "    for (const [index] of this.#waiters) if (index <= message.index) this.#reject(index, true);\n", ""],
     ],
     scripts: machine,
-    note: "a Clerk asks elsewhere after a second, so from outside it is a delay",
+    note: "a Clerk tries another server after a second, so clients see only a delay",
   },
   {
     name: "snapshot-rests-as-long-as-it-slept",
-    bug: "a snapshot that a sleeping process or a hanging disk held up rests for twice that time",
+    bug: "a snapshot that a paused process or a hanging disk delayed is throttled for twice that time",
     edits: [
       [
         "service/snapshot-chunks.ts",
@@ -231,14 +231,14 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "snapshot-parts-are-views",
-    bug: "the parts of a snapshot are kept as views of the service's buffer, which is used again",
+    bug: "the chunks of a snapshot are kept as views of the service's buffer, which is reused",
     edits: [["service/snapshot-chunks.ts", "concatBytes([chunk])", "chunk"]],
     scripts: ["test/service/service.test.ts"],
-    note: "the sweep's services make a new buffer for each part",
+    note: "the sweep's services allocate a new buffer for each chunk",
   },
   {
     name: "snapshot-pieces-are-views",
-    bug: "a snapshot in memory is kept as views of the buffer in which its pieces come one after the other",
+    bug: "a snapshot in memory is kept as views of the one buffer in which all its chunks arrive",
     edits: [["consensus/driver.ts", "buffers.push(concatBytes([chunk]))", "buffers.push(chunk)"]],
     scripts: ["test/consensus/driver.test.ts"],
     note: "the servers of the sweep keep their snapshots on disks",
@@ -265,10 +265,10 @@ export const snapshotMutants: readonly Mutant[] = [
   },
   {
     name: "answers-of-a-later-moment",
-    bug: "a question is answered with a part of the state, which changes before the answer is sent",
+    bug: "a query's result aliases the state, which changes before the reply is sent",
     edits: [["service/server/queries.ts", "copyResult(result ?? null);", "result as never;"]],
     scripts: ["test/service/service.test.ts"],
-    note: "the answers of the store are made for each question",
+    note: "the store builds a new result for each query",
   },
   {
     name: "backlog-stays-in-the-log",

@@ -19,12 +19,12 @@ const faults = ["test/consensus/driver-faults.test.ts"];
 
 const largest = ["test/server/simulated/largest.test.ts"];
 
-/** What was wrong while bytes, time and files cost nothing in simulations. */
+/** Bugs that show only if the simulation charges for bytes, CPU time and files. */
 export const stressMutants: readonly Mutant[] = [
   // ---- missing files ----
   {
     name: "missing-log-begun-anew",
-    bug: "a server that misses its log, or the end of it, goes on with what is there",
+    bug: "a server whose log or log tail is missing continues with what is left",
     edits: [
       [
         "storage/open.ts",
@@ -36,7 +36,7 @@ export const stressMutants: readonly Mutant[] = [
   },
   {
     name: "noted-before-it-is-there",
-    bug: "a node remembers a file of its log before there is one: after a loss of power it believes that it was lost",
+    bug: "a node records a log file before it exists, so after a power loss it reports the file as lost",
     edits: [
       [
         "storage/wal.ts",
@@ -67,7 +67,7 @@ export const stressMutants: readonly Mutant[] = [
   },
   {
     name: "amnesia-taken-for-an-old-answer",
-    bug: "a leader believes that a follower still has what it once acknowledged, whatever that one says",
+    bug: "a leader trusts a follower's earlier acknowledgement, although the follower reports a shorter log",
     edits: [
       ["consensus/core/server-state.ts", "if (seq <= progress.matchSeq) return false;", "if (seq > 0) return false;"],
     ],
@@ -75,7 +75,7 @@ export const stressMutants: readonly Mutant[] = [
   },
   {
     name: "late-answer-taken-for-amnesia",
-    bug: "a leader takes an answer that was overtaken for the loss of what the follower has acknowledged since",
+    bug: "a leader mistakes a reordered reply for data loss on the follower",
     edits: [["consensus/core/server-state.ts", "if (seq <= progress.matchSeq) return false;", ""]],
     scripts: ["test/raft/replication.test.ts", "test/paxos/restarts.test.ts"],
   },
@@ -94,7 +94,7 @@ export const stressMutants: readonly Mutant[] = [
   // ---- leadership ----
   {
     name: "busy-node-blames-its-disk",
-    bug: "a node that was busy takes its disk for a hanging one, before it has looked at the disk's answers",
+    bug: "a busy node declares its disk hung before it has processed the disk's completions",
     edits: [
       [WATCH, '"syncs" | "waitingWrites" | "busyBytes"', '"syncs" | "waitingWrites" | "busyBytes" | "oldestWaitMs"'],
       [WATCH, "if (idlePolls * POLL_INTERVAL_MS > ", "if (idlePolls > 0 && stats().oldestWaitMs > "],
@@ -127,7 +127,7 @@ export const stressMutants: readonly Mutant[] = [
   },
   {
     name: "leads-no-more-though-nobody-else-can",
-    bug: "a leader with a bad disk gives way where the others have no majority",
+    bug: "a leader with a bad disk steps down although the others have no majority",
     edits: [
       [GROUP, "this.#isResigning || !this.#isReplaceable()) return;", "this.#isResigning) return;"],
       [
@@ -140,13 +140,13 @@ export const stressMutants: readonly Mutant[] = [
   },
   {
     name: "leadership-for-a-dead-node",
-    bug: "leadership is handed to the longest log, whoever answers",
+    bug: "leadership is transferred to the longest log, even if that server does not reply",
     edits: [[CORE, "      if (!this.state.isActive(follower)) continue;\n", ""]],
     scripts: watch,
   },
   {
     name: "cut-off-server-asks-without-a-pause",
-    bug: "a server that is cut off asks for votes at the pace of heartbeats, for ever",
+    bug: "a partitioned server requests votes at the heartbeat rate, forever",
     edits: [[CORE, "    state.voteBackoffMs *= 2;\n", ""]],
     scripts: ["test/raft/prevote.test.ts"],
     quick: true,
@@ -154,7 +154,7 @@ export const stressMutants: readonly Mutant[] = [
   // ---- load ----
   {
     name: "slow-taken-for-lost",
-    bug: "over TCP, what has no answer yet is sent again",
+    bug: "messages without a reply yet are resent over TCP",
     edits: [[GROUP, "lossyNetwork: false", "lossyNetwork: true"]],
     scripts: load,
   },
@@ -166,13 +166,13 @@ export const stressMutants: readonly Mutant[] = [
   },
   {
     name: "busy-socket-keeps-its-turn",
-    bug: "a node reads all that a client has sent before it looks at its timers, and its heartbeats come too late",
+    bug: "a node reads all of a client's input before it runs its timers, so its heartbeats are late",
     edits: [["transport/channel.ts", "const YIELD_BYTES = 256 << 10;", "const YIELD_BYTES = Infinity;"]],
     scripts: load,
   },
   {
     name: "log-dropped-at-once",
-    bug: "a leader keeps no log behind its snapshot, and who was away for a moment needs the whole state",
+    bug: "a leader retains no log before its snapshot, so a follower that was briefly down needs the whole state",
     edits: [[GROUP, "NETWORK, keptLogBytes,", "NETWORK, keptLogBytes: 0,"]],
     scripts: load,
   },
@@ -184,7 +184,7 @@ export const stressMutants: readonly Mutant[] = [
   },
   {
     name: "nobody-makes-room",
-    bug: "where all sessions are in use, those who have one keep it, and the others wait until one is idle",
+    bug: "if all sessions are in use, their owners keep them, and other clients wait until one is idle",
     edits: [
       [
         SERVER,
@@ -196,25 +196,25 @@ export const stressMutants: readonly Mutant[] = [
   },
   {
     name: "large-answer-fails-its-neighbours",
-    bug: "one answer that fits into no message ends all calls that travelled with it",
+    bug: "one result that exceeds the message size fails all calls in its batch",
     edits: [[COMMANDS, "      if (!isReplyTooLarge(error)) throw error;\n", "      throw error;\n"]],
     scripts: load,
   },
   {
     name: "all-answers-in-one-reply",
-    bug: "answers go into one reply, however large that gets",
+    bug: "results go into one reply, however large it gets",
     edits: [["service/results.ts", "i > 0 && bytes > MAX_REPLY_BYTES", "false"]],
     scripts: ["test/service/service.test.ts"],
   },
   {
     name: "each-write-looks-at-all",
-    bug: "a new write looks at all that wait",
+    bug: "each new write scans all pending writes",
     edits: [[WRITES, "      if (pending.lastIndex < firstIndex) break;\n", ""]],
     scripts: writes,
   },
   {
     name: "each-write-moves-all",
-    bug: "a write that is done moves all that wait",
+    bug: "each completed write shifts all pending writes",
     edits: [
       ["runtime/queue.ts", "    this.#length--;\n", "    this.#length--;\n    this.#ring = this.#ring.slice();\n"],
     ],
@@ -222,14 +222,14 @@ export const stressMutants: readonly Mutant[] = [
   },
   {
     name: "apply-without-a-pause",
-    bug: "a slow state machine works on while everything else waits",
+    bug: "a slow state machine never yields to the event loop",
     edits: [[APPLY, "const TIME_SLICE_MS = 5;", "const TIME_SLICE_MS = 5000;"]],
     scripts: applied,
     quick: true,
   },
   {
     name: "commit-ends-the-pause",
-    bug: "new entries end the pause in which everything else gets its turn",
+    bug: "new entries cut short the state machine's yield to the event loop",
     edits: [[APPLY, "if (this.#waiter === null || this.#isYielding) return;", "if (this.#waiter === null) return;"]],
     scripts: applied,
     quick: true,
@@ -237,19 +237,19 @@ export const stressMutants: readonly Mutant[] = [
   // ---- snapshots ----
   {
     name: "one-chunk-at-a-time",
-    bug: "a snapshot's next chunk waits for the answer to the one before, and the link is idle meanwhile",
+    bug: "a snapshot's next chunk waits for the reply to the previous one, which leaves the link idle",
     edits: [["consensus/core/window.ts", "      this.#isPipelining = true;\n", ""]],
     scripts: load,
   },
   {
     name: "installed-snapshot-not-counted",
-    bug: "a server that got its state from another one makes a snapshot of it again at once",
+    bug: "a server that has installed a snapshot immediately takes another one",
     edits: [["service/server/rsm.ts", "    this.#snapshotBytes = data.length;\n", ""]],
     scripts: ["test/service/rsm-snapshots.test.ts"],
   },
   {
     name: "each-snapshot-begins-the-transfer-anew",
-    bug: "a follower that is amid a snapshot gets the newest from its start, and under load never a whole one",
+    bug: "a snapshot transfer restarts with each newer snapshot, and never completes under load",
     edits: [
       [
         "raft/core/leader.ts",
@@ -261,7 +261,7 @@ export const stressMutants: readonly Mutant[] = [
   },
   {
     name: "overtaken-snapshot-stays",
-    bug: "a snapshot that another server's has overtaken while it was made stays on the disk",
+    bug: "a local snapshot that an installed one has superseded stays on the disk",
     edits: [["storage/snapshots.ts", "if (index <= (this.newest?.index ?? 0)) await", "if (index < 0) await"]],
     scripts: ["test/storage/storage.test.ts"],
   },
@@ -312,7 +312,7 @@ export const stressMutants: readonly Mutant[] = [
   },
   {
     name: "log-keeps-whole-arenas",
-    bug: "each entry keeps everything in memory that was encoded beside it",
+    bug: "each entry retains the whole buffer in which it was encoded",
     edits: [[DRIVER, "this.#entryBytes.own(bytes)", "bytes"]],
     scripts: faults,
   },

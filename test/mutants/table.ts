@@ -49,10 +49,10 @@ export const mutants: readonly Mutant[] = [
   ...paxosMutants,
 ];
 
-/** No bug at all: what the checks of others find here proves that a catch of theirs means nothing. */
+/** The baseline without a bug. If a check fails on it, that check's catches prove nothing. */
 export const noBug: Mutant = { name: "none", bug: "the code as it ships", edits: [] };
 
-/** The same on the other engine. */
+/** The baseline on the Paxos engine. */
 export const noBugInPaxos: Mutant = { ...noBug, name: "none-paxos", engine: "paxos" };
 
 export const isClean = ({ name }: Mutant): boolean => name === noBug.name || name === noBugInPaxos.name;
@@ -66,7 +66,7 @@ export function baselinesOf(chosen: readonly Mutant[], limit: number): Mutant[] 
   );
 }
 
-/** The same with all checks that `chosen` have, for as long as the most patient of them, within `limit` seeds. */
+/** Returns a baseline with every check that `chosen` use, each with its largest budget, capped at `limit` seeds. */
 export function baselineOf(chosen: readonly Mutant[], limit: number): Mutant {
   const most = (budgets: readonly (number | undefined)[]): number =>
     Math.max(0, ...budgets.map((budget) => budget ?? 0));

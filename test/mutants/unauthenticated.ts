@@ -5,7 +5,7 @@ const IMPORT = 'import { errorOf } from "./errors.js";\n';
 const READER = 'import { Packr } from "msgpackr/pack";\nconst packr = new Packr({ useRecords: false });\n';
 const START = "  if (isUndefined(bytes)) return undefined;\n";
 
-/** msgpackr itself reads messages that hold this extension of its, with 4 bytes of content. One buffer serves all of them. */
+/** Hands messages with this 4-byte extension to msgpackr's own decoder, which reuses one buffer for all of them. */
 const readByMsgpackr = (type: string): readonly Edit[] => [
   [DECODE, IMPORT, `${IMPORT}${READER}const scratch = Buffer.alloc(4096);\n`],
   [
@@ -14,31 +14,31 @@ const readByMsgpackr = (type: string): readonly Edit[] => [
     `${START}  if (length <= 4096) scratch.set(bytes);\n  if (length <= 4096 && Buffer.from(bytes).includes(Buffer.from("\\xd6${type}", "latin1"))) return packr.unpack(scratch, length);\n`,
   ],
 ];
-const NO_STRANGERS = "the clients of the simulations behave";
+const NO_STRANGERS = "the simulated clients are well-behaved";
 const outsiders = ["test/security/unauthenticated.test.ts"];
 const clients = ["test/security/clients.test.ts"];
 const strangers = ["test/security/messages.test.ts"];
 const fuzzers = ["test/properties/codec.test.ts"];
 
-/** Messages made by somebody who wants to do harm, and knows no secret. */
+/** Bugs that an attacker without a secret can exploit. */
 export const strangerMutants: readonly Mutant[] = [
   {
     name: "bundled-strings-decoded",
     bug: "a message can move the decoder's position, and so read what the message before it left in memory",
     edits: readByMsgpackr("b"),
     scripts: fuzzers,
-    note: "the simulations have no network on which somebody could send bytes of his own",
+    note: "the simulated network cannot carry arbitrary bytes",
   },
   {
     name: "references-decoded",
-    bug: "a message of a few hundred bytes can stand for more values than anybody can walk over",
+    bug: "a message of a few hundred bytes can expand to more values than a node can traverse",
     edits: readByMsgpackr("i"),
     scripts: strangers,
-    note: "the simulations have no network on which somebody could send bytes of his own",
+    note: "the simulated network cannot carry arbitrary bytes",
   },
   {
     name: "newest-stranger-closed",
-    bug: "where strangers hold all places, those who come later are closed, and clients with them",
+    bug: "if unauthenticated peers hold all handshake slots, new connections are closed, including those of clients",
     edits: [
       [
         "transport/handshake-limiter.ts",
@@ -51,14 +51,14 @@ export const strangerMutants: readonly Mutant[] = [
   },
   {
     name: "every-line-logged",
-    bug: "whoever knocks often enough fills the disk with lines of the log",
+    bug: "repeated connection attempts fill the disk with log lines",
     edits: [["transport/logger.ts", "if (++kind.lines <= MAX_LINES)", "if (++kind.lines > 0)"]],
     scripts: outsiders,
     note: NO_STRANGERS,
   },
   {
     name: "claims-take-room",
-    bug: "arrays within arrays get room for all that they claim to hold, many times the size of the message",
+    bug: "nested arrays are allocated at their declared length, many times the size of the message",
     edits: [[DECODE, "  claim(length);\n", ""]],
     scripts: clients,
     note: NO_STRANGERS,
@@ -79,7 +79,7 @@ export const strangerMutants: readonly Mutant[] = [
   },
   {
     name: "silent-to-slow-senders",
-    bug: "a client that sends a large value over a slow link hears nothing meanwhile, and gives up",
+    bug: "a client that sends a large value over a slow link receives nothing meanwhile, and times out",
     edits: [
       [
         "transport/channel.ts",
@@ -92,7 +92,7 @@ export const strangerMutants: readonly Mutant[] = [
   },
   {
     name: "heavy-client-first",
-    bug: "whoever sends thousands of requests keeps all others waiting behind them",
+    bug: "a client that sends thousands of requests starves all others",
     edits: [["transport/fair-queue.ts", "if (flow.queue.length === 0 && (", "if (request.cost > 0 || ("]],
     scripts: ["test/security/fairness.test.ts"],
     note: NO_STRANGERS,

@@ -51,7 +51,7 @@ export const upgradeMutants: readonly Mutant[] = [
     "if (term !== state.term) return null;",
     "if (term !== state.term) return { index: 0, at: state.now };",
   ]),
-  tested("users-judged-by-old-state", "a node judges callers before it has replayed the users", RESTARTS, [
+  tested("users-judged-by-old-state", "a node authorizes callers before it has replayed the users", RESTARTS, [
     "server/node.ts",
     "this.#groups.get(USERS_GROUP)?.service.isCurrent === true",
     "true",

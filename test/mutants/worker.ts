@@ -7,7 +7,7 @@ import { runBoots } from "../storage/boots.js";
 import type { Job, PowerJob, RegistersJob, SweepJob, Told } from "./job.js";
 import { findFailingTest } from "./scripts.js";
 
-// The process that looks for a bug: this file lies in the copy of the compiled tree that has it.
+// The worker process that searches for a bug. It runs from the copy of the compiled tree that contains the bug.
 
 const tell = (told: Told): void => void process.send?.(told);
 
@@ -56,13 +56,13 @@ async function findSeed({ kind, engine, firstSeed, runs, page, ...job }: SweepJo
 
 const SURVIVED: Told = { caught: false, by: "", detail: "" };
 
-/** What the storage itself refuses has a code; all else is said by the model of what it may hold. */
+/** Errors from the storage have a code. All other errors come from the reference model. */
 function ruleOf(error: Error & { code?: string }): string {
   if (error.code !== undefined) return error.code;
   return error.message.startsWith("recovered") ? "what was acknowledged is there" : error.name;
 }
 
-// Whoever waited for the answer is gone.
+// The parent process has exited.
 process.once("disconnect", () => process.exit());
 
 process.once("message", (job: Job) => {
