@@ -21,7 +21,7 @@ import { expectSample, readSample, useSample, writeSample, type Sample } from ".
 
 const GROUPS = ["kv", "second"];
 
-/** The samples of one group, and how they read. */
+/** The samples of one group, and the results of reading them. */
 interface Stored {
   readonly group: string;
   readonly samples: readonly Sample[];
@@ -32,7 +32,7 @@ async function record(clerk: Clerk, group: string, samples: readonly Sample[]): 
   return { group, samples, views: await Promise.all(samples.map((sample) => readSample(clerk, sample))) };
 }
 
-/** Writes one sample into snapshots and one into the log behind them. The last node keeps its whole log. */
+/** Writes one sample into snapshots and one into the log after them. The last node keeps its whole log. */
 async function fillGroup(cluster: MixedCluster, build: Build, group: string): Promise<Stored> {
   const client = cluster.clientOf(build, { group });
   const { clerk } = client;
@@ -103,7 +103,7 @@ async function checkData(written: Awaited<ReturnType<typeof writeAndCrash>>): Pr
   const useGroup = async ({ group, samples }: Stored): Promise<Stored> => {
     const client = cluster.clientOf(current, { group });
     for (const sample of samples) await useSample(client.clerk, sample);
-    // The first node keeps the release's snapshot, with a log of both builds behind it.
+    // The first node keeps the release's snapshot, followed by log entries of both builds.
     await takeSnapshots(client, cluster.ids.slice(1));
     return record(client.clerk, group, [...samples, await writeSample(client.clerk, "upgraded/")]);
   };

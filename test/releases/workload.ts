@@ -9,7 +9,7 @@ import { LIMIT, WAIT_MS } from "./cluster.js";
 
 const PREFIX = "load/";
 const LOCK = "load";
-/** The pause between writes leaves processor time for nodes that are starting. */
+/** The pause between writes leaves CPU time for nodes that are starting. */
 const WRITE_PAUSE_MS = 10;
 
 /** The prefixes that a workload's user must be allowed to read and write. */

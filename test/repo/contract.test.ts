@@ -1,6 +1,6 @@
 /**
- * Outside harnesses are written against these names and signatures. Each is stated here once more, as its users see it, so
- * that a change which would break them does not compile; and each is called, through the doors that users take.
+ * External harnesses depend on these names and signatures. This file restates each one as its users see it, so that a
+ * breaking change fails to compile, and calls each one through the public entry points.
  */
 import { expect, test } from "vitest";
 
@@ -29,7 +29,7 @@ import {
 } from "../../raft/index.js";
 import { checkLinearizable, realRuntime, simulate, SimulationDeadlock } from "../../sim/index.js";
 
-/** Compiles where an `Actual` can be used as a `Promised`. */
+/** Compiles only if `Actual` is assignable to `Promised`. */
 type Keeps<Promised, Actual extends Promised> = Actual;
 
 interface PromisedClock {
@@ -188,7 +188,7 @@ export type Types = [
 
 const IDS = [0, 1, 2];
 
-/** Ends from `from` to every server, made in the way of the labs. */
+/** Creates a client end from `from` to every server, as the labs do. */
 function endsOf(network: Network, from: string): ClientEnd[] {
   return IDS.map((to) => {
     const name = `${from} to ${to}`;
@@ -205,7 +205,7 @@ function serve(network: Network, me: number, ...services: Service[]): void {
   network.addServer(`server ${me}`, server);
 }
 
-test("clock and chance", async () => {
+test("clock and randomness", async () => {
   const order = await simulate({ seed: 1 }, async ({ clock, random }) => {
     const rang: string[] = [];
     clock.setTimeout(() => rang.push("first"), 5);
@@ -265,7 +265,7 @@ test("raft", () =>
     const [leader] = rafts.filter((raft) => raft.getState().isLeader) as [Raft];
     const follower = rafts.find((raft) => raft !== leader) as Raft;
     const { term } = leader.getState();
-    // Indices start at 1, and nothing but commands takes one.
+    // Indices start at 1, and only commands consume one.
     expect(leader.start("a")).toEqual({ index: 1, term, isLeader: true });
     expect(leader.start({ b: 2 })).toEqual({ index: 2, term, isLeader: true });
     expect(follower.start("c")).toEqual({ index: -1, term, isLeader: false });
@@ -371,7 +371,7 @@ test("histories", () => {
   );
 });
 
-test("the package's own door has the main names of every room", () => {
+test("the main entry point exports the main names of every module", () => {
   const names = ["makeRaft", "Persister", "Network", "Server", "makeService", "startKVServer", "makeClerk", "simulate"];
   expect(Object.keys(root)).toEqual(expect.arrayContaining([...names, "checkLinearizable", "realRuntime"]));
 });

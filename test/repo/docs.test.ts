@@ -16,14 +16,14 @@ const page = readText("docs/testing.md");
 const manifest = JSON.parse(readText("package.json")) as { scripts: Record<string, string>; files: string[] };
 const firstColumn = (title: string): string[] => tableOf(page, title).map(([name]) => bare(name as string));
 
-/** The compiler sees to it that none is missing. */
+/** The Record type makes the compiler report a missing hook. */
 const HOOKS: Readonly<Record<HookName, true>> = {
   ...{ voteGranted: true, leaderElected: true, beforeReply: true },
   ...{ appendReached: true, snapshot: true, write: true },
 };
 const FATES: Readonly<Record<MessageOutcome, true>> = { dead: true, cut: true, deaf: true, mute: true };
 
-/** The options of a command where it stands in the text: in a block, or between back quotes. */
+/** Returns the options that the text uses with a command, in code blocks or inline code. */
 function optionsOf(command: string): string[] {
   const lines = [...page.matchAll(/^[^|\n]*$/gm)].map(([line]) => line);
   const uses = lines.flatMap((line) =>
@@ -32,7 +32,7 @@ function optionsOf(command: string): string[] {
   return uses.flatMap((rest) => flagsIn((rest as string).replace(/^ -- /, " ")));
 }
 
-// What the code has, docs/testing.md names; and nothing else.
+// docs/testing.md must name exactly what the code has.
 describe("docs/testing.md", () => {
   test("faults, crash points, and what becomes of servers that are not healed", () => {
     expect(firstColumn("fault").sort()).toEqual([...FAULT_KINDS].sort());
@@ -40,7 +40,7 @@ describe("docs/testing.md", () => {
     for (const fate of Object.keys(FATES)) expect(page).toContain(fate);
   });
 
-  test("rules: from outside, from inside, and of the sweep itself", () => {
+  test("invariants: black-box, white-box, and those of the sweep itself", () => {
     const [outside, inside] = page.split("From inside, after each event") as [string, string];
     const tables = [tableOf(outside, "rule"), tableOf(inside, "rule"), tableOf(inside, "rule of Paxos")];
     const named = tables.flatMap((table) => table.map(([rule]) => rule as string));

@@ -8,7 +8,7 @@ import { passedLine } from "../../tools/labs/run.js";
 import { replayCommand } from "../harness/runner.js";
 import { parseLabSettings } from "../harness/settings.js";
 
-// The suites can only be trusted if their checks can fail: each of them does here.
+// The lab suites can only be trusted if their checks can fail, so these tests make each check fail.
 
 const command = (index: number, value: number, term = 1) => ({ type: "command", index, term, command: value }) as const;
 const snapshot = (index: number, bytes: Uint8Array, term = 1) =>
@@ -27,7 +27,7 @@ function threeApplied(): CommitRecord {
   return record;
 }
 
-describe("lab harness: what is applied", () => {
+describe("lab harness: applied entries", () => {
   test("counts the servers that have applied an index", () => {
     const record = threeApplied();
     expect(record.command(1, command(1, 11))).toBeNull();
@@ -45,7 +45,7 @@ describe("lab harness: what is applied", () => {
     expect(threeApplied().command(1, msg)).toContain(wrong);
   });
 
-  test("an index that the engine has filled is passed over by every server, or by none", () => {
+  test("an index that the engine has filled is skipped by every server, or by none", () => {
     const record = new CommitRecord(3, { fillsHoles: true });
     expect(record.command(0, command(1, 11))).toBeNull();
     expect(record.command(0, command(3, 13))).toBeNull();
@@ -58,7 +58,7 @@ describe("lab harness: what is applied", () => {
     expect(new CommitRecord(3).command(0, command(2, 12))).toContain("out of order, expected 1");
   });
 
-  test("refuses a repetition, but not after a restart", () => {
+  test("refuses a repeated index, except after a restart", () => {
     const record = threeApplied();
     expect(record.command(0, command(3, 13))).toContain("out of order, expected 4");
     expect(record.begin(0, null)).toBeNull();
@@ -66,14 +66,14 @@ describe("lab harness: what is applied", () => {
     expect(record.count(3)).toBe(1);
   });
 
-  test("takes a snapshot and goes on right after it", () => {
+  test("accepts a snapshot and continues at the next index", () => {
     const record = threeApplied();
     expect(record.snapshot(1, snapshot(2, encodeSnapshot(2, [11, 12])))).toBeNull();
     expect(record.count(2)).toBe(2);
     expect(record.command(1, command(3, 13))).toBeNull();
   });
 
-  test("loads the persisted snapshot at a restart and goes on right after it", () => {
+  test("loads the persisted snapshot at a restart and continues at the next index", () => {
     const record = threeApplied();
     expect(record.begin(0, encodeSnapshot(2, record.prefix(2)))).toBeNull();
     expect(record.command(0, command(1, 11))).toContain("out of order, expected 3");
@@ -90,7 +90,7 @@ describe("lab harness: what is applied", () => {
     expect(threeApplied().snapshot(1, msg)).toContain(wrong);
   });
 
-  test("refuses a snapshot that goes back", () => {
+  test("refuses a snapshot that is older than the applied state", () => {
     expect(threeApplied().snapshot(0, snapshot(2, encodeSnapshot(2, [11, 12])))).toContain("went back");
   });
 });
@@ -104,11 +104,11 @@ describe("lab harness: what clerks see", () => {
     expect(() => checkAppends(4, order.map((j) => marker(4, j)).join(""), 3)).toThrow(wrong);
   });
 
-  test("appends of others in between are no matter", () => {
+  test("interleaved appends of other clients are accepted", () => {
     expect(() => checkAppends(4, marker(4, 0) + marker(5, 0) + marker(4, 1), 2)).not.toThrow();
   });
 
-  test("a read before the first write finds the empty text, as in the labs' model", () => {
+  test("a read before the first write returns the empty string, as in the labs' model", () => {
     const history = [...operation(0, "get", "", 0, 1), ...operation(0, "append", "a", 2, 3)];
     expect(() => assertLinearizable([...history, ...operation(1, "get", "a", 4, 5)])).not.toThrow();
     expect(() => assertLinearizable([...history, ...operation(1, "get", "", 4, 5)])).toThrow("not-linearizable");
@@ -154,7 +154,7 @@ describe("lab harness: settings", () => {
     );
   });
 
-  test("the line of a passed test", () => {
+  test("formats the output line of a passed test", () => {
     const figures = { seconds: 3.46, servers: 3, rpcs: 60, bytes: 836, operations: 0 };
     expect(passedLine(figures)).toBe("  ... Passed --    3.5  3     60       836      0");
   });

@@ -18,7 +18,7 @@ test("the table of docs/testing.md names these labels and no others", () => {
 
 test("every test whose name has a label is in the files of that label", () => {
   const titles = /\b(?:describe|test)\b[^\n"'`]*\(\s*["'`]([^"'`\n]+)/g;
-  // The suites of the labs get the word Paxos from their harness; the label stands for these alone.
+  // The harness adds the word Paxos to the names of the lab suites, and the label selects only those.
   const labels = Object.keys(LABELS).filter((label) => label !== "Paxos");
   const found = new Map(labels.map((label) => [label, 0]));
   const note = (path: string, title: string): void => {
@@ -37,7 +37,7 @@ test("every test whose name has a label is in the files of that label", () => {
   expect([...found.values()].every((count) => count > 0)).toBe(true);
 });
 
-test("only a label alone chooses files", () => {
+test("files are selected only for an exact label without file arguments", () => {
   expect(filesOfLabel(["run", "-t", "2A"])).toEqual(["test/2a.test.ts"]);
   expect(filesOfLabel(["run", "--testNamePattern", "2A", "--reporter=verbose"])).toEqual(["test/2a.test.ts"]);
   for (const args of [["run"], ["run", "-t", "2"], ["run", "-t", "2A|2B"], ["run", "test/2b.test.ts", "-t", "2A"]]) {

@@ -16,8 +16,8 @@ export const LABELS: Readonly<Record<string, readonly string[]>> = {
 };
 
 /**
- * The files to load for a command line such as `vitest run -t 2A`; undefined for any other pattern, and where the command
- * names files itself.
+ * Returns the files to load for a command line such as `vitest run -t 2A`, or undefined for any other pattern or if the
+ * command names files itself.
  */
 export function filesOfLabel(args: readonly string[]): readonly string[] | undefined {
   const rest = args.filter((arg) => arg !== "run");

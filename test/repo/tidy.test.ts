@@ -19,19 +19,19 @@ describe("tidy", () => {
   });
   test("no import goes upwards or past a module's entry point", () => expect(layerProblems(tree)).toEqual([]));
   test("no import cycle", () => expect(cycleProblems(tree)).toEqual([]));
-  test("no file that nothing reaches", () => {
+  test("no unreachable file", () => {
     expect(reachProblems(tree, entriesOf(manifest, [...tree.keys()]))).toEqual([]);
   });
-  test("imports name existing files with their ending, or known packages", () => {
+  test("imports name existing files with their extension, or known packages", () => {
     expect(specifierProblems(tree, manifest)).toEqual([]);
   });
   test("no wall clock or global randomness in the deterministic modules", () =>
     expect(purityProblems(tree)).toEqual([]));
-  test("no test set aside", () => expect(skippedTestProblems(tree)).toEqual([]));
+  test("no test is skipped, focused or expected to fail", () => expect(skippedTestProblems(tree)).toEqual([]));
   test("no file over 450 lines", () => expect(lengthProblems(tree)).toEqual([]));
 });
 
-// A rule that finds nothing may be blind: each one is shown a small tree that breaks it, and one beside it that does not.
+// A rule that finds nothing may be broken, so each one gets a small tree that violates it and one that does not.
 describe("tidy rules", () => {
   test("imports that point upwards are found, whatever their form", () => {
     const files = { "labrpc/index.ts": "", "raft/core/a.ts": "", "raft/index.ts": "", "sim/index.ts": "" };
@@ -96,7 +96,7 @@ describe("tidy rules", () => {
     expect(cycleProblems(parseTree({ ...files, "raft/c.ts": "" }))).toEqual([]);
   });
 
-  test("files that nothing reaches are found", () => {
+  test("unreachable files are found", () => {
     const files = {
       "index.ts": 'import "./raft/index.js";',
       "raft/index.ts": "",
@@ -132,7 +132,7 @@ describe("tidy rules", () => {
     ]);
   });
 
-  test("imports without an ending, of nothing, and of packages that are not dependencies are found", () => {
+  test("imports without an extension, of missing files, and of undeclared packages are found", () => {
     const packages = { exports: {}, scripts: {}, dependencies: { msgpackr: "1" }, devDependencies: { vitest: "1" } };
     const good = 'import "node:fs"; import "msgpackr"; import "msgpackr/x"; import "./b.js";';
     const files = { "raft/a.ts": good, "raft/b.ts": "", "test/a.test.ts": 'import "vitest";' };
@@ -196,7 +196,7 @@ describe("tidy rules", () => {
     expect(purityProblems(parseTree({ "raft/a.ts": text }))).toEqual([]);
   });
 
-  test("tests that are set aside are found", () => {
+  test("tests that are skipped, focused or expected to fail are found", () => {
     const bad = [
       'test.skip("a", f)',
       'describe.only("a", f)',

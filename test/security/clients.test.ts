@@ -17,7 +17,7 @@ const MB = 1 << 20;
 const LIMIT = { timeoutMs: 10_000 };
 const MBIT = 125;
 
-/** Bytes of a frame, of which a part may be missing. */
+/** Encodes a frame. If `length` exceeds the length of the body, the frame is incomplete. */
 function frame(kind: number, body: Uint8Array, length = body.length): Buffer {
   const head = Buffer.alloc(9);
   head.writeUInt32BE(length + 5);
@@ -33,7 +33,7 @@ function introduction(nodeId = ""): Buffer {
   return Buffer.concat([frame(FrameKind.hello, hello), frame(FrameKind.proof, new Uint8Array(0))]);
 }
 
-/** A client, or a node, that has been let in and now says what it likes. */
+/** An admitted client or node that can send arbitrary bytes. */
 async function intrude(
   port: number,
   bytes: Buffer,
@@ -55,7 +55,7 @@ const request = (route: string, args: Uint8Array): Buffer => {
 };
 
 describe("a request costs no more than a small multiple of its size", () => {
-  /** Arrays within arrays, each of which claims all that is left of the message: together 240 MB. */
+  /** Nested arrays, each of which declares the rest of the message as its length: 240 MB in total. */
   const nested = Buffer.alloc(MB, 0xc0);
   for (let level = 0; level < 30; level++) {
     nested[level * 5] = 0xdd;
@@ -102,7 +102,7 @@ describe("a client cannot crash the cluster with what it writes", () => {
       for (let i = 0; ; i++) await clerk.put(`k${i}`, "x".repeat(20_000), LIMIT);
     };
     await expect(filling()).rejects.toMatchObject({ code: "STORE_FULL", maybeApplied: false });
-    // All nodes come back, and have room again.
+    // All nodes restart, and the store has free capacity again.
     await Promise.all([1, 2, 3].map((id) => nodes.stop(id)));
     await Promise.all([1, 2, 3].map((id) => nodes.start(id)));
     expect(await clerk.get("log", LIMIT)).toHaveLength(100_000);

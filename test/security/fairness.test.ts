@@ -6,13 +6,13 @@ import type { NodeCluster } from "../../tools/sweep/nodes/index.js";
 import { withNodes } from "../harness/node-story.js";
 
 const DISK = { syncMs: [0.3, 0.6] as [number, number] };
-/** A processor that carries some ten thousand small writes a second: their bytes stand for all that they cost. */
+/** Models a CPU that handles about 10,000 small writes a second, with their whole cost charged per byte. */
 const SMALL = { processor: { bytesPerMs: 10_000 }, disk: DISK };
-/** As fast as a real one with what costs little beside its bytes. */
+/** Models the speed of a real CPU on large values, whose cost is mostly per byte. */
 const LARGE = { processor: { bytesPerMs: 200_000 }, disk: { ...DISK, bytesPerMs: 500_000 } };
 const MEASURED_MS = 600;
 
-/** The 99th percentile of what eight clients wait, each of which writes and reads one small value after the other. */
+/** Measures the p99 latency of eight clients, each of which writes and reads small values sequentially. */
 async function lightP99(cluster: NodeCluster, clerks: readonly Clerk[]): Promise<number> {
   const { clock } = cluster.runtime;
   const waits: number[] = [];
@@ -39,7 +39,7 @@ interface Heavy {
   readonly act: "put" | "get";
 }
 
-/** Keeps all clerks busy. Returns how to count what they have done. */
+/** Keeps all clerks busy. Returns a function that counts their completed operations. */
 async function burden(
   cluster: NodeCluster,
   { clerks: count, connections, valueBytes, act }: Heavy,
@@ -85,7 +85,7 @@ describe("one heavy client cannot starve others: their p99 stays below five time
 });
 
 describe("a heavy client that is alone gets the whole cluster", () => {
-  /** Writes a second of one client with 500 in flight, beside some others that write now and then. */
+  /** Measures the writes per second of one client with 500 in flight, while other clients write occasionally. */
   async function speed(delayMs: number, others: number): Promise<number> {
     let writes = 0;
     const conditions = { delayMs: [delayMs, delayMs] as [number, number] };
@@ -113,7 +113,7 @@ describe("a heavy client that is alone gets the whole cluster", () => {
 
   test("also over links of 50 ms, where another client hardly slows it down", async () => {
     const alone = await speed(50, 0);
-    // Two journeys for each write: to the leader, and from there to a follower.
+    // Each write takes two round trips: client to leader, and leader to follower.
     expect(alone).toBeGreaterThan(0.75 * (500 / 0.2));
     expect(await speed(50, 1)).toBeGreaterThan(0.7 * alone);
   });

@@ -41,7 +41,7 @@ describe("other users of the machine cannot read a node's data or secrets", () =
     expect([modeOf(dataDir), openToOthers(dataDir)]).toEqual([0o700, []]);
     const wide = [join(dataDir, "node-1"), join(dataDir, "node-1", "kv")];
     for (const path of wide) chmodSync(path, 0o755);
-    // It may hold other things than ours.
+    // The directory may hold files that are not the node's.
     chmodSync(dataDir, 0o755);
     await run();
     expect([modeOf(dataDir), openToOthers(dataDir)]).toEqual([0o755, []]);

@@ -11,7 +11,7 @@ import { LogBook, speak, until, World } from "../transport/world.js";
 const SECRET = "0123456789abcdef-secret";
 const PASSWORD = "correct horse battery staple";
 
-/** A type of 4 bytes that msgpackr knows and MessagePack does not, followed by what it stands for. */
+/** Encodes a 4-byte msgpackr extension that is not standard MessagePack, followed by its payload. */
 function extension(type: string, content: number): Buffer {
   const bytes = Buffer.of(0xd6, type.charCodeAt(0), 0, 0, 0, 0);
   bytes.writeUInt32BE(content, 2);
@@ -41,7 +41,7 @@ function helloThatReadsOn(): Buffer {
   return Buffer.concat([extension("b", 4 + hello.length), hello, Buffer.of(0xa0, 0xa0)]);
 }
 
-/** Arrays that each hold the one before twice, by reference: 19 bytes a level, and twice as many paths to walk. */
+/** Builds arrays that each reference the previous one twice: each level adds 19 bytes and doubles the paths to walk. */
 function arraysOfArrays(levels: number): Buffer {
   const parts = [Buffer.of(0xdc, 0, levels), extension("i", 0), Buffer.of(0x90)];
   for (let level = 1; level < levels; level++) {
@@ -67,7 +67,7 @@ test("an unauthenticated peer cannot read another client's data", async () => {
 test("an unauthenticated peer cannot freeze a node", async () => {
   const log = new LogBook();
   const nodes = await TestNodes.start(3, { secret: SECRET, logger: log });
-  // The first takes no time even where references are followed; the second would then never end, nor would this test.
+  // The first message is cheap even if references are followed. The second would then hang the node, and this test with it.
   for (const levels of [10, 99]) {
     log.lines.length = 0;
     for (const { port } of nodes.addresses) {

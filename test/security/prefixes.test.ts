@@ -12,7 +12,7 @@ const SECRET = "the secret of the nodes";
 const LIMIT = { timeoutMs: 5000 };
 const DENIED = { code: "NOT_PERMITTED", maybeApplied: false };
 
-/** A user who may read and write "a/" and nothing else, or what `also` says. */
+/** Creates a user who may read and write only "a/", unless `also` says otherwise. */
 async function scene(
   ...also: string[]
 ): Promise<{ nodes: TestNodes; owner: KvClient; user: KvClient; secret: string }> {
@@ -25,7 +25,7 @@ async function scene(
   return { nodes, owner, user, secret };
 }
 
-/** The first item, or the error. */
+/** Resolves to the first item, or to the error. */
 const first = async (items: AsyncIterable<unknown>): Promise<unknown> => {
   for await (const item of items) return item;
   return undefined;
@@ -61,7 +61,7 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
           tx.put("b", "x");
         }, LIMIT),
       () => clerk.transaction((tx) => tx.get("b"), LIMIT),
-      // What it compares tells something too, and so does what it would do otherwise.
+      // Comparisons leak data too, and so does the else branch.
       () => clerk.compare([["b", "value", "=", "mine"]], [["put", "a/1", "x"]], [], LIMIT),
       () => clerk.compare([], [["put", "a/1", "x"]], [["delete", "b"]], LIMIT),
       () =>

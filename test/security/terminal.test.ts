@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { kvraft } from "../harness/command-line.js";
 import { TestNodes } from "../harness/nodes.js";
 
-/** Clears the screen and sets the window's title; then the same orders with the one-character forms of terminals. */
+/** Escape sequences that clear the screen and set the window title, followed by their one-character (C1) forms. */
 const ORDERS = "\u001B[2J\u001B]0;mine\u0007\u009B2J\u007F\r";
 const SHOWN = "\\u001b[2J\\u001b]0;mine\\u0007\\u009b2J\\u007f\\u000d";
 
@@ -18,7 +18,7 @@ test("keys and values cannot inject terminal escape sequences", async () => {
   expect((await kvraft(["cas", "k", "x", "y"], environment)).err).toContain(SHOWN.replace("\\u000d", "\\r"));
   const { err } = await kvraft(["get", "k", "--group", ORDERS], environment);
   expect(err).toContain(SHOWN);
-  // Into a pipe or file a value goes byte for byte, and JSON means the same as ever.
+  // A pipe or file gets the value byte for byte, and JSON output still parses to the same value.
   expect((await kvraft(["get", "k"], environment, { isTerminal: false })).out).toBe(value);
   const { out } = await kvraft(["get", "k", "--json"], environment);
   expect(JSON.parse(out)).toEqual({ key: "k", value, version: 1 });

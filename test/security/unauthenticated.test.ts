@@ -14,7 +14,7 @@ import { LogBook, speak, until, World } from "../transport/world.js";
 
 const SECRET = "a secret of sixteen bytes or more";
 
-/** Sockets that say nothing, and come back whenever they are closed. */
+/** Idle sockets that send nothing, and reconnect whenever they are closed. */
 class Crowd implements Disposable {
   closed = 0;
   readonly #port: number;
@@ -134,7 +134,7 @@ test("a node that runs out of open files waits and loses nothing", async () => {
   // libuv frees a spare descriptor for a moment to refuse a connection, and the snapshot could take it. So none may arrive later.
   const crowd = new Crowd(at.port, 300, false);
   await until(() => crowd.closed > 300 - 140, "the crowd has taken all files");
-  // The log is too long now, and the snapshot that is to replace it needs a new file.
+  // The log has exceeded its limit, and the snapshot that compacts it needs a new file.
   for (let i = 0; i < 20; i++) await client.clerk.put(`k${i}`, "v".repeat(500), { timeoutMs: 10_000 });
   expect(program.errors).not.toContain("took a snapshot");
   crowd[Symbol.dispose]();
@@ -162,7 +162,7 @@ describe("unauthenticated peers cannot fill a disk with log lines", () => {
     const lines = log.lines.filter((line) => line.startsWith("warn"));
     expect(lines).toHaveLength(11);
     expect(lines.at(-1)).toContain("190 more times within a minute");
-    // A hundred characters of theirs, and a few of ours.
+    // A line holds 100 characters from the peer, plus the node's own message.
     for (const line of lines) expect(line.length).toBeLessThan(200);
   });
 

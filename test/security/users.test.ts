@@ -18,7 +18,7 @@ const SECRET = "the secret of the nodes";
 const LIMIT = { timeoutMs: 5000 };
 const DENIED = { code: "NOT_PERMITTED", maybeApplied: false };
 
-/** Closed with the test. */
+/** The client is closed when the test ends. */
 function client(nodes: TestNodes, secret: string): KvClient {
   const made = connect({ nodes: nodes.addresses, secret });
   onTestFinished(() => made.close());
@@ -36,7 +36,7 @@ describe("a user reads and writes only the keys it was given", () => {
     const secret = (await owner.users.set("web", { read: ["app/", "shared"], write: ["app/"] })) as string;
     const { clerk } = client(nodes, secret);
     await owner.clerk.put("shared", "for all", LIMIT);
-    // In one request: what is denied holds up nothing else.
+    // The calls share one request, and a denied call does not block the others.
     const writes = [
       clerk.put("app/1", "a"),
       clerk.put("shared", "b"),
@@ -54,7 +54,7 @@ describe("a user reads and writes only the keys it was given", () => {
     ]);
     const reads = [clerk.get("app/1"), clerk.get("secret"), clerk.get("shared")];
     expect(await Promise.allSettled(reads)).toMatchObject([{ value: "ac" }, { reason: DENIED }, { value: "for all" }]);
-    // A change counts at once.
+    // A change of permissions takes effect immediately.
     await owner.users.set("web", { write: [] });
     await expect(clerk.put("app/1", "d", LIMIT)).rejects.toMatchObject(DENIED);
   });
@@ -101,9 +101,9 @@ test("the nodes' secret can replace an operator's lost secret", async () => {
   await expect(client(nodes, lost).users.list()).rejects.toMatchObject({ code: "REFUSED" });
   const alice = client(nodes, found);
   expect(await alice.transferLeadership()).toBeGreaterThan(0);
-  // Operators run clusters. Keys are another matter.
+  // The operator role grants no access to keys.
   await expect(alice.clerk.get("k", LIMIT)).rejects.toMatchObject(DENIED);
-  // The secrets that she generates work like those generated with the nodes' secret.
+  // Secrets that the operator generates work like those generated with the nodes' secret.
   expect(await client(nodes, (await alice.users.set("bob", { read: [""] })) as string).clerk.get("k", LIMIT)).toBe("");
 });
 
@@ -178,7 +178,7 @@ test("a node cannot impersonate another node", async () => {
   await expect(third.call("node/Peer.Meet", [2, "feedfeedfeedfeedfeedfeed", true])).rejects.toThrow(
     /node "3" cannot introduce node 2/,
   );
-  // It knows with what data node 2 has come, and its own.
+  // Node 3 knows the incarnation of node 2 as well as its own.
   const incarnation = (id: number): string => {
     const text = readFileSync(join(nodes.dataDir, `node-${id}`, "node.json"), "utf8");
     return (JSON.parse(text) as { incarnation: string }).incarnation;
@@ -186,7 +186,7 @@ test("a node cannot impersonate another node", async () => {
   const term = 100;
   const vote = (from: string | null): Promise<unknown> =>
     third.call("kv/Raft.RequestVote", [from, incarnation(1), [term, 2, 1, 100, 100, false, false]]);
-  // Once the two have met.
+  // The specific error appears only after the two nodes have exchanged incarnations.
   const refusal = (): Promise<string> => vote(incarnation(3)).then(String, (error: Error) => error.message);
   await expect.poll(refusal, { timeout: 20_000 }).toMatch(/node "3" cannot send messages as server 2/);
   await expect(vote(incarnation(2))).rejects.toThrow(/not the one that its peer knows/);

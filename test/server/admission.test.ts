@@ -14,7 +14,7 @@ import { SimDisk, simulate } from "../../sim/index.js";
 import { nodeDisk } from "../../storage/index.js";
 import { scratch } from "../harness/nodes.js";
 
-/** On the disk of this machine. */
+/** Uses the real disk. */
 const open = (config: ResolvedNode): Promise<Identity> => Identity.open(config, realRuntime(), nodeDisk);
 
 test("a data directory records which node it belongs to", async () => {
@@ -61,7 +61,7 @@ test("a peer counts as known only after that is persisted", async () => {
   const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: id }));
   const config = resolveNode({ nodes, myid: 1, dataDir: scratch() });
   const identity = await open(config);
-  // A directory in its place: the file cannot be written.
+  // A directory at the file's path makes the write fail.
   const inTheWay = join(identity.directory, "node.json.tmp");
   mkdirSync(inTheWay);
   for (let i = 0; i < 2; i++) await expect(identity.meet(2, "abc", false)).rejects.toThrow(/check the disk/);
@@ -81,7 +81,7 @@ const IDS = [1, 2, 3];
 
 let seeds = 0;
 
-/** With a new directory, on a disk that takes no time. */
+/** Creates an identity in a new directory, on a disk without latency. */
 function identityOf(myid: number): Promise<Identity> {
   const nodes = IDS.map((id) => ({ id, host: "127.0.0.1", port: id }));
   const runtime = { clock: realRuntime().clock, random: new SeededRandom(++seeds) };
@@ -108,7 +108,7 @@ async function survivor(state: Neighbour["state"]): Promise<Neighbour> {
 
 const ASK_MS = 1000;
 
-/** Node 1 seeks admission; `during` is told how, and its time goes by. Resolves to how it ended, and when. */
+/** Runs node 1's admission concurrently with `during`, which gets a virtual-time sleep. Resolves to the error and duration. */
 async function seek(
   identity: Identity,
   neighbours: readonly [Neighbour, Neighbour],
@@ -178,7 +178,7 @@ test("a refusal survives a restart while the witness is down, and the refused no
     code: "DATA_LOST",
     message: expect.stringMatching(/^node 3 knows/) as string,
   });
-  // A third one, as new as the second, that has met none but the one that was refused.
+  // A third node, also new, can reach only the node that was refused.
   const refused: Neighbour = { identity, state: "answers" };
   const other = await identityOf(1);
   const { error } = await seek(other, [refused, await neighbour(3, "away")], async (pass) => {
@@ -205,7 +205,7 @@ test("the admission filter passes only messages between nodes that know each oth
   await expect(ask()).rejects.toMatchObject(refused);
   await two.meet(1, one.incarnation, false);
   expect(await ask()).toEqual({ heard: "hello" });
-  // Another node that has overheard what node 1 says of itself.
+  // Another node replays the incarnation of node 1.
   caller = { role: "node", name: "3" };
   await expect(ask()).rejects.toMatchObject(refused);
   caller = { role: "node", name: "1" };

@@ -269,7 +269,7 @@ describe("errors", () => {
     [["frobnicate"], 2, /^error: unknown command 'frobnicate'\n\(run with --help for usage\)\n$/],
     [["gte", "k"], 2, /\(did you mean get\?\)/],
     [["stat"], 2, /\(did you mean status\?\)/],
-    // Not near enough to anything.
+    // No known name is similar enough to suggest.
     [["scan"], 2, /'scan'\n\(run with --help/],
     [["start"], 2, /'start'\n\(run with --help/],
     [["unset", "k"], 2, /'unset'\n\(run with --help/],

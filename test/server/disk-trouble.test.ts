@@ -8,7 +8,7 @@ import { stallFreeRuntime } from "../harness/stalls.js";
 
 // Whole nodes with full, hanging and failed disks run in virtual time: see test/server/simulated/trouble.test.ts.
 
-/** The disk of this machine; its syncs wait for what `hang` gives them. */
+/** The real disk, except that each sync waits for the promise given to `hang`. */
 function hangingDisk(hang: () => Promise<void> | undefined): Disk {
   const open: Disk["open"] = async (path, mode) => {
     const file = await nodeDisk.open(path, mode);

@@ -101,7 +101,7 @@ test.each(ENGINE_NAMES)("commands are timed from the storage to the state machin
 );
 
 describe("two engines", () => {
-  test("in one cluster, the odd node is refused and logs why, and the others work", async () => {
+  test("a node with a different engine is refused and logs why, and the others keep working", async () => {
     const nodes = await TestNodes.prepare(3, { httpPort: 0 });
     const engineOf = (id: number) => (id === 1 ? "raft" : "paxos");
     await Promise.all([1, 2, 3].map((id) => nodes.start(id, { engine: engineOf(id) })));
@@ -129,13 +129,13 @@ describe("two engines", () => {
       "paxos",
     ]);
     await nodes.stop(1);
-    // It was never a part of the cluster, and has nothing to lose.
+    // The node never joined the cluster, so it has no data to lose.
     rmSync(join(nodes.dataDir, "node-1"), { recursive: true });
     const mended = await nodes.start(1, { engine: "paxos" });
     expect(await mended.clerk.get("k")).toBe("v");
   });
 
-  test.each(ENGINE_NAMES)("data of %s are refused by the other one, and not touched", async (engine) => {
+  test.each(ENGINE_NAMES)("data of %s are refused by the other engine, and left unchanged", async (engine) => {
     const options = { nodes: await addresses(1), myid: 1, dataDir: scratch(), timeout: 50 };
     {
       await using node = await startNode({ ...options, engine });

@@ -21,7 +21,7 @@ test.each(ENGINE_NAMES)("health, readiness, status and metrics (%s)", async (eng
   });
   await Promise.all([nodes.start(2), nodes.start(3)]);
   await using client = connect({ nodes: nodes.addresses });
-  // Until leadership is settled: what follows is asked of the node that did it all.
+  // Wait for a stable leader, because the checks below query the node that handled all requests.
   let leader = await nodes.leader();
   for (let last: KvNode | undefined; last !== leader;) {
     last = leader;

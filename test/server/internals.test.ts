@@ -8,7 +8,7 @@ import { filesNamedIn, readText, ROOT } from "../harness/documents.js";
 test("every file that docs/internals.md names exists", () => {
   const names = filesNamedIn(readText("docs/internals.md"));
   expect(names.length).toBeGreaterThan(60);
-  // Within a sentence a name may stand without its folder, which was named just before.
+  // A sentence may omit a file's folder if it has just named that folder.
   const rooms = [
     ...["runtime", "labrpc", "transport", "storage", "consensus", "raft", "paxos", "service", "kvraft"],
     ...["sim", "server", "tools", "test"],

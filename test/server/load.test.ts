@@ -40,7 +40,7 @@ describe("the load generator", () => {
       expect(puts / calls.length).toBeLessThan(0.2);
     }));
 
-  test("does only what the mix says", () =>
+  test("runs only the operations in the mix", () =>
     simulate({ seed: 1 }, async (runtime) => {
       for (const mix of ["put", "get"] as const) {
         const calls: string[] = [];

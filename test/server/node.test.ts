@@ -167,7 +167,7 @@ describe("TLS", () => {
     await using plain = connect({ nodes: nodes.addresses, runtime: stallFreeRuntime() });
     await expect(plain.ready({ timeoutMs: 1000 })).rejects.toMatchObject({ code: "UNAVAILABLE" });
 
-    // The certificate of a client does not make a node: the third one, with it, stays alone.
+    // A client certificate does not authenticate a node, so the third node, which uses one, stays isolated.
     await nodes.stop(3);
     const posing = await nodes.start(3, { tls: tlsOf(authority, "somebody") });
     await client.clerk.append("k", "w");
@@ -175,7 +175,7 @@ describe("TLS", () => {
     expect(posing.leaderOf("kv")).toBe(null);
   });
 
-  test("from files, with the program: serve, and commands", async () => {
+  test("certificates from files work with serve and with client commands", async () => {
     const authority = new Authority("the cluster's");
     const dataDir = scratch();
     const write = (name: string, ...names: [string, ...string[]]): Record<string, string> => {
@@ -198,7 +198,7 @@ describe("TLS", () => {
   });
 });
 
-test("what was opened is closed again when the start fails", async () => {
+test("a failed start closes everything that it opened", async () => {
   const nodes = await TestNodes.start(1);
   const [address] = nodes.addresses;
   const dataDir = scratch();

@@ -44,7 +44,7 @@ test.each<[string, Partial<ClientOptions>, RegExp]>([
 ])("a cluster that permanently refuses a client: %s", async (_what, options, message) => {
   const nodes = await TestNodes.prepare(3, { secret: SECRET });
   await Promise.all([nodes.start(1), nodes.start(2)]);
-  // One node is down, and could not help.
+  // One node is down, which must not hide the refusal.
   const clients: KvClient[] = [1, 2].map(() => connect({ nodes: nodes.addresses, ...options }));
   const refused = { code: "REFUSED", message: expect.stringMatching(message) as string };
   expect(await errorOf(clients[0]!.clerk.put("k", "v"))).toMatchObject({ ...refused, maybeApplied: false });

@@ -19,7 +19,7 @@ async function startLate({ cluster, load }: Scene): Promise<void> {
   const { commitIndex } = await cluster.until(leader, "tells its status", () => true);
   await cluster.start(3);
   await cluster.until(3, "has caught up", ({ appliedIndex }) => appliedIndex >= commitIndex);
-  // It counts: one of the others goes.
+  // Node 3 must count towards the majority, so kill one of the others.
   await cluster.kill(1);
   await load.progress();
   await cluster.start(1);
@@ -37,7 +37,7 @@ async function wipe({ cluster, load }: Scene): Promise<void> {
     expect(refused.errors).toMatch(/"code":"DATA_LOST"/);
     expect(refused.errors).toMatch(/node \d knows this node with different data.*must not vote.*--replace-lost-data/);
   }
-  // With a vote from the wiped node one that has missed writes could win. The one that has not is alone now.
+  // A vote from the wiped node could elect a node that has missed writes. Killing the leader leaves only one intact node.
   await cluster.kill(leader);
   const forgetful = cluster.launch(wiped);
   await within(END_MS, "the wiped node ends", forgetful.ended);
@@ -55,20 +55,20 @@ async function wipe({ cluster, load }: Scene): Promise<void> {
   );
   await cluster.kill(other);
   await load.progress();
-  // It is known under its new data from now on.
+  // The peers know the node by its new incarnation, so it restarts without the flag.
   await cluster.start(other);
   await cluster.kill(wiped);
   await cluster.start(wiped);
 }
 
 crashTest(
-  "a node that was never started: the two others work without delay, and it is found when it comes",
+  "two nodes work without delay while the third has never started, and it joins when it starts",
   { settings: { timeout: TIMEOUT_MS }, startsLater: [3] },
   startLate,
 );
 
 crashTest(
-  "a wiped data directory: refused as voter each time, until the user asks for a copy",
+  "a node with a wiped data directory is refused at every start, until the operator requests a copy",
   { settings: { timeout: TIMEOUT_MS } },
   wipe,
 );

@@ -5,7 +5,7 @@ import { crashTest, type Scene } from "../harness/crash-story.js";
 import { smallDisks, type SmallDisk } from "../harness/small-disks.js";
 import { SOAK_ENGINES } from "../harness/soak.js";
 
-/** The disk of one node is full for a while: it says so, leads no longer, and works on by itself when there is space. */
+/** Fills one node's disk for a while. The node must report it, give up leadership, and recover when space is freed. */
 async function fillFor({ cluster, load }: Scene, disk: SmallDisk, role: "leader" | "follower"): Promise<void> {
   const before = await cluster.leader();
   const victim = role === "leader" ? before.id : (cluster.others(before.id)[0] as number);
@@ -27,7 +27,7 @@ async function fillFor({ cluster, load }: Scene, disk: SmallDisk, role: "leader"
 
   disk.free(cluster, victim);
   await cluster.until(victim, "has space again", (group) => group.disk?.health === "ok");
-  // It counts again: another node stops, and no majority is left without it.
+  // The node must count towards the majority again, so pause another node.
   const { id } = await cluster.leader();
   const other = cluster.running(cluster.others(victim, id)[0] as number);
   other.signal("SIGSTOP");
@@ -36,9 +36,9 @@ async function fillFor({ cluster, load }: Scene, disk: SmallDisk, role: "leader"
   expect(cluster.running(victim).pid).toBe(pid);
 }
 
-// Each in a test of its own, by what fills the disk.
+// Each way of filling a disk gets its own test.
 for (const [i, disk] of smallDisks().entries()) {
-  // How a disk says that it is full is the storage's affair: one kind is enough for the other engine.
+  // Only the storage sees how a disk reports that it is full, so one kind is enough for the other engine.
   const engines = i === 0 ? SOAK_ENGINES : [DEFAULT_ENGINE];
   const options = { engines, settings: { maxRaftState: 20_000 }, starterFor: disk.starterFor };
   crashTest(`a full disk, by ${disk.name}: of the leader, of a follower`, options, async (scene) => {

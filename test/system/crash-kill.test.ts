@@ -6,23 +6,23 @@ import { ENGINE_NAMES, type EngineName } from "../../server/settings.js";
 import { crashTest, type Scene } from "../harness/crash-story.js";
 import { soakCount } from "../harness/soak.js";
 
-// SIGKILL ends a process between any two instructions, but what it has written stays in the page cache of the machine:
-// these tests would pass without a single sync. What a power cut does, the tests in test/storage do, on a simulated disk
-// that loses, tears and reorders what was not synced.
+// SIGKILL ends a process between any two instructions, but its writes stay in the page cache, so these tests would pass
+// without a single sync. The tests in test/storage cover power loss, on a simulated disk that loses, tears and reorders
+// unsynced writes.
 
 type Kind = "leader" | "follower" | "all";
 
-/** How often of each kind; of "all" each one is three kills. */
+/** The number of rounds of each kind. A round of "all" kills three nodes. */
 const SCHEDULES: Readonly<Record<EngineName, Readonly<Record<Kind, number>>>> = {
   raft: { leader: 4, follower: 3, all: 2 },
   paxos: { leader: 3, follower: 2, all: 2 },
 };
 
-/** So large that each node takes several snapshots, and starts from one. */
+/** With this log limit each node takes several snapshots, and restarts from one. */
 const MAX_RAFT_STATE = 20_000;
 /** A node restarts immediately, or after a delay of up to this long. */
 const MAX_PAUSE_MS = 600;
-/** A process is killed again so soon after its start that it may be in the midst of its recovery. */
+/** A process is killed again within this time after its start, so that the kill may interrupt its recovery. */
 const MAX_RECOVERY_MS = 300;
 const AGAIN_PART = 0.2;
 
@@ -32,7 +32,7 @@ async function victimsOf(kind: Kind, { cluster, random }: Scene): Promise<readon
   return [kind === "leader" ? leader : (cluster.others(leader)[random.int(0, 1)] as number)];
 }
 
-/** While an operation is in flight. */
+/** Kills the victims while an operation is in flight. */
 async function kill({ cluster, load }: Scene, victims: readonly number[]): Promise<void> {
   if (load.inFlight === 0) await load.begin();
   expect(load.inFlight).toBeGreaterThan(0);
@@ -46,7 +46,7 @@ async function killAndStart(scene: Scene, victims: readonly number[]): Promise<v
   for (const id of victims) {
     if (!isAtOnce) await sleep(random.int(0, MAX_PAUSE_MS));
     if (random.next() >= AGAIN_PART) continue;
-    // Whether it comes to serve before its end is left to chance.
+    // The node may or may not finish starting before it is killed.
     const starting = Promise.allSettled([cluster.start(id)]);
     await sleep(random.int(0, MAX_RECOVERY_MS));
     await kill(scene, [id]);
@@ -56,7 +56,7 @@ async function killAndStart(scene: Scene, victims: readonly number[]): Promise<v
 }
 
 crashTest(
-  "SIGKILL of the leader, of a follower, of all at once, again and again: nothing acknowledged is lost",
+  "repeated SIGKILL of the leader, a follower, or all nodes loses no acknowledged write",
   { engines: ENGINE_NAMES, limitMs: 270_000, settings: { maxRaftState: MAX_RAFT_STATE } },
   async (scene) => {
     const { engine, load, random } = scene;

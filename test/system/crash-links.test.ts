@@ -4,7 +4,7 @@ import type { Random } from "../../runtime/index.js";
 import { crashTest, type Scene } from "../harness/crash-story.js";
 
 const TIMEOUT_MS = 300;
-/** Longer than the longest election timeout, so that whatever a fault can set off happens. */
+/** Longer than the longest election timeout, so that a fault has time to take full effect. */
 const FAULT_MS = 4 * TIMEOUT_MS;
 const ENDURED_TRIES = 3;
 
@@ -43,7 +43,7 @@ async function endured(
   }
 }
 
-/** Whatever happens to leadership, the work goes on. */
+/** Leadership may change under this fault, but clients must keep making progress. */
 async function worked(
   { cluster, load, links }: Scene,
   disturb: (leader: number, followers: readonly number[]) => void,

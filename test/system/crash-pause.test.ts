@@ -7,19 +7,19 @@ import { transportLimits } from "../../transport/limits.js";
 import { crashTest, type Scene } from "../harness/crash-story.js";
 
 const TIMEOUT_MS = 300;
-/** All others have stood for election by then. */
+/** Long enough for all other nodes to start an election. */
 const SHORT_PAUSE_MS = 3 * TIMEOUT_MS;
-/** All others have closed their connections to it by then. */
+/** Long enough for all other nodes to close their idle connections to the paused node. */
 const LONG_PAUSE_MS = transportLimits.idleMs.defaultValue + 1000;
 const KEY = "the leader's";
 const READS = 5;
-/** What a read may take when the old leader goes on. As a follower that never answers, and its client asks nobody else. */
+/** The time that a read gets after the old leader resumes. As a follower it never replies, and its client knows no other node. */
 const READ_MS = 600;
 
 /**
- * Stops the leader until another leads, and something else is written. Reads wait in the old leader's socket then. Where
- * the news of the other leader wait there too, it may find either first; where it `isCutOff`, they are all that it finds
- * when it goes on, still a leader by its own lights. It must not answer with what it has.
+ * Pauses the leader until a successor has overwritten a key, while reads queue up in the old leader's socket. On resuming,
+ * it may see either the reads or the new term first. With `isCutOff` it sees only the reads, and still believes that it
+ * leads. It must never reply with the stale value.
  */
 async function pauseLeader(scene: Scene, pauseMs: number, isCutOff: boolean): Promise<void> {
   const { cluster, load, random, links } = scene;
@@ -36,7 +36,7 @@ async function pauseLeader(scene: Scene, pauseMs: number, isCutOff: boolean): Pr
   const pausedAt = performance.now();
   const { term } = await cluster.leader(old.term);
   await load.progress();
-  // Only this test writes it: whatever else the reads show is old.
+  // Only this test writes the key, so any other value is stale.
   const value = `of term ${term}`;
   expect(await load.put(outsider, load.newProcess(), KEY, value)).toBe(true);
   const reads = Promise.all(readers.map((process) => load.get(insider, process, KEY, pauseMs + READ_MS)));
@@ -49,7 +49,7 @@ async function pauseLeader(scene: Scene, pauseMs: number, isCutOff: boolean): Pr
   await load.progress();
 }
 
-/** The leader alone is left: it can commit nothing, and must not answer reads from what it has. */
+/** Pauses all followers. The leader can commit nothing, and must not serve reads from its local state. */
 async function pauseFollowers({ cluster, load }: Scene): Promise<void> {
   const { id } = await cluster.leader();
   const stopped = cluster.others(id);
@@ -68,7 +68,7 @@ interface Pause {
 }
 
 const SHORT: readonly Pause[] = [true, false].map((isCutOff) => ({ pauseMs: SHORT_PAUSE_MS, isCutOff }));
-/** What a long one adds is done by the connections, whatever runs over them. */
+/** A long pause only adds reconnections, which do not depend on the engine, so one engine covers it. */
 const PAUSES: Readonly<Record<EngineName, readonly Pause[]>> = {
   raft: [...SHORT, { pauseMs: LONG_PAUSE_MS, isCutOff: false }],
   paxos: SHORT,

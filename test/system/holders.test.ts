@@ -20,7 +20,7 @@ const LOCKS = 20;
 /** A process keeps its locks even if a busy machine stalls it for this long. */
 const TTL_MS = 3000;
 const PERIOD_MS = 1000;
-/** In each, the leader is killed, a process that holds a lock, and one in the midst of a run of the job. */
+/** Each round kills the leader, a process that holds a lock, and a process that is running the job. */
 const WAVES = 2;
 const LIMIT_MS = 100_000;
 
@@ -46,9 +46,9 @@ class Resource {
 /** Processes in which holders wait for locks. */
 class Crowd {
   readonly resource = new Resource();
-  /** Holders that have not had their turn. */
+  /** The number of holders that are not done with their lock yet. */
   left = 0;
-  /** To be killed as soon as one does this. */
+  /** The next process that performs one of these actions is killed. */
   readonly victims = new Set<Use["what"]>();
   readonly #orders: Omit<Orders, "locks">;
   #pauseBelow = Infinity;
@@ -64,7 +64,7 @@ class Crowd {
     for (const resume of this.#paused.splice(0)) resume();
   }
 
-  /** With a holder for each of these locks. */
+  /** Starts a process with one holder for each of these locks. */
   start(locks: readonly string[]): void {
     const child = fork(SCRIPT, [JSON.stringify({ ...this.#orders, locks })]);
     onTestFinished(() => void child.kill("SIGKILL"));
@@ -75,7 +75,7 @@ class Crowd {
       if (this.victims.delete(use.what)) {
         child.off("message", listener);
         child.kill("SIGKILL");
-        // Another one takes up what is left.
+        // A new process takes over the remaining locks.
         this.left -= waiting.length;
         return this.start(waiting);
       }
@@ -91,7 +91,7 @@ class Crowd {
 }
 
 function answer(child: ChildProcess, id: number, isAllowed: boolean): void {
-  // It may have been killed meanwhile.
+  // The child may have been killed meanwhile.
   if (child.connected) child.send([id, isAllowed], () => {});
 }
 

@@ -25,7 +25,7 @@ async function install() {
   return { run, folder, bundle, cache: `${bundle}.${process.version}-${process.arch}.cache` };
 }
 
-test("every brief command runs from the bytecode that the first one has left", async () => {
+test("every short-lived command runs from the bytecode that the first one cached", async () => {
   const { run, cache } = await install();
   await run("put k a");
   const { ino } = statSync(cache);
@@ -47,14 +47,14 @@ test("every brief command runs from the bytecode that the first one has left", a
   expect(statSync(cache).ino).toBe(ino);
 });
 
-test("the bytecode of another version is not used, even where the source is just as long", async () => {
+test("the bytecode of another version is not used, even if the source has the same length", async () => {
   const { run, bundle } = await install();
   expect(await run("get --help")).toContain("Usage:");
   writeFileSync(bundle, readFileSync(bundle, "utf8").replaceAll("Usage:", "Usual:"));
   expect(await run("get --help")).toContain("Usual:");
 });
 
-test("a command works where its bytecode can be neither read nor saved", async () => {
+test("a command works if its bytecode can be neither read nor saved", async () => {
   const { run, folder, cache } = await install();
   mkdirSync(cache);
   await run("put k v");

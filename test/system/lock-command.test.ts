@@ -92,16 +92,16 @@ test("the command's child processes are stopped with it", async () => {
   const { child, ended } = start("lock", "x", "--ttl", "5000", "--", "sh", "-c", script);
   await once(child.stdout!, "data");
   child.kill("SIGTERM");
-  // That is when the last one has ended to which this could be written.
+  // `ended` resolves only when the last process that shares the output pipe has exited.
   expect(await ended).toEqual([143, null]);
 });
 
 test("the command ends when kvraft itself is killed", async () => {
-  // It ends by itself in the end, so that a failed test leaves nothing behind.
+  // The script eventually exits on its own, so that a failed test leaves no process behind.
   // The list is made before "in", because the SIGTERM would also end `seq`.
   const stubborn =
     "trap 'echo told' TERM; all=$(seq 200); sleep 1; echo in; for i in $all; do sleep 0.1; done; echo alive";
-  // The command has a tenth of the TTL to answer the SIGTERM.
+  // The command has a tenth of the TTL to handle the SIGTERM.
   const { child, ended, out } = start("lock", "x", "--ttl", "20000", "--", "sh", "-c", stubborn);
   await once(child.stdout!, "data");
   child.kill("SIGKILL");

@@ -17,7 +17,7 @@ function isAlive(pid: number): boolean {
   }
 }
 
-/** A process that is not our child ends unseen. */
+/** Polls until these processes have exited. They are not children of the test, so there is no exit event. */
 async function ended(pids: readonly number[]): Promise<void> {
   while (pids.some(isAlive)) await sleep(20);
 }
@@ -67,13 +67,13 @@ describe("kvraft cluster", () => {
 
     const next = await startCluster(dataDir);
     expect(await kvraft(["get", "k", ...config])).toEqual({ code: 0, out: "vw\n", err: "" });
-    // Without its supervisor no node stays behind.
+    // The nodes exit when their supervisor dies.
     next.cluster.signal("SIGKILL");
     await ended([...next.pids.values()]);
   });
 });
 
-test("kvraft cluster --engine paxos: the same store, and a later start goes on with it", async () => {
+test("kvraft cluster --engine paxos serves the same store, and a later start keeps the engine", async () => {
   const dataDir = scratch();
   const config = ["--config", join(dataDir, "cluster.json")];
   const first = await startCluster(dataDir, "--engine", "paxos");

@@ -119,7 +119,7 @@ function nameOf(module: string): string {
   return module === "" ? "the top folder" : `${module}/`;
 }
 
-/** No file imports itself by any path, types included: such files can only be understood, and loaded, together. */
+/** Reports import cycles, including type-only ones: the files of a cycle can only be understood and loaded together. */
 export function cycleProblems(tree: Tree): string[] {
   const problems: string[] = [];
   const done = new Set<string>();
@@ -140,7 +140,7 @@ export function cycleProblems(tree: Tree): string[] {
   return problems;
 }
 
-/** Every file is an entry or is imported, over any number of steps, by one. */
+/** Every file must be an entry point or be imported by one, directly or transitively. */
 export function reachProblems(tree: Tree, entries: readonly string[]): string[] {
   const problems: string[] = [];
   const reached = new Set<string>();
@@ -177,7 +177,7 @@ interface Manifest {
   readonly devDependencies?: Readonly<Record<string, string>>;
 }
 
-/** Where Node, npm, vitest and the browser come in: exports, bin, scripts, tests, configuration files, pages, and sources that ship as they are. */
+/** Lists the entry points: exports, bin, scripts, tests, configuration files, pages, and sources that ship uncompiled. */
 export function entriesOf(manifest: Manifest, paths: readonly string[]): string[] {
   const built = [
     ...Object.values(manifest.exports).map((entry) => (typeof entry === "string" ? entry : entry.default)),

@@ -24,10 +24,10 @@ const IMPURE_GLOBALS = new Set([
   "FinalizationRegistry",
 ]);
 const IMPURE_MEMBERS = new Set(["Math.random", "AbortSignal.timeout"]);
-/** In the pure core nothing waits, and nothing happens that its caller does not see as an effect. */
+/** The pure core is synchronous, and returns every side effect to its caller as an effect. */
 const WAITING_GLOBALS = new Set(["Promise", "AbortSignal", "AbortController", "queueMicrotask", "console"]);
 
-/** No wall clock and no global randomness in the deterministic modules; nothing that waits in a core. */
+/** Reports wall clocks and global randomness in the deterministic modules, and asynchronous code in a core. */
 export function purityProblems(tree: Tree): string[] {
   const problems: string[] = [];
   for (const file of tree.values()) {
@@ -83,7 +83,7 @@ function isGlobalUse(node: ts.Identifier): boolean {
 const TEST_FUNCTIONS = /^(it|test|describe|suite|bench)$/;
 const SET_ASIDE = new Set(["skip", "only", "todo", "fails", "skipIf", "runIf"]);
 
-/** A test that is skipped, singled out or expected to fail hides something. */
+/** Reports tests that are skipped, focused or expected to fail, because they can hide failures. */
 export function skippedTestProblems(tree: Tree): string[] {
   const problems: string[] = [];
   for (const file of tree.values()) {
@@ -96,7 +96,7 @@ export function skippedTestProblems(tree: Tree): string[] {
   return problems;
 }
 
-/** `test` of `test.concurrent.each(rows)`. */
+/** Returns the root of a call chain, such as `test` for `test.concurrent.each(rows)`. */
 function rootOf(node: ts.Expression): ts.Expression {
   if (ts.isPropertyAccessExpression(node) || ts.isCallExpression(node)) return rootOf(node.expression);
   return node;

@@ -3,16 +3,16 @@ import { join, posix } from "node:path";
 
 import ts from "@typescript/typescript6";
 
-/** Path from the top of the project, with slashes, to the text of that file. */
+/** Maps each file's path, relative to the project root and with slashes, to its text. */
 export type Files = Readonly<Record<string, string>>;
 
 /** One reference of a file to another, or to a package. */
 export interface Import {
   readonly specifier: string;
-  /** The file of the project it means; undefined for packages and for what does not exist. */
+  /** The project file that it resolves to; undefined for packages and missing files. */
   readonly target: string | undefined;
   readonly line: number;
-  /** A file named for another process or thread, rather than an import. */
+  /** Whether the file is named as the script of another process or thread, rather than imported. */
   readonly isUrl: boolean;
 }
 
@@ -28,7 +28,7 @@ export type Tree = ReadonlyMap<string, SourceFile>;
 
 const SKIPPED_FOLDERS = new Set(["node_modules", "build", "dist"]);
 
-/** Every TypeScript file under `root`, except in folders that are made by tools. */
+/** Reads every TypeScript file under `root`, except in generated folders. */
 export function readFiles(root: string): Files {
   const files: Record<string, string> = {};
   const visit = (folder: string): void => {
@@ -69,7 +69,7 @@ function findImports(path: string, ast: ts.SourceFile, files: Files): Import[] {
   return imports;
 }
 
-/** Of `import`, `export from`, `import()`, `import("x").Type`, `require()` and `new URL("x", import.meta.url)`. */
+/** Finds references in `import`, `export from`, `import()`, `import("x").Type`, `require()` and `new URL("x", import.meta.url)`. */
 function specifierOf(node: ts.Node): string | undefined {
   if (ts.isImportDeclaration(node) || ts.isExportDeclaration(node)) return textOf(node.moduleSpecifier);
   if (ts.isImportTypeNode(node) && ts.isLiteralTypeNode(node.argument)) return textOf(node.argument.literal);

@@ -50,7 +50,7 @@ describe("results", () => {
     expect(machine.apply(items, CONTEXT)).toEqual(answers);
   });
 
-  test("a callback that throws: the error says where, and has the cause", () => {
+  test("if a callback throws, the error names the position and has the cause", () => {
     const cause = new Error("out of paper");
     const error = failureOf((bytes) => {
       if (textOf(bytes) === "b") throw cause;

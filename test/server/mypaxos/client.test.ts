@@ -8,7 +8,7 @@ import { bytesOf, ENGINES, Sender, textOf, VirtualGroup } from "./virtual-group.
 
 const REQUEST = "Group.Request";
 
-/** The batches that a client sent, as texts; each once, however often it was sent. */
+/** Returns the batches that a client sent, as strings and without retransmissions. */
 function batchesOf(tap: Tap): string[][] {
   const sent = tap.calls.filter(({ method }) => method === REQUEST);
   const batches = new Map(
@@ -20,7 +20,7 @@ function batchesOf(tap: Tap): string[][] {
 const names = (prefix: string, count: number): string[] => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 
 describe.each(ENGINES)("the send buffer, over $name", ({ engine }) => {
-  /** A client whose calls are answered at once, and what it sends. */
+  /** Creates a client whose calls get an immediate reply, and records what it sends. */
   function tapped(group: VirtualGroup, bufferSize: number, flushIntervalMs = 1000): { sender: Sender; tap: Tap } {
     const tap = new Tap(group.clientEnds());
     return { sender: group.sender({ bufferSize, flushIntervalMs }, tap.ends), tap };
@@ -60,7 +60,7 @@ describe.each(ENGINES)("the send buffer, over $name", ({ engine }) => {
       ]);
     }));
 
-  test("64 KiB are enough for a batch; a larger call goes alone", () =>
+  test("a batch is full at 64 KiB; a larger call is sent alone", () =>
     forSeeds(1, async (runtime) => {
       const group = new VirtualGroup(runtime, engine);
       const { sender, tap } = tapped(group, 1000);
@@ -169,7 +169,7 @@ describe.each(ENGINES)("exactly once, over $name", ({ engine }) => {
       const tap = new Tap(group.clientEnds());
       const sender = group.sender({ bufferSize: 1 }, tap.ends);
       for (const item of names("i", 10)) await sender.submit(item);
-      // The last one is applied, and its answer lost with all nodes.
+      // The last item is applied, but all nodes crash before its reply is sent.
       let isLost = true;
       tap.onReply = (reply, { method }) => (isLost && method === REQUEST ? null : reply);
       const last = sender.submit("last");
@@ -185,7 +185,7 @@ describe.each(ENGINES)("exactly once, over $name", ({ engine }) => {
 });
 
 describe.each(ENGINES)("failed calls, over $name", ({ engine }) => {
-  test("a callback that throws wherever it is called: the client is told that the group has stopped, and why", () =>
+  test("if a callback throws on every node, the client's error says that the group has stopped, and why", () =>
     forSeeds(3, async (runtime) => {
       const group = new VirtualGroup(runtime, engine);
       for (const { journal } of group.nodes as { journal: { onItem: (item: string) => void } }[]) {

@@ -9,7 +9,7 @@ import { configErrorOf, scratch } from "../../harness/nodes.js";
 
 const nodes = [1, 2, 3].map((id) => ({ id, host: "localhost", port: 33_332 + id }));
 
-/** A file with this text, as resolved. */
+/** Writes this text to a file, and returns the resolved configuration. */
 function fromFile(text: string, name = "conf.json"): { file: string; resolve: () => object } {
   const file = join(scratch(), name);
   writeFileSync(file, text);
@@ -92,7 +92,7 @@ describe("the configuration of MyPaxos", () => {
     expect(error.message).toBe(`${file}: ${inProgram.message}`);
   });
 
-  test("a file that is not there, is not JSON, or is a list", () => {
+  test("a file that is missing, is not JSON, or holds an array is rejected", () => {
     expect(configErrorOf(() => resolvePaxosConfig("/no/such/conf.json")).message).toMatch(
       /conf\.json cannot be read \(ENOENT\)/,
     );

@@ -15,7 +15,7 @@ import { PROGRAM } from "../../harness/processes.js";
 const page = readText("docs/paxos/groups.md");
 const FOLDER = "examples/paxos-groups";
 
-/** The first block of this language. */
+/** Returns the first code block in this language. */
 function block(language: string, from = 0): string {
   const match = new RegExp(`^\`\`\`${language}\\n([\\s\\S]*?)^\`\`\`$`, "m").exec(page.slice(from));
   return match?.[1] ?? "";
@@ -50,7 +50,7 @@ test("three configurations that differ in myid alone", () => {
 });
 
 test("the example prints what the page shows", async () => {
-  // The package under its own name is what was built last; here it is what there is now. And ports that are free.
+  // Importing the package by name would load the last build, so the example gets the current sources, and free ports.
   const [folder, ports] = [scratch(), await freePorts(3)];
   const adapt = (text: string): string =>
     text

@@ -38,7 +38,7 @@ describe("groups", () => {
     expect(leader).not.toBe(1);
   });
 
-  test("flush of one group leaves the others' buffers as they are", async () => {
+  test("flushing one group leaves the buffers of the others unchanged", async () => {
     const nodes = await PaxosNodes.start([1], { nodes: await addresses(1) });
     const client = nodes.client({ flushIntervalMs: 60_000 });
     client.setRemoteAddress("127.0.0.1", nodes.node(1).address.port);
@@ -51,7 +51,7 @@ describe("groups", () => {
     expect(await second).toBe("1:two");
   });
 
-  test("an unknown group is an error to its sender, and nothing else", async () => {
+  test("a call to an unknown group fails only for its sender", async () => {
     const nodes = await PaxosNodes.start();
     const client = nodes.client();
     await expect(client.submit("x", 3)).rejects.toMatchObject({
@@ -65,7 +65,7 @@ describe("groups", () => {
   });
 
   test.each(ENGINES)(
-    "a callback that throws stops its group there, once; the others go on: $name",
+    "a callback that throws stops its group on that node, once; the others continue: $name",
     async ({ name }) => {
       const nodes = await PaxosNodes.start([1, 2, 3], {}, name);
       const client = nodes.client();
@@ -82,7 +82,7 @@ describe("groups", () => {
       const { groups } = nodes.node(leader).status();
       expect(groups["group-1"]!.failure).toMatch(/callback of group 1 threw in entry .*: out of paper/);
       expect(groups["group-2"]!.failure).toBeNull();
-      // Through the node whose group has stopped, too.
+      // This also works through the node whose group has stopped.
       const other = nodes.client({}, [leader]);
       expect(await other.submit("c", 1)).toBe("3:c");
       expect(await other.submit("c", 2)).toBe("1:c");
@@ -139,7 +139,7 @@ describe("snapshots", () => {
       const { groups } = node.status();
       expect(groups["group-1"]!.snapshotIndex).toBeGreaterThan(50);
       expect(groups["group-1"]!.logBytes).toBeLessThan(2000);
-      // A callback alone: its log is what there is.
+      // A bare callback has no snapshots, so its whole log is kept.
       expect(groups["group-2"]).toMatchObject({ snapshotIndex: 0, firstIndex: 1 });
       expect(existsSync(join(dataDir, "node-1", "group-2"))).toBe(true);
     }
@@ -152,7 +152,7 @@ describe("snapshots", () => {
     expect(again.items).toEqual([...journal.items, "last"]);
     expect(applied).toBeLessThan(50);
     await node.close();
-    // What is in a snapshot cannot be given to a callback item by item.
+    // A snapshot cannot be replayed to a callback item by item.
     await expect(startPaxosNode(config, { groups: { 1: () => {}, 2: () => {} } })).rejects.toMatchObject({
       code: "STATE_MACHINE",
       message: expect.stringMatching(/a bare callback cannot read; give it restore/) as string,
@@ -269,7 +269,7 @@ describe("a node", () => {
 });
 
 describe("a client", () => {
-  test("what is in the buffer at close is sent; afterwards calls are refused", async () => {
+  test("sends its buffer on close, and refuses later calls", async () => {
     const nodes = await PaxosNodes.start();
     const client = nodes.client({ sendBufferSize: 100, flushIntervalMs: 60_000 });
     const answers = [client.submit("a", 1), client.submit("b", 2), client.submit("c", 1)];
@@ -305,7 +305,7 @@ describe("a client", () => {
     await expect(outsider.submit("a", 1)).rejects.toMatchObject({ code: "REFUSED", reason: "cluster" });
   });
 
-  test("without an address, or with wrong arguments, says so", async () => {
+  test("reports a missing address and invalid arguments", async () => {
     const client = new PaxosClient();
     await expect(client.submit("a", 1)).rejects.toMatchObject({ code: "NO_ADDRESS" });
     client.setRemoteAddress("127.0.0.1", 1);
@@ -329,7 +329,7 @@ describe("a client", () => {
     expect(await answer).toBe("1:abc");
   });
 
-  test("a batch is never larger than a message may be", async () => {
+  test("a batch never exceeds the maximum message size", async () => {
     const limits = { maxClientFrameBytes: 10_000, maxFrameBytes: 20_000 };
     const nodes = await addresses(1);
     const config = { nodes, myid: 1, timeout: 50, enableDataPersistence: false };

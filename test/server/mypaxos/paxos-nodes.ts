@@ -30,7 +30,7 @@ export class PaxosNodes {
     });
   }
 
-  /** Starts those of three nodes. */
+  /** Starts the nodes in `ids` of a three-node cluster. */
   static async start(
     ids: readonly number[] = [1, 2, 3],
     config: Partial<PaxosConfig> = {},
@@ -59,13 +59,13 @@ export class PaxosNodes {
     return this.journals.get(id)?.get(group) as Journal;
   }
 
-  /** As a crash: nothing is handed over. What was acknowledged is on the disk. */
+  /** Stops a node like a crash, without a leadership transfer. Acknowledged writes are on disk. */
   async kill(id: number): Promise<void> {
     await this.node(id).close({ timeoutMs: 0 });
     this.#nodes.delete(id);
   }
 
-  /** Knows the nodes in the order of `ids`. */
+  /** Creates a client that knows the nodes in the order of `ids`. */
   client(options: PaxosClientOptions = {}, ids: readonly number[] = [1]): PaxosClient {
     const client = new PaxosClient({ runtime: stallFreeRuntime(), ...options });
     for (const id of ids.toReversed()) {
@@ -83,7 +83,7 @@ export class PaxosNodes {
     return items;
   }
 
-  /** The id of the node that leads, once all running ones know it. */
+  /** Resolves to the leader's id, once all running nodes know it. */
   leader(group = 1): Promise<number> {
     return until(LIMIT_MS, `a leader of group ${group}`, () => {
       const [first, ...others] = [...this.#nodes.values()].map((node) => node.leaderOf(group));

@@ -23,7 +23,7 @@ export const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(te
 /** The items that a node's callback has received since the node started, and its results. */
 export class Journal implements PaxosStateMachine {
   items: string[] = [];
-  /** Called before an item is written down. */
+  /** Called before an item is recorded. */
   onItem: (item: string) => void = () => {};
 
   apply(bytes: Uint8Array): unknown {
@@ -94,7 +94,7 @@ export class VirtualGroup extends ServiceCluster<GroupNode> {
   }
 }
 
-/** A GroupSender that is given texts. */
+/** A GroupSender that takes strings. */
 export class Sender {
   readonly client: GroupSender;
 

@@ -23,14 +23,14 @@ test("a new cluster starts with two nodes once the third counts as absent, and t
   }));
 
 test(
-  "a node whose directory is gone takes part in nothing, says which node knows it, and remembers that",
+  "a node that has lost its directory is refused, names the peer that knew it, and persists the refusal",
   nodeStory(async (cluster) => {
     cluster.crash(2, true);
     const wiped = await cluster.start(2, { dataDir: "/new" });
     await cluster.until(() => cluster.failures.length > 0);
     expect(cluster.failures).toMatchObject(FAILURES);
     expect(wiped.status()).toMatchObject({ isAdmitted: false, groups: { kv: { term: 0, lastIndex: 0 } } });
-    // Also where the nodes that know it are away.
+    // The refusal holds even while the nodes that knew it are down.
     for (const id of cluster.ids) cluster.crash(id);
     cluster.failures.length = 0;
     await cluster.start(2, { dataDir: "/new" });
@@ -40,19 +40,19 @@ test(
 );
 
 test(
-  "replaceLostData gives such a node a copy of everything, while all others are there",
+  "replaceLostData gives such a node a full copy while all other nodes are up",
   nodeStory(async (cluster, leader, clerk) => {
     const lost = 1 + (leader % 3);
     const away = 6 - leader - lost;
     cluster.crash(lost, true);
     cluster.crash(away);
-    // Node `away` alone may have what node `lost` had acknowledged.
+    // Node `away` may hold the only copy of what node `lost` had acknowledged.
     const wiped = await cluster.start(lost, { dataDir: "/new", replaceLostData: true });
     await cluster.runtime.clock.sleep(60_000);
     expect(wiped.status()).toMatchObject({ isAdmitted: false, groups: { kv: { term: 0, lastIndex: 0 } } });
     await cluster.start(away);
     await cluster.until(() => wiped.status().isAdmitted && kvOf(cluster, lost).store!.revision === 1);
-    // It is a member as before: with one other it makes a majority.
+    // The node is a full member again: it forms a majority with one other node.
     cluster.crash(leader);
     await clerk.append("k", "b");
     expect(await clerk.get("k")).toBe("ab");

@@ -48,7 +48,7 @@ test("only time in which the watchdog could poll counts, however long a write ha
     expect(hangs).toBeGreaterThan(0);
   }));
 
-describe.each(engines)("a disk that is slow does not hang (%s)", (engine) => {
+describe.each(engines)("a slow disk does not count as hanging (%s)", (engine) => {
   const MB = 1 << 20;
 
   test.each([true, false])("large values that take seconds, written and synced in one operation: %s", async (at) => {
@@ -59,7 +59,7 @@ describe.each(engines)("a disk that is slow does not hang (%s)", (engine) => {
         const leader = await cluster.leader();
         const { term } = kvOf(cluster, leader.id);
         const begun = cluster.runtime.clock.now();
-        // For six election timeouts every disk has nothing else to do.
+        // These writes keep every disk busy for six election timeouts.
         await leader.clerk.put("k", "".padEnd(6 * MB));
         expect(cluster.runtime.clock.now() - begun).toBeGreaterThan(6000);
         expect(cluster.ids.map((id) => kvOf(cluster, id).term)).toEqual([term, term, term]);
@@ -147,7 +147,7 @@ describe.each(engines)("leadership (%s)", (engine) => {
 });
 
 test(
-  "a node that is closed hands over to one that runs",
+  "a closing node transfers leadership to a running node",
   nodeStory(async (cluster, leader, clerk) => {
     cluster.crash(1 + (leader % 3));
     await cluster.runtime.clock.sleep(2000);

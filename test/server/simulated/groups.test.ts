@@ -28,7 +28,7 @@ test("several logs share one port, also with a custom state machine", () =>
     { settings: { groups: ["kv", "locks"] } },
   ));
 
-/** Each node has one group, with a state machine of its own; `tell` gets the ids of the leader and of the two others. */
+/** Each node has one group with a custom state machine. `tell` is called with the ids of the leader and the two followers. */
 function withOwn(
   machine: () => StateMachine<unknown, unknown, string>,
   tell: (cluster: NodeCluster, leader: number, others: [number, number]) => Promise<void>,
@@ -114,7 +114,7 @@ test("a client that reaches only one node is forwarded to the leader, also after
         ...{ name: GROUP_SERVICE, servers: [groupEnd(end, "own")], runtime: { clock, random } },
       });
       for (let i = 1; i <= 10; i++) expect(await client.submit(1)).toBe(i);
-      // The node cannot reach the leader, which has a majority with the third one; then it is the third one that leads.
+      // The node cannot reach the leader, which has a majority with the third node. Later the third node leads.
       const ways = [
         [leader - 1, follower - 1],
         [follower - 1, leader - 1],
@@ -129,7 +129,7 @@ test("a client that reaches only one node is forwarded to the leader, also after
     },
   ));
 
-test("a command that fits into no message is refused on the leader's node too, and the group goes on", () =>
+test("a command that exceeds the message size is refused on the leader's node too, and the group continues", () =>
   withNodes(
     async (cluster) => {
       await Promise.all(cluster.ids.map((id) => cluster.start(id, { stateMachines: { sum: new Sum() } })));

@@ -32,9 +32,9 @@ test("the size limit of a node's own client does not depend on which node leads"
   ));
 
 describe.each(["raft", "paxos"] as const)(
-  "a request fits into a message, and its entry of the log does not (%s)",
+  "a request fits into a message, but its log entry does not (%s)",
   (engine) => {
-    test("it fails alone, and the group goes on", () =>
+    test("only that request fails, and the group continues", () =>
       withNodes(
         async (cluster) => {
           await cluster.startAll();

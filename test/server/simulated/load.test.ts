@@ -22,7 +22,7 @@ describe.each(SOAK_ENGINES)("load (%s)", (engine) => {
         await Promise.all(values.map((value, i) => leader.clerk.put(`k${i}`, value)));
         await cluster.until(() => cluster.ids.every((id) => kvOf(cluster, id).store!.revision === count));
         expect(cluster.ids.map((id) => kvOf(cluster, id).term)).toEqual([term, term, term]);
-        // Each of the two followers has a link of its own.
+        // Each of the two followers has its own link.
         expect(cluster.runtime.clock.now() - begun).toBeLessThan((1.3 * count * 4 * MB) / (100 * MBIT));
       },
       { settings: { engine }, conditions: { bytesPerMs: 100 * MBIT } },
@@ -104,7 +104,7 @@ describe.each(SOAK_ENGINES)("load (%s)", (engine) => {
       },
       {
         settings: { engine, groups: [], maxRaftState: -1 },
-        // There and back it is 50 ms.
+        // The round trip takes 50 ms.
         conditions: { delayMs: [25, 25], bytesPerMs: 100 * MBIT },
       },
     );
@@ -142,12 +142,12 @@ describe.each(SOAK_ENGINES)("load (%s)", (engine) => {
         await Promise.all(clerks.map((clerk, i) => clerk.put(`k${i}`, "")));
         const leader = await cluster.leader();
         const { lastIndex } = kvOf(cluster, leader.id);
-        // Clerks ask again after a second, and after two more.
+        // Clerks retry after one second, and again after two more.
         for (const id of cluster.ids) {
           if (id !== leader.id) cluster.machine(id).timing.hungUntil = cluster.runtime.clock.now() + 4500;
         }
         await Promise.all(clerks.map((clerk, i) => clerk.append(`k${i}`, "v")));
-        // Now and then a leader writes settings of its own.
+        // A leader occasionally appends its own settings entries.
         expect(kvOf(cluster, leader.id).lastIndex - lastIndex).toBeLessThanOrEqual(clerks.length + 5);
         expect(await clerks[0]?.get("k19")).toBe("v");
       },

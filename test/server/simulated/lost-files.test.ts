@@ -14,7 +14,7 @@ const logsIn = (cluster: NodeCluster, directory: string): string[] =>
     .filter((name) => name.startsWith("wal-"))
     .toSorted();
 
-/** All that node `id` knows is also on its disk, and the others know it too. */
+/** Resolves once every running node has applied this revision. */
 async function settled(cluster: NodeCluster, revision: number): Promise<void> {
   await cluster.until(() => cluster.running.every(({ id }) => kvOf(cluster, id).store?.revision === revision));
 }
@@ -55,7 +55,7 @@ const MB = 1 << 20;
 const LONG: NodeClusterOptions = { settings: { maxRaftState: 13 * MB } };
 
 describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engine) => {
-  test.each(Object.entries(losses))("%s: it does not start, and what was acknowledged is there", (_, { lose, isAll }) =>
+  test.each(Object.entries(losses))("%s: it does not start, and no acknowledged write is lost", (_, { lose, isAll }) =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -75,13 +75,13 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
         expect((refused as Error).message).toContain(`${file} is missing.`);
         expect((refused as Error).message).toContain(`${remove}start this node once with --replace-lost-data`);
         if (isAll) expect((refused as Error).message).not.toContain("remove");
-        // Nothing can be read before node 1 is back, and then it is all there.
+        // No read succeeds until node 1 is back, and then all data are present.
         const read = clerk.get("balance");
         await cluster.runtime.clock.sleep(5000);
         expect(kvOf(cluster, 3).leader).toBe(null);
         await cluster.start(1);
         expect(await read).toBe("1000000");
-        // Node 2 does as it was told, and counts again: with one other it is a majority.
+        // Node 2 follows the advice in its error, and can form a majority with one other node again.
         if (!isAll) cluster.machine(2).disk.lose(directoryOf(2));
         await cluster.start(2, { replaceLostData: true });
         await cluster.until(() => cluster.node(2).status().isAdmitted);
@@ -95,7 +95,7 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
     ),
   );
 
-  test("one of two groups: it is replaced, and the other one keeps what it has", () =>
+  test("if one of two groups is lost, it is replaced, and the other keeps its data", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -117,7 +117,7 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
         cluster.crash(1);
         await Promise.all([client.clerk.append("k", "2"), locks.clerk.append("l", "2")]);
         expect([await client.clerk.get("k"), await locks.clerk.get("l")]).toEqual(["v2", "w2"]);
-        // It is the same node at its next start.
+        // The node keeps its identity at the next start.
         cluster.crash(2);
         await cluster.start(2);
         expect(cluster.node(2).status().isAdmitted).toBe(true);
@@ -126,7 +126,7 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
       { settings: { engine, groups: ["kv", "locks"] } },
     ));
 
-  test("while clients go on writing, and one node is far away, it gets its copy all the same", () =>
+  test("it gets its copy even while clients keep writing and one node is far away", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -211,7 +211,7 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
   });
 });
 
-test("two histories: each node that is refused can take the other one by doing what its message says", () =>
+test("with two diverged histories, each refused node can adopt the other history by following its error message", () =>
   withNodes(async (cluster) => {
     await cluster.startAll();
     await cluster.connect().clerk.put("k", "old");
@@ -227,7 +227,7 @@ test("two histories: each node that is refused can take the other one by doing w
     const { id, error } = cluster.failures[0]!;
     const directory = `/data/node-${id}`;
     expect(error.message).toContain(`remove ${directory} and start this node once with --replace-lost-data`);
-    // The new history it shall be.
+    // The operator chooses the new history.
     for (const each of cluster.ids) cluster.crash(each);
     await Promise.all([1, 2].map((each) => cluster.start(each)));
     cluster.machine(3).disk.lose("/data/node-3");
@@ -303,7 +303,7 @@ describe("replaceLostData", () => {
       await expect(refused).rejects.toThrow(
         /nothing is missing in \/data\/node-2; start this node without this setting/,
       );
-      // It is as it was, and makes a majority at once.
+      // The node is unchanged, and can form a majority immediately.
       cluster.crash(1);
       await cluster.start(2);
       await clerk.append("k", "w");
@@ -327,7 +327,7 @@ describe("replaceLostData", () => {
       { nodes: 1 },
     ));
 
-  test("groups that are lost one after the other, and a start that ends in between", () =>
+  test("handles groups that are lost one after the other, with an interrupted start in between", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -336,7 +336,7 @@ describe("replaceLostData", () => {
         await settled(cluster, 1);
         cluster.crash(2);
         const { disk } = cluster.machine(2);
-        // One group is gone, and of the other the log alone.
+        // One group is lost entirely, and the other loses only its log.
         disk.lose(directoryOf(2, "locks"));
         await cluster.runtime.clock.sleep(10);
         for (const name of logsIn(cluster, directoryOf(2))) disk.lose(`${directoryOf(2)}/${name}`);

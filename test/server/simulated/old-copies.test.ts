@@ -7,7 +7,7 @@ const engines = ["raft", "paxos"] as const;
 
 const directoriesOf = (id: number): string[] => ["", "/kv", "/users"].map((group) => `/data/node-${id}${group}`);
 
-/** All that node `id` knows is also on its disk, and the others know it too. */
+/** Resolves once every running node has applied this revision. */
 async function settled(cluster: NodeCluster, revision: number): Promise<void> {
   await cluster.until(() => cluster.running.every(({ id }) => kvOf(cluster, id).store?.revision === revision));
 }

@@ -7,13 +7,13 @@ import { NO_CHANGE, openStorage, type DurableStorage } from "../../../storage/in
 import { kvOf, withNodes } from "../../harness/node-story.js";
 import { row, snapshotAt } from "../../harness/storage-story.js";
 
-test("a node that loses its power at any moment of its first start begins again, and belongs to the cluster", async () => {
+test("a node that loses power at any moment of its first start can restart and join the cluster", async () => {
   let lives = 0;
   for (let operation = 1; lives === operation - 1; operation++) {
     await withNodes(
       async (cluster) => {
         const machine = cluster.machine(1);
-        // The first operation is the start of the program, which reads.
+        // The first disk operation is the read at startup.
         machine.disk.endLifeAfter(operation, "losePower", () => {
           lives++;
           machine.crash(true);

@@ -86,7 +86,7 @@ test("a client that knows only some nodes does not count the others as caught up
     expect(reasons).toContain("node 3: it is not in the list of nodes given");
   }));
 
-test("a node that closes answers its waiting watches at once", () =>
+test("a closing node replies to its pending watches at once", () =>
   withNodes(async (cluster) => {
     await cluster.startAll();
     const { clock } = cluster.runtime;

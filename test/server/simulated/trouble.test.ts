@@ -4,7 +4,7 @@ import { checkLinearizable, HistoryRecorder } from "../../../sim/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
 import { kvOf, nodeStory, withNodes } from "../../harness/node-story.js";
 
-/** The disks of these nodes finish nothing before `untilMs`. */
+/** The disks of these nodes complete no operation before `untilMs`. */
 function hang(cluster: NodeCluster, ids: readonly number[], untilMs: number): void {
   for (const id of ids) cluster.machine(id).timing.hungUntil = untilMs;
 }
@@ -77,7 +77,7 @@ test(
     const error = { code: "STORAGE_FAILED", cause: { code: "DISK_FAILED" } };
     expect(cluster.failures).toMatchObject([{ id: leader, group: "kv", error }]);
     expect(kvOf(cluster, leader).failure).toMatch(/its storage failed.*EIO/);
-    // Also for the client in that node.
+    // The same holds for that node's own client.
     expect(await cluster.node(leader).clerk.get("k")).toBe("ab");
   }),
 );
@@ -99,10 +99,10 @@ test("while a majority of the disks hangs, a flood of writes does not fill the l
     await cluster.until(() => logBytes() >= before + limit);
     const late = leader.clerk.put("late", value, { timeoutMs: 2000 });
     await expect(late).rejects.toMatchObject({ code: "TIMEOUT" });
-    // What may wait, and one command on top.
+    // The bound is the backlog limit plus one command.
     expect(logBytes()).toBeLessThan(before + limit + 2 * value.length);
     await Promise.all(writes);
-    // Each was sent several times, and is there once.
+    // Each write was sent several times, and applied once.
     for (const i of [0, 50, 99]) expect((await leader.clerk.get(`k${i}`)).length).toBe(value.length);
   };
   return withNodes(tell, { settings: { maxPendingBytes: limit } });

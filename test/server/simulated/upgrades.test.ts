@@ -150,7 +150,7 @@ test("a custom state machine is upgraded node by node, and never gets a command 
     expect(cluster.failures).toEqual([]);
   }));
 
-test("a command at which minRules throws fails alone", () =>
+test("if minRules throws for a command, only that command fails", () =>
   withNodes(
     async (cluster) => {
       const minRules = (command: number): number => (command < 0 ? (JSON.parse("{") as number) : 1);
@@ -193,7 +193,7 @@ test.each([
   }),
 );
 
-describe("a server stops at what a newer release wrote", () => {
+describe("a server stops at an unknown entry from a newer release", () => {
   const by = { rules: 1, limits: NO_LIMITS };
 
   test.each([
