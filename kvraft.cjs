@@ -17,7 +17,7 @@ if (fs.existsSync(compiler)) {
 // Nodes run from separate modules, which take less memory than the bundle. Other commands start faster from the bundle.
 const isForLong = ["cluster", "serve"].includes(process.argv[2]);
 const program = join(__dirname, "dist/tools/cli", isForLong ? "main.js" : "kvraft.cjs");
-// The program runs only if it believes that it is the script that was started.
+// The program runs only if process.argv names it as the main script.
 process.argv[1] = program;
 if (isForLong) void import(pathToFileURL(program).href);
 else if (BRIEF.includes(process.argv[2])) runCached(program);
@@ -25,7 +25,7 @@ else require(program);
 
 /**
  * Runs a bundle with the bytecode that an earlier run left beside it, as Python does: compiling takes a third of a brief command's
- * time. Where the folder is read-only, the bundle is compiled each time.
+ * time. If the folder is read-only, the bundle is compiled each time.
  */
 function runCached(file) {
   const { createRequire } = require("node:module");
@@ -37,12 +37,12 @@ function runCached(file) {
   const cachedData = cache?.subarray(0, source.length).equals(source) ? cache.subarray(source.length) : undefined;
   const code = `(function (exports, require, __filename) {${source.toString().replace(/^#!.*/, "")}\n})`;
   const script = new Script(code, { filename: file, cachedData });
-  // At the end it also holds the functions that the command has called.
+  // The cache is written at exit, so that it includes the functions that the command compiled lazily.
   const save = () => {
     fs.accessSync(dirname(file), fs.constants.W_OK);
     const partial = `${cacheFile}.${process.pid}`;
     try {
-      // V8 trusts the bytes, so a crash must not leave half of them.
+      // V8 does not validate the cache, so it is written atomically.
       fs.writeFileSync(partial, Buffer.concat([source, script.createCachedData()]), { flush: true });
       fs.renameSync(partial, cacheFile);
     } finally {
@@ -54,7 +54,7 @@ function runCached(file) {
   script.runInThisContext()({}, createRequire(file), file);
 }
 
-/** Returns undefined where the file system refuses: no command may fail for its cache. */
+/** Returns undefined if the file operation fails, because a cache error must not fail the command. */
 function attempt(work) {
   try {
     return work();

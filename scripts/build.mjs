@@ -30,7 +30,7 @@ const staleBundles = (target === "dist" ? BUNDLES : []).filter(({ from, to }) =>
 });
 
 if (stale.length > 0 || staleBundles.length > 0) {
-  // On standard error: standard output belongs to the command that follows.
+  // Logs to standard error, because standard output belongs to the command that follows.
   process.stderr.write("compiling ...\n");
   await Promise.all([compile(stale), ...staleBundles.map(bundle)]);
 }
@@ -44,14 +44,14 @@ async function compile(paths) {
   for (const path of paths) {
     const { code, errors, helpersUsed } = transformSync(path, readFileSync(path, "utf8"), OPTIONS);
     if (errors.length > 0) throw new Error(`${path}: ${errors[0].message}\n${errors[0].codeframe ?? ""}`);
-    // A helper comes from a package that only this repository has.
+    // A runtime helper would be imported from a package that only this repository has.
     const [helper] = target === "dist" ? Object.keys(helpersUsed) : [];
     if (helper !== undefined)
       throw new Error(`${path}: Node 20 lacks what needs ${helper}; write \`using\` as try and finally`);
     mkdirSync(dirname(compiled(path)), { recursive: true });
     writeFileSync(compiled(path), code);
     if (code.startsWith("#!")) chmodSync(compiled(path), 0o755);
-    // Equal times mean: compiled from this very file. An older version that git brings back is newer or older, not equal.
+    // The output gets its source's modification time. Testing for equality also detects an older version that git restores.
     const seconds = timeOf(path) / 1000;
     utimesSync(compiled(path), seconds, seconds);
   }
@@ -74,7 +74,7 @@ function shipped() {
   return files.filter(Boolean).map((file) => posix.normalize(file).replace(/^dist\/(.*)\.js$/, "$1.ts"));
 }
 
-/** These files and all that they name: by import, or as the URL of a worker. */
+/** Returns these files and all that they reference, by import or as the URL of a worker. */
 function withImports(files) {
   const found = new Set(files);
   for (const path of found) {

@@ -17,7 +17,7 @@ for (const file of files) {
   const rest = text.replace(/^import .*$/gm, "");
   const name = `both-ways/${file.replace(/\.mjs$/, "")}`;
   writeFileSync(`${name}.mts`, text);
-  // CommonJS knows no await outside of functions.
+  // CommonJS has no top-level await.
   writeFileSync(`${name}.cts`, `${imports.join("\n")}\nasync function main() {${rest}}\nvoid main();\n`);
   const required = imports.map((line) => line.replace(/^import (.*) from (.*);$/, "const $1 = require($2);"));
   writeFileSync(`${name}.cjs`, `${required.join("\n")}\nasync function main() {${rest}}\nvoid main();\n`);

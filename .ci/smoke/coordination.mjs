@@ -1,4 +1,4 @@
-// All that a Clerk offers for several keys and several processes, from a node and from a client.
+// Exercises the Clerk's multi-key and coordination features, from a node and from a client.
 import assert from "node:assert/strict";
 
 import { connect, startNode } from "kvraft/server";

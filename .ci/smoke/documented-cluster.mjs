@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 const [startFile, commandsFile] = process.argv.slice(2);
 const [npx, , ...args] = readFileSync(startFile, "utf8").trim().split(" ");
 if (npx !== "npx") throw new Error(`the page does not start the cluster with npx: ${npx}`);
-// Not npx: signals must reach the program.
+// Runs the program without npx, so that signals reach it.
 const cluster = spawn("node_modules/.bin/kvraft", args, { stdio: ["ignore", "pipe", "inherit"] });
 const ended = new Promise((resolve) => cluster.once("close", resolve));
 let output = "";

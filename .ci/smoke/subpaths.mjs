@@ -29,7 +29,7 @@ for (const subpath of Object.keys(manifest.exports)) {
   console.log(`${path}: ${Object.keys(module).length} names`);
 }
 
-// Whoever installs msgpackr gets native code with it, and importing "msgpackr" loads it. It must not read what strangers send.
+// msgpackr comes with native code, which importing "msgpackr" loads. That code must not parse unauthenticated input.
 const nativeParts = () => Object.keys(createRequire(import.meta.url).cache).filter((file) => /extract/.test(file));
 if (nativeParts().length > 0) throw new Error(`native code is loaded: ${nativeParts().join(", ")}`);
 await import("msgpackr");

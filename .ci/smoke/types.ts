@@ -1,4 +1,4 @@
-// What a user of the package writes must pass the type checker with the declarations that it ships.
+// A user's code must type-check against the declarations that the package ships.
 import { realRuntime, type Clock, type Random, type Runtime } from "kvraft";
 import { makeClerk, startKVServer, type Clerk, type KVServer } from "kvraft/kvraft";
 import { makeService, Network, Server, type ClientEnd } from "kvraft/labrpc";
