@@ -68,7 +68,7 @@ describe.each(SUBJECTS)("$name", (subject) => {
     );
   });
 
-  test("a message that is not well formed is refused, and changes nothing that is stored", async () => {
+  test("a malformed message is rejected, and leaves the stored state unchanged", async () => {
     const bad: fc.Arbitrary<readonly [type: string, args: unknown]> = fc.oneof(
       fc.tuple(anyRequest([1, 2]), fc.nat(), nonsense).map(([message, at, junk]) => {
         const fields = wire.encode(message);

@@ -100,7 +100,7 @@ test("frames survive any chunking of the stream, and an incomplete frame stays b
   );
 });
 
-test("a length out of bounds is refused as soon as it is there, whatever the frames before it", () => {
+test("an out-of-bounds length is rejected as soon as it arrives, whatever frames precede it", () => {
   const bad = fc.oneof(fc.nat(HEAD_BYTES - 1), fc.integer({ min: MAX_BYTES + 1, max: 0xffffffff }));
   holds(
     fc.property(fc.array(frame, { maxLength: 4 }), bad, sizes, (frames, length, cuts) => {

@@ -114,7 +114,7 @@ test("a slice is as long as its byte limit allows, and never empty if entries ex
   );
 });
 
-test("lastIndexWithTermAtMost is what a search from the end finds", () => {
+test("lastIndexWithTermAtMost agrees with a linear search from the end", () => {
   holds(
     fc.property(made, fc.nat(20), fc.nat(20), ({ log }, limit, term) => {
       let index = Math.max(log.lastIncludedIndex, Math.min(limit, log.lastIndex));

@@ -37,7 +37,7 @@ test("committedIndex is the highest index that a majority holds, for sets and fo
   );
 });
 
-test("voteResult is won, lost or still open as counting says", () => {
+test("voteResult is won, lost or pending, in agreement with a plain count", () => {
   holds(
     fc.property(ids, ballots, (voters, votes) => {
       const expected = voteByCounting(new Set(voters), votes);

@@ -91,7 +91,7 @@ function isGood(method: string, args: unknown): boolean {
   return args.length === 4 && numbers && isFilled(slots) && slots.every(isGoodSlot);
 }
 
-test("the key/value service survives any request; what it refuses does not reach the log", async () => {
+test("the key/value service survives any request, and rejected requests do not reach the log", async () => {
   await holdsAsync(
     fc.asyncProperty(fc.array(kvCall, { minLength: 1, maxLength: 12, size: "max" }), (calls) =>
       simulate({ seed: 1, limitMs: 60_000 }, async (runtime) => {

@@ -59,7 +59,7 @@ function inMemory(writes: readonly StorageWrite[]): Pick<StoredState, "head" | "
   return { head, rows };
 }
 
-test("records give back what was written, however small they must be", () => {
+test("changes survive a round trip through records, at any record size limit", () => {
   holds(
     fc.property(fc.array(writeSpec, { maxLength: 8 }), fc.integer({ min: 1, max: 300 }), (generated, recordBytes) => {
       const writes = writesOf(generated);
@@ -132,7 +132,7 @@ function expectBeginning(scanned: ScannedSegment, { payloads, ends }: Segment, c
   expect(scanned.end).toBe(ends[count - 1]);
 }
 
-test("a segment cut at any byte gives the records before the cut, and says where it was torn", () => {
+test("a segment truncated at any byte yields the complete records, and reports the torn tail's offset", () => {
   holds(
     fc.property(segment, fc.nat(), fc.nat(40), (whole, at, zeros) => {
       const { bytes, ends } = whole;

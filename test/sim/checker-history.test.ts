@@ -12,7 +12,7 @@ const invoke = { process: 0, type: "invoke", f: "put", key: "x", value: "1", tim
 const line = (event: object): string => JSON.stringify({ ...invoke, ...event });
 
 describe("checker: history files", () => {
-  test("written and read back; blank lines and carriage returns do not matter", () => {
+  test("a history survives a round trip; blank lines and carriage returns are ignored", () => {
     const events: HistoryEvent[] = [invoke, { ...invoke, type: "ok", time: 5 }];
     expect(parseHistory(toJsonLines(events))).toEqual(events);
     expect(parseHistory(`\n${toJsonLines(events).replaceAll("\n", "\r\n\n")}  `)).toEqual(events);
@@ -73,7 +73,7 @@ describe("checker: history files", () => {
     expect(() => parseHistory(text)).toThrow(expect.objectContaining({ code: "BAD_HISTORY" }));
   });
 
-  test("a history in memory is named by event", () => {
+  test("errors in an in-memory history name the event", () => {
     expect(() => checkLinearizable([invoke, { ...invoke, time: 1 }])).toThrow("event 1: process 0 invokes put while");
   });
 
@@ -92,7 +92,7 @@ describe("checker: history files", () => {
 });
 
 describe("checker: recorder", () => {
-  test("writes what was called, in nanoseconds, and renames a process after an unknown outcome", () => {
+  test("records calls in nanoseconds, and renames a process after an unknown outcome", () => {
     let now = 0;
     const recorder = new HistoryRecorder({ now: () => (now += 1.5) });
     const first = recorder.invoke(0, "put", "x", "1");
@@ -146,7 +146,7 @@ describe("checker: command line", () => {
     expect(out).toContain(`process 0  put "1"        |--|         <- from here`);
   });
 
-  test("the example of a history with revisions in the documentation, and the same with another order", async () => {
+  test("the documented history with revisions, and a reordered variant", async () => {
     const [, example = ""] = /```jsonl\n(.*?)```/s.exec(readFileSync("docs/testing.md", "utf8")) ?? [];
     const { code, out } = await kvraft(["check", file(example)]);
     expect({ code, out }).toEqual({ code: 0, out: expect.stringMatching(/^linearizable: 4 operations on 3 keys/) });
@@ -167,7 +167,7 @@ describe("checker: command line", () => {
     expect(out).toContain("unknown");
   });
 
-  test("2: what cannot be read, with the line", async () => {
+  test("2: unreadable input, with the line number", async () => {
     const broken = await kvraft(["check", file(`${good}oops\n`)]);
     expect(broken).toMatchObject({ code: 2, out: "" });
     expect(broken.err).toMatch(/history\.jsonl: line 3: not JSON: "oops"/);
@@ -176,7 +176,7 @@ describe("checker: command line", () => {
     expect(missing.err).toContain("ENOENT");
   });
 
-  test("2: wrong options", async () => {
+  test("2: invalid options", async () => {
     for (const args of [["check"], ["check", "--timeout-ms", "soon", file(good)], ["check", "--nosuch", file(good)]]) {
       const { code, err } = await kvraft(args);
       expect(code, args.join(" ")).toBe(2);
@@ -184,7 +184,7 @@ describe("checker: command line", () => {
     }
   });
 
-  test("200,000 lines", async () => {
+  test("handles a file of 200,000 lines", async () => {
     const lines: string[] = [];
     for (let i = 0; i < 100_000; i++) {
       const event = { key: `k${i % 50}`, value: String(i), process: i % 7 };

@@ -219,7 +219,7 @@ describe("checker: histories with revisions", () => {
     expect(result.explanation).toContain(words);
   });
 
-  test("a contradiction that a person can read", () => {
+  test("a contradiction is reported in readable form", () => {
     const { explanation } = checkLinearizable(tell([put("1", 1), put("2", 2), get("1", 2)]));
     expect(explanation).toBe(
       [
@@ -231,7 +231,7 @@ describe("checker: histories with revisions", () => {
     );
   });
 
-  test("all answers name their revisions, or none; some operations need them", () => {
+  test("either all results carry revisions or none do; some operations require them", () => {
     const some = tell([put("1", 1), { f: "get", out: "1", type: "ok" }]);
     expect(() => checkLinearizable(some)).toThrow("the get of process 1 called at 0.000 ms has no revision");
     const none = tell([{ f: "list", key: "", out: { entries: [], more: false }, type: "ok" }]);
@@ -274,7 +274,7 @@ describe("checker: histories with revisions", () => {
   });
 });
 
-test("the store of a cluster names the revision of every answer", () =>
+test("a cluster's store reports the revision of every result", () =>
   forSeeds(5, async (runtime) => {
     const cluster = new ServiceCluster<KVServer>(runtime, 3, (context) =>
       startKVServer({ ...context, maxRaftState: 1000, runtime }),

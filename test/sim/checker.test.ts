@@ -189,7 +189,7 @@ describe("checker", () => {
     expect(count.bad).toBeGreaterThan(800);
   });
 
-  test("a timeline that a person can read", () => {
+  test("a counterexample is printed as a readable timeline", () => {
     const told = [put("1", 0, 2e6), put("2", 3e6, 5e6), append("x", 6e6), get("1", 4e6, 9e6), get("1", 10e6, 11e6)];
     expect(checkLinearizable(tell(...told)).explanation).toBe(
       [
@@ -243,7 +243,7 @@ describe("checker: hard histories", () => {
     expect(bad.counterexample?.length).toBeLessThanOrEqual(10);
   });
 
-  test("registers of few values, as Jepsen has them: always decided", () => {
+  test("Jepsen-style registers with few values are always decided", () => {
     for (let seed = 0; seed < 60; seed++) {
       const random = new SeededRandom(seed);
       const mix = seed % 2 === 0 ? { put: 1, get: 1, cas: 1 } : { put: 1, get: 1 };
@@ -262,7 +262,7 @@ describe("checker: hard histories", () => {
     }
   });
 
-  test("forty unanswered appends at once", () => {
+  test("forty concurrent appends with unknown outcomes", () => {
     const lost = Array.from({ length: 40 }, (_, i) => append(`<${i}>`, i));
     const seen = [get("<7><3>", 50, 51), get("<7><3><39>", 52, 53)];
     expect(checkLinearizable(tell(...lost, ...seen)).verdict).toBe("linearizable");
@@ -271,7 +271,7 @@ describe("checker: hard histories", () => {
     expect(back.counterexample).toHaveLength(2);
   });
 
-  test("unanswered appends beside a read with its version", () => {
+  test("appends with unknown outcomes, concurrent with a versioned read", () => {
     const lost = Array.from({ length: 30 }, (_, i) => append(`<${i}>`, i));
     // Two appends at a time, of which the one that is first called and answered comes second.
     const known = Array.from({ length: 20 }, (_, i) => 100 + 10 * i).flatMap((at, i) => [
@@ -297,7 +297,7 @@ describe("checker: limits", () => {
   };
   const hard = makeHistory(new SeededRandom(1), { ...workload, think: 0, unknown: 0.3 });
 
-  test("a budget of configurations gives unknown, always at the same place", () => {
+  test("an exhausted configuration budget gives unknown, deterministically", () => {
     const result = checkLinearizable(hard, { maxNodes: 30 });
     expect(result).toMatchObject({ verdict: "unknown", key: "k1" });
     expect(result.explanation).toMatch(/^Key "k1" with \d+ operations was not decided within 30 configurations/);
@@ -313,7 +313,7 @@ describe("checker: limits", () => {
     expect(inside).toEqual([checkLinearizable(told), checkLinearizable(told)]);
   });
 
-  test("no time at all gives unknown", () => {
+  test("an immediate timeout gives unknown", () => {
     const result = checkLinearizable(tell(put("1", 0, 1)), { timeoutMs: Number.MIN_VALUE });
     expect(result).toMatchObject({ verdict: "unknown", nodes: 0 });
     expect(result.explanation).toContain("Raise timeoutMs");

@@ -70,7 +70,7 @@ describe("sim: the guard", () => {
     ["performance.now", () => performance.now()],
     ["process.uptime", () => process.uptime()],
     ["randomUUID", () => crypto.randomUUID()],
-  ])("%s throws where nothing but a promise called the code", async (_name, forbidden) => {
+  ])("%s throws when called directly from a promise callback", async (_name, forbidden) => {
     const ask = ({ clock }: SimRuntime): Promise<unknown> => clock.sleep(1).then(forbidden);
     await expect(simulate({ seed: 1 }, ask)).rejects.toThrow(SimulationGuardError);
     await expect(simulate({ seed: 1 }, ({ clock }) => clock.sleep(1).then(Math.random))).rejects.toThrow(
@@ -78,7 +78,7 @@ describe("sim: the guard", () => {
     );
   });
 
-  test("it holds in main itself after a wait, in a function without a name", async () => {
+  test("the guard applies in an anonymous main function after an await", async () => {
     const run = simulate({ seed: 1 }, async (runtime) => {
       await runtime.clock.sleep(1);
       return [Date.now(), Math.random()];
@@ -86,7 +86,7 @@ describe("sim: the guard", () => {
     await expect(run).rejects.toThrow("use runtime.clock.now() instead");
   });
 
-  test("it holds after any wait, and in timers", async () => {
+  test("the guard applies after any await, and in timers", async () => {
     await simulate({ seed: 1 }, async ({ clock }) => {
       for (let i = 0; i < 5000; i++) await clock.sleep(1);
       expect(() => Date.now()).toThrow(SimulationGuardError);
@@ -103,7 +103,7 @@ describe("sim: the guard", () => {
     });
   });
 
-  test("what does not ask for the time of day still works", async () => {
+  test("calls that do not read the wall clock still work", async () => {
     await simulate({ seed: 1 }, async () => {
       expect(new Date(0).toISOString()).toBe("1970-01-01T00:00:00.000Z");
       expect(new Date(0)).toBeInstanceOf(Date);
@@ -119,7 +119,7 @@ describe("sim: the guard", () => {
     });
   });
 
-  test("all is as it was when the run is over, however it ended", async () => {
+  test("the globals are restored after the run, however it ended", async () => {
     const before = globals();
     await simulate({ seed: 1 }, async ({ clock }) => clock.sleep(1));
     expect(globals()).toEqual(before);

@@ -21,7 +21,7 @@ async function run(options: Partial<SimulateOptions>): Promise<{ seen: string[];
 }
 
 describe("sim: pace", () => {
-  test("the simulation is held up at each step of virtual time, and runs as it does without", async () => {
+  test("the simulation pauses at each step of virtual time, which does not change the run", async () => {
     const pauses: number[] = [];
     const pause = async (virtualMs: number): Promise<void> => {
       await sleepReally(0);
@@ -31,7 +31,7 @@ describe("sim: pace", () => {
     expect(pauses).toEqual([100, 200, 300, 400, 500, 600, 700, 800, 900, 1000]);
   });
 
-  test("a pause comes before what happens at its time, and steps without events are not left out", async () => {
+  test("a pause precedes the events due at its time, and steps without events are not skipped", async () => {
     const order: string[] = [];
     const pause = async (virtualMs: number): Promise<void> => void order.push(`pause ${virtualMs}`);
     await simulate({ seed: 1, pace: { everyMs: 10, pause } }, async ({ clock }) => {

@@ -20,7 +20,7 @@ function endsOf(
   });
 }
 
-test("a transfer alone has all of the pipe", async () => {
+test("a single transfer gets the full bandwidth", async () => {
   expect(
     await endsOf([
       [0, 1000],
@@ -29,7 +29,7 @@ test("a transfer alone has all of the pipe", async () => {
   ).toEqual([10, 25]);
 });
 
-test("transfers share the pipe evenly, so a small one passes a large one", async () => {
+test("transfers share the bandwidth evenly, so a small one overtakes a large one", async () => {
   expect(
     await endsOf([
       [0, 10_000],
@@ -45,7 +45,7 @@ test("transfers share the pipe evenly, so a small one passes a large one", async
   ).toEqual([30, 30, 30]);
 });
 
-test("a new speed counts for what is in flight too", async () => {
+test("a bandwidth change also applies to transfers in flight", async () => {
   expect(await endsOf([[0, 1000]], (pipe) => void (pipe.bytesPerMs = 50))).toEqual([15]);
   expect(await endsOf([[0, 1000]], (pipe) => void (pipe.bytesPerMs = Infinity))).toEqual([5]);
 });

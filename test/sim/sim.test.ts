@@ -40,7 +40,7 @@ async function busySimulation(runtime: SimRuntime): Promise<string> {
 }
 
 describe("sim: time", () => {
-  test("minutes pass in no time, and only while everything waits", async () => {
+  test("virtual time advances instantly, and only while all tasks wait", async () => {
     const started = performance.now();
     const times = await simulate({ seed: 1 }, async ({ clock }) => {
       const seen = [clock.now()];
@@ -91,7 +91,7 @@ describe("sim: time", () => {
     expect(ran).toEqual(due.toSorted((a, b) => a[0] - b[0] || a[1] - b[1]));
   });
 
-  test("clearing a timer that has run or was cleared changes nothing; NaN is an error; Infinity never comes", async () => {
+  test("clearing a fired or cleared timer has no effect; NaN is an error; Infinity never fires", async () => {
     await simulate({ seed: 1 }, async ({ clock }) => {
       let runs = 0;
       const timer = clock.setTimeout(() => runs++, 1);
@@ -165,7 +165,7 @@ describe("sim: chains of events without delay", () => {
     });
   });
 
-  test("many at one instant that do not follow from each other take no time", async () => {
+  test("many independent events at one instant take no time", async () => {
     await simulate({ seed: 1 }, async ({ clock }) => {
       await Promise.all(Array.from({ length: 5000 }, () => clock.sleep(0)));
       expect(clock.now()).toBe(0);
@@ -174,7 +174,7 @@ describe("sim: chains of events without delay", () => {
 });
 
 describe("sim: the end of a simulation", () => {
-  test("main's value is the result, main's own error object the rejection", async () => {
+  test("the run resolves to main's value, or rejects with main's own error object", async () => {
     expect(await simulate({ seed: 1 }, async () => 42)).toBe(42);
     const error = new RangeError("mine");
     const rejected = simulate({ seed: 1 }, async ({ clock }) => {
@@ -199,7 +199,7 @@ describe("sim: the end of a simulation", () => {
     await expect(run).rejects.toBe(error);
   });
 
-  test("what main leaves behind never runs, nor what is set afterwards", async () => {
+  test("timers that are pending when main ends, or set afterwards, never run", async () => {
     let runs = 0;
     const { clock } = await simulate({ seed: 1 }, async (runtime) => {
       runtime.clock.setTimeout(() => runs++, 10);
@@ -217,7 +217,7 @@ describe("sim: the end of a simulation", () => {
     expect(clock.now()).toBe(10);
   });
 
-  test("a main that nothing can wake is a SimulationDeadlock that says what is waiting", async () => {
+  test("a main that nothing can wake throws a SimulationDeadlock that lists the waiters", async () => {
     const run = simulate({ seed: 1 }, async (runtime) => {
       const network = new Network(runtime);
       const server = new Server();
@@ -248,7 +248,7 @@ describe("sim: the end of a simulation", () => {
     expect(error.message).not.toContain("nothing of interest");
   });
 
-  test("a long list of what is waiting is cut", async () => {
+  test("a long list of waiters is truncated", async () => {
     const run = simulate({ seed: 1 }, async (runtime) => {
       runtime.describeWaiting(() => Array.from({ length: 100 }, (_, i) => `waiter ${i}`));
       await new Promise(() => {});
@@ -270,7 +270,7 @@ describe("sim: the end of a simulation", () => {
     expect(value).toBe(5);
   });
 
-  test("limitMs ends a main that goes on and on", async () => {
+  test("limitMs ends a main that never finishes", async () => {
     let report: SimReport | undefined;
     const run = simulate({ seed: 1, limitMs: 1000, onEnd: (end) => (report = end) }, async (runtime) => {
       runtime.describeWaiting(() => ["an election"]);
@@ -316,7 +316,7 @@ describe("sim: the same seed is the same run", () => {
     for (let i = 0; i < 20; i++) expect(await simulate({ seed: 7 }, busySimulation)).toBe(HASH_OF_SEED_7);
   });
 
-  test("with two others and real timers in between, which go on undisturbed", async () => {
+  test("concurrently with two other simulations and real timers, which are unaffected", async () => {
     const { clock } = realRuntime();
     const realWorld = { over: false, turns: 0 };
     const loop = (async () => {
@@ -336,7 +336,7 @@ describe("sim: the same seed is the same run", () => {
     expect(realWorld.turns).toBeGreaterThan(3);
   });
 
-  test("another seed is another run, and a note is part of the run", async () => {
+  test("another seed gives another run, and a note changes the hash", async () => {
     const hashes = await Promise.all(Array.from({ length: 30 }, (_, seed) => simulate({ seed }, busySimulation)));
     expect(new Set(hashes).size).toBe(30);
     const noted = [1, 1, 2].map((note) =>

@@ -4,7 +4,7 @@ import { kvOf, nodeStory } from "../harness/node-story.js";
 import { FIRST_SEGMENT, snapshotAt, storageStory } from "../harness/storage-story.js";
 import { Story } from "../harness/story.js";
 
-test("a server without peers acknowledges nothing that is not on its disk", () => {
+test("a server without peers acknowledges only durable entries", () => {
   // Its disk is slow when two commands come.
   const story = Story.led(1);
   story.holdDisk(0);

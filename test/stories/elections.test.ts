@@ -7,7 +7,7 @@ import { logs, Story } from "../harness/story.js";
 
 const NO_PREVOTE = { config: { preVote: false } };
 
-test("a crash between term and vote: they reach the disk together or not at all", () => {
+test("a crash between term and vote: both are persisted or neither is", () => {
   for (const reachedDisk of [0, 1]) {
     // The disk of server 0 is slow when server 1 asks it for its vote in term 5.
     const story = new Story(3);
@@ -25,7 +25,7 @@ test("a crash between term and vote: they reach the disk together or not at all"
   }
 });
 
-test("after a restart of all servers the terms go on where they were", () => {
+test("terms are preserved when all servers restart", () => {
   // Three servers with equal logs have come to term 7, and all of them restart at once.
   const log = { log: terms("5x42"), term: 7 };
   const story = new Story(3, { disks: [log, log, log] });
@@ -83,7 +83,7 @@ test("a long log in an old term and a short log in a new term do not block each 
   story.expectLog(1, "1x5");
 });
 
-test("pre-vote answers that come after the election is won start no second one", () => {
+test("pre-vote replies that arrive after the election is won start no second election", () => {
   // Server 0 asks four others; all would vote for it, and two answers make it candidate of term 1.
   const story = new Story(5);
   story.standForElection(0);
@@ -102,7 +102,7 @@ test("pre-vote answers that come after the election is won start no second one",
   for (const n of [1, 2, 3, 4]) story.expectFollows(n, 0, 1);
 });
 
-test("a server adopts the term of a refusal without believing that it leads that term", () => {
+test("a server adopts the term of a rejection without believing that it leads that term", () => {
   // In term 3 servers 1 and 2 voted for server 0 and took its entries; then server 0 lost all that it had.
   const voter = { log: terms("1x2 3"), term: 3, votedFor: 0 };
   const story = new Story(3, { disks: [{}, voter, voter] });
@@ -132,7 +132,7 @@ test("two servers that reach only the third do not keep deposing each other", ()
   expect(Math.max(...story.all.map((n) => story.core(n).state.term))).toBeLessThanOrEqual(2);
 });
 
-test("a leader that can send but not receive gives up", () => {
+test("a leader that can send but not receive steps down", () => {
   // Nothing reaches leader 0 any more; its heartbeats arrive, and hold the others back.
   const story = Story.led();
   story.cut(1, 0);

@@ -54,7 +54,7 @@ test("replies to messages sent before a read do not confirm it", () => {
   story.expectRead(read, 1);
 });
 
-test("with leases, answers to a round that only renews the lease and began before the read confirm nothing", () => {
+test("with leases, replies to a lease renewal round that began before a read do not confirm it", () => {
   // The lease has run out when leader 0 sends its heartbeats; server 1 answers.
   const story = serving({ leaseReads: true });
   story.now += 460;
@@ -71,7 +71,7 @@ test("with leases, answers to a round that only renews the lease and began befor
   story.expectRead(read, "waiting");
 });
 
-test("a delayed answer to an earlier use of a read round does not confirm a later read", () => {
+test("a delayed reply to an earlier use of a read round does not confirm a later read", () => {
   // Leader 0 confirms a read with the reply of server 1; that of server 2 is slow.
   const story = serving();
   const first = story.read(0);
@@ -115,7 +115,7 @@ test("replies from an earlier leadership of the same server do not confirm a rea
   story.expectRead(read, "waiting");
 });
 
-test("a lease counts from when the heartbeats were sent, and ends before the followers may elect another", () => {
+test("a lease starts when the heartbeats are sent, and expires before the followers may elect another leader", () => {
   // Heartbeats are sent, and answered 90 ms later.
   const story = serving({ leaseReads: true });
   story.heartbeat(0);
@@ -133,7 +133,7 @@ test("a lease counts from when the heartbeats were sent, and ends before the fol
   story.expectRead(read, 1);
 });
 
-test("a leader that slept through its lease answers nothing from it", () => {
+test("a leader that was paused past its lease's expiry serves no read from that lease", () => {
   // Leader 0 has a lease, and its process is stopped; server 1 is elected meanwhile, and commits.
   const story = serving({ leaseReads: true });
   story.heartbeat(0);
@@ -153,7 +153,7 @@ test("a leader that slept through its lease answers nothing from it", () => {
   story.expectRead(read, "lost");
 });
 
-test("a server that restarts keeps the promise that it may have given to a leader", () => {
+test("a restarted server honours a lease that it may have granted to a leader", () => {
   // Both followers of leader 0 answer its heartbeat, and restart.
   const story = serving({ leaseReads: true });
   story.heartbeat(0);
@@ -203,7 +203,7 @@ test("a leader that has sent TimeoutNow has no lease for the rest of the term, e
   story.expectRead(read, "waiting");
 });
 
-test("a server that restarts does not answer from before what it has shown", () => {
+test("a restarted server does not serve state older than it has already served", () => {
   // A server without peers has committed three entries, and answered a read at the third.
   const story = Story.led(1);
   story.commit(0, "a", "b", "c");

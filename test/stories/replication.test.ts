@@ -4,7 +4,7 @@ import { RefusedMessageError } from "../../raft/core/index.js";
 import { appendEntries, entriesFrom } from "../harness/core-messages.js";
 import { logs, Story } from "../harness/story.js";
 
-test("a shorter append that arrives late cuts nothing off", () => {
+test("a shorter append that arrives late does not truncate the log", () => {
   // Leader 0 sends one entry to server 1, and the message is slow; it is sent again with two more.
   const story = Story.led();
   story.propose(0, "a");
@@ -20,7 +20,7 @@ test("a shorter append that arrives late cuts nothing off", () => {
   story.expectLog(1, "1x3");
 });
 
-test("a follower's answer to a heartbeat acknowledges nothing beyond the heartbeat", () => {
+test("a follower's reply to a heartbeat acknowledges nothing beyond the heartbeat", () => {
   // Server 1 has a tail of an old leader, (3, term 2) and (4, term 2), which nobody else has.
   const story = new Story(3, { disks: logs("1x2", "1x2 2x2", "1x2") });
   story.elect(0, [2]);
@@ -42,7 +42,7 @@ test("a follower's answer to a heartbeat acknowledges nothing beyond the heartbe
   story.expectCommitIndex(0, 4);
 });
 
-test("a refusal of what was sent in an earlier leadership does not rewind the follower", () => {
+test("a rejection of an append from an earlier leadership does not rewind the follower's progress", () => {
   // Leader 0 has committed three entries everywhere, and put them into a snapshot; a heartbeat to server 1 is slow.
   const story = Story.led();
   story.commit(0, "a", "b", "c");
@@ -87,7 +87,7 @@ test("a follower never truncates committed entries", () => {
   story.expectLog(1, "1x2");
 });
 
-test("a voter that is ahead already and advances does not lift the commit index", () => {
+test("progress of a voter that is already ahead does not advance the commit index", () => {
   // Of five servers, leader 0 and server 1 have six entries, the others one.
   const story = Story.led(5);
   story.propose(0, "a");
@@ -144,7 +144,7 @@ test("a late completion of an earlier write does not lower the durable index", (
   story.expectCommitted(0, "a", "b", "c");
 });
 
-test("an entry is never on the disk without its term", () => {
+test("an entry is never persisted before its term", () => {
   for (const reachedDisk of [0, 1]) {
     // Server 2 is sent an entry of term 5, and crashes after none or one of its writes.
     const story = new Story(3);
@@ -161,7 +161,7 @@ test("an entry is never on the disk without its term", () => {
   }
 });
 
-test("an append is acknowledged only when it is on the disk", () => {
+test("an append is acknowledged only once it is durable", () => {
   // Server 2 receives nothing, and the disk of server 1 is slow.
   const story = Story.led();
   story.holdDisk(1);
@@ -184,7 +184,7 @@ test("an append is acknowledged only when it is on the disk", () => {
   story.expectCommitted(0, "x");
 });
 
-test("a window of appends that are all lost, silently, moves again", () => {
+test("replication resumes after a whole window of appends is silently lost", () => {
   // The window holds four messages, ten commands arrive, and everything in flight is lost silently.
   const story = Story.led(3, { config: { maxInflightMessages: 4 } });
   for (let i = 1; i <= 10; i++) story.propose(0, `x${i}`);
@@ -201,7 +201,7 @@ test("a window of appends that are all lost, silently, moves again", () => {
   expect(story.now - lostAt).toBeLessThanOrEqual(350);
 });
 
-test("a commit index beyond the follower's log commits what is there, and brings nobody down", () => {
+test("a commit index beyond the follower's log commits the entries that it has, without a crash", () => {
   // Leader 0 commits ten entries with server 2; server 1 has none of them.
   const story = Story.led();
   story.drop();

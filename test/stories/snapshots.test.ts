@@ -6,7 +6,7 @@ import { row, snapshotAt, storageStory } from "../harness/storage-story.js";
 import { Story } from "../harness/story.js";
 import { SnapshotBlob } from "../../runtime/index.js";
 
-test("a leader that has nothing but its snapshot brings an empty follower up to it", () => {
+test("a leader that has only a snapshot catches up an empty follower", () => {
   // Leader 0 has committed with server 2 and put its whole log into a snapshot; server 1 has nothing.
   const story = new Story(3);
   story.elect(0, [2]);
@@ -64,7 +64,7 @@ test(
   ),
 );
 
-test("a snapshot that claims another term for what is committed is not adopted", () => {
+test("a snapshot whose term conflicts with a committed entry is not installed", () => {
   // Server 1 knows that three entries of term 1 are committed.
   const story = Story.led();
   story.commit(0, "a", "b", "c");
@@ -121,7 +121,7 @@ test(
   }),
 );
 
-test("a crash at any step of an installed snapshot leaves the old state or the new one", async () => {
+test("a crash at any step of installing a snapshot leaves the old state or the new one", async () => {
   for (const survives of [true, false]) {
     let outcomes = "";
     for (let steps = 0; !outcomes.endsWith("acknowledged"); steps++) {
@@ -151,7 +151,7 @@ test("a crash at any step of an installed snapshot leaves the old state or the n
   }
 });
 
-test("two snapshots in quick succession, of which neither is on the disk yet", () => {
+test("two snapshots arrive in quick succession, before either is durable", () => {
   // Three commands are committed, by the followers' disks: that of the leader is slow. A fourth is in flight.
   const story = Story.led();
   story.holdDisk(0);

@@ -88,7 +88,7 @@ describe("demo: the live view", () => {
     }
   });
 
-  test("shows every server, who reaches whom, the faults and the elections", () => {
+  test("shows every server, the connectivity, the faults and the elections", () => {
     const lines = renderFrame(frameOf(three), { width: 80, height: 24, color: false });
     const text = lines.join("\n");
     expect(lines.find((line) => line.startsWith("S0"))).toMatch(
@@ -105,7 +105,7 @@ describe("demo: the live view", () => {
     expect(lines.find((line) => line.startsWith("ops/s"))).toMatch(/ 450$/);
   });
 
-  test("a server that sleeps is shown as such", () => {
+  test("shows that a server is paused", () => {
     const frame = frameOf([{ ...three[0]!, isPaused: true }]);
     expect(renderFrame(frame, { width: 80, height: 24, color: false }).join("\n")).toMatch(/^S0 {2}asleep +12 /m);
   });
@@ -119,7 +119,7 @@ describe("demo: the live view", () => {
     expect(colored.map((line) => line.replaceAll(ANSI, "").trimEnd())).toEqual(plain);
   });
 
-  test("a cluster without servers up, operations or faults can be shown", () => {
+  test("renders a cluster with no running servers, operations or faults", () => {
     const frame = frameOf([down([true])], { eventLog: new EventLog(), nowMs: 0 });
     expect(renderFrame(frame, { width: 80, height: 24, color: false }).join("\n")).toContain("faults  none");
     expect(statusLine(frame)).toBe("   0.00  no leader, 0 ops/s, 0 done");
@@ -144,7 +144,7 @@ describe("demo: options", () => {
     expect(parse()).toEqual({ ...numbers, faults: PASSING_FAULTS, fast: false, keys: [] });
   });
 
-  test("are taken over", () => {
+  test("are parsed", () => {
     const args =
       "--seed 7 --servers 3 --clients 9 --seconds 60 --faults loss,crash,oneway,reorder --fast --history h.jsonl".split(
         " ",
@@ -174,13 +174,13 @@ describe("demo: options", () => {
     ["--keys", "c1.01"],
     ["--nonsense"],
     ["--history"],
-  ])("that are wrong are named, with exit code 2: %s %s", (option, ...value) => {
+  ])("that are invalid are named, with exit code 2: %s %s", (option, ...value) => {
     const { message, exitCode } = refusal(option, ...value);
     expect(exitCode).toBe(2);
     expect(message).toContain(option);
   });
 
-  test("an unknown fault is named beside those that there are", () => {
+  test("an unknown fault is reported with the list of valid ones", () => {
     expect(refusal("--faults", "crash,fire").message).toMatch(/Unknown: "fire"\. Known are loss, delay, late,/);
   });
 
@@ -207,7 +207,7 @@ async function play(
 }
 
 describe("demo: a run", () => {
-  test("with --fast: same seed, same output, on a terminal too; another seed, another run", async () => {
+  test("with --fast, the output depends only on the seed, on a terminal too", async () => {
     const seconds = soakCount(30);
     const first = await play({ seconds });
     expect(first.code).toBe(0);
@@ -218,7 +218,7 @@ describe("demo: a run", () => {
     expect((await play({ seconds, seed: 2 })).printed).not.toBe(first.printed);
   });
 
-  test("has faults of links, processes and disks, recovers, and sums up", async () => {
+  test("injects link, process and disk faults, recovers, and prints a summary", async () => {
     const { printed } = await play({});
     expect(printed).toMatch(/^operations +\d{3,} answered/m);
     expect(printed).toMatch(/^elections +\d+, the last one won by S\d in term \d+$/m);
@@ -234,13 +234,13 @@ describe("demo: a run", () => {
     expect(printed).toMatch(new RegExp(`^faults +(\\d+): \\1 ${kind}$`, "m"));
   });
 
-  test("--faults none is a run in peace, and one server is a cluster, too", async () => {
+  test("--faults none injects no faults, and a single-server cluster works", async () => {
     const { printed, code } = await play({ faults: [], seconds: 2, servers: 1, clients: 1 });
     expect(code).toBe(0);
     expect(printed).toMatch(/^faults +none$/m);
   });
 
-  test("on a terminal it is drawn in place at the pace of the wall clock, then the terminal is given back", async () => {
+  test("on a terminal it redraws in place in real time, then restores the terminal", async () => {
     const { printed, slept, code } = await play({ fast: false, seconds: 5 }, new FakeOutside(true));
     expect(code).toBe(0);
     expect(slept).toBeGreaterThanOrEqual(4900);
@@ -251,7 +251,7 @@ describe("demo: a run", () => {
     expect(summary).toMatch(/^\nseed 1: ran for \d/);
   });
 
-  test("a process that ends in the middle gives the terminal back", async () => {
+  test("a process that exits mid-run restores the terminal", async () => {
     const outside = new FakeOutside(true);
     const bug = new Error("a bug");
     let left = "";
@@ -283,7 +283,7 @@ describe("demo: a run", () => {
     }
   });
 
-  test("--history leaves a file of everything that the clients did", async () => {
+  test("--history writes all client operations to a file", async () => {
     const { files, printed } = await play({ seconds: 3, history: "out.jsonl" });
     const events = files.get("out.jsonl")!.trimEnd().split("\n");
     expect(checkLinearizable(events.map((line) => JSON.parse(line) as HistoryEvent)).verdict).toBe("linearizable");
@@ -305,7 +305,7 @@ describe("demo: a person at the keys", () => {
 
   const summaryOf = ({ printed }: FakeOutside): string => printed.split(`${ESC}[?1049l`).at(-1)!;
 
-  test("crashes the leader, cuts off the next one, heals all and writes; the command in the summary repeats that", async () => {
+  test("crashes the leader, isolates the next one, heals all and writes; the command in the summary replays that", async () => {
     const keys = ["c", "w", "x", "h", "w"].map((key, i) => [1500 + 1000 * i, key] as const);
     const outside = await at(keys);
     for (const text of ["crash of S", "your put is answered after", "you: cut S", "you: restart of S", "you: heal S"]) {
@@ -330,7 +330,7 @@ describe("demo: a person at the keys", () => {
     expect((await at([[1, "-"]])).slept).toBeGreaterThan(plain.slept * 1.9);
   });
 
-  test("ends a paused run, and gets the terminal back for as long as it is suspended", async () => {
+  test("quits a paused run, and restores the terminal while the process is suspended", async () => {
     const outside = new FakeOutside(true);
     outside.keys = [[500, " "]];
     outside.interruptAt = 3000;
@@ -377,7 +377,7 @@ describe("demo: the verdict", () => {
 });
 
 describe("demo: recovery", () => {
-  test("counts from the fault, or from the moment that there is a majority again", () => {
+  test("is measured from the fault, or from when a majority is available again", () => {
     const eventLog = new EventLog();
     let isWhole = true;
     const reaches = (server: number): boolean[] => [0, 1, 2].map((to) => isWhole || to === server);
@@ -414,7 +414,7 @@ describe("demo: recovery", () => {
 });
 
 describe("plans to watch", () => {
-  test("can be run, have one fault at a time besides network conditions, and leave time for calm", () => {
+  test("are runnable, have one fault at a time besides network conditions, and include fault-free periods", () => {
     const weather = new Set(["loss", "delay", "late", "duplicate"]);
     for (let seed = 1; seed <= 100; seed++) {
       const plan = generateShow({ seed, servers: 1 + (seed % 9), clients: 3, chaosMs: 30_000 });

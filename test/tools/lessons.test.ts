@@ -275,7 +275,7 @@ describe.each(lessonNames())("%s", (name) => {
     expect(outcome.simulatedMs).toBeLessThan(60_000);
   });
 
-  test("has captions that people can read while they look at a picture", () => {
+  test("has captions that are short enough to read while watching", () => {
     expect(lesson.steps.length).toBeGreaterThanOrEqual(3);
     expect(lesson.steps.length).toBeLessThanOrEqual(6);
     for (const { caption } of lesson.steps) expect(caption.split(" ").length, caption).toBeLessThanOrEqual(32);
@@ -339,7 +339,7 @@ describe("a lesson that cannot be shown", () => {
     expect(() => checkLesson({ ...small, ...changes })).toThrow(problem);
   });
 
-  test("says which moment never comes, and what did happen", async () => {
+  test("reports which condition never occurs, and what happened instead", async () => {
     const lesson = checkLesson({
       ...small,
       steps: [...small.steps, { ...step, when: "S0 leads and S1 leads term 2" }],
@@ -351,7 +351,7 @@ describe("a lesson that cannot be shown", () => {
     expect(text).toMatch(/180 ms {2}S0 {2}becomes LEADER.*\n +180 ms {2}\*\* 1\. S0 leads term 1\n/);
   });
 
-  test("is named with its file, or with the nearest name", () => {
+  test("is reported with its file name, or with the closest known name", () => {
     expect(() => readLesson("figure8")).toThrow('there is no lesson or file "figure8"; did you mean figure-8?');
     expect(() => readLesson("package.json")).toThrow(/^package.json: unknown setting name/);
   });

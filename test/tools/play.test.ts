@@ -10,7 +10,7 @@ import { contentOf, servePage } from "../../tools/cli/play.js";
 import { lessonNames } from "../../tools/inspector/index.js";
 import { kvraft } from "../harness/command-line.js";
 
-test("the page has all lessons, the first ones first, and opens the one that is asked for", () => {
+test("the page has all lessons, introductory ones first, and opens the requested one", () => {
   expect(Object.keys(contentOf().lessons).slice(0, 3)).toEqual(["first-election", "split-vote", "write"]);
   expect(Object.keys(contentOf().lessons).sort()).toEqual(lessonNames());
   expect(contentOf().first).toBeUndefined();
@@ -18,7 +18,7 @@ test("the page has all lessons, the first ones first, and opens the one that is 
   expect(() => contentOf("figure-9")).toThrow(/did you mean figure-8/);
 });
 
-test("a lesson of one's own is one more", () => {
+test("a user's own lesson is added to the list", () => {
   const folder = mkdtempSync(join(tmpdir(), "kvraft-play-"));
   try {
     const file = join(folder, "my-lesson.json");
@@ -31,7 +31,7 @@ test("a lesson of one's own is one more", () => {
   }
 });
 
-test("one page is served, to this machine alone; a port that is taken is an error only for who asked for it", async () => {
+test("one page is served, on loopback only; a port in use is an error only if it was requested", async () => {
   const server = await servePage("<p>hello", 0);
   const { address, port } = server.address() as AddressInfo;
   expect(address).toBe("127.0.0.1");
@@ -43,7 +43,7 @@ test("one page is served, to this machine alone; a port that is taken is an erro
   await once(server, "close");
 });
 
-test("--check says where the picture of a lesson would stop, or what is wrong", async () => {
+test("--check reports where a lesson would pause, or what is wrong with it", async () => {
   const good = await kvraft(["play", "first-election", "--check"]);
   expect(good).toMatchObject({ code: 0, out: expect.stringContaining("** 3. S0 leads term 1") as string });
   expect(await kvraft(["play", "--check"])).toMatchObject({ code: 2 });

@@ -14,7 +14,7 @@ test.each<[question: Query, words: string]>([
   [[QueryKind.changes, "a/", 7], "changes to a/* from revision 7 on"],
   [[QueryKind.changes, "a/", 0], "changes to a/* from now on"],
   [[QueryKind.renewLease, 3], "keep lease 3"],
-])("a recording shows the question %j as “%s”", (question, words) => {
+])("a recording shows the query %j as “%s”", (question, words) => {
   expect(describeQueries([question])).toBe(words);
 });
 
@@ -35,7 +35,7 @@ test.each<[answer: unknown, words: string]>([
   [[9, [[8, ROW]]], "changes: 1, next revision 9"],
   [[9, []], "changes: 0, next revision 9"],
   [[7], "the oldest revision is 7"],
-])("a recording shows the answer %j as “%s”", (answer, words) => {
+])("a recording shows the result %j as “%s”", (answer, words) => {
   const isPlain = typeof answer === "number" || answer === null;
   expect(describeAnswers([isPlain ? answer : encode(answer)])).toBe(words);
 });

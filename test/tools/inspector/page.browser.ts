@@ -65,7 +65,7 @@ async function forkByCrash(page: Page): Promise<void> {
 }
 
 describe("a known-bad run", () => {
-  test("opens at the violation, which names the invariant, and asks the network for nothing", async () => {
+  test("opens at the violation, names the invariant, and makes no network requests", async () => {
     const { page, errors, requests } = await chromium.open(inspectorHtml(bad.record, brokenTemplate));
     await sees(page, "#verdict", /failed linearizability/);
     const violation = bad.record.events.kind.length;
@@ -75,7 +75,7 @@ describe("a known-bad run", () => {
     expect(errors).toEqual([]);
   });
 
-  test("v jumps to the violations, the arrows step, and the address follows", async () => {
+  test("v jumps to the violations, the arrow keys step, and the URL follows", async () => {
     const { page } = await chromium.open(inspectorHtml(bad.record, brokenTemplate));
     await page.keyboard.press("End");
     await page.keyboard.press("Shift+V");
@@ -91,7 +91,7 @@ describe("a known-bad run", () => {
     await expect.poll(() => page.evaluate("location.hash"), LONG).toBe(`#seq=${seq}`);
   });
 
-  test("the illegal operation is shown with the checker's words", async () => {
+  test("the illegal operation is shown with the checker's explanation", async () => {
     const { page } = await chromium.open(inspectorHtml(bad.record, brokenTemplate), "#seq=1");
     expect(await place(page)).toBe(1);
     await page.keyboard.press("v");

@@ -60,7 +60,7 @@ describe("runs of Multi-Paxos", () => {
     expect(missing.map(String)).toEqual([]);
   });
 
-  test("of every message each part has its name and its value", () => {
+  test("every field of every message is shown with its name and value", () => {
     for (const run of runs) {
       for (const message of run.messages) {
         const name = MESSAGE_KINDS[message.kind] as string;
@@ -85,7 +85,7 @@ describe("runs of Multi-Paxos", () => {
     }
   });
 
-  test("messages are told apart by colour as those of Raft are", () => {
+  test("messages are colour-coded like those of Raft", () => {
     const classes = new Map<string, Set<string>>();
     for (const run of runs) {
       for (const message of run.messages) {

@@ -86,7 +86,7 @@ describe("a record", () => {
     },
   );
 
-  test("holds the same stores on all servers that have applied the same", async () => {
+  test("holds equal stores for servers that have applied the same entries", async () => {
     const { record, outcome } = await recordPlan(generatePlan(2));
     expect(outcome.ok).toBe(true);
     const run = new Run(record);
@@ -96,7 +96,7 @@ describe("a record", () => {
     for (const state of core) expect([...state.store].sort()).toEqual([...core[0]!.store].sort());
   });
 
-  test("of another format, version or length is refused with a word on what to do", () => {
+  test("of another format, version or length is rejected with advice", () => {
     const good = smallRecord();
     expect(() => checkRecord(good)).not.toThrow();
     const bad: [unknown, RegExp][] = [
@@ -119,14 +119,14 @@ describe("a record", () => {
     expect(new States(run).at(0)).toHaveLength(3);
   });
 
-  test("takes at most 60 bytes an event", () => {
+  test("takes at most 60 bytes per event", () => {
     const record = longRecord(20_000);
     expect(JSON.stringify(record).length / record.events.kind.length).toBeLessThan(60);
   });
 });
 
 describe("of a recorded run", () => {
-  test("messages know their outcome, and an operation its chain", () => {
+  test("messages have their outcome, and an operation has its causal chain", () => {
     const run = new Run(smallRecord());
     expect(run.messages.map((message) => outcomeOf(run, message))).toEqual([
       "delivered at 0.020 s, after 10.0 ms",
@@ -153,7 +153,7 @@ describe("of a recorded run", () => {
     expect(chain.messages.size).toBe(5);
   });
 
-  test.each(ENGINE_NAMES)("every answered write has a chain from its call to its answer (%s)", async (engine) => {
+  test.each(ENGINE_NAMES)("every acknowledged write has a causal chain from its call to its result (%s)", async (engine) => {
     let count = 0;
     for (const seed of [1, 2, 3, 4, 5, 6]) {
       const run = new Run((await recordPlan(generatePlan(seed, engine))).record);
@@ -169,7 +169,7 @@ describe("of a recorded run", () => {
     expect(count).toBeGreaterThan(10);
   });
 
-  test("the operation that fits nowhere is found, and those that contradict it", () => {
+  test("the non-linearizable operation is found, with the operations that contradict it", () => {
     const event = (process: number, type: "invoke" | "ok", f: "put" | "get", time: number, value?: string | null) =>
       ({ process, type, f, key: "x", time, value }) as HistoryEvent;
     const history = [
@@ -183,8 +183,8 @@ describe("of a recorded run", () => {
   });
 });
 
-describe("the page's own form of what Node has", () => {
-  test("crc32 and Buffer do the same", () => {
+describe("the page's polyfills for Node APIs", () => {
+  test("crc32 and Buffer behave as in Node", () => {
     const random = new SeededRandom(1);
     for (let round = 0; round < 50; round++) {
       const bytes = Uint8Array.from({ length: random.int(8, 200) }, () => random.int(0, 255));
@@ -226,7 +226,7 @@ describe("the page's own form of what Node has", () => {
     expect(order).toEqual(["the present", "first task", "its promises", "second task", "third task"]);
   });
 
-  test("modules that a page cannot have are stood in for name by name", () => {
+  test("modules that are unavailable in a browser are stubbed export by export", () => {
     expect(Object.keys(pageGuard).toSorted()).toEqual(Object.keys(guard).toSorted());
     expect(Object.keys(pageDisk)).toEqual(Object.keys(disk));
     expect(() => pageDisk.nodeDisk()).toThrow("a page has no disk");
@@ -248,7 +248,7 @@ describe("the page", () => {
     expect(JSON.parse(inner)).toEqual(record);
   });
 
-  test("a template without a place for a record is refused", () => {
+  test("a template without a placeholder for the record is rejected", () => {
     expect(() => inspectorHtml(smallRecord(), "<html>")).toThrow(InspectorMissingError);
   });
 });

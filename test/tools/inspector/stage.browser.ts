@@ -47,8 +47,8 @@ async function choose(page: Page, words: RegExp, line: string): Promise<void> {
   await page.getByRole("menuitem", { name: line }).click();
 }
 
-describe("the live picture", () => {
-  test("plays by itself, asks the network for nothing, and stops at the space bar", async () => {
+describe("the live visualizer", () => {
+  test("plays automatically, makes no network requests, and pauses on the space bar", async () => {
     const { page, errors, requests } = await chromium.open(html);
     await server(page, /^S0, follower, term 0/).waitFor(LONG);
     const began = await time(page);
@@ -66,7 +66,7 @@ describe("the live picture", () => {
     expect(errors).toEqual([]);
   });
 
-  test("a leader that is cut off stays one beside the next, and follows it once the links are healed", async () => {
+  test("an isolated leader coexists with its successor, and follows it once the links are healed", async () => {
     const { page, errors } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
     await server(page, /leader, term 1/).waitFor(LONG);
     await slowly(page);
@@ -85,7 +85,7 @@ describe("the live picture", () => {
     expect(errors).toEqual([]);
   });
 
-  test("a server crashes and starts again; undo takes that back; the address leads to the same scene", async () => {
+  test("a server crashes and restarts; undo reverts that; the URL restores the scene", async () => {
     const { page } = await chromium.open(html, "#servers=3&seed=2&ms=2000");
     await server(page, /^S1, /).waitFor(LONG);
     await choose(page, /^S1, /, "Crash");
@@ -103,7 +103,7 @@ describe("the live picture", () => {
     await server(page, /^S1, down/).waitFor(LONG);
   });
 
-  test("a person asks for something, and the checker judges the answer", async () => {
+  test("the user submits an operation, and the checker verifies the result", async () => {
     const { page } = await chromium.open(html, "#servers=3&seed=3&engine=paxos&ms=2000");
     await server(page, /leader, ballot 1\./).waitFor(LONG);
     await slowly(page);
@@ -122,7 +122,7 @@ describe("the live picture", () => {
     expect(await page.locator("dialog[open]").count()).toBe(0);
   });
 
-  test("a message is lost at a click", async () => {
+  test("a click drops a message", async () => {
     const { page } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
     await server(page, /leader/)
       .first()
@@ -132,7 +132,7 @@ describe("the live picture", () => {
     await page.locator(".dot.lost").waitFor({ ...LONG, state: "attached" });
   });
 
-  test("a lesson stops at its moments, asks, and answers", async () => {
+  test("a lesson pauses at its steps, asks a question, and shows the answer", async () => {
     const { page, errors } = await chromium.open(html, "#lesson=cut-off-leader");
     for (let i = 0; i < 3; i++) await page.keyboard.press("+");
     const { steps } = readLesson("cut-off-leader");
@@ -149,7 +149,7 @@ describe("the live picture", () => {
     expect(errors).toEqual([]);
   });
 
-  test("a lesson that begins with a question waits for it, with all logs in sight", async () => {
+  test("a lesson that begins with a question waits for the answer, with all logs visible", async () => {
     const { page } = await chromium.open(html, "#lesson=first-election");
     await page.getByText("How does the cluster get one?").waitFor(LONG);
     await server(page, /^Play$/).waitFor(LONG);
@@ -166,7 +166,7 @@ describe("the live picture", () => {
     }
   });
 
-  test("the timeline shows the same event, and leads back", async () => {
+  test("the timeline shows the same event, and links back", async () => {
     const { page, errors } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
     await server(page, /leader/)
       .first()
@@ -192,13 +192,13 @@ describe("the live picture", () => {
     expect(errors).toEqual([]);
   });
 
-  test("an address that makes no sense says so, and something is shown all the same", async () => {
+  test("an invalid URL is reported, and the page still shows a run", async () => {
     const { page } = await chromium.open(html, "#lesson=nothing");
     await page.getByText('this page has no lesson "nothing"').waitFor(LONG);
     await server(page, /^S0, /).waitFor(LONG);
   });
 
-  test("nothing sticks out at any size, and no text is tiny", async () => {
+  test("nothing overflows at any window size, and no text is tiny", async () => {
     const { page } = await chromium.open(html, "#servers=5&seed=1&ms=2000");
     await server(page, /^S0, /).waitFor(LONG);
     for (const [width, height] of [

@@ -38,7 +38,7 @@ function read(journal: Journal, value: string, meanwhile = (): void => {}): void
 const applyRead = (journal: Journal, index: number) => (): void =>
   journal.applied(0, { type: "command", index, term: 1, command: { op: "get" } });
 
-test("a store that carries out a repeated request", () => {
+test("a store that applies a duplicate request", () => {
   const { journal } = journalOfStore();
   journal.invoked(0, "append", "k", TEXT);
   for (const index of [1, 2]) applyAppend(journal, index);

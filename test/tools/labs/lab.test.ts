@@ -33,7 +33,7 @@ function labOf(part: string, from: string, to: string): ReturnType<typeof lab> {
   return lab(part);
 }
 
-test("a new project fails, and is told how to begin", () => {
+test("a new project fails, with instructions on how to begin", () => {
   expect(lab("init", "my-raft").output).toContain("npx kvraft lab 2A");
   const manifest = JSON.parse(readFileSync(join(folder, "my-raft/package.json"), "utf8")) as Record<string, object>;
   expect(Object.keys(manifest["devDependencies"]!)).toEqual(["@types/node", "kvraft", "typescript"]);
@@ -49,7 +49,7 @@ test("a new project fails, and is told how to begin", () => {
   expect(lab("init", "my-raft")).toMatchObject({ status: 2 });
 });
 
-test("the Raft that ships passes, named as a file", () => {
+test("the bundled Raft passes when given as a file", () => {
   const { status, output } = lab("initial election", join(ROOT, "raft/index.ts"));
   expect(output).toContain("... Passed --");
   expect(status).toBe(0);
@@ -61,14 +61,14 @@ test("an exception names the student's own line", () => {
   expect(output).toMatch(/>\s+\d+ \|\s+await clock\.sleep\(Date\.now\(\)\);/);
 });
 
-test("an endless loop is ended, and its line named", () => {
+test("an infinite loop is stopped, and its line is reported", () => {
   const { status, output } = labOf("initial election", "// TODO 2A: no word", "for (;;) this.isKilled = false;\n//");
   expect(status).toBe(1);
   expect(output).toContain("an endless loop?");
   expect(output).toMatch(/at .*ticker \(.*raft\.ts:\d+\)/);
 });
 
-test("wrong syntax, a missing function, a missing file, and an unknown test", () => {
+test("a syntax error, a missing function, a missing file, and an unknown test", () => {
   expect(labOf("2A", "isKilled = false;", "isKilled = ;").output).toMatch(/raft\.ts:\d+:\d+ {2}Expression expected/);
   expect(labOf("2A", "export function makeRaft", "export function make").output).toContain(
     "must export the function makeRaft",

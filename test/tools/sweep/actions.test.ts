@@ -66,7 +66,7 @@ describe("actions", () => {
     });
   }
 
-  test("a server that crashed without an end stays down until it is restarted, or until the chaos is over", async () => {
+  test("a server that crashed indefinitely stays down until it is restarted, or until the fault phase ends", async () => {
     const crash = at(1500, { type: "crash", server: 1, power: false });
     const alone = await run([crash]);
     expect(
@@ -85,7 +85,7 @@ describe("actions", () => {
     expect(restarted[0]!.atMs).toBeLessThan(2520);
   });
 
-  test("a link that was cut loses everything one way until it is healed", async () => {
+  test("a cut link drops all messages in one direction until it is healed", async () => {
     const cut = at(1500, { type: "cut", links: [[0, 1]] });
     const first = await run([cut]);
     const heal = {
@@ -98,7 +98,7 @@ describe("actions", () => {
     expect(Math.max(...first.of("dropped").map(({ atMs }) => atMs))).toBeGreaterThan(3500);
   });
 
-  test("a slow server's messages take longer, until they no longer do", async () => {
+  test("a slow server's messages take longer until the fault is lifted", async () => {
     const slow = at(1500, { type: "slow", server: 2, byMs: 100 });
     const first = await run([slow]);
     const end = {
@@ -127,7 +127,7 @@ describe("actions", () => {
     expect(answers[1]!.value).toBe("hello, hello");
   });
 
-  test("a plan is refused whose action names no target, or writes nothing", () => {
+  test("a plan is rejected if an action names no target, or writes nothing", () => {
     const problem = (action: unknown): string => {
       try {
         checkPlan({ ...quiet, interventions: [{ seq: 1, action }] });
@@ -145,7 +145,7 @@ describe("actions", () => {
   });
 });
 
-test("what people do to a run while it goes on is repeated by its plan with their interventions", async () => {
+test("live interventions are replayed by the plan that records them", async () => {
   const given: Intervention[] = [];
   let act: (action: ClusterAction) => Intervention;
   const actions: readonly ClusterAction[] = [

@@ -61,10 +61,10 @@ class BudgetStory {
   }
 }
 
-describe("what a run costs", () => {
+describe("cost invariants", () => {
   const none = { elections: 0, slowestMs: 100, messagesPerOperation: 50, sentPerByte: 3 };
 
-  test("a run that keeps to its limits breaks none", () => {
+  test("a run within its budgets violates none", () => {
     const limits = { ...none, leastBytesPerMs: 0.01 };
     const story = new BudgetStory(limits).elect().write(0, 500).heal(1000).write(1000, 1050).send(40, 1);
     expect(story.judge()).toEqual([]);
@@ -87,7 +87,7 @@ describe("what a run costs", () => {
   });
 });
 
-describe("what clients read", () => {
+describe("invariants on client results", () => {
   const [small, large, last] = [put("0.0;"), put("0.1;", { bytes: 1000 }), put("0.2;")];
   const renew = put("0.1;", { kind: "renew" });
 
@@ -96,7 +96,7 @@ describe("what clients read", () => {
     return [new Values([{ operations }]).read(text, (rule) => broken.push(rule)), broken];
   }
 
-  test("padding is checked and cut off", () => {
+  test("padding is checked and stripped", () => {
     expect(valueOf(large)).toHaveLength(1000);
     expect(read(valueOf(small) + valueOf(large) + valueOf(last))).toEqual(["0.0;0.1;0.2;", []]);
     expect(read(valueOf(large).replace("~0.1~", "~0.7~"))[1]).toEqual(["valueWhole"]);
@@ -112,7 +112,7 @@ describe("what clients read", () => {
     expect(read("BA0.2;", [put("A"), put("B"), last])[1]).toEqual(["clerkOrder"]);
   });
 
-  test("errorFate: a limit ends a call in time, and a read never may have happened", () => {
+  test("errorFate: a deadline ends a call in time, and a read never has an unknown outcome", () => {
     expect(limitProblem(put("", { timeoutMs: 50 }), 50, true)).toBeNull();
     expect(limitProblem(put("", { timeoutMs: 50 }), 30, true)).toContain("ended after 30 ms");
     expect(limitProblem(put("", { timeoutMs: 50, kind: "get" }), 50, true)).toContain("may have happened");
@@ -124,7 +124,7 @@ describe("what clients read", () => {
   });
 });
 
-describe("what is there in the end", () => {
+describe("invariants on the final state", () => {
   const idle = {
     number: 0,
     host: { handling: new Set() },

@@ -39,7 +39,7 @@ describe("sweep engine", () => {
     expect(await Promise.all(SEEDS.map((seed) => runSeed(seed)))).toEqual(alone);
   });
 
-  test("watching changes nothing", async () => {
+  test("observing a run does not change it", async () => {
     for (const seed of SEEDS.slice(0, 5)) {
       const watched = recorder();
       const outcome = await runSeed(seed, { observers: [watched] });
@@ -50,7 +50,7 @@ describe("sweep engine", () => {
     }
   });
 
-  test("without one of its faults a run is the same until that fault would have struck", async () => {
+  test("without one of its faults, a run is the same until that fault would have been injected", async () => {
     const plan = generatePlan(SEEDS.find((seed) => generatePlan(seed).faults.length > 8)!);
     const left = plan.faults.at(-1)!;
     const [whole, part] = [recorder(), recorder()];
@@ -99,7 +99,7 @@ describe("sweep engine", () => {
     expect(struck["cut"]).toContain("cut");
   });
 
-  test("plans differ: cluster sizes, fault classes and loads all come up, and are off in about half of the seeds", () => {
+  test("plans vary: all cluster sizes, fault classes and loads occur, and are off in about half of the seeds", () => {
     const plans = Array.from({ length: 400 }, (_, seed) => generatePlan(seed));
     expect(new Set(plans.map(({ servers }) => servers))).toEqual(new Set([3, 5, 7]));
     const kinds = new Map<string, number>();
@@ -118,7 +118,7 @@ describe("sweep engine", () => {
     expect(Math.max(...operations)).toBeGreaterThan(150);
   });
 
-  test("a run that cannot finish, and one that makes a storm, say so", async () => {
+  test("a run that cannot finish and a run with an event storm are reported", async () => {
     const plan = generatePlan(300);
     const late = await runPlan({ ...plan, limits: { ...plan.limits, livenessMs: 0.5 } });
     expect(late.violation?.rule).toMatch(/finish|catch up/);
@@ -138,7 +138,7 @@ describe("sweep engine", () => {
     expect(violation).toMatchObject({ rule: "no error escapes", message: "out of the blue" });
   });
 
-  test("a wrong answer to a client is found by the black-box judges", async () => {
+  test("a wrong result returned to a client is found by the black-box checks", async () => {
     // Its clients do not ask for revisions.
     const plan = { ...generatePlan(307), faults: [] };
     const answering = (text: string): ClusterObserver => ({

@@ -56,7 +56,7 @@ describe("stress", () => {
       expect(await ask("x".repeat(100))).toBeGreaterThan(170);
     }));
 
-  test("while a program works, messages and timers wait for it", () =>
+  test("while a program uses the CPU, its messages and timers wait", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const ticks: number[] = [];
       const run = ({ clock, serve }: Process): void => {
@@ -82,7 +82,7 @@ describe("stress", () => {
 });
 
 describe("the link network", () => {
-  test("carries a call as two messages, and copies what it carries", () =>
+  test("sends a call as two messages, and copies their payloads", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const { end, log, calls } = setUp(runtime);
       const args = { list: [1] };
@@ -147,7 +147,7 @@ describe("the link network", () => {
       expect([heard, calls]).toEqual(["nothing", [1]]);
     }));
 
-  test("errors of handlers and wrong names reach the caller", () =>
+  test("handler errors and unknown names are reported to the caller", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const { end } = setUp(runtime);
       await expect(end.call("Echo.Fail", {})).rejects.toMatchObject({ code: "HANDLER_FAILED" });
@@ -155,7 +155,7 @@ describe("the link network", () => {
       await expect(end.call("Echo", {})).rejects.toMatchObject({ code: "BAD_METHOD" });
     }));
 
-  test("a host that sleeps gets everything when it wakes", () =>
+  test("a paused host receives all messages when it resumes", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const { end, network, calls } = setUp(runtime);
       const held: (() => void)[] = [];
@@ -168,7 +168,7 @@ describe("the link network", () => {
       expect(await reply).toEqual({ said: 1 });
     }));
 
-  test("the luck of one link does not depend on what happens on another", async () => {
+  test("the random outcomes on one link do not depend on another link's traffic", async () => {
     const delays = (others: number): Promise<number[]> =>
       simulate({ seed: 5 }, async (runtime) => {
         const { end, network } = setUp(runtime, { delayMs: [0, 100] });
@@ -192,7 +192,7 @@ describe("a machine's clock", () => {
     return { machine, clock: machine.beginLife() };
   };
 
-  test("runs at its rate; timers are due by it", () =>
+  test("runs at its own rate, and timers follow it", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const { machine, clock } = at(runtime);
       machine.change(2, 0);
@@ -204,7 +204,7 @@ describe("a machine's clock", () => {
       expect([clock.now(), runtime.clock.now()]).toEqual([200, 250]);
     }));
 
-  test("a jump ahead brings what is due by then; a jump back makes it stand still, never go back", () =>
+  test("a forward jump fires the timers that are due; a backward jump stalls the clock and never reverses it", () =>
     simulate({ seed: 1 }, async (runtime) => {
       const { machine, clock } = at(runtime);
       const slept = clock.sleep(1000);
@@ -251,7 +251,7 @@ describe("a cluster of any service", () => {
     process.serve(makeService("Counter", { Count: ({ isSynced }: { isSynced: boolean }) => count(isSynced) }));
   };
 
-  test("its machines keep what was synced, and sleep", () =>
+  test("its machines keep synced data, and can be paused", () =>
     simulate({ seed: 3 }, async (runtime) => {
       const cluster = startCluster(runtime, { servers: 2, run });
       await runtime.clock.sleep(1);

@@ -6,7 +6,7 @@ import { checkPlanRun, planOf } from "../../../tools/sweep/runner/index.js";
 import { replayCommand } from "../../../tools/cli/sweep-format.js";
 import { soakCount } from "../../harness/soak.js";
 
-test.each(ENGINE_NAMES)("whole nodes of %s violate no invariant, and are deterministic", async (engine) => {
+test.each(ENGINE_NAMES)("full nodes of %s violate no invariant, and are deterministic", async (engine) => {
   for (let seed = 1; seed <= soakCount(8); seed++) {
     const plan = planOf(seed, { engine, nodes: true });
     const { violation, operations } = await checkPlanRun(plan, { checkDeterminism: true });
@@ -15,7 +15,7 @@ test.each(ENGINE_NAMES)("whole nodes of %s violate no invariant, and are determi
   }
 });
 
-test.each(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, and both come back", async (engine) => {
+test.each(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, and both recover", async (engine) => {
   const { faults: _, ...plan } = planOf(1, { engine, nodes: true });
   for (const [one, other] of [
     ["identity", "everything"],
@@ -37,6 +37,6 @@ test.each(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, an
   }
 });
 
-test("a plan of whole nodes does not run without them", async () => {
+test("a plan for full nodes does not run without them", async () => {
   await expect(runPlan(planOf(1, { engine: "raft", nodes: true }))).rejects.toThrow("needs `program`");
 });

@@ -206,7 +206,7 @@ describe("the oracles", () => {
     });
   }
 
-  test("a healthy story breaks nothing", () => {
+  test("a healthy story violates no invariant", () => {
     const story = new Story().agree(3);
     for (const server of [0, 1, 2]) {
       if (server > 0) story.step(server, state(1, [1, 1, 1], { commitIndex: 3 }));
@@ -215,7 +215,7 @@ describe("the oracles", () => {
     expect(story.broken).toEqual([]);
   });
 
-  test("a leader of an earlier term may have a server cut what others have committed since", () => {
+  test("a leader of an earlier term may make a server truncate entries that others have since committed", () => {
     const story = new Story().elect(1, [1]);
     for (const server of [0, 1, 2]) story.store(server, { firstIndex: 1, rows: [entry(1)] });
     story.elect(3, [1]);
@@ -227,7 +227,7 @@ describe("the oracles", () => {
     expect(story.broken).toEqual(["committedDurable"]);
   });
 
-  test("recovery may find a first part of what was in flight, and nothing else", () => {
+  test("recovery may find a prefix of the writes in flight, and nothing else", () => {
     const begin = (): Story => {
       const story = new Story().store(0, { firstIndex: 1, rows: [entry(1)] });
       story.write(0, { head: [2, 1], firstIndex: 2, rows: [entry(2), entry(2, "3")] });

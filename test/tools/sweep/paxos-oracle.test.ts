@@ -55,14 +55,14 @@ const chosen = (): Story => {
   return story;
 };
 
-describe("what is chosen", () => {
+describe("chosen values", () => {
   test("a majority of votes in one ballot chooses, and the value may be proposed again", () => {
     const story = chosen().store(2, promised(100_001)).vote(2, 1, 100_001, value(100_000));
     story.step(2, state(100_001, { commitIndex: 1 }, { 1: { ballot: 100_001, entry: value(100_000) } }));
     expect(story.broken).toEqual([]);
   });
 
-  test("another value in a higher ballot breaks it, in one vote and more so in two", () => {
+  test("another value in a higher ballot is a violation, with one vote or with two", () => {
     const story = chosen();
     for (const server of [1, 2]) story.store(server, promised(100_001)).vote(server, 1, 100_001, value(100_001));
     expect(story.broken).toContain("chosenProposed");
@@ -86,7 +86,7 @@ describe("what is chosen", () => {
     );
   });
 
-  test("what is committed is chosen, and is that value", () => {
+  test("a committed value must be the chosen one", () => {
     const vote = { ballot: 100_000, entry: value(100_000) };
     const story = new Story().vote(0, 1, 100_000);
     expect(story.step(0, state(100_000, { commitIndex: 1 }, { 1: vote })).broken).toContain("committedChosen");
@@ -97,7 +97,7 @@ describe("what is chosen", () => {
 });
 
 describe("acceptors", () => {
-  test("never vote below a promise, unless they write down what is chosen", () => {
+  test("never vote below a promise, except to record a chosen value", () => {
     expect(new Story().store(2, promised(100_002)).vote(2, 1, 100_000).broken).toEqual(["promiseKept"]);
     expect(chosen().store(2, promised(100_002)).vote(2, 1, 100_000).broken).toEqual([]);
   });
@@ -118,7 +118,7 @@ describe("acceptors", () => {
     expect(story().vote(0, 2, 1, value(1)).broken).toContain("votesStay");
   });
 
-  test("say nothing before it is durable", () => {
+  test("send nothing before it is durable", () => {
     const reply = {
       ballot: 100_000,
       requestBallot: 100_000,
@@ -157,7 +157,7 @@ describe("acceptors", () => {
     expect(story().vote(1, 1, 100_000).say(1, voted).broken).toEqual([]);
   });
 
-  test("tell of all their votes with a promise", () => {
+  test("report all their votes in a promise", () => {
     const message = {
       type: "prepare",
       ballot: 100_001,
@@ -189,7 +189,7 @@ describe("proposers", () => {
     expect(two.broken).toEqual([]);
   });
 
-  test("take over with what is chosen", () => {
+  test("take over with the chosen values", () => {
     const story = (): Story => chosen().store(1, promised(100_001)).store(2, promised(100_001));
     expect(story().step(1, state(100_001, { role: "leader" })).broken).toEqual(["chosenProposed"]);
     const votes = { 1: { ballot: 100_001, entry: value(100_000) } };
@@ -199,7 +199,7 @@ describe("proposers", () => {
     ]);
   });
 
-  test("use a ballot of their own, in one boot", () => {
+  test("use only their own ballots, each within one boot", () => {
     const story = new Story().store(0, promised(100_000)).say(0, accept(100_000));
     expect(story.broken).toEqual([]);
     expect(story.start(0, promised(100_000)).say(0, accept(100_000)).broken).toEqual(["ballotOwner"]);
@@ -215,7 +215,7 @@ describe("proposers", () => {
     expect(new Story().say(1, accept(100_001)).broken).toEqual(["saidDurable"]);
   });
 
-  test("teach only what is chosen", () => {
+  test("announce only chosen values", () => {
     const learnt = { type: "learnReply", seq: 1, commitIndex: 1, snapshot: null } as const;
     const told = { instance: 1, ballot: 100_000, entry: value(100_000) };
     const reply = { type: "reply", after: 0, request: 1, message: { ...learnt, chosen: [told] } } as const;

@@ -68,7 +68,7 @@ const interventions: readonly Intervention[] = [
   },
 ];
 
-describe("plans that are taken", () => {
+describe("plans that are accepted", () => {
   test("every generated plan, of either engine", () => {
     const drawn = new Set<string>();
     for (let seed = 1; seed <= 400; seed++) {
@@ -79,13 +79,13 @@ describe("plans that are taken", () => {
     expect(drawn).toEqual(new Set(FAULT_KINDS));
   });
 
-  test("what the inspector's fork writes, with changes of each kind; and it runs", async () => {
+  test("a plan from the inspector's fork, with each kind of change, which also runs", async () => {
     const plan = { ...generatePlan(3), interventions };
     expect(problemOf(written(plan))).toBeNull();
     expect((await runPlan(plan)).violation).toBeNull();
   });
 
-  test("what is left after shrinking, of either engine", async () => {
+  test("a shrunk plan, of either engine", async () => {
     for (const engine of ["raft", "paxos"] as const) {
       // So few events are allowed that every run breaks a rule.
       const plan = { ...generatePlan(5, engine), limits: { livenessMs: 10_000, eventsPerSecond: 10 } };
@@ -95,7 +95,7 @@ describe("plans that are taken", () => {
     }
   });
 
-  test("other numbers of servers than the usual ones", async () => {
+  test("unusual cluster sizes", async () => {
     for (const servers of [1, 2, 9]) {
       const core = { servers: Array.from({ length: servers }, (_, i) => i), others: [] };
       const plan = { ...generatePlan(8), servers, faults: [], core };
@@ -105,7 +105,7 @@ describe("plans that are taken", () => {
   });
 });
 
-describe("plans that make no sense are refused by the name of the field", () => {
+describe("invalid plans are rejected with the name of the field", () => {
   test.each<[string, string, unknown]>([
     ['engine must be one of "raft", "paxos", not "toString"', "engine", "toString"],
     ["servers must be an integer from 1 to 31, not 32", "servers", 32],
@@ -173,7 +173,7 @@ describe("plans that make no sense are refused by the name of the field", () => 
     expect(found?.startsWith(at + problem), found ?? "taken").toBe(true);
   });
 
-  test("the command says the same in one line, with exit code 2", async () => {
+  test("the command reports the same in one line, with exit code 2", async () => {
     const file = join(folder, "plan.json");
     writeFileSync(file, JSON.stringify({ ...generatePlan(1), engine: "toString" }));
     expect(() => readPlan(file)).toThrow("holds no plan");

@@ -32,7 +32,7 @@ describe.each(SOAK_ENGINES)("%s", (engine) => {
     expect(violation).toBeNull();
   });
 
-  test("a follower is not forgotten when a large append overtakes a small one", async () => {
+  test("a follower does not stall when a large append overtakes a small one", async () => {
     const plan = generatePlan(126, engine, "heavy");
     expect((await runPlan({ ...plan, raft: { ...plan.raft, lossyNetwork: false } })).violation).toBeNull();
   });
@@ -41,18 +41,18 @@ describe.each(SOAK_ENGINES)("%s", (engine) => {
     expect((await runPlan(generatePlan(seed, engine, "busy"))).violation).toBeNull();
   });
 
-  test("a few large values on fast links cause no election, and half of what the links carry is acknowledged", async () => {
+  test("a few large values on fast links cause no election, and acknowledged writes reach half the bandwidth", async () => {
     const plan = generatePlan(34, engine, "busy");
     expect(plan.clients[0]?.operations[0]?.bytes).toBe(4 * KB * KB);
     expect(plan.limits).toMatchObject({ elections: 0, leastBytesPerMs: 50 * MBIT });
     expect((await runPlan(plan)).violation).toBeNull();
   });
 
-  test.each([1, 2])("a far server catches up while clients write: seed %i", async (seed) => {
+  test.each([1, 2])("a distant server catches up while clients write: seed %i", async (seed) => {
     expect((await runPlan(generatePlan(seed, engine, "lagging"))).violation).toBeNull();
   });
 
-  test("a few clients more than sessions do not starve the others", async () => {
+  test("slightly more clients than sessions do not starve the others", async () => {
     const writes = (client: number): Operation[] =>
       times(8, (i) => operation(client, i, { thinkMs: i % 2 === 0 ? 500 + client : 0 }));
     const plan = quiet(

@@ -31,7 +31,7 @@ function expectRefusal({ code, out, err }: Outcome, reason: string): void {
   expect(err).toMatch(/^kvraft: .* \[INVALID_ARGUMENT\]\n$/);
 }
 
-describe("what cannot be written is found out before the first run", () => {
+describe("unwritable output paths are detected before the first run", () => {
   test("--dir: a file is in the way", async () => {
     const small = ["--seeds", "2", "--workers", "1"];
     expectRefusal(
@@ -49,13 +49,13 @@ describe("what cannot be written is found out before the first run", () => {
     expect(JSON.parse(out)).toMatchObject({ error: { code: "INVALID_ARGUMENT" } });
   });
 
-  test("--dir is made, with all that leads there", async () => {
+  test("--dir is created, with its parent directories", async () => {
     const { code } = await command("--seeds", "1", "--workers", "1", "--dir", inFolder("a", "b"));
     expect(code).toBe(0);
     expect(readdirSync(inFolder("a", "b"))).toEqual(["summary.json"]);
   });
 
-  test("what a sweep has found is kept if its folder is removed meanwhile", async () => {
+  test("a sweep's findings are saved even if its directory is removed meanwhile", async () => {
     const unwritten = await keepResults(inFolder("gone"), { engine: "raft" }, { seeds: 1 }, [], () => {});
     expect(unwritten?.message).toContain(`${inFolder("gone", "summary.json")} cannot be written: ENOENT`);
   });
@@ -113,7 +113,7 @@ describe("--shrink", () => {
     expect(existsSync(inFolder("small.json"))).toBe(false);
   });
 
-  test("its test needs the name of one", async () => {
+  test("its test option requires a test file name", async () => {
     const refused = await command("--shrink", inFolder("plan.json"), "--to", inFolder("x.json"));
     expectRefusal(refused, "the output is a test, so its name must end in .test.ts or .ts");
   });
@@ -144,7 +144,7 @@ describe("options that would have no effect are refused", () => {
     expectRefusal(await command(...words), `kvraft: ${reason} [`);
   });
 
-  test("--json with --shrink, said as JSON", async () => {
+  test("--json with --shrink, reported as JSON", async () => {
     const { code, out } = await command("--shrink", "3", "--json");
     expect(code).toBe(2);
     expect(JSON.parse(out)).toMatchObject({ error: { message: "--json cannot be used with --shrink" } });
@@ -162,7 +162,7 @@ describe("options that would have no effect are refused", () => {
     }
   });
 
-  test("those that do have one are not", async () => {
+  test("options that have an effect are accepted", async () => {
     expect((await command("--replay", "3", "--quiet", "--check-determinism")).code).toBe(0);
     expect((await command("--replay", "3", "--json", "--engine", "paxos")).code).toBe(0);
   });

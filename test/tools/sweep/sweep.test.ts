@@ -50,7 +50,7 @@ function rich(): Plan {
 }
 
 describe("a sweep", () => {
-  test("runs every seed once and adds up what it reached", async () => {
+  test("runs every seed once and sums up the coverage", async () => {
     const tally = new Tally();
     await runSeeds([3, 1, 2].values(), {
       ...{ engine: "raft", workers: 1, checkDeterminism: true, stuckMs: 60_000, signal: new AbortController().signal },
@@ -63,7 +63,7 @@ describe("a sweep", () => {
     expect(coverageLines(tally).join("\n")).toMatch(/electionWon +3 +\d+ {2}a leader was elected/);
   });
 
-  test("of Paxos has marks of its own, and runs that are the same each time", async () => {
+  test("of Paxos has its own coverage marks, and deterministic runs", async () => {
     const tally = new Tally(PAXOS_MARKS);
     await runSeeds([3, 1, 2].values(), {
       ...{ engine: "paxos", workers: 1, checkDeterminism: true, stuckMs: 60_000, signal: new AbortController().signal },
@@ -88,7 +88,7 @@ describe("a sweep", () => {
     expect(seeds).toEqual([1]);
   });
 
-  test("a failure is one line with all that it takes to see it again", () => {
+  test("a failure is reported in one line, with all that is needed to reproduce it", () => {
     const plan = generatePlan(7);
     const line = failureLine(broken(plan), plan, "abc1234");
     expect(line).not.toContain("\n");
@@ -115,7 +115,7 @@ describe("a sweep", () => {
 });
 
 describe("shrinking", () => {
-  test("leaves the one fault and the two operations that it takes", async () => {
+  test("keeps only the one fault and the two operations that the failure needs", async () => {
     const plan = rich();
     let runs = 0;
     const run = async (candidate: Plan): Promise<Outcome> => {
@@ -133,7 +133,7 @@ describe("shrinking", () => {
     expect(shrunk?.plan.clients).toHaveLength(plan.clients.length);
   });
 
-  test("does not take another failure for the same one", async () => {
+  test("does not confuse a different failure with the original one", async () => {
     const plan = rich();
     const run = async (candidate: Plan): Promise<Outcome> =>
       broken(candidate, candidate.faults.length === plan.faults.length ? "a rule" : "another rule");
@@ -142,14 +142,14 @@ describe("shrinking", () => {
     expect(shrunk?.outcome.violation?.rule).toBe("a rule");
   });
 
-  test("keeps to its budget, and reports if there is nothing to do", async () => {
+  test("stays within its budget, and reports if there is nothing to shrink", async () => {
     const plan = rich();
     const shrunk = await shrinkPlan(plan, { maxRuns: 10, run: async (candidate) => broken(candidate) });
     expect(shrunk?.runs).toBeLessThanOrEqual(11);
     expect(await shrinkPlan(plan, { run: async () => good })).toBeNull();
   });
 
-  test("says that its budget has ended it, and how to go on", async () => {
+  test("reports that its budget ran out, and how to continue", async () => {
     const plan = rich();
     const run = async (candidate: Plan): Promise<Outcome> =>
       candidate.faults.some(({ kind }) => kind === "crashLeader") ? broken(candidate) : good;
@@ -181,7 +181,7 @@ describe("shrinking", () => {
   });
 });
 
-describe("what a sweep reads", () => {
+describe("a sweep's input", () => {
   test("a list of seeds needs a reason for each", () => {
     expect(parseSeedList("# those that failed\n\n17 a stale read\n4 lost  # twice\n")).toEqual([17, 4]);
     expect(() => parseSeedList("17 good\nx17 bad")).toThrow('line 2 must begin with an integer seed, not "x17"');
@@ -214,7 +214,7 @@ describe("what a sweep reads", () => {
 });
 
 describe("kvraft sweep", () => {
-  test("judges seeds, shows coverage, and writes a summary", async () => {
+  test("checks seeds, shows coverage, and writes a summary", async () => {
     const { code, out } = await kvraft(["sweep", "--seeds", "3", "--workers", "1", "--dir", folder, "--coverage"]);
     expect(code).toBe(0);
     expect(out).toContain("all invariants held");
@@ -236,7 +236,7 @@ describe("kvraft sweep", () => {
     expect(replay.out).toContain("becomes LEADER");
   });
 
-  test("tells the story of a seed, the same each time", async () => {
+  test("prints the event log of a seed, the same each time", async () => {
     const first = await kvraft(["sweep", "--replay", "3"]);
     expect(first.code).toBe(0);
     expect(first.out).toContain("becomes LEADER");
