@@ -4,7 +4,7 @@ import { EventHeap, type SimEvent } from "./heap.js";
 /** Maximum chain of events at one instant. Each further event in the chain takes a millisecond. */
 export const MAX_INSTANT_CHAIN = 1000;
 
-/** The time of a simulation. It stands still while code runs and jumps from event to event. */
+/** The virtual time of a simulation. It stands still while code runs, and jumps from event to event. */
 export class VirtualClock implements Clock {
   readonly heap = new EventHeap();
   #now = 0;

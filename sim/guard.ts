@@ -21,7 +21,7 @@ const DEADLINE = "an AbortController and runtime.clock.setTimeout(fn, ms)";
 
 const RealDate = Date;
 
-/** Whose property is forbidden, how a person calls it, and what to use instead. */
+/** Each entry has the object, its forbidden property, the name shown in the error, and what to use instead. */
 const FORBIDDEN: readonly (readonly [holder: object, key: string, name: string, instead: string])[] = [
   [RealDate, "now", "Date.now()", CLOCK],
   [performance, "now", "performance.now()", CLOCK],
@@ -42,10 +42,10 @@ const FORBIDDEN: readonly (readonly [holder: object, key: string, name: string, 
 
 /** vitest reads the clock and sets timers to report a console.log or the result of an expect. */
 const TEST_RUNNER = /\/node_modules\/(?:vitest|@vitest\/[^/]+)\//;
-/** p-retry notes when it began, for a limit that it is not given (maxRetryTime): what it reads changes nothing. */
+/** p-retry reads the clock for its maxRetryTime option. That option is not set, so the reading has no effect. */
 const TEST_RUNNER_OR_RETRY = /\/node_modules\/(?:vitest|@vitest\/[^/]+|p-retry)\//;
 
-/** One forbidden property: puts a stub that throws in its place, and gives the place back. */
+/** Replaces one forbidden property with a stub that throws, and restores the original. */
 class Patch {
   readonly #holder: object;
   readonly #key: string;
@@ -106,14 +106,14 @@ function callDate(target: DateConstructor): string {
   return target();
 }
 
-/** A Date that cannot say what time it is: `new Date(0)` works, `new Date()` and `Date()` do not. */
+/** A Date that cannot read the wall clock: `new Date(0)` works, but `new Date()` and `Date()` throw. */
 const GuardedDate: DateConstructor = new Proxy(RealDate, { construct: constructDate, apply: callDate });
 
 let dateBefore: DateConstructor = RealDate;
 
-/** Code of a simulation is running. */
+/** Whether a simulation's code is running. */
 let isUp = false;
-/** The stubs are in their places. */
+/** Whether the stubs are installed. */
 let isInPlace = false;
 let isKept = false;
 
@@ -149,9 +149,9 @@ export function keepGuard(): void {
   isKept = true;
 }
 
-/** Whether code from `paths` called `stub`; frames of Node between the two do not count. Without a caller: no. */
+/** Whether code from `paths` called `stub`, ignoring Node's own frames. Returns false if there is no caller. */
 function isCalledBy(paths: RegExp, stub: (...args: never[]) => unknown): boolean {
-  // Nearly always the first frame tells; the others cost ten times as much.
+  // The first frame nearly always decides, and capturing the others costs ten times as much.
   const caller = callerOf(stub, 1) ?? callerOf(stub, Error.stackTraceLimit);
   return caller !== undefined && paths.test(caller);
 }
@@ -161,7 +161,7 @@ function callerOf(stub: (...args: never[]) => unknown, depth: number): string | 
   const holder: { stack?: unknown } = {};
   const { stackTraceLimit, prepareStackTrace } = Error;
   Error.stackTraceLimit = depth;
-  // Files alone: to find lines and columns, and to write them down, takes most of the time.
+  // Capture only file names: resolving and formatting lines and columns takes most of the time.
   Error.prepareStackTrace = filesOf;
   Error.captureStackTrace(holder, stub);
   const files = holder.stack as (string | undefined)[];

@@ -1,10 +1,10 @@
-/** Something that will happen. `seq` numbers all events of a simulation in the order in which they were scheduled. */
+/** A scheduled event. `seq` numbers all events of a simulation in the order in which they were scheduled. */
 export interface SimEvent {
   time: number;
   readonly seq: number;
-  /** How many events before it led to it without any time passing. */
+  /** The length of the chain of zero-delay events that led to this one. */
   readonly depth: number;
-  /** Null once it was cleared. */
+  /** The callback, or null once the event is cleared. */
   fn: (() => void) | null;
 }
 
@@ -12,7 +12,10 @@ function isBefore(a: SimEvent, b: SimEvent): boolean {
   return a.time < b.time || (a.time === b.time && a.seq < b.seq);
 }
 
-/** A binary heap of events by (time, seq). Cleared events stay until they come up, or until they are the majority. */
+/**
+ * A binary heap of events by (time, seq), with lazy deletion: cleared events stay until popped, or until they are the
+ * majority.
+ */
 export class EventHeap {
   #events: SimEvent[] = [];
   #cleared = 0;
@@ -36,16 +39,16 @@ export class EventHeap {
     }
   }
 
-  /** When the first event is due, cleared ones included; NaN where there is none. */
+  /** Returns the time of the first event, even if it is cleared, or NaN if the heap is empty. */
   nextTime(): number {
     return this.#events[0]?.time ?? NaN;
   }
 
-  /** Forgets an event that is in the heap. */
+  /** Cancels an event that is in the heap. */
   clear(event: SimEvent): void {
     event.fn = null;
     this.#cleared++;
-    // A simulation with long time-outs clears most of its timers; without this the heap would keep them all until then.
+    // Most long timeouts are cleared before they fire. Without compaction, the heap would keep them until they are due.
     if (this.#cleared > 1000 && this.#cleared * 2 > this.#events.length) this.#compact();
   }
 

@@ -122,7 +122,7 @@ interface Shape {
   readonly words: string;
 }
 
-/** What the values of events must be; those of functions that are not named may be anything. */
+/** The required shape of event values, by function. Functions that are not listed accept any value. */
 const INVOKED: Partial<Record<HistoryFunction, Shape>> = {
   put: { is: isTextOrNull, words: "the string to store, or null to make the key absent" },
   append: { is: isText, words: "the string to append" },
@@ -196,7 +196,7 @@ export function validateEvent(event: unknown, where: string): asserts event is H
 /** Identifies an operation in flight. Pass it to `ok`, `fail` or `info` of the recorder that returned it. */
 export type HistoryToken = HistoryEvent & { readonly type: "invoke" };
 
-/** Who else wants to know of the operations: a RunRecorder does. */
+/** A further listener for the recorded operations, such as a RunRecorder. */
 interface OperationLog {
   /** Clients are numbered from 0; -1 is client 0, -2 client 1. Returns the number of the operation. */
   invoke(client: number, process: number, f: HistoryFunction, key: string, value?: HistoryValue): number;
@@ -212,7 +212,7 @@ interface OperationLog {
 export class HistoryRecorder {
   readonly events: HistoryEvent[] = [];
   readonly #clock: { now(): number };
-  /** The number under which a caller's process goes on at present, where it is not its own. */
+  /** The current process number of each caller that has been renamed. */
   readonly #renamed = new Map<number, number>();
   readonly #callerOf = new Map<number, number>();
   readonly #log: OperationLog | undefined;
@@ -257,7 +257,7 @@ export class HistoryRecorder {
     this.#log?.return(this.#numbers.get(token) as number, type, value);
   }
 
-  /** First sight of a caller: it keeps its own number unless a renamed process already goes by it. */
+  /** Registers a new caller. It keeps its own number unless a renamed process already uses that number. */
   #admit(process: number): number {
     const number = this.#take(process, this.#callerOf.has(process) ? this.#fresh : process);
     this.#renamed.set(process, number);

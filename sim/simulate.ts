@@ -107,13 +107,13 @@ export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime
   });
 }
 
-/** The real one, before any guard is up. */
+/** The original setImmediate, captured before any guard is installed. */
 const realSetImmediate = setImmediate;
 
 /** Its `then` queues a microtask in half the time of queueMicrotask, which keeps a record for async_hooks. */
 const settled = Promise.resolve();
 
-/** Events between two turns of Node's event loop, which keep timers and sockets of the process (and vitest) alive. */
+/** The events per slice. Between slices Node's event loop runs, which keeps real timers, sockets and vitest alive. */
 const SLICE_EVENTS = 2000;
 
 type Outcome = { ok: true; value: unknown } | { ok: false; error: unknown };
@@ -191,7 +191,7 @@ class Simulation implements SimRuntime {
     });
   }
 
-  /** Node runs ticks when no microtask is left, so a tick sees all promises settled. */
+  /** Node runs a nextTick callback once the microtask queue is empty, so all promises have settled by then. */
   readonly #afterMicrotasks = (): void => process.nextTick(this.#step);
 
   readonly #step = (): void => {
@@ -232,7 +232,7 @@ class Simulation implements SimRuntime {
     }
   }
 
-  /** Code that goes through process.nextTick may need one more turn before everything has settled. */
+  /** Code that uses process.nextTick may need one more event-loop iteration before it counts as idle. */
   #standStill(): void {
     if (this.#heapWasEmpty) {
       this.#end({ ok: false, error: new SimulationDeadlock(this.clock.now(), this.#waiting()) });

@@ -1,7 +1,7 @@
 const float = new Float64Array(1);
 const words = new Uint32Array(float.buffer);
 
-/** A running hash of everything that happened in a simulation: two runs with the same hash did the same. */
+/** A running hash of everything that happened in a simulation. Two runs with the same hash behaved identically. */
 export class Trace {
   events = 0;
   #a = 0x9e3779b9 | 0;

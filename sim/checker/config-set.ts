@@ -1,26 +1,26 @@
 /**
- * The configurations that a search has seen and found hopeless, by a 64-bit key given as two 32-bit halves.
+ * The search's memo of dead-end configurations, keyed by a 64-bit hash that is given as two 32-bit halves.
  *
- * What has to be the same for two configurations to be worth the same is in the key. What can only be better or worse
- * stands beside it: which optional steps are used up (fewer are better) and how far writes are covered (further is
- * better). Whatever a configuration can reach, one that is as good or better can reach too.
+ * The key covers what must be equal for two configurations to be comparable. Two more fields decide dominance: which optional
+ * steps are used (fewer is better) and how far writes are covered (further is better). A dominating configuration can reach
+ * everything that the dominated one can.
  */
 export class ConfigSet {
-  /** Open addressing, three numbers a slot: both halves of the key, and where its first record is. At most 3/4 full. */
+  /** An open-addressing table, at most 3/4 full. A slot holds both halves of the key and the offset of its first record. */
   #slots = new Int32Array(3 * 256);
   #mask = 255;
   #size = 0;
-  /** Records: where the next one of the same key is (0: none), the coverage, the words of the used steps. */
+  /** Each record holds the offset of the key's next record (0 if none), the coverage, and the bit set of used steps. */
   #records = new Int32Array(1024);
   #end = 1;
   readonly #words: number;
 
-  /** `words`: how many numbers the set of used optional steps takes, one bit a step. */
+  /** `words` is the length, in 32-bit words, of the bit set of used optional steps. */
   constructor(words: number) {
     this.#words = words;
   }
 
-  /** Adds a configuration; false where one as good or better is known. */
+  /** Adds a configuration. Returns false if an equal or dominating one is already known. */
   add(high: number, low: number, covered: number, used: Int32Array): boolean {
     if (this.#size * 4 > this.#mask * 3) this.#growSlots();
     const slot = this.#find(high, low);
@@ -66,7 +66,7 @@ export class ConfigSet {
     return knownIsAsGood ? KNOWN_IS_AS_GOOD : newIsAsGood ? NEW_IS_BETTER : INCOMPARABLE;
   }
 
-  /** The slot of a key, or the empty one where it belongs. */
+  /** Returns the slot that holds the key, or the empty slot in which it would be inserted. */
   #find(high: number, low: number): number {
     for (let slot = (low ^ (low >>> 15)) & this.#mask; ; slot = (slot + 1) & this.#mask) {
       const at = slot * 3;

@@ -1,12 +1,12 @@
 /**
- * Doubly linked lists over the numbers below `size`, each number in at most one list. A number that was unlinked can be
- * put back where it was, provided that everything unlinked after it is back already: that is how the search backtracks.
+ * Doubly linked lists over the integers below `size`, each in at most one list. The search backtracks with "dancing links":
+ * an unlinked integer can be relinked in place, provided that all that were unlinked after it have been relinked.
  */
 export class LinkedLists {
   readonly next: Int32Array;
   readonly #prev: Int32Array;
 
-  /** List k begins and ends at number size + k. */
+  /** The sentinel of list k is the integer size + k. */
   constructor(size: number, lists: number) {
     this.next = new Int32Array(size + lists);
     this.#prev = new Int32Array(size + lists);

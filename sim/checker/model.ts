@@ -1,7 +1,7 @@
 import { NEVER, type Operation } from "./operations.js";
 import { ABSENT, ValueTree } from "./values.js";
 
-// What an operation does once its outcome is known. The first four never change the state.
+// The kinds of steps: what an operation does, given its outcome. The first four never change the state.
 /** The key holds `expected`. */
 export const READ = 0;
 /** The key holds `expected` at `version`. */
@@ -10,25 +10,25 @@ export const READ_VERSION = 1;
 export const DIFFERS = 2;
 /** The key is at `version`: a putif that was refused. */
 export const AT_VERSION = 3;
-/** The key comes to hold `value`, whatever it held: a put, or a delete of which nobody knows whether it found the key. */
+/** Sets the key to `value` unconditionally: a put, or a delete for which it is unknown whether the key existed. */
 export const WRITE = 4;
 /** `value` is appended; creates the key. */
 export const APPEND = 5;
-/** Where the key holds `expected` it comes to hold `value`; nothing else may be. */
+/** Requires that the key holds `expected`, and sets it to `value`. */
 export const SWAP = 6;
 /** The key exists, and is deleted. */
 export const REMOVE = 7;
-/** Where the key is at `version` it comes to hold `value`, at version `next` where that is known; nothing else may be. */
+/** Requires that the key is at `version`, and sets it to `value`. The new version is `next`, if that is known. */
 export const PUT_IF = 8;
 
-/** It changes neither value nor version. It may settle which version that is: see States. */
+/** Whether the kind changes neither value nor version. It may still resolve an unknown version: see States. */
 export const isPure = (kind: number): boolean => kind <= AT_VERSION;
 export const countsVersions = (kind: number): boolean =>
   kind === READ_VERSION || kind === AT_VERSION || kind === PUT_IF;
 
-/** Version that no state has: makes a step impossible. */
+/** A version that no state has, which makes a step impossible. */
 const NO_VERSION = -1;
-/** `next` of a step that does not tell it. */
+/** The value of `next` for a step that does not report its new version. */
 const UNKNOWN = 0;
 
 /** An operation as the search sees it. */
@@ -36,7 +36,7 @@ export interface Step {
   readonly operation: Operation;
   readonly kind: number;
   readonly call: number;
-  /** NEVER: the step is optional. */
+  /** The position of the return. NEVER makes the step optional. */
   readonly ret: number;
   readonly expected: string | null;
   readonly value: string | null;
@@ -67,7 +67,7 @@ function putIf(operation: Operation): Step {
     : makeStep(operation, AT_VERSION, { version: NO_VERSION });
 }
 
-/** The step of an operation; none where it cannot have an effect: it failed, or was a read that nobody saw. */
+/** Converts an operation to a step. Returns undefined if it has no effect: it failed, or is a read without a result. */
 export function stepOf(operation: Operation): Step | undefined {
   const { f, input, output, outcome } = operation;
   const isKnown = outcome === "ok";
@@ -96,7 +96,7 @@ export function stepOf(operation: Operation): Step | undefined {
     case "putif":
       return putIf(operation);
     default:
-      // Concerns several keys, or changes without a client: see replay.ts.
+      // The operation involves several keys, or expires a key: see replay.ts.
       return undefined;
   }
 }
@@ -104,24 +104,24 @@ export function stepOf(operation: Operation): Step | undefined {
 /** Whether the step may make its key absent. */
 export const isDelete = ({ kind, value }: Step): boolean => !isPure(kind) && value === null;
 
-/** Where a search begins. */
+/** The initial state of a search. */
 export interface Beginning {
   readonly value: string | null;
-  /** Of an absent key: the highest that it ever had, or less. */
+  /** For an absent key, this is a lower bound on the highest version that it ever had. */
   readonly version: number;
   /**
-   * Something may have been deleted, here or under another key. No version of a key ever comes back, so a new key begins above
-   * all that were deleted in the whole store, at a version that its own history does not tell. Otherwise it begins at 1.
+   * Whether any key of the store may have been deleted. Versions are never reused, so a new key starts above all deleted
+   * versions, at a version that its own history does not reveal. Without deletes it starts at 1.
    */
   readonly hasDeletes: boolean;
 }
 
 /**
- * The states of one key as small numbers. Without versioned steps a state is a value. With them it is a pair of value
- * and version, where all versions that nothing mentions any more count as one.
+ * Interns the states of one key as small integers. Without versioned steps, a state is a value. With them, it is a pair of
+ * value and version, and all versions above the highest mentioned one count as one.
  *
- * The version of a key that was created after deletes is only a lower bound. The first step that reports it fixes it. That of
- * an absent key is the highest that it had: the next one is above it.
+ * For a key that was created after deletes, the version is "open": only a lower bound, until a step reports it. An absent key
+ * keeps the highest version that it had, and its next version is above that.
  */
 export class States {
   readonly values = new ValueTree();
@@ -153,7 +153,7 @@ export class States {
     return this.versioned ? (this.#value[state] as number) : state;
   }
 
-  /** The version, or the least that it can be. */
+  /** Returns the state's version, or its lower bound if the version is open. */
   versionOf(state: number): number {
     return this.#version[state] as number;
   }
@@ -171,7 +171,7 @@ export class States {
     return this.at(value, version + 1, isCreated ? this.#hasDeletes : this.#isOpen[state]);
   }
 
-  /** The same state, now known to be at `version`, 0 for absent; -1 where it cannot be. */
+  /** Returns the same state with its version fixed at `version` (0 for absent), or -1 if that is impossible. */
   settle(state: number, version: number): number {
     const value = this.#value[state] as number;
     if (value === ABSENT || version === 0) return value === ABSENT && version === 0 ? state : -1;
@@ -180,7 +180,7 @@ export class States {
     return this.#isOpen[state] && least < version ? this.at(value, version) : -1;
   }
 
-  /** The state after a write that leaves `value` at `version`, from `state`; -1 where it cannot come to that. */
+  /** Returns the state after a write to `state` that leaves `value` at `version`, or -1 if that is impossible. */
   reach(state: number, value: number, version: number): number {
     const next = this.after(state, value);
     return version === UNKNOWN ? next : this.settle(next, version);
@@ -189,7 +189,7 @@ export class States {
   at(value: number, version: number, isOpen = false): number {
     if (!this.versioned) return value;
     const capped = Math.min(version, this.#topVersion);
-    // No step tells one version above the top from another.
+    // No step can distinguish versions above the highest mentioned one.
     const open = isOpen && capped < this.#topVersion;
     const ids = (this.#ids[value] ??= new Map<number, number>());
     const name = open ? -capped : capped;
@@ -208,19 +208,19 @@ export class States {
 /** The steps on one key, ready for a search: step i is element i of every array. */
 export type Problem = Readonly<ReturnType<typeof compile>>;
 
-/** `steps` in order of call; `free` ones may happen at any time, any number of times: see shrink.ts. */
+/** `steps` must be in call order. `free` steps may happen at any time, any number of times: see shrink.ts. */
 export function compile(steps: readonly Step[], free: readonly Step[], { value, version, hasDeletes }: Beginning) {
   const all = free.length === 0 ? steps : [...steps, ...free];
   const states = new States(all, hasDeletes);
   const total = all.length;
   const problem = {
-    /** Steps [0, size) happen once or, where they never return, at most once; steps [size, total) are free. */
+    /** Steps [0, size) happen once, or at most once if they never return. Steps [size, total) are free. */
     size: steps.length,
     total,
     kind: new Uint8Array(total),
     call: new Int32Array(total),
     ret: new Int32Array(total),
-    /** Value ids; -1 where the kind has none. */
+    /** Value ids, or -1 if the step's kind has no such value. */
     expected: new Int32Array(total).fill(-1),
     result: new Int32Array(total).fill(-1),
     version: new Float64Array(total),
@@ -256,7 +256,7 @@ export function compile(steps: readonly Step[], free: readonly Step[], { value, 
   return problem;
 }
 
-/** The state that step i leaves behind, or -1 where it cannot happen in `state`. */
+/** Returns the state after step i, or -1 if the step is illegal in `state`. */
 export function apply(problem: Problem, i: number, state: number): number {
   const { states } = problem;
   const result = problem.result[i] as number;

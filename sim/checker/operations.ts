@@ -8,22 +8,22 @@ export interface Operation {
   readonly process: number;
   readonly f: HistoryFunction;
   readonly key: string;
-  /** Value of the invocation. */
+  /** The argument of the invocation. */
   readonly input: HistoryValue | undefined;
-  /** Positions among all events of the history in the order of time. An info, or no completion: NEVER. */
+  /** `call` and `ret` are positions among all events in time order. `ret` is NEVER after an info, or without a completion. */
   readonly call: number;
   ret: number;
   outcome: "ok" | "fail" | "info" | "missing";
-  /** Value of the ok. */
+  /** The result, if the operation completed with ok. */
   output: HistoryValue | undefined;
-  /** Of the store, where the answer names it. */
+  /** The store's revision, if the result includes it. */
   revision: number | undefined;
   /** Times in ns as the history gives them. */
   readonly callTime: number;
   returnTime: number | null;
 }
 
-/** The order of the list is the order of events, unless the times say otherwise: then they rule, equal ones as listed. */
+/** Returns the indexes of the events sorted by time. Events with equal times keep their order in the list. */
 function inOrderOfTime(history: readonly HistoryEvent[]): readonly number[] | undefined {
   const time = (index: number): number => (history[index] as HistoryEvent).time;
   const indices = history.map((_, index) => index);
@@ -80,7 +80,7 @@ export function pairOperations(history: readonly HistoryEvent[], where: (index: 
           `${JSON.stringify(pending.key)} is still open; after an unknown outcome go on under a new process number`,
       );
     }
-    // One shape for all of them, made at once: a history has many.
+    // All fields are set at once, so that the many operations of a history share one V8 hidden class.
     const operation: Operation = {
       process: event.process,
       f: event.f,

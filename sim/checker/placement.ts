@@ -7,13 +7,13 @@ import { NEVER } from "./operations.js";
 /** Maximum number of optional steps that are compared as sets. Each adds a bit to every memoized configuration. */
 const MAX_BITS = 512;
 
-// Which of the lists by return a step is in.
+// Identifies the return-ordered lists that a step belongs to.
 const MUST_RETURN = 1;
 const OBSERVER = 2;
 const RESET = 4;
 const SEER = 8;
 
-/** Spreads a small number over 32 bits; different numbers stay different. */
+/** An injective hash that spreads a small integer over 32 bits. */
 function mix(value: number): number {
   let h = Math.imul(value ^ (value >>> 16), 0x21f0aaad);
   h = Math.imul(h ^ (h >>> 15), 0x735a2d97);
@@ -21,24 +21,26 @@ function mix(value: number): number {
 }
 
 /**
- * Where a search stands: which steps are placed, what the key holds after them, how far writes are covered (see
- * Search), and which configurations were met before. Steps are placed and taken back in the manner of a stack.
+ * The current configuration of a search: the placed (linearized) steps, the key's state after them, and how far writes are
+ * covered (see Search). It also memoizes visited configurations. Steps are placed and undone in stack order.
  */
 export class Placement {
   state: number;
   /** Puts and appends called before this position are covered. */
   covered = 0;
-  /** Placed steps, in the order in which they were. */
+  /** The placed steps, in the order in which they were placed. */
   readonly trail: number[] = [];
 
-  // Steps not placed, in order of call: pure ones, others that must return, and optional ones. A list ends at its head.
+  // Three lists of unplaced steps in call order: pure, other mandatory, and optional steps. Each ends at its head.
   readonly calls: LinkedLists;
   readonly reads: number;
   readonly writes: number;
   readonly optional: number;
-  // Steps not placed that must return, in order of return: all; those that need a certain value (with versions: a
-  // certain version); with versions, those that need a certain value as well; those that overwrite the key whatever
-  // comes (not with versions). Each list ends at `end`.
+  // Lists of the unplaced steps that must return, in return order. Each list ends at `end`. There are lists of:
+  // - all such steps;
+  // - those that need a certain value (with versions: a certain version);
+  // - with versions, those that also need a certain value;
+  // - without versions, those that overwrite the key unconditionally.
   readonly returns: LinkedLists;
   readonly observers: LinkedLists;
   readonly seers: LinkedLists;
@@ -51,7 +53,7 @@ export class Placement {
   /** The optional steps that are placed, one bit each; those beyond MAX_BITS are part of the key instead. */
   readonly #used: Int32Array;
   readonly #bitOf: Int32Array;
-  // Zobrist keys: a configuration's is the exclusive or of those of its steps, and of one for the state.
+  // Zobrist hashing: a configuration's hash is the XOR of the keys of its steps and the key of its state.
   #high = 0;
   #low = 0;
   readonly #highOf: Int32Array;
@@ -103,12 +105,12 @@ export class Placement {
     }
   }
 
-  /** Whether every step that must happen has. */
+  /** Whether all mandatory steps are placed. */
   isComplete(): boolean {
     return this.returns.next[this.end] === this.end;
   }
 
-  /** Position of the first return among the steps not placed: what is called later cannot be next. */
+  /** Returns the position of the earliest return among the unplaced steps. A step that is called later cannot be next. */
   deadline(): number {
     const first = this.returns.next[this.end] as number;
     return first === this.end ? NEVER : (this.#problem.ret[first] as number);
@@ -125,7 +127,7 @@ export class Placement {
     this.trail.push(i);
   }
 
-  /** Goes back to when the trail was `length` long. */
+  /** Backtracks until the trail has `length` steps. */
   undo(length: number, state: number, covered: number): void {
     while (this.trail.length > length) {
       const i = this.trail.pop() as number;
@@ -151,11 +153,11 @@ export class Placement {
     }
   }
 
-  /** Adds the present configuration to the memory; false where one as good or better was there. */
+  /** Memoizes the current configuration. Returns false if an equal or dominating one was already known. */
   remember(): boolean {
     const { call } = this.#problem;
     const { next } = this.calls;
-    // How far the coverage reaches matters only as far as it reaches steps.
+    // Two coverage positions are equivalent if they cover the same steps.
     let lastCovered = 0;
     for (let i = next[this.writes] as number; i !== this.writes; i = next[i] as number) {
       if ((call[i] as number) >= this.covered) break;

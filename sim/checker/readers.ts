@@ -13,11 +13,11 @@ function countBelow(numbers: ArrayLike<number>, count: number, limit: number): n
   return low;
 }
 
-/** For every put of a problem without appends and versions, what may still see it. */
+/** For each put, the steps that may observe its value. This applies only to problems without appends and versions. */
 export interface Readers {
-  /** Whatever sees what put i leaves is called before this position: by then another put must have come after it. */
+  /** Every observer of put i is called before this position, because by then another put must have overwritten it. */
   readonly horizon: Int32Array;
-  /** The last call before the horizon of a read of that value, or of a cas that failed on another; -1: there is none. */
+  /** The last call before the horizon that reads the put's value, or is a cas that failed on another value; -1 if none. */
   readonly last: Int32Array;
 }
 
@@ -42,7 +42,7 @@ export function findReaders(problem: Problem): Readers {
   }
   for (let i = 0; i < size; i++) {
     if (kind[i] !== WRITE) continue;
-    // Steps called after i returned come after it; the first of them to return ends the time of i's value.
+    // Steps called after i returned are ordered after it. The first of them to return has overwritten i's value.
     const limit = firstReturn[countBelow(call, size, ret[i] as number)] as number;
     horizon[i] = limit;
     for (const calls of [readsOf.get(result[i] as number), refusals]) {

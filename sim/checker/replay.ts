@@ -4,10 +4,10 @@ import { differenceOf, StoreModel, stepsOf, type Difference, type Held } from ".
 import { ToldValues } from "./told.js";
 import type { Verdict } from "./search.js";
 
-/** An operation with what real time says about it. */
+/** An operation with its real-time constraint. */
 export interface Timed {
   readonly operation: Operation;
-  /** The highest revision that was known before it was called, and the operation that knew it. 0 is the empty store. */
+  /** The highest revision that any client had seen before the call, and the operation that saw it. 0 is the empty store. */
   readonly floor: number;
   readonly witness: Operation | undefined;
 }
@@ -15,59 +15,60 @@ export interface Timed {
 export interface Unexplained {
   readonly reason: "wrong answer" | "revision made by nobody";
   readonly revision: number;
-  /** How many revisions before it were made without an answer. */
+  /** The number of earlier revisions whose cause had to be guessed. */
   readonly guesses: number;
   readonly operation?: Operation;
-  /** How the store answers, and what it holds under the key in question. */
+  /** The model's result, and what the model holds under the key concerned. */
   readonly answer?: HistoryValue;
   readonly held?: Held | undefined;
   readonly difference?: Difference;
 }
 
-/** What may have made a revision that no answer claims. */
+/** A possible cause of a revision that no result claims. */
 type Maker =
   | { readonly kind: "unanswered" | "answered"; readonly timed: Timed }
-  /** The time of a key was over. */
+  /** A key's TTL expired. */
   | { readonly kind: "expired"; readonly key: string }
-  /** Somebody whose operations are not in the history. */
+  /** A client whose operations are not in the history wrote the revision. */
   | { readonly kind: "other" };
 
 interface Choice {
   readonly revision: number;
   readonly changes: number;
-  /** The next one to try last. */
+  /** The remaining candidates. The last one is tried next. */
   readonly makers: Maker[];
   made: Maker | undefined;
 }
 
-/** What the answers say of one revision. */
+/** The completed operations that report one revision. */
 interface Slot {
   writer?: Timed;
-  /** Whether it made the revision depends on what was there: a delete that does not say whether it found something. */
+  /** Operations that may or may not have created the revision: deletes that do not report whether they found a key. */
   readonly maybe: Timed[];
   readonly readers: Timed[];
 }
 
 /**
- * Carries out a history in the order of its revisions on a model of the store, and compares the answers. Revisions that no answer
- * claims were made by operations without an answer, or by keys whose time was over. Only there several things are possible. They
- * are tried one after the other: first those that fit what is told later.
+ * Replays a history in revision order on a model of the store, and compares the results.
+ *
+ * A revision that no result claims was created by an operation with an unknown outcome, or by a key's expiry. Only these
+ * revisions need a search: the replay backtracks over their possible causes, starting with those that fit later results.
  */
 export class Replay {
-  /** Revisions carried out. */
+  /** The number of revisions replayed so far. */
   nodes = 0;
-  /** The contradiction that came last, in the order of revisions. */
+  /** The contradiction at the highest revision reached. */
   unexplained: Unexplained | undefined;
   readonly #model: StoreModel;
   readonly #slots = new Map<number, Slot>();
   readonly #unanswered: readonly Timed[];
   readonly #used = new Set<Timed>();
-  /** Keys that had a time to live, ever. */
+  /** The keys that ever had a TTL. */
   readonly #mortal: readonly string[];
   readonly #others: readonly Timed[];
   readonly #told: ToldValues;
   readonly #choices: Choice[] = [];
-  /** Situations that led nowhere. */
+  /** The memo of dead-end configurations. */
   readonly #failed = new Set<string>();
   #last = 0;
 
@@ -93,7 +94,7 @@ export class Replay {
     this.#last = revision;
   }
 
-  /** Gives up after `maxNodes` revisions that were tried again. */
+  /** Runs the replay, and gives up after `maxNodes` revisions have been retried. */
   run(maxNodes: number, isExpired?: () => boolean): Verdict {
     let wrong = this.#read(0);
     for (let revision = 0; wrong !== undefined || revision < this.#last;) {
@@ -123,7 +124,7 @@ export class Replay {
     return undefined;
   }
 
-  /** Has the latest open revision made in the next way; returns that revision, or undefined where all were tried. */
+  /** Backtracks to the latest guessed revision and tries its next cause. Returns that revision, or undefined if none is left. */
   #tryNext(): number | undefined {
     for (let choice = this.#choices.at(-1); choice !== undefined; choice = this.#choices.at(-1)) {
       const { revision, changes, makers, made } = choice;
@@ -147,7 +148,7 @@ export class Replay {
     return maker.kind === "other" ? null : this.#model.perform(maker.timed.operation, revision);
   }
 
-  /** All that may have made a revision now, the most promising last. */
+  /** Returns all possible causes of a revision in the current state, the most promising last. */
   #makersOf(revision: number): Maker[] {
     const { maybe = [] } = this.#slots.get(revision) ?? {};
     const possible: Maker[] = [
@@ -164,11 +165,11 @@ export class Replay {
       if (misfit !== undefined) ranked.push({ maker, misfit });
     }
     if (this.#others.some(({ floor }) => floor < revision)) ranked.push({ maker: { kind: "other" }, misfit: 2.5 });
-    // Of equals the one called last: what is without an answer for long has most likely happened long ago, or never will.
+    // Ties go to the latest call: an operation that has long been pending probably took effect long ago, or never will.
     return ranked.sort((a, b) => b.misfit - a.misfit || ageOf(b.maker) - ageOf(a.maker)).map(({ maker }) => maker);
   }
 
-  /** Undefined: it would change nothing, or have another answer. */
+  /** Scores how badly a cause fits later results. Returns undefined if it would change nothing, or give another result. */
   #misfitOf(maker: Maker, revision: number): number | undefined {
     const { changes } = this.#model;
     const answer = this.#carryOut(maker, revision);
@@ -182,7 +183,7 @@ export class Replay {
     );
   }
 
-  /** Compares the answers of all that has only read at this revision. */
+  /** Checks the results of all operations that only read at this revision. */
   #read(revision: number): Unexplained | undefined {
     const slot = this.#slots.get(revision);
     if (slot === undefined) return undefined;
@@ -206,7 +207,7 @@ export class Replay {
   }
 
   #answer(operation: Operation, revision: number): Unexplained | undefined {
-    // What the store held before is what the answer was about.
+    // The result describes the state before the write.
     const { changes } = this.#model;
     const answer = this.#model.perform(operation, revision);
     const difference = differenceOf(operation, answer);
@@ -220,7 +221,7 @@ export class Replay {
     return { reason: "wrong answer", revision, guesses: this.#choices.length, operation, answer, held, difference };
   }
 
-  /** Whether no other choice could help: all revisions since the key was known for certain have answers. */
+  /** Whether backtracking is pointless, because no revision was guessed since the key's state was last known for certain. */
   #isFinal({ revision, difference, held }: Unexplained): boolean {
     const last = this.#choices.at(-1);
     if (last === undefined) return true;
@@ -231,7 +232,7 @@ export class Replay {
     return settled >= last.revision && (!isVersion || (held !== undefined && held.created <= settled));
   }
 
-  /** What decides about all that follows: who is used up, and what the keys hold that they can change. */
+  /** Returns the memo key: which pending operations are used, and the contents of the keys that they can change. */
   #situation(revision: number): string {
     const used = this.#unanswered.flatMap((timed, i) => (this.#used.has(timed) ? [i] : []));
     return JSON.stringify([revision, used, this.#model.digest()]);
@@ -240,7 +241,7 @@ export class Replay {
 
 const ageOf = (maker: Maker): number => ("timed" in maker ? -maker.timed.floor : 0);
 
-/** Whether an answered operation made its revision, or found it. */
+/** Classifies a completed operation by whether it created its revision or only read it. */
 export function roleOf(operation: Operation): "writer" | "maybe" | "reader" {
   const { f, input, output, outcome } = operation;
   switch (f) {

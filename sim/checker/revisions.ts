@@ -20,18 +20,18 @@ export interface Judgement {
   readonly nodes: number;
   readonly reason?: Reason;
   readonly key?: string;
-  /** The operation that is wrong comes last. */
+  /** The operations involved. The offending one comes last. */
   readonly operations?: readonly Operation[];
   readonly explanation: string;
 }
 
-/** Needs revisions: see the table of HistoryEvent. */
+/** The operations that can be checked only with revisions: see the table of HistoryEvent. */
 const NEEDS_REVISIONS: readonly string[] = ["putfor", "list", "deleterange", "txn", "others"];
 
 const placeOf = ({ f, process, callTime }: Operation): string =>
   `the ${f} of process ${process} called at ${milliseconds(callTime)}`;
 
-/** Whether the answers of a history name their revisions. Throws a HistoryError where only some do. */
+/** Whether the history's results include revisions. Throws a HistoryError if only some do. */
 export function hasRevisions(operations: readonly Operation[]): boolean {
   const answered = operations.filter(({ f, outcome }) => outcome === "ok" || (outcome === "fail" && f === "cas"));
   const named = answered.find(({ revision }) => revision !== undefined);
@@ -55,8 +55,8 @@ export function hasRevisions(operations: readonly Operation[]): boolean {
 }
 
 /**
- * Judges a history by its revisions: they are the order in which everything happened, so it is enough to look whether that order
- * respects real time, and to carry it out.
+ * Checks a history by its revisions. They give a total order, so it is enough to check that this order respects real time,
+ * and to replay it on a model.
  */
 export function verifyRevisions(
   operations: readonly Operation[],
@@ -77,7 +77,7 @@ export function verifyRevisions(
   return { verdict, nodes, explanation };
 }
 
-/** Lists without the keys that somebody writes whose operations are not in the history. Nothing else may touch them. */
+/** Removes from list results the keys written by clients outside the history. No other operation may touch these keys. */
 function withoutOthers(operations: readonly Operation[]): readonly Operation[] {
   const prefixes = operations.flatMap(({ f, key }) => (f === "others" ? [key] : []));
   if (prefixes.length === 0) return operations;
@@ -96,7 +96,7 @@ function withoutOthers(operations: readonly Operation[]): readonly Operation[] {
   });
 }
 
-/** Adds to each operation the highest revision that somebody knew before it was called. */
+/** Annotates each operation with the highest revision that any client had seen before it was called. */
 function inRealTime(operations: readonly Operation[]): Timed[] {
   const returned = operations.filter(({ revision, ret }) => revision !== undefined && ret !== NEVER);
   returned.sort((a, b) => a.ret - b.ret);

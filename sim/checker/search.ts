@@ -9,36 +9,36 @@ import { ABSENT } from "./values.js";
 /** `unknown`: the budget or the time was used up first. */
 export type Verdict = "linearizable" | "not-linearizable" | "unknown";
 
-/** How often the search looks whether its time is up, in nodes. A power of two. */
+/** The number of nodes between two checks of the timeout. It must be a power of two. */
 const NODES_PER_CLOCK_READ = 1024;
 
 /**
- * Looks for an order of the steps of one key: Wing and Gong's search with Lowe's memory of configurations, iterative.
+ * Searches for a linearization of one key's steps: an iterative Wing and Gong search with Lowe's memoization.
  *
- * A configuration is which steps are placed, and the state that they leave. The deadline is the first return among the
- * steps not placed: only what was called before it is enabled, that is, may be placed next. What keeps the search small,
- * and why it is sound:
+ * A configuration is the set of placed (linearized) steps and the state after them. The deadline is the earliest return among
+ * the unplaced steps. Only steps called before it are enabled, that is, may be placed next. These pruning rules keep the
+ * search small, and each comes with the reason why it is sound:
  *
- * 1. Steps that never change the state, given their outcome, are placed as soon as they are enabled and legal: moved to
- *    here in any order that works, they disturb nobody. This is a property of the step, not of the state: a put of the
- *    value that the key holds already does not qualify, because it separates what comes before it from what follows.
- *    A step that settles an open version is a choice like a write: see States.
- * 2. Steps that never return are optional: the search is over when all others are placed. Of two configurations that
- *    differ only in the optional steps placed, the one with fewer is as good: it can do all that the other can.
- * 3. Of two steps of one class (same effect, same outcome), the one called and returned first goes first: in any order
- *    that works they can swap places.
- * 4. Look-ahead: enabled observers, and the one that must return first, have to stay possible, see #isHopeful.
- * 5. Values that nobody ever observes are one value, see ValueTree.
- * 6. Puts and appends are lazy (not with versions, which count every write). One is placed for one of two reasons:
- *    somebody not yet placed can see what it leaves (#isWorthwhile), or it is at the deadline. Any other is unseen: in
- *    an order that works nothing observes the key between it and the next put. So it may as well stand right before
- *    that put: a put covers all puts and appends called before the deadline at which it is placed. A covered one that
- *    comes to the deadline may be placed there, without effect; one that no put covers is placed where it is, and is
- *    still unseen. Which of k unseen writes came first is never tried.
- * 7. A put together with all its readers can stand before a later put in the same way, see #placeClosed.
+ * 1. Pure steps, which never change the state given their outcome, are placed as soon as they are enabled and legal: moving
+ *    them here in any valid order affects no other step. Purity is a property of the step, not of the state: a put of the
+ *    key's current value does not qualify, because it separates what comes before it from what follows. A step that fixes an
+ *    open version is a choice, like a write: see States.
+ * 2. Steps that never return are optional: the search ends when all others are placed. If two configurations differ only in
+ *    their placed optional steps, the one with fewer dominates: it can do all that the other can.
+ * 3. Symmetry: of two steps of one class (same effect, same outcome), the one called and returned first goes first, because
+ *    they can be swapped in any valid order.
+ * 4. Look-ahead: enabled observers, and the one that must return first, have to remain possible: see #isHopeful.
+ * 5. All values that no step observes count as one value: see ValueTree.
+ * 6. Puts and appends are lazy (except with versions, which count every write). One is placed only if an unplaced step can
+ *    observe its result (#isWorthwhile), or if it is at the deadline. Any other is unseen: in a valid order nothing observes
+ *    the key between it and the next put, so it may as well stand right before that put. A put therefore "covers" all puts
+ *    and appends called before the deadline at which it is placed. A covered write that reaches the deadline may be placed
+ *    there without effect; an uncovered one is placed where it is, and is still unseen. The search never tries the
+ *    permutations of unseen writes.
+ * 7. A put together with all its readers can stand before a later put in the same way: see #placeClosed.
  *
- * The memory keeps 64 random bits of a configuration instead of the configuration. Two that agree by chance could hide
- * a solution, never invent one: confirm "not-linearizable" by a second search with other random bits.
+ * The memo stores a random 64-bit hash of each configuration. A collision could hide a solution, but never invent one, so
+ * confirm "not-linearizable" by a second search with other hash keys.
  */
 export class Search {
   /** Configurations tried so far. */
@@ -48,7 +48,7 @@ export class Search {
 
   readonly #problem: Problem;
   readonly #at: Placement;
-  /** Whether pruning 6 applies, and for pruning 7 what it needs to know. */
+  /** Whether pruning 6 applies, and the data that pruning 7 needs. */
   readonly #lazy: boolean;
   readonly #readers: Readers | undefined;
   /** Some steps that change the state observe it too. */
@@ -56,17 +56,17 @@ export class Search {
   /** No lazy step that must return makes the key absent, so that unseen steps may stand before a removal, too. */
   readonly #removalsCover: boolean;
 
-  // Choices not tried yet of all configurations on the way here, the next one last, with the states they lead to. A
-  // choice is a step, or ~i for a covered step i that is placed without effect.
+  // The stack of untried choices of all configurations on the current path, with the states that they lead to. A choice is a
+  // step, or ~i for a covered step i that is placed without effect.
   readonly #choices: number[] = [];
   readonly #choiceStates: number[] = [];
-  // Per configuration on the way here: where its choices begin, and what to go back to when they are used up.
+  // For each configuration on the current path: where its choices begin, and what to restore when they are exhausted.
   readonly #floor: number[] = [];
   readonly #oldLength: number[] = [];
   readonly #oldState: number[] = [];
   readonly #oldCovered: number[] = [];
 
-  // For pruning 3: in which scan a class was met last; the least return and the first call among the steps met then.
+  // For pruning 3: the scan in which each class was last seen, and the earliest return and call among its steps in that scan.
   #scan = 0;
   readonly #classScan: Int32Array;
   readonly #classReturn: Int32Array;
@@ -113,7 +113,7 @@ export class Search {
     return "not-linearizable";
   }
 
-  /** Places a choice, which leads to `state`, and then whatever needs no choice. */
+  /** Places a choice, which leads to `state`, and then all steps that need no choice. */
   #place(choice: number, state: number): void {
     const at = this.#at;
     const i = choice < 0 ? ~choice : choice;
@@ -143,7 +143,7 @@ export class Search {
         if (apply(this.#problem, read, at.state) === at.state) at.take(read);
         read = following;
       }
-      // What was placed may have been at the deadline: then more is enabled.
+      // Placing the step at the deadline moves the deadline, which enables more steps.
       const later = at.deadline();
       if (later === deadline) return;
       deadline = later;
@@ -151,8 +151,8 @@ export class Search {
   }
 
   /**
-   * Pruning 7, right after a put: a covered put stands before that one, together with the covered reads of its value,
-   * if nothing else can see it. Then every step that sees it, in an order that works, can move there with it.
+   * Pruning 7, applied right after a put. A covered put is placed before that put, together with the covered reads of its
+   * value, if nothing else can observe it. In any valid order, all its observers can move there with it.
    */
   #placeClosed(readers: Readers): void {
     const at = this.#at;
@@ -210,11 +210,11 @@ export class Search {
     return this.#problem.appends ? this.#problem.states.values.canBecome(from, to) : from === to;
   }
 
-  /** Whether a step not placed, other than the observer itself, may reset the key in time to what leads to it. */
+  /** Whether another unplaced step may, in time, reset the key to a state from which the observer's result is reachable. */
   #maySupply(observer: number, byVersion: boolean): boolean {
     const at = this.#at;
     const { call, ret, size, total, version } = this.#problem;
-    // No version comes back. Only that the key is absent may come about.
+    // Versions are never reused, so a reset can only help an observer that saw the key absent.
     if (byVersion && (version[observer] !== 0 || !this.#canStillCreate(observer))) return false;
     const { next } = at.calls;
     const limit = ret[observer] as number;
@@ -227,7 +227,7 @@ export class Search {
     return false;
   }
 
-  /** The key was at no version yet that is as high as the one with which the observer creates it, if it does. */
+  /** Whether the key's version is still below the one with which the observer creates the key, if it creates it. */
   #canStillCreate(observer: number): boolean {
     const version = this.#problem.next[observer] as number;
     return version === 0 || version > this.#problem.states.versionOf(this.#at.state);
@@ -239,14 +239,14 @@ export class Search {
     return result >= 0 && this.#canBecome(result, this.#problem.expected[observer] as number);
   }
 
-  /** Starts on the choices of this configuration; the arguments are what to go back to after the last one. */
+  /** Pushes the choices of this configuration. The arguments are what to restore after the last choice. */
   #open(length: number, state: number, covered: number): void {
     this.#oldLength.push(length);
     this.#oldState.push(state);
     this.#oldCovered.push(covered);
     const floor = this.#choices.length;
     this.#floor.push(floor);
-    // In order of promise: what must return soon and is seen, what must return now, what need not happen at all.
+    // Most promising first: observed steps that return soon, then the step at the deadline, then optional steps.
     if (!this.#lazy && this.#problem.states.isOpen(this.#at.state)) this.#chooseVersions();
     this.#chooseWrites();
     this.#chooseOptional();
@@ -278,7 +278,7 @@ export class Search {
     return this.#lazy && (kind === WRITE || kind === APPEND);
   }
 
-  /** The observers that would settle the version. All that agree on it are placed with the first. */
+  /** Adds as choices the observers that would fix the open version. All that agree on it are placed with the first. */
   #chooseVersions(): void {
     const at = this.#at;
     const { call } = this.#problem;
@@ -291,7 +291,7 @@ export class Search {
     }
   }
 
-  /** The enabled steps that must return: those that are seen, first to return first; then the one at the deadline. */
+  /** Adds as choices the enabled mandatory steps: the observed ones in return order, then the one at the deadline. */
   #chooseWrites(): void {
     const at = this.#at;
     const { call, ret, classOf } = this.#problem;
@@ -333,7 +333,7 @@ export class Search {
     }
   }
 
-  /** The enabled steps that never return, where they are good for something. */
+  /** Adds as choices the enabled steps that never return, if placing them can help. */
   #chooseOptional(): void {
     const at = this.#at;
     const { call, classOf } = this.#problem;
@@ -375,7 +375,7 @@ export class Search {
     return this.#swaps && this.#maySwap(state, deadline, x, this.#removalsCount());
   }
 
-  /** Whether a swap or removal not placed yet, other than x, called before `limit`, may happen to what `value` becomes. */
+  /** Whether an unplaced swap or removal, other than x and called before `limit`, may apply to what `value` becomes. */
   #maySwap(value: number, limit: number, x: number, removalsCount: boolean): boolean {
     const at = this.#at;
     const { call, size, total } = this.#problem;
@@ -395,12 +395,12 @@ export class Search {
     return kind[i] === SWAP && this.#canBecome(value, expected[i] as number);
   }
 
-  /** A removal needs what x leaves only where the key is absent without it; else x may stand before it unseen. */
+  /** A removal needs x's result only if the key is absent without it. Otherwise x may stand before it unseen. */
   #removalsCount(): boolean {
     return !this.#removalsCover || this.#at.state === ABSENT;
   }
 
-  /** #isWorthwhile where x may grow before it is seen: whatever still becomes what an observer saw counts. */
+  /** The variant of #isWorthwhile for appends: x's result counts if it can still grow into an observed value. */
   #mayBeSeen(x: number, state: number): boolean {
     const at = this.#at;
     const { call, expected, kind } = this.#problem;
@@ -417,8 +417,8 @@ export class Search {
   }
 
   /**
-   * An observer of what x leaves is called before this position. By then the key is certainly overwritten: by a step
-   * that must return and is not covered, or because the next observer saw something that is not to be had from x.
+   * Returns the position before which every observer of x's result is called. By then the key is certainly overwritten: by an
+   * uncovered mandatory step, or because the next observer saw a value that is unreachable from x.
    */
   #horizon(x: number, state: number): number {
     const at = this.#at;

@@ -4,12 +4,12 @@ import type { Beginning, Step } from "./model.js";
 import { NEVER } from "./operations.js";
 import { Search } from "./search.js";
 
-/** More operations than this a person does not read. */
+/** Maximum number of operations shown in a counterexample, to keep it readable. */
 const MOST_SHOWN = 10;
-/** Nodes for one question while shrinking, and for all of them: beyond, what is found so far must do. */
+/** The node budgets of one trial and of all trials. When they run out, the best counterexample so far is reported. */
 const NODES_PER_TRIAL = 50_000;
 const NODES_IN_ALL = 500_000;
-/** Nodes for the question whether one operation alone is impossible, with all writes free: each node tries them all. */
+/** The node budget for testing one operation alone. All writes are free then, so each node tries them all. */
 const NODES_ALONE = 200;
 
 type InitialValue = Pick<Beginning, "value" | "version">;
@@ -21,45 +21,45 @@ interface Anchor {
   readonly initial: InitialValue;
 }
 
-/** Why a history is not linearizable, as few operations as could be found. */
+/** A small set of operations that shows why a history is not linearizable. */
 export interface Counterexample {
-  /** In order of call, at most ten. */
+  /** At most ten steps, in call order. */
   readonly steps: readonly Step[];
-  /** The step that fits nowhere: before it returned, the history was linearizable. */
+  /** The step that cannot be linearized. Until it returned, the history was linearizable. */
   readonly culprit: Step;
   /** The step from which the key's value is known; without it the key begins absent. */
   readonly anchor: Step | undefined;
-  /** How many writes, not among the steps, were allowed to happen at any time, any number of times: it did not help. */
+  /** The number of further writes that were allowed to happen at any time, any number of times, to no avail. */
   readonly freed: number;
-  /** How many steps that belong to the contradiction are left out because they would be too many. */
+  /** The number of steps of the contradiction that are omitted for brevity. */
   readonly omitted: number;
 }
 
 /**
- * Shrinks the history of one key that is not linearizable.
+ * Shrinks the non-linearizable history of one key to a small counterexample.
  *
- * Dropping operations at will would be dishonest: without the put that a read depends on, any history is wrong. Every
- * change made here is a relaxation, so that what remains impossible proves that the whole was impossible:
+ * Dropping arbitrary operations would be unsound: any history is wrong without the put that a read depends on. Every change
+ * made here is a relaxation, so if the remainder is not linearizable, neither was the whole:
  *
- * - Cut after a return: what is open then has an unknown outcome.
- * - Start at an anchor, a step after which the key's value is known. What returned before it was called is done with.
- *   What ran at the same time may come after it or not at all.
+ * - Truncate after a return. Operations in flight at that point get an unknown outcome.
+ * - Start at an anchor, a step after which the key's value is known. Steps that returned before it was called are dropped.
+ *   Concurrent steps may come after it or not at all.
  * - Drop a step that never changes the state.
- * - Free a write: it may happen at any time, any number of times, or never. A freed write explains whatever it could
- *   have explained, and need not be shown.
+ * - Free a write: it may happen at any time, any number of times, or never. A freed write explains whatever it could have
+ *   explained, and need not be shown.
  */
 export class Shrinker {
   readonly #hasDeletes: boolean;
   readonly #isExpired: (() => boolean) | undefined;
   #nodesLeft = NODES_IN_ALL;
 
-  /** `hasDeletes`: as the search had it that found the history wrong. */
+  /** `hasDeletes` must be the same as in the search that rejected the history. */
   constructor(hasDeletes: boolean, isExpired: (() => boolean) | undefined) {
     this.#hasDeletes = hasDeletes;
     this.#isExpired = isExpired;
   }
 
-  /** `stuckAt`: a return that no order of the steps gets past. */
+  /** `stuckAt` is the position of a return that no order of the steps gets past. */
   shrink(steps: readonly Step[], stuckAt: number): Counterexample {
     const end = this.#firstImpossibleReturn(steps, stuckAt);
     const prefix = cut(steps, end);
@@ -95,7 +95,7 @@ export class Shrinker {
     return verdict === "not-linearizable";
   }
 
-  /** The search may have looked ahead, so steps back from where it was stuck, ever faster, and then bisects. */
+  /** The search may have looked ahead, so this gallops backwards from where it was stuck, and then bisects. */
   #firstImpossibleReturn(steps: readonly Step[], stuckAt: number): number {
     const returns = steps.flatMap((step) => (step.ret <= stuckAt ? [step.ret] : [])).sort((a, b) => a - b);
     const isImpossible = (i: number): boolean => this.#isImpossible(cut(steps, returns[i] as number), [], ABSENT_KEY);
@@ -117,7 +117,7 @@ export class Shrinker {
     return returns[bad] as number;
   }
 
-  /** The latest step from which on the rest is impossible already. */
+  /** Finds the latest anchor from which the rest of the history is still not linearizable. */
   #latestAnchor(prefix: readonly Step[], culprit: Step): Anchor | undefined {
     const versioned = prefix.some((step) => countsVersions(step.kind));
     const anchors = prefix.flatMap((step) => {
@@ -125,7 +125,7 @@ export class Shrinker {
       return initial ? [{ step, initial }] : [];
     });
     anchors.sort((a, b) => b.step.ret - a.step.ret);
-    // The last 32 one by one, then at growing distances: the windows get longer and with them the trials.
+    // Try the last 32 anchors one by one, then at growing distances, because longer windows make trials more expensive.
     for (let i = 0; i < anchors.length; i += i < 32 ? 1 : i >> 2) {
       const anchor = anchors[i] as Anchor;
       if (this.#isImpossible(since(prefix, anchor.step), [], anchor.initial)) return anchor;
@@ -133,7 +133,7 @@ export class Shrinker {
     return undefined;
   }
 
-  /** Drops and frees, first in large pieces, then one by one. */
+  /** Delta debugging: drops or frees steps, first in large chunks, then one by one. */
   #reduce(
     steps: readonly Step[],
     culprit: Step,
@@ -156,7 +156,7 @@ export class Shrinker {
           start += piece;
         }
       }
-      // What one removal made superfluous may stand before it.
+      // A removal may make an earlier step redundant, so repeat until nothing changes.
       if (piece === 1 && kept.length === before) return { kept, freed: free.length };
     }
   }
@@ -171,7 +171,7 @@ function cut(steps: readonly Step[], end: number): Step[] {
   });
 }
 
-/** What may come after the anchor. */
+/** Returns the steps that may be ordered after the anchor. */
 function since(steps: readonly Step[], anchor: Step): Step[] {
   return steps.flatMap((step) => {
     if (step === anchor || step.ret < anchor.call) return [];
@@ -181,8 +181,8 @@ function since(steps: readonly Step[], anchor: Step): Step[] {
 }
 
 /**
- * What the key certainly holds right after a step, if the step tells: with versions it has to tell the version. For an absent key
- * the one before would only exclude more.
+ * Returns the key's state right after a step, if the step determines it. With versions, it must determine the version too. An
+ * absent key is exempt, because knowing its earlier version would only exclude more orders.
  */
 function valueAfter(step: Step, versioned: boolean): InitialValue | undefined {
   if (step.ret === NEVER) return undefined;

@@ -5,18 +5,18 @@ import type { Operation } from "./operations.js";
 export interface Held {
   readonly value: string;
   readonly version: number;
-  /** Its version may be higher: nobody knows what others have deleted before it was created. */
+  /** Whether the version is only a lower bound, because clients outside the history may have deleted keys before. */
   readonly isLeast: boolean;
-  /** It has a time to live, and may go by itself. */
+  /** Whether the key has a TTL, and so may expire. */
   readonly expires: boolean;
   /** The revisions that created it and last changed it. */
   readonly created: number;
   readonly revision: number;
-  /** Who wrote it. */
+  /** The operation that wrote the key. */
   readonly by: Operation;
 }
 
-/** An answer that is not the model's. Undefined values: the answers differ in something else than one key. */
+/** A mismatch between a recorded result and the model's. The values are undefined if it does not concern a single key. */
 export interface Difference {
   readonly key: string | undefined;
   /** Only the versions differ. */
@@ -25,7 +25,7 @@ export interface Difference {
 
 type Past = readonly [key: string, before: Held | undefined, deletedVersion: number];
 
-/** A store as simple as it can be, which can take back what it did. */
+/** A minimal model of the store, with an undo log for backtracking. */
 export class StoreModel {
   readonly #held = new Map<string, Held>();
   /** A new key begins above all versions that were deleted. */
@@ -33,12 +33,12 @@ export class StoreModel {
   readonly #past: Past[] = [];
   readonly #othersDelete: boolean;
 
-  /** `othersDelete`: keys that the history does not show, so that a new key may begin at any version above those known. */
+  /** If `othersDelete` is true, keys outside the history are deleted, so a new key may begin at any higher version. */
   constructor(othersDelete: boolean) {
     this.#othersDelete = othersDelete;
   }
 
-  /** How many changes there were: what `undo` goes back to. */
+  /** The number of changes so far. Pass it to `undo` to return to this state. */
   get changes(): number {
     return this.#past.length;
   }
@@ -47,7 +47,7 @@ export class StoreModel {
     return this.#held.get(key);
   }
 
-  /** Keys that were changed since then, and their values before. */
+  /** Returns the keys that were changed after the first `changes` changes, with their previous values. */
   changedSince(changes: number): (readonly [key: string, before: string | null])[] {
     const changed = new Map<string, string | null>();
     for (const [key, before] of this.#past.slice(changes))
@@ -55,7 +55,7 @@ export class StoreModel {
     return [...changed];
   }
 
-  /** All that decides about later answers. */
+  /** Returns all state that can affect later results. */
   digest(): unknown {
     const keys = [...this.#held.keys()].toSorted();
     return [this.#deletedVersion, keys.map((key) => [key, { ...this.#held.get(key), created: 0, revision: 0, by: 0 }])];
@@ -89,7 +89,7 @@ export class StoreModel {
     return version;
   }
 
-  /** Somebody tells the version of a key. */
+  /** Records a key's version as reported by a result. */
   #learn(key: string, version: number): void {
     const held = this.#held.get(key);
     if (held === undefined || !held.isLeast || version < held.version) return;
@@ -97,7 +97,7 @@ export class StoreModel {
     this.#held.set(key, { ...held, version, isLeast: false });
   }
 
-  /** Carries out an operation, and returns how this store answers. */
+  /** Applies an operation, and returns the model's result. */
   perform(by: Operation, revision: number): HistoryValue {
     const { f, key, input, output } = by;
     if (this.#othersDelete) for (const [one, version] of versionsFound(by)) this.#learn(one, version);
@@ -152,7 +152,7 @@ export class StoreModel {
     return [...this.#held.keys()].filter((key) => isIn(key, prefix, range));
   }
 
-  /** As many as the answer has, if that says that there are more. */
+  /** If the recorded result says that more keys follow, the model lists only as many keys as that result has. */
   #list({ key: prefix, input, output }: Operation): HistoryList {
     const keys = this.#keysIn(prefix, input as HistoryRange | undefined).toSorted();
     const told = output as HistoryList;
@@ -166,7 +166,7 @@ export class StoreModel {
   }
 }
 
-/** The versions that keys had before the operation, as far as it tells them. */
+/** Returns the versions that keys had before the operation, as far as the operation reveals them. */
 function versionsFound({ f, key, input, output }: Operation): readonly (readonly [key: string, version: number])[] {
   if (f === "list")
     return ((output as HistoryList | undefined)?.entries ?? []).map(([one, , version]) => [one, version]);
@@ -194,7 +194,7 @@ export function keysOf(operation: Operation): readonly string[] {
   return f === "deleterange" || f === "others" ? [] : [key];
 }
 
-/** Compares the answer in the history with the model's; undefined where the history's is right. */
+/** Compares the recorded result with the model's. Returns undefined if the recorded result is correct. */
 export function differenceOf(operation: Operation, answer: HistoryValue): Difference | undefined {
   const { f, key, output, outcome } = operation;
   switch (f) {

@@ -2,7 +2,7 @@ import { describeValue } from "../describe.js";
 import { NEVER, type Operation } from "./operations.js";
 import type { Counterexample } from "./shrink.js";
 
-/** Longest text shown of a value. */
+/** Maximum number of characters shown of a value. */
 const LONGEST_VALUE = 40;
 /** Columns between two events of a timeline. */
 const STRIDE = 3;
@@ -35,7 +35,7 @@ function bars(operations: readonly Operation[]): string[] {
   });
 }
 
-/** One line for each operation: who, what, when, and a note. */
+/** Formats one line per operation: the process, the operation, its interval, and a note. */
 export function timeline(operations: readonly Operation[], noteOf: (operation: Operation) => string): string[] {
   const labels = operations.map((operation) => [`process ${operation.process}`, describe(operation)] as const);
   const width = (column: 0 | 1): number => Math.max(...labels.map((label) => label[column].length));

@@ -12,17 +12,17 @@ type Told = string | null | typeof OVERWRITTEN | typeof PRESENT;
 interface Telling {
   readonly revisions: number[];
   readonly values: Told[];
-  /** The last revisions that tell the version, too. */
+  /** The latest revisions at which the key's version is known too. */
   readonly versions: number[];
 }
 
-/** What the answers of a history tell of each key, by revision: it shows which of several guesses is worth a try. */
+/** Indexes what the results of a history reveal about each key, by revision. The replay uses it to rank its guesses. */
 export class ToldValues {
   readonly #byKey = new Map<string, Telling>();
-  /** By key and value: the last revision at which somebody saw it. */
+  /** The last revision at which each value of each key was observed. */
   readonly #lastSeen = new Map<string, number>();
 
-  /** `answered`: in order of revision. */
+  /** `answered` holds the completed operations in revision order. */
   constructor(answered: readonly Operation[]) {
     const keys = [...new Set(answered.flatMap((operation) => keysOf(operation)))].toSorted();
     for (const operation of answered) {
@@ -38,7 +38,7 @@ export class ToldValues {
     }
   }
 
-  /** The last revision before this one at which the value was certain, or value and version; -1: there is none. */
+  /** Returns the last earlier revision at which the value (with `isVersion`, the version too) was known, or -1. */
   settledBefore(key: string, revision: number, isVersion: boolean): number {
     const { values = [], revisions = [], versions = [] } = this.#byKey.get(key) ?? {};
     if (isVersion) return versions[countBefore(versions, revision) - 1] ?? -1;
@@ -47,7 +47,7 @@ export class ToldValues {
     return revisions[at] ?? -1;
   }
 
-  /** How little a change at `revision` that leaves `after` fits what is told later. 0: somebody needs it. */
+  /** Scores how badly a change to `after` at `revision` fits later results. 0 means that a later result needs it. */
   misfit(key: string, revision: number, before: string | null, after: string | null): number {
     const { revisions = [], values = [] } = this.#byKey.get(key) ?? {};
     const next = values[countBefore(revisions, revision)];
@@ -99,7 +99,7 @@ function toldByList({ key: prefix, input, output }: Operation, keys: readonly st
   return told;
 }
 
-/** How many of these, which ascend, are before `limit`. */
+/** Counts the elements of a sorted list that are below `limit`. */
 function countBefore<T extends number | string>(sorted: readonly T[], limit: T): number {
   let low = 0;
   let high = sorted.length;

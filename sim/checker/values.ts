@@ -1,6 +1,6 @@
 /** Id of "the key is absent". */
 export const ABSENT = 0;
-/** Id of every value that nothing in the history can tell from any other: all of them behave alike. */
+/** The id shared by all values that no operation of the history can distinguish. */
 export const DEAD = 1;
 
 const ROOT = 0;
@@ -18,13 +18,13 @@ function commonLength(a: string, b: string): number {
 }
 
 /**
- * The values that a key can hold, as small numbers.
+ * Interns the values that a key can hold as small integers.
  *
- * Only what somebody observes matters, so a value is a position in the radix tree of the observed texts: appending walks
- * down, "can become" is "lies above", and every value outside the tree is DEAD, forever until it is overwritten. No
- * value is ever concatenated, and equal values have equal ids, however they came about.
+ * Only observed values matter, so a value is a position in the radix tree of the observed strings. Appending walks down the
+ * tree, "can become" means "is an ancestor of", and every value outside the tree is DEAD until it is overwritten. No strings
+ * are ever concatenated, and equal values have equal ids, however they were built.
  *
- * First every observed text is added, then the tree is frozen, then values are located.
+ * Add every observed string first, then freeze the tree, then locate values.
  */
 export class ValueTree {
   /** Node n is the edge that leads to it: characters [#end[#parent[n]], #end[n]) of #text[n]. */
@@ -61,7 +61,7 @@ export class ValueTree {
     this.#depthLimit = Math.max(this.#depthLimit, text.length + 1);
   }
 
-  /** Ends the building: numbers the nodes so that `canBecome` is two comparisons. */
+  /** Finishes the tree: numbers the nodes in depth-first order so that `canBecome` takes two comparisons. */
   freeze(): void {
     const count = this.#text.length;
     const firstChild = new Int32Array(count);
@@ -89,13 +89,13 @@ export class ValueTree {
     }
   }
 
-  /** The id of a value; DEAD where it is no prefix of anything observed. */
+  /** Returns the id of a value, or DEAD if it is not a prefix of any observed string. */
   locate(value: string | null): number {
     if (value === null) return ABSENT;
     return this.#descend(value) === value.length ? this.#intern(this.#lastNode, value.length) : DEAD;
   }
 
-  /** The id of value + piece; an absent key counts as the empty text. */
+  /** Returns the id of value + piece. An absent key counts as the empty string. */
   append(value: number, piece: string): number {
     if (value === DEAD) return DEAD;
     let node = this.#node[value] as number;

@@ -1,10 +1,10 @@
 import { sleepOn, type Clock, type TimerHandle } from "../../runtime/index.js";
 
 interface Timer {
-  /** When it is due, by this clock. */
+  /** The time at which the timer is due, on this machine's clock. */
   readonly at: number;
   fn: (() => void) | null;
-  /** In the simulation's clock; null for a time that never comes. */
+  /** The underlying timer on the simulation's clock, or null if the timer is never due. */
   handle: TimerHandle | null;
 }
 
@@ -19,7 +19,7 @@ export class MachineClock {
   #rate = 1;
   #baseSimMs = 0;
   #base = 0;
-  /** The latest time that was shown to this boot. */
+  /** The latest time returned during this boot, which keeps the clock monotonic. */
   #floor = 0;
   #boot = 0;
   readonly #timers = new Set<Timer>();
@@ -101,7 +101,7 @@ export class MachineClock {
     if (fn === null) return;
     timer.fn = null;
     this.#timers.delete(timer);
-    // Rounding must not show a timer that it has come too early.
+    // Despite rounding, a timer's callback must not read a time before its due time.
     if (timer.at > this.#floor) this.#floor = timer.at;
     fn();
   }

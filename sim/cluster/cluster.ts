@@ -4,7 +4,7 @@ import { LinkNetwork, type Host, type Link, type LinkConditions, type NetObserve
 import { MessageRecorder, type RunRecorder } from "../record/index.js";
 import { clientName, Machine, serverName, type Process, type MachineContext } from "./machine.js";
 
-/** Both ends of one direction between two servers. */
+/** A directed link between two servers. */
 type Direction = readonly [from: number, to: number];
 
 /** A simulated cluster: servers, numbered from 0, and their clients on one network. */

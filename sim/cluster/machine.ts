@@ -60,11 +60,11 @@ export abstract class Machine {
   protected readonly processor: Processor | null;
   readonly #servers: number;
   readonly #random: Random;
-  /** What waits for the program to wake: timers that came due, and the rest. */
+  /** The callbacks that are deferred while the program is paused: due timers, and all others. */
   #due: (() => void)[] = [];
   #waiting: (() => void)[] = [];
   readonly #hold = (act: () => void): void => void this.#waiting.push(act);
-  /** What reaches the machine goes through here while it is awake. */
+  /** While the machine is not paused, this passes its incoming events through the CPU queue. */
   readonly #gate: ((act: () => void) => void) | null;
   #pauses = 0;
 
@@ -74,7 +74,7 @@ export abstract class Machine {
     this.#servers = servers;
     this.#random = forkRandom(runtime.random, `server ${number}`);
     this.processor = processor === undefined ? null : new Processor(runtime.clock, processor);
-    // It may have fallen asleep by the time its processor is free.
+    // The machine may have been paused by the time its CPU is free.
     this.#gate = this.processor && ((act) => this.processor?.run(() => (this.isPaused ? this.#hold(act) : act())));
     const admit = this.#gate ?? ((act: () => void): void => act());
     const due = (act: () => void): void => (this.isPaused ? void this.#due.push(act) : admit(act));
@@ -117,7 +117,7 @@ export abstract class Machine {
     const clock = this.clock.beginLife();
     this.run({
       clock,
-      // Behind all that waits for the processor by then.
+      // The callback runs after all work that is queued for the CPU by then.
       atTurnEnd: (fn) => void clock.setTimeout(fn, 0),
       random: forkRandom(this.#random, `life ${boot}`),
       me: this.number,
@@ -156,7 +156,7 @@ export abstract class Machine {
   resume(): void {
     if (this.#pauses > 0) this.#pauses--;
     if (this.#pauses > 0 || !this.isPaused) return;
-    // Node looks at timers first, then at what has arrived; but the phase in which it was paused is random.
+    // Node runs timers before I/O, but the process may have been paused in either phase, so the order is random.
     const order = this.#random.next() < 0.5 ? [...this.#due, ...this.#waiting] : [...this.#waiting, ...this.#due];
     this.#wake();
     const { boot } = this;
@@ -167,7 +167,7 @@ export abstract class Machine {
     }
   }
 
-  /** Forgets sleep, and what it held up. */
+  /** Clears the paused state and the deferred callbacks. */
   #wake(): void {
     this.isPaused = false;
     this.host.gate = this.#gate;

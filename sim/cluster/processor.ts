@@ -7,7 +7,7 @@ export interface ProcessorSpeed {
   readonly bytesPerMs: number;
 }
 
-/** Shorter work adds up until it counts: an event for each microsecond would cost more than it shows. */
+/** Shorter work accumulates until it reaches this duration, because an event per microsecond would be too expensive. */
 const LEAST_MS = 0.5;
 
 /**
@@ -59,7 +59,7 @@ export class Processor implements Computer {
     this.#timer = undefined;
   }
 
-  /** One act for each event, so that promises settle between two of them. */
+  /** Runs one queued callback per event, so that promises settle between callbacks. */
   readonly #next = (): void => {
     const { busyMs } = this;
     const act = busyMs > 0 ? undefined : this.#waiting.shift();

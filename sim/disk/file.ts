@@ -3,11 +3,11 @@ export type Change =
   | { readonly kind: "write"; readonly position: number; readonly bytes: Uint8Array }
   | { readonly kind: "truncate"; readonly size: number };
 
-/** Nobody writes to it: what is to hold a byte gets memory of its own. */
+/** This shared buffer is never written to: content allocates its own memory for its first byte. */
 const EMPTY = new Uint8Array(0);
 const LEAST_BYTES = 1024;
 
-/** Bytes that grow. */
+/** A growable byte buffer. */
 export class Content {
   #bytes: Uint8Array;
   size: number;
@@ -27,7 +27,7 @@ export class Content {
     this.#bytes.set(bytes, position);
   }
 
-  /** To at least `size`, with zeros. */
+  /** Pads the content with zeros to at least `size` bytes. */
   grow(size: number): void {
     this.#extend(size);
   }
@@ -58,7 +58,7 @@ export class Content {
   }
 }
 
-/** A file: what is durable, what is seen, and the changes that lie between them. */
+/** A file: its durable content, its visible content, and the unsynced changes between the two. */
 export class Inode {
   durable = new Content();
   seen = new Content();

@@ -51,7 +51,7 @@ interface SimDirectory {
 
 const AHEAD_BYTES = 64;
 
-/** Of a change that was not synced when the power went, this becomes. */
+/** The probabilities of what happens to an unsynced change on power loss. */
 const DROPPED = 0.3;
 const WHOLE = 0.6;
 const TORN = 0.85;
@@ -75,7 +75,7 @@ export class SimDisk {
   readonly #writesSynced: boolean;
   readonly #directories = new Map<string, SimDirectory>();
   readonly #locked = new Set<string>();
-  /** Counts power losses. Operations of an earlier boot do nothing and never end. */
+  /** Counts power losses. Operations of an earlier boot have no effect and never complete. */
   #boot = 0;
   #operations = 0;
   #endAt = Infinity;
@@ -144,7 +144,7 @@ export class SimDisk {
     const slash = path.lastIndexOf("/");
     const parent = this.#directories.get(path.slice(0, slash));
     if (parent === undefined) return;
-    // A change of names that is not durable yet must not bring it back.
+    // A pending directory change must not bring the entry back.
     parent.seen.delete(path.slice(slash + 1));
     parent.durable = new Map(parent.seen);
     parent.pending = [];
@@ -291,7 +291,7 @@ export class SimDisk {
     return count;
   }
 
-  /** One operation of the device: what it wrote is durable when it ends. */
+  /** Writes and syncs in a single device operation: the data is durable on completion. */
   #writeAndSync(inode: Inode, bytes: Uint8Array, position: number, boot: number): Promise<number> {
     let settle: () => void;
     return this.#operation(
@@ -308,7 +308,7 @@ export class SimDisk {
     );
   }
 
-  /** As on a real one, there may be zeros behind all that was written. */
+  /** As on a real disk, the file may have zeros after the written data. */
   #writeAhead(inode: Inode, end: number): void {
     const isLast = end === inode.seen.size && this.faults.capacityBytes === Infinity;
     if (isLast) inode.change({ kind: "truncate", size: end + AHEAD_BYTES });
@@ -320,7 +320,7 @@ export class SimDisk {
     return bytes;
   }
 
-  /** What was written when it began is durable when it ends. */
+  /** Data that was written before the sync began is durable when it completes. */
   #sync(inode: Inode, boot: number): Promise<void> {
     let settle: () => void;
     return this.#operation(
@@ -339,7 +339,7 @@ export class SimDisk {
     const fails = this.faults.syncErrorRate > 0 && this.#random.next() < this.faults.syncErrorRate;
     return () => {
       if (!fails) return inode.settle(count);
-      // The kernel reports it once and takes the pages for clean: they are seen, but no later sync writes them.
+      // The kernel reports the error once and marks the pages clean: they stay readable, but no later sync writes them.
       for (const change of inode.pending.splice(0, count)) if (this.#random.next() < 0.5) inode.durable.apply(change);
       throw fault("EIO", "i/o error, fdatasync");
     };
@@ -348,8 +348,8 @@ export class SimDisk {
   // ---- time and power -------------------------------------------------------------------------------------------------------
 
   /**
-   * `begin` takes effect at once, `end` when the time of the operation is over, if the power is still there. `bytesOf` says
-   * how many bytes its result stands for: these share the bandwidth with those of other operations.
+   * Runs a disk operation. `begin` takes effect immediately, and `end` after the operation's latency, unless power was lost.
+   * `bytesOf` returns the size of its result; these bytes share the bandwidth with those of other operations.
    */
   #operation<T>(
     boot: number,
@@ -429,7 +429,7 @@ function changeNames(directory: SimDirectory, change: NameChange): void {
   directory.pending.push(change);
 }
 
-/** What an operation of a dead process gives: each one its own, so that nothing holds on to those who wait. */
+/** The result of a dead process's operation. Each call creates a new promise, so that its waiters can be garbage-collected. */
 function never(): Promise<never> {
   return new Promise(() => {});
 }

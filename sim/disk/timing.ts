@@ -14,7 +14,7 @@ export interface DiskTimes {
 /** The latencies of a disk whose operations complete immediately. */
 export const instantDisk: DiskTimes = { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0] };
 
-/** No operation takes longer, however slow the disk is: what is slower than that is a disk that hangs. */
+/** Maximum latency of an operation on a slow disk. Anything slower counts as a hung disk. */
 const MOST_MS = 500;
 
 /** Samples the latency of each operation of one disk. Concurrent operations complete in any order. */
@@ -43,7 +43,7 @@ export class DiskTiming {
 
   #usual(operation: DiskOperation): number {
     const { writeMs, syncMs, slowMs, slowRate } = this.#times;
-    // Names and reads come from memory.
+    // Directory operations and reads are served from the cache.
     if (operation === "names" || operation === "read") return 0;
     if (operation === "write" && writeMs[1] === 0) return 0;
     const [luck, place] = [this.#random.next(), this.#random.next()];

@@ -4,7 +4,7 @@ import type { NetLoss, NetMessage } from "./message.js";
 import type { Delivery } from "./conditions.js";
 import type { Fabric, Handled, Host, Link } from "./host.js";
 
-/** One call, from its request to the one answer that its caller gets. */
+/** One RPC, from its request to the single reply that its caller receives. */
 export class LinkCall implements Handled {
   readonly from: Host;
   readonly to: Host;
@@ -88,14 +88,14 @@ export class LinkCall implements Handled {
     const delayMs = delivery.delayMs + link.distanceMs + (diversion?.delayMs ?? 0);
     this.carry(message, link, () => clock.setTimeout(() => this.arrive(message), delayMs));
     const duplicateMs = diversion?.duplicateMs ?? delivery.duplicateMs;
-    // A caller takes one reply: only requests can arrive twice.
+    // A caller accepts only one reply, so only requests are duplicated.
     if (duplicateMs > 0 && message.leg === "request") {
       observer.duplicated?.(message);
       clock.setTimeout(() => this.arrive(message), delayMs + duplicateMs);
     }
   }
 
-  /** The message leaves once its sender is done with it, and is in flight when the link has carried its bytes. */
+  /** Waits for the sender's CPU, then for the link's bandwidth, and then calls `inFlight`. */
   private carry(message: NetMessage, link: Link, inFlight: () => void): void {
     const { pipe, from } = link;
     const { bytesPerMs = Infinity } = link.conditions ?? this.network.conditions;
@@ -169,7 +169,7 @@ export class LinkCall implements Handled {
     observer.delivered?.(message);
     to.computer?.code(message.bytes.length);
     serve(server, this.method, decode(message.bytes), to.name, (reply) => {
-      // A handler may end its own host: then nothing that it says gets out.
+      // A handler may crash its own host, in which case its reply is not sent.
       if (to.boot !== boot) return;
       to.handling.delete(this);
       if (reply instanceof RemoteError && reply.code === "HANDLER_FAILED") observer.failed?.(message, reply);
@@ -205,5 +205,5 @@ export class LinkCall implements Handled {
 }
 
 const NO_BYTES = new Uint8Array(0);
-/** What the lower layers add to a message. */
+/** The overhead of the lower protocol layers per message. */
 const HEADER_BYTES = 60;

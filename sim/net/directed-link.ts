@@ -1,21 +1,21 @@
 import type { Link } from "./host.js";
 
-/** What was lost is sent again after this pause, then after twice as long, and so on. */
+/** The initial retransmission backoff. It doubles with each attempt. */
 const FIRST_PAUSE_MS = 200;
 /** Once the retransmission backoff reaches this value, the peer counts as dead: three minutes in total. */
 const LONGEST_PAUSE_MS = 60_000;
 
 /**
- * One direction of a connection, as TCP makes it: everything arrives once and in order. What meets a cut link, or a machine
- * without power, is sent again, with growing pauses; what the link would lose arrives later by the first of them.
+ * One direction of a TCP connection: data arrives once and in order. Data that meets a cut link or a powered-off machine is
+ * retransmitted with exponential backoff. Random loss only delays data, by the initial backoff.
  */
 export class DirectedLink {
   readonly link: Link;
   readonly #onTimeout: () => void;
-  /** In flight, in order. */
+  /** The delivery callbacks of the data in flight, in send order. */
   readonly #flying: (() => void)[] = [];
   #landsAtMs = 0;
-  /** Counts how often everything was forgotten. */
+  /** Incremented by `forget`, which cancels pending retransmissions. */
   #epoch = 0;
 
   constructor(link: Link, onTimeout: () => void) {
@@ -35,7 +35,7 @@ export class DirectedLink {
     else pipe.send(bytes, sent);
   }
 
-  /** Calls `arrive` on the other machine, and before that `onSent`, once nothing can stop it any more. */
+  /** Calls `onSent` once delivery is certain, and then `arrive` on the receiving machine. */
   carry(arrive: () => void, onSent?: () => void, pauseMs = FIRST_PAUSE_MS): void {
     const { link } = this;
     const { clock } = link.from.network;
@@ -54,7 +54,7 @@ export class DirectedLink {
     onSent?.();
   }
 
-  /** Nothing is sent again. What is in flight still arrives. */
+  /** Cancels all retransmissions. Data in flight still arrives. */
   forget(): void {
     this.#epoch++;
   }
@@ -64,6 +64,6 @@ export class DirectedLink {
     return delayMs + this.link.distanceMs + (isLost ? FIRST_PAUSE_MS : 0);
   }
 
-  /** Timers of one moment may fire in another order than things were sent, by a rounding: what lands is always the first. */
+  /** Rounding can fire timers out of send order, so each timer delivers the oldest data in flight. */
   readonly #land = (): void => (this.#flying.shift() as () => void)();
 }

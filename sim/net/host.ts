@@ -55,7 +55,7 @@ export class Link {
   /** Whether the user has cut the link manually. This is independent of `cut` and `heal`. */
   isBlocked = false;
   #cuts = 0;
-  /** By line: who waits for those before it. */
+  /** For each ordering key, the FIFO queue of callbacks that wait for their predecessors. */
   readonly #lines = new Map<string, (() => void)[]>();
 
   constructor(from: Host, to: Host, random: Random) {

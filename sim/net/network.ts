@@ -67,7 +67,7 @@ export class LinkNetwork implements Fabric {
       return Promise.reject(error);
     }
     return new Promise((resolve, reject) => {
-      // A caller that is dead says nothing, and hears nothing.
+      // A crashed caller neither sends the request nor receives a reply.
       if (link.from.boot === boot) new LinkCall(link, boot, method, bytes, resolve, reject).send();
     });
   }

@@ -13,9 +13,9 @@ interface Transfer {
 export class Pipe {
   readonly #clock: Clock;
   #bytesPerMs: number;
-  /** Those in flight, in the order in which they end. */
+  /** The transfers in flight, in completion order. */
   readonly #transfers: Transfer[] = [];
-  /** How many bytes a transfer has been given that was there from the beginning. */
+  /** The virtual time of processor sharing: the bytes served to a transfer that was active since the pipe's creation. */
   #given = 0;
   #givenAtMs = 0;
   #timer: TimerHandle | undefined;
@@ -74,7 +74,7 @@ export class Pipe {
     this.#timer = undefined;
     this.#give();
     const first = this.#transfers.shift();
-    // Rounding must not leave a rest for which no time would pass.
+    // Rounding must not leave a remainder that is too small for time to advance.
     if (first !== undefined && first.end > this.#given) this.#given = first.end;
     this.#arm();
     first?.done();

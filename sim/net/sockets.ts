@@ -11,17 +11,17 @@ const SEND_BUFFER_BYTES = 1 << 20;
 const SEGMENT_BYTES = 64 << 10;
 const FIRST_FREE_PORT = 49_152;
 
-/** What stands in the stream where its sender has ended. */
+/** The end-of-stream marker, like TCP's FIN. */
 const END = Buffer.alloc(0);
 const SETTLED = Promise.resolve();
 
 /**
- * The TCP of one boot of a host. Connections share the pipes of their links, and meet the same cuts and delays as messages.
- * A process that dies resets its connections; a machine that loses its power, or is cut off, falls silent.
+ * The simulated TCP stack of one boot of a host. Connections share the bandwidth of their links, and suffer the same cuts and
+ * delays as messages. A process crash resets its connections; after a power loss or a cut, peers receive nothing.
  */
 class TcpStack implements Sockets, Stack {
   readonly host: Host;
-  /** Those with something left to send or to hear. */
+  /** The sockets that still have data to send or receive. */
   readonly sockets = new Set<TcpSocket>();
   readonly listeners = new Map<number, TcpListener>();
   #lastPort = FIRST_FREE_PORT;
@@ -50,7 +50,7 @@ class TcpStack implements Sockets, Stack {
     for (const socket of this.sockets) socket.die(power);
   }
 
-  /** Tells the program, when it wakes if it sleeps, and never once its boot is over. */
+  /** Runs a callback of the program. It is deferred while the program is paused, and dropped after this boot ends. */
   tell(act: () => void): void {
     if (this.#isOver) return;
     if (this.host.gate === null) return act();
@@ -59,7 +59,7 @@ class TcpStack implements Sockets, Stack {
     });
   }
 
-  /** In an event of its own. */
+  /** Like `tell`, but in a separate event. */
   tellLater(act: () => void): void {
     this.host.network.clock.setTimeout(() => this.tell(act), 0);
   }
@@ -125,23 +125,23 @@ class TcpSocket extends EventEmitter implements Socket {
   readonly #stack: TcpStack;
   readonly #way: DirectedLink;
   #other: TcpSocket | null = null;
-  /** It hears nothing any more, and tells its program nothing. */
+  /** A closed socket receives nothing and emits no more events. */
   #isClosed = false;
-  /** Its process, or its machine, went away with it. */
+  /** Whether the socket's process or machine has crashed. */
   #isDead = false;
   #queue: Uint8Array[] = [];
   #queuedBytes = 0;
-  /** Sent, and not read by the other program as far as this side knows. */
+  /** The bytes sent that the peer's program has not read yet, as far as this side knows. */
   #unreadBytes = 0;
   #isSending = false;
   #corks = 0;
   #isEnding = false;
   #hasSentEnd = false;
   #hasReadEnd = false;
-  /** Arrived, and not read. */
+  /** The data that has arrived but has not been read. */
   readonly #arrived: Buffer[] = [];
   #isPaused = false;
-  /** The program has been told that there is something to read, and has not come to it. */
+  /** Whether a read is already scheduled for the program. */
   #isReadable = false;
 
   constructor(stack: TcpStack, to: Host, port: number) {
@@ -157,7 +157,7 @@ class TcpSocket extends EventEmitter implements Socket {
     return Math.max(0, this.#queuedBytes - SEND_BUFFER_BYTES);
   }
 
-  /** Connects to the port: at once refused where nobody listens, and in silence where nobody answers. */
+  /** Connects to the port. The attempt is refused if there is no listener, and hangs if the host is unreachable. */
   call(): void {
     const { to } = this.#way.link;
     this.#way.carry(() => {
@@ -248,7 +248,7 @@ class TcpSocket extends EventEmitter implements Socket {
   #drain(): void {
     if (!this.writableNeedDrain || this.#isClosed) return;
     this.writableNeedDrain = false;
-    // Never from within `write`.
+    // The drain event is never emitted synchronously from `write`.
     void SETTLED.then(() => this.#stack.tell(() => void this.emit("drain")));
   }
 
@@ -286,7 +286,7 @@ class TcpSocket extends EventEmitter implements Socket {
     } else if (segment !== END) this.#refuse(this.#other as TcpSocket);
   }
 
-  /** Once, however much arrives until then: a busy program turns to each of its sockets in turn, and to its timers. */
+  /** Schedules one read, however much data arrives meanwhile, so that a busy program serves its sockets and timers fairly. */
   #announce(): void {
     if (this.#isReadable) return;
     this.#isReadable = true;
@@ -310,20 +310,20 @@ class TcpSocket extends EventEmitter implements Socket {
     }
   };
 
-  /** Makes room at the sender for as much as was read. */
+  /** Reopens the sender's window by the number of bytes read. */
   #confirm(sender: TcpSocket, bytes: number): void {
     const confirmed = (): void => {
       sender.#unreadBytes -= bytes;
       sender.#pump();
     };
-    // Where nobody waits for room, nobody can tell when it came: that saves an event for most messages.
+    // If the sender is not blocked, the update's timing is unobservable. Applying it now saves an event for most messages.
     if (sender.#queuedBytes === 0 && !this.#way.link.isCut) confirmed();
     else this.#way.carry(confirmed);
   }
 
   // ---- the end ------------------------------------------------------------------------------------------------------------
 
-  /** What the system has taken still leaves. */
+  /** Closes the socket. Data that is already in the kernel's buffer is still sent. */
   destroy(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -341,7 +341,7 @@ class TcpSocket extends EventEmitter implements Socket {
     this.#stack.tellLater(() => void this.emit("close"));
   }
 
-  /** Its process is gone; `power`: so is its machine. */
+  /** Called when the socket's process crashes. If `power` is true, its machine lost power too. */
   die(power: boolean): void {
     // The system still sends what a socket held when its program closed it.
     if (this.#isClosed && !power) return;
@@ -351,7 +351,7 @@ class TcpSocket extends EventEmitter implements Socket {
     if (!power && this.#other !== null) this.#refuse(this.#other);
   }
 
-  /** Here is nobody who knows of this connection. */
+  /** Resets the peer, because this host does not know the connection. */
   #refuse(other: TcpSocket): void {
     if (!this.#stack.host.isDark) this.#way.carry(() => other.#fail("read", "ECONNRESET"));
   }

@@ -11,13 +11,13 @@ import {
 import { EntryKind, type Result, type Entry, type Slot } from "../../service/internal.js";
 import { quote } from "../describe.js";
 
-/** Longest text of a value that a record holds. */
+/** Maximum number of characters of a value in a record. */
 export const LONGEST_VALUE = 400;
 
-/** What stands in the log of the store. */
+/** An entry of the store's replicated log. */
 export type KvEntry = Entry<WriteOp>;
 
-/** An entry of the log in words; a client's request for it reads the same. */
+/** Describes a log entry. The client request that carries it gets the same description. */
 export function describeEntry(entry: KvEntry): string {
   switch (entry[0]) {
     case EntryKind.open:

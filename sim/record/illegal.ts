@@ -18,7 +18,7 @@ export function findIllegal(history: readonly HistoryEvent[], operations: readon
     );
     return operations[at];
   };
-  // Where revisions are the order, it need not be the last to return.
+  // In a history that is ordered by revisions, the culprit need not be the last operation to return.
   const culprit = result.reason ? counterexample.at(-1) : counterexample.find(({ return: to }) => to === window.to);
   const operation = culprit && numberOf(culprit);
   if (operation === undefined) return null;

@@ -1,14 +1,14 @@
 import { EntryType, type Entry } from "../../raft/internal.js";
 import { decode, getOrMake } from "../../runtime/index.js";
 
-/** Each text and each entry of a record once: the same command travels to and rests on every server. */
+/** Stores each string and each entry of a record once, because the same command is sent to and stored on every server. */
 export class Interner {
   readonly texts: string[] = [];
-  /** Term and text, two numbers an entry. */
+  /** Two numbers per entry: its term and the index of its text. */
   readonly entries: number[] = [];
   readonly #textIds = new Map<string, number>();
   readonly #entryIds = new Map<string, number>();
-  /** Entries are immutable and shared, so most are known by their identity. */
+  /** Entries are immutable and shared, so most are found by object identity. */
   readonly #known = new WeakMap<Entry, number>();
   readonly #describe: (command: unknown) => string;
 

@@ -4,7 +4,7 @@ import { clientActor, type RunRecorder } from "./recorder.js";
 /** Records the messages of a simulated network and their outcomes in a RunRecorder. */
 export class MessageRecorder {
   readonly #recorder: RunRecorder;
-  /** The record's number of a message, by the network's. */
+  /** Maps the network's id of a message to its number in the record. */
   readonly #numbers = new Map<number, number>();
 
   constructor(recorder: RunRecorder) {

@@ -26,7 +26,7 @@ export function pageWith(content: object, template: string = builtTemplate()): s
   const place = template.indexOf(PLACE);
   if (place < 0) throw missing(new Error(`the template has no ${PLACE}`));
   const at = place + PLACE.length;
-  // No text of the content can end the element that holds it.
+  // Escape "<" so that no string in the content can close the enclosing element.
   const json = JSON.stringify(content).replaceAll("<", "\\u003c");
   return template.slice(0, at) + json + template.slice(at);
 }

@@ -93,7 +93,7 @@ export class RunRecorder {
   readonly #options: RecorderOptions;
   readonly #interner: Interner;
   readonly #stores: readonly StoreReplica[];
-  /** The figures of each server as they were written down last. */
+  /** The last recorded state of each server. */
   readonly #last: StepData[];
   readonly #kind: number[] = [];
   readonly #time: number[] = [];
@@ -188,7 +188,7 @@ export class RunRecorder {
     const last = this.#last[server] as Record<string, unknown>;
     this.#last[server] = now;
     const changed = Object.entries(now).filter(([name, value]) => String(value) !== String(last[name]));
-    // Two changes to the log in one step: an event each, so that each event holds at most one.
+    // If a step changes the log twice, each change gets its own event, so that an event holds at most one.
     const parts = changes.length === 0 ? [{}] : changes.map((change) => this.#logChange(change));
     parts[0] = { ...(Object.fromEntries(changed) as StepData), ...parts[0] };
     for (const part of parts) {

@@ -14,8 +14,8 @@ import type { Interner } from "./interner.js";
 import { textOf, type KvEntry } from "./describe.js";
 
 /**
- * Follows one server's store by the entries that it applied: a second store fed the same commands. Only so
- * it can be seen which writes of a repeated request took effect.
+ * Mirrors one server's store by applying the same entries to a second store. This is the only way to see which writes of a
+ * retried request took effect.
  */
 export class StoreReplica {
   #store = new KvStore();
@@ -46,9 +46,9 @@ export class StoreReplica {
     return changes;
   }
 
-  /** The whole content after the restore: text of the key, text of the value, version, and so on. */
+  /** Restores a snapshot and returns the full content as flat triples: key text, value text, version. */
   restore(snapshot: Uint8Array): number[] {
-    // Without a runtime it is done at once.
+    // Without a runtime, the restore completes synchronously.
     void this.#sessions.restore(new SnapshotChunks(new SnapshotBlob([snapshot])));
     const cells: number[] = [];
     for (const { key, value, version } of this.#store.entries()) {
@@ -57,13 +57,13 @@ export class StoreReplica {
     return cells;
   }
 
-  /** Each key that the entry may write, once. */
+  /** Returns the distinct keys that the entry may write. */
   #writtenKeys(entry: KvEntry): string[] {
     const slots = entry[0] === EntryKind.plain ? [entry[1]] : batchesIn(entry).flatMap((batch) => batch[4]);
     return [...new Set(slots.flatMap((slot) => (slot === null ? [] : [...this.#keysOf(slot)])))];
   }
 
-  /** Of a span or a lease those that are there now: others the entry itself would have to write first. */
+  /** For a range or a lease, yields only existing keys. Any others would have to be written by this same entry first. */
   *#keysOf(op: WriteOp | LeaderOp): Iterable<string> {
     switch (op[0]) {
       case OpKind.revoke:
@@ -97,7 +97,7 @@ export class StoreReplica {
     const old = before === null ? "" : textOf(before[0]);
     const value = textOf(now[0]);
     const [, version] = now;
-    // Values that grow would otherwise be written down again and again.
+    // Record only the appended suffix, or a growing value would be stored again and again.
     const grew = old !== "" && value.startsWith(old);
     return grew ? [1, id(key), id(value.slice(old.length)), version] : [0, id(key), id(value), version];
   }

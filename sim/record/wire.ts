@@ -8,11 +8,11 @@ import { describeData } from "../describe.js";
 import { describeAnswers, describeQueries, describeRequest, LONGEST_VALUE } from "./describe.js";
 
 const KINDS = new Map<string, number>(MESSAGE_KINDS.map((name, number) => [name, number]));
-/** Appends without entries, which have a method of their own. */
+/** The RPC methods for appends without entries. */
 const HEARTBEATS: Readonly<Record<string, string>> = { Raft: "AppendEntries", Paxos: "Accept" };
 const SERVICES = new Set(["Raft", "Paxos", "KVServer"]);
 
-/** The number of the kind of a call of "Service.Method", or of its reply. Messages that ship travel as lists. */
+/** Returns the kind number of a "Service.Method" call, or of its reply. The product's messages are sent as arrays. */
 export function messageKind(method: string, isReply: boolean, payload: unknown): number {
   const dot = method.lastIndexOf(".");
   const service = method.slice(0, dot);
@@ -21,17 +21,17 @@ export function messageKind(method: string, isReply: boolean, payload: unknown):
   return isReply ? kind + 1 : kind;
 }
 
-/** The parts of a message, short: entries by number, operations and results in words, bytes by their count. */
+/** Returns a message's fields in compact form: entries as numbers, operations and results as text, bytes as a count. */
 export function messageContent(kind: number, method: string, payload: unknown, interner: Interner): readonly unknown[] {
   const name = MESSAGE_KINDS[kind] as MessageKind;
   const fields: readonly string[] = MESSAGE_FIELDS[name];
   if (!Array.isArray(payload) || fields[0] === "content") {
     return [interner.text(describeData(payload, LONGEST_VALUE)), interner.text(method)];
   }
-  // The part of a snapshot is a list within the reply.
+  // A snapshot chunk is a nested array in the reply.
   const parts: readonly unknown[] =
     name === "Learn reply" ? payload.toSpliced(3, 1, ...((payload[3] as unknown[]) ?? [])) : payload;
-  // Of a service's own messages the page does not show all.
+  // The page shows only some fields of the service's own messages.
   const isWhole = fields[0] === "status" || name === "Ask" || parts.length <= fields.length;
   assert(isWhole, () => `${name} has ${parts.length} parts; name all in MESSAGE_FIELDS`);
   return parts.slice(0, fields.length).map((part: unknown, i) => {
@@ -57,14 +57,14 @@ export function messageContent(kind: number, method: string, payload: unknown, i
   });
 }
 
-/** Entries travel flat: term, type, bytes, and so on. */
+/** Entries are sent as a flat array: term, type, bytes, and so on. */
 function entryNumbers(flat: readonly unknown[], interner: Interner): number[] {
   const numbers: number[] = [];
   for (let i = 0; i + 2 < flat.length; i += 3) numbers.push(interner.entry(entryAt(flat, i)));
   return numbers;
 }
 
-/** Votes as well, with instance and ballot before each entry. */
+/** Votes are sent as a flat array too, with instance and ballot before each entry. */
 function voteNumbers(flat: readonly unknown[], interner: Interner): number[] {
   const numbers: number[] = [];
   for (let i = 0; i + 4 < flat.length; i += 5) {
@@ -77,7 +77,7 @@ function entryAt(flat: readonly unknown[], at: number): Entry {
   return makeEntry(flat[at] as number, flat[at + 1] as EntryType, flat[at + 2] as Uint8Array);
 }
 
-/** Results of the operations, the number of the leader, or nothing: by status. */
+/** Describes a reply's body. Depending on the status, it holds the results, the leader's number, or nothing. */
 function describeBody(body: unknown): string {
   if (Array.isArray(body)) return describeAnswers(body as readonly Result[]);
   if (typeof body === "number") return `ask S${body}`;
