@@ -75,7 +75,7 @@ export const MARKS = {
 
 export type Mark = keyof typeof MARKS;
 
-/** Those of them that Paxos can reach too: in its words a term is a ballot. */
+/** The marks that Paxos can reach too. For Paxos, read "term" as "ballot". */
 const SHARED = [
   ...(["readLost", "readByLease", "readBatch", "duplicateSuppressed", "sessionExpired", "sessionEvicted"] as const),
   ...(["sessionEnded", "largeValue", "refused"] as const),
@@ -125,7 +125,7 @@ const PAXOS_OWN = {
 
 export type PaxosMark = keyof typeof PAXOS_OWN | (typeof SHARED)[number];
 
-/** The same for Paxos. */
+/** The descriptions of the marks that Paxos can reach. */
 export const PAXOS_MARKS: Readonly<Record<string, string>> = {
   ...PAXOS_OWN,
   ...Object.fromEntries(SHARED.map((name) => [name, MARKS[name]])),

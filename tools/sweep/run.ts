@@ -29,31 +29,31 @@ import { Upgrades } from "./cluster/upgrades.js";
 import { SimulatedCluster } from "./cluster/simulated-cluster.js";
 
 export interface RunOptions {
-  /** They watch the run; it is the same without them. */
+  /** Observers of the run. They do not affect it. */
   readonly observers?: readonly ClusterObserver[];
-  /** false: only the black-box judges look, and the invariants inside the product. Default true. */
+  /** If false, only the black-box checks and the product's own assertions run. Default: true. */
   readonly oracles?: boolean;
   /** Needed by plans with `nodes`, and used by no other. */
   readonly program?: MakeProgram | undefined;
-  /** Holds the run up now and then, so that a person can follow it. */
+  /** Pauses the run periodically, so that a user can follow it. */
   readonly pace?: Pace;
   /**
-   * Called once, with what a person needs to act on the running simulation. An action takes place right after the next event.
-   * The intervention that `act` returns makes the plan repeat it: with all of them in it, the run is the same again.
+   * Called once with the function that applies a user's action right after the next event. `act` returns an intervention, and
+   * adding all of them to the plan reproduces the run.
    */
   readonly onSteering?: (act: (action: ClusterAction) => Intervention) => void;
-  /** Ends the run at the next pause of its `pace`; it is not judged then. */
+  /** Ends the run at the next pause of its `pace`, without the final checks. */
   readonly signal?: AbortSignal;
   /** Gets the history of all clients when the run is over, however it ended. */
   readonly onHistory?: (history: readonly HistoryEvent[]) => void;
 }
 
-/** What ends a run by its signal. */
+/** The error that unwinds a run when its signal is aborted. */
 const STOPPED = new Error("the run was ended by its signal");
 
-/** The settling servers are looked at so often. */
+/** The polling interval while waiting for the servers to converge. */
 const LOOK_MS = 20;
-/** Messages of the chaos arrive as late as this, and set something off. */
+/** Messages from the chaos phase can arrive this late, and trigger further work. */
 const LEFT_OVER_MS = 5000;
 
 /** Generates the plan of `seed` and runs it on Raft. */
@@ -62,8 +62,8 @@ export function runSeed(seed: number, options?: RunOptions): Promise<Outcome> {
 }
 
 /**
- * Runs a plan: chaos, then the liveness phase, then the judges. Never rejects for what a run does; a broken rule is in the
- * outcome. Equal plans give equal outcomes, hash included, however many runs there are at once.
+ * Runs a plan: the chaos phase, the liveness phase, and then the final checks. It never rejects because of what happens in
+ * the run; a violation is part of the outcome. Equal plans give equal outcomes and hashes, even if they run concurrently.
  */
 export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Outcome> {
   const run = new Run(plan, options);
@@ -126,7 +126,7 @@ class Run {
     const { observers = [], oracles = true } = this.#options;
     const engine = engineOf(this.#plan);
     const oracle = engine.makeOracle(this.#plan.servers, (rule, message) => {
-      // It counts on what each disk has ever held. Where a node was replaced, what clients see is judged alone.
+      // The oracle relies on each disk's full history. If a node was replaced, only the clients' view is checked.
       const isReplaced = this.#plan.nodes === true && this.#sim?.cluster.machines.some((one) => one.hasLostFiles);
       if (!isReplaced) this.#sim?.fail(rule, message);
     });
@@ -160,7 +160,7 @@ class Run {
     const working = Promise.all([load.run(), this.#coordination?.run()]);
     await this.#chaos(sim);
     nemesis.stop();
-    // What the clients have yet to do shows that the cluster serves; between two of these there is nothing left to find.
+    // The remaining operations only prove liveness, so the pauses between them are skipped.
     load.hurry();
     hub.emit("phase", { phase: "liveness" });
     await sim.gather();
@@ -234,7 +234,7 @@ class Run {
     sim.fail("liveness", `${livenessMs} ms after healing, client ${waiting.client} waits for ${kind} ${key}${more}`);
   }
 
-  /** The healed servers all run, and have applied all that any of them has committed. */
+  /** Whether all healed servers are running, and have applied everything that any of them has committed. */
   #isSettled(sim: SimulatedCluster): boolean {
     const servers = this.#plan.core.servers.map((i) => sim.cluster.machine(i).kv);
     if (servers.some((kv) => kv?.isRestoring) || this.#upgrades?.isDone === false) return false;
@@ -257,7 +257,7 @@ class Run {
     else if (verdict === "unknown") sim.fail("undecided", explanation);
   }
 
-  /** `simulate` has rejected: the simulation stood still, or an error came out where nobody expected one. */
+  /** Called when `simulate` rejects: the simulation deadlocked, or an unexpected error was thrown. */
   onError(error: unknown, atMs: number): void {
     const sim = this.#sim;
     if (sim === null) throw error;

@@ -23,14 +23,14 @@ export function valueOf(operation: Operation): string {
 
 interface Written {
   readonly operation: Operation;
-  /** The Clerk that wrote it, and where it stands among the operations of its client. */
+  /** The Clerk that wrote the string, and the write's position among its client's operations. */
   readonly clerk: string;
   readonly place: number;
 }
 
 type Fail = (rule: Invariant, message: string) => void;
 
-/** Knows what the clients of a plan write, and checks what they read: every value is made of texts of the plan. */
+/** Checks the values that clients read: each must consist of strings that the plan writes. */
 export class Values {
   readonly #written = new Map<string, Written>();
 
@@ -49,7 +49,7 @@ export class Values {
     return value.includes(PAD) ? this.#withoutPadding(value, fail) : value;
   }
 
-  /** The texts in a value, without their padding. `fail` is told of what is wrong with them. */
+  /** Returns the strings of a value without their padding, and calls `fail` for any problem with them. */
   read(value: string, fail: Fail): string {
     const text = this.plain(value, fail);
     const seen = new Set<string>();
@@ -65,7 +65,7 @@ export class Values {
       last.set(clerk, place);
     };
     for (const part of text.split(MARK)) {
-      // A word that one operation wrote, in a plan made by hand.
+      // A handwritten plan may write a string without the terminator.
       if (part !== "" && this.#written.has(part)) {
         note(part);
         continue;
@@ -95,7 +95,7 @@ export class Values {
   }
 }
 
-/** Texts of one letter have no mark, and stand before the next one that has. */
+/** One-letter strings have no terminator, so they prefix the next string that has one. */
 function lettersOf(part: string): string {
   let count = 0;
   while (part.charCodeAt(count) > LAST_DIGIT) count++;

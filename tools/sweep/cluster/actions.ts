@@ -4,7 +4,7 @@ import { kinds, links, ms, server, text, type Of } from "../plan/shape.js";
 
 const handKind = oneOf(["get", "read", "put", "append", "putIf", "delete"]);
 
-/** `get` answers "" for a key that is absent, so nobody writes that. */
+/** `get` returns "" for an absent key, so no operation may write the empty string. */
 const someText: Check<string> = (value, field) => {
   const found = text(value, field);
   if (found !== "") return found;
@@ -12,27 +12,27 @@ const someText: Check<string> = (value, field) => {
 };
 
 /**
- * Everything a person can do to a running simulation. `forMs` is how long it lasts; without it a crash lasts until a `restart`,
- * a cut until a `heal`, and slowness until `byMs` is 0, but none outlasts the chaos of the plan.
+ * The actions that a user can apply to a running simulation. `forMs` is the duration. Without it, a crash lasts until a
+ * `restart`, a cut until a `heal`, and slowness until `byMs` is 0. No action outlasts the plan's chaos phase.
  */
 const action = kinds(
   "type",
   {
-    // To a message, by the `seq` of its `sent` event.
+    // Actions on a message, which is identified by the `seq` of its `sent` event.
     drop: {},
     delay: { byMs: ms },
     duplicate: { byMs: ms },
-    // To the simulation, right after the event `seq`.
+    // Actions on the cluster, which apply right after the event `seq`.
     crash: { server, power: boolean },
     /** Starts a server that is down. */
     restart: { server },
     cut: { links },
-    /** These links work again, whatever has cut them. */
+    /** Heals these links, regardless of what cut them. */
     heal: { links },
     /** Adds latency to every message to or from this server, including those of clients. */
     slow: { server, byMs: ms },
     slowLinks: { links, byMs: ms },
-    /** This client of the plan asks for something, beside what the plan has it do. */
+    /** One of the plan's clients runs an operation in addition to its planned ones. */
     operation: { client: integer(), kind: handKind, key: text },
   },
   {
@@ -45,15 +45,15 @@ const action = kinds(
 );
 export type Action = Of<typeof action>;
 
-/** What can be done to the simulation at any moment. */
+/** The actions that target no message, and so can be applied at any moment. */
 export type ClusterAction = Exclude<Action, { type: "drop" | "delay" | "duplicate" }>;
 
-/** An action and its moment: the `seq` of an event of this very run. */
+/** An action and its time, given as the `seq` of an event of the same run. */
 export const intervention = allOf({ seq: integer(), action });
 export type Intervention = Of<typeof intervention>;
 export type ClusterIntervention = Intervention & { readonly action: ClusterAction };
 
-/** Checks what the single fields of an operation cannot tell. */
+/** Validates the constraints that span several fields of an operation. */
 export function checkOperation(
   { client, kind, value }: Extract<Action, { type: "operation" }>,
   field: string,
@@ -69,7 +69,7 @@ export function isClusterAction(one: Intervention): one is ClusterIntervention {
   return type !== "drop" && type !== "delay" && type !== "duplicate";
 }
 
-/** In a few words, as faults are described. */
+/** Describes an action briefly, in the same style as a fault. */
 export function describeAction(one: ClusterAction): string {
   switch (one.type) {
     case "crash":

@@ -18,7 +18,7 @@ import { RaftCoverage } from "../coverage/raft-coverage.js";
 import type { Invariant } from "../invariant-list.js";
 import type { EngineName, Plan } from "../plan/plan.js";
 
-/** Makes an observer of a log that tells of its steps under these types of events. */
+/** Creates an observer of a replicated log, which emits the log's steps as these event types. */
 export type Watch = <Q extends RequestMessage, A extends Message, S extends ReplicaState & { readonly term: number }>(
   stepped: "stepped" | "paxosStepped",
   released: "released" | "paxosReleased",
@@ -28,9 +28,9 @@ export type Watch = <Q extends RequestMessage, A extends Message, S extends Repl
 export interface SweepEngine {
   makeLog(options: LogOptions, watch: Watch): ReplicatedLog;
   makeOracle(servers: number, fail: (rule: Invariant, message: string) => void): ClusterObserver;
-  /** Counts what is rare in this engine, and in any. */
+  /** Creates the counter of rare states, both engine-specific and shared ones. */
   makeCoverage(plan: Plan): Coverage;
-  /** All marks that a run of it can reach, in words. */
+  /** The descriptions of all coverage marks that this engine can reach. */
   readonly marks: Readonly<Record<string, string>>;
 }
 

@@ -11,7 +11,7 @@ interface Armed {
   left: number;
 }
 
-/** An append that is being followed: whom it has reached. */
+/** A tracked append, and the followers that it has reached. */
 interface Reach {
   readonly term: number;
   readonly lastIndex: number;
@@ -19,8 +19,8 @@ interface Reach {
 }
 
 /**
- * Watches for the moments at which a crash is most instructive. Strikes from within what the server is doing: the rest of
- * that has no effect any more.
+ * Implements crash hooks: waits for the moments at which a crash is most likely to expose a bug. The crash happens in the
+ * middle of the server's current work, and the rest of that work has no effect.
  */
 export class HookWatch {
   readonly #sim: SimulatedCluster;
@@ -43,7 +43,7 @@ export class HookWatch {
     this.#armed.set(fault.hook, armed);
   }
 
-  /** Nothing strikes any more, not even what waits for a disk operation. */
+  /** Disarms all hooks, including those that are waiting for a disk operation. */
   stop(): void {
     this.#armed.clear();
     for (const { disk } of this.#sim.cluster.machines) disk.endLifeAfter(Infinity, "killProcess", () => {});
@@ -82,7 +82,7 @@ export class HookWatch {
     if (effect.type === "reply") {
       const { message } = effect;
       if (message.type === "requestVoteReply" && message.granted && !message.preVote) {
-        // It leaves in this very turn; right after that the voter is gone.
+        // The reply is sent in this same tick, and the voter crashes right afterwards.
         this.#later("voteGranted", server);
       } else if (message.type === "appendEntriesReply" && message.success && state.leader !== null) {
         this.#onAppendStored(state.leader, state.term, message.index, server);
@@ -99,7 +99,7 @@ export class HookWatch {
     }
   }
 
-  /** A follower has stored the leader's log up to `index`; an acceptor has voted up to there. */
+  /** Called when a follower has stored the leader's log up to `index`, or an acceptor has voted up to it. */
   #onAppendStored(leader: number, term: number, index: number, follower: number): void {
     let reach = this.#reaches.get(leader);
     if (reach === undefined || reach.term !== term || index > reach.lastIndex) {
@@ -112,7 +112,7 @@ export class HookWatch {
     this.#reached("appendReached", leader, size);
   }
 
-  /** When the present turn is over. */
+  /** Triggers the hook after the current tick. */
   #later(hook: HookName, server: number): void {
     const { boot } = this.#sim.cluster.machine(server);
     this.#sim.clock.setTimeout(() => {

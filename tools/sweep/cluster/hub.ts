@@ -12,14 +12,14 @@ const TYPES: readonly ClusterEventType[] = [
 ];
 
 /**
- * Counts the events of a run and passes them to the listeners. An event without a listener is counted all the same,
- * so that `seq` does not depend on who watches; `emit` then costs nothing more.
+ * The event bus of a run. It counts events even if they have no listener, so that `seq` does not depend on the observers.
+ * Counting is all that `emit` costs then.
  */
 export class Hub {
   seq = 0;
   readonly #clock: Clock;
   readonly #listeners = new Map<ClusterEventType, Listener[]>();
-  /** In order of their events. */
+  /** The pending alarms, sorted by `seq`. */
   readonly #alarms: { readonly seq: number; readonly ring: () => void }[] = [];
   #alarmAt = Infinity;
 
@@ -36,12 +36,12 @@ export class Hub {
     }
   }
 
-  /** The listeners of a type, for those who would emit it often. */
+  /** Returns the listeners of an event type, for callers that emit it on a hot path. */
   listeners<T extends ClusterEventType>(type: T): readonly ((event: ClusterEventOf<T>) => void)[] {
     return this.#listeners.get(type) as ((event: ClusterEventOf<T>) => void)[];
   }
 
-  /** Calls `ring` once `seq` has come so far; after those that were added before for the same event. */
+  /** Calls `ring` once the event counter reaches `seq`. Alarms for the same event fire in the order in which they were added. */
   addAlarm(seq: number, ring: () => void): void {
     const later = this.#alarms.findIndex((alarm) => alarm.seq > seq);
     this.#alarms.splice(later < 0 ? this.#alarms.length : later, 0, { seq, ring });
@@ -59,7 +59,7 @@ export class Hub {
     return seq;
   }
 
-  /** Counts an event and tells it. */
+  /** Counts an event and passes it to its listeners. */
   emit<T extends ClusterEventType>(type: T, what: ClusterEvents[T]): void {
     const seq = this.next();
     const listeners = this.#listeners.get(type) as ((event: ClusterEvent) => void)[];

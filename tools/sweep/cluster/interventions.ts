@@ -7,7 +7,7 @@ import type { Operation } from "../plan/load.js";
 import type { Plan } from "../plan/plan.js";
 import type { Link } from "../plan/shape.js";
 
-/** The parts of a simulation that a person can reach. */
+/** The parts of a simulation that interventions act on. */
 interface Reach {
   readonly plan: Plan;
   readonly clock: Clock;
@@ -19,14 +19,14 @@ interface Slowness {
   readonly byMs: number;
 }
 
-/** Carries out what people do to a running simulation: the interventions of its plan, and those that come while it runs. */
+/** Applies user actions to a running simulation: the interventions of its plan, and those that arrive live. */
 export class Interventions {
-  /** What becomes of single messages, by their number. */
+  /** The actions on individual messages, by message id. */
   readonly diversions = new Map<number, Diversion>();
-  /** The clients of the run listen here. */
+  /** The workload sets this callback to receive manual operations. */
   onOperation: (client: number, operation: Operation) => void = () => {};
   readonly #sim: Reach;
-  /** The last action that cut a link, or slowed it down: the end of an earlier one changes nothing. */
+  /** The latest action that cut or slowed each link. The expiry of an earlier action has no effect. */
   readonly #cuts = new Map<NetLink, object>();
   readonly #slow = new Map<NetLink, Slowness>();
   #isOver = false;
@@ -39,14 +39,14 @@ export class Interventions {
     }
   }
 
-  /** Carries out an action right after the next event. Returns what the plan needs to repeat that. */
+  /** Applies an action right after the next event. Returns the intervention with which a plan can replay it. */
   add(action: ClusterAction): ClusterIntervention {
     const intervention = { seq: this.#sim.hub.seq + 1, action };
     this.#await(intervention);
     return intervention;
   }
 
-  /** The chaos is over: links have their usual speed, and nothing begins any more that has no end. */
+  /** Ends the chaos phase: restores the links' usual speed, and starts no more open-ended faults. */
   stop(): void {
     this.#isOver = true;
     for (const link of [...this.#slow.keys()]) this.#setSpeed(link, null);
@@ -54,7 +54,7 @@ export class Interventions {
 
   #await(intervention: ClusterIntervention): void {
     const { clock, hub } = this.#sim;
-    // Not in the midst of what is going on, but before anything else.
+    // A zero-delay timer keeps the action from interrupting the current event.
     hub.addAlarm(intervention.seq, () => void clock.setTimeout(() => this.#act(intervention), 0));
   }
 
@@ -127,7 +127,7 @@ export class Interventions {
     return links.map(([from, to]) => this.#sim.cluster.link(from, to));
   }
 
-  /** Between a server and everybody else. */
+  /** Returns the links between a server and all other servers and clients. */
   #linksAt(server: number): NetLink[] {
     const { cluster, plan } = this.#sim;
     const toClients = plan.clients.flatMap((_, client) => cluster.clientLinks(client, server));

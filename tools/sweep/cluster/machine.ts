@@ -18,11 +18,11 @@ import { maxClusterVersionAt } from "../plan/upgrades.js";
 const HASH_EVERY = 32;
 const RESTART_MS = 100;
 const DIRECTORY = "/data";
-/** How storage refuses to open where a part of it is missing. */
+/** The error codes with which storage refuses to open when files are missing. */
 const LOSS_CODES = ["DATA_LOST", "CORRUPT_LOG", "WRONG_DIRECTORY"];
-/** How a node says what brings it back, and what to remove before that. */
+/** Matches a node's recovery instructions, and captures the path to remove first. */
 const CURE = /(?:remove (\S+) and )?start this node once with --replace-lost-data/;
-/** How it says that nothing is missing any more. */
+/** Matches the message with which a node reports that no files are missing any more. */
 const CURED = /start this node without it/;
 
 export interface MachineContext {
@@ -30,28 +30,28 @@ export interface MachineContext {
   readonly plan: Plan;
   readonly hub: Hub;
   readonly network: LinkNetwork;
-  /** Null: the store's server alone. */
+  /** The program to run, or null for the bare key/value server. */
   readonly program: Program | null;
-  /** The code that ships has thrown what it must never throw. */
+  /** Called when the product throws an unexpected error. */
   readonly onError: (server: number, error: Error) => void;
-  /** A server has made its core. */
+  /** Called when a server has created its consensus core. */
   readonly onCore: (server: number, state: CoreState) => void;
 }
 
-/** A machine that runs a server of the key/value store, and tells the hub what happens to it. */
+/** A machine that runs a server of the key/value store, and reports its events to the hub. */
 export class KvMachine extends Machine {
-  /** It must not be started any more. */
+  /** Whether the machine must never be started again. */
   isRetired = false;
-  /** Remembers outside of the data directory how far the log has come, as a node does in the file with its identity. */
+  /** Records the log's progress outside the data directory, as a node does in its identity file. */
   readonly #witness = {
     newest: 0,
     note: async (newest: number): Promise<void> => void (this.#witness.newest = newest),
   };
-  /** A part of its files was removed. */
+  /** Whether some of the machine's files were removed. */
   hasLostFiles = false;
-  /** That has happened since it was started last. */
+  /** Whether files were removed since the last start. */
   #isStruck = false;
-  /** The next start puts a copy in place of what was lost. */
+  /** Whether the next start replaces the lost files with a copy. */
   #replacesLost = false;
   /** The highest cluster version that the running server supports. */
   maxClusterVersion = 1;
@@ -66,12 +66,12 @@ export class KvMachine extends Machine {
     this.#context = context;
   }
 
-  /** It may take part, and holds what it has acknowledged, on its disk if it is down. */
+  /** Whether the server is admitted and still has all that it acknowledged, on disk if it is down. */
   get isWhole(): boolean {
     return !this.isRetired && !this.#isStruck && this.#context.program?.isLetIn(this.number) !== false;
   }
 
-  /** The whole state of the service. */
+  /** Returns the service's full state, serialized. */
   stateBytes(): Uint8Array {
     return this.#service === null ? new Uint8Array(0) : concatBytes(joinChunks(this.#service.snapshot()));
   }
@@ -166,7 +166,7 @@ export class KvMachine extends Machine {
       },
       watch: (state) => this.#watchService(process, state),
       onFailure: (error) => this.#onFailure(boot, error),
-      // Clients that are gone must give way within the time that the others have.
+      // The sessions of departed clients must become evictable before the other clients run out of time.
       sessionIdleMs: plan.chaosMs / 4,
       ...settings,
       limits: { ...own, historyBytes },
@@ -196,13 +196,13 @@ export class KvMachine extends Machine {
     if (wasPaused && !this.isPaused) this.#context.hub.emit("resumed", { server: this.number });
   }
 
-  /** Its clock jumps ahead by as much as the longest election timeout: one that is running ends at once. */
+  /** Advances the machine's clock by the longest election timeout, so that a running one fires immediately. */
   endElectionTimeout(): void {
     const { electionTimeoutMaxMs } = resolveReplicaConfig(this.#context.plan.raft);
     if (this.kv?.raft.getState().isLeader === false) this.clock.change(this.clock.rate, electionTimeoutMaxMs);
   }
 
-  /** A failed or full disk ends the server, which its supervisor starts again. Anything else must not happen. */
+  /** A failed or full disk stops the server, and its supervisor restarts it. Any other failure is a violation. */
   #onFailure(boot: number, error: Error): void {
     if (this.boot !== boot) return;
     const { hub, onError, program } = this.#context;
@@ -245,7 +245,7 @@ export class KvMachine extends Machine {
     return this.disk.names(this.#directory).filter((name) => name.startsWith("snapshot-"));
   }
 
-  /** Somebody removes files for good; the program is not running. */
+  /** Removes files permanently, while the program is not running. */
   loseFiles(what: LostPart): void {
     const paths = this.#pathsOf(what);
     for (const path of paths) this.disk.lose(path);
@@ -367,6 +367,6 @@ export class KvMachine extends Machine {
   }
 }
 
-/** Of the text or bytes that a write brings. */
+/** Returns the length of the string or bytes that a write carries. */
 const lengthOf = ([, , value]: WriteOp): number =>
   typeof value === "object" || typeof value === "string" ? value.length : 0;

@@ -9,7 +9,7 @@ type Of<K extends Fault["kind"]> = Extract<Fault, { kind: K }>;
 type NetworkFault = Of<"loss" | "delay" | "late" | "duplicate">;
 type DiskFault = Of<"diskSlow" | "diskHung" | "diskFull" | "syncFails" | "writeFails" | "shortWrites">;
 
-/** What takes a fault back, and whom it struck. */
+/** An injected fault: the function that heals it, and the servers that it affects. */
 interface ActiveFault {
   readonly servers: readonly number[];
   readonly end: () => void;
@@ -17,7 +17,7 @@ interface ActiveFault {
 
 const nothing = (): void => {};
 
-/** Why leadership may stay where it is. */
+/** The error codes with which a leadership transfer may legitimately fail. */
 const TRANSFER_CODES = new Set(["NOT_LEADER", "TRANSFER_FAILED", "TIMEOUT", "KILLED"]);
 
 /** Injects the plan's faults at their scheduled times, and heals them. */
@@ -44,7 +44,7 @@ export class Nemesis {
     }
   }
 
-  /** Every fault ends now, and none begins any more. */
+  /** Heals all active faults, and injects no more. */
   stop(): void {
     this.#isOver = true;
     this.#hooks.stop();
@@ -151,7 +151,7 @@ export class Nemesis {
     return { servers, end };
   }
 
-  /** Between clients and the servers of other groups than theirs. */
+  /** Returns the links between each client and the servers outside its side of the partition. */
   #sides({ groups, clients }: Of<"partition">): NetLink[] {
     const links: NetLink[] = [];
     for (const [client, side] of clients.slice(0, this.#sim.plan.clients.length).entries()) {
@@ -249,7 +249,7 @@ export class Nemesis {
     if (leader === null || raft === undefined) return { servers: [], end: nothing };
     const { term } = raft.getState();
     const { boot } = leader;
-    // Whether it succeeds is the cluster's affair; that it says so is not.
+    // The transfer may fail, but only with one of the documented errors.
     raft.transferLeadership(server ?? undefined, forMs > 0 ? { timeoutMs: forMs } : {}).then(
       () => {
         const now = raft.getState();

@@ -11,20 +11,20 @@ import type { Mark } from "../marks.js";
 import type { Operation } from "../plan/load.js";
 
 /**
- * What can be seen of a run. Objects are live: who keeps something of a `RaftState` or a message copies it. Nothing in
- * here may be changed. Servers go by their number; an end of a link is "s0", "s1" ... for a server, "c0", "c1" ... for a
- * client.
+ * The observable events of a run. Their objects are live: an observer must not modify them, and must copy whatever it keeps
+ * of a `RaftState` or a message. Servers are identified by number. The ends of links are "s0", "s1" ... for servers, and
+ * "c0", "c1" ... for clients.
  */
 export interface ClusterEvents {
   /** A message leaves its sender; `message.id` is the `seq` of this event. */
   sent: { readonly message: NetMessage };
-  /** A message, or a copy of it, reaches its receiver. A receiver that sleeps gets it when it wakes. */
+  /** A message, or a duplicate of it, reaches its receiver. A paused receiver gets it when it resumes. */
   delivered: { readonly message: NetMessage };
   dropped: { readonly message: NetMessage; readonly why: NetLoss };
   /** The network makes a second copy. */
   duplicated: { readonly message: NetMessage };
 
-  /** The process runs: it has recovered what `stored` holds. */
+  /** The process has started, and has recovered the state in `stored`. */
   started: { readonly server: number; readonly boot: number; readonly stored: StoredState; readonly tornBytes: number };
   /** The process is gone, with all it had in memory. `power`: the machine lost its power. */
   crashed: { readonly server: number; readonly boot: number; readonly power: boolean; readonly why: string };
@@ -35,16 +35,16 @@ export interface ClusterEvents {
   failed: { readonly server: number; readonly error: Error };
   diskHealth: { readonly server: number; readonly health: "ok" | "full" | "failed" };
 
-  /** The core has dealt with an input. The effects are not carried out yet. */
+  /** The core has processed an input. Its effects have not been executed yet. */
   stepped: {
     readonly server: number;
     readonly input: RaftInput;
     readonly effects: readonly RaftEffect[];
     readonly state: RaftState;
   };
-  /** A message or restore effect takes place now: what it waited for is durable, says the driver. */
+  /** A message or restore effect is executed, because the driver considers the writes that it waited for durable. */
   released: { readonly server: number; readonly effect: RaftEffect; readonly state: RaftState };
-  /** The same two where Paxos is the engine. */
+  /** The Paxos counterparts of `stepped` and `released`. */
   paxosStepped: {
     readonly server: number;
     readonly input: PaxosInput;
@@ -54,10 +54,10 @@ export interface ClusterEvents {
   paxosReleased: { readonly server: number; readonly effect: PaxosEffect; readonly state: PaxosState };
   /** A write is handed to the storage. */
   writing: { readonly server: number; readonly write: StorageWrite };
-  /** The storage says that the write is durable. */
+  /** The storage reports that the write is durable. */
   durable: { readonly server: number; readonly write: StorageWrite };
 
-  /** The service has carried out an entry. */
+  /** The service has applied an entry. */
   applied: {
     readonly server: number;
     readonly index: number;
@@ -65,7 +65,7 @@ export interface ClusterEvents {
     readonly entry: KvEntry;
     readonly answers: Results;
   };
-  /** `isWhole`: writes that came while its parts were taken are not in it. */
+  /** `isWhole` is true if no write that was applied while the chunks were taken leaked into the snapshot. */
   snapshotTaken: {
     readonly server: number;
     readonly index: number;
@@ -73,17 +73,17 @@ export interface ClusterEvents {
     readonly isWhole: boolean;
   };
   snapshotRestored: { readonly server: number; readonly index: number; readonly bytes: Uint8Array };
-  /** A hash of the whole state of the service after entry `index`; now and then. */
+  /** A periodic hash of the service's full state, after entry `index`. */
   stateHash: { readonly server: number; readonly index: number; readonly hash: number };
 
   /** `id` numbers all operations of the run; `process` is the history's. */
   invoked: { readonly id: number; readonly client: number; readonly process: number; readonly operation: Operation };
   returned: { readonly id: number; readonly client: number; readonly process: number; readonly end: HistoryEvent };
 
-  /** `number`: its place in `plan.faults`. `servers`: whom it struck, where that was open. */
+  /** `number` is the fault's index in `plan.faults`. `servers` are its targets, if the plan left them open. */
   faultBegan: { readonly number: number; readonly fault: Fault; readonly servers: readonly number[] };
   faultEnded: { readonly number: number; readonly fault: Fault };
-  /** A person's action has taken place. */
+  /** A user's action has been applied. */
   intervened: { readonly intervention: ClusterIntervention };
   /** A client that coordinates with others has come to a rare state. */
   reached: { readonly mark: Mark };
@@ -93,7 +93,7 @@ export interface ClusterEvents {
 
 export type ClusterEventType = keyof ClusterEvents;
 
-/** `seq` counts the events of a run from 1, the same whether anybody watches or not. */
+/** `seq` numbers the events of a run from 1, whether or not the run is observed. */
 export type ClusterEventOf<T extends ClusterEventType> = ClusterEvents[T] & {
   readonly type: T;
   readonly seq: number;
@@ -112,7 +112,7 @@ export interface ServerView {
   readonly reaches: readonly boolean[];
 }
 
-/** The servers of a run. They may be looked at while an event is told, and while the pace of the run holds it up. */
+/** The servers of a run. They may be inspected during an event callback, and while the run's `pace` pauses it. */
 export interface ClusterState {
   look(): readonly ServerView[];
 }
@@ -120,7 +120,7 @@ export interface ClusterState {
 /** The state of a server's core, whichever engine it has. It is live. */
 export type CoreState = RaftState | PaxosState;
 
-/** Watches a run: a function for each type of event that it cares for, or `any` for all of them. It changes nothing. */
+/** A read-only observer of a run, with a callback per event type of interest, or `any` for all of them. */
 export type ClusterObserver = { readonly [T in ClusterEventType]?: (event: ClusterEventOf<T>) => void } & {
   readonly any?: (event: ClusterEvent) => void;
   /** Called once, before the first event. */

@@ -5,15 +5,15 @@ import type { DurableStorage, Storage } from "../../../storage/index.js";
 import type { Host, Process } from "../../../sim/internal.js";
 import type { Plan } from "../plan/plan.js";
 
-/** What the machines of a run do, where they do more than run the store's server. It comes from outside: see tools/sweep/nodes. */
+/** The program that a run's machines execute instead of the bare key/value server. See tools/sweep/nodes. */
 export interface Program {
-  /** Begins a boot on a machine. What it throws counts as `failed`. `replacesLost`: with a copy in place of lost files. */
+  /** Boots the program on a machine. An exception counts as `failed`. With `replacesLost`, a copy replaces lost files. */
   start(process: Process, watch: ProgramWatch, replacesLost: boolean, maxClusterVersion: number): Promise<void>;
-  /** Where a server keeps its log, who it is, and everything. */
+  /** Returns the paths of a server's log directory, of its identity, and of all its data. */
   pathsOf(server: number): Readonly<Record<"directory" | "identity" | "everything", string>>;
-  /** Whether a server may take part. One that was never let in needs all others for that, and never again. */
+  /** Whether a server has been admitted to the cluster. Its first admission needs all other servers; later starts do not. */
   isLetIn(server: number): boolean;
-  /** Clients on `host`, for the current boot of that host. */
+  /** Returns a factory of clients on `host`, for the current boot of that host. */
   makeClerks(host: Host, runtime: Runtime): ClerkMaker;
 }
 

@@ -10,20 +10,20 @@ import type { CorePlan, Plan } from "../plan/plan.js";
 import type { Program } from "./program.js";
 
 const SECOND_MS = 1000;
-/** Servers that gather are looked at so often. */
+/** The polling interval while waiting for all servers to be admitted. */
 const LOOK_MS = 20;
 
-/** The simulated cluster of one run: servers, network, and the first rule that was broken. */
+/** The simulated cluster of one run: its servers, its network, and the first violation. */
 export class SimulatedCluster implements ClusterState {
   readonly plan: Plan;
   readonly runtime: SimRuntime;
   readonly hub: Hub;
   readonly cluster: Cluster<KvMachine>;
   readonly interventions: Interventions;
-  /** What its machines run; null: the store's server alone. */
+  /** The program that the machines run, or null for the bare key/value server. */
   readonly program: Program | null;
   violation: Violation | null = null;
-  /** Resolves when a rule was broken: the run is over. */
+  /** Resolves when an invariant is violated, which ends the run. */
   readonly broken: Promise<void>;
   #break: () => void = () => {};
   #secondEndsAt = SECOND_MS;
@@ -56,7 +56,7 @@ export class SimulatedCluster implements ClusterState {
     return this.runtime.clock;
   }
 
-  /** The first broken rule ends the run. */
+  /** Records a violation. The first one ends the run. */
   fail(rule: Invariant, message: string): void {
     if (this.violation !== null) return;
     this.violation = { rule: INVARIANTS[rule], message, atMs: this.clock.now(), seq: this.hub.seq };
@@ -64,7 +64,7 @@ export class SimulatedCluster implements ClusterState {
     this.#break();
   }
 
-  /** An error came out of the code that ships. */
+  /** Reports an unexpected error from the product as a violation. */
   failBy(where: string, error: unknown): void {
     const chain: string[] = [];
     for (let one = error; one instanceof Error && chain.length < 3; one = one.cause) chain.push(one.message);
@@ -96,7 +96,7 @@ export class SimulatedCluster implements ClusterState {
     }));
   }
 
-  /** Before some of them are gone for good, all servers see each other until each may take part. */
+  /** Waits until all servers are admitted, which needs all of them and so must precede any permanent failure. */
   async gather(): Promise<void> {
     const { cluster, program } = this;
     if (program === null) return;
@@ -134,7 +134,7 @@ export class SimulatedCluster implements ClusterState {
     const { cluster, plan } = this;
     for (const { server, delayMs, bytesPerMs = Infinity } of plan.far ?? []) {
       const links = cluster.linksOf(server).map(([from, to]) => cluster.link(from, to));
-      // The last client reads every key in the end.
+      // One extra client reads every key at the end of the run.
       for (let client = 0; client <= plan.clients.length; client++) links.push(...cluster.clientLinks(client, server));
       for (const link of links) {
         link.distanceMs += delayMs;
@@ -176,7 +176,7 @@ export class SimulatedCluster implements ClusterState {
     if (cause?.code !== "KILLED") this.failBy(`${message.to}, asked by ${message.from}`, error);
   }
 
-  /** A storm shows as far more events in a simulated second than any healthy run has. */
+  /** Detects an event storm: far more events in a simulated second than any healthy run has. */
   #countEvents(): void {
     if (this.clock.now() >= this.#secondEndsAt) {
       this.#secondEndsAt = Math.floor(this.clock.now() / SECOND_MS + 1) * SECOND_MS;

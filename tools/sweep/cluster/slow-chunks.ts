@@ -6,16 +6,16 @@ import { hashBytes } from "../hash.js";
 type Worker = Pick<Computer, "code"> | null;
 type State = Pick<Replicated<never, unknown>, "snapshot">;
 
-/** A snapshot whose parts are asked for one after the other. Finds out whether writes that come in between get into it. */
+/** Wraps a snapshot whose chunks are taken one by one, and detects whether concurrent writes leak into it. */
 export class Taking implements Iterable<Uint8Array> {
   readonly #state: State;
   readonly #parts: Iterable<Uint8Array>;
   readonly #processor: Worker;
   readonly #onTaken: (bytes: Uint8Array, isWhole: boolean) => void;
-  /** Of the state as it was; null: nothing has changed since. */
+  /** The hash of the state at the snapshot's start, or null while the state is unchanged. */
   #hash: number | null = null;
 
-  /** `onTaken` is told once, when the last part was taken. `isWhole`: they are the state as it was at the beginning. */
+  /** `onTaken` is called once, after the last chunk. `isWhole` is true if the chunks equal the state at the start. */
   constructor(state: State, processor: Worker, onTaken: (bytes: Uint8Array, isWhole: boolean) => void) {
     this.#state = state;
     this.#parts = state.snapshot();
@@ -52,13 +52,13 @@ export async function* slowly(
   }
 }
 
-/** The parts of a small snapshot, which take as long as those of a large one. */
+/** The chunks of a small snapshot, slowed down to take as long as those of a large one. */
 export class SlowChunks extends SnapshotChunks {
   readonly #clock: Clock;
   readonly #processor: Worker;
   readonly #partMs: number;
 
-  /** `partMs` 0: only their bytes take time. */
+  /** If `partMs` is 0, a chunk costs only the time for its bytes. */
   constructor(bytes: Uint8Array, runtime: Runtime, processor: Worker, partMs: number) {
     super(new SnapshotBlob([bytes]), runtime);
     this.#clock = runtime.clock;

@@ -2,16 +2,16 @@ import type { Entry } from "../../../kvraft/internal.js";
 import type { ModelStore } from "../invariants/model-store.js";
 
 interface Transfer {
-  /** It leaves its number under a key of its worker's own. */
+  /** The worker's own key, to which the transfer writes its number. */
   readonly key: string;
   readonly id: string;
-  /** What its last try has read. */
+  /** The values that the transfer's last attempt read. */
   readonly seen: Map<string, Entry | null>;
-  /** What its client was told in the end. Open: nothing, or that it may have happened. */
+  /** The outcome reported to the client. "open" means that it got no result, or an unknown outcome. */
   outcome: "done" | "not done" | "open";
 }
 
-/** All transactions of a run. Each must have happened as often as its client was told, on what it had read. */
+/** All transfers of a run. Each must have been applied as often as its outcome says, and to the values that it read. */
 export class Transfers {
   readonly #all: Transfer[] = [];
 
@@ -21,7 +21,7 @@ export class Transfers {
     return transfer;
   }
 
-  /** Returns what is wrong. */
+  /** Returns a description of the violation, or null. */
   check(store: ModelStore): string | null {
     for (const { outcome, id, key, seen } of this.#all) {
       const places = store.revisions.filter(({ after }) => after.get(key)?.value === id);

@@ -24,7 +24,7 @@ const newSeen = (): Seen => ({
 type Input = { readonly type: string };
 type Effect = { readonly type: string; readonly reads?: readonly number[]; readonly ok?: boolean };
 
-/** Counts the faults that struck, and the rare states that a run on any engine reaches. */
+/** Counts the injected faults, and the rare states that a run on any engine reaches. */
 export class Coverage implements ClusterObserver {
   protected readonly majority: number;
   readonly #counts = new Map<string, number>();
@@ -33,15 +33,15 @@ export class Coverage implements ClusterObserver {
   /** The store has limits, and an operation may fail for them. */
   readonly #mayRefuse: boolean;
   #down: number;
-  /** The last entry that opened a session, and how many did. */
+  /** The index of the last entry that opened a session, and the number of such entries. */
   #lastRegistered = 0;
   #registered = 0;
-  /** By session and number of the first write: the entry that brought it first. */
+  /** The index of the entry that first carried each request, by session and number of its first write. */
   readonly #requests = new Map<number, number>();
   readonly #repeated = new Set<number>();
   /** How often a server became leader. */
   elections = 0;
-  /** How often one did at its leader's request. */
+  /** How often a server became leader by a leadership transfer. */
   handOvers = 0;
 
   constructor({ servers, kv }: Plan) {
@@ -52,7 +52,7 @@ export class Coverage implements ClusterObserver {
     this.#mayRefuse = kv.limits !== undefined;
   }
 
-  /** `fault.<kind>` for each fault class that struck, and the marks of `MARKS`. */
+  /** Returns the counts: `fault.<kind>` for each injected fault class, and the marks of `MARKS`. */
   counts(): Readonly<Record<string, number>> {
     return Object.fromEntries([...this.#counts].sort(([a], [b]) => (a < b ? -1 : 1)));
   }
@@ -157,7 +157,7 @@ export class Coverage implements ClusterObserver {
 
   // ---- engines ------------------------------------------------------------------------------------------------------------
 
-  /** Whether somebody has stood for election in a term that has no leader yet. */
+  /** Whether a server is a candidate in a term that has no leader yet. */
   get isElecting(): boolean {
     const highest = Math.max(...this.#seen.map(({ term }) => term));
     return highest > 0 && !this.#seen.some(({ role, term }) => role === "leader" && term === highest);
@@ -172,7 +172,7 @@ export class Coverage implements ClusterObserver {
     return this.#seen.some((other, i) => i !== server && other.isOn && other.role === role);
   }
 
-  /** Marks what a new role or term of a server means in any engine; returns what they were. */
+  /** Records the engine-independent marks for a server's new role or term, and returns the previous role and term. */
   protected roleMarks(server: number, role: string, term: number, input: Input): Readonly<Seen> {
     const seen = this.#at(server);
     const before = { ...seen };
@@ -190,7 +190,7 @@ export class Coverage implements ClusterObserver {
     return before;
   }
 
-  /** Marks what became of reads and of a handover. */
+  /** Records the marks for the outcomes of reads and of a leadership transfer. */
   protected effectMarks(effects: readonly Effect[], input: Input, leaseReads: boolean): void {
     for (const { type, reads = [], ok = false } of effects) {
       if (type === "readLost") this.mark("readLost");

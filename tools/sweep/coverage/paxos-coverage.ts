@@ -124,7 +124,7 @@ export class PaxosCoverage extends Coverage {
     if (before.role === "candidate" && role === "follower") this.mark("phase1Lost");
   }
 
-  /** What the new leader proposes first. */
+  /** Records the marks for a new leader's first proposals. */
   #takeOverMarks({ votes }: Acceptor, { chosenBefore, commitIndex, log, recoveredTo, term }: PaxosState): void {
     if (commitIndex < chosenBefore) this.mark("leaderLearns");
     for (let i = chosenBefore + 1; i <= recoveredTo; i++) {

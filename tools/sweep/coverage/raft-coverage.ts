@@ -8,11 +8,11 @@ import type { Plan } from "../plan/plan.js";
 interface Log {
   /** Whether a vote is being written to the disk. */
   voteInFlight: boolean;
-  /** As it was written: terms by index. */
+  /** The term of each entry written to storage, by index. */
   terms: number[];
-  /** How much of an incoming snapshot is there. */
+  /** How much of an incoming snapshot has been received. */
   received: number;
-  /** The last term of its own in which it committed something. */
+  /** The last term in which this server committed an entry as leader. */
   committedIn: number;
   commitIndex: number;
   hasLed: boolean;
@@ -25,7 +25,7 @@ const newLog = (): Log => ({
 /** Counts the rare states of Raft too. */
 export class RaftCoverage extends Coverage {
   readonly #logs: Log[];
-  /** By term: who stood. */
+  /** The candidates of each term. */
   readonly #candidates = new Map<number, number>();
 
   constructor(plan: Plan) {

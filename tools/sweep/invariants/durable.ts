@@ -1,6 +1,6 @@
 import { fieldsOf, type Row, type StorageWrite, type StoredState } from "../../../storage/index.js";
 
-/** Rows by index, from `base` on: those before it are only in a snapshot that came from another server. */
+/** Stored entries by index, from `base` on. Earlier ones exist only in a snapshot installed from another server. */
 interface Content {
   head: Row | null;
   base: number;
@@ -8,8 +8,8 @@ interface Content {
 }
 
 /**
- * Follows which state of one server is durable, from the writes that its storage has acknowledged. What was handed to the storage and not
- * acknowledged may be there after a crash, or a first part of it; what was acknowledged must be.
+ * Tracks one server's durable state from the writes that its storage has acknowledged. Acknowledged writes must survive a
+ * crash. Of the unacknowledged ones, any prefix may survive.
  */
 export class DurableState implements Content {
   head: Row | null = null;
@@ -21,7 +21,7 @@ export class DurableState implements Content {
     return this.rows.length - 1;
   }
 
-  /** Of Raft; in Paxos the ballot that is promised. */
+  /** The Raft term, or the promised ballot in Paxos. */
   get term(): number {
     return (this.head?.[0] as number | undefined) ?? 0;
   }
@@ -31,12 +31,12 @@ export class DurableState implements Content {
     return this.rows[index]?.[0] as number | undefined;
   }
 
-  /** Whether the row is durable here, by itself or within a snapshot. */
+  /** Whether the entry is durable on this server, in the log or within a snapshot. */
   holds(index: number, term: number): boolean {
     return index < this.base || this.termAt(index) === term;
   }
 
-  /** The oldest pending write was acknowledged. False where it is not `write`. */
+  /** Records that the oldest pending write was acknowledged. Returns false if that write is not `write`. */
   acknowledge(write: StorageWrite): boolean {
     if (this.pending.shift() !== write) return false;
     apply(this, write, write.rows.length);
@@ -44,8 +44,8 @@ export class DurableState implements Content {
   }
 
   /**
-   * Takes over what a recovery found. Null where that can be: everything that was acknowledged, and after it a first part of
-   * what was in flight. Otherwise says what is wrong.
+   * Adopts the state that a recovery found. Returns null if it is legal: all acknowledged writes, followed by a prefix of the
+   * writes in flight. Otherwise returns a description of the problem.
    */
   recover(stored: StoredState): string | null {
     const content = { head: this.head, base: this.base, rows: this.rows };
@@ -59,7 +59,7 @@ export class DurableState implements Content {
         this.rows = [...Array<undefined>(this.base).fill(undefined), stored.snapshot?.about, ...stored.rows];
         return problem;
       }
-      // Of a large write a crash may leave the first rows.
+      // A crash may leave only the first entries of a large write.
       let count = 0;
       while (count < write.rows.length) {
         const part = { ...content, rows: content.rows.slice() };
@@ -79,7 +79,7 @@ function apply(content: Content, write: StorageWrite, count: number): void {
   content.head = head ?? content.head;
   if (snapshot !== null && isForeign) {
     content.base = snapshot.index;
-    // It begins with the term of its last entry, as a row does.
+    // A snapshot's metadata begins with the term of its last entry, like a stored entry.
     content.rows[snapshot.index] = snapshot.about;
   }
   if (cutFrom > 0) content.rows.length = cutFrom;
@@ -89,7 +89,7 @@ function apply(content: Content, write: StorageWrite, count: number): void {
   }
 }
 
-/** Rows that begin with the same number are the same: it names the one who may write in that place. */
+/** Entries are compared by their first number, the term or ballot, because it identifies the only possible writer. */
 function differenceOf({ head, base, rows }: Content, stored: StoredState): string | null {
   const start = stored.snapshot?.index ?? 0;
   if (start < base || start >= Math.max(rows.length, 1)) return `a snapshot up to ${start} instead of ${base}`;

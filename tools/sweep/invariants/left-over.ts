@@ -2,14 +2,14 @@ import type { KvMachine } from "../cluster/machine.js";
 import { scaleWriteCount } from "../plan/scale.js";
 import type { Plan } from "../plan/plan.js";
 
-/** Beside entries a log holds sessions, no-ops and the term. */
+/** The allowance for what a log holds besides writes: sessions, no-ops and the term. */
 const SPARE_BYTES = 1000;
-/** What a transaction of the workers takes in the log, about. */
+/** The approximate log size of a worker's transaction. */
 const TRANSACTION_BYTES = 300;
 /** A write of a scale load takes about this much. A clerk may send all of them in one entry. */
 const WRITE_BYTES = 30;
 
-/** What is still there although nobody wants anything any more; null where all is tidy. */
+/** The leak check: describes a resource that is still held although all clients are done, or returns null. */
 export function leftOver(machines: readonly KvMachine[], plan: Plan): string | null {
   for (const machine of machines) {
     const problem = leftIn(machine, plan);
@@ -28,27 +28,27 @@ function leftIn({ host, kv, snapshotFiles, storage }: KvMachine, plan: Plan): st
     return `waits for ${pendingEntries} entries, and counts ${pendingBytes} bytes of them`;
   }
   if (leases > 0) return `has ${leases} leases without keys`;
-  // Those who have gone without a word are forgotten after a while.
+  // The watches of clients that vanished without closing them expire after a while.
   if (watchers > 0) return `keeps ${watchers} watches`;
   const [call] = host.handling;
   if (call !== undefined) return `is not done: ${call.describe()}`;
-  // On a disk that has failed nothing is tidied before the next start.
+  // After a disk failure, old files are not removed until the next start.
   if (snapshotFiles.length > 1 && storage.stats().health !== "failed") return `has kept ${snapshotFiles.join(" and ")}`;
   const bytes = kv.raft.stateSize();
   const most = mostLogBytes(plan, storage.stats().snapshotBytes);
   return bytes > most ? `has a log of ${bytes} bytes, where ${most} would do` : null;
 }
 
-/** A log may outgrow its limit by what came last, and by as much as a snapshot costs. */
+/** Returns the maximum log size. A log may exceed its limit by the latest writes, and in proportion to a snapshot's size. */
 function mostLogBytes(plan: Plan, snapshotBytes: number): number {
   const { clients, faults, kv, nodes, workers } = plan;
-  // What comes while a snapshot is taken stays, and a slow one leaves time for any load.
+  // Writes that arrive during a snapshot stay in the log, so a slow snapshot leaves its size unbounded.
   if (kv.maxRaftState < 0 || kv.snapshotPartMs !== undefined) return Infinity;
   const most = Math.max(workers === undefined ? 0 : TRANSACTION_BYTES, scaleWriteCount(plan) * WRITE_BYTES);
   const largest = Math.max(most, ...clients.flatMap(({ operations }) => operations.map(({ bytes = 0 }) => bytes)));
-  // In a node it grows by the size of the last snapshot before the next one begins, and while that is being made.
+  // A node's log grows by the size of the last snapshot before the next one begins, and further while that is taken.
   const part = nodes === true ? 2 : 1.5;
-  // As much again stays for a server that is far behind. Once that gets it all at once, it may keep most until there is more.
+  // The same amount is retained for a lagging server, which may then keep most of it until more writes arrive.
   const behind = faults.length > 0 ? snapshotBytes : 0;
   return part * Math.max(kv.maxRaftState, snapshotBytes) + behind + 2 * largest + SPARE_BYTES;
 }

@@ -9,16 +9,16 @@ import type { Invariant } from "../invariant-list.js";
 
 type Effect = { readonly type: string; readonly index?: number };
 
-/** What an index of the log holds for good. */
+/** The committed content of a log index. */
 export interface CommittedEntry {
   readonly term: number;
   readonly type: number;
 }
 
 /**
- * The rules that hold for the logs of all engines. Counts on what is durable on each server, also on those that are down,
- * and checks what must hold above any replicated log: the services apply what is committed, each entry once and in order,
- * come to equal states, and get whole snapshots.
+ * The invariants that hold for the logs of all engines. It tracks the durable state of each server, even one that is down,
+ * and checks the layer above the log: services apply the committed entries once and in order, reach equal states, and receive
+ * complete snapshots.
  */
 export abstract class LogOracle implements ClusterObserver {
   /** The highest index that any server has committed. */
@@ -26,9 +26,9 @@ export abstract class LogOracle implements ClusterObserver {
   protected readonly fail: (rule: Invariant, message: string) => void;
   protected readonly disks: readonly DurableState[];
   protected readonly majority: number;
-  /** By index: hashes of the states that services have handed out there. It is one where nothing is broken. */
+  /** The hashes of the snapshots that services took at each index. A correct run has one per index. */
   protected readonly snapshots = new Map<number, Set<number>>();
-  /** By server: what its current boot has applied. */
+  /** The last index that each server has applied in its current boot. */
   readonly #applied: number[];
   readonly #results: (number | undefined)[] = [];
   readonly #stateHashes = new Map<number, number>();
@@ -40,14 +40,14 @@ export abstract class LogOracle implements ClusterObserver {
     this.#applied = this.disks.map(() => 0);
   }
 
-  /** What an index holds for good; undefined where nothing is committed. */
+  /** Returns the committed content of an index, or undefined if it is not committed. */
   protected abstract committedAt(index: number): CommittedEntry | undefined;
 
   protected disk(server: number): DurableState {
     return this.disks[server] as DurableState;
   }
 
-  /** A boot begins with what was stored; returns the snapshot in it. `grows`: the rule for terms. */
+  /** Checks a boot's recovered state, and returns its snapshot. `grows` is the invariant that terms never decrease. */
   protected recover(server: number, stored: StoredState, grows: Invariant): Snapshot | null {
     const disk = this.disk(server);
     const before = disk.term;
@@ -57,13 +57,13 @@ export abstract class LogOracle implements ClusterObserver {
     return stored.snapshot && snapshotOf(stored.snapshot);
   }
 
-  /** A term, or a ballot, must be durable before a message of it leaves. */
+  /** A term, or a ballot, must be durable before a message that carries it is sent. */
   protected checkSaid(server: number, type: string, term: number): void {
     const durable = this.disk(server).term;
     if (term > durable) this.fail("saidDurable", `server ${server} sends ${type} of ${term}; durable is ${durable}`);
   }
 
-  /** The commit index has changed: it grows, and the driver is told so. False where it does not. */
+  /** Checks that a changed commit index has grown and is reported to the driver. Returns false otherwise. */
   protected checkCommitGrows(server: number, before: number, index: number, effects: readonly Effect[]): boolean {
     if (index < before || !effects.some((effect) => effect.type === "commit" && effect.index === index)) {
       this.fail("commitGrows", `server ${server}: from ${before} to ${index}`);
@@ -71,7 +71,7 @@ export abstract class LogOracle implements ClusterObserver {
     return index > before;
   }
 
-  /** Servers that miss files stay down in simulations: all others have what they acknowledged. */
+  /** Any data-loss alarm is false: in simulations, servers that lost files stay down, and all others have their data. */
   protected checkAlarms(server: number, effects: readonly Effect[]): void {
     if (effects.some(({ type }) => type === "amnesia")) {
       this.fail("falseAlarm", `server ${server} says that a follower lacks what it had acknowledged`);
@@ -99,7 +99,7 @@ export abstract class LogOracle implements ClusterObserver {
     else if (known !== hash) this.fail("stateEqual", `entry ${index} has another result on server ${server}`);
   }
 
-  /** Only entries without a command are passed over. */
+  /** Only entries without a command may be skipped. */
   #checkNext(server: number, before: number, index: number): void {
     if (index <= before) {
       return this.fail("appliedGrows", `server ${server} applies entry ${index} after entry ${before}`);
@@ -153,7 +153,7 @@ export abstract class LogOracle implements ClusterObserver {
   }
 }
 
-/** Cheap, and different where servers answer differently. */
+/** A cheap hash that differs if servers return different results. */
 function hashAnswers(answers: Results): number {
   let hash = answers === null ? 1 : 2;
   for (const answer of answers ?? []) {

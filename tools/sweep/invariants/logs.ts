@@ -4,7 +4,7 @@ import type { RaftEffect } from "../../../raft/internal.js";
 import type { Row, StoredState } from "../../../storage/index.js";
 import type { LogChange, StoredLog } from "../../../sim/internal.js";
 
-// Stored states as logs, for recorders and tests that show logs. An acceptor may have no vote in an instance: a no-op of nobody.
+// Converts stored states to logs for recorders and tests. An instance without a vote is shown as a no-op without an author.
 
 const HOLE = makeEntry(0, EntryType.noop, new Uint8Array(0));
 
@@ -20,7 +20,7 @@ export function storedLog({ head, snapshot, rows }: StoredState): StoredLog {
   };
 }
 
-/** What a step has changed: each change brings the log from its first index on. */
+/** Returns the log changes of a step. Each change holds the log from its first index on. */
 export function logChanges(
   effects: readonly (RaftEffect | PaxosEffect)[],
   lastIndex: number,

@@ -3,7 +3,7 @@ import { OpKind, Refused } from "../../../kvraft/internal.js";
 import type { Condition, Entry, Refusal, KeyValue, SimpleOp, TransactionOp } from "../../../kvraft/internal.js";
 import type { LeaderOp, Value, WriteOp, WriteResult } from "../../../kvraft/internal.js";
 
-/** A key at one revision. Nobody changes one. */
+/** An immutable version of a key at one revision. */
 interface Known extends Entry {
   readonly lease: number;
 }
@@ -13,14 +13,14 @@ interface Lease {
   readonly isOwn: boolean;
 }
 
-/** What one revision has changed: each key once, as it was before and as it is after; null: absent. */
+/** The changes of one revision: each key once, with its state before and after. Null means absent. */
 export interface Revision {
   readonly revision: number;
   readonly before: ReadonlyMap<string, Known | null>;
   readonly after: ReadonlyMap<string, Known | null>;
 }
 
-/** What a transaction may have to take back. */
+/** The state that is saved for rolling back a transaction. */
 interface Copy {
   readonly items: readonly (readonly [string, Known])[];
   readonly leases: readonly (readonly [number, Lease])[];
@@ -30,8 +30,8 @@ interface Copy {
 type Draft = { before: Map<string, Known | null>; after: Map<string, Known | null> };
 
 /**
- * The simplest implementation of the store's documented behaviour: the model that clients' results must match. It remembers
- * every revision, knows no limits of sizes, and shares no code with the store that ships.
+ * The simplest implementation of the store's documented behaviour: the model that clients' results must match. It keeps every
+ * revision, has no size limits, and shares no code with the real store.
  */
 export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   readonly followsClusterVersion = true;
@@ -39,7 +39,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   readonly leases = new Map<number, Lease>();
   /** revisions[i] is revision i + 1. */
   readonly revisions: Revision[] = [];
-  /** The store need not remember what was before this revision: nobody had told it to. */
+  /** The real store need not have history before this revision, because it was not asked to keep any. */
   rememberedFrom = 1;
   #deletedVersion = 0;
   #leaseTerm = 0;
@@ -58,7 +58,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     return undefined;
   }
 
-  /** All keys with this prefix as they were then, in their order. */
+  /** Returns all keys with this prefix as of `revision`, sorted. */
   at(revision: number, prefix: string): Entry[] {
     const items = new Map<string, Known | null>(this.items);
     for (const { before } of this.revisions.slice(revision).toReversed()) {
@@ -85,7 +85,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     return typeof result === "number" ? this.#answerTo(op, result) : result;
   }
 
-  /** Names the revision that the write made, or found; the effect only where nothing else tells it. */
+  /** The result names the revision that the write created or found, and the effect only if nothing else reveals it. */
   #answerTo(op: WriteOp, effect: number): WriteResult {
     switch (op[0]) {
       case OpKind.grant:
@@ -103,7 +103,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     }
   }
 
-  /** How many keys but this one stand in a line: behind its name theirs have no "/", and do not begin with ".". */
+  /** Counts the other waiters in a lock's queue: keys whose part after its name has no "/" and does not begin with ".". */
   #othersIn(line: string, key: string): number {
     const inLine = [...this.items.keys()].filter(
       (one) => one.startsWith(line) && !/^\.|\//.test(one.slice(line.length)),
@@ -229,7 +229,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   }
 }
 
-/** What somebody who watches this prefix hears of a revision. Null: the key was deleted. */
+/** Returns the changes of a revision that a watcher of this prefix receives. Null means that the key was deleted. */
 export function changesOf({ before, after }: Revision, prefix: string): (readonly [key: string, item: Entry | null])[] {
   return [...after].filter(([key, item]) => key.startsWith(prefix) && !(item === null && before.get(key) === null));
 }

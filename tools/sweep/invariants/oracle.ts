@@ -9,7 +9,7 @@ interface KnownEntry {
   readonly term: number;
   readonly type: number;
   readonly data: Uint8Array;
-  /** Of the entry before it; undefined until it is known. */
+  /** The term of the preceding entry, or undefined until it is known. */
   previousTerm: number | undefined;
 }
 
@@ -31,16 +31,16 @@ interface Boot {
 const newBoot = (): Boot => ({ term: 0, commitIndex: 0, leads: 0, lastIndex: 0, state: null });
 
 /**
- * Checks after each event what must hold between all servers, counted on what is durable, also on those that are down:
- * figure 3 of the paper, and that votes, acknowledgements and commitment rest on disks and not on beliefs. The independent
- * source of the rules is the TLA+ specification of Raft. Each check looks only at what the event has changed.
+ * Checks Raft's safety properties after each event: figure 3 of the paper, and that votes, acknowledgements and commits are
+ * backed by durable state. It judges by what is on each disk, including those of servers that are down. The invariants follow
+ * Raft's TLA+ specification. Each check is incremental: it examines only what the event changed.
  */
 export class Oracle extends LogOracle {
   readonly #boots: Boot[];
   readonly #leaders = new Map<number, number>();
-  /** By term * 16 + voter: to whom a vote has gone out. */
+  /** The candidate to which each vote was sent, keyed by term * 16 + voter. */
   readonly #votes = new Map<number, number>();
-  /** By server: whom it answers, for votes that were granted and have not left yet. */
+  /** For each server, the candidates of the votes that it has granted but not yet sent. */
   readonly #askers: readonly Map<number, number>[];
   readonly #entries: KnownEntry[][] = [];
   protected readonly committed: Committed[] = [];
@@ -82,13 +82,13 @@ export class Oracle extends LogOracle {
     if (state !== null) this.#checkOverwrite(server, firstIndex, entries, state);
   }
 
-  /** Written over by a leader that has not heard of it: not even to memory may it get. */
+  /** A committed entry must never be overwritten, not even in memory. */
   #checkOverwrite(server: number, firstIndex: number, entries: readonly Entry[], state: RaftState): void {
     const end = Math.min(entries.length, this.maxCommitted + 1 - firstIndex);
     for (let i = 0; i < end; i++) {
       const { term, inTerm } = this.committed[firstIndex - 1 + i] as Committed;
       const own = (entries[i] as Entry).term;
-      // A server of an earlier term may still be told what its leader of that term thinks.
+      // A server in an earlier term may still receive entries from that term's leader.
       if (own !== term && inTerm <= state.term) {
         this.fail(
           "leaderCompleteness",
@@ -110,7 +110,7 @@ export class Oracle extends LogOracle {
     }
     for (const index of held) {
       const { term, inTerm } = this.committed[index - 1] as Committed;
-      // In an earlier term than that of the commit this server was none of the majority: its leader of then may cut.
+      // A server in a term before the commit was not part of its majority, so its old leader may truncate the entry.
       if (durable.termAt(index) !== term && inTerm <= durable.term) {
         this.fail(
           "committedDurable",
@@ -121,7 +121,7 @@ export class Oracle extends LogOracle {
     }
   }
 
-  /** Log Matching: an index and a term name one entry, and one history before it. */
+  /** Log Matching: an index and a term identify one entry, and one sequence of entries before it. */
   #checkEntries(server: number, firstIndex: number, entries: readonly Entry[], before: number | undefined): void {
     let previousTerm = before;
     for (let i = 0; i < entries.length; i++) {
@@ -189,7 +189,7 @@ export class Oracle extends LogOracle {
     if (matchIndex >= nextIndex) {
       this.fail("matchDurable", `leader ${server} sends from ${nextIndex} on what server ${from} has to ${matchIndex}`);
     }
-    // Only until the follower hears of a later leader, which may cut off what it held.
+    // This holds only until the follower learns of a later leader, which may truncate its log.
     if (matchIndex === 0 || matchIndex < log.lastIncludedIndex || this.disk(from).term > term) return;
     if (!this.disk(from).holds(matchIndex, log.termAt(matchIndex) ?? -1)) {
       this.fail("matchDurable", `leader ${server} of term ${term} counts on server ${from} up to ${matchIndex}`);
@@ -216,7 +216,7 @@ export class Oracle extends LogOracle {
     }
   }
 
-  /** A server counts itself only for what is on its disk. */
+  /** A server counts itself towards a quorum only for entries that are on its disk. */
   #checkDurableIndex(server: number, { durableIndex, log }: RaftState): void {
     if (durableIndex <= log.lastIncludedIndex) return;
     if (!this.disk(server).holds(durableIndex, log.termAt(durableIndex) ?? -1)) {
@@ -267,7 +267,7 @@ export class Oracle extends LogOracle {
   // ---- what is said -------------------------------------------------------------------------------------------------------
 
   released({ server, effect, state }: ClusterEventOf<"released">): void {
-    // Requests and replies apart: V8 knows by heart where a field is in up to four kinds of objects, but not in eight.
+    // Requests and replies are checked separately, because V8's inline caches handle four object shapes but not eight.
     if (effect.type === "send") this.#checkRequest(server, effect.message);
     else if (effect.type === "reply") this.#checkReply(server, effect.request, effect.message, state);
   }
@@ -307,7 +307,7 @@ export class Oracle extends LogOracle {
   }
 
   #checkAcknowledged(server: number, index: number, { log, term }: RaftState): void {
-    // What a later leader has replaced since was there when it counted.
+    // Entries that a later leader has since replaced were present when they were acknowledged.
     if (index <= log.lastIncludedIndex || term !== this.disk(server).term) return;
     if (!this.disk(server).holds(index, log.termAt(index) ?? -1)) {
       this.fail("saidDurable", `server ${server} acknowledges entries up to ${index} that are not durable`);

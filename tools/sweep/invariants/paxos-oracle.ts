@@ -6,7 +6,7 @@ import { LogOracle } from "./log-oracle.js";
 import type { ClusterEventOf } from "../cluster/observer.js";
 import type { Invariant } from "../invariant-list.js";
 
-/** What was proposed for one instance in one ballot, and who has ever had a durable vote for it, a bit each. */
+/** The value proposed for one instance in one ballot, and a bit mask of the acceptors that ever durably voted for it. */
 interface Proposal {
   readonly entry: Entry;
   voters: number;
@@ -22,10 +22,10 @@ interface Boot {
 }
 
 /**
- * Checks after each event what must hold between all acceptors, counted on what is durable, also on those that are down:
- * "Paxos Made Simple" §2, and that promises, votes and learned values rest on disks and not on beliefs. A value is chosen
- * once a majority has ever had durable votes for it in one ballot, whatever they voted later. Each check looks only at what
- * the event has changed.
+ * Checks Paxos's safety properties after each event: "Paxos Made Simple" §2, and that promises, votes and learned values are
+ * backed by durable state. It judges by what is on each disk, including those of acceptors that are down. A value is chosen
+ * once a majority has ever had durable votes for it in one ballot, whatever they voted later. Each check is incremental: it
+ * examines only what the event changed.
  */
 export class PaxosOracle extends LogOracle {
   readonly #boots: Boot[];
@@ -33,11 +33,11 @@ export class PaxosOracle extends LogOracle {
   readonly #proposals: Map<number, Proposal>[] = [];
   /** By instance: the value, and the lowest ballot in which it was chosen. */
   readonly chosen: (Vote | undefined)[] = [];
-  /** By ballot: who has ever promised it durably, a bit each. */
+  /** For each ballot, a bit mask of the acceptors that ever durably promised it. */
   readonly #promises = new Map<number, number>();
-  /** By ballot: the life of the server that has proposed in it. */
+  /** For each ballot, the server boot that proposed in it. */
   readonly #users = new Map<number, string>();
-  /** By server: requests in which it has voted, and whose answers have not left yet. */
+  /** For each server, the requests for which it has voted but not yet sent a reply. */
   readonly #accepted: readonly Set<number>[];
 
   constructor(servers: number, fail: (rule: Invariant, message: string) => void) {
@@ -92,7 +92,7 @@ export class PaxosOracle extends LogOracle {
     for (const vote of votes) {
       const { ballot, entry, instance } = vote;
       if (ballot > disk.term) this.fail("promiseKept", `server ${server} votes in ${ballot}, promised is ${disk.term}`);
-      // A learner writes down what is chosen, in whatever ballot.
+      // A learner may store a chosen value in any ballot.
       if (ballot < promised && !isSame(this.chosen[instance]?.entry, entry)) {
         this.fail(
           "promiseKept",
@@ -227,7 +227,7 @@ export class PaxosOracle extends LogOracle {
     }
   }
 
-  /** Ballots are made of the proposer's id, so only that may use them; and after a restart it must not use one again. */
+  /** A ballot encodes its proposer's id, so only that server may use it, and never again after a restart. */
   #use(server: number, ballot: number): void {
     const owner = proposerOf(ballot);
     const user = `server ${server} in its boot ${this.#boot(server).number}`;
@@ -281,7 +281,7 @@ export class PaxosOracle extends LogOracle {
     }
   }
 
-  /** Up to here everything is chosen: nobody may say so of more. */
+  /** A server must not announce a commit index beyond the chosen prefix. */
   #checkTold(server: number, commitIndex: number): void {
     if (commitIndex <= this.maxCommitted) return;
     this.fail(
@@ -317,7 +317,7 @@ export class PaxosOracle extends LogOracle {
   }
 }
 
-/** The author's ballot names the command among those of an instance; its bytes prove it. */
+/** The author's ballot identifies a command within an instance, and comparing the bytes confirms it. */
 function isSame(a: Entry | undefined, b: Entry): boolean {
   if (a === b) return true;
   return a !== undefined && a.term === b.term && a.type === b.type && equalBytes(a.data, b.data);

@@ -6,19 +6,19 @@ import type { Plan } from "../plan/plan.js";
 import type { Invariant } from "../invariant-list.js";
 import { ModelStore } from "./model-store.js";
 
-/** Clocks differ by no more than this where nothing is wrong with them, and leases allow for it. */
+/** The maximum rate difference between healthy clocks, which leases allow for. */
 const SPEEDS = 0.04;
 
-/** Follows the log with a store of its own, and so knows what has happened, and when, and what should have. */
+/** Applies the committed log to a model store, and so knows what happened, when, and what the results should be. */
 export class ReferenceModel implements ClusterObserver {
   readonly store = new ModelStore();
   readonly #sessions: Sessions<WriteOp, WriteResult>;
   readonly #fail: (rule: Invariant, message: string) => void;
   /** The last entry that any server has applied. */
   #lastApplied = 0;
-  /** By lease. */
+  /** The time and TTL of each lease's grant. */
   readonly #grants = new Map<number, { readonly atMs: number; readonly ttlMs: number }>();
-  /** By term: when a server began to lead in it. */
+  /** The time at which each term's leader was elected. */
   readonly #terms = new Map<number, number>();
   /** Servers whose clocks run too fast, and when the last one did so or jumped ahead. */
   readonly #fast = new Set<number>();
@@ -29,7 +29,7 @@ export class ReferenceModel implements ClusterObserver {
     this.#fail = fail;
   }
 
-  /** Whether time may have passed faster for some server than for the simulation since then. */
+  /** Whether some server's clock may have run faster than the simulation's since `atMs`. */
   wasFastSince(atMs: number): boolean {
     return this.#fast.size > 0 || this.#fastUntilMs >= atMs;
   }

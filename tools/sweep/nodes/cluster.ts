@@ -4,25 +4,25 @@ import { Cluster, LinkNetwork, socketsOf, type ClusterOptions } from "../../../s
 import { addressesOf, SECRET } from "./addresses.js";
 import { NodeMachine, type NodeFailure, type NodeSettings } from "./machine.js";
 
-/** How often those who wait for something look. */
+/** The polling interval of the methods that wait for a condition. */
 const LOOK_MS = 5;
 
 export interface NodeClusterOptions extends Pick<ClusterOptions, "conditions" | "disk" | "processor"> {
-  /** Their ids count from 1. Default 3. */
+  /** The number of nodes, whose ids start at 1. Default: 3. */
   readonly nodes?: number;
-  /** Of every node. */
+  /** The settings that all nodes share. */
   readonly settings?: NodeSettings;
 }
 
 /**
- * A cluster of whole nodes in virtual time, with all that lies between their sockets and their disks: transport, admission,
- * groups, forwarding, the watch over the disk. Nodes go by their ids.
+ * A cluster of full nodes in virtual time, with every layer between their sockets and their disks: transport, admission,
+ * groups, forwarding and disk monitoring. Nodes are identified by id.
  */
 export class NodeCluster {
   readonly runtime: Runtime;
   readonly cluster: Cluster<NodeMachine>;
   readonly addresses: readonly NodeAddress[];
-  /** Why groups stopped by themselves. */
+  /** The errors that stopped groups. */
   readonly failures: NodeFailure[] = [];
   readonly secret = SECRET;
   readonly #settings: NodeSettings;
@@ -55,17 +55,17 @@ export class NodeCluster {
     return this.cluster.machine(id - 1);
   }
 
-  /** A node that runs. */
+  /** Returns the running node with this id. */
   node(id: number): KvNode {
     return this.machine(id).node as KvNode;
   }
 
-  /** Those that run, by id. */
+  /** The running nodes, in id order. */
   get running(): KvNode[] {
     return this.cluster.machines.flatMap(({ node }) => node ?? []);
   }
 
-  /** Also after a crash. `settings` differ from those of the cluster for this boot; another `dataDir` is an empty one. */
+  /** Starts or restarts a node. `settings` override the cluster's for this boot; a different `dataDir` starts empty. */
   start(id: number, settings: NodeSettings = {}): Promise<KvNode> {
     const machine = this.machine(id);
     machine.settings = { ...this.#settings, ...settings };
@@ -76,12 +76,12 @@ export class NodeCluster {
     await Promise.all(this.ids.map((id) => this.start(id)));
   }
 
-  /** `power`: the disk forgets what was not synced, and the machine falls silent. */
+  /** Crashes a node. With `power`, unsynced data is lost and peers get no connection reset. */
   crash(id: number, power = false): void {
     this.machine(id).crash(power);
   }
 
-  /** No other node hears from `id` any more, nor `id` from them. */
+  /** Cuts both directions between node `id` and all other nodes. */
   isolate(id: number): void {
     this.cluster.cut(this.cluster.linksOf(id - 1));
   }
@@ -98,7 +98,7 @@ export class NodeCluster {
     return connect({ nodes: this.addresses, secret: this.secret, ...options, runtime, sockets: socketsOf(host) });
   }
 
-  /** Waits until all nodes of `ids`, by default those that run, follow one of them. */
+  /** Waits until all nodes of `ids`, by default the running ones, agree on one of them as leader. */
   async leader(group = "kv", ids = this.running.map(({ id }) => id)): Promise<KvNode> {
     const leaders = (): Set<number | null> => new Set(ids.map((id) => this.node(id).leaderOf(group)));
     await this.until(() => leaders().size === 1 && ids.includes([...leaders()][0] as number));

@@ -2,10 +2,10 @@ import { startNode, type KvNode, type NodeAddress, type NodeOptions } from "../.
 import { Machine, type Process } from "../../../sim/internal.js";
 import { SECRET } from "./addresses.js";
 
-/** What a node is told beside what its machine gives it. */
+/** The node options other than those that the machine provides. */
 export type NodeSettings = Partial<Omit<NodeOptions, "nodes" | "myid" | "secret" | "runtime" | "disk" | "sockets">>;
 
-/** A group that stopped by itself. */
+/** A group that stopped because of an error. */
 export interface NodeFailure {
   readonly id: number;
   readonly group: string;
@@ -18,10 +18,10 @@ export interface NodeContext extends Omit<ConstructorParameters<typeof Machine>[
   readonly failures: NodeFailure[];
 }
 
-/** A machine that runs a node: the very function that starts a real one, on a simulated clock, disk and network. */
+/** A machine that runs a node through the production `startNode`, on a simulated clock, disk and network. */
 export class NodeMachine extends Machine {
   readonly id: number;
-  /** From the next start on. */
+  /** The settings that apply from the next start on. */
   settings: NodeSettings;
   /** The node of this boot, once it has started. */
   node: KvNode | null = null;

@@ -5,7 +5,7 @@ import { addressesOf, SECRET } from "./addresses.js";
 
 const GROUP = "kv";
 const DATA_DIR = "/data";
-/** Nodes take no snapshot of smaller logs, and no smaller limit of their state. */
+/** A node's minimum for both the snapshot threshold and the state size limit. */
 const LEAST_STATE_BYTES = 1000;
 
 type Limits = NonNullable<Plan["kv"]["limits"]>[number];

@@ -9,7 +9,7 @@ interface Invoked {
   readonly atMs: number;
 }
 
-/** What carries the entries of the log. Snapshots travel apart. */
+/** The RPC methods that carry log entries. Snapshots are sent separately. */
 const CARRIES_ENTRIES = new Set(["Raft.AppendEntries", "Paxos.Accept"]);
 
 /** A call that finds no leader asks every server at least this often. */
@@ -38,17 +38,17 @@ export class Budget implements ClusterObserver {
   readonly #invoked = new Map<number, Invoked>();
   #answers = 0;
   #firstAnswerMs = Infinity;
-  /** The time that calls have waited before the first answer, added up. */
+  /** The total time that calls waited before the first reply. */
   #searchedMs = 0;
   #slowestMs = 0;
   #writtenBytes = 0;
-  /** Until the end of the chaos. */
+  /** The amount written until the end of the chaos phase. */
   #writtenUnderLoad = 0;
   #healedAtMs = Infinity;
-  /** Since when somebody has waited for the first answer after that. */
+  /** The time since which a client has been waiting for the first reply after the chaos phase. */
   #waitsSinceMs = Infinity;
   #hasHealed = false;
-  /** When the first operation was answered. */
+  /** The number of elections up to the first completed operation. */
   #firstElections = 0;
   readonly #traffic = new Traffic();
 
@@ -59,7 +59,7 @@ export class Budget implements ClusterObserver {
     this.#fail = fail;
   }
 
-  /** Traffic is not counted where nobody asks: there are a thousand messages in a second. */
+  /** Traffic is counted only if the plan limits it, because there are a thousand messages per second. */
   get observers(): readonly ClusterObserver[] {
     const { messagesPerOperation, sentPerByte } = this.#limits;
     return messagesPerOperation === undefined && sentPerByte === undefined ? [this] : [this, this.#traffic];
@@ -87,14 +87,14 @@ export class Budget implements ClusterObserver {
       this.#firstElections = this.#electionsWon + (this.#coverage.isElecting ? 1 : 0);
     }
     this.#searchedMs += Math.max(0, this.#firstAnswerMs - invokedAtMs);
-    // A transaction asks several times, and all over again where it has met another write.
+    // A transaction makes several calls, and starts over after a conflict.
     const tookMs = operation.kind === "transaction" ? 0 : atMs - Math.max(invokedAtMs, this.#firstAnswerMs);
     this.#slowestMs = Math.max(this.#slowestMs, tookMs);
     if (end.f === "put" || end.f === "append") this.#writtenBytes += operation.bytes ?? operation.value.length;
     if (atMs >= this.#healedAtMs && !this.#hasHealed) this.#onAnswer(atMs);
   }
 
-  /** Of servers that nobody had handed leadership to. */
+  /** The number of elections won, excluding leadership transfers. */
   get #electionsWon(): number {
     return this.#coverage.elections - this.#coverage.handOvers;
   }
@@ -106,7 +106,7 @@ export class Budget implements ClusterObserver {
     this.#hasHealed = true;
   }
 
-  /** At the end. */
+  /** Checks the totals at the end of the run. */
   judge(nowMs: number): void {
     const limits = this.#limits;
     const { raft, servers } = this.#plan;

@@ -4,17 +4,17 @@ import { chance, pick, shuffled } from "./random.js";
 import { MOST_CLIENTS } from "./load.js";
 import { kinds, links, MOST_MS, ms, range, rate, server, type Link, type Of, type Range } from "./shape.js";
 
-/** What the drawing of a fault knows of the run. */
+/** The facts about a run that fault generation needs. */
 export interface FaultContext {
   readonly servers: number;
   readonly chaosMs: number;
-  /** Then clocks stay within what a lease allows. */
+  /** If true, clock faults stay within the drift that leases tolerate. */
   readonly leaseReads: boolean;
-  /** Servers without which the cluster must get along in the end. */
+  /** The servers that the cluster must do without after the chaos phase. */
   readonly spare: readonly number[];
 }
 
-/** Each fault begins at `atMs`, counted from the start of the run, and is taken back `forMs` later. */
+/** Each fault begins at `atMs`, counted from the start of the run, and is healed `forMs` later. */
 const timed = { atMs: ms, forMs: ms };
 export type Times = Readonly<Checked<typeof timed>>;
 
@@ -24,11 +24,11 @@ interface FaultClass<F extends Checks> {
   /** Maximum number of faults of this kind in a run. */
   readonly most: number;
   readonly forMs: Range;
-  /** In half of the seeds each begins where the one before ends: the next leader is struck as the last comes back. */
+  /** If true, half of the seeds inject these faults back to back, hitting the next leader as the previous one recovers. */
   readonly isChained: boolean;
-  /** May choose another length than `when` has. */
+  /** Generates the fault's fields. It may override the duration in `when`. */
   readonly generate: (random: Random, context: FaultContext, when: Times) => Checked<F> & Partial<Times>;
-  /** The fault in a few words; `whom`: the servers it struck, where the plan left that open. */
+  /** Describes the fault briefly. `whom` names its targets if the plan left them open. */
   readonly words: (fault: Checked<F>, whom: string) => string;
 }
 
@@ -63,7 +63,7 @@ function generateSides(random: Random, groups: number): number[] {
   return Array.from({ length: MOST_CLIENTS }, () => random.int(chance(random, 0.3) ? -1 : 0, groups - 1));
 }
 
-/** Some directions, or both of some links. */
+/** Generates the links to cut: either single directions, or both directions of some links. */
 function generateLinks(random: Random, { servers }: FaultContext): Link[] {
   const generated: Link[] = [];
   const share = pick(random, [0.15, 0.3, 0.5]);
@@ -78,7 +78,7 @@ function generateLinks(random: Random, { servers }: FaultContext): Link[] {
   return generated;
 }
 
-/** Mostly a few; now and then all of them. */
+/** Picks the target servers: usually a few, occasionally all. */
 function generateVictims(random: Random, context: FaultContext): number[] {
   const generate = random.next();
   if (generate < 0.25) return shuffled(random, context.servers);
@@ -116,7 +116,7 @@ const powerLost = (power: boolean): string => (power ? ", power lost" : "");
 
 // ---- the table ------------------------------------------------------------------------------------------------------------
 
-/** The places where a crash hook strikes. */
+/** The points at which a crash hook can fire. */
 const hookName = oneOf([
   /** The reply that grants a vote, or promises a ballot, has just left. */
   "voteGranted",
@@ -138,7 +138,7 @@ const HOOKS: readonly HookName[] = [
   ...(["appendReached", "appendReached", "snapshot", "write"] as const),
 ];
 
-/** Only whole nodes have an identity, and directories around that of the log: other servers lose that instead. */
+/** Only full nodes have an identity and parent directories. Bare servers lose their log directory instead. */
 const LOST_PARTS = ["segment", "snapshot", "directory", "identity", "everything"] as const;
 const lostPart = oneOf(LOST_PARTS);
 export type LostPart = Of<typeof lostPart>;
@@ -168,7 +168,7 @@ export const FAULTS = {
     (r) => ({ rate: pick(r, [0.2, 0.6]), ms: upTo(5, pick(r, [50, 200])) }),
     (fault) => `${percent(fault.rate)} of messages late by ${fault.ms.join("–")} ms`,
   ),
-  /** So late that other terms have come: seconds. */
+  /** Delays messages by seconds, so that they arrive in a later term. */
   late: declare(
     { rate, ms: range },
     { most: 2, forMs: [300, 2500] },
@@ -185,9 +185,9 @@ export const FAULTS = {
   // Links.
   partition: declare(
     {
-      /** Servers of different groups do not hear each other. */
+      /** Servers in different groups cannot reach each other. */
       groups: listOf(listOf(server, "servers"), "groups"),
-      /** The group that each client is with, by its number: it reaches no other. -1 or no number: it reaches all. */
+      /** For each client, the only group that it can reach. -1 or a missing entry means that it reaches all. */
       clients: listOf(integer(-1), "groups"),
     },
     { most: 3, forMs: [200, 2000] },
@@ -206,7 +206,7 @@ export const FAULTS = {
   ),
   isolateLeader: declare(
     {
-      /** The present leader is cut off from the other servers: both directions, what it sends, or what it hears. */
+      /** Isolates the current leader from the other servers: in both directions, outgoing only, or incoming only. */
       way: oneOf(["both", "out", "in"]),
       /** These clients do not reach it either. */
       clients: listOf(integer(), "clients"),
@@ -215,16 +215,16 @@ export const FAULTS = {
     (r, _, when) => {
       const way = pick(r, ["both", "both", "both", "out", "in"] as const);
       const clients = shuffled(r, MOST_CLIENTS).slice(0, pick(r, [0, 2, 3, 4]));
-      // Often only until the next one has just been elected: then the two logs have about the same length.
+      // Often the isolation ends right after the next election, when the two logs have about the same length.
       return { way, clients, forMs: Math.round(when.forMs * pick(r, [0.25, 1])) };
     },
     ({ way }, whom) => `leader${whom} ${{ both: "cut off", out: "cut off, unheard", in: "cut off, deaf" }[way]}`,
   ),
   flap: declare(
     {
-      /** The directions are cut and healed in turn. */
+      /** The links are cut and healed alternately. */
       links,
-      /** Without a pause between them they would leave no time for anything else. */
+      /** A period of zero would leave no time for other events. */
       periodMs: number(1, MOST_MS),
     },
     { most: 1, forMs: [300, 2000] },
@@ -245,7 +245,7 @@ export const FAULTS = {
     (r) => ({ power: chance(r, 0.6) }),
     ({ power }, whom) => `crash of leader${whom}${powerLost(power)}`,
   ),
-  /** The process sleeps: its timers, messages and disk completions wait for it. */
+  /** The process is paused: its timers, messages and disk completions are deferred. */
   pause: declare({ server }, { most: 2, forMs: [50, 1500] }, ofOne, (fault) => `pause of S${fault.server}`),
   pauseLeader: declare(
     {},
@@ -262,7 +262,7 @@ export const FAULTS = {
     },
     (fault) => `clock of S${fault.server} at ${percent(fault.rate)}`,
   ),
-  /** Back: time stands still for this server until it has caught up. */
+  /** After a backward jump, the server's clock stands still until it has caught up. */
   clockJump: declare(
     { server, byMs: number(-MOST_MS, MOST_MS) },
     { most: 2, forMs: [0, 0] },
@@ -301,7 +301,7 @@ export const FAULTS = {
     (fault) => `${percent(fault.rate)} of the writes of S${fault.server} end early`,
   ),
 
-  /** From `atMs` on, the server that reaches the place for the `nth` time crashes; it starts again after `forMs`. */
+  /** From `atMs` on, the server that reaches the hook point for the `nth` time crashes. It restarts after `forMs`. */
   hook: declare(
     { hook: hookName, nth: integer(1), /** Null: any. */ server: serverOrAny, count: integer(), power: boolean },
     { most: 5, forMs: [0, 500] },
@@ -311,7 +311,7 @@ export const FAULTS = {
         hook === "appendReached" ? r.int(1, Math.max(1, context.servers - 1)) : r.int(0, hook === "snapshot" ? 8 : 2);
       return {
         ...{ hook, count },
-        // Mostly it is back at once, while all that it was part of is still going on.
+        // Usually the server restarts quickly, while the exchange that it took part in is still in progress.
         forMs: pick(r, [3, 30, when.forMs]),
         nth: r.int(1, hook === "beforeReply" || hook === "write" ? 20 : 2),
         server: chance(r, 0.3) ? anyServer(r, context) : null,
@@ -322,8 +322,8 @@ export const FAULTS = {
   ),
 
   /**
-   * While the server is down somebody removes a part of its files for good. It must notice, and not start again; a whole node
-   * comes back by what its message says.
+   * Permanently removes some of a server's files while it is down. The server must detect that and refuse to start. A full
+   * node then recovers by following the instructions in its error message.
    */
   lost: declare(
     { server, what: lostPart },
@@ -332,7 +332,7 @@ export const FAULTS = {
     (fault) => `S${fault.server} loses ${LOST_WORDS[fault.what]}`,
   ),
 
-  // An operator's work: hands leadership to a server (null: to the best one), ends it, takes a snapshot.
+  // Operator commands: transfer leadership to a server (null: the best one), step down, or take a snapshot.
   transfer: declare(
     { server: serverOrAny },
     { most: 2, forMs: [0, 0] },
@@ -350,7 +350,7 @@ export const FAULTS = {
 
 export type FaultKind = keyof typeof FAULTS;
 export const FAULT_KINDS = Object.keys(FAULTS) as readonly FaultKind[];
-/** Those from which every server comes back. */
+/** The fault kinds from which every server recovers. */
 export const PASSING_FAULTS = FAULT_KINDS.filter((kind) => kind !== "lost");
 
 type FieldsOf = { readonly [K in FaultKind]: (typeof FAULTS)[K]["fields"] };
@@ -372,7 +372,7 @@ export function describeFault(one: Fault, struck: readonly number[]): string {
   return words(one, struck.length > 0 ? ` ${names(struck)}` : "");
 }
 
-/** Each is off in about half of the seeds. */
+/** Each fault class is disabled in about half of the seeds (swarm testing). */
 const CLASS_RATE = 0.5;
 
 /** Generates faults in time order. Each kind has its own random stream. */

@@ -8,13 +8,13 @@ import type { Range } from "./shape.js";
 import { withUpgrades } from "./upgrades.js";
 import { generateScenario, livenessMs, faultContextOf, type ScenarioName } from "./scenarios.js";
 
-/** The shipped code takes half of it. */
+/** The time allowed for the first reply after healing. The product needs half of it. */
 const FIRST_ANSWER_MS = 4000;
 /** How long a client may wait for one server after a few failures, each of which doubles its attempt timeout. */
 const CLIENT_TIMEOUT_MS = 4000;
 /** The approximate time to transfer a snapshot in chunks of a few bytes. */
 const LEARN_MS = 4000;
-/** Election timeouts that differ by less than this are about as close as a question for a vote and its answer. */
+/** Election timeouts that differ by less than this are within about one vote round trip of each other. */
 const CLOSE_MS = 100;
 
 /**
@@ -31,7 +31,7 @@ export function generatePlan(seed: number, name: EngineName = "raft", scenario?:
   if (name === "raft") return plan;
   const { limits, raft } = plan;
   if (limits.firstAnswerMs === undefined || raft.preVote === true) return { ...plan, engine: name };
-  // Without asking first, a server can lead that has to learn a snapshot before it can answer anybody.
+  // Without pre-vote, a server can become leader although it must fetch a snapshot before it can serve.
   return { ...plan, engine: name, limits: { ...limits, firstAnswerMs: limits.firstAnswerMs + LEARN_MS } };
 }
 
@@ -53,7 +53,7 @@ function generateRevisions(random: Random, plan: Plan): Plan {
 /** Faults of all kinds, and a load that leaves time for them. Each part has its own random stream. */
 function generateOrdinary(root: Random, seed: number): Plan {
   const shape = forkRandom(root, "shape");
-  // Mostly three: nearly every mistake shows there, and a run of seven takes as long as two of three.
+  // Mostly three servers: nearly every bug shows with three, and a run with seven takes twice as long.
   const servers = pick(shape, [3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 7]);
   const chaosMs = shape.int(2000, 6400);
   const raft = generateRaft(forkRandom(root, "raft"));
@@ -83,9 +83,9 @@ function generateOrdinary(root: Random, seed: number): Plan {
 }
 
 /**
- * A leader that is heard but hears nobody blocks elections until it steps down. It checks once per election timeout whether it has
- * heard a majority. Leaders that never check can hold up clients until those time out. And if every vote is needed, two
- * candidates at a time are one too many: with timeouts close together that happens again and again.
+ * Returns the time allowed for the first reply after healing. A leader that can send but not receive blocks elections until
+ * check-quorum, once per election timeout, makes it step down. Without check-quorum it can stall clients until they time out.
+ * If every vote is needed, two simultaneous candidates split the vote, which recurs when timeouts are close together.
  */
 function firstAnswerMs(
   { electionTimeoutMinMs, electionTimeoutMaxMs, checkQuorum }: ReturnType<typeof generateRaft>,
@@ -102,7 +102,7 @@ function firstAnswerMs(
 function generateRaft(random: Random) {
   const heartbeatMs = random.int(70, 150);
   const electionTimeoutMinMs = heartbeatMs * random.int(2, 4);
-  // Close together, elections collide more often.
+  // The narrower the range of election timeouts, the more often votes are split.
   const spread = pick(random, [0.3, 1, 1, 2]);
   return {
     heartbeatMs,
@@ -115,7 +115,7 @@ function generateRaft(random: Random) {
     maxInflightBytes: pick(random, [300, 2000, 1 << 20]),
     maxAppendBytes: pick(random, [60, 300, 2000, 256 << 10]),
     snapshotChunkBytes: pick(random, [16, 48, 64 << 10]),
-    // The simulated network tells of every loss, sooner or later.
+    // The simulated network eventually reports every lost message to its sender.
     lossyNetwork: chance(random, 0.5),
     restMs: pick(random, [0, 20, 60]),
   };
@@ -177,8 +177,8 @@ function generateCore(random: Random, servers: number, mayBeDeaf: boolean): Core
   const order = shuffled(random, servers);
   const size = random.int((servers >>> 1) + 1, servers);
   const others = order.slice(size).map((left) => {
-    // One that is heard but hears nobody holds the others up forever: as leader where it does not look whether it has a
-    // majority (§6.2), as candidate where it does not ask before it raises the term (§9.6).
+    // A server that can send but not receive blocks the others forever: as leader without check-quorum (§6.2), and as
+    // candidate without pre-vote (§9.6).
     const generated = pick<MessageOutcome>(
       random,
       mayBeDeaf ? ["dead", "cut", "mute", "deaf"] : ["dead", "cut", "mute"],

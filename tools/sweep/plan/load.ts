@@ -3,12 +3,12 @@ import type { HistoryFunction } from "../../../sim/internal.js";
 import { chance, pick } from "./random.js";
 import { ms, text, type Of } from "./shape.js";
 
-/** More than a server accepts. */
+/** The upper bound of a value's size, which is more than a server accepts. */
 const MOST_BYTES = 1 << 26;
 
 /**
- * renew: forget this Clerk, with all it may still be doing, and go on with a new one (a client that came back). close: the
- * same, but the Clerk ends its session first, once it has done all that was asked of it.
+ * "renew" abandons this Clerk with its operations in flight, and continues with a new one, like a restarted client. "close"
+ * does the same, but the Clerk first finishes its operations and closes its session.
  */
 const plainKinds = ["get", "read", "put", "append", "putIf", "delete", "renew", "close"] as const;
 
@@ -20,7 +20,7 @@ export const REVISED_KINDS = ["putFor", "list", "deleteRange", "transaction"] as
 const operationKind = oneOf([...plainKinds, ...REVISED_KINDS]);
 export type OperationKind = Of<typeof operationKind>;
 
-/** What a history calls them. Nobody writes down the last two. */
+/** The name of each operation kind in a history. The last two are never recorded. */
 export const HISTORY_NAMES: Readonly<Record<OperationKind, HistoryFunction>> = {
   ...{ get: "get", read: "read", put: "put", append: "append", putIf: "putif", delete: "delete" },
   ...{ putFor: "putfor", list: "list", deleteRange: "deleterange", transaction: "txn" },
@@ -37,7 +37,7 @@ const operation = allOf(
     thinkMs: ms,
     /** The client's timeout for the operation. 0 means none. */
     timeoutMs: ms,
-    /** Gives up by an AbortSignal rather than `timeoutMs` of the call. */
+    /** If true, the timeout is enforced by an AbortSignal rather than the call's `timeoutMs`. */
     byAbort: boolean,
     /** Starts the next operation without waiting for this one. */
     pipelined: boolean,
@@ -55,17 +55,17 @@ const operation = allOf(
 );
 export type Operation = Of<typeof operation>;
 
-/** What one client does, one operation after the other. */
+/** The operations that one client runs in sequence. */
 export const clientPlan = allOf(
   { operations: listOf(operation, "operations") },
   {
-    /** It begins no operation after this time. Default: it carries out all. */
+    /** The client begins no operation after this time. Default: it runs all of them. */
     untilMs: ms,
   },
 );
 export type ClientPlan = Of<typeof clientPlan>;
 
-/** Ends the texts that clients write, so that the parts of a value can be told apart. */
+/** Terminates each string that clients write, so that an appended value can be split again. */
 export const MARK = ";";
 
 /** Texts of a single byte, for the first writes of a plan; no digit and no mark is among them. */
@@ -83,7 +83,7 @@ export const MIXES: readonly Mix[] = [
   { get: 6, put: 2 },
 ];
 
-/** It stays with a leader that nobody else hears any more: reads are all that such a one could answer. */
+/** A read-only client stays with an isolated leader, because reads are all that such a leader could wrongly serve. */
 const READER: Mix = { get: 1 };
 
 /**
@@ -139,7 +139,7 @@ export function generateClient(random: Random, client: number, settings: LoadSet
       kind: kindOf(mix, kindRoll),
       key: `k${key}`,
       value: (hasShortest ? SHORTEST[i * MOST_CLIENTS + client] : undefined) ?? `${client}.${i}${MARK}`,
-      // Bursts and pauses, on the average the pace.
+      // Think times mix bursts and pauses, and average `paceMs`.
       thinkMs: Math.round(paceMs * (thinkRoll < 0.5 ? thinkRoll * 0.4 : thinkRoll * 2.4) * 10) / 10,
       timeoutMs: gaveUpRoll < gaveUpRate ? limitMs : 0,
       byAbort: gaveUpRoll < gaveUpRate / 3,
@@ -164,7 +164,7 @@ function kindOf(mix: Mix, roll: number): OperationKind {
   return "get";
 }
 
-/** Some of the operations become others that concern several keys, or time. Reads stay reads. */
+/** Replaces some operations with multi-key or TTL operations. Reads stay reads. */
 export function withRevisedKinds(random: Random, clients: readonly ClientPlan[]): ClientPlan[] {
   const keys = [...new Set(clients.flatMap(({ operations }) => operations.map(({ key }) => key)))];
   const revise = (generated: Operation): Operation => {

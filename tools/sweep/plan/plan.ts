@@ -9,11 +9,11 @@ import { watcher, worker } from "./workers.js";
 import { MOST_SERVERS, ms, range, rate, server, type Of } from "./shape.js";
 import { storageLimits } from "../../../storage/index.js";
 
-/** What replicates the log. */
+/** The consensus engines. */
 export const ENGINE_NAMES = ["raft", "paxos"] as const;
 export type EngineName = (typeof ENGINE_NAMES)[number];
 
-/** The engine knows best under which settings it works. */
+/** Validation is left to the engine, which knows the settings that it supports. */
 const settings: Check<Partial<ReplicaConfig>> = (value, field) => {
   if (typeof value !== "object" || value === null) throw mustBe(field, "an object with settings of the engine", value);
   resolveReplicaConfig(value, field);
@@ -36,7 +36,7 @@ const kv = allOf(
     limits: listOf(stateLimits, "limits of each server"),
     /** The session of a client that has not written for this long may be evicted. Default: a quarter of the chaos phase. */
     sessionIdleMs: positive(),
-    /** How much the store remembers of earlier revisions. Default: nothing. */
+    /** The size of the store's history of earlier revisions. Default: no history. */
     historyBytes: integer(),
     /** Bounds a reply and a batch of expiries, as the size of a frame does in a node. Whole nodes ignore it. Default: no limit. */
     maxReplyBytes: integer(100),
@@ -69,7 +69,7 @@ const disk = allOf(
 );
 export type DiskPlan = Of<typeof disk>;
 
-/** As `LinkConditions` explains them. */
+/** The network conditions: see `LinkConditions`. */
 const network = allOf(
   {
     ...{ delayMs: range, loss: rate, slow: rate, slowMs: range, late: rate, lateMs: range },
@@ -94,7 +94,7 @@ const processor = allOf({
   entryMs: ms,
 });
 
-/** What becomes of a server that is not in the core. */
+/** The final state of a server outside the healed majority. */
 const fate = oneOf(["dead", "cut", "deaf", "mute"]);
 export type MessageOutcome = Of<typeof fate>;
 
@@ -110,15 +110,15 @@ const limits = allOf(
     eventsPerSecond: number(1, 1e9),
   },
   {
-    /** The first answer comes so soon after the core was healed. */
+    /** Maximum time from healing the majority to the first reply. */
     firstAnswerMs: ms,
     /** Maximum number of leaders elected after the first reply, not counting leadership transfers. */
     elections: integer(),
-    /** No operation takes longer, once the first one was answered. */
+    /** Maximum latency of an operation, after the first reply. */
     slowestMs: ms,
-    /** Messages for each operation that was answered, beside heartbeats. */
+    /** Maximum messages per completed operation, not counting heartbeats. */
     messagesPerOperation: positive(),
-    /** Bytes that each follower is sent for each byte of an acknowledged write, snapshots not counted. */
+    /** Maximum bytes sent to each follower per byte of acknowledged writes, not counting snapshots. */
     sentPerByte: positive(),
     /** Minimum bytes acknowledged per millisecond, from the first reply to the end of the chaos phase. */
     leastBytesPerMs: positive(),
@@ -146,35 +146,35 @@ const plan = allOf(
     clients: listOf(clientPlan, "clients"),
     /** In any order; times count from the start of the run. */
     faults: listOf(fault, "faults"),
-    /** What people do to this very run, each at its event. Usually nothing. */
+    /** The user's actions on this run, each tied to an event. Usually empty. */
     interventions: listOf(intervention, "interventions"),
   },
   {
     /** Default "raft". */
     engine: oneOf(ENGINE_NAMES),
-    /** Servers are whole nodes, on connections. Default: the store's server alone, on messages that may get lost. */
+    /** If true, servers are full nodes on TCP. Default: bare key/value servers on a lossy message network. */
     nodes: boolean,
-    /** The clients ask for the revision of each answer, and these are the order in which they are judged. */
+    /** If true, results include revisions, and the history is checked in revision order. */
     hasRevisions: boolean,
-    /** Clients that coordinate, beside the others. The store has no limits then. */
+    /** Additional clients that use locks, leases and transactions. With them, the store has no limits. */
     workers: listOf(worker, "workers"),
     watchers: listOf(watcher, "watchers"),
     ...scaleLoads,
     far: listOf(farServer, "servers"),
-    /** So that a plan written by hand can say who stands for election, and need not look for a seed. */
+    /** Lets a handwritten plan choose which server starts an election, without searching for a seed. */
     electionTimeouts: listOf(electionTimeout, "election timeouts"),
     /** Servers that are not listed support the newest cluster version from the start. Default: all stay at version 1. */
     upgrades: listOf(upgrade, "upgrades"),
-    /** Default: what servers do takes no time. */
+    /** The CPU speed. Default: computation takes no time. */
     processor,
   },
 );
 
 /**
- * All that a run does. A run is a function of this value alone, and it goes through JSON unchanged: so it can be kept,
- * made smaller by leaving out faults and operations, and changed by hand. Each link, disk, server and client takes what
- * is random (delays, torn writes) from its own random stream, so removing one part leaves the others
- * unchanged. Times in milliseconds of simulated time, sizes in bytes. Servers are numbered from 0.
+ * The complete description of a run. A run is a function of its plan alone, and a plan survives a JSON round trip, so it can
+ * be saved, shrunk by removing faults and operations, and edited by hand. Each link, disk, server and client has its own
+ * random stream (for delays and torn writes), so removing one part leaves the others unchanged. Times are in simulated
+ * milliseconds and sizes in bytes. Servers are numbered from 0.
  */
 export type Plan = Of<typeof plan>;
 

@@ -1,5 +1,5 @@
 // Small versions of the loads that are hard on a store at scale: many equal TTLs, a long lock queue, many late watches, and a
-// periodic job beside a wrong wall clock. This file has their part of the plan's format, and scale-worlds.ts generates them.
+// periodic job beside a wrong wall clock. This file has their part of the plan's format, and scale-scenarios.ts generates them.
 
 import { allOf, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
 import { ms, text, type Of } from "./shape.js";

@@ -9,7 +9,7 @@ import type { ScaleScenarioName } from "./scale-scenarios.js";
 import { addStress } from "./stress.js";
 
 interface ScenarioKind {
-  /** Of all seeds; what is left over stays ordinary. */
+  /** The fraction of all seeds that get this scenario. The remaining seeds stay ordinary. */
   readonly share: number;
   readonly make: (random: Random, plan: Plan) => Plan;
 }
@@ -45,8 +45,8 @@ function generateName(random: Random): GeneralScenarioName | null {
 }
 
 /**
- * The operations of a client run one after the other, and each may take a while. Where sessions, room or windows are small, they
- * also wait for those of the other clients. Clients that make room for a new one leave their sessions behind for a while.
+ * Returns the time allowed for all operations to finish. Each client runs its operations in sequence. If sessions, capacity
+ * or windows are scarce, clients also wait for each other. A replaced client's session lingers for a while.
  */
 export function livenessMs(clients: readonly ClientPlan[], { kv, raft }: Pick<Plan, "kv" | "raft">): number {
   const isTakingTurns =
@@ -82,13 +82,13 @@ function makeLong(random: Random, plan: Plan): Plan {
   return {
     ...plan,
     ...{ chaosMs, clients, faults },
-    // Clients that are gone must give way as soon as in a single boot: where sessions are few, others wait for that.
+    // Abandoned sessions must become evictable as quickly as in a short run: if sessions are scarce, clients wait for them.
     kv: { ...plan.kv, sessionIdleMs: plan.chaosMs / 4 },
     limits: { ...plan.limits, livenessMs: livenessMs(clients, plan) },
   };
 }
 
-/** Nothing goes wrong, and leadership is handed over up to twice: so everything must be quick, and nothing in vain. */
+/** A fault-free run with up to two leadership transfers, in which everything must be fast and no work may be wasted. */
 function makeCalm(random: Random, plan: Plan): Plan {
   const chaosMs = random.int(4000, 5000);
   const { disk, kv, limits, network, servers } = plan;
@@ -99,7 +99,7 @@ function makeCalm(random: Random, plan: Plan): Plan {
   return {
     ...plan,
     chaosMs,
-    // No client has to give way, and none needs a new session in the middle.
+    // No session is evicted, so no client needs a new one mid-run.
     kv: { ...kv, maxSessions: 10_000, sessionIdleMs: 4 * chaosMs },
     disk: { ...disk, slowRate: 0 },
     network: { ...network, loss: 0, slow: 0, duplicate: 0 },
@@ -110,13 +110,13 @@ function makeCalm(random: Random, plan: Plan): Plan {
     core: everybody(servers),
     limits: {
       ...{ ...limits, elections: 0, messagesPerOperation: 11 * servers },
-      // Where hardly anything may wait to be applied, the writes of all clients go one after the other.
+      // With a tiny `maxPendingBytes`, the writes of all clients are serialized.
       slowestMs: kv.maxPendingBytes === undefined ? 700 : 1000,
     },
   };
 }
 
-/** Hundreds of clients, at times more than the servers remember. */
+/** A run with hundreds of clients, sometimes more than the servers have sessions for. */
 function makeCrowded(random: Random, plan: Plan): Plan {
   const count = random.int(100, 300);
   const settings = {
@@ -134,7 +134,7 @@ function makeCrowded(random: Random, plan: Plan): Plan {
     raft: { ...raft, lossyNetwork: false },
     kv: {
       ...{ ...plan.kv, maxRaftState: pick(random, [-1, 20 * KB]), maxSessions },
-      // That some wait for room is enough: with hundreds it would take minutes if all did.
+      // It is enough that some clients meet backpressure. If hundreds did, the run would take minutes.
       ...(maxPendingBytes !== undefined && { maxPendingBytes: maxPendingBytes * count }),
     },
     limits: {
@@ -147,7 +147,7 @@ function makeCrowded(random: Random, plan: Plan): Plan {
   };
 }
 
-/** The store has room for less than clients write, and each server has another idea of how much less. */
+/** A run in which clients write more than the store's limits allow, and each server has different limits. */
 function makeFull(random: Random, plan: Plan): Plan {
   const limits = Array.from({ length: plan.servers }, () => ({
     ...{ valueBytes: random.int(10, 60), stateBytes: random.int(200, 700), keys: random.int(1, 3) },
@@ -155,10 +155,10 @@ function makeFull(random: Random, plan: Plan): Plan {
   return { ...plan, kv: { ...plan.kv, limits } };
 }
 
-/** Some clients hold locks, watch, and write several keys as one, beside a few of the others. */
+/** A run in which some clients use locks, watches and transactions, beside a few ordinary clients. */
 function makeCoordinated(random: Random, plan: Plan): Plan {
   const { chaosMs, clients, faults, kv, limits } = plan;
-  // Where a leader's clock runs too fast, leases end too soon, and little can be said of locks.
+  // If a leader's clock runs fast, leases expire early, and few lock invariants can be checked.
   const hasClocks = chance(random, 0.3);
   return {
     ...plan,
@@ -179,7 +179,7 @@ function makeCoordinated(random: Random, plan: Plan): Plan {
 /** Lost messages are reported only after the run, so each sender must notice by itself. */
 function makeSilent(_: Random, plan: Plan): Plan {
   const { chaosMs, kv, limits, network, raft } = plan;
-  // A client finds a dead server only by waiting, twice as long each time.
+  // A client detects a dead server only by a timeout, which doubles each time.
   const healingMs = limits.livenessMs + 120_000;
   const noticeMs = 2 * (chaosMs + healingMs);
   return {
@@ -213,7 +213,7 @@ function makeRestoring(random: Random, plan: Plan): Plan {
 function withoutFaults(plan: Plan): Plan {
   const { disk, network, servers } = plan;
   const { heartbeatMs, electionTimeoutMaxMs, electionTimeoutMinMs } = defaultReplicaConfig;
-  // Not the rest: the store's servers, and nodes, have their own idea of that.
+  // Keep only these settings: bare servers and nodes have their own defaults for the rest.
   const { maxAppendBytes, maxInflightBytes, maxInflightMessages, snapshotChunkBytes } = defaultReplicaConfig;
   const windows = { maxAppendBytes, maxInflightBytes, maxInflightMessages, snapshotChunkBytes };
   return {
@@ -222,7 +222,7 @@ function withoutFaults(plan: Plan): Plan {
     kv: { maxRaftState: -1, maxSessions: 10_000, readMode: "barrier" },
     storage: { segmentBytes: 1024 * KB, recordBytes: 1024 * KB, diskFullRetryMs: 50 },
     disk: { ...disk, syncMs: [0.1, 1], slowRate: 0 },
-    // Messages keep their order, as on a connection: none is sent again because a later one was faster.
+    // Messages keep their order, as on a connection, so reordering causes no retransmissions.
     network: { ...network, delayMs: [1, 1], loss: 0, slow: 0, duplicate: 0, noticeMs: [50, 100] },
     faults: [],
     core: everybody(servers),
@@ -236,7 +236,7 @@ const put = (client: number, i: number, key: string, bytes: number): Operation =
 
 /** More writes than the links, or the disks, can carry: many on slow ones, or a few large ones on fast ones. */
 function makeBusy(random: Random, plan: Plan): Plan {
-  // More servers would copy more than such a run is worth.
+  // With more servers, copying large values would make the run too expensive.
   const isLarge = chance(forkRandom(random, "large"), 0.1) && plan.servers === 3;
   const chaosMs = random.int(4000, 6000);
   const bytesPerMs = pick(random, isLarge ? [3125, 12_500] : [250, 500]);
@@ -248,7 +248,7 @@ function makeBusy(random: Random, plan: Plan): Plan {
   return {
     ...calm,
     chaosMs,
-    // What is in flight when the time is over does not count: that must be little.
+    // Writes still in flight at the end do not count towards throughput, so the window must be small.
     raft: { ...calm.raft, maxInflightBytes: 4 * bytes, maxAppendBytes: bytes },
     ...(isDisk ? { disk: { ...calm.disk, bytesPerMs } } : { network: { ...calm.network, bytesPerMs } }),
     clients: Array.from({ length: count }, (_, client) => ({
@@ -263,7 +263,7 @@ function makeBusy(random: Random, plan: Plan): Plan {
   };
 }
 
-/** A far follower comes back to a large state, and clients go on writing. */
+/** A run in which a distant follower must catch up with a large state while clients keep writing. */
 function makeLagging(random: Random, plan: Plan): Plan {
   const chaosMs = 14_000;
   const calm = withoutFaults(plan);
@@ -273,7 +273,7 @@ function makeLagging(random: Random, plan: Plan): Plan {
   return {
     ...calm,
     chaosMs,
-    // The transfer lasts longer than it takes until the next snapshot.
+    // The snapshot transfer outlasts the interval between snapshots.
     raft: { ...calm.raft, snapshotChunkBytes: KB, maxInflightMessages: 8 },
     kv: { ...calm.kv, maxRaftState: 32 * KB },
     far: [{ server, delayMs: random.int(25, 100) }],

@@ -12,7 +12,7 @@ import {
 
 type Frozen<T> = T extends object ? { readonly [K in keyof T]: Frozen<T[K]> } : T;
 
-/** The type of the values that a check lets through. Nobody changes a plan. */
+/** The deeply read-only type of the values that a check accepts. */
 export type Of<C extends Check<unknown>> = Frozen<ReturnType<C>>;
 
 /** Eleven days: a longer run would never end. */
@@ -45,10 +45,10 @@ export const range: Check<Range> = (value, field) => {
   throw mustBe(field, "a range with the lower bound first", value);
 };
 
-/** As many as a Paxos group has at most. */
+/** The maximum size of a Paxos group. */
 export const MOST_SERVERS = 31;
 
-/** The number of a server. Whether the plan has that many is checked once the rest is known to be right. */
+/** A server's number. It is checked against the plan's server count after the rest of the plan is validated. */
 export const server = integer(0, MOST_SERVERS - 1);
 
 /** One direction between two servers. */

@@ -18,13 +18,13 @@ export interface ShowOptions {
   readonly faults?: readonly FaultKind[];
 }
 
-/** Time to see how it is without faults. */
+/** The initial fault-free period, which shows normal operation. */
 const FIRST_CALM_MS = 1500;
 const CALM_MS = [900, 1800] as const;
 const FAULT_MS = [2000, 4000] as const;
 /** A fault that would be over sooner is left out. */
 const LEAST_FAULT_MS = 1000;
-/** Operations a second of all clients together, if each were answered at once. */
+/** The total operations per second of all clients, assuming zero latency. */
 const LOAD = 100;
 
 const NETWORK_FAULTS: readonly FaultKind[] = ["loss", "delay", "late", "duplicate"];
@@ -33,8 +33,8 @@ const PROCESSES: readonly FaultKind[] = ["crashLeader", "crash", "pauseLeader", 
 const OTHERS = PASSING_FAULTS.filter((kind) => ![...NETWORK_FAULTS, ...LINKS, ...PROCESSES].includes(kind));
 
 /**
- * A plan for people who watch: steady load, and one fault at a time with calm in between, beside the conditions of the
- * network. All servers are healed in the end.
+ * Generates a plan for a live demo: steady load, and one fault at a time besides network conditions, with fault-free periods
+ * in between. All servers are healed in the end.
  */
 export function generateShow(options: ShowOptions): Plan {
   const { seed, servers, chaosMs, faults = PASSING_FAULTS, engine = "raft" } = options;
@@ -60,7 +60,7 @@ export function generateShow(options: ShowOptions): Plan {
     ...(engine !== "raft" && { engine }),
     servers,
     raft: defaultReplicaConfig,
-    // Small, so that logs are cut and lagging servers need snapshots within the half minute that people watch.
+    // The threshold is small, so that logs are compacted and lagging servers need snapshots within a 30-second demo.
     kv: { maxRaftState: 3000, maxSessions: 10_000, readMode: "barrier" },
     storage: { segmentBytes: 1 << 16, recordBytes: 1 << 20, diskFullRetryMs: 50 },
     disk: { writeMs: [0, 0], syncMs: [0.5, 3], slowRate: 0.01, slowMs: [10, 50], blockBytes: 4096 },
@@ -80,7 +80,7 @@ export function generateShow(options: ShowOptions): Plan {
   };
 }
 
-/** Faults one after the other, from each queue in turn; each kind goes back to the end of its queue. */
+/** Generates consecutive faults, taking kinds from the queues in round-robin order. A used kind returns to its queue's end. */
 function generateActs(random: Random, queues: readonly FaultKind[][], context: FaultContext): Fault[] {
   const filled = queues.filter((queue) => queue.length > 0);
   const faults: Fault[] = [];

@@ -10,13 +10,13 @@ const LARGEST = 8 * MB;
 /** Bytes that a link carries in a millisecond at one Mbit/s. */
 const MBIT = 125;
 
-/** All padding of a run together: a few runs carry the largest values, and pay for it. */
+/** The choices for the total padding of a run. Only a few runs get the largest values, because those are slow. */
 const TOTALS = [...Array<number>(20).fill(64 * KB), ...Array<number>(10).fill(256 * KB), MB, 2 * MB, 16 * MB];
 
 /** Time that the slowest link, or disk, needs for all values of a run. */
 const MOST_MS = 2000;
 
-/** Gives bytes, links, disks and processors their weight: large values, slow links, far servers. */
+/** Adds resource limits to a plan: large values, slow links, disks and CPUs, and distant servers. */
 export function addStress(random: Random, plan: Plan): Plan {
   const total = pick(random, TOTALS);
   const linkSpeed = generateSpeed(forkRandom(random, "links"), total, [1, 10, 100]);
@@ -27,7 +27,7 @@ export function addStress(random: Random, plan: Plan): Plan {
   const sizes = generateSizes(random, plan, total, delayMs > 0 ? 32 : 256);
   const [minMs, maxMs] = network.delayMs;
   const processor = { bytesPerMs: pick(random, [50, 200]) * KB, entryMs: pick(random, [0.01, 0.1]) };
-  // To take the largest value in, and to hand it on.
+  // The CPU time to receive the largest value and forward it.
   const busyMs = total < MB ? 0 : Math.ceil((4 * Math.min(total, LARGEST)) / processor.bytesPerMs);
   return {
     ...plan,
@@ -42,8 +42,8 @@ export function addStress(random: Random, plan: Plan): Plan {
     },
     ...(delayMs > 0 && !isEveryoneFar && { far: [{ server: random.int(0, plan.servers - 1), delayMs }] }),
     processor,
-    // Where messages take long, healing does too, and nobody can say when the first answer is due. An operation may need a new
-    // session, and each of the two goes there and back twice.
+    // Slow messages make healing slow too, so the first reply has no deadline. An operation may need a new session, and each
+    // of the two takes two round trips.
     limits: {
       livenessMs:
         limits.livenessMs + 20_000 + 8 * delayMs * Math.max(...plan.clients.map((one) => one.operations.length)),
@@ -52,7 +52,10 @@ export function addStress(random: Random, plan: Plan): Plan {
   };
 }
 
-/** Elections last longer than a few round trips and what keeps a leader busy, and heartbeats do not pile up. */
+/**
+ * Stretches the timeouts, so that an election timeout exceeds a few round trips plus the leader's busy time, and heartbeats
+ * do not pile up.
+ */
 function stretch(raft: Plan["raft"], byMs: number): Plan["raft"] {
   const { electionTimeoutMinMs = 0, electionTimeoutMaxMs = 0 } = raft;
   return {
@@ -66,7 +69,7 @@ function generateSpeed(random: Random, total: number, mbits: readonly number[]):
   return chance(random, 0.5) ? Infinity : Math.max(pick(random, mbits) * MBIT, Math.ceil(total / MOST_MS));
 }
 
-/** Windows, chunks and logs that go with values of this size; those of small runs would cut them into thousands of pieces. */
+/** Generates window, chunk and log sizes that suit large values, which the usual sizes would split into thousands of chunks. */
 function generateSizes(
   random: Random,
   { kv, raft, storage }: Plan,
@@ -78,9 +81,9 @@ function generateSizes(
     kv: { ...kv, maxRaftState, ...(chance(random, 0.3) && { maxPendingBytes: Math.ceil(total / 4) }) },
     raft: {
       ...raft,
-      // Who has heard that others are willing may wait for their large promises.
+      // After a successful pre-vote, a proposer can afford to wait for large promises.
       preVote: true,
-      // What is slow is not lost.
+      // A slow message must not be treated as lost.
       lossyNetwork: false,
       maxInflightBytes: pick(random, [64 * KB, MB]),
       maxAppendBytes: pick(random, [4 * KB, 256 * KB]),
@@ -90,7 +93,10 @@ function generateSizes(
   };
 }
 
-/** Mostly small, sometimes large; the runs with room for it have one of the largest. Values that grow by large texts would be read again and again: those are put instead. */
+/**
+ * Generates value sizes: mostly small, sometimes large, and one of the largest if the total allows it. Large appends become
+ * puts, because the growing value would be read again and again.
+ */
 function generateBytes(random: Random, clients: readonly ClientPlan[], total: number): ClientPlan[] {
   let left = total;
   let hasLargest = total <= LARGEST;

@@ -1,7 +1,7 @@
 import type { Outcome } from "../outcome.js";
 import type { Plan } from "./plan.js";
 
-/** A test file that runs `plan` and expects no rule to break; its place is test/tools/sweep/. */
+/** Returns the source of a test for test/tools/sweep/ that runs `plan` and expects no violation. */
 export function testOfPlan(plan: Plan, name: string, outcome: Pick<Outcome, "violation" | "hash">): string {
   const { violation, hash } = outcome;
   const finding = violation === null ? "It broke no rule." : `It broke "${violation.rule}": ${violation.message}`;

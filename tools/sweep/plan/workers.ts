@@ -8,7 +8,7 @@ const ttlMs = integer(1, 1e6);
 const clientFault = allOf({ kind: oneOf(["dies", "sleeps", "cutOff"]), afterMs: ms, forMs: ms });
 export type ClientFault = Of<typeof clientFault>;
 
-/** Each begins after a pause, and is given up after a time; 0: never. */
+/** Each task begins after `thinkMs`, and is abandoned after `timeoutMs`. A timeout of 0 means none. */
 const every = { thinkMs: ms, timeoutMs: ms };
 const may = { trouble: clientFault };
 
@@ -17,13 +17,13 @@ const task = kinds(
   {
     /** Holds one of `places` permits for a while and uses the protected resource. If `isPatient` is true, it waits in the queue. */
     lock: { ...every, name: text, places: integer(1, 100), ttlMs, holdMs: ms, isPatient: boolean },
-    /** Moves money, in a transaction that also counts. */
+    /** Moves money between two accounts, in a transaction that also records the transfer's number. */
     transfer: { ...every, from: text, to: text },
     /** Reads all keys with this prefix at one revision, in pages of `limit` keys. 0 means as many as fit. */
     list: { ...every, prefix: text, limit: integer() },
-    /** Puts a key that goes by itself after this time; 0: it stays. */
+    /** Puts a key with this TTL. 0 means that the key never expires. */
     expire: { ...every, key: text, ttlMs: integer(0, 1e6) },
-    /** Puts keys that are there as long as it keeps their lease up. */
+    /** Puts keys that exist as long as the worker renews their lease. */
     attach: { ...every, keys: listOf(text, "keys"), ttlMs, holdMs: ms },
   },
   { lock: may, transfer: may, list: may, expire: may, attach: may },
@@ -37,20 +37,20 @@ export type WorkerPlan = Of<typeof worker>;
 /** A client that watches until the end of the run. */
 export const watcher = allOf({
   prefix: text,
-  /** From the first revision on. Otherwise from now on. */
+  /** If true, the watch starts at the first revision, and otherwise at the current one. */
   isFromStart: boolean,
   hearsProgress: boolean,
   /** The time that the watcher spends on each item. */
   paceMs: ms,
-  /** It stops after a while, and goes on later where it was. `dies`: its process does. */
+  /** The watcher stops after a while, and later resumes where it left off. With `dies`, its process crashes. */
   breaks: listOf(allOf({ afterMs: ms, awayMs: ms, dies: boolean }), "breaks"),
 });
 export type WatcherPlan = Of<typeof watcher>;
 
-/** Begins the keys of accounts, and those that go by themselves. */
+/** The key prefixes of accounts and of expiring keys. */
 export const ACCOUNTS = "account/";
 export const PASSING = "passing/";
-/** Begins keys that only one worker writes. */
+/** The prefix of keys that only one worker writes. */
 const OWN = "own/";
 
 export function generateWorkers(random: Random, chaosMs: number): WorkerPlan[] {

@@ -1,13 +1,13 @@
 import { Session, type Profiler } from "node:inspector";
 
-/** By file of the product, for each character of the compiled text: 1 where it ran. */
+/** Code coverage: for each file of the product, one byte per character of compiled code, which is 1 if it ran. */
 export type RunCode = Readonly<Record<string, Uint8Array>>;
 
-/** The rooms that run inside a simulated server or client. */
+/** The modules that run inside a simulated server or client. */
 const PRODUCT = /^(raft|paxos|consensus|service|kvraft|storage)\//;
 const ROOT = new URL("../../../", import.meta.url).href;
 
-// Watching begins when this file is loaded: whatever is loaded after it is watched from its first line.
+// Coverage collection starts when this file is loaded, and covers all modules that are loaded later.
 const session = new Session();
 session.connect();
 session.post("Profiler.enable");
@@ -28,7 +28,7 @@ export function takeRunCode(): RunCode {
   return code;
 }
 
-/** Inner ranges know better than those around them. */
+/** Converts V8's nested ranges to one byte per character. Inner ranges override the enclosing ones. */
 function paint(ranges: readonly Profiler.CoverageRange[]): Uint8Array {
   const sizeOf = ({ endOffset, startOffset }: Profiler.CoverageRange): number => endOffset - startOffset;
   const inward = ranges.toSorted((a, b) => sizeOf(b) - sizeOf(a));

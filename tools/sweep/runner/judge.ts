@@ -3,11 +3,11 @@ import { generatePlan, runPlan, type EngineName, type MakeProgram, type Outcome,
 /** Selects which plans are generated from seeds. */
 export interface Drawing {
   readonly engine: EngineName;
-  /** Those of whole nodes. */
+  /** If true, the plans run on full nodes. */
   readonly nodes?: boolean | undefined;
 }
 
-/** A node takes a disk for a hanging one that needs longer than an election timeout for what is written at once. */
+/** Minimum disk bandwidth. A node considers its disk hung if one write takes longer than an election timeout. */
 const LEAST_BYTES_PER_MS = 4 << 10;
 
 export function planOf(seed: number, { engine, nodes }: Drawing): Plan {
@@ -15,7 +15,7 @@ export function planOf(seed: number, { engine, nodes }: Drawing): Plan {
   if (!nodes) return plan;
   const { bytesPerMs = Infinity } = plan.disk;
   const disk = { ...plan.disk, bytesPerMs: Math.max(bytesPerMs, LEAST_BYTES_PER_MS) };
-  // Nodes rely on TCP, which loses nothing without saying so.
+  // Nodes rely on TCP, which never loses data silently.
   return { ...plan, nodes, disk, raft: { ...plan.raft, lossyNetwork: false } };
 }
 
@@ -24,18 +24,18 @@ export async function programOf({ nodes }: Plan): Promise<MakeProgram | undefine
   return nodes === true ? (await import("../nodes/index.js")).nodeProgram : undefined;
 }
 
-/** Which runs, and how. */
+/** Selects the plans, and how they are checked. */
 export interface CheckOptions extends Drawing {
   /** Runs each plan twice, the second time unobserved, and compares the hashes. */
   readonly checkDeterminism: boolean;
 }
 
-/** What a thread is given to do. */
+/** The work assigned to a worker thread. */
 export interface Assignment extends CheckOptions {
   readonly seeds: readonly number[];
 }
 
-/** What a run that differs from itself breaks. */
+/** The invariant that a nondeterministic run violates. */
 export const DETERMINISM = "equal plans, equal runs";
 
 export function checkSeed(seed: number, options: CheckOptions): Promise<Outcome> {
@@ -48,7 +48,7 @@ export async function checkPlanRun(
 ): Promise<Outcome> {
   const program = await programOf(plan);
   const outcome = await runPlan(plan, { program });
-  // A run ends where a rule breaks: without its oracles it would go on.
+  // A run ends at its first violation. Without oracles it would continue, so the hashes would not be comparable.
   if (!checkDeterminism || outcome.violation !== null) return outcome;
   const again = await runPlan(plan, { program, oracles: false });
   if (again.hash === outcome.hash && again.events === outcome.events) return outcome;

@@ -5,13 +5,13 @@ import type { RunCode } from "./code-watch.js";
 import { checkSeed, type Assignment, type CheckOptions } from "./judge.js";
 
 export interface PoolOptions extends CheckOptions {
-  /** 1 runs the seeds in this very thread; more, each in a thread of its own. */
+  /** The number of worker threads. With 1, the seeds run in the calling thread. */
   readonly workers: number;
   /** A run that takes longer on the wall clock than this is stuck: it is reported as such, and its thread is ended. */
   readonly stuckMs: number;
   readonly signal: AbortSignal;
   readonly onOutcome: (outcome: Outcome) => void;
-  /** Told in the end what of the product has run in each thread. This very thread is not watched. */
+  /** Called at the end with each worker thread's code coverage. The calling thread is not covered. */
   readonly onCode?: ((code: RunCode) => void) | undefined;
 }
 
@@ -21,10 +21,10 @@ const WATCHED_WORKER = new URL("./watched-worker.js", import.meta.url);
 /** Seeds handed to a thread at once: few enough that all end at about the same time. */
 const CHUNK = 16;
 
-/** What a run that does not come back breaks. */
+/** The invariant that a run violates if it never finishes. */
 export const STUCK = "every run ends";
 
-/** Runs every seed once, in no certain order; stops early where `signal` says so. */
+/** Runs every seed once, in no particular order. Stops early if `signal` is aborted. */
 export async function runSeeds(seeds: Iterator<number>, options: PoolOptions): Promise<void> {
   if (options.workers > 1) {
     await Promise.all(Array.from({ length: options.workers }, () => new PoolWorker(seeds, options).work()));
@@ -35,15 +35,15 @@ export async function runSeeds(seeds: Iterator<number>, options: PoolOptions): P
   }
 }
 
-/** One thread, and what it is busy with. */
+/** A worker thread and its assigned seeds. */
 class PoolWorker {
   readonly #seeds: Iterator<number>;
   readonly #options: PoolOptions;
   #worker: Worker | null = null;
-  /** Seeds that the thread has not answered yet, in its order. */
+  /** The seeds whose outcomes the thread has not reported yet, in the order in which it runs them. */
   #assigned: number[] = [];
   #stuck: NodeJS.Timeout | undefined;
-  /** What a thread still tells is not waited for any more. */
+  /** Once this is set, the pool does not wait for further messages from the thread. */
   #isOver = false;
   #finish: () => void = () => {};
   #fail: (error: Error) => void = () => {};
@@ -108,7 +108,7 @@ class PoolWorker {
       if (this.#assigned.length === 0) this.#next();
       else this.#watch();
     });
-    // For instance a promise of the run that was rejected and that nobody waited for.
+    // One cause is an unhandled promise rejection in the run.
     worker.on("error", (error) => void this.#giveUp(INVARIANTS.error, String(error)));
     this.#worker = worker;
     return worker;
@@ -122,7 +122,7 @@ class PoolWorker {
     }, stuckMs);
   }
 
-  /** The thread is lost; the seed it was busy with has failed, and another thread goes on with the rest. */
+  /** Abandons the thread: its current seed counts as failed, and a new thread takes over the rest. */
   async #giveUp(rule: string, message: string): Promise<void> {
     const worker = this.#worker;
     if (this.#isOver || worker === null) return;

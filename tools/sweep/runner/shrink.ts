@@ -3,10 +3,10 @@ import { programOf } from "./judge.js";
 import { SCALE_LISTS, scaleSizeOf, SMALLER_LOADS } from "./shrink-scale.js";
 
 export interface ShrinkOptions {
-  /** Most runs to spend. Default 3000. */
+  /** Maximum number of runs. Default: 3000. */
   readonly maxRuns?: number;
   readonly signal?: AbortSignal;
-  /** Told of each smaller plan that still fails. */
+  /** Called with each smaller plan that still fails. */
   readonly onSmaller?: (plan: Plan, runs: number) => void;
   /** How a plan is run. Default `runPlan`. */
   readonly run?: (plan: Plan) => Promise<Outcome>;
@@ -16,7 +16,7 @@ export interface Shrunk {
   readonly plan: Plan;
   readonly outcome: Outcome;
   readonly runs: number;
-  /** No: `maxRuns` or `signal` ended it, and more could perhaps be left out. */
+  /** False if `maxRuns` or `signal` ended the shrinking, so that the plan may not be minimal. */
   readonly isDone: boolean;
 }
 
@@ -26,9 +26,10 @@ const DEFAULT_MAX_RUNS = 3000;
 const SEEDS = 3;
 
 /**
- * Leaves out faults, clients and operations, and makes what is left plainer, for as long as the same rule breaks (delta
- * debugging: Zeller and Hildebrandt). Each part of a plan has its own random stream, so the rest stays as it was.
- * @returns null where `plan` breaks no rule.
+ * Shrinks a failing plan by delta debugging (Zeller and Hildebrandt): removes faults, clients and operations, and simplifies
+ * the rest, as long as the same invariant is violated. Each part of a plan has its own random stream, so removing one leaves
+ * the others unchanged.
+ * @returns null if `plan` violates no invariant.
  */
 export async function shrinkPlan(plan: Plan, options: ShrinkOptions = {}): Promise<Shrunk | null> {
   const program = await programOf(plan);
@@ -103,7 +104,7 @@ class Shrinker {
     }
   }
 
-  /** Takes the plan if it breaks the same rule, with its own seed or another one. */
+  /** Adopts the plan if it violates the same invariant, with its own seed or another one. */
   async #try(candidate: Plan | null): Promise<boolean> {
     if (candidate === null) return false;
     for (let i = 0; i < SEEDS && !this.#isOver; i++) {
@@ -139,7 +140,7 @@ function sizeOf(plan: Plan): number {
   return plan.faults.length + operationsOf(plan).length + scaleSizeOf(plan) + plan.chaosMs / 1e6;
 }
 
-/** Each gives a plainer plan, or null where there is nothing left of its kind. */
+/** Each function returns a simpler plan, or null if its simplification does not apply. */
 const PLAINER: readonly ((plan: Plan) => Plan | null)[] = [
   (plan) => {
     const { network } = plan;

@@ -6,9 +6,9 @@ import { CodeTally, type Unreached } from "./unreached.js";
 
 export interface SweepOptions extends CheckOptions {
   readonly seeds: Iterator<number>;
-  /** How many there are. */
+  /** The number of seeds. */
   readonly count: number;
-  /** Threads. 1: this one. */
+  /** The number of worker threads. With 1, the seeds run in the calling thread. */
   readonly workers: number;
   /** A run that takes longer on the wall clock than this is stuck, and counts as a failure. */
   readonly stuckMs: number;
@@ -17,7 +17,7 @@ export interface SweepOptions extends CheckOptions {
   /** The sweep starts no more seeds after this many failures. */
   readonly maxFailures: number;
   readonly signal: AbortSignal;
-  /** Watches which code of the product runs. Takes about twice as long. */
+  /** Collects code coverage of the product, which takes about twice as long. */
   readonly watchesCode: boolean;
   /** Called after every run. */
   readonly onRun: (tally: Tally, outcome: Outcome) => void;
@@ -26,9 +26,9 @@ export interface SweepOptions extends CheckOptions {
 export interface Swept {
   readonly tally: Tally;
   readonly seconds: number;
-  /** Seeds a second from the middle of the sweep on: by then V8 has compiled what runs. 0: it did not get so far. */
+  /** Seeds per second from the middle of the sweep on, after JIT warm-up. 0 if the sweep ended before that. */
   readonly warmRate: number;
-  /** Functions and branches of the product that no seed has entered; null where nobody watched. */
+  /** The product's functions and branches that no seed entered, or null if coverage was not collected. */
   readonly unreached: readonly Unreached[] | null;
 }
 

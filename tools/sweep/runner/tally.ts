@@ -1,13 +1,13 @@
 import { FAULT_KINDS, MARKS, type Outcome } from "../index.js";
 
 export interface Reached {
-  /** In how many runs it came up. */
+  /** The number of runs in which the fault or mark occurred. */
   readonly seeds: number;
-  /** How often in all. */
+  /** The total number of occurrences. */
   readonly times: number;
 }
 
-/** Sums of a sweep. */
+/** The totals of a sweep. */
 export class Tally {
   seeds = 0;
   simulatedMs = 0;
@@ -44,7 +44,7 @@ export class Tally {
     return this.#coverage.get(name) ?? { seeds: 0, times: 0 };
   }
 
-  /** Fault classes; hooks by their place. */
+  /** The fault classes, with a separate one for each crash hook. */
   get faults(): readonly string[] {
     const hooks = [...this.#coverage.keys()].filter((name) => name.startsWith("fault.hook.")).sort();
     return [...FAULT_KINDS.filter((kind) => kind !== "hook").map((kind) => `fault.${kind}`), ...hooks];

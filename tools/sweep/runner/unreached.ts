@@ -5,10 +5,10 @@ import type { RunCode } from "./code-watch.js";
 
 /** A function or a branch that no run has entered. */
 export interface Unreached {
-  /** Of the compiled code: "raft/core/leader.js". */
+  /** The path of the compiled file, such as "raft/core/leader.js". */
   readonly file: string;
   readonly line: number;
-  /** How it begins. */
+  /** The beginning of the unreached code. */
   readonly text: string;
 }
 
@@ -21,7 +21,7 @@ function isElsewhere(file: string, engine: EngineName): boolean {
   return file.startsWith("paxos/registers/") || others.some((name) => file.startsWith(`${name}/`));
 }
 
-/** Adds up what ran in several threads. */
+/** Merges the code coverage of several threads. */
 export class CodeTally {
   readonly #engine: EngineName;
   readonly #ran = new Map<string, Uint8Array>();
@@ -48,13 +48,13 @@ function unreachedIn(file: string, ran: Uint8Array): Unreached[] {
   return gapsIn(ran, readFileSync(new URL(file, ROOT), "utf8")).map((gap) => ({ file, ...gap }));
 }
 
-/** Where `ran` has zeros, and how the text begins there. */
+/** Returns the position and first characters of each gap in `ran`. */
 export function gapsIn(ran: Uint8Array, source: string): Omit<Unreached, "file">[] {
   const gaps: Omit<Unreached, "file">[] = [];
   for (let start = ran.indexOf(0); start >= 0;) {
     const end = ran.indexOf(1, start);
     const rest = source.slice(start, end < 0 ? ran.length : end);
-    // The brace that ends a block which is always left before.
+    // Skip gaps that hold only punctuation, such as the closing brace of a block that always exits early.
     const code = /[^\s{}();,]/.exec(rest);
     if (code !== null) {
       const line = source.slice(0, start + code.index).split("\n").length;

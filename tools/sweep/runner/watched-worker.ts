@@ -1,10 +1,10 @@
 import { parentPort } from "node:worker_threads";
 
-// This comes first: it watches what the next line loads.
+// This import must come first, because it collects coverage only for modules that are loaded after it.
 import { takeRunCode } from "./code-watch.js";
 import { work } from "./work.js";
 
-// A thread of a sweep that can tell what of the product has run in it.
+// The entry point of a sweep's worker thread that also collects code coverage.
 
 work();
 

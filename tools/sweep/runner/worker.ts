@@ -1,5 +1,5 @@
 import { work } from "./work.js";
 
-// A thread of a sweep.
+// The entry point of a sweep's worker thread.
 
 work();

@@ -3,7 +3,7 @@ import { makeClerk, type Clerk } from "../../../kvraft/internal.js";
 import { MachineClock, type Host } from "../../../sim/internal.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 
-/** Where a client's program runs: it dies and comes back, sleeps, is cut off, and has a clock of its own speed. */
+/** A simulated client process. It can crash and restart, pause, and be partitioned, and its clock has its own rate. */
 export class ClientProcess {
   readonly #sim: SimulatedCluster;
   readonly #number: number;
@@ -18,12 +18,12 @@ export class ClientProcess {
   #end: () => void = () => {};
   boot = 0;
   isAsleep = false;
-  /** When it last woke up. */
+  /** The time at which the process last resumed from a pause. */
   wokeAtMs = -Infinity;
-  /** What waits for it to wake: timers that came due, and messages. */
+  /** The callbacks that are deferred during a pause: due timers and messages. */
   #waiting: (() => void)[] = [];
 
-  /** `rate`: of its clock, where 1 is that of the simulation. `timeOfDay`: its wall clock, if it has one. */
+  /** `rate` is the speed of its clock relative to the simulation's. `timeOfDay` is its wall clock, if it has one. */
   constructor(sim: SimulatedCluster, number: number, rate: number, timeOfDay?: () => number) {
     this.#wallClock = timeOfDay && { timeOfDay };
     this.#sim = sim;
@@ -49,7 +49,7 @@ export class ClientProcess {
     return [clock, program?.makeClerks(this.#host, runtime).make() ?? ends()];
   }
 
-  /** The process is killed, and another one takes its place. Nothing that the old one had in flight goes on. */
+  /** Kills the process and starts a new one. All work that the old one had in flight stops. */
   die(): void {
     this.#host.crash();
     this.#wake();
@@ -57,7 +57,7 @@ export class ClientProcess {
     [this.clock, this.clerk] = this.#begin();
   }
 
-  /** Its timers and messages wait for it. */
+  /** Pauses the process for `ms`, deferring its timers and messages. */
   sleep(ms: number): void {
     if (this.isAsleep) return;
     this.isAsleep = true;
@@ -77,7 +77,7 @@ export class ClientProcess {
     return this.#waiting.splice(0);
   }
 
-  /** No server hears it, and it hears none. */
+  /** Partitions the process from all servers for `ms`. */
   cutOff(ms: number): void {
     const { clock, cluster } = this.#sim;
     const links = cluster.machines.flatMap(({ number }) => cluster.clientLinks(this.#number, number));

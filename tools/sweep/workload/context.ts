@@ -11,18 +11,18 @@ export interface WorkloadContext {
   readonly clock: Clock;
   readonly model: ReferenceModel;
   readonly transfers: Transfers;
-  /** Resolves when nobody pauses any more. */
+  /** Resolves when clients should stop pausing between operations. */
   readonly hurried: Promise<void>;
-  /** Faults are over. */
+  /** Whether the chaos phase is over. */
   isCalm(): boolean;
   mark(mark: Mark): void;
   fail(rule: Invariant, message: string): void;
-  /** An error came out of the code that ships. */
+  /** Reports an unexpected error from the product as a violation. */
   failBy(who: string, error: unknown): void;
   /** What the lock of this name protects. */
   resource(name: string, places: number): Resource;
-  /** A list shows all keys of one revision, which is none before the question. */
+  /** Checks that a list shows all keys of one revision, which is not older than the request. */
   checkList(prefix: string, found: { before: number; revision: number; entries: readonly Entry[] }): void;
-  /** Somebody was told that the store has forgotten revision `from`, and begins with `oldest`. */
+  /** Checks an error saying that revision `from` is compacted and that `oldest` is the oldest available one. */
   checkCompacted(who: string, from: number, oldest: number): void;
 }

@@ -19,7 +19,7 @@ import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 
 const LOOK_MS = 20;
 
-/** The clients that hold locks, watch, and write several keys as one; and what they must have seen. */
+/** Runs the clients that use locks, watches and transactions, and checks what they observe. */
 export class Coordination implements WorkloadContext {
   readonly clock: Clock;
   readonly model: ReferenceModel;
@@ -39,7 +39,7 @@ export class Coordination implements WorkloadContext {
     this.model = new ReferenceModel(sim.plan, this.fail);
     sim.hub.add(this.model);
     this.hurried = hurried.then(() => void (this.#isCalm = true));
-    // Those of the load come first, and the one that reads every key in the end.
+    // The host numbers of the ordinary clients, and of the final reader, come first.
     let host = clients.length + 1;
     this.#workers = workers.map((plan, i) => new Worker(this, i, plan, new ClientProcess(sim, host++, plan.rate)));
     const process = (): ClientProcess => new ClientProcess(sim, host++, 1);
@@ -75,7 +75,7 @@ export class Coordination implements WorkloadContext {
     await Promise.all([...this.#workers, ...this.#loads].map((one) => one.run()));
   }
 
-  /** What is still to come; null: nothing. */
+  /** Describes what the workload still waits for, or is null. */
   get missing(): string | null {
     for (const { missing } of this.#loads) if (missing !== null) return missing;
     const passing = [...this.model.store.items.values()].find(({ lease }) => lease !== 0);
@@ -83,7 +83,10 @@ export class Coordination implements WorkloadContext {
     return this.#watchers.map(({ missing }) => missing).find((missing) => missing !== null) ?? null;
   }
 
-  /** Nobody writes any more: waits until leases have ended and watchers have heard it, and judges what several keys show. */
+  /**
+   * Called after the last write. Waits until leases have expired and watchers have caught up, then checks multi-key
+   * invariants.
+   */
   async finish(): Promise<void> {
     for (const load of this.#loads) await load.finish?.();
     while (this.missing !== null) await this.clock.sleep(LOOK_MS);
@@ -121,7 +124,7 @@ export class Coordination implements WorkloadContext {
   }
 }
 
-/** What it takes to remember all changes from this revision on. */
+/** Returns the history size needed to keep all changes from this revision on. */
 function bytesSince({ revisions }: ModelStore, revision: number): number {
   let bytes = 0;
   for (const one of revisions.slice(revision - 1)) {

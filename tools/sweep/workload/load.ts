@@ -12,7 +12,7 @@ import type { Invariant } from "../invariant-list.js";
 import { valueOf, Values } from "../values.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 
-/** What the clients of a run have seen: the history that decides in the end. */
+/** Runs the ordinary clients, and records the history that is checked for linearizability. */
 export class Load {
   readonly sim: SimulatedCluster;
   readonly history: HistoryRecorder;
@@ -20,15 +20,15 @@ export class Load {
   readonly values: Values;
   operations = 0;
   unanswered = 0;
-  /** From then on no client pauses before its next operation. */
+  /** Once this resolves, no client pauses before its next operation. */
   readonly hurried: Promise<void>;
   hurry: () => void = () => {};
   #processes = 0;
-  /** The last entry that opened a session, and how many did. */
+  /** The index of the last entry that opened a session, and the number of such entries. */
   #lastOpened = 0;
   #opened = 0;
   #allowsLocks = false;
-  /** What people have asked of the clients; each resolves when it is done. */
+  /** The manual operations. Each promise resolves when its operation is done. */
   readonly byHand: Promise<void>[] = [];
   readonly #keysByHand = new Set<string>();
   /** Operations that were invoked and have not ended, for reports. */
@@ -63,12 +63,12 @@ export class Load {
     await Promise.all(this.clients.map((client) => client.run()));
   }
 
-  /** The plan knows what its clients write to a key, and in which order; what people write may be anything. */
+  /** Whether a manual operation wrote the key. If so, the plan does not predict its values or their order. */
   isByHand(key: string): boolean {
     return this.#keysByHand.has(key);
   }
 
-  /** A client of its own that reads every key once. */
+  /** Reads every key once, with a dedicated client. */
   async readAll(): Promise<void> {
     const planned = this.sim.plan.clients.flatMap(({ operations }) => operations.flatMap(keysOf));
     const keys = new Set([...planned, ...this.#keysByHand]);
@@ -99,16 +99,16 @@ export class Load {
   }
 }
 
-/** What workers write below these is judged apart. */
+/** The key prefixes that workers write, which are checked separately. */
 const OTHERS = ["locks/", ACCOUNTS, PASSING];
 
-/** That it may leave a value under. */
+/** Returns the keys that an operation may write a value to. */
 const keysOf = ({ kind, key, to }: Operation): string[] =>
   kind === "list" || kind === "deleteRange" ? [] : [to ?? key];
 
 const READ = { kind: "read", value: "", thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: true } as const;
 
-/** Clients of one program. */
+/** The number of Clerks in one client program. */
 const CLERKS = 2;
 
 interface Open {
@@ -119,13 +119,13 @@ interface Open {
   readonly operation: Operation;
   readonly atMs: number;
   isEnded: boolean;
-  /** Of the store, which the answer stands for. */
+  /** The store's revision as of the result. */
   revision?: number;
   /** What a transaction has done, or tries to do. */
   steps?: readonly HistoryStep[];
 }
 
-/** One client: goes through its operations, and writes down what it saw. */
+/** One client, which runs its operations and records their results. */
 class Client {
   readonly #load: Load;
   readonly #number: number;
@@ -135,7 +135,7 @@ class Client {
   readonly #machineClock: MachineClock;
   #clock: Clock;
   #maker!: ClerkMaker;
-  /** Each has the keys that fall to it, so that writes to a key keep their order. */
+  /** Keys are partitioned among the Clerks, so that writes to one key keep their order. */
   #clerks: readonly Clerk[] = [];
   #process: number;
   /** The newest version it has seen of each key. */
@@ -190,7 +190,7 @@ class Client {
     await Promise.all(this.#pipelined);
   }
 
-  /** This client is gone; what it still had in flight may happen or not. Another takes its place. */
+  /** Abandons this client and starts a new one. Its operations in flight may or may not take effect. */
   #renew(): void {
     this.#host.crash();
     this.#clock = this.#machineClock.beginLife();
@@ -201,7 +201,7 @@ class Client {
     this.#makeClerks();
   }
 
-  /** Another client takes the place of this one, which has ended all that was asked of it, and its session. */
+  /** Replaces this client after it has finished its operations and closed its session. */
   async #close(): Promise<void> {
     for (const clerk of this.#clerks) {
       await clerk.close();
@@ -284,7 +284,7 @@ class Client {
     }
   }
 
-  /** The body of a transaction: what it may have done is known before it is asked for. */
+  /** The body of a transaction. It notes its steps before committing, in case the outcome is unknown. */
   async #move(tx: Transaction, open: Open): Promise<readonly HistoryStep[]> {
     const { key, value, to = key } = open.operation;
     if (open.steps !== undefined) this.#load.allowLocks();
@@ -298,7 +298,7 @@ class Client {
     return open.steps;
   }
 
-  /** What the history gets of a value: its texts without their padding. */
+  /** Checks a value, and returns it without padding, as the history records it. */
   #check(key: string, value: string): string {
     const { values, sim } = this.#load;
     if (this.#load.isByHand(key)) return values.plain(value, () => {});
@@ -337,26 +337,26 @@ class Client {
   }
 }
 
-/** What a history writes down of a question beside its key. `version`: the one that a putIf names. */
+/** Returns an operation's input as the history records it. `version` is the one that a putIf expects. */
 function inputOf({ kind, value, ttlMs = 0, before }: Operation, version: number): HistoryValue | undefined {
   if (kind === "putIf") return { value, version };
   if (kind === "putFor") return { value, ttlMs };
   return kind === "put" || kind === "append" ? value : before === undefined ? undefined : { before };
 }
 
-/** The store had no room for what it should have written. */
+/** Whether the store rejected a write because of a size limit. */
 function isRefusal(error: unknown): error is StoreFullError | ValueTooLargeError {
   return error instanceof StoreFullError || error instanceof ValueTooLargeError;
 }
 
-/** A session may expire only where others took its place. */
+/** A session may expire only if it was evicted to admit other sessions. */
 export function brokenByExpiry(error: Error, wasFull: boolean): Invariant | null {
   return error instanceof SessionExpiredError && !wasFull ? "sessionRoom" : null;
 }
 
 /**
- * Checks an error which says that a limit ended this operation; returns the problem, or null. Whether a write that "certainly did
- * not happen" did happen shows when the history is judged.
+ * Checks a timeout or abort error, and returns the problem or null. The linearizability check later verifies that a write
+ * which "certainly did not happen" had no effect.
  */
 export function limitProblem(operation: Operation, tookMs: number, maybeApplied: boolean): string | null {
   const { kind, timeoutMs } = operation;

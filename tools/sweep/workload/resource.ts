@@ -7,13 +7,14 @@ interface Holder {
   readonly lock: Lock;
   readonly process: ClientProcess;
   readonly boot: number;
-  /** Since when what happened to clocks may matter. */
+  /** The time from which clock faults may affect this holder. */
   readonly sinceMs: number;
 }
 
 /**
- * What a lock protects, outside of the store: it refuses tokens below the highest that it has seen, and writes down every holder.
- * A lock tells its holder by `signal` before another one gets in. Who sleeps hears that late, and the resource has to refuse.
+ * The external resource that a lock protects. It records every holder, and rejects fencing tokens below the highest seen. A
+ * lock aborts its holder's `signal` before another client acquires it, but a paused holder notices too late, so the resource
+ * must reject it.
  */
 export class Resource {
   readonly #prefix: string;
@@ -47,7 +48,7 @@ export class Resource {
     this.#holders.push({ lock, process, boot: process.boot, sinceMs });
   }
 
-  /** First come, first served: fewer than there are places may stand before the one who gets in. */
+  /** Checks FIFO order: the new holder must have fewer waiters ahead of it than there are permits. */
   #checkTurn(token: number): void {
     const { items, revisions } = this.#model.store;
     const key = [...(revisions[token - 1]?.after.values() ?? [])].find((item) => item?.created === token)?.key;
@@ -62,7 +63,7 @@ export class Resource {
     );
   }
 
-  /** The holder works with what is protected. False: it is too late. */
+  /** The holder uses the resource. Returns false if its token is stale. */
   use(lock: Lock): boolean {
     const { token } = lock;
     const holder = this.#holders.find((one) => one.lock === lock);
@@ -89,8 +90,8 @@ export class Resource {
 }
 
 /**
- * Whether a lease that was given after `sinceMs` may have ended before its owner could know: who sleeps or has just woken hears
- * nothing, and no lease allows for a leader's clock that runs too fast.
+ * Whether a lease that was granted after `sinceMs` may have expired without its owner knowing: either the owner is or just
+ * was paused, or a leader's clock ran faster than leases allow for.
  */
 export function mayNotKnow(process: ClientProcess, model: ReferenceModel, sinceMs: number): boolean {
   return process.isAsleep || process.wokeAtMs >= sinceMs || model.wasFastSince(sinceMs);

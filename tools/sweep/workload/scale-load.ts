@@ -1,6 +1,6 @@
 import type { WorkloadContext } from "./context.js";
 
-/** One of the loads of plan-scale.ts, together with the checks of what its clients see. */
+/** One of the loads of plan/scale.ts, together with the checks of what its clients see. */
 export interface ScaleLoad {
   /** Resolves when its clients have done their planned work. */
   run(): Promise<void>;

@@ -6,8 +6,8 @@ import type { WatcherPlan } from "../plan/workers.js";
 import { changesOf } from "../invariants/model-store.js";
 
 /**
- * A client that watches, and is judged by the six promises of etcd's API: each change once, in order, without a gap, all of a
- * revision together, from any revision on, and news of progress that never runs ahead.
+ * A watching client, checked against the six guarantees of etcd's watch API: events are unique, ordered, gap-free, atomic per
+ * revision and resumable from any revision, and progress notifications never run ahead.
  */
 export class Watching {
   readonly #all: WorkloadContext;
@@ -17,9 +17,9 @@ export class Watching {
   #over = new AbortController();
   #isOver = false;
   #iterator: AsyncIterator<Changes> | undefined;
-  /** Up to this revision it has heard all; -1: it began with what came next, and has heard nothing yet. */
+  /** The revision up to which all events were received. -1 if the watch began at the present and has received nothing. */
   #told: number;
-  /** That of the store when it began. */
+  /** The store's revision when the watch began. */
   #begunAt = 0;
 
   /** `after`: it begins with the revision after this one, whatever the plan says. */
@@ -51,7 +51,7 @@ export class Watching {
     while (!this.#isOver) await this.#watch();
   }
 
-  /** Ends it as soon as it has heard all that has happened. Returns what it has not heard of; null once it has. */
+  /** Stops the watcher once it has caught up. Describes the events that it still lacks, or is null. */
   get missing(): string | null {
     const { prefix } = this.#plan;
     const next = this.#told < 0 ? undefined : this.#all.model.store.next(prefix, this.#told);
@@ -90,7 +90,7 @@ export class Watching {
     return Promise.race([clock.sleep(ms), this.#all.hurried]);
   }
 
-  /** It has lost what was before `oldest`, and goes on there. */
+  /** Handles a compaction: the events before `oldest` are lost, and the watch resumes there. */
   #onCompacted(oldest: number): void {
     this.#all.mark("watchCompacted");
     this.#all.checkCompacted(this.#name, Math.max(this.#told, 0) + 1, oldest);
@@ -115,7 +115,7 @@ export class Watching {
         return fail(`that nothing has happened up to ${revision}, and not of ${passed.revision}`);
       }
     } else {
-      // Where it began with the next change, which one that is depends on when the store heard of it.
+      // If the watch began at the present, its first change depends on when the store received the request.
       const next = store.next(prefix, this.#told < 0 ? Math.max(told, revision - 1) : told);
       if (next?.revision !== revision) return fail(`of revision ${revision}, and ${next?.revision ?? "none"} is next`);
       const expected = changesOf(next, prefix).map(([key, item]) => describe(key, item));
@@ -130,7 +130,7 @@ export class Watching {
   }
 }
 
-/** All that a client hears of a key. */
+/** Formats all that a client receives about a key. */
 export function describe(key: string, item: Entry | null): string {
   if (item === null) return `${key} deleted`;
   return `${key} = ${JSON.stringify(item.value)} (${item.version}, ${item.created}, ${item.modified})`;

@@ -7,13 +7,13 @@ import { mayNotKnow } from "./resource.js";
 
 type Of<K extends Task["kind"]> = Extract<Task, { kind: K }>;
 
-/** What an account has before anybody has written to it. */
+/** The balance of an account that has never been written. */
 const FIRST_BALANCE = 100;
 export const COUNTER = `${ACCOUNTS}transfers`;
-/** Who moves money leaves the number of the transfer here. */
+/** The prefix under which each worker records the number of its latest transfer. */
 export const TRANSFERS = `${ACCOUNTS}by/`;
 
-/** A client that holds locks, moves money, and puts keys that go by themselves. */
+/** A client that holds locks, moves money, and puts keys that expire. */
 export class Worker {
   readonly #all: WorkloadContext;
   readonly #number: number;
@@ -91,7 +91,7 @@ export class Worker {
 
   #use(lock: Lock, resource: { use(lock: Lock): boolean }): boolean {
     if (lock.signal.aborted) this.#all.mark("lockLost");
-    // It does not look at its signal: that is what the token is for.
+    // The holder deliberately ignores its signal before using the resource: the fencing token must protect it.
     if (resource.use(lock)) return !lock.signal.aborted;
     this.#all.mark("lockRefused");
     return false;
@@ -158,7 +158,7 @@ export class Worker {
     }
   }
 
-  /** By pages, which must all show the same revision. */
+  /** Lists keys page by page. All pages must show the same revision. */
   async #list(task: Of<"list">): Promise<void> {
     const { prefix, limit } = task;
     const { clerk } = this.#process;
