@@ -6,7 +6,7 @@ export interface Outcome {
   readonly err: string;
 }
 
-/** Runs a command of `kvraft` in this process, as in a terminal; `input` is what it finds at its standard input. */
+/** Runs a `kvraft` command in this process, with `input` as its standard input. */
 export async function kvraft(
   args: readonly string[],
   environment: Readonly<Record<string, string>> = {},

@@ -8,13 +8,13 @@ import { EngineStory } from "./engine-story.js";
 
 export interface CoreClusterOptions extends EngineClusterOptions<Request, Reply> {
   readonly config?: Partial<ReplicaConfig>;
-  /** By server. */
+  /** The initial disk content of each server. */
   readonly disks?: readonly Disk[];
 }
 
-/** The sweep's oracle, which may be told of what had happened before the test began. */
+/** The sweep's oracle, extended to accept state that predates the test. */
 class CoreOracle extends Oracle {
-  /** A snapshot that some server has taken: what it holds is committed. */
+  /** Declares a preexisting snapshot, whose content counts as committed. */
   given({ index, term, data }: TakenSnapshot): void {
     this.committed[index - 1] = { term, type: EntryType.command, inTerm: term };
     this.maxCommitted = Math.max(this.maxCommitted, index);
@@ -48,7 +48,7 @@ export class CoreCluster extends EngineStory<Request, Reply, RaftCore> {
     }
   }
 
-  /** The terms of the log in memory, behind the snapshot. */
+  /** Returns the terms of the in-memory entries after the snapshot. */
   logTerms(n: number): number[] {
     const { log } = this.core(n).state;
     const count = log.lastIndex - log.lastIncludedIndex;

@@ -23,14 +23,14 @@ export interface Disk {
 /** Servers that are given the same long log share its entries. */
 const prepared = new WeakMap<readonly number[], readonly Entry[]>();
 
-/** Puts onto an empty disk what `content` says; returns what was written. */
+/** Writes `content` to an empty disk, and returns the write. */
 export function formatDisk(disk: Persister, content: Disk): StorageWrite {
   const { log = [], term, votedFor = null, snapshot = null } = content;
   const firstIndex = (snapshot?.index ?? 0) + 1;
   const entries = prepared.get(log) ?? log.map((entryTerm, i) => entryOf(firstIndex + i, entryTerm));
   prepared.set(log, entries);
   const head = [term ?? entries.at(-1)?.term ?? snapshot?.term ?? 0, votedFor];
-  // Without members, as version 0.1 wrote it: those of the cluster count.
+  // The snapshot has no member list, as in version 0.1, so the cluster's members apply.
   const stored = snapshot && { index: snapshot.index, about: [snapshot.term], data: new SnapshotBlob([snapshot.data]) };
   const write = { ...NO_CHANGE, head, snapshot: stored, isForeign: true, firstIndex, rows: entries };
   disk.write(write, () => {});

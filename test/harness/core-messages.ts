@@ -37,7 +37,7 @@ export function text(data: Uint8Array): string {
   return new TextDecoder().decode(data);
 }
 
-/** A vote that server 1 asks for in term 1 with an empty log, but for what `fields` say. */
+/** Builds a RequestVote from server 1 in term 1 with an empty log. `fields` override these defaults. */
 export function requestVote(fields: Partial<RequestVote>): RequestVote {
   return {
     type: "requestVote",
@@ -52,7 +52,7 @@ export function requestVote(fields: Partial<RequestVote>): RequestVote {
   };
 }
 
-/** An empty append of server 1 in term 1 at the start of the log, but for what `fields` say. */
+/** Builds an empty AppendEntries from server 1 in term 1 at the start of the log. `fields` override these defaults. */
 export function appendEntries(fields: Partial<AppendEntries>): AppendEntries {
   return {
     type: "appendEntries",

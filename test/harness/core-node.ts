@@ -21,8 +21,8 @@ export interface CoreNode<C = RaftCore, Q extends RequestMessage = Request, A ex
   appliedIndex: number;
 }
 
-/** What somebody who looks over the shoulder of an `EngineCluster` sees, one thing after the other. */
+/** One event that an observer of an `EngineCluster` receives. */
 export type Sight<Q extends RequestMessage = Request, A extends Message = Reply> =
   | { readonly type: "arrives"; readonly packet: Packet<Q | A> }
-  /** An effect as the core puts it out; what it waits for, it waits for from here on. */
+  /** An effect when the core emits it, before any wait for durability. */
   | { readonly type: "effect"; readonly effect: ReplicaEffect<Q, A> };

@@ -6,12 +6,12 @@ export interface Packet<M extends Message = Request | Reply> {
   readonly from: number;
   readonly to: number;
   readonly message: M;
-  /** What ties a reply to its request, as an RPC does; a reply to a server that died since is not delivered. */
+  /** Matches a reply to its request, as an RPC does. A reply to a server that has since crashed is not delivered. */
   readonly seq: number;
   readonly askerLife: number;
 }
 
-/** Which packets; a field that is missing fits all. */
+/** A filter for packets. An omitted field matches all. */
 export interface Match<M extends Message = Request | Reply> {
   readonly from?: number;
   readonly to?: number;

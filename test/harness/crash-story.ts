@@ -14,10 +14,10 @@ import { within } from "./waiting.js";
 import { isFullSoak, SOAK_ENGINES } from "./soak.js";
 
 const CLIENTS = 5;
-/** Before the test's own end, so that there is time to say what went wrong. */
+/** The time reserved before the test's timeout for reporting what went wrong. */
 const REPORT_MS = 30_000;
 
-/** CRASH_SEED chooses which faults come in which order, and what each client does; at which moment no seed can say. */
+/** CRASH_SEED determines the order of the faults and each client's operations, but not their real-time interleaving. */
 const chosen = process.env["CRASH_SEED"] ?? "1";
 if (!/^\d+$/.test(chosen)) throw new Error(`CRASH_SEED must be an integer, not "${chosen}"`);
 const seed = Number(chosen);

@@ -13,7 +13,7 @@ export function readText(path: string): string {
   return readFileSync(`${ROOT}${path}`, "utf8");
 }
 
-/** The rows of the first table whose first column has this title. */
+/** Returns the rows of the first Markdown table whose first column has this title. */
 export function tableOf(text: string, title: string): string[][] {
   const lines = text.split("\n");
   const begin = lines.findIndex((line) => line.startsWith(`| ${title} `));
@@ -31,7 +31,7 @@ export function tableOf(text: string, title: string): string[][] {
   return rows;
 }
 
-/** The page with other rows in the table whose first column has this title, aligned as the formatter does. */
+/** Replaces the rows of the table whose first column has this title, and aligns them as the formatter does. */
 export function withTable(text: string, title: string, rows: readonly (readonly string[])[]): string {
   const lines = text.split("\n");
   const begin = lines.findIndex((line) => line.startsWith(`| ${title} `));

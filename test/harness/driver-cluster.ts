@@ -14,7 +14,7 @@ export interface DriverClusterOptions {
   readonly storage?: (i: number, persister: Persister) => Storage;
 }
 
-/** One server of the cluster, and the service on top of it: a list of what came out of applyCh. */
+/** One server of the cluster. Its stand-in service only collects the messages from applyCh. */
 export class DriverNode implements Node {
   readonly raft: Raft;
   readonly applied: ApplyMsg[] = [];
@@ -47,7 +47,7 @@ export class DriverNode implements Node {
   }
 }
 
-/** Bare logs, each under a list of what comes out of applyCh; all connected at first. */
+/** A cluster of replicated logs without a real service. All servers start connected. */
 export class DriverCluster extends ServiceCluster<DriverNode> {
   declare readonly nodes: DriverNode[];
 
@@ -65,7 +65,7 @@ export class DriverCluster extends ServiceCluster<DriverNode> {
     return this.nodes.map((node) => node.raft);
   }
 
-  /** As a crash: nothing more arrives, is sent or is written. What came out of it may still be looked at. */
+  /** Crashes a server: it receives, sends and writes nothing more. Its applied messages can still be inspected. */
   kill(i: number): void {
     this.network.deleteServer(`server-${i}`);
     this.nodes[i]!.kill();

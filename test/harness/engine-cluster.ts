@@ -23,26 +23,26 @@ export interface EngineClusterOptions<Q extends RequestMessage, A extends Messag
 }
 
 const MOST_DELIVERIES = 100_000;
-/** The boot of an asker that the test made up. */
+/** The boot number used for a request that the test made up. */
 const NOBODY = -1;
 
 /**
- * Servers without a driver, run by the test: messages wait until the test delivers, drops, repeats or reorders them,
- * writes complete at once or when the test says so, and time passes when the test says so. After every step an oracle
- * checks what the engine promises, and what is durable.
+ * A cluster of consensus cores without drivers, stepped by the test. Messages wait until the test delivers, drops, duplicates
+ * or reorders them. Writes complete immediately unless the test holds them, and only the test advances time. After every
+ * step, an oracle checks the engine's safety and durability invariants.
  */
 export class EngineCluster<Q extends RequestMessage, A extends Message, C extends ReplicaCore<Q, A, SteppedState>> {
   readonly config: ReplicaConfig;
   readonly oracle: LogOracle;
   now = 0;
-  /** On their way, in order of sending. */
+  /** The packets in flight, in send order. */
   mail: Packet<Q | A>[] = [];
   /** Everything that was ever sent; clear it with `sent.length = 0` to count from there. */
   readonly sent: Packet<Q | A>[] = [];
-  /** By number of the read: the index at which it was confirmed, or why it has none yet. */
+  /** For each read's number, the index at which it was confirmed, or why it has none. */
   readonly reads = new Map<number, number | "waiting" | "lost">();
   readonly transfers: boolean[] = [];
-  /** Servers that turned out to have lost data, and up to where. */
+  /** The servers that were found to have lost data, and up to which index. */
   readonly amnesias: (readonly [server: number, index: number])[] = [];
   /** How many snapshots services have been given. */
   restores = 0;
@@ -74,7 +74,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     }));
     this.stateChanges = this.all.map(() => 0);
     this.oracle = engine.makeOracle(size, (rule, message) => {
-      // There is no service: tests make up its states, and tell by them whose snapshot it is. They make up losses, too.
+      // There is no service: tests make up states to tell snapshots apart, and they fake data loss too.
       if (rule !== "stateEqual" && rule !== "falseAlarm") throw new Error(`${INVARIANTS[rule]}: ${message}`);
     });
   }
@@ -145,12 +145,12 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     }
   }
 
-  /** Lost; nobody is told. */
+  /** Drops packets silently. */
   drop(match: Match<Q | A> = {}): Packet<Q | A>[] {
     return this.take(match);
   }
 
-  /** Lost, and the server that asked is told so. */
+  /** Drops packets, and reports the failure to the server that sent the request. */
   lose(match: Match<Q | A> = {}): Packet<Q | A>[] {
     const packets = this.take(match);
     for (const packet of packets) this.tellLoss(packet);
@@ -165,7 +165,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     this.#step(asker, { type: "unanswered", to: asked, seq: packet.seq });
   }
 
-  /** One packet reaches its server, if that is up, not cut off, and still the one that asked. */
+  /** Delivers one packet if its receiver is up and reachable and, for a reply, has not restarted since the request. */
   arrive(packet: Packet<Q | A>): void {
     const { from, to, message } = packet;
     const node = this.#nodes[to]!;
@@ -180,7 +180,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     }
   }
 
-  /** Server `n` gets a request that the test made up: its answer, or null where that waits for the disk. */
+  /** Sends server `n` a handmade request. Returns its reply, or null if the reply waits for the disk. */
   ask(n: number, message: Q): A | null {
     const from = this.#engine.senderOf(message);
     const isAnswer = { from: n, where: ({ askerLife }: Packet<Q | A>) => askerLife === NOBODY };
@@ -190,7 +190,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     return (answer?.message as A | undefined) ?? null;
   }
 
-  /** Server `n` gets an answer that the test made up. */
+  /** Delivers a handmade reply to server `n`. */
   answer(n: number, from: number, message: A): void {
     this.#step(n, { type: "reply", from, message });
   }
@@ -206,13 +206,13 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
 
   // ---- time
 
-  /** Time goes on to when server `n` wants to be woken, and it is. */
+  /** Advances time to server `n`'s next timer, and fires it. */
   tick(n: number): void {
     this.now = Math.max(this.now, this.core(n).deadline());
     this.#step(n, { type: "tick" });
   }
 
-  /** Everybody's timers run and all messages arrive at once for `ms`. */
+  /** Runs the cluster for `ms`, firing all timers and delivering all messages immediately. */
   run(ms: number): void {
     const end = this.now + ms;
     for (;;) {
@@ -228,7 +228,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
 
   // ---- servers
 
-  /** Makes `n` leader: waits until nobody is protected any more, and carries all its messages to and from `voters`. */
+  /** Elects `n`: waits until no server still protects a leader, then delivers all messages between `n` and `voters`. */
   elect(n: number, voters: readonly number[] = this.all): void {
     const between: Match<Q | A> = { with: n, where: ({ from, to }) => voters.includes(from === n ? to : from) };
     for (let attempt = 0; attempt < 5 && !this.core(n).state.isLeader(); attempt++) {
@@ -253,7 +253,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     return index;
   }
 
-  /** Asks server `n` for a read barrier; the result is in `reads` under the number, 0 where it refuses. */
+  /** Requests a read barrier from server `n`. Returns the read's key in `reads`, or 0 if the server refuses. */
   read(n: number): number {
     const read = this.#readFloors.size + 1;
     this.#readFloors.set(read, this.oracle.maxCommitted);
@@ -276,7 +276,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     return isNews;
   }
 
-  /** The server is gone; of its open writes the first `kept` got onto the disk, and nobody was told. */
+  /** Crashes a server. The first `kept` of its pending writes reach the disk, without being acknowledged. */
   crash(n: number, kept = 0): void {
     const node = this.#nodes[n]!;
     for (const write of node.writes.slice(0, kept)) node.disk.write(write, () => {});
@@ -305,12 +305,12 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     this.#nodes[n]!.isDiskHeld = true;
   }
 
-  /** Does a write that begins now wait? */
+  /** Whether a write that begins now would have to wait. */
   isDiskBusy(n: number): boolean {
     return this.#nodes[n]!.isDiskHeld || this.#nodes[n]!.writes.length > 0;
   }
 
-  /** The first `count` held writes become durable, one after the other; all of them also end the hold. */
+  /** Makes the first `count` held writes durable, in order. Releasing all of them also ends the hold. */
   releaseDisk(n: number, count = Infinity): void {
     const node = this.#nodes[n]!;
     if (count === Infinity) node.isDiskHeld = false;
@@ -329,7 +329,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     this.act(n, (core) => core.step(this.now, input), input);
   }
 
-  /** Does something with a core, and carries out what it asks for. */
+  /** Calls `what` on a core, and executes the resulting effects. */
   act(n: number, what: (core: C) => void, input: ReplicaEvent<Q, A> = { type: "tick" }): void {
     const core = this.core(n);
     what(core);
@@ -342,7 +342,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
     this.tell(this.#engine.events[0], n, { input, effects, state });
   }
 
-  /** Tells the oracle of an event, as the sweep's simulations do. */
+  /** Passes an event to the oracle, as the sweep's simulations do. */
   protected tell(type: ClusterEventType, server: number, what: object): void {
     const listener = (this.oracle as ClusterObserver)[type] as ((event: object) => void) | undefined;
     listener?.call(this.oracle, { type, seq: 0, atMs: this.now, server, ...what });
@@ -426,7 +426,7 @@ export class EngineCluster<Q extends RequestMessage, A extends Message, C extend
   #apply(n: number): void {
     const node = this.#nodes[n]!;
     const { log, commitIndex } = this.core(n).state;
-    // Where the log begins later, a snapshot is about to be restored.
+    // If the log begins after the applied index, a snapshot is about to be restored.
     while (node.appliedIndex < commitIndex && node.appliedIndex >= log.lastIncludedIndex) {
       const index = ++node.appliedIndex;
       this.tell("applied", n, { index, term: log.entryAt(index).term, command: null, results: null });

@@ -7,15 +7,15 @@ import { EngineCluster } from "./engine-cluster.js";
 import type { SteppedState } from "./stepped-engine.js";
 
 /**
- * The words in which stories of any engine are told: a cluster of cores that the test moves one message, one crash and one
- * disk write at a time, and what must hold then. The oracle of the cluster watches every step.
+ * The steps and assertions for stories of any engine. The test advances a cluster of cores one message, crash or disk write
+ * at a time, and the cluster's oracle checks every step.
  */
 export class EngineStory<
   Q extends RequestMessage,
   A extends Message,
   C extends ReplicaCore<Q, A, SteppedState>,
 > extends EngineCluster<Q, A, C> {
-  /** Server 0 leads its first term, everybody knows it, and nothing is in flight. */
+  /** Makes server 0 the leader of its first term, known to all servers, with nothing in flight. */
   begin(): this {
     this.elect(0);
     this.deliverAll();
@@ -35,12 +35,12 @@ export class EngineStory<
     for (const packet of packets) this.arrive(packet);
   }
 
-  /** Everything between `one` and each of `others` arrives, there and back; what goes elsewhere stays in flight. */
+  /** Delivers all messages between `one` and `others`, in both directions. Other messages stay in flight. */
   carry(one: number, ...others: number[]): void {
     this.deliverAll({ with: one, where: ({ from, to }) => others.includes(from === one ? to : from) });
   }
 
-  /** Leader `n` takes commands; they and all answers arrive, and with the next heartbeat the news that they are committed. */
+  /** Proposes commands at leader `n`, replicates them, and announces their commit with the next heartbeat. */
   commit(n: number, ...commands: string[]): void {
     this.propose(n, ...commands);
     this.deliverAll();
@@ -48,7 +48,7 @@ export class EngineStory<
     this.deliverAll();
   }
 
-  /** Nobody has heard of a leader for so long that nobody protects one. */
+  /** Advances time without heartbeats until no server rejects candidates in favour of a recent leader. */
   silence(): void {
     this.now += this.config.electionTimeoutMaxMs;
   }
@@ -75,7 +75,7 @@ export class EngineStory<
     }
   }
 
-  /** The commands that server `n` has committed, behind its snapshot; a no-op is "". */
+  /** Returns the commands that server `n` has committed after its snapshot. A no-op is "". */
   committed(n: number): string[] {
     const { log, commitIndex } = this.core(n).state;
     return Array.from({ length: Math.max(0, commitIndex - log.lastIncludedIndex) }, (_, i) =>
@@ -85,7 +85,7 @@ export class EngineStory<
 
   // ---- what must hold
 
-  /** Exactly these commands are committed on `n` behind its snapshot. */
+  /** Asserts that exactly these commands are committed on `n` after its snapshot. */
   expectCommitted(n: number, ...commands: string[]): void {
     mustBe(this.committed(n), commands, `committed on server ${n}`);
   }

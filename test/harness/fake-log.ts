@@ -5,7 +5,7 @@ import type { ApplyMsg } from "../../raft/index.js";
 import { Rsm, type Replicated, type ServerOptions } from "../../service/index.js";
 import { EMPTY } from "../../storage/index.js";
 
-/** A log of which the test decides all: who leads, what commits, when the consumer sees it. Starts as leader of term 1. */
+/** A fake replicated log in which the test controls leadership, commits and delivery. It starts as leader of term 1. */
 export class FakeLog implements Partial<ReplicatedLog> {
   readonly id = 0;
   term = 1;

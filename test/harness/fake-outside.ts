@@ -11,7 +11,7 @@ export class FakeOutside implements Outside {
   interruptAt = Infinity;
   readonly #stop = new AbortController();
   readonly stop = this.#stop.signal;
-  /** Keys to press, by the time at which they are; with them there is somebody who can. */
+  /** The scripted key presses and their times. If there are any, the terminal counts as interactive. */
   keys: readonly (readonly [atMs: number, key: string])[] = [];
   suspended = 0;
   #onKey: ((key: string) => void) | null = null;

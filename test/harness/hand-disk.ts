@@ -1,7 +1,7 @@
 import type { Disk, DiskFile } from "../../runtime/index.js";
 import { Inode } from "../../sim/disk/file.js";
 
-/** A part of a write that was not synced when the power went. */
+/** A block of a write that was not synced when power was lost. */
 export interface UnsyncedBlock {
   readonly path: string;
   readonly position: number;
@@ -11,8 +11,8 @@ export interface UnsyncedBlock {
 const BLOCK_BYTES = 8;
 
 /**
- * A disk of which the test decides everything: when a sync is done, at which operation the power goes, and what becomes
- * of each block and each name that was not durable then. Paths are those of one directory.
+ * A fake disk under the test's control. The test decides when a sync completes, at which operation power is lost, and which
+ * unsynced blocks and directory entries survive. All paths are in one directory.
  */
 export class HandDisk {
   isFull = false;
@@ -39,12 +39,12 @@ export class HandDisk {
     for (const release of this.#waiting.splice(0)) release();
   }
 
-  /** The power holds for `count` operations more; what is begun after that never happens. */
+  /** Cuts the power after `count` more operations. Operations that begin later never happen. */
   endPowerAfter(count: number): void {
     this.#powerEndsAt = this.operations + count;
   }
 
-  /** The power goes now. Blocks that were not synced are there afterwards where `survives` says so, names where it is told. */
+  /** Cuts the power now. `survives` selects the unsynced blocks that persist, and `namesSurvive` covers directory entries. */
   losePower(survives: (block: UnsyncedBlock) => boolean, namesSurvive: boolean): void {
     this.#life++;
     this.operations = 0;
@@ -72,12 +72,12 @@ export class HandDisk {
     for (const content of [this.#inode(path).durable, this.#inode(path).seen]) content.flipBit(position, 3);
   }
 
-  /** Garbage where nobody wrote it. */
+  /** Corrupts a file by overwriting it with `bytes` at `position`. */
   scribble(path: string, position: number, bytes: Uint8Array): void {
     for (const content of [this.#inode(path).durable, this.#inode(path).seen]) content.write(bytes, position);
   }
 
-  /** The disk as the process sees it that starts now, until the power goes. */
+  /** Returns the disk for a newly started process. It works until the next power loss. */
   mount(): Disk {
     const life = this.#life;
     const act = <T>(what: () => T): Promise<T> => this.#operation(life, what);

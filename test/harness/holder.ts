@@ -1,6 +1,6 @@
 /**
- * A process of its own: many who want locks, and a part in a job that runs once per period. At each step it asks the process that
- * started it, which plays the resource that they all use.
+ * A child process with many lock contenders and one runner of a periodic job. At each step it calls its parent process, which
+ * acts as the shared resource.
  */
 import { once } from "node:events";
 
@@ -15,7 +15,7 @@ export interface Orders {
   readonly periodMs: number;
 }
 
-/** What a holder does with a token. `dueMs`: of a run of the job. */
+/** A holder's use of a fencing token. `dueMs` is set for a run of the job. */
 export interface Use {
   readonly what: "enter" | "leave" | "begin" | "end";
   readonly name: string;
@@ -26,7 +26,7 @@ export interface Use {
 const orders = JSON.parse(process.argv[2] as string) as Orders;
 const answers = new Map<number, (isAllowed: boolean) => void>();
 process.on("message", ([id, isAllowed]: [number, boolean]) => answers.get(id)?.(isAllowed));
-// Nobody is left to ask.
+// Exit when the parent process is gone.
 process.on("disconnect", () => process.exit());
 
 let asked = 0;
@@ -40,7 +40,7 @@ function ask(use: Use): Promise<boolean> {
 
 const { clerk } = connect({ nodes: orders.nodes, connectTimeoutMs: Infinity });
 
-/** Who is refused has lost its lock, whether it knows that already or not. */
+/** A holder that the resource rejects has lost its lock, even if it does not know that yet. */
 async function use(lock: Lock, name: string): Promise<void> {
   for (const what of ["enter", "leave"] as const) {
     if (await ask({ what, name, token: lock.token })) continue;

@@ -30,13 +30,13 @@ export interface LogStory {
   readonly log: FakeLog;
   readonly sessions: Sessions<WriteOp, WriteResult>;
   readonly rsm: Rsm<Entry<WriteOp>, Results>;
-  /** Why it stopped by itself. */
+  /** The errors that stopped the server. */
   readonly failures: Error[];
   /** The state as a snapshot. */
   snapshot(): Uint8Array;
   /** Another server, started from a snapshot. */
   startFrom(snapshot: Uint8Array): LogStory;
-  /** Everything that can happen without the test has happened. */
+  /** Resolves when nothing more can happen without the test's input. */
   settled(): Promise<void>;
   /** The value of a key in the state, null where it is absent. */
   value(key: string): string | null;

@@ -26,7 +26,7 @@ export function nodeStory(
     });
 }
 
-/** How the key/value group of a node is. */
+/** Returns the status of a node's key/value group. */
 export function kvOf(cluster: NodeCluster, id: number): GroupStatus {
   return cluster.node(id).status().groups["kv"] as GroupStatus;
 }

@@ -9,27 +9,27 @@ import { onTestFinished } from "vitest";
 import { ConfigError, startNode, type KvNode, type NodeAddress, type NodeOptions } from "../../server/index.js";
 import { stallFreeRuntime } from "./stalls.js";
 
-/** A directory that goes with the test. */
+/** Returns a temporary directory that is removed when the test ends. */
 export function scratch(): string {
   const path = mkdtempSync(join(tmpdir(), "kvraft-test-"));
   onTestFinished(() => rmSync(path, { recursive: true, force: true }));
   return path;
 }
 
-/** From here up to where systems begin to give out ports for outgoing connections. */
+/** Test ports range from here up to the start of the ephemeral port range. */
 const FIRST_PORT = 10_000;
 const PORTS = 20_000;
-/** Test files run at the same time, in processes that vitest numbers. Each has ports of its own, and takes them in turn. */
+/** Test files run concurrently in processes that vitest numbers. Each process cycles through its own port range. */
 const PROCESSES = 16;
 const PORTS_OF_A_PROCESS = PORTS / PROCESSES;
 const OWN_PORTS = FIRST_PORT + (Number(process.env["VITEST_POOL_ID"] ?? 0) % PROCESSES) * PORTS_OF_A_PROCESS;
 
-/** Where another run of the tests begins somewhere else, they hardly ever meet. */
+/** The offset depends on the parent process, so that concurrent test runs rarely collide. */
 let portsGiven = process.ppid * 97;
 
 /**
- * Ports that are free, all different, and that stay free while who uses them is down for a while: the system gives none
- * of them to somebody's outgoing connection, as it does with what it chooses for port 0.
+ * Returns distinct free ports that stay free while their server is down. They are outside the ephemeral range, so unlike
+ * ports chosen for port 0, they are never assigned to an outgoing connection.
  */
 export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = [];
@@ -124,7 +124,7 @@ export class TestNodes {
   }
 }
 
-/** Of a configuration that is refused. */
+/** Returns the ConfigError that `act` throws. */
 export function configErrorOf(act: () => unknown): ConfigError {
   try {
     act();

@@ -2,7 +2,7 @@ import { EMPTY, NO_CHANGE, type StorageWrite, type StoredState } from "../../sto
 import type { ClusterObserver } from "../../tools/sweep/cluster/observer.js";
 import type { Invariant } from "../../tools/sweep/invariant-list.js";
 
-/** Three servers, and an oracle that is told a story. */
+/** Feeds an oracle a scripted sequence of events from three servers. */
 export class OracleStory<O extends Required<Pick<ClusterObserver, "started" | "writing" | "durable">>> {
   readonly broken: Invariant[] = [];
   readonly oracle: O;

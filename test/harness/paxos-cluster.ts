@@ -19,7 +19,7 @@ export interface PaxosClusterOptions extends EngineClusterOptions<Request, Reply
   readonly config?: Partial<ReplicaConfig>;
 }
 
-/** A cluster of Paxos cores, with the words that stories of Multi-Paxos need besides. */
+/** A cluster of Paxos cores, with additional steps and assertions for Multi-Paxos stories. */
 export class PaxosCluster extends EngineStory<Request, Reply, PaxosCore> {
   declare readonly oracle: PaxosOracle;
 
@@ -38,12 +38,12 @@ export class PaxosCluster extends EngineStory<Request, Reply, PaxosCore> {
     for (const n of this.all) this.restart(n);
   }
 
-  /** Server 0 leads its first ballot, everybody knows it, and nothing is in flight. */
+  /** Returns a cluster in which server 0 leads its first ballot, known to all servers, with nothing in flight. */
   static led(size = 3, options: PaxosClusterOptions = {}): PaxosCluster {
     return new PaxosCluster(size, options).begin();
   }
 
-  /** Leader `n` proposes, and only these acceptors hear of it; their answers arrive too. */
+  /** Proposes commands at leader `n`, delivers them only to these acceptors, and delivers their replies. */
   proposeTo(n: number, acceptors: readonly number[], ...commands: string[]): void {
     this.propose(n, ...commands);
     this.carry(n, ...acceptors);
@@ -75,12 +75,12 @@ export function value(ballot: number, data: string): Entry {
   return makeEntry(ballot, EntryType.command, bytes(data));
 }
 
-/** A prepare of server 1 in its first ballot of three servers, but for what `fields` say. */
+/** Builds a Prepare from server 1 of three, in its first ballot. `fields` override these defaults. */
 export function prepareOf(fields: Partial<Prepare>): Prepare {
   return { type: "prepare", ballot: 100_001, sender: 1, seq: 1, from: 1, probe: false, handover: 0, ...fields };
 }
 
-/** An accept without values of server 1 in its first ballot of three servers, but for what `fields` say. */
+/** Builds an empty Accept from server 1 of three, in its first ballot. `fields` override these defaults. */
 export function acceptOf(fields: Partial<Accept>): Accept {
   return {
     type: "accept",

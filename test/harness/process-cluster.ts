@@ -14,7 +14,7 @@ import { openSnapshot } from "../../storage/snapshots.js";
 import { Program, PROGRAM, type Json, type ProgramOptions } from "./processes.js";
 import { until, within } from "./waiting.js";
 
-/** Long: on a busy machine a process takes its time to start. */
+/** The startup timeout is long, because processes start slowly on a busy machine. */
 const START_MS = 20_000;
 const ELECTION_MS = 20_000;
 const SAME_MS = 30_000;
@@ -27,11 +27,11 @@ const LAST_LINES = 8;
 
 export interface ProcessClusterOptions {
   readonly settings?: Partial<NodeConfig>;
-  /** What lies between the nodes. */
+  /** The network between the nodes. */
   readonly links: Pick<Links, "nodes" | "addressesFor">;
-  /** Comes before a node's command: it puts the node's data directory into a file system that others see under /proc. */
+  /** Returns a command prefix that puts the node's data directory on a file system which others reach through /proc. */
   readonly starterFor?: ((directory: string) => readonly string[]) | undefined;
-  /** Not by `startAll`. */
+  /** The nodes that `startAll` does not start. */
   readonly startsLater?: readonly number[];
 }
 
@@ -41,13 +41,13 @@ interface Claim {
 }
 
 /**
- * Nodes as processes of `kvraft serve`, with data and logs under one directory, which is kept where the test fails. It
- * listens to what the nodes log: who leads, and whether two claim the same term.
+ * A cluster of `kvraft serve` processes. Data and logs share one directory, which is kept if the test fails. The cluster
+ * parses the nodes' logs to track the leader, and to detect two leaders in one term.
  */
 export class ProcessCluster {
   readonly directory: string;
   readonly nodes: readonly NodeAddress[];
-  /** Rejects when something happens that must not: a node ends by itself, two lead the same term. */
+  /** Rejects if a node exits unexpectedly, or if two nodes lead the same term. */
   readonly broken: Promise<never>;
   /** By node id, the script of another build that the node runs from its next start on. */
   readonly scripts = new Map<number, string>();
@@ -70,7 +70,7 @@ export class ProcessCluster {
     this.broken = new Promise((_, reject) => {
       this.#break = reject;
     });
-    // It is raced with what the test does; what comes after that does not matter.
+    // The test races against this promise, so a rejection after the test has ended is ignored.
     this.broken.catch(() => {});
     onTestFinished(async () => {
       await this.#client.close();
@@ -89,7 +89,7 @@ export class ProcessCluster {
     }
   }
 
-  /** Resolves once one leads. */
+  /** Starts the nodes, and resolves once there is a leader. */
   async startAll(): Promise<void> {
     await Promise.all(this.others(...(this.#options.startsLater ?? [])).map((id) => this.start(id)));
     await this.leader();
@@ -99,7 +99,7 @@ export class ProcessCluster {
     return this.nodes.map(({ id }) => id);
   }
 
-  /** All but these. */
+  /** Returns the ids of all other nodes. */
   others(...ids: readonly number[]): number[] {
     return this.ids.filter((id) => !ids.includes(id));
   }
@@ -112,7 +112,7 @@ export class ProcessCluster {
     return join(this.directory, "data", `node-${id}`);
   }
 
-  /** The same, where it is in a file system that only the process sees. */
+  /** Returns the path to a node's data directory when that is on a file system private to its process. */
   liveDataOf(id: number): string {
     if (this.#options.starterFor === undefined) return this.dataOf(id);
     return join(`/proc/${this.running(id).pid}/root`, this.dataOf(id));
@@ -122,7 +122,7 @@ export class ProcessCluster {
     return join(this.directory, `node-${id}.log`);
   }
 
-  /** A client of all nodes, or of some. Its user closes it. */
+  /** Returns a client of all nodes, or of `ids`. The caller must close it. */
   connect(ids: readonly number[] = this.ids): KvClient {
     const secret = this.#options.settings?.secret;
     return connect({ nodes: this.nodes.filter(({ id }) => ids.includes(id)), ...(secret !== undefined && { secret }) });
@@ -130,7 +130,7 @@ export class ProcessCluster {
 
   // ---- processes ----------------------------------------------------------------------------------------------------------
 
-  /** Resolves once it serves. */
+  /** Starts a node, and resolves once it is serving. */
   async start(id: number, ...flags: readonly string[]): Promise<Program> {
     const program = this.launch(id, flags);
     this.#running.set(id, program);
@@ -145,7 +145,7 @@ export class ProcessCluster {
     return program;
   }
 
-  /** A process that may end as it likes. */
+  /** Starts a node's process, whose exit does not count as a failure. */
   launch(id: number, flags: readonly string[] = []): Program {
     const starter = this.#options.starterFor?.(this.dataOf(id));
     const options: ProgramOptions = {
@@ -185,7 +185,7 @@ export class ProcessCluster {
     if (how !== 0) throw new Error(`after SIGTERM node ${id} ended with ${how}`);
   }
 
-  /** SIGTERM for all that run: they must end well. */
+  /** Sends SIGTERM to all running nodes, which must exit cleanly. */
   async stop(): Promise<void> {
     await this.#client.close();
     const programs = [...this.#running.values()];
@@ -204,7 +204,7 @@ export class ProcessCluster {
     );
   }
 
-  /** Node `id` can lead no longer, whatever it believes. */
+  /** Records that node `id` is no longer the leader, even if it believes that it is. */
   leaderTaken(id: number): void {
     if (this.#leader?.id === id) this.#leader = undefined;
   }
@@ -214,7 +214,7 @@ export class ProcessCluster {
     const { group, leader, term } = JSON.parse(line) as Json;
     if (group !== GROUP || typeof term !== "number" || leader === undefined) return;
     if (leader !== id) {
-      // What it said of an earlier term came before a kill.
+      // A log line about an earlier term predates a kill.
       if (this.#leader?.id === id && term >= this.#leader.term) this.leaderTaken(id);
       return;
     }
@@ -222,7 +222,7 @@ export class ProcessCluster {
     if (before !== undefined && before !== id)
       this.#break(new Error(`nodes ${before} and ${id} both lead term ${term}`));
     this.#claims.set(term, id);
-    // The last words of one that has been killed since.
+    // Ignore late log lines from a node that has since been killed.
     if (!this.#running.has(id) || term <= (this.#leader?.term ?? 0)) return;
     this.#leader = { id, term };
   }
@@ -234,7 +234,7 @@ export class ProcessCluster {
     return answers.map(({ status }) => status?.groups[GROUP]);
   }
 
-  /** How a node's group is; undefined where the node does not answer. */
+  /** Returns the status of a node's group, or undefined if the node does not reply. */
   async statusOf(id: number): Promise<GroupStatus | undefined> {
     await using client = this.connect([id]);
     return (await this.#groups(client))[0];
@@ -272,7 +272,7 @@ export class ProcessCluster {
       await this.allTheSame();
       for (const id of this.ids) await this.#client.snapshot(id);
       const groups = await this.#groups();
-      // The engine has it at once, the disk a little later. The last command counts, not an empty entry of a new leader.
+      // The engine has the snapshot before the disk does. Compare the last command's index, not a new leader's no-op.
       const index = groups[0]?.snapshotIndex ?? 0;
       const isThere = (group: GroupStatus | undefined): boolean =>
         group?.snapshotIndex === index && group.disk?.isSavingSnapshot === false;
@@ -283,7 +283,7 @@ export class ProcessCluster {
 
   // ---- failures -----------------------------------------------------------------------------------------------------------
 
-  /** Ends everything and keeps it for those who want to know; returns where it is, and the last that the nodes said. */
+  /** Stops all nodes and keeps their files for debugging. Returns the directory and the nodes' last log lines. */
   keep(): string {
     this.#isKept = true;
     for (const id of this.#running.keys()) {
@@ -301,7 +301,7 @@ export class ProcessCluster {
   }
 }
 
-/** What the snapshot in a directory holds; its name and header are the engine's affair. */
+/** Returns the content of the snapshot in a directory, without the engine-specific header. */
 async function snapshotIn(directory: string): Promise<Uint8Array> {
   const [index = 0] = parseNames(readdirSync(directory)).snapshots;
   const { snapshot, file } = await openSnapshot(new Directory(directory, nodeDisk), index);
@@ -309,7 +309,7 @@ async function snapshotIn(directory: string): Promise<Uint8Array> {
   return concatBytes(snapshot.data.parts);
 }
 
-/** Not a socket, as the lock of a directory is. */
+/** Whether the path is a regular file. A directory's lock is a socket, and so is not. */
 function isFile(path: string): boolean {
   return !path.endsWith(".sock");
 }

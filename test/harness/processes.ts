@@ -16,7 +16,7 @@ export type Json = Readonly<Record<string, unknown>>;
 export interface ProgramOptions {
   /** The script of the `kvraft` command. Default: `PROGRAM`. */
   readonly script?: string;
-  /** What starts the program: it gets the program's command as further arguments, and must become it (exec). */
+  /** A wrapper command. It receives the program's command as further arguments, and must exec it. */
   readonly starter?: readonly string[];
   /** What it writes to its standard error also goes to the end of this file. */
   readonly logFile?: string;
@@ -25,8 +25,8 @@ export interface ProgramOptions {
 }
 
 /**
- * A process of `kvraft` with --json. Killed with the test; should the test's own process be killed, the broken channel
- * between the two ends it.
+ * A `kvraft --json` child process, which is killed when the test ends. If the test's own process is killed, the child exits
+ * because their IPC channel closes.
  */
 export class Program {
   readonly process: ChildProcess;
@@ -41,7 +41,7 @@ export class Program {
     const { script = PROGRAM, starter = [], logFile, onErrorLine } = options;
     const [file, ...rest] = [...starter, process.execPath, script, ...args, "--json"];
     this.process = spawn(file, rest, { stdio: ["ignore", "pipe", "pipe", "ipc"] });
-    // The channel is there to break: nothing that comes through it is of interest, nor does it keep the test running.
+    // The channel exists only to detect the parent's death, so it must not keep the test running.
     this.process.channel?.unref();
     onTestFinished(() => void this.process.kill("SIGKILL"));
     this.#read("stdout", (line) => this.#events.push(JSON.parse(line) as Json));

@@ -11,7 +11,7 @@ import {
 import type { KvClient } from "../../server/index.js";
 import { until } from "./waiting.js";
 
-/** No operation should need that long, whatever happens to the servers; an end to everything all the same. */
+/** A generous upper bound that no operation should reach, whatever happens to the servers. */
 const TIMEOUT_MS = 30_000;
 /** A part of the operations is given so little time that some end with their outcome unknown. */
 const HASTY_PART = 0.2;
@@ -23,9 +23,9 @@ const logOf = (who: number): string => `log ${who}`;
 const SHARED_LOG = "log of all";
 
 /**
- * Clients of a cluster in other processes that do all kinds of operations on a few keys, at a moderate pace, and write
- * down what they asked and heard. Each also appends texts, which are all different, to a key of its own and to one that all
- * share: no later write hides one that was lost or came twice.
+ * Clients of a multi-process cluster that run all kinds of operations on a few keys, at a moderate pace, and record a
+ * history. Each also appends unique strings to its own key and to a shared one, so that no later write can hide a lost or
+ * duplicated one.
  */
 export class RecordedLoad {
   readonly history = new HistoryRecorder({ now: () => performance.now() });
@@ -35,7 +35,7 @@ export class RecordedLoad {
   /** Rejects when an operation fails in a way that it must not. */
   readonly failed: Promise<never>;
   readonly #connect: () => KvClient;
-  /** How long those that succeeded took. */
+  /** The latencies of the successful operations. */
   readonly #durations: number[] = [];
   readonly #random: Random;
   readonly #clients: Promise<void>[] = [];
@@ -50,7 +50,7 @@ export class RecordedLoad {
     this.failed = new Promise((_, reject) => {
       this.#fail = reject;
     });
-    // It is raced with what the test does; what comes after that does not matter.
+    // The test races against this promise, so a rejection after the test has ended is ignored.
     this.failed.catch(() => {});
   }
 
@@ -67,7 +67,7 @@ export class RecordedLoad {
     await until(limitMs, `${count} more acknowledged operations`, () => this.acknowledged >= goal);
   }
 
-  /** A quarter of the operations that succeeded took less. However busy the machine is, some are quick. */
+  /** The 25th percentile of the successful operations' latencies. Even on a busy machine, some operations are fast. */
   get quickestQuarterMs(): number {
     return this.#durations.sort((a, b) => a - b)[this.#durations.length >> 2] ?? Infinity;
   }
@@ -87,7 +87,7 @@ export class RecordedLoad {
 
   // ---- operations, also for who wants to ask something in between ---------------------------------------------------------
 
-  /** A number for `get` and `put` of one more client. */
+  /** Returns a new process number, with which an additional client can call `get` and `put`. */
   newProcess(): number {
     return this.#processes++;
   }
@@ -115,7 +115,7 @@ export class RecordedLoad {
     });
   }
 
-  /** By value, of a read and a putIf of what was read: it swaps in the putIf, or finds another value in the read. */
+  /** A compare-and-swap by value, built from a read and a putIf. It either swaps in the putIf, or reads another value. */
   #cas(
     client: KvClient,
     process: number,
@@ -151,7 +151,7 @@ export class RecordedLoad {
       return true;
     } catch (error) {
       if (!(error instanceof TimeoutError)) throw error;
-      // A write of which it is known that it was not sent is one that did not happen; a cas may have been both.
+      // A write that was certainly not sent counts as failed. A cas has two calls, so its outcome stays unknown.
       if (error.maybeApplied || token.f === "get" || token.f === "cas") this.history.info(token);
       else this.history.fail(token);
       this.unknown++;
@@ -166,7 +166,7 @@ export class RecordedLoad {
   async #run(who: number, random: Random): Promise<void> {
     await using client = this.#connect();
     const process = this.newProcess();
-    /** Likely to be what the key holds. */
+    /** The last value seen of each key, which is probably its current one. */
     const seen = new Map<string, string>();
     for (let count = 0; !this.#isOver; count++) {
       const timeoutMs = random.next() < HASTY_PART ? random.int(5, HASTY_MS) : TIMEOUT_MS;

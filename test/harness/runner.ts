@@ -11,9 +11,9 @@ import { parseLabSettings } from "./settings.js";
 
 const settings = parseLabSettings(process.env);
 
-/** Real time that one run may take. A simulated one takes a second or two; only one that has run wild takes longer. */
+/** The wall-clock limit of one run. A simulated run takes a second or two, unless it is a runaway. */
 const REAL_LIMIT_MS = settings.time === "virtual" ? 60_000 : LIMIT_MS + 30_000;
-/** How much later the second thread ends a process that does not even get to see its own timers. */
+/** The extra time after which the watchdog thread kills a process whose own timers cannot fire. */
 const WATCHDOG_GRACE_MS = 10_000;
 
 /** The command that runs one seed of one test again; as printed it works in any sh. */
@@ -23,7 +23,7 @@ export function replayCommand(file: string, name: string, seed: number, time: "v
   return `${mode}LAB_SEED=${seed} npx vitest run ${file} -t "^${pattern}$"`;
 }
 
-/** One write a test, past vitest's own frames: lines of files that run side by side stay together. */
+/** Prints a test's lines in one write that bypasses vitest, so that concurrent files do not interleave them. */
 function print(lines: readonly string[]): void {
   process.stdout.write(`${lines.join("\n")}\n`);
 }

@@ -40,8 +40,8 @@ function randomConfig(random: SeededRandom): Partial<ReplicaConfig> {
 }
 
 /**
- * What happens how often. Drawn anew for each schedule, and one half of the faults is left out of it: a cluster that
- * suffers everything at once gets nowhere, and then finds nothing.
+ * Generates the action weights of one schedule, and disables half of the faults (swarm testing). A cluster that suffers all
+ * faults at once makes no progress, and so exposes no bugs.
  */
 function randomWeights(random: SeededRandom): [Action, number][] {
   const maybe = (most: number): number => (random.int(0, 1) === 0 ? 0 : random.int(1, most));
@@ -89,7 +89,7 @@ type Action =
   | "cut"
   | "heal";
 
-/** One schedule: nothing but chance decides what happens next. The oracle of the cluster watches every step. */
+/** One random schedule of actions on a cluster, whose oracle checks every step. */
 export class Schedule<Q extends RequestMessage, A extends Message, C extends ReplicaCore<Q, A, SteppedState>> {
   readonly cluster: EngineCluster<Q, A, C>;
   readonly tally: Tally = { commits: 0, terms: 0, reads: 0, restores: 0, crashes: 0 };
@@ -191,7 +191,7 @@ export class Schedule<Q extends RequestMessage, A extends Message, C extends Rep
     else if (action !== "drop") cluster.arrive(packet);
   }
 
-  /** Time goes on a little, now and then a lot; who is due is mostly woken. */
+  /** Advances time a little, occasionally a lot, and fires most of the timers that are due. */
   #passTime(): void {
     const { cluster } = this;
     cluster.now += this.#random.int(0, this.#random.int(0, 19) === 0 ? 500 : 30);
@@ -208,7 +208,7 @@ export class Schedule<Q extends RequestMessage, A extends Message, C extends Rep
     }
   }
 
-  /** All faults end: now a leader must appear, and everybody must come to agree. */
+  /** Ends all faults. A leader must then be elected, and all servers must converge. */
   settle(): void {
     const { cluster } = this;
     cluster.heal();
@@ -245,7 +245,7 @@ export class Schedule<Q extends RequestMessage, A extends Message, C extends Rep
   }
 }
 
-/** Runs this many schedules, unless the environment asks for others. What they reached; null for a single one. */
+/** Runs this many schedules, unless the environment overrides that. Returns their coverage, or null for a single one. */
 export function runSchedules<Q extends RequestMessage, A extends Message, C extends ReplicaCore<Q, A, SteppedState>>(
   usual: number,
   make: MakeCluster<Q, A, C>,

@@ -8,7 +8,7 @@ export interface LabSettings {
   readonly seeds: readonly number[];
 }
 
-/** Without LAB_SEED every run is the same run: a red suite is red for everybody. */
+/** Without LAB_SEED every run uses this seed, so that a failure is reproducible on any machine. */
 export const DEFAULT_SEED = 1;
 
 function wholeNumber(name: string, text: string, least: number): number {

@@ -4,10 +4,10 @@ import { join } from "node:path";
 
 import type { ProcessCluster } from "./process-cluster.js";
 
-/** A way to leave a running process without space for its data, and to give it some again. */
+/** A way to exhaust a running process's disk space, and to free it again. */
 export interface SmallDisk {
   readonly name: string;
-  /** Before the command of a node that keeps its data in `directory`; undefined: nothing is needed there. */
+  /** Returns the command prefix for a node with its data in `directory`. Undefined if no prefix is needed. */
   readonly starterFor: ((directory: string) => readonly string[]) | undefined;
   fill(cluster: ProcessCluster, id: number): void;
   free(cluster: ProcessCluster, id: number): void;
@@ -17,8 +17,8 @@ const DISK_BYTES = 8 << 20;
 const FILLER = "filler";
 
 /**
- * A file system of its own in a mount namespace of the process, which goes with the process. Whoever may not mount becomes
- * root in a user namespace first, where the system allows that.
+ * Mounts a private tmpfs in the process's own mount namespace, which disappears with the process. An unprivileged user first
+ * becomes root in a user namespace, if the system allows that.
  */
 const MOUNT = `mount -t tmpfs -o size=${DISK_BYTES} tmpfs "$0" && exec "$@"`;
 const NAMESPACE = ["unshare", "--map-root-user", "--mount", "sh", "-c", MOUNT];
@@ -50,7 +50,7 @@ function takes(fd: number, bytes: number): boolean {
   }
 }
 
-/** What `ulimit -f` sets, of a process that is running: no file may grow beyond a byte. Needs no right to anything. */
+/** Sets the file size limit (`ulimit -f`) of a running process to one byte. This needs no privileges. */
 const fileLimit: SmallDisk = {
   name: "a limit on the size of files",
   starterFor: undefined,
@@ -66,7 +66,7 @@ function limitFiles(cluster: ProcessCluster, id: number, limit: string): void {
   if (status !== 0) throw new Error(`prlimit (of util-linux) cannot limit process ${pid}: ${stderr ?? String(error)}`);
 }
 
-/** Where nobody may mount anything (some containers), the limit has to do for both. */
+/** If mounting is not permitted, as in some containers, the file size limit is used for both cases. */
 export function smallDisks(): readonly SmallDisk[] {
   const [file, ...args] = [...NAMESPACE, "/mnt", "true"];
   const { status, stderr, error } = spawnSync(file, args, { encoding: "utf8" });

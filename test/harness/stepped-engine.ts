@@ -18,9 +18,9 @@ export interface SteppedState extends ReplicaState {
 export interface SteppedEngine<Q extends RequestMessage, C> {
   readonly config: ReplicaConfig;
   makeCore(options: CoreOptions): C;
-  /** The sweep's own. */
+  /** Creates the same oracle that the sweep uses for this engine. */
   makeOracle(servers: number, fail: (rule: Invariant, message: string) => void): LogOracle;
-  /** Under these names it hears of steps, and of what leaves. */
+  /** The names of the oracle's events for a step and for a released effect. */
   readonly events: readonly ["stepped", "released"] | readonly ["paxosStepped", "paxosReleased"];
   senderOf(message: Q): number;
 }

@@ -32,12 +32,12 @@ export class StorageStory {
     return (this.storage = await this.#open(this.disk));
   }
 
-  /** Everything that can happen without the test has happened. */
+  /** Resolves when nothing more can happen without the test's input. */
   settled(): Promise<void> {
     return this.#settled();
   }
 
-  /** Raft wants something stored; `settled` turns true when that is durable. */
+  /** Submits a write as Raft would. `settled` becomes true when it is durable. */
   save(fields: Partial<StorageWrite>): { settled: boolean; error?: unknown } {
     const write = { ...NO_CHANGE, ...fields };
     return track(
@@ -57,7 +57,7 @@ export class StorageStory {
   }
 }
 
-/** As Raft keeps an entry, and a snapshot. */
+/** These helpers build an entry and a snapshot in Raft's stored form. */
 export const row = (text: string, term = 1): Row => [term, 0, Buffer.from(text)];
 export const snapshotAt = (index: number, text: string, term = 1): StoredSnapshot => ({
   index,

@@ -6,7 +6,7 @@ import type { Runtime } from "../../runtime/index.js";
 import { NO_LIMITS, type MakeLog } from "../../service/index.js";
 import { forSeeds } from "./seeds.js";
 
-/** A client whose process can die: from then on nobody hears it, and it hears nobody. */
+/** A client whose process can crash, after which it neither sends nor receives. */
 export interface Mortal {
   readonly clerk: Clerk;
   readonly die: () => void;

@@ -10,9 +10,9 @@ export function logs(...notations: string[]): Disk[] {
   return notations.map((notation) => ({ log: terms(notation), term }));
 }
 
-/** A cluster of Raft cores, with the words that stories of known bugs need besides. */
+/** A cluster of Raft cores, with additional steps and assertions for stories of known bugs. */
 export class Story extends CoreCluster {
-  /** Server 0 leads term 1, everybody knows it, and nothing is in flight. */
+  /** Returns a cluster in which server 0 leads term 1, known to all servers, with nothing in flight. */
   static led(size = 3, options: CoreClusterOptions = {}): Story {
     return new Story(size, options).begin();
   }
@@ -24,7 +24,7 @@ export class Story extends CoreCluster {
     this.tick(n);
   }
 
-  /** Time goes on to where server `n` stands for election, and it does; its requests are in flight. */
+  /** Advances time until server `n` starts an election, and leaves its requests in flight. */
   standForElection(n: number): void {
     this.now = Math.max(this.now, this.core(n).state.electionDeadline);
     this.tick(n);
@@ -40,7 +40,7 @@ export class Story extends CoreCluster {
     mustBe(roleOf(this, n), `follows ${leader} in term ${term}`, `server ${n}`);
   }
 
-  /** The log of `n` behind its snapshot, in the notation of `logs`. */
+  /** Asserts the log of `n` after its snapshot, in the notation of `logs`. */
   expectLog(n: number, notation: string): void {
     mustBe(this.logTerms(n), terms(notation), `log of server ${n}`);
   }
@@ -49,7 +49,7 @@ export class Story extends CoreCluster {
     mustBe(this.commitIndex(n), index, `commit index of server ${n}`);
   }
 
-  /** Leader `n` counts on follower `of` up to entry `index`. */
+  /** Asserts that leader `n` has matchIndex `index` for follower `of`. */
   expectMatch(n: number, of: number, index: number): void {
     mustBe(this.core(n).state.progressOf(of)?.matchIndex, index, `matchIndex of server ${of}`);
   }
@@ -58,7 +58,7 @@ export class Story extends CoreCluster {
     mustBe(this.reads.get(read), result, `read ${read}`);
   }
 
-  /** Of these answers, which are votes that were given. */
+  /** Returns, for each of these replies, whether it grants the vote. */
   votes(packets: readonly Packet[]): boolean[] {
     return packets.flatMap(({ message }) => (message.type === "requestVoteReply" ? [message.granted] : []));
   }

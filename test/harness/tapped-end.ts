@@ -6,7 +6,7 @@ export interface TappedCall {
   readonly args: unknown;
 }
 
-/** Ends that note every call, and let the test decide what becomes of the replies. */
+/** Wraps client ends to record every call, and lets the test replace or drop the replies. */
 export class Tap {
   readonly calls: TappedCall[] = [];
   readonly ends: ClientEnd[];

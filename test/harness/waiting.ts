@@ -6,7 +6,7 @@ const POLL_MS = 20;
 
 const tooLate = (limitMs: number, what: string): Error => new Error(`waited ${limitMs} ms for this in vain: ${what}`);
 
-/** `promise`, or an error that says that `what` did not come within `limitMs`. */
+/** Awaits `promise`, or throws an error that names `what` after `limitMs`. */
 export async function within<T>(limitMs: number, what: string, promise: Promise<T>): Promise<T> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<never>((_, reject) => {
@@ -21,7 +21,7 @@ export async function within<T>(limitMs: number, what: string, promise: Promise<
 
 type Found<T> = Exclude<NonNullable<T>, false>;
 
-/** Asks again and again until the answer is neither undefined nor false, and returns it. `ask` itself must end in time. */
+/** Polls `ask` until its result is neither undefined nor false, and returns that. `ask` itself must not hang. */
 export async function until<T>(limitMs: number, what: string, ask: () => T | Promise<T>): Promise<Found<T>> {
   const deadline = performance.now() + limitMs;
   for (;;) {
