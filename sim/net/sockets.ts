@@ -321,7 +321,7 @@ class TcpSocket extends EventEmitter implements Socket {
     else this.#way.carry(confirmed);
   }
 
-  // ---- the end ------------------------------------------------------------------------------------------------------------
+  // ---- closing ------------------------------------------------------------------------------------------------------------
 
   /** Closes the socket. Data that is already in the kernel's buffer is still sent. */
   destroy(): void {

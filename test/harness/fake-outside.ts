@@ -11,7 +11,7 @@ export class FakeOutside implements Outside {
   interruptAt = Infinity;
   readonly #stop = new AbortController();
   readonly stop = this.#stop.signal;
-  /** The scripted key presses and their times. If there are any, the terminal counts as interactive. */
+  /** The scripted key presses and their times. If there are any, `listen` is available. */
   keys: readonly (readonly [atMs: number, key: string])[] = [];
   suspended = 0;
   #onKey: ((key: string) => void) | null = null;

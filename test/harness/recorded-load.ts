@@ -85,7 +85,7 @@ export class RecordedLoad {
     await Promise.all(this.#clients);
   }
 
-  // ---- operations, also for who wants to ask something in between ---------------------------------------------------------
+  // ---- operations, which tests may also call directly ---------------------------------------------------------------------
 
   /** Returns a new process number, with which an additional client can call `get` and `put`. */
   newProcess(): number {
@@ -189,7 +189,7 @@ export class RecordedLoad {
     }
   }
 
-  // ---- what must be true in the end ---------------------------------------------------------------------------------------
+  // ---- final checks -------------------------------------------------------------------------------------------------------
 
   /** Reads everything, once all clients have ended, and checks it all. @throws Error that says what is wrong */
   async check(): Promise<void> {

@@ -71,12 +71,12 @@ const GOOD: Record<string, HistoryEvent[]> = {
     },
     ...[put("3", 2, "z"), get("1", 2), get("2", 2, "y")],
   ]),
-  "or never happened": tell([
+  "an unanswered transaction may never have happened": tell([
     { ...{ f: "txn", key: "", type: "info" }, out: [["w", "x", "1"]] },
     ...[put("3", 1, "z"), get(null, 1)],
   ]),
-  "a key goes after its time, without a client": tell([putFor("1", 1), get("1", 1), put("2", 3, "y"), get(null, 3)]),
-  "who of two unanswered ones it was shows later": tell([
+  "a key expires without a client's operation": tell([putFor("1", 1), get("1", 1), put("2", 3, "y"), get(null, 3)]),
+  "a later result reveals which of two unanswered writes happened": tell([
     put("a"),
     put("b"),
     put("1", 2, "y"),
@@ -84,7 +84,7 @@ const GOOD: Record<string, HistoryEvent[]> = {
     put("2", 4, "y"),
     get("a", 4),
   ]),
-  "a delete that does not say what it found": tell([
+  "a delete that does not report whether the key existed": tell([
     put("1", 1),
     { f: "delete", out: null, revision: 2 },
     get(null, 2),
@@ -92,14 +92,14 @@ const GOOD: Record<string, HistoryEvent[]> = {
   "an old revision may be listed at any time": tell([
     ...[put("1", 1), put("2", 2), { ...list(1, ["x", "1", 1]), in: { at: 1 } }, get("2", 2)],
   ]),
-  "somebody else writes other keys": tell([
+  "an unrecorded client writes other keys": tell([
     ...[{ f: "others", key: "locks/" } as const, put("1", 5), list(7, ["locks/a", "?", 9], ["x", "1", 1])],
   ]),
-  "a list that failed beside somebody else's keys": tell([
+  "a failed list over an unrecorded client's keys": tell([
     ...[{ f: "others", key: "locks/" } as const, put("1", 5)],
     { f: "list", key: "", in: { before: "" }, out: { before: "" }, type: "fail" },
   ]),
-  "nobody knows the versions that somebody else has deleted": tell([
+  "the versions that an unrecorded client deleted are unknown": tell([
     ...[{ f: "others", key: "locks/" } as const, put("1", 5), putIf("2", 7, 8, 6), remove(true, 7), put("3", 9)],
     ...[list(9, ["x", "3", 12]), putIf("4", 12, 13, 10)],
   ]),
@@ -114,7 +114,7 @@ const BAD: Record<string, readonly [reason: Reason, history: HistoryEvent[], wor
     tell([put("1", 1), put("2", 2), get("1", 1)]),
     "revision 2 was known before it was called",
   ],
-  "a write that goes below one that was answered": [
+  "a write with a revision below that of a completed one": [
     "write into the past",
     tell([put("1", 2), put("2", 1)]),
     "says that it made revision 1",
@@ -163,13 +163,13 @@ const BAD: Record<string, readonly [reason: Reason, history: HistoryEvent[], wor
     tell([put("1", 1), put("1", 2, "y"), put("2", 3), put("2", 4, "y"), list(4, ["x", "1", 1], ["y", "2", 2])]),
     `key "x" is "2"`,
   ],
-  "a key that went before its time, but had none": [
+  "a key without a TTL that expired": [
     "revision made by nobody",
     tell([putFor("1", 1), put("2", 2), put("3", 4, "y"), get(null, 4)]),
     "no unanswered operation or expired key",
   ],
   "a deleted key that came back": ["wrong answer", tell([put("1", 1), remove(true, 2), get("1", 2)]), "is absent"],
-  "a range that was deleted but for one": [
+  "a range deletion that missed one key": [
     "wrong answer",
     tell([put("1", 1), put("2", 2, "y"), { f: "deleterange", key: "", out: 1, revision: 3 }]),
     "the right answer is 2 keys",
@@ -183,7 +183,7 @@ const BAD: Record<string, readonly [reason: Reason, history: HistoryEvent[], wor
     ]),
     "is absent",
   ],
-  "a version that came back, whatever somebody else has deleted": [
+  "a reused version, regardless of an unrecorded client's deletes": [
     "wrong answer",
     tell([
       { f: "others", key: "locks/" },

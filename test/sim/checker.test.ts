@@ -73,15 +73,15 @@ const GOOD: Record<string, Told[]> = {
   "a refused cas saw no value": [cas("2", "3", 2, 3, "fail")],
   "cas on absent creates": [cas(null, "1", 0, 1), get("1", 2, 3)],
   "a put that failed did not happen": [{ ...put("1", 0, 1), type: "fail" }, get(null, 2, 3)],
-  "delete says whether there was something": [del(false, 0, 1), put("1", 2, 3), del(true, 4, 5), get(null, 6, 7)],
-  "delete need not say": [put("1", 0, 1), del(null, 2, 3), get(null, 4, 5)],
+  "delete reports whether the key existed": [del(false, 0, 1), put("1", 2, 3), del(true, 4, 5), get(null, 6, 7)],
+  "delete need not report whether the key existed": [put("1", 0, 1), del(null, 2, 3), get(null, 4, 5)],
   "versions count writes": [put("a", 0, 1), append("b", 2, 3), read("ab", 2, 4, 5), putIf("c", 2, true, 3, 6, 7)],
   "versions go on after a delete": [put("a", 0, 1), del(true, 2, 3), putIf("b", 0, true, 2, 4, 5), read("b", 2, 6, 7)],
   "versions jump after a delete of another key": [
     ...[put("a", 0, 1), { ...del(true, 2, 3), key: "y" }, { ...put("a", 0, 1), key: "y" }, del(true, 4, 5)],
     ...[putIf("b", 0, true, 9, 6, 7), putIf("c", 9, true, 10, 8, 9), read("c", 10, 10, 11)],
   ],
-  "the first to tell a version settles it": [
+  "the first result that reports a version fixes it": [
     ...[put("a", 0, 1), del(true, 2, 3), put("b", 4, 5), append("c", 6, 9), read("b", 5, 7, 8), read("bc", 6, 10, 11)],
   ],
   "a delete that may have happened is enough for a jump": [{ f: "delete", from: 0 }, putIf("a", 0, true, 3, 1, 2)],
@@ -118,7 +118,7 @@ const BAD: Record<string, readonly [Told[], string[]]> = {
     ["get", "get"],
   ],
   "a failed put was seen": [[{ ...put("1", 0, 1), type: "fail" }, get("1", 2, 3)], ["get"]],
-  "an unanswered put came and went and came": [
+  "an unanswered put took effect twice": [
     [put("1", 0), put("2", 1, 2), get("1", 3, 4), put("3", 5, 6), get("1", 7, 8)],
     ["put", "put", "get", "put", "get"],
   ],

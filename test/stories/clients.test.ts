@@ -23,7 +23,7 @@ test("a client that times out learns that the outcome is unknown, and its write 
   }));
 
 test(
-  "what is applied is not proposed again",
+  "a request that is already applied is not proposed again",
   logStory(async (story) => {
     // A leader takes a command, and it commits.
     const submitted = track(story.rsm.submit(register()));

@@ -68,7 +68,7 @@ test(
 );
 
 test(
-  "files that were made and renamed are still there after the power was lost",
+  "files that were created and renamed survive a power loss",
   storageStory(
     async (story) => {
       // The log goes on in a second file, and there is a snapshot: three files were made under other names and renamed.
@@ -113,7 +113,7 @@ test(
 );
 
 test(
-  "nothing is acknowledged whose sync is still to come",
+  "nothing is acknowledged before it is synced",
   storageStory(async (story) => {
     // An entry is written, and the sync takes forever.
     story.disk.holdSyncs();
@@ -137,7 +137,7 @@ test(
 );
 
 test(
-  "a flipped bit in the middle of the log, or in the snapshot, is refused and never cut away",
+  "a flipped bit in the middle of the log, or in the snapshot, is rejected and never truncated away",
   storageStory(async (story) => {
     // Three entries are durable, and a snapshot holds the first.
     for (const [i, text] of ["1111", "2222", "3333"].entries()) {

@@ -178,7 +178,7 @@ test("two snapshots arrive in quick succession, before either is durable", () =>
 });
 
 test(
-  "state and applied index are one: after a restart nothing is skipped and nothing applied twice",
+  "state and applied index are saved atomically: a restart skips no entry and applies none twice",
   logStory(async (story) => {
     // The log has become large when entry 3 is applied; entry 4 is committed too, but not applied yet.
     story.log.deliver({ type: "command", index: 1, term: 1, command: register() });

@@ -153,21 +153,24 @@ describe("of a recorded run", () => {
     expect(chain.messages.size).toBe(5);
   });
 
-  test.each(ENGINE_NAMES)("every acknowledged write has a causal chain from its call to its result (%s)", async (engine) => {
-    let count = 0;
-    for (const seed of [1, 2, 3, 4, 5, 6]) {
-      const run = new Run((await recordPlan(generatePlan(seed, engine))).record);
-      for (const write of run.operations) {
-        if (write.outcome !== "ok" || !["put", "append"].includes(write.f)) continue;
-        count++;
-        const stages = new Set(chainOf(run, write).links.map(({ stage }) => stage));
-        expect([...stages], `seed ${seed}: ${write.f} ${write.key} ${write.argument}`).toEqual(
-          expect.arrayContaining(["call", "append", "replicate", "commit", "apply", "reply"]),
-        );
+  test.each(ENGINE_NAMES)(
+    "every acknowledged write has a causal chain from its call to its result (%s)",
+    async (engine) => {
+      let count = 0;
+      for (const seed of [1, 2, 3, 4, 5, 6]) {
+        const run = new Run((await recordPlan(generatePlan(seed, engine))).record);
+        for (const write of run.operations) {
+          if (write.outcome !== "ok" || !["put", "append"].includes(write.f)) continue;
+          count++;
+          const stages = new Set(chainOf(run, write).links.map(({ stage }) => stage));
+          expect([...stages], `seed ${seed}: ${write.f} ${write.key} ${write.argument}`).toEqual(
+            expect.arrayContaining(["call", "append", "replicate", "commit", "apply", "reply"]),
+          );
+        }
       }
-    }
-    expect(count).toBeGreaterThan(10);
-  });
+      expect(count).toBeGreaterThan(10);
+    },
+  );
 
   test("the non-linearizable operation is found, with the operations that contradict it", () => {
     const event = (process: number, type: "invoke" | "ok", f: "put" | "get", time: number, value?: string | null) =>

@@ -9,7 +9,7 @@ const COUNT = soakCount(120);
 
 describe("sweep seeds", () => {
   test.each(ENGINE_NAMES)(
-    "%s: no seed breaks a rule, and all kinds of faults and most rare states come up",
+    "%s: no seed violates an invariant, and all kinds of faults and most rare states occur",
     { timeout: 300_000 },
     async (engine) => {
       const reached = new Set<string>();

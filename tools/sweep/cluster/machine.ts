@@ -261,7 +261,7 @@ export class KvMachine extends Machine {
     return names.map((name) => `${this.#directory}/${name}`);
   }
 
-  // ---- watching -----------------------------------------------------------------------------------------------------------
+  // ---- instrumentation ----------------------------------------------------------------------------------------------------
 
   #watchLog(boot: number): Watch {
     const { hub, onCore, runtime } = this.#context;

@@ -249,7 +249,7 @@ export class Nemesis {
     if (leader === null || raft === undefined) return { servers: [], end: nothing };
     const { term } = raft.getState();
     const { boot } = leader;
-    // The transfer may fail, but only with one of the documented errors.
+    // The transfer may succeed or fail, but it must report its outcome truthfully.
     raft.transferLeadership(server ?? undefined, forMs > 0 ? { timeoutMs: forMs } : {}).then(
       () => {
         const now = raft.getState();

@@ -96,7 +96,7 @@ export class SimulatedCluster implements ClusterState {
     }));
   }
 
-  /** Waits until all servers are admitted, which needs all of them and so must precede any permanent failure. */
+  /** Heals the network and waits until all servers are admitted. This must happen before any of them fails permanently. */
   async gather(): Promise<void> {
     const { cluster, program } = this;
     if (program === null) return;

@@ -264,7 +264,7 @@ export class Oracle extends LogOracle {
     }
   }
 
-  // ---- what is said -------------------------------------------------------------------------------------------------------
+  // ---- outgoing messages --------------------------------------------------------------------------------------------------
 
   released({ server, effect, state }: ClusterEventOf<"released">): void {
     // Requests and replies are checked separately, because V8's inline caches handle four object shapes but not eight.

@@ -260,7 +260,7 @@ export class PaxosOracle extends LogOracle {
     );
   }
 
-  // ---- what is said -------------------------------------------------------------------------------------------------------
+  // ---- outgoing messages --------------------------------------------------------------------------------------------------
 
   paxosReleased({ server, effect }: ClusterEventOf<"paxosReleased">): void {
     if (effect.type === "send") this.#checkRequest(server, effect.message);

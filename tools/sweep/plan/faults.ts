@@ -42,7 +42,7 @@ function declare<F extends Checks>(
   return { fields: { ...timed, ...fields }, isChained: false, ...limits, generate, words };
 }
 
-// ---- parts of the drawing -------------------------------------------------------------------------------------------------
+// ---- generation helpers ---------------------------------------------------------------------------------------------------
 
 const anyServer = (random: Random, { servers }: FaultContext): number => random.int(0, servers - 1);
 
@@ -93,7 +93,7 @@ const ofOne = (random: Random, context: FaultContext): { readonly server: number
   server: anyServer(random, context),
 });
 
-// ---- the parts of the words -----------------------------------------------------------------------------------------------
+// ---- description helpers --------------------------------------------------------------------------------------------------
 
 const names = (servers: readonly number[]): string =>
   [...servers]

@@ -75,7 +75,7 @@ function generateOrdinary(root: Random, seed: number): Plan {
     limits: {
       livenessMs: livenessMs(clients, { kv, raft }),
       eventsPerSecond: 20_000 + 5000 * servers,
-      // Where sessions are few, clients wait for one another.
+      // If sessions are scarce, clients wait for one another.
       ...(kv.maxSessions > MOST_CLIENTS && { firstAnswerMs: firstAnswerMs(raft, core) }),
     },
     interventions: [],

@@ -11,7 +11,7 @@ import { sleepInChaos, type ScaleLoad } from "./scale-load.js";
 /** The true time of day at the start of a run. */
 const START_MS = Date.UTC(2030, 0, 1);
 const POLL_MS = 20;
-/** A period that is further than this from the life of the job can only come from a wrong clock. */
+/** A period that is further than this from the job's lifetime can only come from a wrong clock. */
 const TOLERANCE_MS = 60_000;
 
 export class JobLoad implements ScaleLoad {

@@ -63,7 +63,7 @@ export class Load {
     await Promise.all(this.clients.map((client) => client.run()));
   }
 
-  /** Whether a manual operation wrote the key. If so, the plan does not predict its values or their order. */
+  /** Whether a manual operation used the key. If so, the plan does not predict its values or their order. */
   isByHand(key: string): boolean {
     return this.#keysByHand.has(key);
   }
