@@ -174,7 +174,8 @@ export class KVClerk implements Clerk {
           const op: WriteOp = [OpKind.transaction, conditions, ops, []];
           checkBytes(op);
           if (!contender.mayCommit(conditions, ops)) return false;
-          // Only the written keys count, so that transactions which read a common key do not wait for each other.
+          // The commit is ordered among the clerk's calls by its written keys only, so that transactions which read a common key
+          // do not wait for each other.
           const sent = this.#client.submit(op, trackedCall(undefined, spanOf([], ops)));
           contender.onCommitSent();
           const result = (await sent) as TransactionResult | Refusal;
@@ -371,8 +372,8 @@ export class KVClerk implements Clerk {
 
 /** Builds the options of a call field by field, because V8 takes microseconds for a spread that is followed by more fields. */
 function callOf(name: string, callOptions: CallOptions | undefined, key?: string, span?: Span): ServiceCallOptions {
-  // Contention locks bypass key ordering. A transaction waits for its lock, so the lock must not wait behind a later
-  // deleteRange, which waits for the transaction.
+  // The locks on which contending transactions queue bypass the clerk's per-key call order. A transaction waits for its lock, so
+  // the lock must not wait behind a later deleteRange, which waits for the transaction.
   const ordered = key !== undefined && isContentionKey(key) ? undefined : key;
   return {
     name,

@@ -27,7 +27,7 @@ export interface StreamListener {
   onEvent(event: StreamEvent): void;
   /** Called after an error has removed the subscription from the stream. */
   onError(error: Error): void;
-  /** Called when the stream is lost, while `ClientStream.next` still has the lost stream's value. */
+  /** Called when the stream is lost, before its position (`ClientStream.next`) is reset, so that a watch can resume from there. */
   onReset?(): void;
   /** Called every few seconds if `wantsProgress` is set. */
   onProgress?(): void;
@@ -52,13 +52,13 @@ const MAX_SUBSCRIBING = 1000;
 const PROGRESS_INTERVAL_MS = 2000;
 /** Closing a client waits at most this long for the leader to drop its stream. Otherwise the stream times out there. */
 const CLOSE_TIMEOUT_MS = 250;
-/** A client that found cluster version 1 probes again after this time. */
+/** A client that found cluster version 1, which has no watch streams, asks again after this time whether they are available. */
 const PROBE_INTERVAL_MS = 5000;
 
 export class ClientStream {
-  /** Whether the cluster version allows streams. It never goes back. */
+  /** Whether the cluster version allows watch streams. Once true, it stays true. */
   isSupported = false;
-  /** Each synced watch has received all its changes before this revision. */
+  /** Each synced (caught-up) watch has received all its changes before this revision. */
   next = 0;
   /** The bytes of changes that watches have received and their readers have not taken. */
   unreadBytes = 0;
@@ -82,7 +82,7 @@ export class ClientStream {
     return !this.isSupported && this.#clock.now() - this.#probedAt >= PROBE_INTERVAL_MS;
   }
 
-  /** Returns whether a running long poll should probe. It is true for one caller per interval. */
+  /** Returns whether a long-polling watch should ask if streams are available by now. It is true for one caller per interval. */
   claimProbe(): boolean {
     if (!this.needsProbe) return false;
     this.#probedAt = this.#clock.now();
@@ -138,7 +138,7 @@ export class ClientStream {
     this.#sendSubscriptions(session);
   }
 
-  /** Sends a query of a session. Neither callback is called after the session has ended. */
+  /** Sends a query on one leader's stream (`session`). Neither callback is called after that stream has ended. */
   #send(
     session: Session,
     query: StreamQuery,

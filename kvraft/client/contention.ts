@@ -10,10 +10,10 @@ import { LOCKS, type Condition, type SimpleOp } from "../commands.js";
 import type { Lock, LockOptions } from "./lock.js";
 import type { TransactionOrder } from "./transaction-order.js";
 
-/** The lock's name begins with the key, so that permissions by prefix work for it. */
+/** The name of a key's contention lock is the key plus this suffix, so that permissions by prefix cover the lock. */
 const LOCK_SUFFIX = "/.transactions";
 const MAX_OPTIMISTIC_ATTEMPTS = 3;
-/** A transaction joins one attempt earlier if a key has advanced by this many revisions between two attempts. */
+/** A transaction joins the wait queue one attempt earlier if a key has advanced by this many revisions between two attempts. */
 const FAR_BEHIND = 8;
 /** A clerk whose transactions never conflict checks for a wait queue on every fourth commit to a key. */
 const CHECK_INTERVAL = 4;
@@ -54,7 +54,7 @@ interface Handover {
 }
 
 export function isContentionKey(key: string): boolean {
-  // Every call passes here, and comparing one character is several times faster than `startsWith`.
+  // Every call of the clerk runs this check, and comparing one character is several times faster than `startsWith`.
   return key[0] === LOCKS[0] && key.startsWith(LOCKS) && key.includes(`${LOCK_SUFFIX}/`);
 }
 
@@ -100,7 +100,7 @@ export class Contention {
     }
   }
 
-  /** Keeps a lock for up to `waitMs`, for the clerk's next transaction. */
+  /** Keeps a finished transaction's lock for up to `waitMs`, so that the clerk's next transaction can take it over. */
   handOver(key: string, lock: Lock, acquiredAt: number, waitMs: number): void {
     void this.takeOver(key)?.lock.release();
     const timer = this.store.runtime.clock.setTimeout(() => void this.takeOver(key)?.lock.release(), waitMs);
@@ -123,7 +123,7 @@ export class Contention {
   #recentOf(key: string): RecentKey {
     let recent = this.#recent.get(key);
     if (recent !== undefined) return recent;
-    // Clearing the cache is cheap: a busy key only goes a few commits without a check.
+    // Clearing the cache is cheap: a busy key only goes a few commits without a check for its wait queue.
     if (this.#recent.size === MAX_RECENT_KEYS) this.#recent.clear();
     this.#recent.set(key, (recent = { commits: 0, hasQueue: false, isChecking: false, isDenied: false }));
     return recent;
@@ -137,7 +137,7 @@ export class Contender {
   readonly #beganAt: number;
   /** The keys whose locks this transaction wants. */
   #wanted: string[] = [];
-  /** The locks of `#locked`, in the same order. */
+  /** The locks that this transaction holds, in the same order as their keys in `#locked`. */
   #locks: Lock[] = [];
   #locked: string[] = [];
   #acquiredAt = 0;
@@ -161,10 +161,10 @@ export class Contender {
     this.#beganAt = shared.store.runtime.clock.now();
   }
 
-  /** Returns false if the attempt must be dropped, because other transactions go first. */
+  /** Returns false if the attempt must not commit, because it has to wait for an earlier write or join a key's wait queue. */
   mayCommit(conditions: readonly Condition[], ops: readonly SimpleOp[]): boolean {
     this.#written = ops.slice(0, MAX_QUEUES).map(([, key]) => key);
-    // The commit would fail anyway. The next attempt's read waits for that earlier write.
+    // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read waits for it.
     if (conditions.some(([key]) => this.#order.claim.followsWrite(key))) return false;
     if (this.#conditions.length > 0) {
       const before = new Map(this.#conditions.map(([key, , , operand]) => [key, operand]));
@@ -180,7 +180,10 @@ export class Contender {
     return true;
   }
 
-  /** Sends the release together with the commit, which saves the queue a round trip. A transaction risks its position only once. */
+  /**
+   * Releases the locks without waiting for the commit's reply, which saves the next waiter a round trip. If the commit fails, the
+   * transaction has lost its place in the wait queue, so it releases early only once.
+   */
   onCommitSent(): void {
     if (this.#hasReleasedEarly || this.#locked.length === 0 || this.#order.isBlocking || this.#queued().length === 0)
       return;
@@ -193,7 +196,7 @@ export class Contender {
     const { clock, random } = this.#shared.store.runtime;
     this.#hasRetriedWithLocks = true;
     if (this.#locked.length > 0) this.#lossesWithLocks++;
-    // The clerk's later transactions go first from now on, and may need these locks.
+    // After too many failed attempts the clerk's later transactions overtake this one, and they may need its locks.
     if (this.#order.onFailedAttempt()) this.#unlock();
     this.#want(this.#queued());
     if (++this.#retries >= MAX_OPTIMISTIC_ATTEMPTS || this.#isFarBehind) this.#want([...(this.#changed ?? [])]);
@@ -208,7 +211,7 @@ export class Contender {
   end(): void {
     const [key] = this.#locked;
     if (key !== undefined && this.#locked.length === 1 && this.#order.isBlocking) {
-      // Only the oldest transaction of a clerk is in the queue, so it stands for those that waited behind it.
+      // Only a clerk's oldest transaction joins the wait queue, so it passes its lock to those that waited behind it in the clerk.
       const attemptMs = this.#shared.store.runtime.clock.now() - this.#attemptBeganAt;
       this.#shared.handOver(
         key,
@@ -229,7 +232,7 @@ export class Contender {
     return !this.#isRefused && this.#written.every((key) => this.#order.claim.isFirst(key));
   }
 
-  /** Adds to the wanted locks. Returns whether one of them is new. */
+  /** Adds keys to those whose locks this transaction wants. Returns whether one of them is new. */
   #want(keys: readonly string[]): boolean {
     if (keys.length === 0 || !this.#mayQueue) return false;
     const { length } = this.#wanted;

@@ -68,7 +68,7 @@ const INITIAL_BACKOFF_MS = 500;
 const MAX_BACKOFF_MS = 60_000;
 /** `close` waits this long for a run, unless the caller sets a timeout. */
 const CLOSE_GRACE_MS = 60_000;
-/** An outage is long if it exceeds an hour and two periods, or a minute and this many periods. */
+/** A gap in a job's runs is a long outage if it exceeds an hour and two periods, or a minute and this many periods. */
 const LONG_OUTAGE_PERIODS = 100;
 /** Before it catches up after a short or a long outage, a process polls the other clocks this many times, at this interval. */
 const SHORT_OUTAGE_POLLS = 3;
@@ -80,13 +80,13 @@ interface Tenure {
   readonly lock: Waiter;
   /** Aborted when the lock is lost or the job is closed: no further run begins. */
   readonly stop: AbortSignal;
-  /** The signal of the runs. */
+  /** The abort signal that is passed to each run of the job. */
   readonly signal: AbortSignal;
-  /** Aborted when `close` waits no longer for the run and its record. */
+  /** Aborted when `close` stops waiting for the current run to end and for its progress to be stored. */
   readonly abandoned: AbortSignal;
 }
 
-/** The next period to run, with the version of the `.last` key and the `createdMs` that is stored beside it. */
+/** The next period to run, with the version of the job's progress key (`.last`) and the job's unverified creation time. */
 interface Plan extends Pick<Progress, "version" | "createdMs"> {
   readonly nextMs: number;
 }
@@ -105,10 +105,10 @@ export class JobRunner implements Job {
   readonly #poll: ClockPoll;
   readonly #closing = new AbortController();
   readonly #graceOver = new AbortController();
-  /** The clock's offset when this process last chose the job's starting point without a majority. */
+  /** The job clock's offset when this process last chose the job's first period by a time that no majority had confirmed. */
   #guessedAt: number | undefined;
   #outagePollsLeft = 0;
-  /** The version of `.last` that was last reported to lie in the future. */
+  /** The version of the progress key (`.last`) that was last reported to lie in the future, so that each is reported once. */
   #reportedVersion = 0;
   readonly #ended: Promise<void>;
 
@@ -137,7 +137,7 @@ export class JobRunner implements Job {
     if (refused) throw refused;
     const { clock } = this.#store.runtime;
     this.#closing.abort();
-    // The run may never end: it can be waiting for its signal, or for this very call.
+    // The wait needs a limit: the job's current run may be waiting for its abort signal, or for this very `close` call.
     const giveUp = (): void => this.#graceOver.abort();
     const timer = options.timeoutMs === undefined ? clock.setTimeout(giveUp, CLOSE_GRACE_MS) : undefined;
     try {
@@ -164,7 +164,7 @@ export class JobRunner implements Job {
     const { onError } = this.#options;
     const message = `job ${JSON.stringify(this.#store.name)}: ${what}`;
     if (onError === undefined) this.#store.runtime.warn?.(message);
-    // The handler may throw or close the job, so it must not run in the middle of a decision.
+    // `onError` may throw or close the job, so it is deferred and does not run in the middle of a scheduling decision.
     else void Promise.resolve(new ClockSkewError(message)).then(onError);
   }
 
@@ -255,7 +255,8 @@ export class JobRunner implements Job {
     const wasWrongGuess =
       clock.isConfirmed && (this.#guessedAt ?? clock.offset) - clock.offset > periodMs + TOLERANCE_MS;
     if (clock.isConfirmed) this.#guessedAt = undefined;
-    // Unconfirmed progress carries the evidence of a jump, because this process may end before another one joins.
+    // Until a majority confirms the time, the stored progress includes the creation time that a jump of the wall clock implies,
+    // because this process may end before another one joins to verify it.
     const inheritedMs = this.#guessedAt === undefined ? progress.createdMs : undefined;
     const createdMs = clock.isConfirmed ? undefined : (clock.createdByJump ?? inheritedMs);
     const pendingMs = progress.nextMs ?? (lastMs ?? Infinity) + periodMs;
@@ -269,7 +270,7 @@ export class JobRunner implements Job {
       lastMs = periodStart(schedule, Math.min(clock.now(), predatesJob ? beganMs : Infinity));
       nextMs = lastMs + periodMs;
     } else if (lastMs > clock.now() + periodMs + TOLERANCE_MS && this.#rewinds(lastMs, progress)) {
-      // Nothing is stored before the next run, because another process may prove this clock wrong until then.
+      // The rewound progress is not stored before the next run, because until then another process may prove this clock wrong.
       return { nextMs: periodStart(schedule, clock.now()) + periodMs, version };
     } else {
       nextMs = nextPeriod(schedule, lastMs, progress, clock.now());
@@ -290,7 +291,10 @@ export class JobRunner implements Job {
     );
   }
 
-  /** Handles progress that lies in the future. Returns true if the progress is taken to be wrong, and false if the clock is. */
+  /**
+   * Handles a last run that is recorded for a future time. Returns true if that record is taken to be wrong, so that the job
+   * rewinds to the present, and false if this process's clock is taken to be wrong.
+   */
   #rewinds(lastMs: number, { nextMs, version }: Progress): boolean {
     const clock = this.#clock;
     const found = `its last run is recorded for a time ${describeMs(lastMs - clock.now())} ahead of this machine's clock`;
@@ -310,8 +314,8 @@ export class JobRunner implements Job {
   }
 
   /**
-   * An outage looks the same as a clock that is ahead, or as a job that was started by a clock that was behind. Only other
-   * processes can tell these apart, so this one gives them time to reply. Returns whether it did.
+   * Overdue periods can mean an outage, a clock that is ahead, or a job that was created by a clock that was behind. Only other
+   * processes can tell these apart, so this one polls their clocks before it catches up. Returns whether it waited for them.
    */
   async #awaitsSecondOpinion(nextMs: number, signal: AbortSignal): Promise<boolean> {
     const clock = this.#clock;
@@ -354,7 +358,7 @@ function isAborted(error: unknown, signal: AbortSignal): boolean {
   return signal.aborted && (error === signal.reason || (error instanceof KvraftError && error.code === "ABORTED"));
 }
 
-/** Wraps an error of the job, which may look like one of this client: the job can use another client that is closed. */
+/** Wraps an error that the job's function threw, so that a `ClosedError` from another client is not taken for this clerk's own. */
 class JobFailure extends Error {}
 
 /** Whether the error means that the clerk was closed, or that closing the job aborted the wait for the lock. */

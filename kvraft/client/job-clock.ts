@@ -17,19 +17,19 @@ const MAX_DRIFT_MS = 2000;
 const MAX_PROBATION_MS = 24 * 3_600_000;
 export const POLL_INTERVAL_MS = 600_000;
 
-/** The filtered clock and the raw wall clock of one process. */
+/** One process's wall clock, with its jumps filtered out (`steady`) and raw (`wall`), as offsets from the monotonic clock. */
 export interface Reading {
   readonly steady: number;
   readonly wall: number;
 }
 
-/** The result of a poll. `isConfirmed`: a majority of at least two processes has this time. */
+/** The time that a poll of the processes' clocks chose. `isConfirmed`: a majority of at least two processes has this time. */
 export interface Verdict {
   readonly offset: number;
   readonly isConfirmed: boolean;
 }
 
-/** When a job chose its starting point: by this process's monotonic clock, and by the clock that made the choice. */
+/** When a job chose its first period: by this process's monotonic clock, and by the clock that made the choice. */
 export interface Origin {
   readonly at: number;
   readonly timeMs: number;
@@ -41,15 +41,15 @@ const majorityOf = (votes: readonly number[]): number | undefined =>
   votes.find((vote) => 2 * votes.filter((other) => agree(vote, other)).length > votes.length);
 
 export class JobClock {
-  /** Counts the jumps of the wall clock and of the filtered clock. Each one calls for a poll. */
+  /** Counts the jumps of the wall clock and of the filtered clock. After each one the other processes' clocks are polled again. */
   jumps = 0;
   /** Whether a majority has confirmed the time that `now` returns. */
   isConfirmed = false;
-  /** Whether the job has been running by this time, so that one dissenter must not change it. */
+  /** Whether the job has already relied on this clock, so that a single process that disagrees must not change its time. */
   isEstablished = false;
   /**
-   * When the job chose its starting point. Polls propagate it, because the stored progress cannot show whether it is old or
-   * comes from a clock that was behind.
+   * When the job chose its first period. Clock polls pass this between processes, because the stored progress cannot show whether
+   * it is old or comes from a clock that was behind.
    */
   origin: Origin | undefined;
   #hasPolled = false;
@@ -59,9 +59,9 @@ export class JobClock {
   #steady: number;
   /** The monotonic time at which the wall clock was last seen to match the filtered one. */
   #matchedAt: number;
-  /** The result of the last poll, if it went against the filtered clock. */
+  /** The time that the last clock poll chose, if it disagreed with this process's filtered clock. */
   #overruled: { readonly offset: number; readonly at: number } | undefined;
-  /** Whole periods that are added to a clock which is behind the job's progress. */
+  /** A correction, in whole periods, that is added to this clock if it is behind the job's last recorded run. */
   #shiftMs = 0;
   #reportedMs = 0;
 
@@ -98,7 +98,7 @@ export class JobClock {
     const hasJumped = Math.abs(jumpMs) > MAX_DRIFT_MS;
     this.#wall = wall;
     const gapMs = Math.abs(wall - this.#steady);
-    // A filtered clock that needs a shift is no better than the new time.
+    // A jump is accepted at once if the filtered clock was behind the job's last run, because that clock is no more credible.
     const isAccepted = this.#shiftMs > 0 || now - this.#matchedAt >= Math.min(gapMs, MAX_PROBATION_MS);
     if (gapMs <= MAX_DRIFT_MS || isAccepted) this.#followWall();
     const overruled = this.#overruled;
@@ -125,7 +125,7 @@ export class JobClock {
     this.adopt({ offset, isConfirmed: agreed !== undefined || (this.isConfirmed && offset === current) }, votes);
   }
 
-  /** Takes the result of a poll, and reports this process's clock, or else one of `votes`, if it disagrees. */
+  /** Adopts the time that a clock poll chose. Reports skew if this process's clock, or else one of `votes`, disagrees with it. */
   adopt({ offset, isConfirmed }: Verdict, votes: readonly number[] = []): void {
     if (isConfirmed || !agree(offset, this.verdict.offset)) this.#shiftMs = 0;
     if (agree(offset, this.#wall)) this.#followWall();
@@ -152,19 +152,20 @@ export class JobClock {
     this.#shiftMs += Math.max(0, Math.ceil((timeMs - this.now()) / periodMs)) * periodMs;
   }
 
-  /** Notes that the job chooses its starting point now. */
+  /** Records the current time as the moment at which the job chose its first period. */
   markOrigin(): void {
     this.origin = { at: this.#runtime.clock.now(), timeMs: Math.round(this.now()) };
   }
 
-  /** Keeps the later origin, because a job starts again if its progress is deleted. */
+  /** Merges another process's record of when the job began. The later one wins: a job starts again if its progress is deleted. */
   learnOrigin(origin: Origin): void {
     if (origin.timeMs !== this.origin?.timeMs && origin.at > (this.origin?.at ?? -Infinity)) this.origin = origin;
   }
 
   /**
-   * Returns when the job was created, if that is later than its creator thought. `storedMs` is an earlier holder's `createdByJump`.
-   * A suspended machine looks the same as a corrected clock, so a process on its own returns nothing, and catches up.
+   * Returns when the job was really created, if its creator's clock was behind. `storedMs` is the `createdByJump` that an earlier
+   * lock holder stored. A resume from suspend looks the same as a corrected clock, so a process without peers returns undefined,
+   * and runs the missed periods.
    */
   correctedCreation(storedMs: number | undefined): number | undefined {
     if (this.origin === undefined) {

@@ -10,11 +10,11 @@ import type { Entry } from "../entry.js";
 import { POLL_INTERVAL_MS, type JobClock, type Reading } from "./job-clock.js";
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./job-store.js";
 
-/** Wall clocks are read, and the queue is searched for new processes, this often. */
+/** The interval at which a process checks its wall clock, and the lock holder looks for processes that have joined the job. */
 export const CHECK_INTERVAL_MS = 10_000;
 const MAX_VOTERS = 64;
 const REPLY_WAIT_MS = 1500;
-/** A reading is off by up to the duration of its poll, so a longer poll is repeated. */
+/** A clock reading is off by up to the duration of its poll, so a poll that takes longer than this is repeated. */
 const MAX_POLL_MS = 3000;
 const MAX_ATTEMPTS = 3;
 const KEY_TTL_MS = 10_000;
@@ -42,7 +42,7 @@ export class ClockPoll {
     return this.#members.size <= 1;
   }
 
-  /** Makes the next `update` poll. */
+  /** Makes the next `update` poll the other processes' clocks, even if the last poll is recent. */
   reset(): void {
     this.#listedAt = this.#polledAt = -Infinity;
   }
@@ -55,7 +55,7 @@ export class ClockPoll {
     if (jumps !== this.#seenJumps) this.reset();
     const now = runtime.clock.now();
     if (now - this.#listedAt < CHECK_INTERVAL_MS) return;
-    // Keys that begin with a dot sort before the slash, and the keys of the queue after it.
+    // The list skips the job's metadata keys: they begin with a dot, which sorts before the slash. Wait queue keys sort after it.
     const { entries, more } = await clerk.list(prefix, { after: `${prefix}/`, limit: MAX_VOTERS, signal });
     const members = entries.map(({ key }) => key).filter((key) => isInQueue(prefix, key));
     if (now - this.#polledAt >= POLL_INTERVAL_MS || members.some((key) => !this.#members.has(key))) {
@@ -128,7 +128,7 @@ export class ClockPoll {
         }
       } catch (error) {
         if (!(error instanceof KvraftError)) throw error;
-        // The job's own calls report an error that lasts.
+        // The error is only retried here. If it persists, the calls that run the job fail too, and report it.
         await runtime.clock.sleep(error.code === "COMPACTED" ? 100 : CHECK_INTERVAL_MS, signal).catch(() => {});
       }
     }
@@ -140,7 +140,7 @@ export class ClockPoll {
     if (typeof poll !== "string" || poll.startsWith(`${id}.`)) return;
     this.#clock.check();
     if (isTime(timeMs)) {
-      // Only a voter knows when the poll took place, because its reply arrived in time.
+      // Only a process whose reply was counted can adopt a poll's result, because only it knows when the poll took place.
       if (this.#replied?.poll !== poll || !Array.isArray(voters) || !voters.includes(id)) return;
       this.#learnOrigin(entry, this.#replied.at);
       return this.#clock.adopt({ offset: timeMs - this.#replied.at, isConfirmed: isConfirmed === true });
@@ -158,8 +158,8 @@ export class ClockPoll {
   }
 
   /**
-   * Describes the job's origin at the monotonic time `at`. An age means the same on every machine, whatever its wall clock
-   * says.
+   * Returns the job's age at the monotonic time `at`, and its recorded start. An age means the same on every machine, whatever
+   * its wall clock says.
    */
   #originFields(at: number): { ageMs?: number; originMs?: number } {
     const { origin } = this.#clock;

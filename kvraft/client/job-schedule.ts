@@ -19,7 +19,7 @@ export interface Progress {
   readonly lastMs: number | undefined;
   /** The schedule under which `lastMs` was written, if that is known. */
   readonly schedule: Schedule | undefined;
-  /** The next period under that schedule. It is undefined if a client of an earlier release wrote `lastMs`. */
+  /** The start of the next period under the stored schedule. It is undefined if a client of an earlier release wrote `lastMs`. */
   readonly nextMs: number | undefined;
   /** When the job was created, by a wall clock that has jumped forward since. It is stored until a majority can verify it. */
   readonly createdMs?: number | undefined;
@@ -40,14 +40,14 @@ export function nextPeriod(schedule: Schedule, lastMs: number, stored: Progress,
   const old = stored.schedule;
   const after = (timeMs: number): number => periodStart(schedule, timeMs) + periodMs;
   if (isSameSchedule(schedule, old)) return stored.nextMs ?? after(lastMs);
-  // A start within half a period of the last one is the same period, moved by the new offset.
+  // If the schedule's offset has changed, a start within half a period of the last run is that same period, and is skipped.
   const first = after(lastMs + Math.min(periodMs, old?.periodMs ?? periodMs) / 2);
   if (old === undefined) {
     const isChanged = periodStart(schedule, lastMs) !== lastMs;
     return isChanged ? Math.max(first, periodStart(schedule, nowMs)) : first;
   }
   if (periodMs >= old.periodMs) return first;
-  // The shorter periods did not exist until now. One run stands for all that the old schedule has missed.
+  // The period was shortened, and the new periods are not run retroactively. One run stands for all that the old schedule missed.
   const hasMissed = (stored.nextMs ?? lastMs + old.periodMs) <= nowMs;
   return Math.max(first, hasMissed ? periodStart(schedule, nowMs) : after(nowMs));
 }

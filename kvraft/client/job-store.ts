@@ -44,7 +44,7 @@ export function fieldsOf(entry: Entry | null): Readonly<Record<string, unknown>>
   }
 }
 
-/** Rethrows any error but that of a full store. A job needs only `.last`, so that must not stop it. */
+/** Rethrows any error except that of a store limit. A job can run with only its progress key, so other writes may fail that way. */
 export function ignoreStoreFull(error: unknown): void {
   if (!(error instanceof KvraftError && (error.code === "STORE_FULL" || error.code === "VALUE_TOO_LARGE"))) throw error;
 }

@@ -110,7 +110,7 @@ class Watch implements StreamListener {
   #isSynced = false;
   /** Whether the watch has had no item since the last progress notification. */
   #isQuiet = false;
-  /** A probe or a long poll is in flight. */
+  /** Whether a long poll, or a probe for the store's revision and for stream support, is in flight. */
   #isQuerying = false;
   #call: Call | undefined;
   #error: Error | undefined;
@@ -187,7 +187,7 @@ class Watch implements StreamListener {
     return this.#unreadBytes >= limit;
   }
 
-  /** Makes sure that further changes will arrive. */
+  /** Requests further changes, through the stream or by a long poll, unless a request is already active. */
   #fill(): void {
     if (this.#id !== 0 || this.#isQuerying || this.#error !== undefined) return;
     if (this.#owner.stream.isSupported) this.#id = this.#owner.stream.subscribe(this);

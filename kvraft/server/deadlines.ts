@@ -34,7 +34,7 @@ export class Deadlines {
     lease.heapIndex = -1;
   }
 
-  /** Fills the hole at `start` with a lease, which moves up or down to where it belongs. */
+  /** Sifts a lease up or down the heap from the vacant slot `start`, and stores it where its deadline belongs. */
   #sift(start: number, lease: Granted, time: number): void {
     const times = this.#times;
     let hole = start;
@@ -49,7 +49,7 @@ export class Deadlines {
     lease.heapIndex = hole;
   }
 
-  /** Moves an entry into the hole, and returns the new hole. */
+  /** Moves the heap entry at `from` into the vacant slot `hole`, and returns the slot that is vacant now. */
   #fill(hole: number, from: number): number {
     (this.#leases[hole] = this.#leases[from] as Granted).heapIndex = hole;
     this.#times[hole] = this.#times[from] as number;

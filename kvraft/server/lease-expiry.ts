@@ -28,21 +28,21 @@ const BATCH_KEYS = 1000;
 const V1_BATCH_KEYS = 100;
 const BATCH_PAUSE_MS = 5;
 const MAX_BATCHES_IN_FLIGHT = 4;
-/** An id takes nine bytes, and an entry has a few other fields. */
+/** The budget per lease id in an expiry entry of the log: nine bytes for the id, and the rest for the entry's other fields. */
 const BYTES_PER_ID = 12;
 const RETRY_MS = 100;
 /** A new leader puts this many leases into its heap at a time. */
 const SLICE_LEASES = 16_384;
 const MAX_RENEWALS = 4096;
 /**
- * A change of leader extends a TTL by up to three intervals. Each is this fraction of the shortest remaining time, within
- * bounds.
+ * The checkpoint interval of the lease clock is this fraction of the shortest remaining TTL, within bounds. A change of leader
+ * extends a TTL by up to three such intervals.
  */
 const CHECKPOINT_FRACTION = 1 / 10;
 const MIN_CHECKPOINT_MS = 250;
 const MAX_CHECKPOINT_MS = 30_000;
 
-/** Passes the store's notifications to the present term's expiry. */
+/** Expires leases while this server leads. It forwards the store's lease events to the `Expiry` of the current term. */
 export class LeaseExpiry implements LeaseListener {
   readonly #options: LeaseExpiryOptions;
   #expiry: Expiry | null = null;
@@ -106,14 +106,14 @@ class Expiry {
   /** The leases whose expiry has been proposed. */
   readonly ending = new Set<number>();
   readonly #options: LeaseExpiryOptions;
-  /** When the state had caught up, by this server's clock and by the lease clock. Null until then. */
+  /** When this leader had applied all earlier entries, by its monotonic clock and by the lease clock. Null until then. */
   #start: { readonly atMs: number; readonly clockMs: number } | null = null;
   #isClosed = false;
   #timer: TimerHandle | undefined;
   #timerAt = Infinity;
   #batches = 0;
   #nextBatchAt = 0;
-  /** Only one checkpoint is in flight: leases.ts relies on that. */
+  /** At most one lease clock checkpoint is in flight. leases.ts relies on that, so that no TTL starts before its grant. */
   #isCheckpointing = false;
   #checkpointedAt = -Infinity;
   readonly #renewals = new Set<number>();
@@ -122,7 +122,7 @@ class Expiry {
   constructor(options: LeaseExpiryOptions, term: number) {
     this.#options = options;
     this.term = term;
-    // Before the barrier the state may lack checkpoints, and expiries that are in the log already.
+    // Expiry begins after a read barrier. Before it, the state may lack checkpoints and expiries that are already in the log.
     options.readBarrier().then(() => this.#begin(), rethrowBugs);
   }
 
@@ -175,7 +175,7 @@ class Expiry {
     if (this.#start === null || this.#isCheckpointing) return Infinity;
     if (this.#renewalWaiters.length > 0) return nowMs;
     if (leases.size === 0) return Infinity;
-    // The version may rise during this term, and nothing else would wake the timer.
+    // Version 1 has no checkpoints, but the cluster version may rise during this term, and nothing else would wake the timer.
     if (this.#options.clusterVersion() < 2) return Math.max(this.#checkpointedAt, this.#start.atMs) + MAX_CHECKPOINT_MS;
     if (leases.term < this.term) return nowMs;
     if (!leases.needsClock) return Infinity;
@@ -228,7 +228,7 @@ class Expiry {
     if (this.#isClosed) return;
     for (const id of ids) {
       this.ending.delete(id);
-      // The log was overloaded, or leadership was about to be transferred.
+      // If the lease still exists, its expiry was refused because of overload or a leadership transfer, so it is retried.
       const left = leases().get(id);
       if (left !== undefined) this.deadlines.set(left, clock.now() + RETRY_MS);
     }
@@ -255,7 +255,7 @@ class Expiry {
   }
 }
 
-/** Lost leadership and overload are expected. */
+/** Ignores the expected errors, such as lost leadership and overload, and rethrows any other. */
 function rethrowBugs(error: unknown): void {
   if (!(error instanceof KvraftError)) throw error;
 }

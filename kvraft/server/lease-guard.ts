@@ -71,7 +71,7 @@ function usesLease(op: WriteOp | TransactionOp | null): boolean {
   return op?.[0] === OpKind.revoke || (op?.[0] === OpKind.put && op[3] !== undefined);
 }
 
-/** Nodes have all rights, like the nameless operator that has their secret. */
+/** Returns the caller's user name. A node has all rights, so it gets "", like the operator who uses the nodes' secret. */
 function userOf({ name, role }: Caller): string {
   return role === "node" ? "" : name;
 }

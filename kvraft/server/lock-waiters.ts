@@ -11,7 +11,7 @@ import type { KvStore } from "../store/kv-store.js";
 import { STEP_BYTES, weightOf, type ServerStream, type Subscription } from "./server-stream.js";
 import { EventKind } from "../stream-protocol.js";
 
-/** A queue of up to this many keys is read again for each new first waiter. */
+/** The index of a wait queue with up to this many keys is dropped with its last waiter, because it is cheap to read again. */
 const MAX_REREAD_KEYS = 32;
 const IDLE_INDEX_MS = 2000;
 
@@ -20,9 +20,9 @@ class QueueIndex implements Subscriber {
   readonly prefix: string;
   readonly permits: number;
   next = 0;
-  /** By key. A key has several waiters only while the server keeps a stream that its client has replaced. */
+  /** The waiters by their key. A key has several only while the server keeps a stream that its client has replaced. */
   readonly waiters = new Map<string, LockWaiter[]>();
-  /** Keys that were read and not yet counted as work. */
+  /** The number of keys read from the store that have not been charged to a slice's work budget yet. */
   steps = 0;
   readonly #store: KvStore;
   readonly #holding = new Set<string>();
@@ -98,7 +98,7 @@ class QueueIndex implements Subscriber {
 export class QueueIndexes {
   readonly #store: KvStore;
   readonly #indexes = new Map<string, QueueIndex>();
-  /** Indexes without waiters, with the time at which they became idle, oldest first. */
+  /** Wait queue indexes without waiters, with the time at which they became idle, oldest first. */
   readonly #idle = new Map<QueueIndex, number>();
   #now = 0;
 

@@ -11,14 +11,14 @@ import type { KvStore } from "../store/kv-store.js";
 import { bytesOfRow, changesFrom } from "../store/reads.js";
 import { EventKind, type StreamEvent } from "../stream-protocol.js";
 
-/** Each event and each changed key counts this many bytes beside its content. Work is measured in such bytes too. */
+/** The overhead in bytes of each event and each changed key. The CPU budget of a slice is measured in these bytes too. */
 export const STEP_BYTES = 100;
-/** A watch may always queue this many bytes. Beyond that, the limits per watch, stream and group apply. */
+/** A watch may always queue this many bytes. Beyond that, the limits per watch, per stream and for all streams apply. */
 const GUARANTEED_BYTES = 1024;
 const MAX_WATCH_BYTES = 4 << 20;
 const MAX_STREAM_BYTES = 16 << 20;
 const MAX_GROUP_BYTES = 64 << 20;
-/** A stream may queue this many bytes even if other clients have used up the group's limit. */
+/** A stream may queue this many bytes even if other clients have used up the limit for all streams. */
 const GUARANTEED_STREAM_BYTES = 64 << 10;
 /** Indexing this many changes of the history takes a few milliseconds. */
 export const MAX_INDEXED_AT_ONCE = 4096;
@@ -28,9 +28,9 @@ export interface StreamHost {
   readonly store: KvStore;
   /** The bytes queued in all streams. */
   queuedBytes: number;
-  /** The stream has events to send, or subscriptions to bring up to date. */
+  /** Called when the stream has events to send, or subscriptions that have to catch up. */
   onReady(stream: ServerStream): void;
-  /** A subscription has sent its last event. */
+  /** Called when a subscription has sent its last event. */
   onEnded(stream: ServerStream, subscription: Subscription): void;
 }
 
@@ -42,7 +42,7 @@ export interface Subscription {
   /** The number of watches that the subscription counts as, toward `maxWatches`. */
   readonly weight: number;
   queuedBytes: number;
-  /** Takes one step toward being up to date, and returns the work done. It leaves `lagging` when it is up to date. */
+  /** Does one step of catching up with the store, and returns its cost. Once caught up, the subscription leaves `lagging`. */
   catchUp(): number;
   /** Stops listening to the store. */
   detach(): void;
@@ -121,7 +121,7 @@ export class ServerStream {
     for (const subscription of this.lagging) {
       if (work >= maxWork) break;
       if (this.#isBelowLimits(subscription)) work += subscription.catchUp();
-      // Otherwise a limit is reached that holds for all of them.
+      // The subscription is below its own limit, so the stream or the server is full, and no other one can catch up either.
       else if (subscription.queuedBytes < MAX_WATCH_BYTES) break;
     }
     return work;
@@ -220,7 +220,7 @@ export class StreamWatch implements Subscription, Subscriber {
         stream.push(this, [this.id, EventKind.synced]);
       }
     }
-    // A step of the history is much cheaper than an event, and finding a watch's position costs several events.
+    // Estimates the CPU cost: visiting a history record is much cheaper than an event, and the initial seek costs several events.
     return this.queuedBytes - bytesBefore + ((history.steps - stepsBefore) / 8 + 4) * STEP_BYTES;
   }
 

@@ -22,7 +22,7 @@ import { HAS_STREAMS, isForStream, isStreamQuery, type StreamQuery } from "../st
 
 export const KV_SERVICE = "KVServer";
 
-/** An idle long poll returns within twice this time, which must stay below SILENCE_MS in service/client/batcher.ts. */
+/** An idle long poll returns within twice this time, which must stay below LONG_POLL_TIMEOUT_MS in service/client/batcher.ts. */
 const IDLE_POLL_MS = 2000;
 
 /** A list that waits for the keys of a revoked lease to be purged starts over at this interval. */
@@ -30,8 +30,9 @@ const PURGE_POLL_MS = 50;
 
 export const DEFAULT_HISTORY_BYTES = 16 << 20;
 /**
- * Bytes of history that a snapshot keeps per byte of `maxRaftState`. The labs allow a snapshot of 500 bytes if `maxRaftState`
- * is 1,000. A small change counts as 260 bytes of history and takes about 15 in a snapshot, so five times the log's size fits.
+ * Bytes of history that a snapshot keeps per byte of `maxRaftState`. MIT's 6.824 labs allow a snapshot of 500 bytes if
+ * `maxRaftState` is 1,000. A small change counts as 260 bytes of history and takes about 15 in a snapshot, so five times the
+ * log's size fits.
  */
 const SAVED_PER_LOG_BYTE = 5;
 

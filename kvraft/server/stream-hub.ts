@@ -30,7 +30,10 @@ const MAX_STREAMS = 65_536;
 const TICK_MS = 100;
 /** An idle poll is answered within this time, so a client's position is at most this old at a failover. */
 const MIN_HOLD_MS = 400;
-/** With many streams the hold time is a millisecond per stream, up to this bound. It must stay below the client's SILENCE_MS. */
+/**
+ * With many streams an idle poll is held for a millisecond per stream, up to this bound. It must stay below the client's
+ * LONG_POLL_TIMEOUT_MS.
+ */
 const MAX_HOLD_MS = 4000;
 /** A stream that is not used for this long is closed. It must outlast a round trip on a congested link. */
 export const STREAM_TIMEOUT_MS = 10_000;
@@ -65,7 +68,7 @@ export class StreamHub implements StreamHost {
   /** Closed streams whose subscriptions are not all detached yet. */
   readonly #closed = new Queue<ServerStream>();
   readonly #queues: QueueIndexes;
-  /** The weight of all subscriptions, those of closed streams included. */
+  /** The number of watches that all subscriptions count as toward `maxWatches`, those of closed streams included. */
   #size = 0;
   /** The work done since the event loop last had control. */
   #spent = 0;
@@ -154,7 +157,7 @@ export class StreamHub implements StreamHost {
       query[0] === StreamKind.watch
         ? new StreamWatch(stream, id, query[3], query[4])
         : new LockWaiter(stream, this.#queues, id, prefixOf(query), query[3], query[5]);
-    // A resumed subscription has headroom: new subscriptions may have used up the limit during a failover.
+    // A resumed subscription may exceed `maxWatches`, because new subscriptions may have used up the limit during a failover.
     const limit = query.at(-1) === true ? 2 * this.#maxWatches : this.#maxWatches;
     if (this.#size + subscription.weight > limit) return [0, this.#maxWatches];
     if (known === undefined) this.#open(stream);
@@ -274,7 +277,10 @@ export class StreamHub implements StreamHost {
   }
 }
 
-/** A guard sees a subscription as the watch that it stands for. The hub checks each event of a poll when it sends it. */
+/**
+ * Extends a permission check to streams: a subscription needs the same rights as a watch of its prefix. A poll needs none,
+ * because the hub checks each event when it sends it.
+ */
 export function withStreams(guard: KvGuard): KvGuard {
   const checkStream = (caller: Caller, query: StreamQuery): string | null =>
     query[0] === StreamKind.poll || query[0] === StreamKind.unsubscribe

@@ -2,7 +2,7 @@ import { pastOf, type Past } from "./history.js";
 import type { VisibleItems } from "./item-map.js";
 import type { Item } from "./items.js";
 
-/** Many keys that one step has deleted. They are not copied, so that the step costs little for any number of them. */
+/** The keys that one bulk delete has removed. They are not copied, so that the delete costs little for any number of them. */
 export interface Removal {
   readonly size: number;
   /** The number of items that a scan visits: `size`, plus the tombstoned items between them. */
@@ -34,7 +34,7 @@ export function isRemoval(step: Step): step is Removal {
   return "size" in step;
 }
 
-/** The net effect of the steps of one revision. */
+/** The net effect of one revision, computed from its undo log. */
 export class Changeset {
   readonly revision: number;
   /** The state before this revision of each key that was changed individually, ordered by the key's last change. */
@@ -64,7 +64,7 @@ export class Changeset {
     return this.removals.reduce((count, { span }) => count + span, 0);
   }
 
-  /** Yields the items of the removals whose keys are not in `pasts`. */
+  /** Yields the items that bulk deletes have removed, except for keys that the revision also changed individually. */
   *removed(removals: readonly Removal[] = this.removals): Generator<Item> {
     for (const removal of removals) for (const item of removal.from()) if (!this.pasts.has(item.key)) yield item;
   }

@@ -1,9 +1,9 @@
-// Undoing a large deleteRange costs a step for each key. So a transaction with one is tried first without it, and then rolled
-// back.
+// Undoing a large deleteRange costs a step for each key. So a transaction with one first has a cheap dry run, which is rolled
+// back, to find out whether the store would refuse it.
 //
-// In the dry run each deleteRange deletes only the keys that the transaction names. Its other steps cannot tell the difference,
-// so a refusal of the dry run is one of the transaction. Only the limits of the whole store depend on the other keys: it ignores
-// those.
+// In the dry run each deleteRange deletes only the keys that the transaction names. The other operations cannot tell the
+// difference, so if the dry run is refused, the transaction would be too. Only the store's total limits depend on the other keys,
+// so the dry run ignores those limits.
 
 import { OpKind, type TransactionOp } from "../commands.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
@@ -14,7 +14,7 @@ import type { WriteContext } from "./refusals.js";
 export function dryRunOf(ops: readonly TransactionOp[], keys: Keyspace): TransactionOp[] | null {
   const isLarge = (op: TransactionOp): boolean =>
     op[0] === OpKind.deleteRange && keys.items.countIn(...boundsOf([op[1], op[2], op[3]])) > MAX_EAGER_DELETES;
-  // A key's own lease ends with that key, which the transaction need not name.
+  // A lease that is dedicated to one key ends when that key is deleted, which a dry run misses if the key is not named.
   const usesOwnLease = (op: TransactionOp): boolean =>
     op[0] === OpKind.put && op[3] !== undefined && keys.leaseOf(op[3])?.isOwn === true;
   if (!ops.some(isLarge) || ops.some(usesOwnLease)) return null;

@@ -19,7 +19,7 @@ export interface Subscriber {
   onTooLarge(revision: number): void;
 }
 
-/** The subscribers of one prefix, and what the revision being dispatched has for them. */
+/** The subscribers of one prefix, and the changes under that prefix in the revision that is being dispatched. */
 interface Group {
   readonly subscribers: Set<Subscriber>;
   changes: [revision: number, ...ChangeRow[]] | null;
@@ -134,7 +134,10 @@ export class Fanout {
     }
   }
 
-  /** The first element of `changes` is the revision. So a group that is too large has stopped growing at one change too many. */
+  /**
+   * Whether a prefix's changes exceed one reply. `changes` stops growing at one change too many, and the `+ 1` allows for its
+   * first element, the revision.
+   */
   #isTooLarge({ bytes, changes }: Group): boolean {
     return bytes > this.#maxReplyBytes || (changes?.length ?? 0) > MAX_REVISION_CHANGES + 1;
   }

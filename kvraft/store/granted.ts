@@ -1,7 +1,7 @@
 import type { Item } from "./items.js";
 import { SortedList } from "./ordered-map.js";
 
-/** Leases that share a start time; see leases.ts. */
+/** A group of leases whose TTLs count from the same time, so that one checkpoint entry starts them all; see leases.ts. */
 export interface Epoch {
   /** The start time on the lease clock, or a value of `Pending` if the epoch has not started. */
   startMs: number;
@@ -44,7 +44,7 @@ export class Granted {
     return items instanceof SortedList ? [...items.from()] : items === undefined ? [] : [items];
   }
 
-  /** The list itself, if the lease has several keys. */
+  /** The sorted list of attached items, not a copy. Undefined if the lease has fewer than two keys. */
   get list(): SortedList<Item> | undefined {
     return this.#items instanceof SortedList ? this.#items : undefined;
   }
@@ -98,7 +98,7 @@ export class Granted {
     this.#shrink(list);
   }
 
-  /** Returns the same lease in another epoch. */
+  /** Returns a copy of this lease, with the same keys, whose TTL counts from the start of `epoch`. */
   movedTo(epoch: Epoch): Granted {
     const moved = new Granted(this, epoch);
     moved.#items = this.#items;

@@ -39,17 +39,17 @@ interface KeyChanges {
   first: number;
 }
 
-/** The text at the end of a run of appends, and the position of the change that ends the run. */
+/** A key's full text after a run of appends, and the position of the change that ends the run. Earlier values are its prefixes. */
 interface WholeText {
   readonly position: number;
   readonly value: Item["value"];
 }
 
-/** This many changes are scanned faster than they are indexed. */
+/** A read of up to this many recent changes scans the undo log, which is faster than building the index by key. */
 const MAX_SCAN = 128;
 /** The log is scanned if it has at most this many changes for each key that the index would have to visit. */
 const SCAN_PER_KEY = 8;
-/** This many changes of other keys in a row end the first scan. */
+/** A read by prefix scans the undo log until this many changes in a row do not match, and then considers the index by key. */
 const MAX_GAP = 8;
 const MIN_WINDOW = 32_768;
 /** If one write compacts more changes than this, the index is dropped instead of updated. */
@@ -61,9 +61,9 @@ export class History {
   readonly #changes = new ChunkedArray<Past>(0);
   #bytes = 0;
   #index = new OrderedMap<KeyChanges>();
-  /** The index covers the log up to this position. */
+  /** The index by key covers the undo log up to this position. */
   #indexedTo = 0;
-  /** All changes from this revision on are here. */
+  /** The oldest revision that has not been compacted. The history holds all changes from it on. */
   oldest = 1;
   /** Log positions and index entries that reads have visited, for tests and benchmarks. */
   steps = 0;
@@ -167,7 +167,7 @@ export class History {
     if (next === 0) return now(key) ?? null;
     const { before, appendedAt } = this.#at(next);
     if (before === null || appendedAt < 0) return before;
-    // The text is a prefix of the next one that is stored whole.
+    // An append records only the old length, so the old text is a prefix of the key's next value that is stored whole.
     let text = texts?.get(key);
     if (text === undefined || text.position < next) {
       while (next !== 0 && this.#at(next).appendedAt >= 0) next = this.#nextChange(key, next + 1);
@@ -213,7 +213,10 @@ export class History {
     }
   }
 
-  /** Scans the log while it keeps matching. After that it reads the log or the index, whichever has less to visit. */
+  /**
+   * Yields the undo log positions of the changes under a prefix. It scans while matches are dense, and then uses the log or the
+   * index by key, whichever has less to visit.
+   */
   *#positionsUnder(prefix: string, first: number): Generator<number> {
     const { last } = this.#changes;
     let at = first;
@@ -233,7 +236,7 @@ export class History {
     for (; at <= last; at++, this.steps++) if (this.#at(at).key.startsWith(prefix)) yield at;
   }
 
-  /** Returns the positions from `first` on and before `end`, in order. */
+  /** Uses the index by key to return the undo log positions in [first, end) of the changes under a prefix, in order. */
   #indexedUnder(prefix: string, first: number, end: number): Float64Array {
     const found: number[] = [];
     for (const entry of this.#index.from(prefix)) {
@@ -258,7 +261,7 @@ export class History {
   }
 }
 
-/** Returns the index in `positions` of the first one from `position` on. */
+/** Binary search: returns the index of a key's first change at or after the undo log position `position`. */
 function firstFrom({ first, positions }: KeyChanges, position: number): number {
   return bisect(first, positions.length, (i) => (positions[i] as number) >= position);
 }

@@ -7,13 +7,13 @@
 import type { Item } from "./items.js";
 import { OrderedMap, type SortedItems, type SortedList } from "./ordered-map.js";
 
-/** After this many hidden items in a row, a reader searches for the end of the run by counts instead of item by item. */
+/** After this many tombstoned items in a row, a reader finds the end of the run by block counts instead of item by item. */
 const MAX_RUN = 64;
 
-/** Lists of hidden items by the id of their lease. An id has several if it was granted and revoked again. */
+/** Lists of hidden (tombstoned) items by the id of their lease. An id has several if it was granted and revoked again. */
 type Hidden<List = SortedItems<Item>> = Map<number, List[]>;
 
-/** Sorted items without the hidden ones. */
+/** A view of sorted items that skips the hidden (tombstoned) ones. */
 export class VisibleItems {
   /** All items, including the hidden (tombstoned) ones. */
   readonly all: SortedItems<Item>;
@@ -85,7 +85,7 @@ export class ItemMap extends VisibleItems {
   #hiddenCount = 0;
   readonly #onPurged: (item: Item) => void;
 
-  /** `onPurged` is called for each item of `hide` or `cut` when its memory is released. */
+  /** `onPurged` is called for each lazily deleted item (see `hide` and `cut`) when its memory is released. */
   constructor(onPurged: (item: Item) => void) {
     const [map, lists] = [new OrderedMap<Item>(), new Map<number, SortedList<Item>[]>()];
     super(map, lists);

@@ -21,11 +21,11 @@ export const ITEM_BYTES = 160;
 
 /** Additional memory estimates that count from cluster version 2 on. Like `ITEM_BYTES`, they must never change. */
 export const Surcharge = {
-  /** For the two objects around a byte value. */
+  /** The overhead of a byte value: the two objects around its bytes. */
   bytesValue: 200,
-  /** For a key with a lease: the lease itself, or the key's entry in a shared one. */
+  /** The overhead of a key with a lease: its dedicated lease, or its entry in a shared one. */
   leasedKey: 200,
-  /** For a lease that is not tied to one key. */
+  /** The overhead of a lease that is not dedicated to one key. */
   lease: 400,
 } as const;
 

@@ -24,9 +24,9 @@ export class Keyspace {
   readonly queues = new LockQueues();
   /** The highest version of any deleted key. New keys start above it, so a version that a client remembers is never reused. */
   deletedVersion = 0;
-  /** Keys and values as UTF-8, and `ITEM_BYTES` for each key. */
+  /** The estimated memory of all keys and values: their size as UTF-8, and `ITEM_BYTES` for each key. */
   #bytes = 0;
-  /** The extra bytes that cluster version 2 counts. */
+  /** The further memory that counts toward the store's limit from cluster version 2 on. */
   #surcharge = 0;
   /** Blocks of deleted items. */
   #garbage: (readonly Item[])[] = [];
@@ -164,7 +164,7 @@ export class Keyspace {
       const chunk = this.#garbage.pop();
       left -= chunk?.length ?? this.items.purgeHidden();
       for (const item of chunk ?? []) {
-        // The key may have been put again with the same lease, and a new lease without keys may have the same id.
+        // A deleted key is not detached from its lease if it was put again with that lease, or if a new, empty lease reuses the id.
         const isHeld = item.lease !== 0 && this.leases.get(item.lease)?.keyCount !== 0;
         if (isHeld && this.items.get(item.key)?.lease !== item.lease) this.leases.detach(item.lease, item.key);
         this.items.purge(item);

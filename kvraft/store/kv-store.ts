@@ -202,14 +202,14 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
         return this.#revision;
       case OpKind.putFor: {
         const [, key, value, lease, ttlMs, queue] = op;
-        // Only keys in a wait queue get keep-alives. Snapshots of cluster version 1 cannot tell them apart.
+        // Only a key in a wait queue gets keep-alives. Version 1 snapshots cannot record that, so there every TTL key may get them.
         const isRenewed = queue !== undefined || context.rules < 2;
         if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
         leases.grant(lease, ttlMs, true, isRenewed);
         const result = this.#put(key, keys.items.get(key), value, context, lease);
         if (typeof result !== "number") leases.take(lease);
         if (typeof result !== "number") return result;
-        // The key may have carried this id already, from a lease that cluster version 1 lost.
+        // The put does not attach a key that already carries this lease id, left over from a lease that cluster version 1 lost.
         if (context.rules >= 2) keys.attach(keys.items.get(key) as Item);
         return queue === undefined ? this.#revision : [this.#revision, keys.othersIn(queue, key)];
       }

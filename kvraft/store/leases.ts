@@ -14,7 +14,7 @@ import { SHARDS } from "./ordered-map.js";
 
 export { Granted };
 
-/** The `startMs` of epochs that have not started. Part of the snapshot format. */
+/** The placeholder `startMs` of a group of leases (epoch) whose TTLs have not started to run. Part of the snapshot format. */
 export const Pending = { fresh: -1, closing: -2, renewing: -3 } as const;
 
 /** A lease with more keys than this is large: its keys are deleted lazily. Deleting this many takes a few milliseconds. */
@@ -43,14 +43,14 @@ export class Leases {
   readonly #shards: (Map<number, Granted> | undefined)[] = new Array(SHARDS).fill(undefined);
   /** All leases in a dense array, which a snapshot can copy quickly. */
   readonly #table: Granted[] = [];
-  /** The large leases, and some that have been large. They hold no deleted keys, so their counts and versions are exact. */
+  /** The leases that have or once had over `LARGE_LEASE_KEYS` keys. They hold no deleted keys, so counts and versions are exact. */
   readonly #large = new Set<Granted>();
   #shared = 0;
   #fresh: Epoch = { startMs: Pending.fresh };
   #closing: Epoch[] = [{ startMs: Pending.closing }];
   #renewing: Epoch = { startMs: Pending.renewing };
   #renewingCount = 0;
-  /** The epoch of the last restored lease. Neighbours in the table mostly share one. */
+  /** The epoch of the lease last restored from a snapshot, kept for reuse: neighbours in the table mostly share one. */
   #restored: Epoch = this.#fresh;
   /** Leases that have ended within the open transaction. Null outside of one. */
   #held: Map<number, Granted> | null = null;
@@ -127,7 +127,7 @@ export class Leases {
     return lease && this.#afterDetach(lease);
   }
 
-  /** Detaches a deleted range from the large leases. The others lose their keys when the garbage is collected. */
+  /** Detaches a deleted key range from the large leases at once. Smaller leases lose those keys during garbage collection. */
   detachRange(from: string, to: string): void {
     for (const lease of this.#large) {
       lease.detachRange(from, to);

@@ -10,7 +10,7 @@ import { MAX_REVISION_CHANGES, type StoreView } from "./reads.js";
 /** The minimum size of one change in the history. */
 const MIN_CHANGE_BYTES = 100;
 
-/** Adds a revision to the history. One that cannot fit, or that no watch could receive, compacts the history in one step. */
+/** Adds a revision to the history. If the revision is too large for the history or for a watch, all history is compacted. */
 export function record(changes: Changeset, { history, items }: StoreView, maxBytes: number): void {
   const { pasts, revision, size, span } = changes;
   if (Math.max(size, span) > MAX_REVISION_CHANGES || size * MIN_CHANGE_BYTES > maxBytes) return history.clear(revision);

@@ -134,8 +134,8 @@ export class RestoredState {
   }
 
   /**
-   * Drops the leases whose only keys were garbage when the snapshot was taken, a slice at a time. Returns whether more are
-   * left.
+   * Drops the dedicated leases whose key was deleted but not yet garbage-collected when the snapshot was taken, a slice at a
+   * time. Returns whether more are left.
    */
   finish(): boolean {
     const { leases } = this.keyspace;

@@ -7,7 +7,7 @@ class LongPoll implements Subscriber {
   readonly next: number;
   readonly resolve: (result: QueryResult | Promise<QueryResult>) => void;
   readonly #watchers: Watchers;
-  /** Whether the poll was already waiting at the last call of `turn`. */
+  /** Whether the poll was already waiting at the last periodic sweep (`turn`), so that the next sweep times it out. */
   isOld = false;
 
   constructor(watchers: Watchers, prefix: string, next: number, resolve: LongPoll["resolve"]) {
