@@ -21,12 +21,12 @@ export interface OnePieceStateMachine<C, R> {
 
 type Machine = Pick<StateMachine<never, unknown>, "apply" | "snapshot" | "restore" | "hasStableSnapshots">;
 
-/** "unknown" means that `snapshot()` threw, as it may while the state is still empty. */
+/** Whether a state machine's snapshot is one Uint8Array or chunks. "unknown": `snapshot()` threw, as it may if empty. */
 type Shape = "single" | "chunks" | "unknown";
 
 const shapes = new WeakMap<Machine, Shape>();
 
-/** Takes a snapshot of a machine of either shape. */
+/** Takes a snapshot as chunks, whether the state machine returns chunks or, as in 0.1.0, a single Uint8Array. */
 export function snapshotOf(machine: Machine): Iterable<Uint8Array> {
   const snapshot = machine.snapshot();
   const isOnePiece = snapshot instanceof Uint8Array;
@@ -52,7 +52,7 @@ export function restoreInto(machine: Machine, chunks: Iterable<Uint8Array>): voi
  * the context of `apply` may use `index` as the id of a command.
  */
 export function needsUniqueIndexes(machine: Machine): boolean {
-  // The length is 0 for `apply(...args)`, which may read the context too.
+  // `apply.length` is 0 for `apply(...args)`, which may read the context argument too.
   return machine.apply.length !== 1 && assumedShapeOf(machine) === "single";
 }
 
@@ -63,7 +63,8 @@ function assumedShapeOf(machine: Machine): Shape {
 }
 
 function shapeOf(machine: Machine): Shape {
-  // Only the current shape has this property. A stable snapshot may hold resources until it is read, so it is never probed.
+  // Only machines with chunked snapshots have this property. Take no trial snapshot of them: a stable snapshot may hold resources
+  // until it is read.
   if (machine.hasStableSnapshots !== undefined && !shapes.has(machine)) return "chunks";
   return shapes.get(machine) ?? probe(machine);
 }
@@ -71,7 +72,7 @@ function shapeOf(machine: Machine): Shape {
 function probe(machine: Machine): Shape {
   try {
     const snapshot = snapshotOf(machine);
-    // An asynchronous snapshot() is an error in both shapes, which the first real snapshot reports.
+    // An asynchronous snapshot() is always an error. Ignore it in this trial call; the first real snapshot reports it.
     if (snapshot instanceof Promise) snapshot.catch(() => {});
   } catch {
     shapes.set(machine, "unknown");

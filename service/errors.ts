@@ -46,7 +46,7 @@ export class StoppedError extends KvraftError {
  * once it has happened on a majority of the servers.
  */
 export class StateMachineError extends KvraftError {
-  /** The command may be in the log, and other servers may apply it. */
+  /** The command may be in the log despite this server's failure, and other servers may apply it. */
   override maybeApplied = true;
 
   constructor(message: string, cause?: unknown) {

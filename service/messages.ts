@@ -17,13 +17,13 @@ export const Method = {
 
 export const Status = {
   ok: 0,
-  /** Nothing was done. The body is the id of the presumed leader, or null. */
+  /** This server is not the leader, and did nothing. The body is the id of the presumed leader, or null. */
   notLeader: 1,
   /** Nothing was done: the session does not exist, and never will again. */
   expired: 2,
   /** The outcome is unknown. The client can resend the same request to any server. */
   retry: 3,
-  /** The state machine has stopped on this server; the body says why. Others may still work. */
+  /** The state machine has stopped on this server; the body says why. Other servers may still work. */
   stopped: 4,
   /** Nothing was done, and no server would accept the request, because the log rejects its entry. The body says why. */
   refused: 5,

@@ -9,7 +9,7 @@ const LENGTH_BYTES = 4;
 const END = 0xffff_ffff;
 /** Chunks are buffered into writes of about this size: small enough to take a millisecond, large enough for a disk. */
 const WRITE_BYTES = 256 << 10;
-/** The write buffer is flushed early after this much work. */
+/** The snapshot's write buffer is flushed early if filling it has taken this long. */
 const MAX_FILL_MS = 10;
 /** Throttling: after each write, the stream sleeps this many times as long as the write took. */
 const THROTTLE_FACTOR = 6;
@@ -97,7 +97,7 @@ function* checkChunks(chunks: unknown): Iterable<Uint8Array> {
 }
 
 function notChunks(found: unknown): InvalidArgumentError {
-  // The promise is never awaited, so its rejection must not end the process.
+  // If `snapshot()` wrongly returned a promise, nothing awaits it, and its rejection must not end the process.
   if (found instanceof Promise) found.catch(() => {});
   const what = found instanceof Promise ? "a promise" : found === null ? "null" : typeof found;
   return new InvalidArgumentError(`snapshot() of a state machine must return a list of Uint8Arrays, not ${what}`);

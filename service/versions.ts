@@ -17,17 +17,17 @@ export const CLUSTER_VERSION = 2;
 export const FIRST_RULES = 1;
 
 export interface Versions {
-  /** Gates the entries and snapshot fields of kvraft itself. */
+  /** The cluster version, which determines the log entries and snapshot fields that kvraft itself may write. */
   readonly cluster: number;
   /** The state machine version. */
   readonly rules: number;
 }
 
-/** The version information that all groups of a node share. */
+/** The version information that all consensus groups of a node share. */
 export interface ClusterView {
   /** Whether this node started without data, and has seen no sign of an older release or version since. */
   isNew(): boolean;
-  /** The highest cluster version in any group's log. The other groups follow it without a poll. */
+  /** The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. */
   reachedVersion(): number;
 }
 
@@ -92,7 +92,7 @@ export class Upgrader {
     if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
     this.#timer = undefined;
     if (!log.getState().isLeader) return;
-    // A leader held back by `maxClusterVersion` keeps its timer too, because another group may reach a higher version.
+    // Keep the upgrade timer even if `maxClusterVersion` holds this leader back: another group may reach a higher version.
     if (this.#options.inForce().cluster >= CLUSTER_VERSION && !this.#canRise()) return;
     this.#timer = clock.setTimeout(() => this.#poll(), POLL_INTERVAL_MS);
     if (!this.#canRise()) return;
@@ -102,14 +102,14 @@ export class Upgrader {
     });
   }
 
-  /** Concurrent callers share one round. */
+  /** Polls the servers for their versions and proposes an upgrade if possible. Concurrent callers share one poll. */
   #raise(): Promise<void> {
     return (this.#round ??= this.#runRound().finally(() => (this.#round = undefined)));
   }
 
   async #runRound(): Promise<void> {
     const { inForce, peers, propose, readBarrier } = this.#options;
-    // After a restart the state may lack a version entry that is in the log. Later rounds need no barrier for that.
+    // After a restart, a version entry may be in the log but not applied yet. Once caught up, skip the read barrier.
     if (this.#options.log.lag?.().isCurrent !== true) await readBarrier();
     const reports = this.#canRise() ? await Promise.all(peers.map((peer) => this.#requestReport(peer))) : [];
     const [now, next] = [inForce(), this.#agreed(reports.filter((report) => report !== null))];
@@ -122,7 +122,7 @@ export class Upgrader {
     return reply?.[0] === Status.ok && isCount(reply[2][0]) ? (reply[2] as VersionReport) : null;
   }
 
-  /** Returns the versions that may be in force, given the reports of the other servers that answered. */
+  /** Returns the highest versions that the cluster may use, given the reports of the other servers that answered. */
   #agreed(others: readonly VersionReport[]): Versions {
     const { inForce, isEmpty, peers, view } = this.#options;
     const reports = [this.report(), ...others];

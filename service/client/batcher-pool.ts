@@ -27,7 +27,7 @@ export interface BatcherPoolOptions {
   readonly runtime: Runtime;
   /** Maximum size of a command or query, in bytes. Default: whatever the servers accept. */
   readonly maxBytes?: number;
-  /** @internal False sends each call in its own request. Default: true. */
+  /** @internal If false, each call is sent in its own request. Default: true. */
   readonly isBatching?: boolean;
   /**
    * Called once per request that has had no reply for three seconds (long polls: five), with the reason. The client keeps
@@ -58,12 +58,12 @@ export const MAX_BATCHERS = 256;
 export class BatcherPool {
   readonly #options: BatcherOptions;
   readonly #runtime: Runtime;
-  /** The target number of batchers of each kind. Slow and full batchers do not count towards it. */
+  /** The target number of batchers each for commands, queries and urgent queries. Slow or full ones do not count. */
   readonly #targetSize: number;
   readonly #commands: CommandBatcher[] = [];
   readonly #queries: QueryBatcher[] = [];
   readonly #urgent: QueryBatcher[] = [];
-  /** Idle long pollers. The next long poll reuses one, together with its timers. */
+  /** Idle batchers for long polls. The next long poll reuses one, together with its timers. */
   readonly #idlePollers: LongPoller[] = [];
   #roundRobin = 0;
 
@@ -87,7 +87,7 @@ export class BatcherPool {
     };
   }
 
-  /** Replaces the servers. The client tries the first one first. */
+  /** Replaces the list of servers. The client starts its search for the leader at the first one. */
   set servers(ends: readonly ClientEnd[]) {
     this.#options.servers = serversOf(ends, this.#options);
   }
@@ -105,7 +105,7 @@ export class BatcherPool {
     return this.#choose(this.#queries, last, bytes, () => new QueryBatcher(this.#options));
   }
 
-  /** For a query that must not wait behind other queries, such as a keep-alive. */
+  /** Picks a batcher for a query that must not wait behind other queries, such as a keep-alive. */
   forUrgent(bytes: number): QueryBatcher {
     return this.#choose(this.#urgent, this.#urgent[0], bytes, () => new UrgentBatcher(this.#options));
   }
@@ -186,7 +186,7 @@ export class BatcherPool {
   #choose<L extends Batcher>(batchers: L[], last: L | undefined, bytes: number, make: () => L): L {
     const targetSize = this.#targetSize;
     if (last !== undefined && targetSize === 1) return last;
-    // Fast path: a burst fills one batcher after another, and its calls must not each scan all the full ones.
+    // Fast path: reuse the client's last batcher. A burst fills many batchers, and each call must not scan them all.
     if (last !== undefined && batchers.length > targetSize && bytes < LARGE_BYTES && isGathering(last)) return last;
     const open = (): L => {
       if (batchers.length === MAX_BATCHERS) return batchers[this.#roundRobin++ % MAX_BATCHERS] as L;
@@ -198,7 +198,7 @@ export class BatcherPool {
     let idle: L | undefined;
     let seen = 0;
     for (const batcher of batchers) {
-      // A burst leaves many batchers behind, and later calls must not pay for scanning them all.
+      // Stop at a usable idle batcher: a burst leaves many batchers behind, and scanning them all would slow later calls.
       if (++seen > targetSize && idle?.needsSession === false) break;
       if (batcher.isBusy || batcher.isFull) continue;
       if (!batcher.isIdle) return batcher;

@@ -45,7 +45,7 @@ export interface BatcherOptions {
 
 /** The part of a state machine that tells which version a command needs. */
 export interface VersionGate extends Pick<StateMachine<never, unknown>, "minRules" | "followsClusterVersion"> {
-  /** The version that a replica in the client's process has reached. A leader of release 0.1.0 does not report its own. */
+  /** The state machine version of a replica in the client's process. A leader of release 0.1.0 does not report its own. */
   localRules?(): number;
 }
 
@@ -75,7 +75,7 @@ export const WAITING_MS = 3000;
 export const LARGE_BYTES = 64 << 10;
 /** If even the fastest round trip takes longer than this, a call gets another batcher and session instead of queuing. */
 const SLOW_RTT_MS = 25;
-/** The weight with which a slower round trip raises the estimate of the fastest one. */
+/** The smoothing factor with which a slower round trip raises the client's estimate of the minimum round-trip time. */
 const RTT_DECAY = 1 / 64;
 /**
  * A request shared by several clients is full at this size. A server starts one request at a time, so a large one delays
@@ -104,7 +104,7 @@ export abstract class Batcher implements CallQueue {
   /** The calls that are not part of a request yet, oldest first. */
   readonly #queue = new Queue<Call>();
   #queuedBytes = 0;
-  /** The queue holds commands of several clients, and more than one request can take. */
+  /** Whether the queued commands come from several clients and overflow one request, so the pool should rebalance them. */
   #isCrowded = false;
   #request: Request | undefined;
   #attemptTimeoutMs = ATTEMPT_TIMEOUT_MS;
@@ -115,13 +115,13 @@ export abstract class Batcher implements CallQueue {
   /** The endpoint that got the last attempt, and the leader hint in its reply. */
   #lastTarget = 0;
   #hint: number | null = null;
-  /** Counts consecutive failed attempts after which another batcher had already changed the shared route. */
+  /** Counts consecutive failed attempts during which another batcher had already switched to another server. */
   #detours = 0;
   /** Servers whose state machine has stopped. */
   readonly #stopped = new Map<number, boolean>();
   /** The copy of the request whose reply the batcher is waiting for. */
   #inFlight: Copy | null = null;
-  /** A late reply to an abandoned copy, which arrived while no other copy was in flight. */
+  /** A late reply to a timed-out attempt, which arrived while no other attempt was in flight. */
   #late: { readonly key: unknown; readonly reply: Reply } | null = null;
   #endBackoff: (() => void) | undefined;
 
@@ -138,10 +138,10 @@ export abstract class Batcher implements CallQueue {
 
   /** Whether a new call would have to wait for the reply to an earlier request. */
   get isBusy(): boolean {
-    // A request without calls counts too, such as the end of a session.
+    // A request that carries no calls, such as one that ends a session, also keeps the batcher busy.
     if (this.#inFlight !== null) return true;
     const calls = this.#request?.calls ?? [];
-    // Results arrive together or in order, but either call may have been cancelled, so check the last and the first.
+    // Calls finish in order, so the last one shows whether any is pending. It may be cancelled, so check the first too.
     return calls.at(-1)?.isOver === false || calls[0]?.isOver === false;
   }
 
@@ -227,7 +227,7 @@ export abstract class Batcher implements CallQueue {
       this.#begunAt = Infinity;
       this.#late = null;
     } else if (atTurnEnd === undefined) this.#begin();
-    // Wait for the end of the tick: a client that just got its result may call again, and must join this batch to stay in step.
+    // Wait for the end of the tick, so that a client that just got its result and calls again joins the next batch.
     else atTurnEnd(this.#begin);
   };
 
@@ -237,7 +237,7 @@ export abstract class Batcher implements CallQueue {
     this.#waitingTimer ??= clock.setTimeout(this.#onWaiting, WAITING_MS);
   }
 
-  /** Reports a slow request to `onWaiting`. One timer serves all requests, as in `#onAttemptTimeout`. */
+  /** Reports a slow request to `onWaiting`. One timer serves all requests of this batcher. */
   readonly #onWaiting = (): void => {
     this.#waitingTimer = undefined;
     if (this.#begunAt === Infinity) return;
@@ -268,7 +268,7 @@ export abstract class Batcher implements CallQueue {
     let isShared = false;
     for (let call = this.#queue.at(0); call !== undefined; call = this.#queue.at(0)) {
       isShared ||= call.owner !== owner;
-      // This bound matches `isFull`: a call that was admitted to the batch must not wait for a second round trip.
+      // Use the same size limit as `isFull`, or a call that was accepted for this batch would wait for the next one.
       if (isShared && bytes >= SHARED_BYTES) break;
       if (calls.length > 0 && (calls.length === MAX_COMMANDS || bytes + call.bytes > maxBytes)) break;
       bytes += call.bytes;
@@ -319,7 +319,8 @@ export abstract class Batcher implements CallQueue {
   protected tryNextServer(request: Request): boolean {
     const { ends, route } = this.options.servers;
     if (route.target === this.#lastTarget) return route.moveOn(this.#hint, isLarge(request));
-    // Another batcher has already changed the route. It may not have found the leader either, so back off after a round.
+    // Another batcher has already switched servers. It may not have found the leader either, so back off after as many failures
+    // as there are servers.
     return ++this.#detours >= ends.length;
   }
 
@@ -347,7 +348,8 @@ export abstract class Batcher implements CallQueue {
   }
 
   /**
-   * Transmits one copy. It allocates as few closures as possible, because every call passes here and may wait for a long time.
+   * Sends one copy of a request to a server. It allocates as few closures as possible, because every call passes here and may
+   * wait for a long time.
    */
   #send(copy: Copy, method: string, args: unknown): void {
     const { servers, target, sentAt } = copy;

@@ -11,26 +11,32 @@ export interface CallOwner {
   onOver(call: Call, error?: Error): void;
   /** Called when a query must be resent in its own request, because its result may take long or be too large for a batch. */
   onAlone(call: Call): void;
-  /** Offers another batcher for `count` unsent commands. Returns false if the move could reorder the client's commands. */
+  /** Offers the client another batcher for `count` unsent commands. Returns false if moving could reorder its commands. */
   moveTo(carrier: CallQueue, count: number): boolean;
 }
 
 /** The keys that a command touches, if they are more than one. */
 export interface Span {
   readonly keys: readonly string[];
-  /** The command also touches every key that begins with one of these. */
+  /** The command also touches every key that begins with one of these prefixes. */
   readonly prefixes?: readonly string[];
 }
 
-/** Reserves a position in a client's order for an operation of several calls, which names its keys as it goes. */
+/**
+ * Reserves a position in a client's call order for an operation of several calls, such as a transaction. The operation adds its
+ * keys as it discovers them.
+ */
 export interface Claim {
-  /** The position that the operation's calls take. It is undefined after `release`. */
+  /** The reserved position in the client's call order, which all calls of the operation share. Undefined after `release`. */
   readonly sequence: number | undefined;
-  /** Makes later commands with this key wait for `release`, and the queries of later claims too if `isWrite` is true. */
+  /**
+   * Makes the client's later commands on this key wait for `release`. If `isWrite` is true, the queries of later multi-call
+   * operations wait too.
+   */
   add(key: string, isWrite: boolean): void;
-  /** Returns whether no earlier call or claim would hold back a command with this key. */
+  /** Returns whether a command on this key could be sent without waiting for an earlier operation of the client. */
   isFirst(key: string): boolean;
-  /** Returns whether an earlier call or claim is about to write this key. */
+  /** Returns whether an earlier operation of the client is about to write this key. */
   followsWrite(key: string): boolean;
   release(): void;
 }
@@ -41,15 +47,15 @@ export interface Call {
   readonly owner: CallOwner;
   readonly isCommand: boolean;
   what: unknown;
-  /** The number of commands that the owner had made when this call began, including this call. */
+  /** The number of commands that the client had made when this call began, including this call. */
   readonly number: number;
   readonly bytes: number;
   key: string | undefined;
   /** @internal */
   readonly span: Span | undefined;
-  /** @internal The call's position among all calls of its owner. */
+  /** @internal The call's position among all calls of its client. */
   readonly sequence: number;
-  /** @internal The state that `KeyOrder` keeps for this call. */
+  /** @internal The call's bookkeeping in `KeyOrder`, which orders a client's calls on the same key. */
   ticket: object | undefined;
   /** Only `settle` and `fail` may call `resolve` and `reject`, which ensures that a call ends once. */
   resolve: (result: never) => void;
@@ -58,7 +64,7 @@ export interface Call {
   release: (() => void) | undefined;
   /** Whether a server may receive the call, now or later. The network can deliver a duplicate even after a refusal. */
   wasSent: boolean;
-  /** Whether the call is held back by earlier calls with the same key, or by a query with `goesFirst`. */
+  /** Whether the call is held back by earlier calls on the same key, or by a query that must precede later commands. */
   isHeld: boolean;
   isOver: boolean;
 }

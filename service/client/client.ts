@@ -24,7 +24,7 @@ export interface ServiceCallOptions extends CallOptions {
   readonly key?: string | undefined;
   /** @internal Replaces `key` for a command that touches several keys. */
   readonly span?: Span | undefined;
-  /** @internal The call takes this claim's position in the order, and not the last one. */
+  /** @internal Orders the call at the position reserved by `claim()`, instead of after all of the client's earlier calls. */
   readonly claim?: Claim | undefined;
   /** Marks a query that may wait forever. It is never batched, and it is cancelled when the client closes. */
   readonly longPoll?: boolean;
@@ -79,8 +79,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   /** The number of pending commands. */
   #commands = 0;
   /**
-   * The number of the newest command, and its value when a sent command last failed. A copy of that command may be in flight
-   * until a later one succeeds.
+   * `#newest` numbers the client's commands. `#newestInDoubt` is its value when a sent command last failed, or 0 once a later one
+   * has succeeded. Until then, a copy of the failed command may still be in flight.
    */
   #newest = 0;
   #newestInDoubt = 0;
@@ -115,7 +115,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     return this.#call(false, query, options);
   }
 
-  // The aliases must not call their successors: a subclass may have its own `query` or `track` that calls the alias.
+  // The deprecated aliases must not call their replacements: a subclass's own `query` or `track` may call the alias.
 
   /** @deprecated Use `query`. */
   ask(query: Q, options: ServiceCallOptions = {}): Promise<A> {
@@ -142,7 +142,10 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     }
   }
 
-  /** Reserves the next position in this client's order. `onBlocking` is called when a later call waits for it, and must make no call. */
+  /**
+   * Reserves a position in this client's call order for an operation of several calls, such as a transaction. `onBlocking` is
+   * called when a later call has to wait for the operation, and must not call the client.
+   */
   claim(onBlocking: () => void): Claim {
     return this.#order.claim(++this.#sequence, onBlocking, send);
   }
@@ -263,7 +266,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       this.#onFinished();
     },
     onAlone: (call) => {
-      // A finished call has already left the key order.
+      // A finished call needs no resending, and no longer blocks other calls on its key.
       if (call.isOver) return;
       // The query may be waiting for a later command with the same key, so it must stop blocking that command.
       for (const next of this.#order.leave(call)) next.carrier.add(next);

@@ -26,7 +26,7 @@ export class CommandBatcher extends Batcher {
   #nextSeq = 1;
   /** Whether the leader has asked for this session to be released, because other clients are waiting for one. */
   #shouldRelease = false;
-  /** Whether the last request got its reply, so that no delayed copy of a request can have any effect. */
+  /** Whether the last request got its reply. If so, the servers treat any delayed copy of a request as a duplicate. */
   #isAcknowledged = true;
   #sessionUsedAt = 0;
   #sessionIdleMs = 0;
@@ -76,7 +76,7 @@ export class CommandBatcher extends Batcher {
         fail(calls[0] as Call, error);
         return true;
       }
-      // The servers cache the results until the next request, so fetch them in halves: most of them may fit into a reply.
+      // The reply was too large. The servers cache the results until the next request, so fetch each half separately.
       const isDone = await this.#request({ calls: calls.slice(0, half), firstSeq }, true);
       return isDone && this.#request({ calls: calls.slice(half), firstSeq: firstSeq + half }, hasMore);
     }
@@ -86,7 +86,8 @@ export class CommandBatcher extends Batcher {
       this.#session = 0;
       throw new SessionExpiredError();
     }
-    // No earlier copy was applied either: a leader has every committed entry, and this entry could not have reached it.
+    // The log rejects this request's entry, so no earlier copy was applied either: a leader holds every committed entry, and
+    // could not have received this one.
     if (reply?.[0] === Status.refused) throw new EncodeError(reply[2]);
     if (reply?.[0] === Status.denied) {
       deny(calls, reply[2], isCopy);
@@ -134,8 +135,8 @@ export class CommandBatcher extends Batcher {
   }
 
   /**
-   * The session may have expired by now. If its last request was given up without an answer, a copy of it could still arrive after
-   * what is written next, so the session has to end first. Returns false if no server has confirmed that yet.
+   * Drops a session that has been idle for so long that it may have expired. If its last request got no reply, the session is
+   * ended first, or a delayed copy could be applied after later commands. Returns false if no server confirmed the end.
    */
   async #abandon(): Promise<boolean> {
     if (this.#session !== 0 && !this.#isAcknowledged) {

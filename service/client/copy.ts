@@ -17,11 +17,11 @@ export interface Servers {
   rules: number;
 }
 
-/** The batcher that sends a copy. */
+/** The batcher that sends a copy of a request to a server. */
 export interface CopySender {
   readonly clock: Clock;
   readonly isLongPoll: boolean;
-  /** Stops waiting for the reply to the copy in flight. */
+  /** Stops waiting for the reply to the request in flight. */
   giveUp(): void;
 }
 
@@ -61,7 +61,7 @@ export class Copy extends Attempt implements LongPoll {
     if (!this.isCancelled && this.target !== this.servers.route.target) this.#sender.giveUp();
   }
 
-  /** Marks the copy as abandoned by its sender, and removes it from the failure detector. */
+  /** Marks this copy of the request as abandoned by its batcher, and removes it from the failure detector. */
   end(): void {
     this.isCancelled = true;
     this.unlink();

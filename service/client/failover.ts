@@ -26,7 +26,7 @@ export abstract class Attempt extends Linked {
   /** The index of the server's endpoint. */
   abstract readonly target: number;
   abstract readonly isLongPoll: boolean;
-  /** Stops waiting, so that the call is sent to the route's target. Does nothing if the attempt has ended. */
+  /** Abandons the attempt, so that the call is resent to the presumed leader. Does nothing if the attempt has ended. */
   abstract redirect(): void;
 }
 
@@ -40,14 +40,14 @@ export class Failover {
   readonly #methods: FailoverOptions["methods"];
   readonly #ends: readonly ClientEnd[];
   readonly #route: Route;
-  /** The open attempts, oldest first. They are linked lists, because every request enters and leaves one. */
+  /** The attempts that await a reply, oldest first. Linked lists make it cheap to add and remove one for every request. */
   readonly #requests = new Linked();
   readonly #polls = new Linked();
   /** Attempts at a former leader that have yet to be redirected. */
   readonly #stranded = new Queue<Attempt>();
   /** The endpoint that most recently replied as the leader. */
   #leader = 0;
-  /** Whether an attempt has gone to an endpoint other than `#leader` since that one replied. */
+  /** Whether a call has been sent to another server since the known leader last replied. */
   #hasStrayed = false;
   /** Since when requests have waited without any success. Infinity if none waits. */
   #stalledAt = Infinity;
@@ -71,7 +71,7 @@ export class Failover {
     this.#probedAt = ends.map(() => -Infinity);
   }
 
-  /** Watches an attempt until it is unlinked. */
+  /** Monitors an attempt for a silent server, until the attempt is unlinked from its list. */
   add(attempt: Attempt, nowMs: number): void {
     if (this.#ends.length === 1) return;
     attempt.linkBefore(attempt.isLongPoll ? this.#polls : this.#requests);
@@ -80,7 +80,7 @@ export class Failover {
     this.#timer ??= this.#clock.setTimeout(this.#check, SUSPECT_MS);
   }
 
-  /** Call it with every reply, once the attempt that it answers has been unlinked. */
+  /** Records that a server is alive, and whether it leads. Call it for every reply, after unlinking the answered attempt. */
   onReply(end: number, reply: Reply, nowMs: number): void {
     this.#noteAlive(end, nowMs);
     if (reply[0] === Status.ok && end === this.#route.target) this.#onLeader(end, nowMs);
@@ -132,7 +132,10 @@ export class Failover {
     this.#timer = this.#clock.setTimeout(this.#check, Math.ceil(leftMs));
   };
 
-  /** A healthy server may hold a long poll for seconds, so only a heartbeat shows its silence. Returns the time to the next check. */
+  /**
+   * Sends a heartbeat to a quiet server that holds long polls, because their silence alone is no sign of failure. Returns the
+   * milliseconds until the next check.
+   */
   #checkHeartbeat(end: number, nowMs: number): number {
     const quietMs = nowMs - (this.#repliedAt[end] as number);
     if (quietMs < HEARTBEAT_MS) return HEARTBEAT_MS - quietMs;
@@ -142,8 +145,9 @@ export class Failover {
   }
 
   /**
-   * Probes all servers but the suspect, once it is `fromMs`. Returns the time to the next check. The probe ends a session that
-   * does not exist: in every release a follower refuses that at once, and only a leader with a majority answers "expired".
+   * From time `fromMs` on, probes all servers but the suspect for a new leader. Returns the milliseconds until the next check. A
+   * probe asks to end a session that does not exist: in every release a follower refuses that at once, and only a leader with a
+   * majority answers "expired".
    */
   #probeFrom(fromMs: number, suspect: number, nowMs: number): number {
     if (nowMs < fromMs) return fromMs - nowMs;
@@ -165,7 +169,7 @@ export class Failover {
       this.#route.follow(end, reply[1]);
       this.#onLeader(end, repliedAt);
     };
-    // The calls themselves report errors, when they reach that server.
+    // Ignore a probe's error: the client's real calls report it if they reach that server.
     (this.#ends[end] as ClientEnd).call<Reply>(method, args, "urgent").then(onReply, () => {});
   }
 }

@@ -11,7 +11,7 @@ import { SequenceQueue } from "./sequence-queue.js";
 const NONE: readonly Call[] = [];
 const NO_KEYS: readonly string[] = [];
 
-/** A call or a claim that holds a barrier, or a call that waits at one. */
+/** An entry in a barrier's queue: an operation that blocks later calls there, or a call that is blocked. */
 class Link {
   previous: this | undefined;
   next: this | undefined;
@@ -19,7 +19,7 @@ class Link {
   readonly sequence: number;
   readonly ticket: Ticket;
   readonly barrier: Barrier;
-  /** The next barrier that the same ticket holds. */
+  /** The next entry in the list of barriers that the same operation holds. */
   readonly sibling: Link | undefined;
 
   constructor(ticket: Ticket, barrier: Barrier, sibling?: Link) {
@@ -47,7 +47,7 @@ class Barrier extends SequenceQueue<Link> {
   }
 }
 
-/** The barriers that are held, by key. */
+/** The ordering barriers that pending operations hold, by key. */
 class Table {
   protected readonly barriers = new Map<string, Barrier>();
 
@@ -61,14 +61,14 @@ class Table {
     this.barriers.delete(name);
   }
 
-  /** Returns a barrier at which a call with this key and number has to wait. */
+  /** Returns the barrier at which an earlier operation blocks a call with this key and sequence number, if any. */
   find(key: string, sequence: number): Barrier | undefined {
     const barrier = this.barriers.size === 0 ? undefined : this.barriers.get(key);
     return barrier?.stops(sequence) === true ? barrier : undefined;
   }
 }
 
-/** The barriers that are held, by prefix. A search costs one lookup for each length that prefixes have, however many there are. */
+/** The ordering barriers on key prefixes. A search costs one lookup per distinct prefix length, not one per prefix. */
 class PrefixTable extends Table {
   readonly #countByLength = new Map<number, number>();
 
@@ -98,13 +98,13 @@ class PrefixTable extends Table {
   }
 }
 
-/** The barriers that one call or claim holds and waits at. */
+/** The ordering state of one call or multi-call operation: the barriers that it holds, and the one at which it waits. */
 class Ticket {
-  /** The chain of holds that end when the command is sent. */
+  /** The barriers that a blocked command holds until it is sent, so that later commands cannot overtake it. */
   untilSent: Link | undefined;
   untilOver: Link | undefined;
   waiting: Link | undefined;
-  /** How many of the call's keys have been found free. */
+  /** How many keys of a multi-key call are known not to be blocked by earlier calls. */
   passed = 0;
   readonly sequence: number;
   readonly call: Call | undefined;
@@ -117,34 +117,38 @@ class Ticket {
   }
 }
 
-/** A placeholder for the ticket of a call whose ticket has not been issued yet. */
+/** Marks a call that is not entered in any barrier yet, because no pending call can conflict with it. */
 const DEFERRED = new Ticket(0, undefined);
-/** Maximum calls with a deferred ticket. Issuing this many tickets at once takes a few milliseconds. */
+/** Maximum calls whose entry into the barriers is put off. Entering this many at once takes a few milliseconds. */
 const MAX_DEFERRED = 8192;
 
-/** Keeps the order of a client's calls that touch the same key. Calls without a key or a span wait for nothing. */
+/** Keeps the order of a client's calls that touch the same key. Calls that name no key or prefix never wait. */
 export class KeyOrder {
   readonly #commands = new Table();
   readonly #queries = new Table();
   readonly #commandsByPrefix = new PrefixTable();
   readonly #queriesByPrefix = new PrefixTable();
-  /** The keys that claims are going to write. Only the queries of later claims wait here, because their results would be stale. */
+  /**
+   * The keys that multi-call operations (claims) are going to write. Only the queries of later claims wait here, because their
+   * results would be stale.
+   */
   readonly #claimedWrites = new Table();
-  /** The sequence numbers of the open claims. */
+  /** The sequence numbers of the multi-call operations (claims) in progress. */
   readonly #claims = new Set<number>();
   /**
    * A command with a prefix waits here for all earlier queries, claims and unsent commands, whatever their keys. Finding those with
    * its prefix would take a sorted index, which every other call would pay for.
    */
   readonly #ranges = new Barrier();
-  /** The number of calls and claims that have a ticket. */
+  /** The number of calls and multi-call operations that are entered in the barriers. */
   #tickets = 0;
   /**
-   * Calls of one kind never wait for each other, so they get their tickets only when a different call arrives. This is the oldest
-   * such call that has not ended. A client that makes one call at a time thus never touches the queue, which is costly in cache misses.
+   * Fast path: while the pending calls are all commands or all queries, none has to wait, so entering them in the barriers is
+   * deferred. This is the oldest such call. It has its own field so that a client that makes one call at a time never touches the
+   * `#deferred` queue, which is costly in cache misses.
    */
   #firstDeferred: Call | undefined;
-  /** The deferred calls after the first, some of which may have ended. */
+  /** The other calls that are not entered in the barriers yet, oldest first. Some may have ended. */
   #deferred: Queue<Call> | undefined;
 
   /** Registers a call, and returns whether it may be sent now. If not, a later `leave` returns it. */
@@ -173,7 +177,7 @@ export class KeyOrder {
     return NONE;
   }
 
-  /** Opens a claim with this sequence number. `send` gets the calls that may go when it is released. */
+  /** Reserves position `sequence` for a multi-call operation. On its release, `send` gets the calls that it was blocking. */
   claim(sequence: number, onBlocking: () => void, send: (calls: readonly Call[]) => void): Claim {
     this.#issueDeferred();
     this.#tickets++;
@@ -230,7 +234,7 @@ export class KeyOrder {
     return ticket;
   }
 
-  /** Makes the call wait at a barrier that stops it. Returns false if there is none. */
+  /** Queues the call at a barrier that an earlier operation holds. Returns false if nothing blocks the call. */
   #park(ticket: Ticket, call: Call): boolean {
     const barrier =
       call.span === undefined ? this.#barrierAt(call.key as string, call) : this.#barrierIn(call.span, ticket);
@@ -267,7 +271,7 @@ export class KeyOrder {
     const woken = unhold(ticket.untilOver, unhold(ticket.untilSent, undefined));
     if (woken === undefined) return NONE;
     const released: Call[] = [];
-    // The array grows during this loop: a command that is sent lets the next one pass.
+    // `woken` grows during this loop: each command that is released may unblock the next one on its key.
     for (const next of woken) {
       const call = next.call as Call;
       if (this.#park(next, call)) continue;
@@ -294,7 +298,7 @@ function holdAll(ticket: Ticket, { key, span }: Call, byKey: Table, byPrefix: Ta
   return links;
 }
 
-/** Ends a chain of holds. Returns `woken`, to which it adds the tickets that those barriers no longer stop. */
+/** Releases a list of barriers. Appends the calls that they no longer block to `woken`, and returns it. */
 function unhold(links: Link | undefined, woken: Ticket[] | undefined): Ticket[] | undefined {
   for (let link = links; link !== undefined; link = link.sibling) {
     const { barrier } = link;
@@ -312,7 +316,10 @@ function unhold(links: Link | undefined, woken: Ticket[] | undefined): Ticket[] 
   return woken;
 }
 
-/** Holds back a client's calls until its earlier `goesFirst` queries have ended. The barrier never blocks those queries. */
+/**
+ * Holds back a client's calls until its earlier queries that must not see later commands (`goesFirst`) have ended. Those queries
+ * themselves are never held back.
+ */
 export class OrderBarrier {
   /** The blocking queries and the held calls, oldest first. The first element is always a pending query. */
   readonly #calls = new Queue<Call>();

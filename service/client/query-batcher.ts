@@ -8,7 +8,7 @@ import { Status, type Reply } from "../messages.js";
 /** Batches queries, which change nothing and need no session. */
 export class QueryBatcher extends Batcher {
   protected async attempt(request: Request): Promise<boolean> {
-    // Skip the calls that have ended or have moved to a long poller.
+    // Skip the queries that have ended or are being resent separately as long polls.
     const isHere = (call: Call): boolean => !call.isOver && call.carrier === this;
     if (!request.calls.every(isHere)) request.calls = request.calls.filter(isHere);
     if (request.calls.length === 0) return true;

@@ -1,7 +1,7 @@
 import { Queue, type Clock, type TimerHandle } from "../../runtime/index.js";
 
 const INTERVAL_MS = 25;
-/** The minimum and maximum number of retries in one interval. */
+/** The bounds on the number of long polls that may be retried in one pacing interval. */
 const MIN_WINDOW = 8;
 const MAX_WINDOW = 256;
 
@@ -13,7 +13,7 @@ export class RetryPacer {
   readonly #clock: Clock;
   readonly #waiting = new Queue<() => void>();
   #window = MIN_WINDOW;
-  /** The retries that may still begin in this interval. */
+  /** The number of long polls that may still be retried in this pacing interval. */
   #left = MIN_WINDOW;
   #timer: TimerHandle | undefined;
 

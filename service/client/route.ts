@@ -7,12 +7,12 @@ export class Route {
   target = 0;
   /** The id of the server behind each endpoint, known once it has replied. */
   readonly #serverAt: (number | undefined)[];
-  /** The round in which each endpoint was last tried. */
+  /** For each endpoint, the round of the leader search in which it was last tried. */
   readonly #triedInRound: number[];
-  /** The round in which each endpoint last replied without a leader hint. */
+  /** For each endpoint, the round of the leader search in which it last replied without a leader hint. */
   readonly #undecided: number[];
   #round = 1;
-  /** The round in which a server was last asked a second time. */
+  /** The last round of the leader search in which a server was tried twice. Each round allows that only once. */
   #returned = 0;
 
   constructor(ends: number) {
@@ -26,7 +26,7 @@ export class Route {
     this.#serverAt[this.target] = server;
   }
 
-  /** Makes `end` the target, because `server` behind it has proven to be the leader. */
+  /** Sends further requests to endpoint `end`, whose `server` has proven to be the leader. */
   follow(end: number, server: number): void {
     this.target = end;
     this.learn(server);

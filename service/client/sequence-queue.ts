@@ -3,7 +3,7 @@ export interface Sequenced {
   readonly sequence: number;
   previous: this | undefined;
   next: this | undefined;
-  /** The element's position in the heap, or -1 if it is in the list. */
+  /** The element's index in the queue's binary heap, or -1 if it is in the list of elements that arrived in order. */
   heapIndex: number;
 }
 
@@ -16,7 +16,7 @@ export class SequenceQueue<T extends Sequenced> {
   #tail: T | undefined;
   #heap: T[] | undefined;
 
-  /** The element with the lowest number. */
+  /** The element with the lowest sequence number. */
   get first(): T | undefined {
     const head = this.#head;
     const top = this.#heap?.[0];

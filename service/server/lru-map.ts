@@ -1,9 +1,9 @@
-/** A node of a doubly linked list. The end of the list is a node too. */
+/** A node of a circular doubly linked list. A sentinel node marks the end of the list. */
 export class Linked {
   older: Linked = this;
   newer: Linked = this;
 
-  /** Moves this node to the newest position of the list that `end` closes. */
+  /** Moves this node to the newest position of the list whose sentinel is `end`. */
   linkBefore(end: Linked): void {
     this.unlink();
     this.older = end.older;
@@ -26,7 +26,7 @@ export class Linked {
 export class LruMap<V extends Linked> implements Iterable<V> {
   readonly #values = new Map<number, V>();
   readonly #end = new Linked();
-  /** The newest value that `sweep` has returned and that has not been used since, or the end of the list. */
+  /** The cursor of `sweep`, which has returned this value and all older ones since their last use. At first the sentinel. */
   #swept = this.#end;
 
   get size(): number {
@@ -47,7 +47,10 @@ export class LruMap<V extends Linked> implements Iterable<V> {
     value.linkBefore(this.#end);
   }
 
-  /** Returns the least recently used value that it has not returned since that value's last use, but never the newest one. */
+  /**
+   * Advances a cursor in LRU order and returns the value there, without removing it. A value is returned again only after its
+   * next use. The most recently used value is never returned.
+   */
   sweep(): V | undefined {
     const next = this.#swept.newer;
     if (next === this.#end || next.newer === this.#end) return undefined;

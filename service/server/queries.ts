@@ -15,9 +15,9 @@ export interface Leader<Q, A> {
    * The read barrier. Resolves to null once the state reflects every command completed before the call, or else to the refusal.
    */
   confirm(): Promise<Reply | null>;
-  /** Returns null if the state machine can answer these queries now. Otherwise they start over once the promise resolves. */
+  /** Returns null if the state machine can answer these queries now, or else a promise after which they are retried. */
   prepare?(queries: readonly Q[]): Promise<unknown> | null;
-  /** Returns whether a query overtakes those that wait for a slice. */
+  /** Returns whether a query may overtake the leader's backlog of queries. */
   isUrgent?(query: Q): boolean;
   /** Answers one query, usually from the state machine. */
   query(query: Q, caller: Caller | undefined): A | Promise<A>;
@@ -63,7 +63,7 @@ export class QueryHandler<Q, A> {
     return (isHistorical ? this.#trusted() : this.#confirmed()).then((refusal) => {
       if (refusal !== null) return refusal;
       if (this.#slices.isOpen) return this.#answer(queries, isLongPoll, caller);
-      // A later state is as linearizable as this one, but the caller's permissions may change, and a restore may begin.
+      // Answering later is still linearizable, but meanwhile permissions may change or a snapshot restore may begin.
       const later = (): Reply | Promise<Reply> =>
         this.#leader.authorize(queries, caller) ??
         (this.#leader.isReady() ? this.#answer(queries, isLongPoll, caller) : this.handle(queries, isLongPoll, caller));
@@ -90,7 +90,7 @@ export class QueryHandler<Q, A> {
   readonly #isUrgent = (query: Q): boolean => this.#leader.isUrgent?.(query) === true;
 
   #answerLongPoll(query: Q, caller: Caller | undefined): Reply | Promise<Reply> {
-    // A query that has begun to wait cannot be withdrawn from the state machine, so the budget is checked first.
+    // Check the connection's limit on long polls first: a waiting query cannot be withdrawn from the state machine.
     if (caller?.canLongPoll?.() === false) return [Status.retry, this.#leader.id];
     const result = this.#leader.query(query, caller);
     if (!(result instanceof Promise)) return this.#send(this.#replyOne(result), workOf(result));
@@ -116,7 +116,7 @@ export class QueryHandler<Q, A> {
 
   readonly #replyOne = (result: A): Reply => [Status.ok, this.#leader.id, [copyResult(result)]];
 
-  /** Answers a batch of queries, but stops after one slice of work. The client asks again for the rest. */
+  /** Answers a batch of queries, but stops after one time slice of work. The client resends the unanswered ones. */
   #answerAll(queries: readonly Q[], caller: Caller | undefined): Reply {
     const open: number[] = [];
     let work = 0;

@@ -1,6 +1,6 @@
 import { Queue, type Clock } from "../../runtime/index.js";
 
-/** The work of one slice, in the units of `workOf`. It takes some 10 ms, the encoding of the replies included. */
+/** The query work allowed per time slice, in the units of `workOf`: about 10 ms, including the encoding of replies. */
 export const SLICE_WORK = 32_768;
 /** The fixed cost of a reply and of a query, in addition to their values. */
 export const REPLY_WORK = 64;
@@ -33,21 +33,24 @@ export class QuerySlices {
     this.#clock = clock;
   }
 
-  /** Whether work may begin now. Otherwise it must go through `defer`. */
+  /** Whether the current time slice has budget left for a query. If not, the query must go through `defer`. */
   get isOpen(): boolean {
     return this.#work < SLICE_WORK;
   }
 
-  /** Counts work that has been done. */
+  /** Charges finished query work to the current time slice. */
   charge(work: number): void {
     this.#work += work;
-    // The next slice is scheduled early, so that a steady load never has to wait for it.
+    // Schedule the next time slice when half the budget is spent, so that a steady load of queries never waits for it.
     if (this.#work < SLICE_WORK / 2 || this.#isScheduled) return;
     this.#isScheduled = true;
     this.#clock.setTimeout(this.#nextSlice, 0);
   }
 
-  /** Runs `job` in a later slice. Call it only while this one is not open. Urgent jobs go first, but get only half of a slice. */
+  /**
+   * Runs `job` in a later time slice. Call it only if the current one is used up. Urgent jobs go first, but get only half of a
+   * slice while others wait.
+   */
   defer<T>(job: () => T | Promise<T>, isUrgent = false): Promise<T> {
     return new Promise((resolve, reject) => {
       (isUrgent ? this.#urgent : this.#ordinary).push(() => {
@@ -67,7 +70,7 @@ export class QuerySlices {
       const isUrgent = this.#urgent.length > 0 && (this.#work < SLICE_WORK / 2 || this.#ordinary.length === 0);
       const job = (isUrgent ? this.#urgent : this.#ordinary).shift();
       if (job === undefined) return;
-      // A job that answers nothing must count too.
+      // Charge every deferred job a minimum, so that jobs that answer no query also use up the time slice.
       this.charge(QUERY_WORK);
       job();
     }

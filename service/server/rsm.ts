@@ -66,7 +66,7 @@ const SNAPSHOT_AT = 0.75;
 export const DEFAULT_MAX_PENDING_BYTES = 64 << 20;
 /** Between two snapshots the log grows by at least this fraction of `maxRaftState`. */
 const SNAPSHOT_STEP = SNAPSHOT_AT / 2;
-/** The most waiters of an earlier term that are rejected in one tick of the event loop. Each one needs an error with a stack. */
+/** The most pending proposals of an earlier term that are rejected per event-loop tick. Each needs a costly stack trace. */
 const REJECT_SLICE = 512;
 /** Disk errors are not state machine failures. The log handles them: it stops the server, or waits for free space. */
 const DISK_ERRORS = ["DISK_FULL", "DISK_FAILED", "STORAGE_CLOSED"];
@@ -88,7 +88,7 @@ export class Rsm<E, R> {
    * index.
    */
   readonly #waiters = new RingMap<Waiter<R>>();
-  /** The total bytes of all waiters' entries. */
+  /** The total bytes of the entries that were proposed here and are not applied yet. */
   #pendingBytes = 0;
   /** The callers of `drained`, woken in FIFO order when the backpressure ends. */
   readonly #drainWaiters = new Queue<() => void>();
@@ -98,7 +98,7 @@ export class Rsm<E, R> {
   #snapshotBytes = 0;
   /** Entries applied since the last snapshot began. */
   #newEntries = 0;
-  /** The last snapshot left enough entries for another one, up to this index. Otherwise Infinity. */
+  /** If the log was still large after the last snapshot, the index at which to take another one. Otherwise Infinity. */
   #backlogEnd = Infinity;
   #saving: Promise<void> | null = null;
   /** Resolves when the stored or received snapshot has been restored. Null if no restore is in progress. */
@@ -171,7 +171,7 @@ export class Rsm<E, R> {
         const before = this.log.stateSize();
         const { index, term, isLeader } = this.log.start(entry);
         if (!isLeader) return reject(new NotLeaderError(this.log.leaderHint()));
-        // If an earlier waiter is left at this index, its entry was truncated from this log.
+        // An earlier proposal that still waits at this index has had its entry truncated from this log.
         this.#reject(index, true);
         const bytes = this.log.stateSize() - before;
         this.#waiters.set(index, { term, bytes, resolve, reject });
@@ -213,7 +213,7 @@ export class Rsm<E, R> {
     const index = this.#lastApplied;
     // A snapshot in progress may have begun before `index` was applied, so wait for it and check again.
     if (this.#saving !== null) await this.#saving;
-    // The last snapshot holds this state.
+    // The last snapshot already covers everything applied, so a new one is not needed.
     if (index <= this.log.status().lastIncludedIndex) return;
     this.#saving ??= this.#save().finally(() => (this.#saving = null));
     await this.#saving;
@@ -292,7 +292,7 @@ export class Rsm<E, R> {
     this.#lastApplied = message.index;
     this.#snapshotBytes = data.length;
     if (this.#backlogEnd <= message.index) this.#backlogEnd = Infinity;
-    // The snapshot may or may not include these waiters' commands, and their results are unavailable either way.
+    // The snapshot may or may not include the pending proposals up to its index. Their results are unavailable anyway.
     for (const [index] of this.#waiters) if (index <= message.index) this.#reject(index, true);
   }
 
@@ -326,7 +326,7 @@ export class Rsm<E, R> {
 
   #wakeDrained(): void {
     if (this.#drainWaiters.length === 0 || this.#isOverloaded()) return;
-    // A waiter that cannot submit here would not wake the next one, so wake them all after a failure or loss of leadership.
+    // Proposals held by backpressure wake each other in turn. A failure or lost leadership breaks that chain, so wake all.
     const isOver = this.#failure !== null || !this.log.getState().isLeader;
     for (let left = isOver ? this.#drainWaiters.length : 1; left > 0; left--) this.#drainWaiters.shift()?.();
   }
@@ -366,7 +366,7 @@ export class Rsm<E, R> {
       if (!DISK_ERRORS.includes((cause as { code?: string }).code ?? "")) {
         this.#fail(failed(`take a snapshot up to entry ${this.#lastApplied}`, cause));
       }
-      // Retry only when the log has grown again.
+      // Retry the failed snapshot only when the log has grown again.
       this.#minLogBytes = this.log.stateSize();
     });
   }

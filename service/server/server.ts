@@ -42,7 +42,7 @@ interface InFlightRequest {
   readonly token: string;
   readonly firstSeq: number;
   readonly count: number;
-  /** The number of null slots, which stand for cancelled commands. */
+  /** The number of cancelled commands in the request, which are sent as null. */
   readonly gaps: number;
   readonly reply: Promise<Reply>;
 }
@@ -148,7 +148,7 @@ export class ReplicatedService<C, R, Q, A> {
       },
       [Method.request]: (args, caller) => {
         const request = parseRequest<C>(args, isCommand);
-        // Only the leader decides: a follower may not have applied the caller's latest permissions.
+        // Only the leader authorizes commands: a follower may not have applied the caller's latest permissions.
         const refusal = this.#refuseUnlessLeader() ?? this.#authorize(request[3], caller, true);
         if (refusal !== null) return refusal;
         const [session, token, firstSeq, sent] = request;
@@ -198,7 +198,7 @@ export class ReplicatedService<C, R, Q, A> {
     return !this.isRestoring && (this.raft.lag?.().ms ?? 0) <= this.#lagLimitMs;
   }
 
-  /** Stricter than `isCaughtUp`: there is a leader, and this server has applied all that it has reported as committed. */
+  /** Stricter than `isCaughtUp`: a leader is known, and this server has applied up to the leader's last reported commit. */
   get isCurrent(): boolean {
     const { isCurrent = true, ms = 0 } = this.raft.lag?.() ?? {};
     return isCurrent && ms <= this.#lagLimitMs && !this.isRestoring;
@@ -308,7 +308,7 @@ export class ReplicatedService<C, R, Q, A> {
     for (const slot of slots) if (slot === null) gaps++;
     const known = this.#inFlight.get(session);
     const isRepeated = known?.token === token && known.firstSeq === firstSeq && known.count === count;
-    // A retry in which more commands are cancelled must go through the log too.
+    // Share the pending reply only if the retry is identical. One that cancels more commands needs its own log entry.
     if (isRepeated && known.gaps === gaps) return known.reply;
     const forget = (): void => {
       if (this.#inFlight.get(session) === pending) this.#inFlight.delete(session);
@@ -335,7 +335,10 @@ export class ReplicatedService<C, R, Q, A> {
     return [reply[0], reply[1], reply[2], LEAVE];
   }
 
-  /** Returns null if the leader can verify the token, which keeps the entry short. A new leader may not know the session yet. */
+  /**
+   * Returns the session token to put in a log entry, or null if the leader has verified it, which keeps the entry short. A new
+   * leader may not know the session yet.
+   */
   #proofOf(session: number, token: string): Proof {
     return this.#state.isOwner(session, token) ? null : token;
   }
@@ -411,7 +414,7 @@ export class ReplicatedService<C, R, Q, A> {
       if (refusal !== null) return refusal;
       if ((isNext || this.#queue.isEmpty) && this.#state.hasRoom(this.#maxSessions, this.#logTime())) {
         const reply = await this.#propose([EntryKind.open, token, this.#maxSessions], this.#replyTo);
-        // Many sessions may have become idle together.
+        // Wake the next waiting client too, because many sessions may have become idle together.
         if (this.#state.hasRoom(this.#maxSessions, this.#logTime())) this.#queue.callNext();
         if (reply[0] === Status.ok) return [reply[0], reply[1], [reply[2][0], this.#idleMs]];
         // "expired" means that another client took the free session first, so queue again.

@@ -11,7 +11,7 @@ export class SessionQueue {
   /** Clients that were woken but got no session. They go before all others, in LIFO order. */
   readonly #front: (() => void)[] = [];
   readonly #waiting = new Queue<() => void>();
-  /** Clients that `callAll` has yet to wake. */
+  /** Waiting clients that `callAll` has yet to wake. It wakes only a limited number per tick. */
   readonly #called = new Queue<() => void>();
   /** How many clients should be asked to release their sessions. */
   #releasesWanted = 0;
