@@ -117,7 +117,7 @@ export class NewFile {
     try {
       await this.#directory.disk.remove(this.#directory.pathOf(this.#temporary));
     } catch (error) {
-      // Either the file was already renamed, or there is no space to remove it and the next start will do so.
+      // Either the temporary file was already renamed, or there is no space to remove it and the next start will do so.
       if (!isDiskFull(error)) ignoreAbsence(error);
     }
   }

@@ -61,7 +61,7 @@ export function encodeHeader(kind: keyof typeof MAGIC, number: number, salt: num
   return bytes;
 }
 
-/** @throws CorruptLogError, FormatTooNewError */
+/** Returns the format version in a file's header. @throws CorruptLogError, FormatTooNewError */
 export function versionOf(kind: keyof typeof MAGIC, file: string, bytes: Buffer): number {
   if (bytes.length < HEADER_BYTES)
     throw new CorruptLogError(file, bytes.length, `its header has ${bytes.length} of ${HEADER_BYTES} bytes`);
@@ -71,7 +71,7 @@ export function versionOf(kind: keyof typeof MAGIC, file: string, bytes: Buffer)
   return version;
 }
 
-/** @throws CorruptLogError, FormatTooNewError */
+/** Verifies a file's header, and returns its format version and salt. @throws CorruptLogError, FormatTooNewError */
 export function decodeHeader(
   kind: keyof typeof MAGIC,
   file: string,
@@ -127,7 +127,7 @@ export function encodeFrames(
 const frameSeed = (salt: number, position: number): number => (salt ^ position) >>> 0;
 
 export interface Frame {
-  /** A view of the file's bytes. */
+  /** The frame's payload, as a view into the file's bytes and not a copy. */
   readonly payload: Uint8Array;
   readonly end: number;
   readonly syncedEnd: number;

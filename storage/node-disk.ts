@@ -87,7 +87,7 @@ class NodeFile implements DiskFile {
     try {
       this.#filled += await call<number>((callback) => fs.write(fd, ZEROS, 0, bytes, this.#filled, callback));
     } catch (error) {
-      // If space has run out, the write that needs it will report that, or succeed after all.
+      // Stop preallocating. A full disk is no error here: the real write reports it, or finds space after all.
       this.#isFull = true;
       if (!isDiskFull(error)) this.#failure = error as Error;
     }

@@ -34,9 +34,9 @@ export interface StorageOptions extends Partial<StorageLimits> {
 }
 
 export interface LogWitness {
-  /** The number of the newest segment that the log ever had, or 0 if it had none. */
+  /** The number of the newest WAL segment ever created, or 0 if there was none. */
   readonly newest: number;
-  /** Resolves once the number is stored durably. @throws DiskFullError, in which case the storage retries later. */
+  /** Stores a new segment's number durably outside the log. @throws DiskFullError, in which case the storage retries later. */
   note(newest: number): Promise<void>;
 }
 
@@ -122,7 +122,7 @@ async function recover(
   const wal = new Wal(directory, tools, log, file);
   if (log.awaited !== null) await wal.append([log.awaited === "arrived" ? encodeArrival() : encodeRevocation()]);
   await wal.dropCovered(log.state.snapshot?.index ?? 0);
-  // The process may have stopped between creating a segment and telling the witness. Catch up before acknowledging any write.
+  // A crash may have left the newest segment's number unrecorded outside the log. Record it before acknowledging a write.
   if (last.number > witness.newest) await witness.note(last.number);
   return {
     wal,

@@ -26,7 +26,7 @@ export interface LogRecord {
   readonly changes: readonly StorageWrite[];
 }
 
-/** A value of `needs` that revokes the previous record, because its snapshot never reached the disk. */
+/** Marks a record that revokes the previous one, because the snapshot that it depends on never reached the disk. */
 const REVOKES = -1;
 
 export const encodeBase = ({ lastIndex, previousEnd, head }: Base): Uint8Array =>
@@ -34,7 +34,10 @@ export const encodeBase = ({ lastIndex, previousEnd, head }: Base): Uint8Array =
 
 export const encodeRevocation = (): Uint8Array => encode([REVOKES], "record");
 
-/** Encodes an empty record, which confirms that the previous record's snapshot is durable. Losing it later is corruption. */
+/**
+ * Encodes an empty record, which confirms that the snapshot that the previous record depends on is durable. From then on, a
+ * missing snapshot is corruption.
+ */
 export const encodeArrival = (): Uint8Array => encode([0], "record");
 
 /**

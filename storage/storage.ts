@@ -220,8 +220,8 @@ export class WalStorage implements DurableStorage {
   // ---- the log ------------------------------------------------------------------------------------------------------------
 
   /**
-   * Waits for the end of the event-loop tick, so that its writes share one group commit. On a leader this also sends the
-   * messages first, which have the longer path.
+   * Waits for the end of the event-loop tick, so that its writes share one group commit. This also lets a leader send its entries
+   * to the followers first, which takes longer than its own write.
    */
   #tickEnd(): Promise<void> {
     const { atTurnEnd } = this.#runtime;
@@ -326,7 +326,10 @@ export class WalStorage implements DurableStorage {
     }
   }
 
-  /** Forwards chunks until the storage closes or fails. `source` records errors that are not the disk's. */
+  /**
+   * Forwards a snapshot's chunks until the storage closes or fails. Errors are kept in `source`, so that they are not mistaken
+   * for disk failures.
+   */
   async *#whileOpen(chunks: AsyncIterable<Uint8Array>, source: { error?: unknown }): AsyncGenerator<Uint8Array> {
     try {
       for await (const chunk of chunks) {
@@ -420,7 +423,7 @@ export class WalStorage implements DurableStorage {
   #fail(cause: unknown): void {
     const error = new DiskFailedError(this.#directory.path, cause);
     this.#setHealth({ state: "failed", error });
-    // Wake the waits for disk space. Other work in flight ends when its disk operations do.
+    // Wake the operations that wait for disk space. Other work in flight ends when its disk operations do.
     this.#wakeAll();
     this.#rejectPending((this.#health as { error: DiskFailedError }).error);
   }

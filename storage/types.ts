@@ -93,7 +93,7 @@ export function withWrite(inner: Storage, write: Storage["write"]): Storage {
     load: () => inner.load(),
     stateSize: () => inner.stateSize(),
     write,
-    // Without `take`, whole snapshots would be held in memory.
+    // Forward the optional `take`, which streams snapshots to disk. Without it, whole snapshots would be held in memory.
     ...(inner.take && { take: inner.take.bind(inner) }),
   };
 }
