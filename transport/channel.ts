@@ -164,7 +164,7 @@ export class Channel {
 
   #isTooSlow(nowMs: number): boolean {
     if (this.#owner.hasMinReadRate !== true) return false;
-    // While reading is paused, the delay is not the sender's fault.
+    // Skip the minimum-rate check while this side has paused reading, because the delay is not the sender's fault.
     return this.#slowFrames.isTooSlow(this.#isPaused ? 0 : this.#decoder.unfinished, this.#decoder.pendingBytes, nowMs);
   }
 

@@ -48,7 +48,7 @@ export class SentRequest {
   }
 }
 
-/** Is notified when the connection becomes ready or is lost. */
+/** The listener that is notified when a connection becomes ready or is lost. */
 export interface ConnectionOwner {
   onReady(welcome: Welcome, nodeId: string): void;
   onLost(error: Error): void;

@@ -73,7 +73,7 @@ interface Waiter {
 const MAX_ROUTE_BYTES = 65_535;
 /** Effectively no RPC timeout. The idle timeout still closes the connection if the server goes silent. */
 const NO_TIMEOUT_MS = 2 ** 31 - 1;
-/** The size of the route cache. A typical program calls about ten methods. */
+/** Maximum number of methods whose encoded name and routing state are cached. A typical program calls about ten. */
 const MAX_ROUTES = 1000;
 /** With more requests than this in flight on the main connection, urgent calls take a dedicated one. */
 const BACKLOG_REQUESTS = 16;

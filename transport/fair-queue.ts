@@ -4,13 +4,13 @@ import type { Clock, TimerHandle } from "../runtime/index.js";
 const REQUEST_COST = 2 << 10;
 /** The cost of each decoded value in a request, since one request may carry a hundred commands. */
 const VALUE_COST = 256;
-/** The smallest window: about thirty small requests may always be in progress. */
+/** The lower bound of the admission window, the cost that may be in progress at once: about thirty small requests. */
 const MIN_WINDOW = 128 << 10;
-/** The largest window, about 16,000 small requests, so that a flood cannot starve the node's other work. */
+/** The upper bound of the admission window: about 16,000 small requests, so that a flood cannot starve other work. */
 const MAX_WINDOW = 64 << 20;
-/** The interval at which demand is sampled and the window is resized. */
+/** The interval at which each connection's demand is sampled and the admission window is resized. */
 const SAMPLE_INTERVAL_MS = 250;
-/** A light flow still counts as active for this many samples after its last request. */
+/** A connection with little demand still counts as active for this many sample intervals after its last request. */
 const MAX_IDLE_SAMPLES = 8;
 const LIGHT_DEMAND = MIN_WINDOW / 4;
 /**
@@ -20,7 +20,7 @@ const LIGHT_DEMAND = MIN_WINDOW / 4;
 const STALE_SAMPLES = 4;
 /** The longest time spent dispatching queued requests before yielding to the event loop. */
 const DISPATCH_SLICE_MS = 5;
-/** The weight of the newest sample in the moving average `hiddenCost`. */
+/** The smoothing factor of the moving average that estimates a request's reply size and decoding cost. */
 const SMOOTHING_FACTOR = 1 / 4;
 
 /** The cost of the requests in progress, kept in two generations so that stale requests drop out. */
@@ -51,7 +51,7 @@ class Load {
 /** A client request as the fair queue sees it. */
 export interface QueuedRequest {
   readonly bytes: number;
-  /** `FairQueue` sets the request's cost, and the generation (`age`) in which it was admitted. */
+  /** `FairQueue` sets the request's cost, and in `age` when it was admitted, so that a stale request stops counting as load. */
   cost: number;
   age: number;
   /** Set by the caller if the request is queued, and called when it is admitted. It must not throw. */
@@ -65,10 +65,10 @@ class User {
   readonly flows = new Set<Flow>();
   /** The total cost of the user's requests that were admitted from the queue. The user with the lowest goes next. */
   virtualTime = 0;
-  /** The virtual time of this user's most recently dispatched flow. */
+  /** The fair-queuing virtual time of this user's most recently served connection. */
   dispatchedTime = 0;
   waiting = 0;
-  /** The number of this user's flows that have demand. */
+  /** The number of this user's connections that have had requests recently. */
   active = 1;
 
   constructor(name: string) {
@@ -112,9 +112,9 @@ export class FairQueue {
   readonly #load = new Load();
   readonly #waiting = new Set<Flow>();
   #window = MAX_WINDOW;
-  /** The number of users that have demand. */
+  /** The number of users that have had requests recently. */
   #active = 1;
-  /** The load at which the window is resized without waiting for the next sample. */
+  /** The load at which the admission window is resized at once, instead of at the next periodic sample. */
   #resizeAt = MIN_WINDOW;
   #samples = 0;
   #age = 0;
@@ -206,7 +206,7 @@ export class FairQueue {
     for (const load of [this.#load, flow.user.load, flow.load]) load.remove(cost, this.#age - age);
   }
 
-  /** Whether the request fits in its flow's equal share of the smallest window. */
+  /** Whether the request fits in its connection's fair share of the minimum admission window. */
   #isWithinShare({ user, load }: Flow, { cost }: QueuedRequest): boolean {
     return (load.cost + cost) * this.#active * user.active <= MIN_WINDOW;
   }
@@ -305,7 +305,7 @@ export class FairQueue {
     this.#dispatch(null);
   };
 
-  /** Sets the window to the load that there would be if every user had the demand of the lightest one. */
+  /** Sets the admission window to the load that there would be if every user had the demand of the lightest one. */
   #resizeWindow(): void {
     let active = 0;
     let total = 0;

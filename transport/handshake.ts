@@ -119,7 +119,7 @@ export function decodeChallenge(body: Uint8Array): Challenge {
 
 export function encodeWelcome(welcome: Welcome): Uint8Array {
   const { proof, advertised, maxFrameBytes, idleMs } = welcome;
-  // The empty list is there for callers of version 0.1, which expect one.
+  // The empty list in the welcome message is unused, but callers of version 0.1 expect it.
   return encode([proof, [], advertised, maxFrameBytes, idleMs]);
 }
 

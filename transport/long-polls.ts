@@ -5,7 +5,7 @@ import type { TransportLimits } from "./limits.js";
 
 /** Long polls may use this fraction of the main connection's `maxInFlight`, so most clients never need a second connection. */
 const SHARED_FRACTION = 1 / 4;
-/** A larger long poll never takes the main connection, whose `maxQueuedBytes` it would hold for seconds. */
+/** A long poll above this size never uses the main connection, whose send budget it would occupy for seconds. */
 const MAX_SHARED_BYTES = 1024;
 /** The most queued long polls that are sent or dropped in one tick of the event loop. */
 const SLICE = 256;
@@ -19,9 +19,10 @@ interface Queued {
 }
 
 /**
- * Keeps the long polls of one end within `maxLongPolls`, and away from the budget of other requests. A cancelled poll counts until
- * its reply arrives, because the server still holds it. Further polls wait here in order, and are never sent if they are cancelled
- * meanwhile. Most of the budget is on a dedicated connection, because a server of release 0.1.0 counts polls as requests.
+ * Limits a client's long polls at one server to `maxLongPolls`, and keeps them from using up the limits of other requests. A
+ * cancelled poll counts until its reply arrives, because the server still holds it. Further polls wait here in order, and are
+ * never sent if they are cancelled meanwhile. Beyond a small share, polls use a dedicated connection, because a server of release
+ * 0.1.0 counts them as ordinary requests.
  */
 export class LongPolls {
   readonly #clock: Clock;

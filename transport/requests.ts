@@ -45,7 +45,7 @@ export interface Sender {
   readonly maxFrameBytes: number;
 }
 
-/** The connection's side of a request that becomes a long poll. */
+/** A connection's limit on long polls, against which a request is counted once it begins to wait. */
 interface LongPollBudget {
   hasCapacity(request: Request): boolean;
   hold(request: Request): void;

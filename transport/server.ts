@@ -211,7 +211,7 @@ class TcpServer implements TransportServer, SessionHost {
       });
       listener = server;
     }
-    // With TLS, this event fires before the TLS handshake, and `onSocket` runs after it.
+    // With TLS, "connection" fires before the TLS handshake, and `#onConnection` runs only after it.
     listener.on("connection", (socket: Socket) => this.#onSocket(socket));
     // `#onSocket` enforces the real limit and picks the socket to close. The extra slots are for sockets that are still
     // closing.

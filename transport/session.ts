@@ -43,7 +43,7 @@ export class Session implements ChannelOwner {
   isReady = false;
   /** The caller's identity, once authenticated. */
   caller: Caller | undefined;
-  /** Created when the first request arrives. */
+  /** Executes this connection's requests. It is created when the first one arrives. */
   #requests: Requests | null = null;
   /** The bytes that the handshake's proofs cover. */
   #transcript: Uint8Array = new Uint8Array(0);

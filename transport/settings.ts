@@ -57,7 +57,7 @@ export interface Endpoint {
   readonly coalesce: boolean;
 }
 
-/** @throws InvalidArgumentError naming the option. */
+/** Validates the options and applies the defaults. @throws InvalidArgumentError naming the option. */
 export function resolveEndpoint(options: EndpointOptions): Endpoint {
   const { runtime, clusterId, engine = FIRST_ENGINE, tls, secret } = options;
   const { logger = silentLogger, coalesce = true, sockets = nodeSockets } = options;
@@ -127,7 +127,7 @@ function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(\.\d{1,3}){3}$/.test(host);
 }
 
-/** @throws UnsafeBindError */
+/** @throws UnsafeBindError if `host` is not a loopback address and has no authentication, unless that is allowed. */
 export function checkBind(host: string, isAuthenticated: boolean, allowUnauthenticated: boolean): void {
   if (!isLoopback(host) && !isAuthenticated && !allowUnauthenticated) throw new UnsafeBindError(host);
 }
