@@ -32,6 +32,7 @@ export const OpKind = {
 /** A stored value: a string or bytes. The store never converts one into the other. */
 export type Value = string | Uint8Array;
 
+/** A write to one key or a range of keys, which can stand alone or be part of a transaction. */
 export type SimpleOp =
   | readonly [kind: typeof OpKind.put, key: string, value: Value, lease?: number]
   | readonly [kind: typeof OpKind.append, key: string, text: string]
@@ -49,10 +50,13 @@ export type Span = readonly [prefix: string, from: string, to: string];
 export type Condition = readonly [key: string, field: Field, relation: Relation, operand: number | Value | null];
 export const Field = { version: 0, created: 1, modified: 2, value: 3 } as const;
 export type Field = (typeof Field)[keyof typeof Field];
+/** The comparison operator in a condition of a transaction. */
 export type Relation = "=" | "!=" | "<" | ">";
 
+/** One operation in a branch of a transaction: a write, or a read of one key. */
 export type TransactionOp = SimpleOp | readonly [kind: typeof OpKind.get, key: string];
 
+/** A command of the key/value store, in the form in which it is sent and stored in the log. */
 export type WriteOp =
   | SimpleOp
   | readonly [
@@ -151,6 +155,7 @@ export type Query =
    */
   | readonly [kind: typeof QueryKind.renewLease, lease: number];
 
+/** The result of reading one key: its value and version, or null if the key does not exist. */
 export type ReadResult = readonly [value: Value, version: number] | null;
 export type EntryResult = readonly [revision: number, row: KeyValue | null];
 /** One page of a list, and the revision at which it was read. */
@@ -162,6 +167,7 @@ export type RevisionRow = readonly [revision: number, ...changes: ChangeRow[]];
 export type ChangesResult = readonly [next: number, changes: readonly RevisionRow[]];
 /** The result if the requested revision has been compacted: the oldest available revision. */
 export type Compacted = readonly [oldest: number];
+/** The result of any query to the key/value store, in its wire form. */
 export type QueryResult = number | ReadResult | EntryResult | ListResult | ChangesResult | Compacted;
 
 // ---- checks -------------------------------------------------------------------------------------------------------------------

@@ -1,5 +1,6 @@
 import { KvraftError } from "../runtime/index.js";
 
+/** The reason why the remote side could not serve an RPC. */
 export type RemoteErrorCode = "BAD_METHOD" | "UNKNOWN_SERVICE" | "UNKNOWN_METHOD" | "HANDLER_FAILED" | "BAD_REPLY";
 
 /**

@@ -8,8 +8,11 @@ import {
 } from "../consensus/index.js";
 import { PaxosCore, WIRE, type PaxosState, type Reply, type Request } from "./core/index.js";
 
+/** The options of `makePaxos`: the server's peers, storage and settings. */
 export type PaxosOptions = ReplicaOptions<Request, Reply, PaxosState>;
+/** An input to a Multi-Paxos server's core, as an observer sees it: an event, or a call from the service. */
 export type PaxosInput = ReplicaInput<Request, Reply>;
+/** Observes the inputs and effects of a Multi-Paxos server's core, for tests and tools. */
 export type PaxosObserver = ReplicaObserver<Request, Reply, PaxosState>;
 
 const PAXOS: Engine<Request, Reply, PaxosState> = {

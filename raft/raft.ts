@@ -8,8 +8,11 @@ import {
 } from "../consensus/index.js";
 import { RaftCore, WIRE, type RaftState, type Reply, type Request } from "./core/index.js";
 
+/** The options of `makeRaft`: the server's peers, storage and settings. */
 export type RaftOptions = ReplicaOptions<Request, Reply, RaftState>;
+/** An input to a Raft server's core, as an observer sees it: an event, or a call from the service. */
 export type RaftInput = ReplicaInput<Request, Reply>;
+/** Observes the inputs and effects of a Raft server's core, for tests and tools. */
 export type RaftObserver = ReplicaObserver<Request, Reply, RaftState>;
 
 const RAFT: Engine<Request, Reply, RaftState> = {

@@ -30,6 +30,7 @@ export interface Disk {
   lock(directory: string): Promise<DiskLock>;
 }
 
+/** An open file of a `Disk`, which is read and written at explicit positions. */
 export interface DiskFile {
   size(): Promise<number>;
   /** Reads `length` bytes at `position`, or fewer at the end of the file. It also works after the file has been unlinked. */
@@ -44,6 +45,7 @@ export interface DiskFile {
   close(): Promise<void>;
 }
 
+/** An exclusive lock on a data directory, which is held until `release` is called. */
 export interface DiskLock {
   release(): Promise<void>;
 }

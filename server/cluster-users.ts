@@ -5,6 +5,7 @@ import type { NodeStatus } from "./status.js";
 import { isUserCommand, removeUser, setUser, type UserRecord } from "./users.js";
 import { randomUserSecret, type Secret } from "../transport/index.js";
 
+/** The settings with which a user is added or updated. An existing user keeps those that are omitted. */
 export interface UserSettings {
   /** An operator may also transfer leadership, take snapshots and manage users. A new user is a "client" by default. */
   readonly role?: UserRecord["role"];

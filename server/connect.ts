@@ -15,6 +15,7 @@ import type { NodeStatus } from "./status.js";
 import { connectTo, RefusedError, silentLogger } from "../transport/index.js";
 import type { Logger, TcpEnd, TransportLimits } from "../transport/index.js";
 
+/** The options of `connect`: the cluster's settings, plus those of this client. */
 export interface ClientOptions extends ClusterConfig {
   /** The key/value group to talk to. Default "kv". */
   readonly group?: string;

@@ -6,6 +6,7 @@ import type { CallHint, Server } from "../labrpc/internal.js";
 import * as transport from "../transport/index.js";
 import { groupServices, type Offering } from "./group-routes.js";
 
+/** The options of `listen`, which serves RPCs over TCP. */
 export interface ListenOptions extends Omit<transport.ListenOptions, "server"> {
   /** The services that callers reach by "Service.Method": one server for all, or one for each role. Required without `groups`. */
   server?: transport.ListenOptions["server"];
@@ -13,11 +14,13 @@ export interface ListenOptions extends Omit<transport.ListenOptions, "server"> {
   groups?: Readonly<Record<string, Server | { readonly peer: Server; readonly client: Server }>>;
 }
 
+/** The options of `connectTo`, which connects to one server. */
 export interface ConnectOptions extends transport.ConnectOptions {
   /** @deprecated Leave it out and call "group/Service.Method", or "Service.Method" if the other side listens with `server`. */
   group?: string;
 }
 
+/** An RPC endpoint that reaches one server over TCP, and reconnects whenever the connection is lost. */
 export interface TcpEnd extends transport.TcpEnd {
   /**
    * Returns an end to another group over the same connections, which stay open until all their ends are closed.
@@ -31,6 +34,7 @@ interface ConnectionInfo extends transport.ConnectionInfo {
   readonly nodeId: string;
 }
 
+/** A listening RPC server, as `listen` returns it. */
 export interface TransportServer extends transport.TransportServer {
   /** Returns the connections that have finished their handshake. A peer that sends bulk data has two. */
   connections(): ConnectionInfo[];

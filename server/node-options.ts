@@ -26,6 +26,7 @@ export interface NodeOptions extends NodeConfig, DeprecatedNodeOptions {
   readonly watch?: (group: string) => GroupWatcher | undefined;
 }
 
+/** The events that a `KvNode` emits, with the arguments of their listeners. */
 export interface NodeEvents {
   /** A group's leader has changed. `leader` is its node id, or null while no leader is known. */
   leader: [{ group: string; leader: number | null; term: number }];
@@ -42,6 +43,7 @@ export interface NodeEvents {
   error: [error: Error, group: string];
 }
 
+/** How long a closing node waits, in ms: `timeoutMs` for the leadership transfer and requests, `diskTimeoutMs` for the disk. */
 export interface CloseOptions {
   readonly timeoutMs?: number;
   readonly diskTimeoutMs?: number;

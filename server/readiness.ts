@@ -16,6 +16,7 @@ export interface Readiness {
   problemsOf(sample: Sample, group?: string): string[];
 }
 
+/** Whether a node can be stopped without making a group unavailable, and if not, why. */
 export interface StopVerdict {
   /** Every group keeps a caught-up majority without the node. */
   readonly canStop: boolean;

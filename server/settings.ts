@@ -22,6 +22,7 @@ import { DEFAULT_MAX_PENDING_BYTES, DEFAULT_MAX_SESSIONS } from "../service/inte
 // these tables. So does the configuration reference in the manual, which quotes the doc comments below.
 
 export const LOG_LEVELS = ["debug", "info", "warn", "error", "silent"] as const;
+/** The lowest severity that `kvraft serve` logs, or "silent" for no log. */
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
 /** The names of the consensus algorithms; see engines.ts. */
@@ -326,6 +327,7 @@ export type Given<S extends Settings, R extends keyof S> = Readonly<Checked<Pick
 
 /** The settings that both nodes and clients need in order to talk to a cluster. */
 export type ClusterConfig = Given<typeof clusterSettings, "nodes">;
+/** The settings for mutual TLS: the CA certificate, the certificate and the private key, as files or inline PEM text. */
 export type TlsConfig = NonNullable<ClusterConfig["tls"]>;
 /** The settings of one node, as written in a configuration file. Times are in milliseconds, sizes in bytes. */
 export type NodeConfig = Given<typeof nodeSettings, "nodes" | "myid"> & Partial<DeprecatedNodeSettings>;

@@ -73,6 +73,7 @@ export interface GroupStatus {
   readonly answered: { readonly reads: Answered; readonly writes: Answered } | null;
 }
 
+/** The state of a node's outbound connection to one peer. */
 export interface PeerStatus {
   readonly id: number;
   readonly address: string;

@@ -24,6 +24,7 @@ export type Batch<C> = readonly [
   slots: readonly Slot<C>[],
 ];
 
+/** A log entry of a replicated service: clients' commands of type `C`, or a change to its sessions, limits or versions. */
 export type Entry<C> =
   /** Opens a session, whose id is the index of this entry. The entry includes the limit, so that all replicas decide alike. */
   | readonly [kind: typeof EntryKind.open, token: string, maxSessions: number]

@@ -15,6 +15,7 @@ export const Method = {
   rules: "Rules",
 } as const;
 
+/** The status codes with which a replicated service replies to a client's request. */
 export const Status = {
   ok: 0,
   /** This server is not the leader, and did nothing. The body is the id of the presumed leader, or null. */

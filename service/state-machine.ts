@@ -35,6 +35,7 @@ export function limitsIn([valueBytes, stateBytes, keys, historyBytes = 0]: Writt
   return { valueBytes: read(valueBytes), stateBytes: read(stateBytes), keys: read(keys), historyBytes };
 }
 
+/** What a state machine is told with each command: the command's log position, and the version and limits in force. */
 export interface ApplyContext extends LogPosition {
   /**
    * The state machine version under which the command must be applied. A service raises its `rules` whenever `apply` changes

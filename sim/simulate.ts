@@ -23,6 +23,7 @@ export interface SimReport {
   readonly virtualMs: number;
 }
 
+/** The options of `simulate`: the seed of the run, its time limit and its hooks. */
 export interface SimulateOptions {
   /** Any safe integer. The same seed gives the same run. */
   seed: number;

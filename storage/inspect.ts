@@ -41,6 +41,7 @@ export interface InspectedSnapshot {
   readonly problem: KvraftError | null;
 }
 
+/** What a read-only inspection found in the directory of one log: its WAL segments, its snapshots and any damage. */
 export type Inspection = Findings & DeprecatedInspection;
 
 interface Findings {

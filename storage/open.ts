@@ -15,6 +15,7 @@ import { EMPTY, wholeOf, type StoredState } from "./types.js";
 import { readVersion1 } from "./version-1.js";
 import { createSegment, Wal, type WalTools } from "./wal.js";
 
+/** The options of `openStorage`. */
 export interface StorageOptions extends Partial<StorageLimits> {
   /** The data directory, which is created if it does not exist. Only one process at a time can open it. */
   dir: string;

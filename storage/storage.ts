@@ -21,6 +21,7 @@ export type StorageHealth =
   /** The disk has failed, and so do all further writes. */
   | { readonly state: "failed"; readonly error: DiskFailedError };
 
+/** The health, size and activity of a log's storage on disk, for monitoring. */
 export interface StorageStats {
   readonly health: StorageHealth["state"];
   /** The total size of the WAL segments in bytes. */

@@ -25,6 +25,7 @@ export interface ConnectOptions extends EndpointOptions {
   isBulk?: (method: string) => boolean;
 }
 
+/** The current state of a `TcpEnd`'s connection to its server. */
 export interface EndState {
   /** The status of the main connection. "waiting" means backing off, for at most `backoffMaxMs`, after a failed attempt. */
   readonly status: Exclude<ConnectionStatus, "idle">;

@@ -56,6 +56,7 @@ export const transportLimits = {
   bulkBytes: limit(32 << 10),
 };
 
+/** The size limits and timeouts of the TCP transport. */
 export type TransportLimits = Resolved<typeof transportLimits> & {
   /** @deprecated Use `rpcTimeoutMs`. */
   patienceMs: number;

@@ -49,8 +49,10 @@ const replicaSettings = {
   lossyNetwork: setting(boolean, true),
 };
 
+/** The timeouts, size limits and protocol extensions of one server, with all defaults filled in. */
 export type ReplicaConfig = Resolved<typeof replicaSettings>;
 
+/** The settings that a server uses unless its options override them. */
 export const defaultReplicaConfig: Readonly<ReplicaConfig> = resolveSettings(replicaSettings);
 
 /**

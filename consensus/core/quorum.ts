@@ -5,6 +5,7 @@
 
 type Voters = ReadonlySet<number> | readonly number[];
 
+/** The state of an election. It is "pending" while the missing votes can still decide it. */
 export type VoteResult = "won" | "lost" | "pending";
 
 /**
@@ -30,6 +31,7 @@ export function majorityValue(values: number[]): number {
   return values[values.length >>> 1] as number;
 }
 
+/** Returns the highest index that a majority of both configurations has stored (joint consensus, Raft §6). */
 export function jointCommittedIndex(
   incoming: ReadonlySet<number>,
   outgoing: ReadonlySet<number>,
@@ -53,6 +55,7 @@ export function voteResult(voters: Voters, votes: ReadonlyMap<number, boolean>):
   return granted + open >= quorum ? "pending" : "lost";
 }
 
+/** Tallies an election under joint consensus (Raft §6): it is won in both configurations, or lost in either. */
 export function jointVoteResult(
   incoming: ReadonlySet<number>,
   outgoing: ReadonlySet<number>,

@@ -111,6 +111,7 @@ export type ReplicaEffect<Q extends RequestMessage, A extends Message> =
 
 // ---- the state of a server -------------------------------------------------------------------------------------------------
 
+/** The role of a server. A "precandidate" is collecting pre-votes and has not incremented its term yet. */
 export type Role = "follower" | "precandidate" | "candidate" | "leader";
 
 /** A server's status, for monitoring and tests. It can be stale by the time it is read, so do not base decisions on it. */
@@ -136,6 +137,7 @@ export interface ServerStatus {
   readonly followers: readonly FollowerStatus[];
 }
 
+/** The leader's view of one follower's replication progress, for monitoring. */
 export interface FollowerStatus {
   readonly id: number;
   readonly state: "probe" | "replicate" | "snapshot";

@@ -47,6 +47,7 @@ import { Watches, type WatchOptions } from "./watch.js";
 /** The random bytes in a lease id, which must fit into the 53 bits of a safe integer. */
 const LEASE_BYTES = 7;
 
+/** The options of a `Clerk`, the client of the key/value store. */
 export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;
 
 export class KVClerk implements Clerk {

@@ -37,6 +37,7 @@ export const DEFAULT_HISTORY_BYTES = 16 << 20;
 const SAVED_PER_LOG_BYTE = 5;
 
 type Settings = ServiceOptions<WriteOp, WriteResult, Query, QueryResult>;
+/** The options of a `KVServer`: those of a replicated service, except the ones that the key/value store sets itself. */
 export type KVServerOptions = Omit<
   Settings,
   "name" | "stateMachine" | "isCommand" | "isQuery" | "isQuestion" | "old" | "rules" | "maxRules" | "guard"

@@ -30,6 +30,7 @@ export interface Vote {
   readonly entry: Entry;
 }
 
+/** An acceptor's vote, together with the Paxos instance (the log index) in which it was cast. */
 export interface InstanceVote extends Vote {
   readonly instance: number;
 }
@@ -196,7 +197,9 @@ export type LearnReply = MessageOf<typeof learnReply>;
 export type SnapshotChunk = NonNullable<LearnReply["snapshot"]>;
 export type TakeOver = MessageOf<typeof takeOver>;
 
+/** A request that one Multi-Paxos server sends to another. */
 export type Request = Prepare | Accept | Learn | TakeOver;
+/** A reply to any of the Multi-Paxos RPCs. */
 export type Reply = PrepareReply | AcceptReply | LearnReply | MessageOf<typeof takeOverReply>;
 
 export const WIRE = new Wire<Request, Reply>(
@@ -211,4 +214,5 @@ export const WIRE = new Wire<Request, Reply>(
 );
 
 export type Event = ReplicaEvent<Request, Reply>;
+/** An action that the Multi-Paxos core asks its driver to perform, such as writing to storage or sending a message. */
 export type Effect = ReplicaEffect<Request, Reply>;

@@ -55,7 +55,10 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   /** The commit index in the last hard state written. */
   #storedCommit = 0;
 
-  /** @deprecated Use `learnRequests`. */
+  /**
+   * @deprecated Use `learnRequests`.
+   * @hidden
+   */
   get questions(): Window {
     return this.learnRequests;
   }

@@ -14,6 +14,7 @@ import type {
   VersionsReply,
 } from "./messages.js";
 
+/** How many registers an acceptor holds, and how much storage they take. */
 export interface AcceptorStats {
   /** The number of untrimmed registers that have a promise or a vote. `keys` is the number of their keys. */
   readonly registers: number;

@@ -16,6 +16,7 @@ import {
 } from "./settings.js";
 import { proposerBackoff, runWithDeadline } from "./waiting.js";
 
+/** The options of `makePaxosKV`. */
 export interface PaxosKVOptions {
   readonly runtime: Runtime;
   /** The id in this store's ballots: at least 1, random by default. Sharing an id is safe, but causes more conflicts. */
@@ -24,6 +25,7 @@ export interface PaxosKVOptions {
   readonly quorum?: number;
 }
 
+/** One version of a key in a `PaxosKV`, with the value that was chosen for it. */
 export interface Versioned {
   readonly version: number;
   readonly value: unknown;

@@ -27,6 +27,7 @@ export interface Phase1 extends Phase {
   readonly found: Proposal | null;
 }
 
+/** The result of running Paxos on one register: the chosen value, and whether the caller proposed it. */
 export interface Outcome {
   /** The value that is permanently chosen for the register. */
   readonly value: unknown;

@@ -5,6 +5,7 @@ import type { Storage } from "../../storage/index.js";
 import { AcceptorStore, type AcceptorStats } from "./acceptor-store.js";
 import { checkKey, checkVersion } from "./settings.js";
 
+/** The options of `startAcceptor`. */
 export interface AcceptorOptions {
   /** A dedicated `Persister` or result of `openStorage`. Promises and votes are stored before they are acknowledged. */
   readonly storage: Storage;

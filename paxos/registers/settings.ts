@@ -3,6 +3,7 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 import type { Ballot } from "./ballot.js";
 import type { Register } from "./messages.js";
 
+/** The options of a `Proposer`, which runs single-decree Paxos on one register. */
 export interface ProposerOptions {
   readonly register: Register;
   /** All acceptors of the system. */

@@ -158,7 +158,9 @@ export type InstallSnapshot = MessageOf<typeof installSnapshot>;
 export type InstallSnapshotReply = MessageOf<typeof installSnapshotReply>;
 export type TimeoutNow = MessageOf<typeof timeoutNow>;
 
+/** A request that one Raft server sends to another. */
 export type Request = RequestVote | AppendEntries | InstallSnapshot | TimeoutNow;
+/** A reply to any of Raft's RPCs. */
 export type Reply = RequestVoteReply | AppendEntriesReply | InstallSnapshotReply | MessageOf<typeof timeoutNowReply>;
 
 export const WIRE = new Wire<Request, Reply>(
@@ -173,4 +175,5 @@ export const WIRE = new Wire<Request, Reply>(
 );
 
 export type Event = ReplicaEvent<Request, Reply>;
+/** An action that Raft's core asks its driver to perform, such as writing to storage or sending a message. */
 export type Effect = ReplicaEffect<Request, Reply>;

@@ -23,6 +23,7 @@ import { ClientClosedError, GroupStoppedError, NoAddressError, UnknownGroupError
 import { checkGroupId, groupName } from "./groups.js";
 import { GroupSender } from "./sender.js";
 
+/** The options of a `PaxosClient`: the cluster's settings, and how the client batches items. */
 export interface PaxosClientOptions extends Partial<ClusterConfig> {
   /** The number of items at which a group's buffer is sent. Default 8. */
   readonly sendBufferSize?: number;

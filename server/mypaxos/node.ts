@@ -20,6 +20,7 @@ export interface PaxosNodeOptions
   readonly groups?: Readonly<Record<number, PaxosCallback | PaxosStateMachine>>;
 }
 
+/** The events that a `PaxosNode` emits, with the arguments of their listeners. */
 export interface PaxosNodeEvents {
   /** A group's leader has changed. `leader` is its node id, or null while no leader is known. */
   leader: [{ group: number; leader: number | null; term: number }];

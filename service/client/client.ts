@@ -7,6 +7,7 @@ import { OrderBarrier, KeyOrder } from "./key-order.js";
 import { BatcherPool, type BatcherPoolOptions } from "./batcher-pool.js";
 import { LongPoller, type QueryBatcher } from "./query-batcher.js";
 
+/** The options of a `Client` of a replicated service. */
 export interface ClientOptions extends BatcherPoolOptions {
   /**
    * Estimates the bytes of a command or query. Set it only if callers never mutate one after the call. Default: the client
@@ -17,6 +18,7 @@ export interface ClientOptions extends BatcherPoolOptions {
   readonly onClosed?: () => void;
 }
 
+/** The options of one `submit` or `query` call of a `Client`. */
 export interface ServiceCallOptions extends CallOptions {
   /** The name of the call in error messages. Default: "the call". */
   readonly name?: string;

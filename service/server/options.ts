@@ -20,6 +20,7 @@ export interface Guard<C, Q> {
   question(caller: Caller, query: Q): string | null;
 }
 
+/** The options of `startService`, for commands `C` with results `R` and queries `Q` with answers `A`. */
 export interface ServiceOptions<C, R, Q, A> extends ServerOptions {
   /** The name of the RPC service. Its clients must give the same one. */
   readonly name: string;

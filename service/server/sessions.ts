@@ -51,6 +51,7 @@ class Session extends Linked {
   }
 }
 
+/** A client session as a snapshot stores it, with its last sequence number and the cached results that deduplicate retries. */
 export type SessionRow = readonly [id: number, token: string, last: number, usedAtMs: number, ...results: Result[]];
 
 /** Converts the entries and snapshots of release 0.1, whose format depends on the kind of service. */

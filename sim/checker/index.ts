@@ -12,6 +12,7 @@ export { parseHistory, toJsonLines } from "./json-lines.js";
 export type { Reason } from "./revisions.js";
 export type { Verdict } from "./search.js";
 
+/** The options of `checkLinearizable`, such as the limits of its search. */
 export interface CheckOptions {
   /** Maximum real time for the check, in ms. By default there is no limit and the result is deterministic. */
   timeoutMs?: number;
@@ -38,6 +39,7 @@ export interface CheckedOperation {
   readonly return: number | null;
 }
 
+/** The result of `checkLinearizable`: its verdict, the size of the search, and details of any violation. */
 export interface CheckResult {
   readonly verdict: Verdict;
   readonly operations: number;

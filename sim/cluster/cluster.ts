@@ -66,6 +66,7 @@ export class Cluster<M extends Machine = Machine> {
   }
 }
 
+/** The options of `startCluster`: the number of simulated servers, and the behaviour of their network and machines. */
 export interface ClusterOptions {
   readonly servers: number;
   /** The latency, loss and other conditions of the links. Default: `quietConditions`. */

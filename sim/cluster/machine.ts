@@ -27,6 +27,7 @@ export interface Process extends Runtime {
 
 /** Returns the host name of a server, such as "s0". */
 export const serverName = (server: number): string => `s${server}`;
+/** Returns the host name of a client, such as "c0". */
 export const clientName = (client: number): string => `c${client}`;
 
 /** The environment that the machines of a cluster share. */

@@ -11,6 +11,7 @@ import {
 import { Pipe } from "../net/index.js";
 import { Inode, type Change } from "./file.js";
 
+/** The options of a simulated disk, such as its latency and the way in which a power loss tears writes. */
 export interface SimDiskOptions {
   /** The range of an operation's latency, in ms of the runtime's clock. Default: [0, 0]. */
   latencyMs?: readonly [min: number, max: number];
@@ -26,6 +27,7 @@ export interface SimDiskOptions {
   gate?: (complete: () => void) => void;
 }
 
+/** The kind of an operation on a simulated disk. "names" covers metadata operations, such as opening or renaming a file. */
 export type DiskOperation = "read" | "write" | "sync" | "names";
 
 /** Faults that a disk injects while it has power. They may be changed at any time. */

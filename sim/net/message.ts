@@ -1,5 +1,6 @@
 import type { RemoteError } from "../../labrpc/internal.js";
 
+/** The direction of a simulated message: an RPC's request, or its reply. */
 export type Leg = "request" | "reply";
 
 /** Why a message was dropped: random loss, a cut link, a host that is down, a caller that is gone, or an intervention. */

@@ -83,6 +83,7 @@ export const MESSAGE_FIELDS = {
 export type MessageKind = keyof typeof MESSAGE_FIELDS;
 export const MESSAGE_KINDS = Object.keys(MESSAGE_FIELDS) as MessageKind[];
 
+/** The server roles. A recorded run stores a role as its index in this list. */
 export const ROLES = ["follower", "precandidate", "candidate", "leader"] as const;
 
 /** A delta of a server's state; omitted fields are unchanged. The keys are short because a record has many deltas. */
@@ -151,6 +152,7 @@ export interface EventColumns {
   readonly data: readonly unknown[];
 }
 
+/** Whether a recorded run passed, with a summary for the reader. */
 export interface RecordedOutcome {
   readonly ok: boolean;
   /** One sentence. */

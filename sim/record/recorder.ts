@@ -19,6 +19,7 @@ import { StoreReplica } from "./store-replica.js";
 import { messageContent, messageKind } from "./wire.js";
 import { describeEntry, LONGEST_VALUE, type KvEntry } from "./describe.js";
 
+/** The options for recording a simulated run, so that the inspector can show it. */
 export interface RecorderOptions {
   readonly title: string;
   readonly servers: number;

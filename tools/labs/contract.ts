@@ -21,6 +21,7 @@ export interface Raft {
   kill(): void;
 }
 
+/** The options that the lab's tests pass to your Raft server. */
 export interface RaftOptions {
   /** `peers[i]` is the RPC endpoint of server i. */
   readonly peers: readonly ClientEnd[];
@@ -51,6 +52,7 @@ export interface KVServer {
   kill(): void;
 }
 
+/** The options that the lab's tests pass to your key/value server. */
 export interface KVServerOptions {
   /** `servers[i]` is the RPC endpoint of server i, for both its Raft and its KVServer. */
   readonly servers: readonly ClientEnd[];
@@ -69,6 +71,7 @@ export interface Clerk {
   append(key: string, value: string): Promise<void>;
 }
 
+/** The options that the lab's tests pass to your key/value client. */
 export interface ClerkOptions {
   readonly runtime: Runtime;
 }
