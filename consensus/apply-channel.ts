@@ -2,9 +2,11 @@ import { assert, concatBytes, decode, KvraftError, MICROTASK, type Runtime } fro
 import { EntryType, type CommittedEntries, type Snapshot } from "./core/index.js";
 import type { ApplyMessages, ApplyMsg } from "./types.js";
 
-/** Maximum messages decoded ahead. The rest stay in the log, so a slow consumer blocks nothing and fills no queue. */
+/**
+ * Maximum commands decoded ahead of the consumer. The rest stay in the log, so a slow consumer blocks nothing and fills no queue.
+ */
 const BATCH = 64;
-/** A batch also ends at this many bytes, because decoded commands take heap. */
+/** A batch of decoded commands also ends at this many bytes, because they take heap space. */
 const BATCH_BYTES = 1 << 20;
 /**
  * The consumer's time slice, after which the channel yields to the event loop. Promises alone never yield, so a long log or
@@ -97,9 +99,9 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   }
 
   /**
-   * Wakes the consumer at the very end of this event-loop tick. A follower learns of a commit together with new entries. The
-   * leader waits for those to be stored, so their write starts first, and the committed ones are applied while the disk
-   * works.
+   * Wakes the consumer at the very end of this event-loop tick. A follower learns of a commit in the same message as new entries.
+   * The leader is waiting for the new entries, so their disk write starts first, and the consumer applies the committed ones
+   * during that write.
    */
   wakeLast(): void {
     const { atTurnEnd } = this.#runtime;
@@ -196,7 +198,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     const { commitIndex, log } = this.#log;
     if (this.#batch.length > 0) this.#batch = [];
     this.#next = 0;
-    // The log may have been replaced by a snapshot that is not durable yet and comes later.
+    // An installed snapshot may have replaced the next entries. It is delivered instead, but only once it is durable.
     if (this.#takenIndex < log.lastIncludedIndex) return;
     let bytes = 0;
     for (let index = this.#takenIndex + 1; index <= commitIndex && this.#batch.length < BATCH; index++) {

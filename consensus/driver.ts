@@ -109,7 +109,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     const core = engine.makeCore(coreOptions);
     this.#core = options.observer === undefined ? core : new ObservedCore(core, options.observer);
     const { state } = this.#core;
-    // Start at the snapshot, not at the commit index: Paxos restores a commit index that the service has yet to reach.
+    // applyCh starts at the snapshot, not at the commit index: Paxos restores a commit index that the service has yet to reach.
     this.#channel = new ApplyChannel(state, state.snapshotIndex, runtime);
     this.applyCh = this.#channel;
     this.#reads = new ReadCalls(runtime.clock, this.#channel);
@@ -393,7 +393,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#run();
   };
 
-  /** Keeps a single timer for the core's deadline. A later deadline leaves it alone: it fires early and is set again. */
+  /** Keeps a single timer for the core's deadline. If the deadline moves later, the timer fires early and is then set again. */
   #arm(): void {
     const at = this.#core.deadline();
     if (at >= this.#timerAt && this.#timer !== null) return;

@@ -6,7 +6,7 @@ import type { LeaderCommit } from "./core/index.js";
  */
 export class LagTracker {
   #pending: LeaderCommit | null = null;
-  /** Everything that the leader had committed at this time is applied. */
+  /** The latest time for which this server is known to have applied everything that the leader had committed by then. */
   appliedUpTo = -Infinity;
 
   update(latest: LeaderCommit | null, appliedIndex: number): void {

@@ -17,9 +17,9 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   readonly #id: number;
   readonly #peers: ReadonlyMap<number, ClientEnd>;
   readonly #step: (event: ReplicaEvent<Q, A>) => void;
-  /** Unanswered requests by number. A request that is answered within its own step uses `#current` instead. */
+  /** Incoming requests that await a reply, by number. One that the core answers in the same step uses `#current` instead. */
   readonly #open = new RingMap<OpenRequest>();
-  /** The full name of each method, built once: a new string takes longer to look up. */
+  /** The "Service.Method" name of each RPC, built once because a newly built string is slower to look up. */
   readonly #fullNames: ReadonlyMap<string, string>;
   #requests = 0;
   #current = 0;

@@ -70,7 +70,10 @@ export interface ReplicatedLog {
   /** Bytes of the persisted log and term/vote, without the snapshot. */
   stateSize(): number;
   status(): ReplicaStatus;
-  /** Needs `noopOnElection`: lag is unknown until the leader has committed an entry of its term. */
+  /**
+   * Returns this server's replication lag. It needs `noopOnElection`, because the lag is unknown until the leader has committed an
+   * entry of its term.
+   */
   lag?(): Lag;
   /**
    * Transfers leadership to `target` (dissertation §3.10), by default the follower with the longest log. Resolves when this

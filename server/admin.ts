@@ -31,7 +31,7 @@ export type AdminReply =
 
 /** The reply to the `Meet` RPC, with which a node introduces itself to a peer. */
 export interface MeetReply {
-  /** The incarnation of the replying node's data directory. */
+  /** The random id of the replying node's data directory, which changes if the directory is wiped. */
   readonly incarnation: string;
   /** The replying node's record of the caller, after this call. */
   readonly known: KnownPeer;

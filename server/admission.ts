@@ -73,7 +73,7 @@ export class AdmissionFilter {
       throw new InvalidArgumentError("malformed peer message: sender and recipient are missing");
     const [from, to, args] = envelope as unknown as Envelope;
     const { isAdmitted, isPersistent, incarnation } = this.#identity;
-    // `known` is null for a peer without persistence, which never introduces itself.
+    // A peer without persistence never announces an incarnation (the id of its data directory), so `known` is null for it.
     const known = this.#identity.incarnationOf(Number(caller?.name));
     const incarnationsMatch = !isPersistent || (from === known && (from === null || to === incarnation));
     if (!isAdmitted || !incarnationsMatch) {
@@ -229,7 +229,9 @@ interface CatchUpTarget {
 }
 
 /**
- * Returns whether nothing depends on what this node has lost. In each group, all peers must follow one leader in the same term,
+ * Returns whether this node, which has lost its data, can safely vote again.
+ *
+ * In each group, all peers must follow one leader in the same term,
  * and hold every entry that earlier leaders may have committed with this node's help. Then no node can campaign in a term in
  * which this node may have voted. That stays true while this node's messages are dropped: entries committed in the meantime do
  * not depend on it, so the peers only need to reach a fixed catch-up target.

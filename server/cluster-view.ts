@@ -15,7 +15,7 @@ export function clusterViewOf(
   const isOldPeer = ({ role, protocol }: ConnectionInfo): boolean =>
     role === "peer" && protocol === MIN_PROTOCOL_VERSION;
   return {
-    // One empty log proves nothing: an old cluster may have a group that is unused, or that was just added.
+    // A cluster is new only if all its logs are empty: an old one may have a group that is unused, or that was just added.
     isNew: () =>
       groups.size > 0 &&
       [...groups.values()].every((group) => group.wasEmpty && isUnused(group)) &&

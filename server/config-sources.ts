@@ -15,7 +15,7 @@ export type RawConfig = Readonly<Record<string, unknown>>;
 export function readConfigFile(path: string): RawConfig {
   let content: string;
   try {
-    // Some editors put a byte order mark in front.
+    // Some editors start the file with a byte order mark, which is not JSON.
     content = readFileSync(path, "utf8").replace(/^\ufeff/, "");
   } catch (cause) {
     throw new ConfigError(

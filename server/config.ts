@@ -127,7 +127,7 @@ function tlsOf(tls: NonNullable<ClusterConfig["tls"]>): NonNullable<ResolvedClus
   const parts = { ca: part("ca"), cert: part("cert"), key: part("key") };
   checkPem("ca", { ca: parts.ca });
   checkPem("cert", { cert: parts.cert });
-  // A key is only meaningful with its certificate, so one check covers both an unreadable key and a mismatched one.
+  // The private key is checked with its certificate, which detects both an unreadable key and a mismatched one.
   checkPem("key", { cert: parts.cert, key: parts.key });
   return parts;
 }

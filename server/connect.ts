@@ -58,7 +58,7 @@ export class KvClient implements AsyncDisposable {
   readonly #nodes: readonly NodeAddress[];
   readonly #group: string;
   readonly #runtime: Runtime;
-  /** One end per node, in the order of `#nodes`. */
+  /** One RPC endpoint per node, in the order of `#nodes`. */
   readonly #ends: readonly TcpEnd[];
   readonly #onWaiting: (waiting: Waiting) => void;
   /** The time at which the cluster counts as unreachable. It is Infinity once any node has been reached. */

@@ -12,8 +12,9 @@ type MakeService = (rsm: Rsm<any, any>) => Service;
 /* eslint-enable typescript/no-explicit-any */
 
 /**
- * The old shape as a member of a union with the current one. Its methods have no call signatures, because TypeScript infers the
- * parameter types of an object literal's methods only if one member of the union declares them.
+ * The deprecated state machine interface, whose snapshot is one array, for use in a union with the current one. `apply` and
+ * `restore` have no call signatures, because TypeScript infers the parameter types of an object literal's methods only if one
+ * member of the union declares them.
  */
 export interface OpaqueOnePieceMachine {
   readonly apply: CallableFunction;

@@ -72,7 +72,7 @@ function routerOf(groups: NonNullable<ListenOptions["groups"]>): transport.Liste
 /** A reference-counted view of one transport end, whose calls go to one group or to none. */
 class SharedEnd implements TcpEnd {
   readonly #inner: transport.TcpEnd;
-  /** The open ends that share `#inner`. */
+  /** The open endpoints that share the connections of `#inner`. */
   readonly #open: Set<SharedEnd>;
   readonly #group: string | undefined;
 

@@ -3,7 +3,7 @@ import { Status, type Reply } from "../service/internal.js";
 
 /**
  * Wraps a service for clients that can reach only one node. If this node is not the leader, it forwards the request to the leader
- * once and relays the reply. `ends` has an end to each peer, by id.
+ * once and relays the reply. `ends` has an endpoint for each peer, by id.
  */
 export function forwarding({ name, handlers }: Service, ends: ReadonlyMap<number, ClientEnd>): Service {
   const forward = ([method, handler]: [string, Handler]): [string, Handler] => [

@@ -45,7 +45,7 @@ export class CloseTimeoutError extends KvraftError {
   }
 }
 
-/** A leader gives up leadership when more than this waits for its disk. It is twice the default limit on uncommitted bytes. */
+/** A leader gives up leadership when more bytes than this wait for its disk: twice the default limit on uncommitted bytes. */
 const MAX_UNDURABLE_BYTES = 128 << 20;
 
 /** The engine's settings for TCP, which loses no messages. A large window of bytes in flight fills a fast or distant link. */
@@ -84,7 +84,7 @@ export interface GroupOptions {
   /** The ids of all nodes, in ascending order. */
   readonly ids: readonly number[];
   readonly myid: number;
-  /** An end to each peer, by id. */
+  /** The RPC endpoint of each peer, by id. */
   readonly ends: ReadonlyMap<number, ClientEnd>;
   readonly runtime: Runtime;
   readonly engine: Engine;
@@ -108,10 +108,10 @@ export interface GroupOptions {
   readonly stateMachine: AnyStateMachine | undefined;
   /** Authorizes the requests to a key/value group. */
   readonly guard?: Guard<WriteOp, Query> | undefined;
-  /** Applies only to a group with a custom state machine. */
+  /** The group's own settings. Only a group with a custom state machine has them. */
   readonly settings?: GroupSettings | undefined;
   readonly observer: GroupObserver | undefined;
-  /** Replaces the default watcher, which measures latencies for `observer`. */
+  /** Hooks around the group's storage, state machine and engine. The default ones measure latencies for `observer`. */
   readonly watcher: GroupWatcher | undefined;
   /** Filters the consensus messages between this node and its peers. */
   readonly admission: AdmissionFilter;
@@ -140,7 +140,7 @@ export class Group {
   readonly wasEmpty: boolean;
   /** The RPC services for peers and for clients. */
   readonly servers = { peer: new Server(), client: new Server() };
-  /** An in-process end to this node's replica of the group. */
+  /** An in-process RPC endpoint for this node's replica of the group. */
   readonly localEnd: ClientEnd;
   failure: Error | null = null;
   readonly #options: GroupOptions;
@@ -243,7 +243,7 @@ export class Group {
     }
   }
 
-  /** Whichever of `kv` and `own` the group has. */
+  /** The group's replicated service: the key/value server, or the one that runs its custom state machine. */
   get service(): KVServer | AnyService {
     return this.kv ?? (this.own as AnyService);
   }
@@ -294,7 +294,8 @@ export class Group {
       });
   }
 
-  /** Whether a majority of active followers has stored entries beyond `index`. Their disks may have the same problem as ours. */
+  // Whether the active followers that have stored entries beyond `index` form a majority, and so could replace this leader.
+  // Being active is not always enough, because their disks may have the same problem as the leader's.
   #isReplaceable(index = -1): boolean {
     const { ids, myid } = this.#options;
     const candidates = this.raft.status().followers.filter(({ active, matchIndex }) => active && matchIndex > index);
@@ -391,7 +392,7 @@ export class Group {
         this.#undurableBytes -= bytes;
         done(error);
       });
-      // Deferred, because the engine is calling us and is not reentrant.
+      // Handle the disk backlog in a microtask, because the engine is the caller here and is not reentrant.
       if (this.#undurableBytes > MAX_UNDURABLE_BYTES) queueMicrotask(() => this.#onBacklog());
       if (write.snapshot === null) return;
       const { isForeign, snapshot } = write;

@@ -140,7 +140,11 @@ export class Identity {
     });
   }
 
-  /** Persists the refusal, so that it holds after a restart even if the witness is down. @throws as `admit` */
+  /**
+   * Persists that peer `witness` refused this node for data loss, so that the refusal survives a restart even if that peer is
+   * down.
+   * @throws as `admit`
+   */
   refuse(witness: number): Promise<void> {
     return this.#change(() => this.#save({ ...this.#content, witness }));
   }
@@ -176,7 +180,7 @@ export class Identity {
     const present = await Promise.all(begun.map((group) => holdsLog(join(this.directory, group), this.#disk)));
     const lost = begun.filter((_, i) => !present[i]);
     if (lost.length === 0) {
-      // A node that is not admitted lacks everything that the others have.
+      // A node that may not vote yet still lacks all of the cluster's data, so `replaceLostData` is not a mistake.
       if (!this.isAdmitted) return null;
       const what = `nothing is missing in ${this.directory}; start this node without this setting`;
       return new ConfigError("replaceLostData", `replaceLostData: ${what}`);
@@ -189,7 +193,7 @@ export class Identity {
     return null;
   }
 
-  /** Returns the recorded incarnation of node `id`, or null if the two nodes have not met. */
+  /** Returns the recorded incarnation (data directory id) of node `id`, or null if the two nodes have not met. */
   incarnationOf(id: number): string | null {
     return this.#content.peers[id]?.incarnation ?? null;
   }

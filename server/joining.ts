@@ -16,7 +16,7 @@ interface JoiningOptions {
 /** Connects the admission protocol of admission.ts to a node's RPCs, as both caller and handler. */
 export class Joining {
   readonly #options: JoiningOptions;
-  /** The peers that were logged for returning with a different incarnation, with that incarnation. */
+  /** The peers that were logged for returning with a different data directory, each with that directory's incarnation. */
   readonly #reported = new Map<number, string>();
 
   constructor(options: JoiningOptions) {
@@ -49,11 +49,14 @@ export class Joining {
       signal,
     };
     if (!identity.isAdmitted) await seekAdmission(options);
-    // Peers that were down must also record this node, and they may know it under another incarnation.
+    // Peers that were down during admission must also record this node, and may know it with another data directory.
     if (identity.isAdmitted) await introduce(options);
   }
 
-  /** Handles a peer's introduction. @throws InvalidArgumentError if `id` is not a peer. */
+  /**
+   * Handles the RPC in which a peer announces the id of its data directory.
+   * @throws InvalidArgumentError if `id` is not a peer.
+   */
   async meet(id: number, incarnation: string, replace: boolean): Promise<MeetReply> {
     const { identity, myid, peers, logger } = this.#options;
     if (!peers.ids.includes(id)) throw new InvalidArgumentError(`node ${id} is not a peer of node ${myid}`);

@@ -3,7 +3,7 @@ import { RemoteError, type CallHint, type ClientEnd, type Server } from "../labr
 import { StoppedError } from "../service/internal.js";
 import { RefusedError, type TcpEnd } from "../transport/index.js";
 
-/** Returns an end that calls a server in this process. */
+/** Returns an RPC endpoint that calls a server in this process. */
 export function localEnd(server: Server): ClientEnd {
   const call = async <Reply>(method: string, args: unknown): Promise<Reply | null> => {
     const handler = server.accept(method);

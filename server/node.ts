@@ -240,7 +240,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       this.#identity = identity;
       this.#peers = new Peers(config, this.#transportOptions);
       const names = [...config.groups, ...Object.keys(this.#stateMachines)];
-      // This error is thrown only after the groups have opened, because an error about a corrupt log is more useful.
+      // An error about a needless `replaceLostData` is thrown only after the groups open: one about a corrupt log is more useful.
       const nothingLost = config.replaceLostData ? await identity.replaceLost(names, this.#runtime) : null;
       const admission = new AdmissionFilter(identity);
       // Wait for all groups even if one fails, so that those that did open can be closed.

@@ -123,7 +123,10 @@ export class GroupWatch implements GroupWatcher {
     this.#observer.snapshotTaken(this.#clock.now() - startedAt);
   }
 
-  /** Tracks a write up to its last command, which is an entry's last field. Entries without one never reach the state machine. */
+  /**
+   * Starts timing the commands in a storage write. An entry's command is its last field. Trailing entries without one are left
+   * out, because they never reach the state machine.
+   */
   #trackWrite({ firstIndex, rows }: StorageWrite, startedAt: number): void {
     if (firstIndex === 0) return;
     const hasCommand = (row: StorageWrite["rows"][0]): boolean =>

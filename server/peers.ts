@@ -45,7 +45,7 @@ export class Peers {
     return this.#peers.map(({ id }) => id);
   }
 
-  /** Returns an end to the group on each peer, by id. */
+  /** Returns an RPC endpoint for the group on each peer, by id. */
   endsOf(group: string): ReadonlyMap<number, ClientEnd> {
     return new Map(this.#peers.map(({ id, end }) => [id, groupEnd(end, group)]));
   }

@@ -18,9 +18,9 @@ export interface Readiness {
 
 /** Whether a node can be stopped without making a group unavailable, and if not, why. */
 export interface StopVerdict {
-  /** Every group keeps a caught-up majority without the node. */
+  /** Whether every group keeps a caught-up majority without the node. */
   readonly canStop: boolean;
-  /** One line for each group that does not, followed by the problems of the other nodes. */
+  /** One line for each group that would lack a caught-up majority, followed by the problems of the other nodes. */
   readonly reasons: readonly string[];
 }
 

@@ -6,7 +6,7 @@ import { KvNode } from "./node.js";
 import type { NodeOptions } from "./node-options.js";
 import { checkGroupName, nameCheck } from "./settings.js";
 
-/** The options of the overload that gives parameter types to inline state machines of the old shape. */
+/** The options of the deprecated `startNode` overload, which types inline state machines whose snapshot is a single array. */
 interface OnePieceNodeOptions extends Omit<NodeOptions, "stateMachines"> {
   readonly stateMachines: Readonly<Record<string, AnyOnePieceMachine & { readonly query?: never }>>;
 }
@@ -50,8 +50,8 @@ export function makeNode(options: NodeOptions): KvNode {
 const NEAR_MAX_RULES = /^max[-_]?(rules?|(machine)?version)$/i;
 
 /**
- * Rejects misspelled or misplaced `maxRules`. A version never decreases, so a silently ignored cap could not be repaired later.
- * Other unknown names are accepted, because released programs may pass them.
+ * Rejects a misspelled or misplaced `maxRules`, the cap on a group's state machine version. That version never decreases, so a
+ * silently ignored cap could not be repaired later. Other unknown names are accepted, because existing programs may pass them.
  * @throws ConfigError
  */
 function checkVersionSettings(

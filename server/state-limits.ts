@@ -12,7 +12,7 @@ import type { ResolvedNode } from "./config.js";
 type Config = Pick<ResolvedNode, "groups" | "maxValueBytes" | "maxStateBytes" | "maxKeys" | "maxHistoryBytes">;
 type Heap = Pick<Runtime, "heapBytes">;
 
-/** Code, connections and requests in flight take about this much. */
+/** The heap that is reserved for code, connections and requests in flight. */
 const RESERVED_BYTES = 32 << 20;
 const STATE_FRACTION = 1 / 3;
 const HISTORY_FRACTION = 1 / 16;
@@ -33,7 +33,7 @@ export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
   const historyShare = Math.floor(share * HISTORY_FRACTION);
   const historyBytes =
     maxHistoryBytes === DEFAULT_HISTORY_BYTES ? Math.min(maxHistoryBytes, historyShare) : maxHistoryBytes;
-  // A history that was set larger than its share takes the rest from the keys, down to a quarter of theirs.
+  // If `maxHistoryBytes` exceeds the history's share of the heap, the excess comes out of the keys' share, up to 75% of it.
   const stateShare = share * STATE_FRACTION;
   const left = Math.max(stateShare - Math.max(0, historyBytes - historyShare), stateShare / 4);
   return { valueBytes, stateBytes: maxStateBytes ?? Math.floor(left), keys, historyBytes };
@@ -42,7 +42,7 @@ export function stateLimitsOf(config: Config, heap: Heap): StateLimits {
 export interface LogLimits {
   /** A group takes a snapshot after this many entries, however small they are. */
   readonly maxLogEntries: number;
-  /** This much of the log stays behind a snapshot, for followers that lag. */
+  /** The bytes of compacted log that stay in memory, so that a follower that lags by less needs no snapshot. */
   readonly keptLogBytes: number;
 }
 

@@ -21,7 +21,10 @@ type Leader = Pick<
   "config" | "durableIndex" | "followers" | "log" | "members" | "now" | "reads" | "transferTarget" | "nextBatchAt"
 >;
 
-/** Returns whether a majority of servers that are not deferred has got as far as this follower without counting it. */
+/**
+ * Returns whether the quorum does not need this follower: a majority of other servers, none of them deferred, has stored as many
+ * entries and confirmed as many ReadIndex rounds.
+ */
 export function isOutsideQuorum(leader: Leader, follower: Progress): boolean {
   const { followers, members } = leader;
   const without = (own: number, field: "matchIndex" | "readContext"): number =>

@@ -33,7 +33,7 @@ export class DiskWrites {
     this.#pending.push({ write: this.last, lastIndex });
   }
 
-  /** All writes up to `write` are durable. */
+  /** Records that all disk writes numbered up to `write` are durable. */
   markDurable(write: number): void {
     assert(write <= this.last, () => `write ${write} was never requested`);
     if (write <= this.durable) return;

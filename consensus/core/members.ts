@@ -50,8 +50,8 @@ export class Members {
   }
 
   /**
-   * The largest value that a majority has reached. This server, if a member, counts with `own`, and the others with
-   * `of(item)`.
+   * The largest value, such as a match index, that a majority of the members has reached. This server's value is `own`, which
+   * counts only if it is a member, and `of` returns the value of each other server.
    */
   majority<T>(own: number, others: readonly T[], of: (item: T) => number): number {
     const values = this.#scratch;

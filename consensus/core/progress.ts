@@ -22,13 +22,13 @@ export abstract class Progress extends Window {
   nextIndex: number;
   /** The time of the follower's last reply, for check-quorum (dissertation §6.2). */
   lastReplyAt: number;
-  /** The latest read round that the follower has confirmed. */
+  /** The latest ReadIndex round that the follower has confirmed. */
   readContext = 0;
   /** Requests lost since the last reply. Only the first is retried immediately, which prevents a retry storm. */
   failures = 0;
   /** True if the network has reported one of the requests in flight as lost. */
   hasLost = false;
-  /** What the leader is withholding because the quorum does not need this follower. See deferred-replication.ts. */
+  /** The messages that the leader delays and batches, because the quorum does not need this follower, or null for none. */
   deferred: Deferral | null = null;
   /** The shortest time that the follower has taken to acknowledge entries. */
   minRoundTripMs = Infinity;

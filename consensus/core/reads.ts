@@ -35,7 +35,7 @@ export class ReadRounds {
     return this.#rounds.length > 0;
   }
 
-  /** Whether a round with reads is in flight. Rounds that only renew the lease do not count. */
+  /** Whether a ReadIndex round with reads is in flight. Rounds that only renew the leader's lease do not count. */
   get isRoundOpen(): boolean {
     return this.#rounds.some((round) => round.reads.length > 0);
   }
@@ -44,19 +44,20 @@ export class ReadRounds {
     this.#waiting.push(read);
   }
 
-  /** Begins a round for all waiting reads at `commitIndex`. Its number is in every message sent from now on. */
+  /** Begins a ReadIndex round for all waiting reads at `commitIndex`. Every message from now on carries the round's number. */
   begin(commitIndex: number, now: number): void {
     this.#rounds.push({ context: ++this.#context, index: commitIndex, startedAt: now, reads: this.takeWaiting() });
   }
 
   /**
-   * Begins a round that only renews the lease. Waiting reads do not join, because the leader may not be ready to serve them.
+   * Begins a heartbeat round that only renews the leader's lease. Waiting reads do not join it, because the leader may not be
+   * ready to serve them.
    */
   renewLease(now: number): void {
     this.#rounds.push({ context: ++this.#context, index: 0, startedAt: now, reads: NO_READS });
   }
 
-  /** Removes and returns the rounds up to `context`, which a majority has confirmed. */
+  /** Removes and returns the ReadIndex rounds numbered up to `context`, which a majority has confirmed. */
   confirm(context: number): readonly Round[] {
     let count = 0;
     while (count < this.#rounds.length && (this.#rounds[count] as Round).context <= context) count++;
@@ -72,7 +73,7 @@ export class ReadRounds {
     return reads;
   }
 
-  /** Clears all rounds when leadership ends, and returns the reads that were not confirmed. */
+  /** Clears all ReadIndex rounds when leadership ends, and returns the reads that were not confirmed. */
   reset(): readonly number[] {
     const lost = this.#rounds.flatMap((round) => round.reads).concat(this.#waiting);
     this.#rounds.length = 0;

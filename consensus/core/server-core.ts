@@ -153,7 +153,7 @@ export class ServerCore<
     }
     if (state.role === "candidate" || state.role === "precandidate") this.#continueElection();
     if (state.isLeader()) {
-      // The transfer target may have just caught up. After the first request, only heartbeats repeat it.
+      // The target of a leadership transfer may have just caught up. Once told to take over, it is reminded only at heartbeats.
       if (state.transferTarget !== null && !state.leaseForfeited) this.#continueTransfer();
       this.#confirmReads();
       // With synchronous storage, flushing here would send every proposal separately. The driver flushes once per tick.
@@ -209,7 +209,7 @@ export class ServerCore<
     const { state } = this;
     state.voteRetryAt = state.now + state.voteBackoffMs;
     state.voteBackoffMs *= 2;
-    // If the network reports losses, retry only lost requests. A slow one may have a large reply (a Paxos promise).
+    // If the network reports losses, resend only lost vote requests. A slow one may have a large reply (a Paxos promise).
     for (const voter of state.config.lossyNetwork ? state.members.others : [...state.votersToRequest]) {
       state.votersToRequest.delete(voter);
       if (!state.votes.has(voter)) this.#protocol.requestVote(state, voter);
@@ -255,7 +255,7 @@ export class ServerCore<
     if (hasStored && oldestSentAt < Infinity)
       follower.minRoundTripMs = Math.min(follower.minRoundTripMs, state.now - oldestSentAt);
     if (!hasStored && follower.readContext === confirmed) return;
-    // A read round says nothing about disks: the follower that confirmed it first may be the slowest to store entries.
+    // A ReadIndex reply defers only reads: the follower that replied first may still be the slowest to store entries.
     if (isOutsideQuorum(state, follower))
       defer(state, follower, hasStored ? "everything" : (follower.deferred ?? "reads"));
     else if (follower.deferred !== null) this.#resume(follower);
@@ -266,8 +266,8 @@ export class ServerCore<
     state.nextBatchAt = Infinity;
     for (const follower of state.followers) {
       const deferral = follower.deferred;
-      // The follower's reply will show whether the quorum needs it. If nothing was sent, the next entry goes out
-      // immediately.
+      // Defer the follower again after its batch; its reply will show whether the quorum needs it. If the batch was empty, the
+      // follower is no longer deferred, so its next entry goes out immediately.
       if (deferral !== null && this.#resume(follower)) defer(state, follower, deferral);
     }
   }
@@ -350,7 +350,7 @@ export class ServerCore<
     return true;
   }
 
-  /** Releases the reads of every round that a majority has confirmed. */
+  /** Releases the reads of every ReadIndex round that a majority has confirmed. */
   #confirmReads(): void {
     const { state } = this;
     const { reads } = state;
@@ -363,7 +363,10 @@ export class ServerCore<
     if (reads.hasWaiting && !reads.isRoundOpen) state.needsFlush = true;
   }
 
-  /** Whether the leader holds a lease. It runs from when the confirmed messages were sent, and a transfer forfeits it. */
+  /**
+   * Whether the leader holds a read lease. The lease starts when the messages that a majority acknowledged were sent, and a
+   * leadership transfer forfeits it.
+   */
   #hasLease(): boolean {
     const { config, leaseForfeited, now, reads } = this.state;
     if (!config.leaseReads || leaseForfeited) return false;
@@ -401,7 +404,7 @@ export class ServerCore<
     return best;
   }
 
-  /** Sends the transfer request once the target is ready. Each heartbeat repeats it, because it may be lost. */
+  /** Tells the target of a leadership transfer to take over, once it is ready. Each heartbeat repeats this, as it may be lost. */
   #continueTransfer(): void {
     const { state } = this;
     if (state.transferTarget === null) return;

@@ -50,7 +50,7 @@ export abstract class ServerState<
   snapshot: Snapshot | null;
   #hardStateChanged = false;
 
-  // Volatile, on all servers.
+  // Volatile state on all servers.
   role: Role = "follower";
   leader: number | null = null;
   commitIndex: number;
@@ -62,7 +62,7 @@ export abstract class ServerState<
   /** The highest index that another server has reported as committed. This server's log may end before it. */
   knownCommit = 0;
 
-  // Volatile, on candidates.
+  // Volatile state on candidates.
   readonly votes = new Map<number, boolean>();
   /** The write that makes this candidate's own vote durable; the vote counts from then on. */
   ownVoteWrite = 0;
@@ -73,11 +73,11 @@ export abstract class ServerState<
   /** The voters whose vote request is unsent or was reported lost. */
   votersToRequest = new Set<number>();
 
-  // Volatile, on leaders.
+  // Volatile state on leaders.
   /** The progress of every other member. It is empty unless this server is the leader. */
   followers: readonly P[] = [];
   heartbeatAt = Infinity;
-  /** The time at which deferred followers get their next batch. */
+  /** The time at which the followers that the quorum does not need get their next batch of messages. */
   nextBatchAt = Infinity;
   /** Requests with a `seq` up to this one were sent before this server became leader. */
   seqBeforeLeading = 0;
@@ -86,7 +86,10 @@ export abstract class ServerState<
   needsFlush = false;
   transferTarget: number | null = null;
   transferDeadline = Infinity;
-  /** True once a transfer request is sent. The target bypasses leader stickiness, so leases are unsafe for this term. */
+  /**
+   * True once this leader has told another server to take over. That server bypasses leader stickiness, so lease reads are unsafe
+   * for the rest of this term.
+   */
   leaseForfeited = false;
 
   readonly #writes: DiskWrites;
@@ -255,7 +258,7 @@ export abstract class ServerState<
     return this.role === "candidate" && term === this.term;
   }
 
-  /** Tallies the current round. A candidate's own vote counts only once it is durable, but a pre-vote needs no write. */
+  /** Tallies the current election. A candidate's own vote counts only once it is durable, but a pre-vote needs no write. */
   tallyVotes(): VoteResult {
     if (this.role === "precandidate" || this.durableWrite >= this.ownVoteWrite) this.votes.set(this.me, true);
     return this.members.voteResult(this.votes);
@@ -342,7 +345,7 @@ export abstract class ServerState<
     this.effects.push({ type: "commit", index });
   }
 
-  /** The members after entry `index`. */
+  /** The ids of the voting servers in the configuration as of entry `index`. */
   membersAt(index: number): readonly number[] {
     return this.#membersInLog.at(index) ?? this.snapshot?.members ?? this.#firstMembers;
   }
@@ -429,7 +432,7 @@ export abstract class ServerState<
     this.#writes.awaitLog(firstIndex, this.log.lastIndex);
   }
 
-  /** All writes up to `write` are durable. */
+  /** Records that all disk writes numbered up to `write` are durable. */
   markDurable(write: number): void {
     this.#writes.markDurable(write);
   }

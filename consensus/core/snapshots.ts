@@ -62,8 +62,8 @@ export function chunkAt(data: SnapshotBlob, offset: number, maxBytes: number): C
 }
 
 /**
- * The highest index that compaction may drop. While a follower is catching up, the entries that it will need after its
- * snapshot are kept if they are smaller than another snapshot. That does not pay if the snapshot fits in one message.
+ * The highest index that compaction may drop. While a follower is catching up, the log keeps up to a snapshot's size of older
+ * entries, because they are cheaper to send than a second snapshot. That does not apply if a snapshot fits in one message.
  */
 export function compactionLimit(
   log: ServerLog,

@@ -64,7 +64,7 @@ export type ReplicaEvent<Q extends RequestMessage, A extends Message> =
   | { readonly type: "reply"; readonly from: number; readonly message: A }
   /** Request `seq` got no reply. The peer may still have received it. */
   | { readonly type: "unanswered"; readonly to: number; readonly seq: number }
-  /** All writes up to this one are durable. */
+  /** Storage reports that all writes numbered up to `write` are durable. */
   | { readonly type: "persisted"; readonly write: number };
 
 // ---- effects out --------------------------------------------------------------------------------------------------------
@@ -122,7 +122,7 @@ export interface ServerStatus {
   readonly votedFor: number | null;
   readonly leader: number | null;
   readonly commitIndex: number;
-  /** Highest index that is durable here. */
+  /** The highest log index that is durable on this server. */
   readonly durableIndex: number;
   /** The last index in the snapshot. The log starts at the next one. */
   readonly lastIncludedIndex: number;
@@ -172,7 +172,7 @@ export interface ServerLog extends CommittedEntries {
   sizeAt(index: number): number;
 }
 
-/** The leader had committed the log up to `index` at time `at`. */
+/** A sample of the leader's commit index, for measuring lag: it had reached `index` at time `at`. */
 export interface LeaderCommit {
   readonly index: number;
   readonly at: number;
@@ -186,7 +186,7 @@ export interface ReplicaState {
   readonly commitIndex: number;
   /** The last index in the snapshot. */
   readonly snapshotIndex: number;
-  /** Writes up to this one are durable. */
+  /** The number of the latest disk write that is durable. All earlier writes are durable too. */
   readonly durableWrite: number;
   readonly log: CommittedEntries;
   isLeader(): boolean;

@@ -84,7 +84,7 @@ export class Window {
       this.nextOffset = Math.max(this.nextOffset, offset);
       this.removeUpTo(offset);
     }
-    // The oldest chunk in flight is the first one missing. If the receiver has already acknowledged it, it has restarted.
+    // The oldest chunk in flight is the first that the receiver lacks. If it acknowledged that chunk earlier, it has restarted.
     if (this.#outOfOrder.has(this.inflight.at(0)?.seq ?? 0)) this.restartAt(offset);
   }
 

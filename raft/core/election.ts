@@ -73,7 +73,7 @@ function decideVote(state: RaftState, message: RequestVote): boolean {
   return upToDate && (state.votedFor === null || state.votedFor === message.candidate);
 }
 
-/** Records a vote, if it belongs to the current round. */
+/** Records a vote or pre-vote, if it belongs to this server's current campaign. */
 export function handleRequestVoteReply(state: RaftState, from: number, message: RequestVoteReply): void {
   if (message.term > state.term) {
     // Adopt the term of a refusal too, or a server with a higher term and a shorter log could block every election.

@@ -14,7 +14,10 @@ import {
 } from "./messages.js";
 
 const NO_ENTRIES: readonly Entry[] = [];
-/** Up to this many bytes in flight, a redundant retransmission pays off: it merges appends that could be reordered again. */
+/**
+ * With at most this many bytes in flight to a follower, the leader resends rejected entries even if it has already done so. The
+ * copy is cheap, and merges appends that the network could otherwise reorder again.
+ */
 const CHEAP_COPY_BYTES = 64 << 10;
 
 /** Appends to the leader's own log. Its disk write runs in parallel with replication (dissertation §10.2.1). */
@@ -65,7 +68,7 @@ export function sendAppends(state: RaftState, progress: FollowerProgress): boole
 
 /** Sends an empty AppendEntries at matchIndex, which passes the consistency check whatever else is in flight. */
 export function sendHeartbeat(state: RaftState, progress: FollowerProgress): void {
-  // A follower that is storing a snapshot cannot acknowledge anything else, so use index 0.
+  // A follower that is storing a snapshot can acknowledge no index but 0, so its heartbeat has prevLogIndex 0.
   const term = progress.state === "snapshot" ? undefined : state.log.termAt(progress.matchIndex);
   if (term === undefined) send(state, progress, 0, 0, NO_ENTRIES);
   else send(state, progress, progress.matchIndex, term, NO_ENTRIES);
@@ -114,7 +117,7 @@ function onMatch(state: RaftState, progress: FollowerProgress, index: number): v
   const hasAdvanced = progress.acknowledge(index);
   if (hasAdvanced) progress.matchSeq = state.seq;
   if (progress.state === "probe" && index >= progress.nextIndex - 1) progress.becomeReplicate();
-  // One more copy of a committed entry changes nothing.
+  // An acknowledgement of entries that are already committed cannot advance the commit index.
   if (hasAdvanced && index > state.commitIndex) maybeCommit(state);
 }
 
@@ -122,7 +125,7 @@ function onMatch(state: RaftState, progress: FollowerProgress, index: number): v
 function onMismatch(state: RaftState, progress: FollowerProgress, message: AppendEntriesReply): void {
   if (progress.state === "snapshot") return;
   if (message.index <= progress.matchIndex) {
-    // A follower never truncates what it acknowledged in this term, so this is either reordering or data loss.
+    // A follower never truncates what it acknowledged in this term, so rejecting it means reordered messages or data loss.
     if (!state.detectDataLoss(progress, message.seq)) {
       // This append overtook its predecessor, which has since arrived. Later appends were rejected too, so resend them.
       if (progress.isInflight(message.seq)) progress.retreat();

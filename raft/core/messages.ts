@@ -29,7 +29,7 @@ export interface AppendEntries {
   readonly prevLogIndex: number;
   readonly prevLogTerm: number;
   readonly leaderCommit: number;
-  /** The newest read round at the time of sending; the follower returns it (dissertation §6.4). */
+  /** The leader's newest ReadIndex round at the time of sending. The follower echoes it (dissertation §6.4). */
   readonly readContext: number;
   readonly entries: readonly Entry[];
 }
@@ -131,7 +131,7 @@ const installSnapshot = message("installSnapshot", {
   seq: count,
   lastIncludedIndex: count,
   lastIncludedTerm: upTo("term"),
-  /** The servers that vote after the last included entry. */
+  /** The ids of the voting servers as of the snapshot's last entry. */
   members,
   /** Bytes of the whole snapshot. */
   size: count,
@@ -143,9 +143,9 @@ const installSnapshotReply = message("installSnapshotReply", {
   term: count,
   seq: count,
   lastIncludedIndex: count,
-  /** The first byte that the follower still needs. */
+  /** The offset of the first snapshot byte that the follower still needs. */
   offset: count,
-  /** The follower's log and state reach at minTerm `lastIncludedIndex`. */
+  /** True if the follower's log and state reach at least `lastIncludedIndex`, so it needs no more chunks. */
   done: flag,
 });
 

@@ -46,7 +46,7 @@ export function isCommand(value: unknown): boolean {
 
 /** Adapts the callback of one group to the `StateMachine` interface. */
 export class CallbackMachine implements StateMachine<Command, unknown> {
-  /** Declaring this spares the user's `snapshot` the call that detects the shape of a state machine. */
+  /** Without this property, the service would make an extra call to the user's `snapshot` to detect its return type. */
   readonly hasStableSnapshots = false;
   readonly #group: number;
   readonly #apply: PaxosCallback;
@@ -133,7 +133,7 @@ type OldEntry =
 type OldRow = readonly [id: number, token: number, last: number, ...answers: Uint8Array[]];
 
 const OLD_MAX_SESSIONS = 10_000;
-/** Converts a token of version 0.1, a short number. No request can carry such a token, but replaying the log compares them. */
+/** Converts a session token of version 0.1, a short number. No request can carry one, but log replay compares them. */
 const tokenOf = String as (token: number) => string;
 
 /** Reads a group's data from version 0.1. Each of its numbered batches becomes one command with several items. */
