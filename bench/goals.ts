@@ -1,6 +1,6 @@
 import type { GroupStatus, KvClient, NodeStatus } from "../server/index.js";
 import { markdownTable } from "./figures.js";
-import type { Answers, Question } from "./probe.js";
+import type { Readings, Measure } from "./probe.js";
 import { isLeader, type Nodes } from "./nodes.js";
 
 /** One measured figure beside what it must be. */
@@ -26,16 +26,16 @@ export const MB = 1e6;
 export const megabytes = (bytes: number): string => `${(bytes / MB).toFixed(bytes < 10 * MB ? 1 : 0)} MB`;
 
 /** Asks the probe in a node. */
-export function ask<Q extends Question>(nodes: Nodes, id: number, question: Q): Promise<Answers[Q]> {
+export function ask<Q extends Measure>(nodes: Nodes, id: number, measure: Q): Promise<Readings[Q]> {
   const child = nodes.process(id);
   return new Promise((resolve) => {
     const onMessage = (message: unknown): void => {
-      if (!(question in (message as object))) return;
+      if (!(measure in (message as object))) return;
       child.off("message", onMessage);
-      resolve((message as Answers)[question]);
+      resolve((message as Readings)[measure]);
     };
     child.on("message", onMessage);
-    child.send(question);
+    child.send(measure);
   });
 }
 

@@ -1,15 +1,15 @@
 /**
  * Runs inside a node before its program, see `--import` of Node.js: measures the pauses of its event loop, and its memory
- * when it is asked. Answers go over the channel to the process that has started the node.
+ * when it is asked. Readings go over the channel to the process that has started the node.
  */
 import { readFileSync } from "node:fs";
 import { PerformanceObserver, type PerformanceEntry } from "node:perf_hooks";
 
 import { ownCpuMicros } from "./figures.js";
 
-export type Question = "pause" | "memory" | "cpu";
+export type Measure = "pause" | "memory" | "cpu";
 
-/** The longest pause since the last question, in milliseconds. */
+/** The longest pause since the last measure, in milliseconds. */
 export interface Pause {
   readonly ms: number;
   /** The longest without the time in which other processes had all cores: what the node itself did in one go. */
@@ -33,7 +33,7 @@ export interface Memory {
   readonly used: number;
 }
 
-export interface Answers {
+export interface Readings {
   readonly pause: Pause;
   /** After a collection. */
   readonly memory: Memory;
@@ -110,9 +110,9 @@ async function measureMemory(): Promise<Memory> {
 // Nobody asks where no other process has started this one.
 if (process.send !== undefined) {
   watchPauses();
-  process.on("message", (question: Question) => {
-    if (question === "pause") void takePause().then((pause) => process.send?.({ pause }));
-    else if (question === "cpu") process.send?.({ cpu: ownCpuMicros() });
-    else if (question === "memory") void measureMemory().then((memory) => process.send?.({ memory }));
+  process.on("message", (measure: Measure) => {
+    if (measure === "pause") void takePause().then((pause) => process.send?.({ pause }));
+    else if (measure === "cpu") process.send?.({ cpu: ownCpuMicros() });
+    else if (measure === "memory") void measureMemory().then((memory) => process.send?.({ memory }));
   });
 }

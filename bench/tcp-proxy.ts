@@ -36,7 +36,7 @@ interface Piece {
 }
 
 /** One direction of one connection. */
-class Lane {
+class Flow {
   readonly #from: Socket;
   readonly #to: Socket;
   readonly #way: Direction;
@@ -113,7 +113,7 @@ class Lane {
 
 interface Connection {
   readonly sockets: readonly Socket[];
-  readonly lanes: readonly Lane[];
+  readonly flows: readonly Flow[];
 }
 
 /** Stands between one program that dials and another that listens, and does to their bytes what networks do. */
@@ -164,7 +164,7 @@ export class TcpProxy {
   /** Call it after a change for the better: what was held back goes on. */
   conditionsChanged(): void {
     if (!this.forward.isBlocked) for (const caller of this.#callers) this.#dial(caller);
-    for (const { lanes } of this.#connections) for (const lane of lanes) lane.pass();
+    for (const { flows } of this.#connections) for (const flow of flows) flow.pass();
   }
 
   /** Every connection ends with a reset, at both sides; what was in flight is lost. */
@@ -191,17 +191,17 @@ export class TcpProxy {
     this.#callers.delete(caller);
     const called = connect({ port: this.#target, host: "127.0.0.1", allowHalfOpen: true, noDelay: true });
     caller.setNoDelay(true);
-    const lanes = [
-      new Lane(caller, called, this.forward, this.#random),
-      new Lane(called, caller, this.backward, this.#random),
+    const flows = [
+      new Flow(caller, called, this.forward, this.#random),
+      new Flow(called, caller, this.backward, this.#random),
     ];
-    const connection: Connection = { sockets: [caller, called], lanes };
+    const connection: Connection = { sockets: [caller, called], flows };
     this.#connections.add(connection);
     called.on("error", () => {});
     for (const socket of connection.sockets) {
       socket.once("close", () => {
         if (!connection.sockets.every((each) => each.destroyed)) return;
-        for (const lane of lanes) lane.stop();
+        for (const flow of flows) flow.stop();
         this.#connections.delete(connection);
       });
     }

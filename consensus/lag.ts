@@ -2,7 +2,7 @@ import type { LeaderCommit } from "./core/index.js";
 
 /**
  * Measures replication lag as time. It samples the leader's commit index and waits until that index is applied, so a server that
- * keeps up under constant load shows a small lag although it is always a few entries behind.
+ * keeps pace under constant load shows a small lag although it is always a few entries behind.
  */
 export class LagTracker {
   #pending: LeaderCommit | null = null;

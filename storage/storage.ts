@@ -327,10 +327,7 @@ export class WalStorage implements DurableStorage {
     }
   }
 
-  /**
-   * Forwards a snapshot's chunks until the storage closes or fails. Errors are kept in `source`, so that they are not mistaken
-   * for disk failures.
-   */
+  /** Forwards a snapshot's chunks until the storage closes or fails. Errors go to `source`, so they do not count as disk failures. */
   async *#whileOpen(chunks: AsyncIterable<Uint8Array>, source: { error?: unknown }): AsyncGenerator<Uint8Array> {
     try {
       for await (const chunk of chunks) {

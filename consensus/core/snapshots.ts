@@ -62,7 +62,7 @@ export function chunkAt(data: SnapshotBlob, offset: number, maxBytes: number): C
 }
 
 /**
- * The highest index that compaction may drop. While a follower is catching up, the log keeps up to a snapshot's size of older
+ * The highest index that compaction may drop. While a follower is catching up, the log retains up to a snapshot's size of older
  * entries, because they are cheaper to send than a second snapshot. That does not apply if a snapshot fits in one message.
  */
 export function compactionLimit(

@@ -225,7 +225,7 @@ class Store implements PaxosKV {
   }
 }
 
-/** Turns a TrimmedError into null if this call's value cannot have been chosen. */
+/** Converts a TrimmedError to null if this call's value cannot have been chosen. */
 function orTrimmed(outcome: Promise<Outcome | null>): Promise<Outcome | null> {
   return outcome.catch((error: unknown) => {
     if (error instanceof TrimmedError && !error.maybeApplied) return null;

@@ -135,7 +135,7 @@ export class CommandBatcher extends Batcher {
   }
 
   /**
-   * Drops a session that has been idle for so long that it may have expired. If its last request got no reply, the session is
+   * Drops a session that has been idle long enough to have expired. If its last request got no reply, the session is
    * ended first, or a delayed copy could be applied after later commands. Returns false if no server confirmed the end.
    */
   async #abandon(): Promise<boolean> {

@@ -48,7 +48,7 @@ export function refuseTooNew<C>(
   return denials.length === 0 ? null : [Status.denied, server, denials];
 }
 
-/** Turns an error of the log into a reply. Rethrows any other error. */
+/** Converts an error of the log to a reply. Rethrows any other error. */
 export function replyToError(log: ReplicatedLog, error: unknown): Reply {
   if (error instanceof NotLeaderError) return [Status.notLeader, log.id, error.leader];
   if (error instanceof StateMachineError) return [Status.stopped, log.id, error.message, log.status().members];

@@ -3,7 +3,7 @@ import { parentPort } from "node:worker_threads";
 import { keepGuard } from "../index.js";
 import { checkSeed, type Assignment, type CheckOptions } from "./judge.js";
 
-/** Turns this thread into a sweep worker, which runs its assigned seeds in order and reports each outcome. */
+/** Makes this thread a sweep worker, which runs its assigned seeds in order and reports each outcome. */
 export function work(): void {
   keepGuard();
   parentPort?.on("message", ({ seeds = [], ...options }: Partial<Assignment> & CheckOptions) => {
