@@ -171,7 +171,7 @@ export class Group {
         if (health.state === "ok") logger.info({ group: name }, "the disk has space again");
         else logger.error({ group: name, err: health.error }, `the disk is ${health.state}`);
         // A leader with a full disk cannot store entries, but another node may be able to.
-        if (health.state === "full") group?.resign();
+        if (health.state === "full") group?.giveWay();
       },
     });
     const recovered = describeRecovery(durable.recovery);
@@ -281,7 +281,7 @@ export class Group {
    * Transfers leadership, or steps down if the transfer fails. Does nothing if this node is not the leader, or if its peers could
    * not elect one without it, because a degraded leader is better than none.
    */
-  resign(): void {
+  giveWay(): void {
     if (!this.isLeader || this.#isResigning || !this.#isReplaceable()) return;
     this.#isResigning = true;
     this.raft
@@ -328,7 +328,7 @@ export class Group {
    * Transfers leadership before a shutdown, so that the peers need not wait for an election timeout. Gives up after `timeoutMs`,
    * or as soon as `hasTransferTarget` returns false; the peers then hold an ordinary election.
    */
-  async transferBeforeClose(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
+  async handOver(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
     if (!this.isLeader || timeoutMs <= 0 || !hasTransferTarget()) return;
     const { clock } = this.#options.runtime;
     const noTarget = new AbortController();
@@ -404,7 +404,7 @@ export class Group {
   #onBacklog(): void {
     if (this.#undurableBytes <= MAX_UNDURABLE_BYTES || !this.isLeader || this.#isResigning) return;
     this.#options.logger.error({ group: this.name, bytes: this.#undurableBytes }, "the disk is falling behind");
-    this.resign();
+    this.giveWay();
   }
 
   #timed(service: Service, observer: GroupObserver): Service {
@@ -434,7 +434,7 @@ export class Group {
       ? "transferring leadership"
       : "no other node could lead, so this node stays leader";
     this.#options.logger.error({ group: this.name, oldestWaitMs }, `the disk hangs; ${then}`);
-    this.resign();
+    this.giveWay();
   }
 }
 

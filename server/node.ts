@@ -410,9 +410,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     const left = (): number => Math.max(0, end - clock.now());
     const transferMs = Math.min(left() * (1 - DRAIN_FRACTION), 2 * this.#config.electionTimeout);
     const hasTransferTarget = (): boolean => this.#hasTransferTarget();
-    await Promise.all(
-      [...this.#groups.values()].map((group) => group.transferBeforeClose(transferMs, hasTransferTarget)),
-    );
+    await Promise.all([...this.#groups.values()].map((group) => group.handOver(transferMs, hasTransferTarget)));
     await this.#stop(left(), diskTimeoutMs);
     this.#logger.info({ node: this.id }, "the node has closed");
   }

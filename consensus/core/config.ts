@@ -50,7 +50,10 @@ const replicaSettings = {
 };
 
 /** The timeouts, size limits and protocol extensions of one server, with all defaults filled in. */
-export type ReplicaConfig = Resolved<typeof replicaSettings>;
+export type ReplicaConfig = Omit<Resolved<typeof replicaSettings>, "followerBatchMs"> & {
+  /** How long the leader batches messages to a follower that the quorum does not need. 0 turns that off. */
+  readonly followerBatchMs?: number;
+};
 
 /** The settings that a server uses unless its options override them. */
 export const defaultReplicaConfig: Readonly<ReplicaConfig> = resolveSettings(replicaSettings);

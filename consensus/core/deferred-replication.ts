@@ -37,7 +37,7 @@ export function isOutsideQuorum(leader: Leader, follower: Progress): boolean {
 
 /** Defers a follower, unless it is distant or catching up, or a leadership transfer is in progress. */
 export function defer(leader: Leader, follower: Progress, deferral: Deferral): void {
-  const { followerBatchMs } = leader.config;
+  const { followerBatchMs = 0 } = leader.config;
   if (follower.minRoundTripMs > followerBatchMs * NEAR_FRACTION || leader.transferTarget !== null) return;
   if (follower.state !== "replicate" || follower.nextIndex <= leader.log.lastIndex) return;
   follower.deferred = deferral;

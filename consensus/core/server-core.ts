@@ -247,7 +247,7 @@ export class ServerCore<
   #handleReply(from: number, message: A): void {
     const { state } = this;
     const handle = this.#protocol.replies[message.type as A["type"]];
-    const follower = state.config.followerBatchMs > 0 ? state.progressOf(from) : undefined;
+    const follower = (state.config.followerBatchMs ?? 0) > 0 ? state.progressOf(from) : undefined;
     if (follower === undefined) return handle(state, from, message);
     const { matchIndex: stored, readContext: confirmed, oldestSentAt } = follower;
     handle(state, from, message);

@@ -7,7 +7,7 @@ import type { RaftState } from "./state.js";
  * waiting out its own timeout. The delay is random, because several servers may do so.
  */
 export function campaignSoonIfAhead(state: RaftState, message: RequestVote): void {
-  const { followerBatchMs } = state.config;
+  const { followerBatchMs = 0 } = state.config;
   if (followerBatchMs === 0 || state.leader === null || !message.preVote || message.term < state.term) return;
   if (!message.transfer && state.leaderIsAlive()) return;
   if (state.log.isUpToDate(message.lastLogIndex, message.lastLogTerm)) return;

@@ -27,7 +27,7 @@ export const upgradeMutants: readonly Mutant[] = [
   {
     name: "version-not-in-the-snapshot",
     bug: "a snapshot does not record the cluster version",
-    edits: [["service/server/sessions.ts", "...clusterTag(this.#clusterVersion), ...head", "...header"]],
+    edits: [["service/server/sessions.ts", "...clusterTag(this.#clusterVersion), ...header", "...header"]],
     sweep: 40,
     quick: true,
   },
