@@ -25,7 +25,10 @@ export const OpKind = {
   get: 10,
   /** Revokes leases whose TTL has run out. Only leaders propose it, from cluster version 2 on. */
   expire: 11,
-  /** Advances the lease clock; see leases.ts. Only leaders write it, from cluster version 2 on. */
+  /**
+   * Advances the lease clock: the replicated elapsed time from which a new leader computes the remaining TTLs. Only leaders write
+   * it, from cluster version 2 on.
+   */
   checkpoint: 12,
 } as const;
 

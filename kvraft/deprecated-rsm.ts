@@ -130,7 +130,7 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
   #compact(index: number): void {
     const state: unknown = this.#machine.snapshot();
     if (!(state instanceof Uint8Array)) {
-      // The error below reports the misuse; a rejection of this promise must not end the process as well.
+      // An async `snapshot()` is reported by the error below. Its promise must not cause an unhandled rejection as well.
       if (state instanceof Promise) state.catch(() => {});
       const found = Object.prototype.toString.call(state);
       throw new InvalidArgumentError(
@@ -157,7 +157,7 @@ export function startRsm<C, R>(options: StartRsmOptions<C, R>): { rsm: Rsm<C, R>
  * @deprecated Use `startService` of "kvraft/service" with the option `engine`.
  */
 export function makeRsm<C, R>({ log, snapshot, ...options }: RsmOptions<C, R>): Rsm<C, R> {
-  // The log exists already, so the core needs no peers, and only the snapshot from its storage.
+  // The caller's log is already running, so `Rsm` gets no peers, and a stub storage that returns only the snapshot.
   const stored = snapshot && { index: 0, about: [], data: new SnapshotBlob([snapshot]) };
   const persister: Pick<Storage, "load"> = { load: () => ({ head: null, rows: [], snapshot: stored }) };
   const running = { servers: [], me: 0, persister: persister as SnapshotStorage, engine: () => log as FullLog };

@@ -39,7 +39,7 @@ export type StreamQuery =
   /** Cancels subscriptions. An empty list closes the stream. */
   | readonly [kind: typeof StreamKind.unsubscribe, token: string, ids: readonly number[]];
 
-/** The stream's epoch, or 0 and the limit if the server has too many watches. */
+/** The reply to a subscription: the stream's epoch (a random id), or 0 and `maxWatches` if the server has too many watches. */
 export type SubscribeResult = readonly [epoch: number, maxWatches?: number];
 
 /** Null if the stream is gone. `next`: each synced watch has now received all its changes before this revision. */

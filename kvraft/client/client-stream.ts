@@ -34,7 +34,7 @@ export interface StreamListener {
   readonly wantsProgress?: boolean;
 }
 
-/** One stream on one leader. */
+/** The client's state for one watch stream on one leader. A lost stream is replaced by a new session. */
 interface Session {
   readonly token: string;
   /** The stream's epoch, or 0 until the leader has replied to a subscription. */
@@ -82,7 +82,9 @@ export class ClientStream {
     return !this.isSupported && this.#clock.now() - this.#probedAt >= PROBE_INTERVAL_MS;
   }
 
-  /** Returns whether a long-polling watch should ask if streams are available by now. It is true for one caller per interval. */
+  /**
+   * Returns whether a long-polling watch should ask the leader if it supports watch streams yet. True for one caller per interval.
+   */
   claimProbe(): boolean {
     if (!this.needsProbe) return false;
     this.#probedAt = this.#clock.now();
@@ -236,7 +238,7 @@ export class ClientStream {
 
   #deliver(session: Session, event: StreamEvent): void {
     const listener = this.#listeners.get(event[0]);
-    // A delayed duplicate of a subscription may have revived it after its cancellation.
+    // The leader has a subscription that this client has cancelled: a delayed duplicate of the request may have recreated it.
     if (listener === undefined) this.#cancel(session, event[0]);
     else if (event[1] === EventKind.denied) this.#fail(event[0], new NotPermittedError(event[2]));
     else listener.onEvent(event);

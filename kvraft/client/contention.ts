@@ -46,7 +46,7 @@ interface RecentKey {
   isDenied: boolean;
 }
 
-/** A lock that one transaction has left for the next one of its clerk. */
+/** A key's contention lock, which a finished transaction has left for the next transaction of the same clerk. */
 interface Handover {
   readonly lock: Lock;
   readonly acquiredAt: number;
@@ -73,8 +73,8 @@ export class Contention {
   }
 
   /**
-   * Counts a commit, and periodically checks for a wait queue in the background. `ownLocks` is 1 if the caller is in that
-   * queue.
+   * Counts a commit to `key`, and periodically checks in the background whether other transactions are queuing for that key.
+   * `ownLocks` is 1 if the caller is in that wait queue itself.
    */
   onCommit(key: string, isRetry: boolean, ownLocks: number): void {
     const recent = this.#recentOf(key);
@@ -123,14 +123,14 @@ export class Contention {
   #recentOf(key: string): RecentKey {
     let recent = this.#recent.get(key);
     if (recent !== undefined) return recent;
-    // Clearing the cache is cheap: a busy key only goes a few commits without a check for its wait queue.
+    // Forgetting all recent keys is harmless: a contended key's wait queue is found again within a few commits.
     if (this.#recent.size === MAX_RECENT_KEYS) this.#recent.clear();
     this.#recent.set(key, (recent = { commits: 0, hasQueue: false, isChecking: false, isDenied: false }));
     return recent;
   }
 }
 
-/** The state of one transaction in the wait queues. */
+/** One transaction's state under contention: the keys that it conflicts on, and the advisory locks that it wants or holds. */
 export class Contender {
   readonly #shared: Contention;
   readonly #order: TransactionOrder;
@@ -152,7 +152,7 @@ export class Contender {
   #lossesWithLocks = 0;
   #conditions: readonly Condition[] = [];
   #written: readonly string[] = [];
-  /** The keys that others have changed between two attempts. */
+  /** The keys that this transaction read and that other writers changed between two of its attempts. */
   #changed: Set<string> | undefined;
 
   constructor(shared: Contention, order: TransactionOrder) {
@@ -196,7 +196,7 @@ export class Contender {
     const { clock, random } = this.#shared.store.runtime;
     this.#hasRetriedWithLocks = true;
     if (this.#locked.length > 0) this.#lossesWithLocks++;
-    // After too many failed attempts the clerk's later transactions overtake this one, and they may need its locks.
+    // After too many failed attempts, the clerk's later transactions stop waiting for this one, and they may need its locks.
     if (this.#order.onFailedAttempt()) this.#unlock();
     this.#want(this.#queued());
     if (++this.#retries >= MAX_OPTIMISTIC_ATTEMPTS || this.#isFarBehind) this.#want([...(this.#changed ?? [])]);
@@ -211,7 +211,7 @@ export class Contender {
   end(): void {
     const [key] = this.#locked;
     if (key !== undefined && this.#locked.length === 1 && this.#order.isBlocking) {
-      // Only a clerk's oldest transaction joins the wait queue, so it passes its lock to those that waited behind it in the clerk.
+      // A clerk's transactions on a key run in order, and only the oldest queues for the lock, so it hands the lock to the next.
       const attemptMs = this.#shared.store.runtime.clock.now() - this.#attemptBeganAt;
       this.#shared.handOver(
         key,

@@ -86,7 +86,10 @@ interface Tenure {
   readonly abandoned: AbortSignal;
 }
 
-/** The next period to run, with the version of the job's progress key (`.last`) and the job's unverified creation time. */
+/**
+ * The next period to run, the version of the job's progress key (`.last`), and the job's creation time if a jump of the wall clock
+ * has put it in doubt.
+ */
 interface Plan extends Pick<Progress, "version" | "createdMs"> {
   readonly nextMs: number;
 }
@@ -105,10 +108,16 @@ export class JobRunner implements Job {
   readonly #poll: ClockPoll;
   readonly #closing = new AbortController();
   readonly #graceOver = new AbortController();
-  /** The job clock's offset when this process last chose the job's first period by a time that no majority had confirmed. */
+  /**
+   * The job clock's offset from the monotonic clock when this process chose the job's first period, if no majority had confirmed
+   * that time. A later majority may show that the choice was wrong.
+   */
   #guessedAt: number | undefined;
   #outagePollsLeft = 0;
-  /** The version of the progress key (`.last`) that was last reported to lie in the future, so that each is reported once. */
+  /**
+   * The version of the progress key (`.last`) for which a last run in the future was reported, so that the warning is not
+   * repeated.
+   */
   #reportedVersion = 0;
   readonly #ended: Promise<void>;
 
@@ -255,22 +264,22 @@ export class JobRunner implements Job {
     const wasWrongGuess =
       clock.isConfirmed && (this.#guessedAt ?? clock.offset) - clock.offset > periodMs + TOLERANCE_MS;
     if (clock.isConfirmed) this.#guessedAt = undefined;
-    // Until a majority confirms the time, the stored progress includes the creation time that a jump of the wall clock implies,
-    // because this process may end before another one joins to verify it.
+    // A forward jump of the wall clock suggests that the job was created later than it seemed. Store that later time until a
+    // majority confirms the clock, because this process may exit before another one joins.
     const inheritedMs = this.#guessedAt === undefined ? progress.createdMs : undefined;
     const createdMs = clock.isConfirmed ? undefined : (clock.createdByJump ?? inheritedMs);
     const pendingMs = progress.nextMs ?? (lastMs ?? Infinity) + periodMs;
     const beganMs = clock.correctedCreation(progress.createdMs) ?? -Infinity;
     const predatesJob = pendingMs < beganMs - TOLERANCE_MS;
     if (lastMs === undefined || wasWrongGuess || predatesJob) {
-      // The period in which the job starts began before the job did, so it counts as done.
+      // The job first runs in the next period: the one in which it was created began before it existed, so it counts as done.
       clock.dropShift();
       if (lastMs === undefined) clock.markOrigin();
       if (!clock.isConfirmed) this.#guessedAt = clock.offset;
       lastMs = periodStart(schedule, Math.min(clock.now(), predatesJob ? beganMs : Infinity));
       nextMs = lastMs + periodMs;
     } else if (lastMs > clock.now() + periodMs + TOLERANCE_MS && this.#rewinds(lastMs, progress)) {
-      // The rewound progress is not stored before the next run, because until then another process may prove this clock wrong.
+      // Reschedule from the present, but store that only after the next run: another process may yet prove this clock wrong.
       return { nextMs: periodStart(schedule, clock.now()) + periodMs, version };
     } else {
       nextMs = nextPeriod(schedule, lastMs, progress, clock.now());
@@ -298,7 +307,7 @@ export class JobRunner implements Job {
   #rewinds(lastMs: number, { nextMs, version }: Progress): boolean {
     const clock = this.#clock;
     const found = `its last run is recorded for a time ${describeMs(lastMs - clock.now())} ahead of this machine's clock`;
-    // Clients of earlier releases ran future periods whenever their clock said so.
+    // A client of an earlier release did not check its clock, so a future run that it recorded is less credible than this clock.
     const rewinds = clock.isConfirmed || (nextMs === undefined && this.#poll.isAlone);
     if (rewinds && !clock.isConfirmed) {
       this.#guessedAt = clock.offset;
@@ -338,7 +347,7 @@ export class JobRunner implements Job {
     return true;
   }
 
-  /** Waits until `timeMs`. Returns false if a clock has changed meanwhile, which calls for a new plan. */
+  /** Sleeps until the job's clock reaches `timeMs`. Returns false if a clock changes first, so the next run must be rescheduled. */
   async #until(timeMs: number, { lastMs }: Progress, signal: AbortSignal): Promise<boolean> {
     const clock = this.#clock;
     const { offset, isConfirmed, jumps } = clock;

@@ -11,9 +11,9 @@ export class ClockSkewError extends errorOf("CLOCK_SKEW") {}
 
 /** Clocks that differ by no more than this agree. */
 export const TOLERANCE_MS = 5000;
-/** A larger change of the wall clock between two checks is a jump. */
+/** If the wall clock moves more than this against the monotonic clock between two checks, that is a jump and not drift. */
 const MAX_DRIFT_MS = 2000;
-/** A jump that no other process confirms is accepted once it has lasted as long as it is large, or this long. */
+/** An unconfirmed jump of the wall clock is accepted after a wait equal to its size (an hour for an hour), capped at this time. */
 const MAX_PROBATION_MS = 24 * 3_600_000;
 export const POLL_INTERVAL_MS = 600_000;
 
@@ -29,7 +29,10 @@ export interface Verdict {
   readonly isConfirmed: boolean;
 }
 
-/** When a job chose its first period: by this process's monotonic clock, and by the clock that made the choice. */
+/**
+ * The moment at which a job was first scheduled: `at` on this process's monotonic clock, and `timeMs` as the time of day that the
+ * scheduling process believed it to be.
+ */
 export interface Origin {
   readonly at: number;
   readonly timeMs: number;
@@ -48,8 +51,8 @@ export class JobClock {
   /** Whether the job has already relied on this clock, so that a single process that disagrees must not change its time. */
   isEstablished = false;
   /**
-   * When the job chose its first period. Clock polls pass this between processes, because the stored progress cannot show whether
-   * it is old or comes from a clock that was behind.
+   * When the job was first scheduled. The processes exchange this in clock polls, because the stored progress cannot show whether
+   * the job is old or was created by a clock that was behind.
    */
   origin: Origin | undefined;
   #hasPolled = false;
@@ -85,7 +88,7 @@ export class JobClock {
     return this.verdict.offset + this.#shiftMs;
   }
 
-  /** Returns the time by which the job runs, in milliseconds since 1970. */
+  /** Returns the current time on the job's clock, in milliseconds since the Unix epoch. */
   now(): number {
     return this.#runtime.clock.now() + this.offset;
   }
@@ -98,7 +101,7 @@ export class JobClock {
     const hasJumped = Math.abs(jumpMs) > MAX_DRIFT_MS;
     this.#wall = wall;
     const gapMs = Math.abs(wall - this.#steady);
-    // A jump is accepted at once if the filtered clock was behind the job's last run, because that clock is no more credible.
+    // Accept a wall clock jump at once if the time before it was behind the job's last run, and so is no more credible.
     const isAccepted = this.#shiftMs > 0 || now - this.#matchedAt >= Math.min(gapMs, MAX_PROBATION_MS);
     if (gapMs <= MAX_DRIFT_MS || isAccepted) this.#followWall();
     const overruled = this.#overruled;
@@ -117,7 +120,8 @@ export class JobClock {
     if (others.length === 0) return;
     const votes = [this.#steady, ...others.map(({ steady }) => steady)];
     const agreed = majorityOf(votes) ?? majorityOf([this.#wall, ...others.map(({ wall }) => wall)]);
-    // Without a majority the job keeps its time, or takes the earliest one that fits its progress: late is safer than early.
+    // If no majority of clocks agrees, keep the job's time, or take the earliest clock that is not behind the last run. Running
+    // late is safer than running early.
     const least = (lastMs ?? -Infinity) - TOLERANCE_MS - this.#runtime.clock.now();
     const current = this.verdict.offset;
     const fitting = this.isEstablished && current >= least ? [current] : votes.filter((vote) => vote >= least);
@@ -143,7 +147,7 @@ export class JobClock {
     this.#report(`the clock of ${isOwn ? "another process" : "this machine"} is ${skew} ${reference}`);
   }
 
-  /** Makes `now` reach `timeMs`: by the wall clock if that has got there, or else by adding whole periods. */
+  /** Advances the job's clock to at least `timeMs`: adopts the wall clock if it has reached that time, or else adds whole periods. */
   advanceTo(timeMs: number, periodMs: number): void {
     if (this.#runtime.clock.now() + this.#wall >= timeMs) {
       this.#followWall();
@@ -163,9 +167,9 @@ export class JobClock {
   }
 
   /**
-   * Returns when the job was really created, if its creator's clock was behind. `storedMs` is the `createdByJump` that an earlier
-   * lock holder stored. A resume from suspend looks the same as a corrected clock, so a process without peers returns undefined,
-   * and runs the missed periods.
+   * Returns the job's true creation time if its creator's clock was behind, so that earlier periods are not run. `storedMs` is an
+   * earlier lock holder's estimate of that time. A resume from suspend looks the same as a corrected clock, so a process without
+   * peers returns undefined, and runs the missed periods.
    */
   correctedCreation(storedMs: number | undefined): number | undefined {
     if (this.origin === undefined) {
@@ -175,7 +179,10 @@ export class JobClock {
     return this.#hasPolled && createdMs > this.origin.timeMs + TOLERANCE_MS ? createdMs : undefined;
   }
 
-  /** When the job was created by the wall clock, if that clock has jumped forward and the jump is not accepted yet. */
+  /**
+   * The job's creation time, recalculated from a wall clock that has jumped forward. Undefined unless such a jump is still in
+   * doubt.
+   */
   get createdByJump(): number | undefined {
     if (this.origin === undefined || this.#wall - this.#steady <= TOLERANCE_MS) return undefined;
     return Math.round(this.origin.at + this.#wall);

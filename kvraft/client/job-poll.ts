@@ -55,7 +55,7 @@ export class ClockPoll {
     if (jumps !== this.#seenJumps) this.reset();
     const now = runtime.clock.now();
     if (now - this.#listedAt < CHECK_INTERVAL_MS) return;
-    // The list skips the job's metadata keys: they begin with a dot, which sorts before the slash. Wait queue keys sort after it.
+    // List the job's processes, which are the keys in its lock's wait queue. `after` skips the metadata keys: "." sorts before "/".
     const { entries, more } = await clerk.list(prefix, { after: `${prefix}/`, limit: MAX_VOTERS, signal });
     const members = entries.map(({ key }) => key).filter((key) => isInQueue(prefix, key));
     if (now - this.#polledAt >= POLL_INTERVAL_MS || members.some((key) => !this.#members.has(key))) {
@@ -128,7 +128,8 @@ export class ClockPoll {
         }
       } catch (error) {
         if (!(error instanceof KvraftError)) throw error;
-        // The error is only retried here. If it persists, the calls that run the job fail too, and report it.
+        // Retry the watch for clock polls without reporting the error. If it persists, the calls that run the job fail and report
+        // it.
         await runtime.clock.sleep(error.code === "COMPACTED" ? 100 : CHECK_INTERVAL_MS, signal).catch(() => {});
       }
     }

@@ -21,7 +21,9 @@ export interface Progress {
   readonly schedule: Schedule | undefined;
   /** The start of the next period under the stored schedule. It is undefined if a client of an earlier release wrote `lastMs`. */
   readonly nextMs: number | undefined;
-  /** When the job was created, by a wall clock that has jumped forward since. It is stored until a majority can verify it. */
+  /**
+   * The job's creation time, recalculated after the wall clock jumped forward. It is stored until a majority can verify the clock.
+   */
   readonly createdMs?: number | undefined;
 }
 
@@ -47,7 +49,7 @@ export function nextPeriod(schedule: Schedule, lastMs: number, stored: Progress,
     return isChanged ? Math.max(first, periodStart(schedule, nowMs)) : first;
   }
   if (periodMs >= old.periodMs) return first;
-  // The period was shortened, and the new periods are not run retroactively. One run stands for all that the old schedule missed.
+  // The job's period was shortened. The shorter periods are not run retroactively: one run covers all that the old schedule missed.
   const hasMissed = (stored.nextMs ?? lastMs + old.periodMs) <= nowMs;
   return Math.max(first, hasMissed ? periodStart(schedule, nowMs) : after(nowMs));
 }

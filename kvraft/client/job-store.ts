@@ -44,7 +44,10 @@ export function fieldsOf(entry: Entry | null): Readonly<Record<string, unknown>>
   }
 }
 
-/** Rethrows any error except that of a store limit. A job can run with only its progress key, so other writes may fail that way. */
+/**
+ * Ignores STORE_FULL and VALUE_TOO_LARGE, and rethrows other errors. A job must write its progress key, but can do without its
+ * other keys.
+ */
 export function ignoreStoreFull(error: unknown): void {
   if (!(error instanceof KvraftError && (error.code === "STORE_FULL" || error.code === "VALUE_TOO_LARGE"))) throw error;
 }

@@ -127,7 +127,7 @@ export class LockQueue {
       const { entries, more } = await this.#store.list(this.#prefix, { keysOnly: true, limit, after, ...callOptions });
       count += entries.filter(({ key }) => isInQueue(this.#prefix, key)).length;
       if (count >= this.#permits || !more) return count >= this.#permits;
-      // The keys of nested queues are skipped.
+      // Start the next page after the keys of a nested lock (such as "a/b" under "a"), which do not count for this one.
       const { key } = entries.at(-1) as Entry;
       const slash = key.indexOf("/", this.#prefix.length);
       after = slash < 0 ? key : `${key.slice(0, slash)}/\uffff`;
@@ -183,7 +183,7 @@ export class Waiter extends LeaseKeepAlive implements Lock {
 
   /** Takes the lock after the waiter has been admitted. Returns false if its lease may have expired meanwhile. */
   async hold(token: number, callOptions: CallOptions): Promise<boolean> {
-    // The head of the queue stays there while its lease lasts, so confirming the lease is enough.
+    // A waiter at the head of the queue keeps the lock as long as its lease lasts, so only the lease needs checking.
     if (!(await this.confirm(callOptions))) return false;
     this.token = token;
     return true;

@@ -1,9 +1,12 @@
 import type { Clock, TimerHandle } from "../../runtime/index.js";
 import type { Claim } from "../../service/internal.js";
 
-/** Later calls wait this long for a transaction whose function awaits something other than its own reads. */
+/** A clerk's later calls wait at most this long for a transaction whose function awaits something other than its own reads. */
 const MAX_IDLE_MS = 100;
-/** Later calls wait for this many failed attempts. Plain writes of other clients can make a transaction fail forever. */
+/**
+ * A clerk's later calls stop waiting for a transaction after this many failed attempts, because other clients' plain writes can
+ * make it fail forever.
+ */
 const MAX_FAILED_ATTEMPTS = 8;
 
 /**

@@ -180,7 +180,10 @@ class Attempt implements Transaction {
   }
 }
 
-/** In cluster version 1 a key from format 1 has `modified` 0, like an absent key. Its version still identifies it. */
+/**
+ * Returns the condition that a key is unchanged since it was read. In cluster version 1 a key written by release 0.1 has
+ * `modified` 0, like an absent key, so its version is compared instead.
+ */
 function unchanged(key: string, row: KeyValue | null): Condition {
   return row?.[4] === 0 ? [key, Field.version, "=", row[2]] : [key, Field.modified, "=", row?.[4] ?? 0];
 }

@@ -117,7 +117,7 @@ class Watch implements StreamListener {
   #wake: (() => void) | undefined;
   readonly #removeAbortListener: (() => void) | undefined;
   #isRead = false;
-  /** The reader has left its loop, so it gets no error. */
+  /** Whether the consumer has left its `for await` loop, in which case ending the watch throws no error. */
   #hasReturned = false;
 
   constructor(owner: Watches, prefix: string, { from, progress = false, signal }: WatchOptions) {
@@ -141,7 +141,7 @@ class Watch implements StreamListener {
     const items = this.#items();
     return {
       next: () => items.next(),
-      // A generator's own `return` would wait for the next change first.
+      // Abort the watch first: on its own, the generator's `return` would block until the next change arrives.
       return: (value?: unknown) => {
         this.#hasReturned = true;
         this.#abort(undefined);
@@ -212,7 +212,7 @@ class Watch implements StreamListener {
     this.#await(reply as Promise<ChangesResult | Compacted>, (result) => {
       if (result.length === 1) return this.onError(new CompactedError(this.name, this.#next, result[0]));
       const [next, revisions] = result;
-      // The server has not reached the revision yet.
+      // The server that replied is still behind the revision that the watch needs, so ignore the reply.
       if (next < this.#next) return;
       for (const changes of revisions) this.#put(changes);
       if (this.wantsProgress && revisions.length === 0) this.#put([next - 1]);
@@ -287,7 +287,7 @@ class Watch implements StreamListener {
 
   // ---- the end ------------------------------------------------------------------------------------------------------------
 
-  /** The reader gets the error after the items that are buffered. */
+  /** Ends the watch with an error, which the iterator throws after it has yielded the buffered changes. */
   onError(error: Error): void {
     if (this.#error !== undefined) return;
     this.#owner.stream.unreadBytes -= this.#unreadBytes;

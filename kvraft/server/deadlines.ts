@@ -14,7 +14,7 @@ export class Deadlines {
     return this.#leases[0];
   }
 
-  /** A lease may still carry its position in the heap of an earlier term. */
+  /** Whether the lease is in this heap. Its `heapIndex` alone cannot tell, because it may be left from an earlier term's heap. */
   has(lease: Granted): boolean {
     return lease.heapIndex >= 0 && this.#leases[lease.heapIndex] === lease;
   }

@@ -106,7 +106,10 @@ class Expiry {
   /** The leases whose expiry has been proposed. */
   readonly ending = new Set<number>();
   readonly #options: LeaseExpiryOptions;
-  /** When this leader had applied all earlier entries, by its monotonic clock and by the lease clock. Null until then. */
+  /**
+   * The moment at which this leader had applied all entries of earlier terms, on its monotonic clock and on the replicated lease
+   * clock. Null until then.
+   */
   #start: { readonly atMs: number; readonly clockMs: number } | null = null;
   #isClosed = false;
   #timer: TimerHandle | undefined;
@@ -175,7 +178,7 @@ class Expiry {
     if (this.#start === null || this.#isCheckpointing) return Infinity;
     if (this.#renewalWaiters.length > 0) return nowMs;
     if (leases.size === 0) return Infinity;
-    // Version 1 has no checkpoints, but the cluster version may rise during this term, and nothing else would wake the timer.
+    // Cluster version 1 has no lease clock checkpoints. Keep the timer running anyway, to notice an upgrade during this term.
     if (this.#options.clusterVersion() < 2) return Math.max(this.#checkpointedAt, this.#start.atMs) + MAX_CHECKPOINT_MS;
     if (leases.term < this.term) return nowMs;
     if (!leases.needsClock) return Infinity;

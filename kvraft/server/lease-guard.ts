@@ -49,7 +49,8 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
     return `the user that opened this lease may not write ${shown}, and could no longer renew the lease; open another lease for this key`;
   };
   return {
-    // A new leader that has not applied a lease yet would take it for one without keys, and allow everything.
+    // A new leader checks lease permissions only once it has caught up: a lease that it has not applied would seem to have no
+    // keys, so any caller would be allowed.
     canJudge: (caller, ops = [], queries = []) =>
       (guard.canJudge?.(caller, ops, queries) ?? true) &&
       (isCurrent() || !(ops.some(usesLease) || queries.some((query) => query[0] === QueryKind.renewLease))),

@@ -22,12 +22,12 @@ class QueueIndex implements Subscriber {
   next = 0;
   /** The waiters by their key. A key has several only while the server keeps a stream that its client has replaced. */
   readonly waiters = new Map<string, LockWaiter[]>();
-  /** The number of keys read from the store that have not been charged to a slice's work budget yet. */
+  /** The number of keys read to load this wait queue that have not been counted yet toward the work limit per event loop turn. */
   steps = 0;
   readonly #store: KvStore;
   readonly #holding = new Set<string>();
   readonly #waiting = new Set<string>();
-  /** Points at the first waiting key. A new iterator would have to skip the slots of all keys that were deleted before it. */
+  /** An iterator at the first waiting key. It is reused, because a new Set iterator must skip the slots of all deleted keys. */
   #head: Iterator<string> | undefined;
 
   constructor(store: KvStore, prefix: string, permits: number) {
@@ -63,7 +63,7 @@ class QueueIndex implements Subscriber {
   }
 
   #cancel(key: string): boolean {
-    // An iterator that is not advanced keeps the outgrown tables of its Set in memory.
+    // Drop the iterator over the waiting keys: in V8 an idle iterator keeps its Set's old hash tables in memory after a rehash.
     if (this.#waiting.has(key)) this.#head = undefined;
     return this.#waiting.delete(key);
   }
@@ -120,7 +120,10 @@ export class QueueIndexes {
     return index;
   }
 
-  /** Call it when an index has lost its last waiter. A long queue is kept for a while, so that the next waiter need not read it. */
+  /**
+   * Drops the index of a wait queue that has lost its last waiter. A long queue's index is kept for a while, so that the next
+   * waiter need not rebuild it.
+   */
   release(index: QueueIndex): void {
     if (index.size > MAX_REREAD_KEYS) this.#idle.set(index, this.#now);
     else this.#drop(index);

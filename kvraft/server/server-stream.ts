@@ -11,7 +11,7 @@ import type { KvStore } from "../store/kv-store.js";
 import { bytesOfRow, changesFrom } from "../store/reads.js";
 import { EventKind, type StreamEvent } from "../stream-protocol.js";
 
-/** The overhead in bytes of each event and each changed key. The CPU budget of a slice is measured in these bytes too. */
+/** The overhead in bytes of each event and each changed key. The CPU budget per event loop turn is measured in these bytes too. */
 export const STEP_BYTES = 100;
 /** A watch may always queue this many bytes. Beyond that, the limits per watch, per stream and for all streams apply. */
 const GUARANTEED_BYTES = 1024;
@@ -52,7 +52,7 @@ interface QueuedEvent {
   readonly event: StreamEvent;
   readonly subscription: Subscription;
   readonly bytes: number;
-  /** All revisions before this one had been dispatched when the event was queued. */
+  /** When the event was queued, the watches had been handed every revision before this one. */
   readonly next: number;
 }
 
@@ -121,7 +121,7 @@ export class ServerStream {
     for (const subscription of this.lagging) {
       if (work >= maxWork) break;
       if (this.#isBelowLimits(subscription)) work += subscription.catchUp();
-      // The subscription is below its own limit, so the stream or the server is full, and no other one can catch up either.
+      // This subscription has room, so the stream's or the server's buffer is full, and no other subscription can catch up either.
       else if (subscription.queuedBytes < MAX_WATCH_BYTES) break;
     }
     return work;
@@ -144,7 +144,7 @@ export class ServerStream {
     return { events, next: queued?.next ?? this.#nextToDispatch(), bytes };
   }
 
-  /** Discards the queued events. The host detaches the subscriptions later, in slices. */
+  /** Closes the stream and discards its queued events. The server detaches its subscriptions later, a batch at a time. */
   close(): void {
     this.host.queuedBytes -= this.#bytes;
     this.isClosed = true;

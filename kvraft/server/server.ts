@@ -186,7 +186,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
 
   #catchUp(): void {
     const { isLeader, term } = this.raft.getState();
-    // The read fails only if this server stops leading.
+    // A read barrier shows when a new leader has applied all earlier entries. It fails only if this server stops leading.
     if (isLeader && term !== this.#currentTerm) this.read(() => (this.#currentTerm = term)).catch(() => {});
   }
 
@@ -204,7 +204,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     }, 0);
   }
 
-  /** Times out idle long polls while there are any. A poll whose client has disappeared is dropped on the second tick. */
+  /** Arms the timer that times out idle long polls, while there are any. It also frees the polls of clients that have disappeared. */
   #startIdleTimer(): void {
     this.#idleTimer ??= this.#clock.setTimeout(() => {
       this.#idleTimer = undefined;

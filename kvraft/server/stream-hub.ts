@@ -37,7 +37,7 @@ const MIN_HOLD_MS = 400;
 const MAX_HOLD_MS = 4000;
 /** A stream that is not used for this long is closed. It must outlast a round trip on a congested link. */
 export const STREAM_TIMEOUT_MS = 10_000;
-/** The work of one slice, counted as bytes of events: about ten milliseconds. */
+/** The work that streams may do before yielding to the event loop, counted as bytes of events: about ten milliseconds. */
 const SLICE_BYTES = 1 << 20;
 
 type KvGuard = Guard<WriteOp, Query>;
@@ -188,7 +188,7 @@ export class StreamHub implements StreamHost {
 
   #poll(stream: ServerStream, received: number, caller: Caller | undefined): PollResult | Promise<PollResult> {
     if (!stream.acknowledge(received)) return [0, []];
-    // A retry replaces the poll that it repeats.
+    // A stream has at most one long poll, so a client's retry completes the earlier one with an empty reply.
     this.#polls.get(stream)?.resolve([0, []]);
     return new Promise((resolve) => {
       this.#polls.set(stream, { resolve, caller, dueAt: stream.usedAt + this.#holdMs - TICK_MS });
@@ -263,7 +263,7 @@ export class StreamHub implements StreamHost {
     const poll = this.#polls.get(stream);
     this.#spent += stream.catchUp(SLICE_BYTES - this.#spent);
     this.#ready.delete(stream);
-    // A stream that is still lagging continues in the next slice, after the other streams.
+    // A stream whose watches are still catching up when the work budget runs out goes to the back of the queue.
     if (this.#spent >= SLICE_BYTES && stream.lagging.size > 0) this.#ready.add(stream);
     if (poll === undefined || !(stream.hasEvents || this.#runtime.clock.now() >= poll.dueAt)) return;
     const { events, next, bytes } = stream.peek(pageBytesOf(this.store.view.maxReplyBytes), (prefix) =>

@@ -59,7 +59,7 @@ export class Changeset {
     return this.removals.reduce((count, { size }) => count + size, this.pasts.size);
   }
 
-  /** The number of items that `removed` scans. */
+  /** The cost of iterating over this revision's bulk deletes: the number of items visited, tombstones included. */
   get span(): number {
     return this.removals.reduce((count, { span }) => count + span, 0);
   }
@@ -69,7 +69,7 @@ export class Changeset {
     for (const removal of removals) for (const item of removal.from()) if (!this.pasts.has(item.key)) yield item;
   }
 
-  /** A key that seems new may have been deleted by an earlier removal of the same revision. */
+  /** Returns a key's state before the whole revision. A key that seems new may have existed until a bulk delete earlier in it. */
   #firstPast(past: Past): Past {
     for (const removal of past.before === null ? this.removals : []) {
       const [item] = removal.from(past.key);

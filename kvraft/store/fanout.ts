@@ -31,7 +31,7 @@ interface Published {
   readonly rows: Iterable<ChangeRow>;
 }
 
-/** Keys looked up and subscribers notified in one slice: a few milliseconds. */
+/** The key lookups and subscriber notifications that may run before yielding to the event loop: a few milliseconds. */
 const SLICE_STEPS = 4096;
 
 export class Fanout {
@@ -135,8 +135,8 @@ export class Fanout {
   }
 
   /**
-   * Whether a prefix's changes exceed one reply. `changes` stops growing at one change too many, and the `+ 1` allows for its
-   * first element, the revision.
+   * Whether one revision's changes under a prefix exceed a reply, in bytes or in number. The `+ 1` is for the first element of
+   * `changes`, which is the revision. The array stops growing once it is over the limit.
    */
   #isTooLarge({ bytes, changes }: Group): boolean {
     return bytes > this.#maxReplyBytes || (changes?.length ?? 0) > MAX_REVISION_CHANGES + 1;

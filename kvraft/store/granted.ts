@@ -3,7 +3,7 @@ import { SortedList } from "./ordered-map.js";
 
 /** A group of leases whose TTLs count from the same time, so that one checkpoint entry starts them all; see leases.ts. */
 export interface Epoch {
-  /** The start time on the lease clock, or a value of `Pending` if the epoch has not started. */
+  /** When the group's TTLs began to run, on the lease clock, or a `Pending` placeholder if they have not begun. */
   startMs: number;
 }
 

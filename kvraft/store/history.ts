@@ -14,7 +14,7 @@ export interface Past {
   readonly key: string;
   /** The previous item, or null if the key was absent. */
   readonly before: Item | null;
-  /** For an append, the length of the text before it. `before.value` is then empty. Otherwise -1. */
+  /** If the change was an append, the old text's length, which is stored instead of the text (`before.value` is empty). Else -1. */
   readonly appendedAt: number;
   /** The estimated memory of this record. */
   readonly bytes: number;
@@ -47,7 +47,7 @@ interface WholeText {
 
 /** A read of up to this many recent changes scans the undo log, which is faster than building the index by key. */
 const MAX_SCAN = 128;
-/** The log is scanned if it has at most this many changes for each key that the index would have to visit. */
+/** A read scans the undo log, instead of using the index by key, if that visits at most this many changes per matching key. */
 const SCAN_PER_KEY = 8;
 /** A read by prefix scans the undo log until this many changes in a row do not match, and then considers the index by key. */
 const MAX_GAP = 8;
@@ -214,8 +214,8 @@ export class History {
   }
 
   /**
-   * Yields the undo log positions of the changes under a prefix. It scans while matches are dense, and then uses the log or the
-   * index by key, whichever has less to visit.
+   * Yields the undo log positions, from `first` on, of the changes to keys with this prefix. It scans the log until matches become
+   * rare, and then switches to the per-key index if that is cheaper than scanning the rest.
    */
   *#positionsUnder(prefix: string, first: number): Generator<number> {
     const { last } = this.#changes;
@@ -228,7 +228,7 @@ export class History {
     if (!this.#isRecent(at)) {
       this.index();
       const keys = this.#index.countIn(prefix, prefixEnd(prefix));
-      // The reader may stop after a page, so the index is read in windows that double.
+      // The caller may want only one page of changes, so the index is queried for ranges of the undo log that double in size.
       for (let size = Math.max(keys, MIN_WINDOW); last - at > SCAN_PER_KEY * keys; at += size, size *= 2) {
         yield* this.#indexedUnder(prefix, at, at + size);
       }

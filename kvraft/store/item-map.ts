@@ -130,14 +130,14 @@ export class ItemMap extends VisibleItems {
     this.#map.delete(item);
   }
 
-  /** Deletes the items of a lease in one step, and returns them. All must be in this map, which takes the list over. */
+  /** Tombstones all items of a lease in one step, and returns them. All must be in this map, which takes ownership of `list`. */
   hide(lease: number, list: SortedList<Item>): VisibleItems {
     this.#lists.set(lease, [...(this.#lists.get(lease) ?? []), list]);
     this.#hiddenCount += list.size;
     return new VisibleItems(list.freeze());
   }
 
-  /** Releases one block of hidden items, of which there must be some. Returns its length. */
+  /** Frees one block of tombstoned items, and returns how many it held. The map must have at least one tombstone. */
   purgeHidden(): number {
     const [lease, [list]] = this.#lists.entries().next().value as [number, [SortedList<Item>]];
     const items = list.pop();
@@ -145,7 +145,7 @@ export class ItemMap extends VisibleItems {
     return items.length;
   }
 
-  /** Deletes a range that is not empty, in O(blocks). Pass each item in `all` of the result to `purge` later. */
+  /** Deletes a non-empty key range in O(blocks). The caller must later `purge` each removed item (`all` of the result) to free it. */
   cut(from: string, to: string): VisibleItems {
     const hidden: Hidden = new Map();
     for (const [lease, lists] of this.#lists) {

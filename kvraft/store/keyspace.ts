@@ -32,7 +32,7 @@ export class Keyspace {
   #garbage: (readonly Item[])[] = [];
   readonly #isDeleted = (item: Item): boolean => this.#garbage.length > 0 && this.items.get(item.key) !== item;
 
-  /** Returns the count that `limits.stateBytes` bounds, garbage included. */
+  /** Returns the estimated memory that `limits.stateBytes` bounds, including deleted items that are not yet garbage-collected. */
   bytesIn(clusterVersion: number): number {
     if (clusterVersion < 2) return this.#bytes;
     return this.#bytes + this.#surcharge + this.leases.sharedCount * Surcharge.lease;
@@ -44,7 +44,7 @@ export class Keyspace {
     return true;
   }
 
-  /** Returns a lease, unless it has ended with its last key. */
+  /** Returns a lease, unless it is dedicated to one key and that key is deleted. */
   leaseOf(id: number): Granted | undefined {
     const lease = this.leases.get(id);
     if (lease?.isOwn !== true || !this.hasGarbage || lease.keyCount === 0) return lease;
@@ -91,20 +91,20 @@ export class Keyspace {
     this.items.delete(item);
   }
 
-  /** Deletes a range that is not empty, in O(blocks), and returns its items. `collect` does the rest. */
+  /** Deletes a non-empty key range in O(blocks), and returns its items. `collect` frees them later. */
   cut(from: string, to: string, clusterVersion: number): VisibleItems {
     const removed = this.items.cut(from, to);
     const chunks = removed.all.chunks();
     this.leases.detachRange(from, to);
     this.#noteDeleted(removed);
     this.#garbage = this.#garbage.concat(chunks);
-    // In cluster version 1, rollbacks and snapshots depend on which keys a lease still holds.
+    // Cluster version 1 detaches deleted keys from their leases at once, because its rollbacks and snapshots depend on that.
     const isEager = clusterVersion < 2 && this.leases.size > 0;
     if (isEager && chunks.some((chunk) => chunk.some(({ lease }) => lease !== 0))) this.collect(Infinity);
     return removed;
   }
 
-  /** Ends a large lease and deletes its keys, in O(blocks), and returns them. `collect` does the rest. */
+  /** Ends a lease with many keys, tombstones them in O(blocks), and returns them. `collect` frees them later. */
   hide(id: number): VisibleItems {
     const removed = this.items.hide(id, this.leases.take(id)?.list as SortedList<Item>);
     this.#noteDeleted(removed);
@@ -124,7 +124,8 @@ export class Keyspace {
   /** Undoes the steps of a refused transaction, and brings back the leases that ended with them. */
   rollBack(steps: readonly Step[], clusterVersion: number): void {
     if (steps.some(isRemoval)) this.collect(Infinity);
-    // Cluster version 1 loses a key's own lease if the rollback itself detaches the key. Its replicas must all do the same.
+    // Undoing a write deletes the key and restores it, which ends a lease dedicated to that key. Cluster version 1 revives only
+    // the leases that ended before the rollback. That loses the lease, but all version 1 replicas must behave alike.
     const revivable = clusterVersion < 2 ? this.leases.ended() : null;
     const restore = (item: Item): void => {
       if (revivable?.has(item.lease) !== false) this.leases.revive(item.lease);
@@ -158,7 +159,7 @@ export class Keyspace {
     return this.#garbage.length > 0 || this.items.hasHidden;
   }
 
-  /** Cleans up whole blocks until about `count` items are done. Returns whether garbage is left. */
+  /** Garbage-collects about `count` deleted items, in whole blocks. Returns whether more are left. */
   collect(count: number): boolean {
     for (let left = count; left > 0 && this.hasGarbage;) {
       const chunk = this.#garbage.pop();
@@ -180,7 +181,7 @@ export class Keyspace {
   }
 }
 
-/** Returns by how much a write changes the count of bytes. `item`: undefined if the key is new. */
+/** Returns by how many bytes a write changes the store's estimated memory. `item` is undefined if the key is new. */
 export function growthOf(
   key: string,
   item: Item | undefined,

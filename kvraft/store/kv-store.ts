@@ -99,7 +99,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return [this.fanout.work(), this.#keys.collect(SLICE_KEYS)].includes(true);
   }
 
-  /** @internal Whether this is a list that might have to skip many deleted keys, which `work` has yet to purge. */
+  /** @internal Whether the query is a list that might have to skip many tombstones, which are not purged yet. */
   isSlowToList(query: Query): boolean {
     return this.#keys.items.hasHidden && isSlowToList(this.#keys.items, query);
   }
@@ -139,7 +139,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     }
   }
 
-  /** A read at an applied revision needs no read barrier, nor does a watch, whose reply says how far it is complete. */
+  /** Whether a query can skip the read barrier: a read at an applied revision, or a watch, whose reply says how far it got. */
   isHistorical(query: Query): boolean {
     return this.isTimeless(query);
   }
@@ -191,7 +191,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
       case OpKind.revoke:
         return this.#revoke(op[1], context);
       case OpKind.expire:
-        // Paxos can choose an earlier leader's entry after a later leader has renewed these leases.
+        // Ignore an expiry from an earlier term: Paxos can choose it after a later leader has renewed these leases.
         for (const lease of op[1] < leases.term ? [] : op[2]) {
           this.#revoke(lease, context);
           this.#commit(context);
@@ -202,14 +202,14 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
         return this.#revision;
       case OpKind.putFor: {
         const [, key, value, lease, ttlMs, queue] = op;
-        // Only a key in a wait queue gets keep-alives. Version 1 snapshots cannot record that, so there every TTL key may get them.
+        // Only lock keys get keep-alives. Snapshots of cluster version 1 cannot mark them, so there any key with a TTL may.
         const isRenewed = queue !== undefined || context.rules < 2;
         if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
         leases.grant(lease, ttlMs, true, isRenewed);
         const result = this.#put(key, keys.items.get(key), value, context, lease);
         if (typeof result !== "number") leases.take(lease);
         if (typeof result !== "number") return result;
-        // The put does not attach a key that already carries this lease id, left over from a lease that cluster version 1 lost.
+        // Attach explicitly: the put skips that if the key still has this lease id from a lease that a version 1 rollback lost.
         if (context.rules >= 2) keys.attach(keys.items.get(key) as Item);
         return queue === undefined ? this.#revision : [this.#revision, keys.othersIn(queue, key)];
       }

@@ -43,7 +43,10 @@ export class Leases {
   readonly #shards: (Map<number, Granted> | undefined)[] = new Array(SHARDS).fill(undefined);
   /** All leases in a dense array, which a snapshot can copy quickly. */
   readonly #table: Granted[] = [];
-  /** The leases that have or once had over `LARGE_LEASE_KEYS` keys. They hold no deleted keys, so counts and versions are exact. */
+  /**
+   * The leases that have or once had over `LARGE_LEASE_KEYS` keys. Deleted keys are detached from them at once, not lazily, so
+   * their key counts and highest key versions are exact.
+   */
   readonly #large = new Set<Granted>();
   #shared = 0;
   #fresh: Epoch = { startMs: Pending.fresh };
@@ -177,7 +180,7 @@ export class Leases {
 
   // ---- transactions -------------------------------------------------------------------------------------------------------
 
-  /** Until `endTransaction`, a lease that ends can be revived with its deadline. */
+  /** Starts keeping the leases that end during a transaction, so that a rollback can revive them with their deadlines. */
   beginTransaction(): void {
     this.#held = new Map();
   }
@@ -216,7 +219,7 @@ export class Leases {
   }
 
   checkpoint(term: number, clockMs: number, renewed: readonly number[]): void {
-    // Paxos can choose an entry of an earlier leader after those of a later one.
+    // Ignore a checkpoint from an earlier term: Paxos can choose an earlier leader's entry after those of a later one.
     if (term < this.term) return;
     this.clockMs = Math.max(this.clockMs, clockMs);
     for (const epoch of this.#closing) epoch.startMs = this.clockMs;

@@ -12,7 +12,7 @@ function isQueueKey(key: string): boolean {
  * derived from the store's keys.
  */
 export class LockQueues {
-  /** Most queues have a single key, which takes no Set. */
+  /** The keys of each wait queue, by its prefix. Most queues have one key, which is stored without a Set. */
   readonly #members = new Map<string, string | Set<string>>();
 
   /** Updates the index. `change` is 1 if the key was created, and -1 if it was deleted. */

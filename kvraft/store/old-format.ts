@@ -7,7 +7,7 @@ import { FORMAT, ChunkKind, type SnapshotHeader } from "./store-snapshot.js";
 type OldEntry =
   | readonly [register: 0, maxSessions: number]
   | readonly [end: 1, session: number]
-  /** A read in `slots` had no sequence number, and changed nothing. */
+  /** A batch of one session's operations. In release 0.1 it could include reads, which had no sequence number and no effect. */
   | readonly [request: 2, session: number, firstSeq: number, slots: readonly (WriteOp | readonly [read: 0] | null)[]]
   | readonly [read: 3];
 

@@ -28,7 +28,7 @@ export const ChunkKind = { items: -1, history: -2, leases: -3, timedLeases: -4 }
 /** The target size of a chunk. A single large item can exceed it. */
 const CHUNK_BYTES = 256 << 10;
 
-/** Checking this many leases takes a few milliseconds at most. */
+/** A restore checks this many leases for deleted keys at a time, which takes a few milliseconds at most. */
 const SLICE_LEASES = 4096;
 
 type Cell = Value | number | boolean | null;
@@ -109,7 +109,10 @@ export class RestoredState {
   revision = 0;
   /** The cluster version that the snapshot's format implies. */
   clusterVersion = 1;
-  /** The keys of the revision that is being read. Release 0.1.0 stored every step of a transaction; only the first counts. */
+  /**
+   * The keys seen so far in the history revision that is being restored. Release 0.1.0 stored a row for every write of a
+   * transaction; only a key's first row holds its state before the revision.
+   */
   #seen = { revision: 0, keys: new Set<string>() };
   #unchecked: Granted[] | undefined;
 

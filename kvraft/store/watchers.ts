@@ -52,8 +52,8 @@ export class Watchers {
   }
 
   /**
-   * Times out idle polls; call it periodically. A poll that was already waiting at the last call returns with no changes
-   * before `next`.
+   * Times out idle long polls; call it periodically. A poll that was already waiting at the previous call gets an empty reply,
+   * which tells its client to continue from revision `next`.
    */
   turn(next: number): void {
     for (const poll of this.#polls) {
