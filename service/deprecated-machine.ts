@@ -63,8 +63,8 @@ function assumedShapeOf(machine: Machine): Shape {
 }
 
 function shapeOf(machine: Machine): Shape {
-  // Only machines with chunked snapshots have this property. Take no trial snapshot of them: a stable snapshot may hold resources
-  // until it is read.
+  // Only state machines with chunked snapshots define `hasStableSnapshots`, so no trial `snapshot()` call is needed to learn their
+  // format. Avoid that call: a point-in-time snapshot may hold resources until it is read.
   if (machine.hasStableSnapshots !== undefined && !shapes.has(machine)) return "chunks";
   return shapes.get(machine) ?? probe(machine);
 }

@@ -38,7 +38,10 @@ export type Entry<C> =
   | readonly [kind: typeof EntryKind.plain, command: C]
   /** Advances the log time to the leader's value, and sets the size limits for later entries. */
   | readonly [kind: typeof EntryKind.settings, timeMs: number, ...limits: WrittenLimits]
-  /** Sets the state machine version. Its kind is a string, because before the first such entry a log may hold any value. */
+  /**
+   * Sets the state machine version. This entry's kind is a string, not a number, because before the first such entry a log may hold
+   * any value.
+   */
   | readonly [kind: typeof EntryKind.rules, rules: number]
   /** Sets the cluster version and the state machine version. This form is used from cluster version 2 on. */
   | readonly [kind: typeof EntryKind.rules, ...ClusterTag, rules: number];

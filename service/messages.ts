@@ -41,8 +41,8 @@ export type Denial = readonly [index: number, why: string, isVersion?: boolean];
  */
 export type Reply =
   /**
-   * `answers` is shorter than the request if the remaining results did not fit. For queries, `open` lists the indexes that the
-   * client must resend one by one. For commands, it is LEAVE if the client should release its session.
+   * A successful reply. `answers` is shorter than the request if the remaining results did not fit. For queries, `open` lists the
+   * indexes that the client must resend one by one. For commands, it is LEAVE if the client should release its session.
    */
   | readonly [status: typeof Status.ok, server: number, answers: readonly unknown[], open?: readonly number[]]
   | readonly [status: typeof Status.notLeader, server: number, leader: number | null]

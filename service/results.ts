@@ -4,8 +4,8 @@ import type { Field } from "../storage/index.js";
 // A state machine's result may alias its state and change with it, so every result is copied at once.
 
 /**
- * A result as a session caches it: a number as it is, and anything else encoded. Null means that the command was applied or
- * cancelled, but its result is unavailable.
+ * A command's result as its session caches it: a number is stored as it is, and anything else is encoded. Null means that the
+ * command was applied or cancelled, but its result is unavailable.
  */
 export type Result = number | Uint8Array | null;
 

@@ -7,11 +7,14 @@ const MAGIC = Uint8Array.of(0xc1, 0x6b, 0x76, 0x72);
 const LENGTH_BYTES = 4;
 /** The end marker, which follows the last chunk instead of a length. */
 const END = 0xffff_ffff;
-/** Chunks are buffered into writes of about this size: small enough to take a millisecond, large enough for a disk. */
+/**
+ * Snapshot chunks are buffered into writes of about this size: small enough to take a millisecond, large enough to be efficient on
+ * disk.
+ */
 const WRITE_BYTES = 256 << 10;
 /** The snapshot's write buffer is flushed early if filling it has taken this long. */
 const MAX_FILL_MS = 10;
-/** Throttling: after each write, the stream sleeps this many times as long as the write took. */
+/** Throttles a snapshot: after each write, the writer sleeps this many times as long as the write took. */
 const THROTTLE_FACTOR = 6;
 /**
  * Caps the throttling sleep. A paused process or a stalled disk inflates the measured time, and the log grows during the sleep.

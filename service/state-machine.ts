@@ -95,7 +95,7 @@ export interface Replicated<E, R> {
   apply(entry: E, position: LogPosition): R;
   snapshot(): Iterable<Uint8Array>;
   readonly hasStableSnapshots?: boolean;
-  /** Stable snapshots are written to disk in buffers of at least this many bytes. Default: 256 KB. */
+  /** Point-in-time snapshots (`hasStableSnapshots`) are written in buffers of at least this many bytes. Default: 256 KB. */
   readonly pieceBytes?: number;
   /** Replaces the state with a snapshot whose last included entry is `index`. */
   restore(chunks: SnapshotChunks, index: number): void | Promise<void>;

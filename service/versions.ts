@@ -13,7 +13,7 @@ import { Status, type Reply } from "./messages.js";
 export const FIRST_CLUSTER_VERSION = 1;
 /** The newest cluster version that this release supports. docs/upgrades.md lists what each one adds. */
 export const CLUSTER_VERSION = 2;
-/** The first state machine version with sessions. Version 0 is that of logs in format 1. */
+/** The first state machine version with client sessions. Version 0 stands for logs in the format of release 0.1. */
 export const FIRST_RULES = 1;
 
 export interface Versions {
@@ -25,7 +25,7 @@ export interface Versions {
 
 /** The version information that all consensus groups of a node share. */
 export interface ClusterView {
-  /** Whether this node started without data, and has seen no sign of an older release or version since. */
+  /** Whether this node started without data, and has since seen no sign that the cluster runs an older release or version. */
   isNew(): boolean;
   /** The highest cluster version in any of the node's logs. Its other groups adopt it without polling their servers. */
   reachedVersion(): number;
@@ -86,7 +86,7 @@ export class Upgrader {
     return cluster < Math.max(max.cluster, view.reachedVersion()) || Math.max(rules, FIRST_RULES) < max.rules;
   }
 
-  /** Polls until the versions cannot rise any further, or this server stops leading. */
+  /** Polls the servers for their supported versions and upgrades, until no version can rise or this server stops leading. */
   #poll(): void {
     const { clock, log } = this.#options;
     if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
@@ -97,7 +97,7 @@ export class Upgrader {
     this.#timer = clock.setTimeout(() => this.#poll(), POLL_INTERVAL_MS);
     if (!this.#canRise()) return;
     this.#raise().catch((error: unknown) => {
-      // Lost leadership or overload: the next poll, or the next leader, tries again.
+      // Ignore an upgrade that failed from lost leadership or overload: the next poll, or the next leader, tries again.
       if (!(error instanceof KvraftError)) throw error;
     });
   }
@@ -138,7 +138,7 @@ export class Upgrader {
   }
 }
 
-/** The message of a VersionError. `isCluster`: the state machine follows the cluster version. */
+/** Returns the message of a VersionError. If `isCluster` is true, it names the cluster version, not the state machine's. */
 export function versionTooLow(needed: number, inForce: number, isCluster: boolean): string {
   const [what, setting] = isCluster ? ["cluster version", "maxClusterVersion"] : ["state machine version", "maxRules"];
   return (

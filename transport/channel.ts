@@ -59,7 +59,7 @@ export class Channel {
   /** The estimated round-trip time of a ping. It falls at once but rises slowly, because a busy process replies late. */
   roundTripMs = 0;
   readonly #slowFrames = new SlowFrameDetector();
-  /** The memory held by an incomplete incoming frame. `#queue` is the same for outgoing bytes that the socket has not taken. */
+  /** The memory charged for an incomplete incoming frame. `#queue` is the charge for outgoing bytes not yet sent. */
   #frame = new Held(UNCOUNTED);
   /** The sequence number of the incomplete frame that `#frame` accounts for. */
   #counted = 0;
@@ -102,7 +102,7 @@ export class Channel {
     this.#queue = new Held(memory);
   }
 
-  /** Returns the buffered bytes multiplied by their age in milliseconds. */
+  /** Returns the eviction score of this channel: its buffered bytes multiplied by their age in milliseconds. */
   costAt(nowMs: number): number {
     return this.#frame.costAt(nowMs) + this.#queue.costAt(nowMs);
   }
@@ -143,7 +143,10 @@ export class Channel {
     }, intervalMs);
   }
 
-  /** A stalled process neither reads nor pings, and its timers fire before it reads again. That time is not the peer's silence. */
+  /**
+   * Keeps a stall of this process from counting towards the idle timeout. A stalled process neither reads nor pings, and its timers
+   * fire before it reads again, so the remote side would wrongly seem silent.
+   */
   #discountStall(ms: number): void {
     this.#receivedAtMs = Math.min(this.#receivedAtMs + ms, this.#clock.now());
     this.#drainedAtMs += ms;

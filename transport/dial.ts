@@ -56,7 +56,7 @@ export class Dial implements ChannelOwner {
   readonly #socket: Socket;
   #channel: Channel | null = null;
   #helloBytes: Uint8Array = new Uint8Array(0);
-  /** The bytes that the handshake's proofs cover, or null until the server's challenge arrives. */
+  /** The handshake bytes that both sides sign or HMAC, or null until the server's challenge arrives. */
   #transcript: Uint8Array | null = null;
   #calledNodeId = "";
   #isReady = false;

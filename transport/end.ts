@@ -61,7 +61,10 @@ export interface TcpEnd extends ClientEnd {
 /** The cached encoding and routing state of one method. */
 interface Route {
   readonly bytes: Uint8Array;
-  /** The method's requests in flight on the bulk connection. While above 0, new ones go there too. Starts at 1 if `isBulk`. */
+  /**
+   * The number of this method's requests in flight on the bulk connection. While it is above 0, new ones go there too, to stay in
+   * order. It starts at 1 for a method that always uses that connection.
+   */
   bulk: number;
   readonly onBulkSettled: () => void;
 }

@@ -4,7 +4,7 @@ import type { Clock, TimerHandle } from "../runtime/index.js";
 const REQUEST_COST = 2 << 10;
 /** The cost of each decoded value in a request, since one request may carry a hundred commands. */
 const VALUE_COST = 256;
-/** The lower bound of the admission window, the cost that may be in progress at once: about thirty small requests. */
+/** The lower bound of the admission window, which caps the total cost of requests in progress: about thirty small requests. */
 const MIN_WINDOW = 128 << 10;
 /** The upper bound of the admission window: about 16,000 small requests, so that a flood cannot starve other work. */
 const MAX_WINDOW = 64 << 20;
@@ -14,8 +14,8 @@ const SAMPLE_INTERVAL_MS = 250;
 const MAX_IDLE_SAMPLES = 8;
 const LIGHT_DEMAND = MIN_WINDOW / 4;
 /**
- * A request in progress for one to two times this many samples stops counting as load: it is waiting for a lock, a change or
- * a majority, not for this node.
+ * A request stops counting as load after between this many and twice this many sample intervals in progress. By then it is waiting
+ * for a lock, a change or a majority, not for this node.
  */
 const STALE_SAMPLES = 4;
 /** The longest time spent dispatching queued requests before yielding to the event loop. */
@@ -23,7 +23,7 @@ const DISPATCH_SLICE_MS = 5;
 /** The smoothing factor of the moving average that estimates a request's reply size and decoding cost. */
 const SMOOTHING_FACTOR = 1 / 4;
 
-/** The cost of the requests in progress, kept in two generations so that stale requests drop out. */
+/** The total cost of the requests in progress. It is kept in two generations, so that long-running requests age out of it. */
 class Load {
   #young = 0;
   #old = 0;
@@ -51,7 +51,10 @@ class Load {
 /** A client request as the fair queue sees it. */
 export interface QueuedRequest {
   readonly bytes: number;
-  /** `FairQueue` sets the request's cost, and in `age` when it was admitted, so that a stale request stops counting as load. */
+  /**
+   * Set by `FairQueue`: the request's cost, and the generation in which it was admitted (`age`), so that a long-running request
+   * stops counting as load.
+   */
   cost: number;
   age: number;
   /** Set by the caller if the request is queued, and called when it is admitted. It must not throw. */
@@ -83,7 +86,10 @@ export class Flow {
   readonly queue: QueuedRequest[] = [];
   queuedCost = 0;
   virtualTime = 0;
-  /** The peak cost of outstanding requests: in the last busy sample interval (`demand`) and in the current one (`peak`). */
+  /**
+   * The peak cost of this connection's outstanding requests: in its last busy sample interval (`demand`) and in the current one
+   * (`peak`).
+   */
   demand = 0;
   peak = 0;
   idleSamples = 0;
@@ -174,7 +180,7 @@ export class FairQueue {
     this.#timer ??= this.#clock.setTimeout(this.#onTimer, SAMPLE_INTERVAL_MS);
   }
 
-  /** Stops counting a request as load, because it only waits from here on, as a long poll does. */
+  /** Stops counting a request as load, because from now on it only waits for an event, as a long poll does. */
   park(flow: Flow, request: QueuedRequest): void {
     this.#remove(flow, request);
     request.age = -Infinity;
@@ -305,7 +311,7 @@ export class FairQueue {
     this.#dispatch(null);
   };
 
-  /** Sets the admission window to the load that there would be if every user had the demand of the lightest one. */
+  /** Resizes the admission window to the total load that would result if every active user sent as little as the lightest one. */
   #resizeWindow(): void {
     let active = 0;
     let total = 0;

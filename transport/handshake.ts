@@ -11,7 +11,7 @@ import { clip, describeValue } from "./text.js";
 export const PROTOCOL_VERSION = 5;
 export const MIN_PROTOCOL_VERSION = 4;
 const MAGIC = "kvraft";
-/** The prefix of the transcript. It is the same in every protocol version. */
+/** The prefix of the handshake bytes that both sides sign or HMAC. It is the same in every protocol version. */
 const PROOF_LABEL = "kvraft 4";
 const NONCE_BYTES = 32;
 const MAX_NAME_LENGTH = 256;
@@ -64,7 +64,7 @@ export function makeNonce(runtime: Runtime): Uint8Array {
   return randomBytes(runtime, NONCE_BYTES);
 }
 
-/** Returns the bytes that the proofs cover: the exact hello and challenge, with a length that marks their boundary. */
+/** Returns the bytes that both sides sign or HMAC: the exact hello and challenge, with a length that marks their boundary. */
 export function transcript(hello: Uint8Array, challenge: Uint8Array): Uint8Array {
   return Buffer.concat([Buffer.from(`${PROOF_LABEL} ${hello.length}\n`), hello, challenge]);
 }

@@ -52,7 +52,7 @@ export class LongPolls {
     this.#queue.push(call);
   }
 
-  /** Resolves the queued polls with null. Close the connections first. */
+  /** Resolves the queued long polls with null. The caller must close the connections first. */
   close(): void {
     if (this.#timer !== undefined) this.#clock.clearTimeout(this.#timer);
     this.#timer = undefined;

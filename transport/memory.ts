@@ -33,7 +33,7 @@ export class Held {
     if (by !== 0) this.#memory.change(by);
   }
 
-  /** Returns the buffer's size multiplied by its age in milliseconds. */
+  /** Returns the buffer's eviction score: its size multiplied by its age in milliseconds. */
   costAt(nowMs: number): number {
     return this.bytes * (nowMs - this.#sinceMs);
   }

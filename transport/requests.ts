@@ -65,7 +65,7 @@ class Request implements QueuedRequest, Caller {
   readonly role: Caller["role"];
   readonly name: string;
   readonly address: string;
-  /** Whether the request is a parked long poll. */
+  /** Whether the request is a parked long poll: its handler only waits for an event. */
   isParked = false;
   readonly #budget: LongPollBudget;
 
@@ -125,7 +125,7 @@ export class Requests {
     this.#waiting = new Held(host.endpoint.memory);
   }
 
-  /** Returns the bytes of the queued requests multiplied by their age in milliseconds. */
+  /** Returns the eviction score of the queued requests: their bytes multiplied by their age in milliseconds. */
   costAt(nowMs: number): number {
     return this.#waiting.costAt(nowMs);
   }
@@ -222,7 +222,7 @@ export class Requests {
     },
     hold: (request) => {
       if (request.isParked) return;
-      // If a handler parks without checking for capacity, its request keeps counting against `maxInFlight`.
+      // A long poll that begins to wait when the connection is at its long-poll limit keeps counting against `maxInFlight`.
       if (this.#budget.hasCapacity(request)) this.#countLongPoll(request, 1);
       if (this.#flow !== null) this.#host.fairQueue.park(this.#flow, request);
     },

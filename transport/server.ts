@@ -213,8 +213,8 @@ class TcpServer implements TransportServer, SessionHost {
     }
     // With TLS, "connection" fires before the TLS handshake, and `#onConnection` runs only after it.
     listener.on("connection", (socket: Socket) => this.#onSocket(socket));
-    // `#onSocket` enforces the real limit and picks the socket to close. The extra slots are for sockets that are still
-    // closing.
+    // Set Node's connection limit above ours, so that `#onSocket` can choose which socket to close. The extra slots are for sockets
+    // that are still closing.
     listener.maxConnections = maxConnections + maxHandshakes;
     return listener;
   }
@@ -233,7 +233,10 @@ class TcpServer implements TransportServer, SessionHost {
     this.#logger.warn(details, "too many connections: dropped the oldest that had not finished its handshake");
   }
 
-  /** Disconnects clients until the memory budget is met, starting with the highest bytes times age. Nodes are exempt. */
+  /**
+   * Disconnects clients until the memory budget is met, starting with the one that has buffered the most bytes for the longest
+   * (bytes times age). Nodes are exempt.
+   */
   #evictClients(): void {
     const { memory, runtime } = this.endpoint;
     while (memory.bytes > memory.maxBytes) {

@@ -45,7 +45,7 @@ export class Session implements ChannelOwner {
   caller: Caller | undefined;
   /** Executes this connection's requests. It is created when the first one arrives. */
   #requests: Requests | null = null;
-  /** The bytes that the handshake's proofs cover. */
+  /** The handshake bytes that both sides sign or HMAC to authenticate. */
   #transcript: Uint8Array = new Uint8Array(0);
   #handshakeTimer: TimerHandle | undefined;
 
@@ -84,7 +84,7 @@ export class Session implements ChannelOwner {
     return this.role === "client";
   }
 
-  /** Returns the bytes that closing this connection would free, multiplied by their age in milliseconds. */
+  /** Returns the eviction score: the bytes that closing this connection would free, times their age in milliseconds. */
   costAt(nowMs: number): number {
     return this.#channel.costAt(nowMs) + (this.#requests?.costAt(nowMs) ?? 0);
   }

@@ -1,4 +1,4 @@
-/** The grace period before a frame's average rate is checked. */
+/** The grace period before an incoming frame must meet the minimum average transfer rate. */
 const GRACE_MS = 5000;
 /** The minimum rate at which a frame must arrive, in bytes per millisecond. */
 const MIN_BYTES_PER_MS = 16;

@@ -35,8 +35,8 @@ export interface BatcherPoolOptions {
    */
   readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
   /**
-   * The service's state machine, or its `minRules`. A command that needs a higher version than is in force is then never sent,
-   * which matters if the leader runs older code and cannot recognize it.
+   * The service's state machine, or its `minRules`. With it, the client never sends a command that needs a higher state machine
+   * version than is in force. A leader that runs older code could not recognize and refuse such a command itself.
    */
   readonly gate?: VersionGate | undefined;
 }
@@ -46,8 +46,8 @@ const MAX_REQUEST_BYTES = 64 << 10;
 /** Maximum number of idle long pollers that the pool keeps for reuse. */
 const MAX_IDLE_POLLERS = 128;
 /**
- * Maximum batchers of one kind, and therefore requests of that kind in flight. Further calls queue in the client: more requests
- * would only wait at the server, where they use up the connection's `maxInFlight`.
+ * Maximum batchers of one kind (commands, queries or urgent queries), and so requests of that kind in flight. Further calls queue
+ * in the client: more requests would only wait at the server, where they use up the connection's `maxInFlight`.
  */
 export const MAX_BATCHERS = 256;
 
@@ -58,7 +58,7 @@ export const MAX_BATCHERS = 256;
 export class BatcherPool {
   readonly #options: BatcherOptions;
   readonly #runtime: Runtime;
-  /** The target number of batchers each for commands, queries and urgent queries. Slow or full ones do not count. */
+  /** The target number of batchers each for commands, queries and urgent queries, not counting slow or full batchers. */
   readonly #targetSize: number;
   readonly #commands: CommandBatcher[] = [];
   readonly #queries: QueryBatcher[] = [];
@@ -130,7 +130,7 @@ export class BatcherPool {
     return this.forLongPoll();
   }
 
-  /** Returns a long poller to the pool after its query has ended. */
+  /** Returns the batcher of a long poll to the pool for reuse, after its query has ended. */
   free(batcher: LongPoller): void {
     if (this.#idlePollers.length < MAX_IDLE_POLLERS) this.#idlePollers.push(batcher);
     else batcher.close();

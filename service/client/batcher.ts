@@ -73,7 +73,7 @@ const LONG_POLL_TIMEOUT_MS = 5000;
 export const WAITING_MS = 3000;
 
 export const LARGE_BYTES = 64 << 10;
-/** If even the fastest round trip takes longer than this, a call gets another batcher and session instead of queuing. */
+/** If even the fastest round trip exceeds this, a new call uses another batcher and session instead of awaiting a busy one. */
 const SLOW_RTT_MS = 25;
 /** The smoothing factor with which a slower round trip raises the client's estimate of the minimum round-trip time. */
 const RTT_DECAY = 1 / 64;
@@ -115,7 +115,7 @@ export abstract class Batcher implements CallQueue {
   /** The endpoint that got the last attempt, and the leader hint in its reply. */
   #lastTarget = 0;
   #hint: number | null = null;
-  /** Counts consecutive failed attempts during which another batcher had already switched to another server. */
+  /** Counts this batcher's consecutive failed attempts during which another batcher had already moved on to another server. */
   #detours = 0;
   /** Servers whose state machine has stopped. */
   readonly #stopped = new Map<number, boolean>();
@@ -141,7 +141,7 @@ export abstract class Batcher implements CallQueue {
     // A request that carries no calls, such as one that ends a session, also keeps the batcher busy.
     if (this.#inFlight !== null) return true;
     const calls = this.#request?.calls ?? [];
-    // Calls finish in order, so the last one shows whether any is pending. It may be cancelled, so check the first too.
+    // A request's calls finish in order, so it is pending if its last call is. That one may be cancelled, so check the first too.
     return calls.at(-1)?.isOver === false || calls[0]?.isOver === false;
   }
 
@@ -268,7 +268,7 @@ export abstract class Batcher implements CallQueue {
     let isShared = false;
     for (let call = this.#queue.at(0); call !== undefined; call = this.#queue.at(0)) {
       isShared ||= call.owner !== owner;
-      // Use the same size limit as `isFull`, or a call that was accepted for this batch would wait for the next one.
+      // Cut the batch at the size at which `isFull` turns calls away, or a call accepted for this batch would wait for the next.
       if (isShared && bytes >= SHARED_BYTES) break;
       if (calls.length > 0 && (calls.length === MAX_COMMANDS || bytes + call.bytes > maxBytes)) break;
       bytes += call.bytes;
@@ -306,7 +306,7 @@ export abstract class Batcher implements CallQueue {
     await this.#backOffUntil(clock.sleep(this.#backoff.next()));
   }
 
-  /** Waits for `end`, or until all calls of the request have been cancelled. */
+  /** Backs off until the promise `end` resolves, or until all calls of the request have been cancelled. */
   async #backOffUntil(end: Promise<void>): Promise<void> {
     await new Promise<void>((resolve) => {
       this.#endBackoff = resolve;
@@ -431,7 +431,7 @@ export abstract class Batcher implements CallQueue {
       this.#attemptTimer = clock.setTimeout(this.#onAttemptTimeout, Math.min(left, timeoutMs));
       return;
     }
-    // The network may be the slow part, and then only a longer timeout ever gets a reply.
+    // Double the attempt timeout: if the network is slow rather than the server down, only a longer one ever gets a reply.
     this.#attemptTimeoutMs = Math.min(timeoutMs * 2, MAX_ATTEMPT_TIMEOUT_MS);
     this.#finishAttempt(null);
   };

@@ -15,7 +15,7 @@ export interface CallOwner {
   moveTo(carrier: CallQueue, count: number): boolean;
 }
 
-/** The keys that a command touches, if they are more than one. */
+/** The keys of a command that touches more than one key. */
 export interface Span {
   readonly keys: readonly string[];
   /** The command also touches every key that begins with one of these prefixes. */
@@ -30,8 +30,8 @@ export interface Claim {
   /** The reserved position in the client's call order, which all calls of the operation share. Undefined after `release`. */
   readonly sequence: number | undefined;
   /**
-   * Makes the client's later commands on this key wait for `release`. If `isWrite` is true, the queries of later multi-call
-   * operations wait too.
+   * Makes the client's later commands on this key wait until the multi-call operation releases its position. If `isWrite` is true,
+   * the queries of later multi-call operations wait too.
    */
   add(key: string, isWrite: boolean): void;
   /** Returns whether a command on this key could be sent without waiting for an earlier operation of the client. */

@@ -26,7 +26,10 @@ export interface ServiceCallOptions extends CallOptions {
   readonly key?: string | undefined;
   /** @internal Replaces `key` for a command that touches several keys. */
   readonly span?: Span | undefined;
-  /** @internal Orders the call at the position reserved by `claim()`, instead of after all of the client's earlier calls. */
+  /**
+   * @internal Gives the call the position that a multi-call operation reserved with `claim()`, instead of ordering it after all of
+   * the client's earlier calls.
+   */
   readonly claim?: Claim | undefined;
   /** Marks a query that may wait forever. It is never batched, and it is cancelled when the client closes. */
   readonly longPoll?: boolean;
@@ -36,11 +39,14 @@ export interface ServiceCallOptions extends CallOptions {
   readonly isUrgent?: boolean;
   /** Marks a query without a key whose result must not reflect this client's later commands. They wait until it has ended. */
   readonly goesFirst?: boolean;
-  /** Marks a call of a `track` operation that began before the client was closed. The closing client still accepts it. */
+  /** Marks a call as part of a multi-call operation (see `track`) that began before `close()`, so the client still accepts it. */
   readonly isTracked?: boolean;
   /** @deprecated Use `isTracked`. */
   readonly isPart?: boolean;
-  /** @internal Receives the call, so that it can be cancelled with `endEarly`. This is cheaper than a signal for a caller that polls. */
+  /**
+   * @internal Receives the pending call, to cancel it with `endEarly`. For a caller that polls, this is cheaper than an
+   * AbortSignal.
+   */
   readonly onBegin?: (call: Call) => void;
 }
 
@@ -81,8 +87,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   /** The number of pending commands. */
   #commands = 0;
   /**
-   * `#newest` numbers the client's commands. `#newestInDoubt` is its value when a sent command last failed, or 0 once a later one
-   * has succeeded. Until then, a copy of the failed command may still be in flight.
+   * `#newest` counts the client's commands. `#newestInDoubt` is that count when a sent command last failed, and is reset to 0 once
+   * a later command succeeds. While it is above 0, the failed command may still be in flight, so the client keeps its batcher.
    */
   #newest = 0;
   #newestInDoubt = 0;
@@ -270,7 +276,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     onAlone: (call) => {
       // A finished call needs no resending, and no longer blocks other calls on its key.
       if (call.isOver) return;
-      // The query may be waiting for a later command with the same key, so it must stop blocking that command.
+      // A query resent as a long poll may be waiting for this client's later command on its key, so it must not block that command.
       for (const next of this.#order.leave(call)) next.carrier.add(next);
       call.key = undefined;
       call.carrier = this.#pool.forLongPoll();

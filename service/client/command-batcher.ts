@@ -24,7 +24,7 @@ export class CommandBatcher extends Batcher {
   /** The token of the session being opened. Retries reuse it, so that the server recognizes them as the same registration. */
   #nextToken = "";
   #nextSeq = 1;
-  /** Whether the leader has asked for this session to be released, because other clients are waiting for one. */
+  /** Whether the leader has asked this client to end its session, because other clients are waiting for one. */
   #shouldRelease = false;
   /** Whether the last request got its reply. If so, the servers treat any delayed copy of a request as a duplicate. */
   #isAcknowledged = true;
@@ -81,13 +81,13 @@ export class CommandBatcher extends Batcher {
       return isDone && this.#request({ calls: calls.slice(half), firstSeq: firstSeq + half }, hasMore);
     }
     if (reply?.[0] === Status.expired) {
-      // This copy was not applied, but an earlier attempt or a network duplicate may have been. Retrying in a new session could
-      // apply the commands twice, so the calls fail.
+      // The session has expired, so this copy of the request was not applied, but an earlier attempt or a network duplicate may
+      // have been. Retrying in a new session could apply the commands twice, so the calls fail.
       this.#session = 0;
       throw new SessionExpiredError();
     }
-    // The log rejects this request's entry, so no earlier copy was applied either: a leader holds every committed entry, and
-    // could not have received this one.
+    // "refused" means that the log cannot take this request as an entry. So no earlier copy was applied either: a leader holds
+    // every committed entry, and could not have received this one.
     if (reply?.[0] === Status.refused) throw new EncodeError(reply[2]);
     if (reply?.[0] === Status.denied) {
       deny(calls, reply[2], isCopy);
@@ -108,7 +108,7 @@ export class CommandBatcher extends Batcher {
     return true;
   }
 
-  /** Returns the version that a command needs. If `minRules` throws, only that call fails, not its whole batch. */
+  /** Returns the state machine version that a command needs. If `minRules` throws, only that call fails, not its whole batch. */
   #minVersion(call: Call): number {
     try {
       return call.isOver ? 0 : (this.options.gate?.minRules?.(call.what as never) ?? 0);

@@ -21,7 +21,7 @@ const LOST_MS = 1000;
 /** The most calls that are sent to a new leader in one tick of the event loop. */
 export const REDIRECT_SLICE = 256;
 
-/** A call that has been sent to one server and waits for the reply. */
+/** An attempt: an RPC that has been sent to one server and awaits the reply. */
 export abstract class Attempt extends Linked {
   /** The index of the server's endpoint. */
   abstract readonly target: number;
@@ -49,7 +49,7 @@ export class Failover {
   #leader = 0;
   /** Whether a call has been sent to another server since the known leader last replied. */
   #hasStrayed = false;
-  /** Since when requests have waited without any success. Infinity if none waits. */
+  /** The time since which the client's requests have waited without any successful reply. Infinity if no request is waiting. */
   #stalledAt = Infinity;
   /**
    * For each endpoint: when it last replied, when it got the first heartbeat since then, and when its unanswered probe was
@@ -71,7 +71,7 @@ export class Failover {
     this.#probedAt = ends.map(() => -Infinity);
   }
 
-  /** Monitors an attempt for a silent server, until the attempt is unlinked from its list. */
+  /** Watches an RPC in flight to detect that its server has gone silent. Unlinking the attempt from its list ends the watch. */
   add(attempt: Attempt, nowMs: number): void {
     if (this.#ends.length === 1) return;
     attempt.linkBefore(attempt.isLongPoll ? this.#polls : this.#requests);

@@ -11,7 +11,7 @@ import { SequenceQueue } from "./sequence-queue.js";
 const NONE: readonly Call[] = [];
 const NO_KEYS: readonly string[] = [];
 
-/** An entry in a barrier's queue: an operation that blocks later calls there, or a call that is blocked. */
+/** An entry in the queue of an ordering barrier: either an operation that blocks later calls on a key, or a blocked call. */
 class Link {
   previous: this | undefined;
   next: this | undefined;
@@ -19,7 +19,7 @@ class Link {
   readonly sequence: number;
   readonly ticket: Ticket;
   readonly barrier: Barrier;
-  /** The next entry in the list of barriers that the same operation holds. */
+  /** The next entry in the linked list of all ordering barriers that one operation holds. */
   readonly sibling: Link | undefined;
 
   constructor(ticket: Ticket, barrier: Barrier, sibling?: Link) {
@@ -30,7 +30,10 @@ class Link {
   }
 }
 
-/** An ordering barrier, stored as the queue of its holders. A call passes once no holder has a lower sequence number. */
+/**
+ * An ordering barrier: a queue of the operations that block later calls on a key. A call passes once none of them is earlier than
+ * it, by sequence number.
+ */
 class Barrier extends SequenceQueue<Link> {
   waiters: SequenceQueue<Link> | undefined;
   readonly table: Table | undefined;
@@ -100,7 +103,7 @@ class PrefixTable extends Table {
 
 /** The ordering state of one call or multi-call operation: the barriers that it holds, and the one at which it waits. */
 class Ticket {
-  /** The barriers that a blocked command holds until it is sent, so that later commands cannot overtake it. */
+  /** The ordering barriers that a blocked command holds until it is sent, so that later commands cannot overtake it. */
   untilSent: Link | undefined;
   untilOver: Link | undefined;
   waiting: Link | undefined;
@@ -117,9 +120,9 @@ class Ticket {
   }
 }
 
-/** Marks a call that is not entered in any barrier yet, because no pending call can conflict with it. */
+/** Marks a call for which per-key order tracking is deferred, because no pending call can conflict with it. */
 const DEFERRED = new Ticket(0, undefined);
-/** Maximum calls whose entry into the barriers is put off. Entering this many at once takes a few milliseconds. */
+/** Maximum calls for which per-key order tracking is deferred. Catching up on this many at once takes a few milliseconds. */
 const MAX_DEFERRED = 8192;
 
 /** Keeps the order of a client's calls that touch the same key. Calls that name no key or prefix never wait. */
@@ -129,26 +132,26 @@ export class KeyOrder {
   readonly #commandsByPrefix = new PrefixTable();
   readonly #queriesByPrefix = new PrefixTable();
   /**
-   * The keys that multi-call operations (claims) are going to write. Only the queries of later claims wait here, because their
-   * results would be stale.
+   * The keys that multi-call operations, such as transactions, are going to write. Only the queries of later multi-call operations
+   * wait for these keys, because their results would otherwise be stale.
    */
   readonly #claimedWrites = new Table();
   /** The sequence numbers of the multi-call operations (claims) in progress. */
   readonly #claims = new Set<number>();
   /**
-   * A command with a prefix waits here for all earlier queries, claims and unsent commands, whatever their keys. Finding those with
-   * its prefix would take a sorted index, which every other call would pay for.
+   * The barrier at which a command on a key prefix waits for all earlier queries, multi-call operations and unsent commands,
+   * whatever their keys. Finding only those under the prefix would take a sorted index, which every other call would pay for.
    */
   readonly #ranges = new Barrier();
-  /** The number of calls and multi-call operations that are entered in the barriers. */
+  /** The number of calls and multi-call operations whose per-key order is being tracked. */
   #tickets = 0;
   /**
-   * Fast path: while the pending calls are all commands or all queries, none has to wait, so entering them in the barriers is
-   * deferred. This is the oldest such call. It has its own field so that a client that makes one call at a time never touches the
-   * `#deferred` queue, which is costly in cache misses.
+   * The oldest call for which per-key order tracking is deferred. Tracking is deferred while the pending calls are all commands or
+   * all queries, because none of them has to wait. The oldest has its own field so that a client that makes one call at a time
+   * never touches the `#deferred` queue, which is costly in cache misses.
    */
   #firstDeferred: Call | undefined;
-  /** The other calls that are not entered in the barriers yet, oldest first. Some may have ended. */
+  /** The calls after `#firstDeferred` for which per-key order tracking is deferred, oldest first. Some may have ended. */
   #deferred: Queue<Call> | undefined;
 
   /** Registers a call, and returns whether it may be sent now. If not, a later `leave` returns it. */
@@ -234,7 +237,7 @@ export class KeyOrder {
     return ticket;
   }
 
-  /** Queues the call at a barrier that an earlier operation holds. Returns false if nothing blocks the call. */
+  /** Makes a call wait behind an earlier operation of the client that conflicts with it. Returns false if there is none. */
   #park(ticket: Ticket, call: Call): boolean {
     const barrier =
       call.span === undefined ? this.#barrierAt(call.key as string, call) : this.#barrierIn(call.span, ticket);
@@ -298,7 +301,7 @@ function holdAll(ticket: Ticket, { key, span }: Call, byKey: Table, byPrefix: Ta
   return links;
 }
 
-/** Releases a list of barriers. Appends the calls that they no longer block to `woken`, and returns it. */
+/** Releases a list of ordering barriers. Appends the calls that they no longer block to `woken`, and returns it. */
 function unhold(links: Link | undefined, woken: Ticket[] | undefined): Ticket[] | undefined {
   for (let link = links; link !== undefined; link = link.sibling) {
     const { barrier } = link;
@@ -328,7 +331,7 @@ export class OrderBarrier {
     this.#calls.push(query);
   }
 
-  /** Returns whether the call may be sent now. If not, a later `open` returns it. */
+  /** Returns whether a call may be sent now. If it must wait for an earlier query, a later call of `open` returns it. */
   enter(call: Call): boolean {
     // A query without a key needs no ordering, and a lease keep-alive must never wait.
     if (this.#calls.length === 0 || !(call.isCommand || call.key !== undefined)) return true;

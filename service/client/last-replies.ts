@@ -37,7 +37,7 @@ export class LastReplies {
       const waitedMs = nowMs - (this.#sentAt[i] ?? nowMs);
       if (last === undefined && this.#sentAt[i] === undefined) return [];
       const { name, trouble } = end.about?.() ?? { name: `server ${i}`, trouble: null };
-      // The previous refusal is still worth reporting until the current reply is overdue.
+      // Report the server's last refusal, unless a newer request has gone unanswered for LATE_MS.
       if (last && waitedMs < LATE_MS) return [{ server: name, said: describeRefusal(last) }];
       const silence =
         last === null && waitedMs < LATE_MS ? "gave no answer" : `no answer for ${Math.round(waitedMs)} ms`;

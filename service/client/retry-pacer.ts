@@ -21,7 +21,7 @@ export class RetryPacer {
     this.#clock = clock;
   }
 
-  /** Reports a failure. Returns null if the retry may begin now, and otherwise a promise that resolves when it may. */
+  /** Records a failed long poll. Returns null if it may be retried now, and otherwise a promise that resolves when it may. */
   admit(): Promise<void> | null {
     this.#window = MIN_WINDOW;
     this.#timer ??= this.#clock.setTimeout(this.#nextInterval, INTERVAL_MS);

@@ -32,12 +32,12 @@ export class Route {
     this.learn(server);
   }
 
-  /** The server at `target` knows no leader. It may be a candidate, so it is asked again if others name it. */
+  /** Records that the server just tried knows no leader. It may be a candidate, so it is asked again if others name it as leader. */
   noteUndecided(): void {
     this.#undecided[this.target] = this.#round;
   }
 
-  /** Starts a round for a new request, in which every server may be tried again. */
+  /** Starts a round of the leader search for a new request, in which every server may be tried again. */
   begin(): void {
     this.#round++;
   }

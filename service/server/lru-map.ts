@@ -26,7 +26,7 @@ export class Linked {
 export class LruMap<V extends Linked> implements Iterable<V> {
   readonly #values = new Map<number, V>();
   readonly #end = new Linked();
-  /** The cursor of `sweep`, which has returned this value and all older ones since their last use. At first the sentinel. */
+  /** The last value that `sweep` returned, or at first the sentinel. All less recently used values have been swept too. */
   #swept = this.#end;
 
   get size(): number {

@@ -28,8 +28,8 @@ export interface Leader<Q, A> {
 }
 
 /**
- * Historical reads skip the read barrier for this long after a majority last confirmed the leader. Their results are always
- * correct, but without this bound a partitioned leader would keep its watchers from the new leader forever.
+ * Reads of past revisions, such as watches, skip the read barrier for this long after a majority last confirmed the leader. Their
+ * results are always correct, but without this bound a partitioned leader would keep its watchers from the new leader forever.
  */
 const TRUSTED_MS = 100;
 
@@ -41,7 +41,8 @@ export class QueryHandler<Q, A> {
   /** The queries of one tick share a read barrier. A query must not join a barrier that has begun, or it could miss a write. */
   readonly #confirmed: () => Promise<Reply | null>;
   /**
-   * Historical reads also wait for the end of the tick, because the transport throttles only clients whose requests stay open.
+   * The read barrier for historical reads, skipped if a majority confirmed the leader recently. It still waits for the end of the
+   * event-loop tick, because the transport's fair queue cannot throttle requests that are answered at once.
    */
   readonly #trusted: () => Promise<Reply | null>;
   readonly #tickEnded: () => Promise<void>;
@@ -63,7 +64,7 @@ export class QueryHandler<Q, A> {
     return (isHistorical ? this.#trusted() : this.#confirmed()).then((refusal) => {
       if (refusal !== null) return refusal;
       if (this.#slices.isOpen) return this.#answer(queries, isLongPoll, caller);
-      // Answering later is still linearizable, but meanwhile permissions may change or a snapshot restore may begin.
+      // Deferring the queries keeps them linearizable, but meanwhile permissions may change or a snapshot restore may begin.
       const later = (): Reply | Promise<Reply> =>
         this.#leader.authorize(queries, caller) ??
         (this.#leader.isReady() ? this.#answer(queries, isLongPoll, caller) : this.handle(queries, isLongPoll, caller));
@@ -100,7 +101,8 @@ export class QueryHandler<Q, A> {
   }
 
   /**
-   * Replies to a long poll. One command can wake many polls, so its own reply goes first and its client need not wait for them.
+   * Replies to a long poll at the end of the event-loop tick. One write can wake many polls, and the reply to the writer must not
+   * wait behind all of theirs.
    */
   readonly #replyAfterWriters = (result: A): Promise<Reply> => {
     const reply = this.#replyOne(result);
@@ -131,7 +133,7 @@ export class QueryHandler<Q, A> {
           return copy;
         }
       } catch {
-        // The client resends this query in its own request, and gets the error then.
+        // Leave a query that throws unanswered. The client resends it in its own request, and gets the error then.
       }
       open.push(i);
       return null;

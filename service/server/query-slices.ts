@@ -2,7 +2,7 @@ import { Queue, type Clock } from "../../runtime/index.js";
 
 /** The query work allowed per time slice, in the units of `workOf`: about 10 ms, including the encoding of replies. */
 export const SLICE_WORK = 32_768;
-/** The fixed cost of a reply and of a query, in addition to their values. */
+/** The fixed work charged to a time slice for each reply and each query, on top of the work for the values in the result. */
 export const REPLY_WORK = 64;
 export const QUERY_WORK = 8;
 const BYTES_PER_UNIT = 256;
@@ -48,8 +48,8 @@ export class QuerySlices {
   }
 
   /**
-   * Runs `job` in a later time slice. Call it only if the current one is used up. Urgent jobs go first, but get only half of a
-   * slice while others wait.
+   * Runs `job` in a later time slice. Call it only if the current slice is used up. Urgent jobs go first, but get only half of a
+   * slice while other jobs wait.
    */
   defer<T>(job: () => T | Promise<T>, isUrgent = false): Promise<T> {
     return new Promise((resolve, reject) => {

@@ -32,7 +32,7 @@ export interface ServerOptions {
   /** ids[i] is the id of the server behind `servers[i]`. Default: i. */
   readonly ids?: readonly number[];
   readonly persister: Storage;
-  /** The log size, in bytes, around which snapshots keep the persisted log. -1 disables snapshots. */
+  /** The target size of the persisted log, in bytes. Nearing it triggers a snapshot. -1 disables snapshots. */
   readonly maxRaftState: number;
   /**
    * Lets the log exceed `maxRaftState` until it is as large as the last snapshot, because each snapshot writes the whole state.
@@ -61,7 +61,7 @@ interface Waiter<R> {
   readonly reject: (error: Error) => void;
 }
 
-/** A snapshot starts at this fraction of `maxRaftState`, because entries that are not applied yet cannot be compacted. */
+/** A snapshot starts at this fraction of the target log size, leaving room for unapplied entries, which cannot be compacted. */
 const SNAPSHOT_AT = 0.75;
 export const DEFAULT_MAX_PENDING_BYTES = 64 << 20;
 /** Between two snapshots the log grows by at least this fraction of `maxRaftState`. */
@@ -177,7 +177,7 @@ export class Rsm<E, R> {
         this.#waiters.set(index, { term, bytes, resolve, reject });
         this.#pendingBytes += bytes;
       } finally {
-        // Wake the next caller of `drained` if there is capacity for another entry.
+        // Wake the next proposer that backpressure is holding, if there is capacity for another entry.
         this.#wakeDrained();
       }
     });
@@ -344,8 +344,8 @@ export class Rsm<E, R> {
   }
 
   /**
-   * A server that is catching up takes its first snapshot early. This takes another afterwards, to compact the rest of the
-   * backlog.
+   * Takes a follow-up snapshot once a lagging server has applied its backlog. Its previous snapshot could compact only the entries
+   * applied by then, and left the log large.
    */
   #snapshotIfCaughtUp(): void {
     if (this.#backlogEnd === Infinity) return;

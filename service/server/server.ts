@@ -64,7 +64,7 @@ export class ReplicatedService<C, R, Q, A> {
   readonly #limits: StateLimits;
   readonly #maxSessions: number;
   readonly #idleMs: number;
-  /** The term and the time at which this server last proposed a settings entry. */
+  /** The term and time of this server's last settings entry, which puts the leader's clock and size limits into the log. */
   #settingsTerm = 0;
   #settingsAtMs = 0;
   /** The latest time seen in the log, and the local time at which it was seen. */
@@ -193,7 +193,7 @@ export class ReplicatedService<C, R, Q, A> {
     return { cluster: this.#state.clusterVersion, rules: this.#state.rules };
   }
 
-  /** Whether this server has applied what the leader had committed a moment ago: within a second or an election timeout. */
+  /** Whether this server lags the leader's commit index by at most one second, or one election timeout if that is longer. */
   get isCaughtUp(): boolean {
     return !this.isRestoring && (this.raft.lag?.().ms ?? 0) <= this.#lagLimitMs;
   }
@@ -239,7 +239,7 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#rsm.submit([EntryKind.plain, command]);
   }
 
-  /** @internal Called on the leader right before it answers queries. They start over when a returned promise resolves. */
+  /** @internal A hook that the leader calls before it answers queries. If it returns a promise, they are retried after that. */
   protected prepare?(queries: readonly Q[]): Promise<unknown> | null;
 
   /** @internal A subclass can answer queries from state that is not replicated. */
@@ -252,14 +252,14 @@ export class ReplicatedService<C, R, Q, A> {
     return (this.#machine.isHistorical?.(query) ?? this.#machine.isTimeless?.(query)) === true;
   }
 
-  /** @internal Returns null if the log has a version entry. Otherwise it tries to write one, and resolves when that is over. */
+  /** @internal Tries to write the log's first version entry, and resolves even if that fails. Returns null if there is one. */
   protected beginLog(): Promise<void> | null {
     return this.#state.rules < FIRST_RULES ? this.#upgrader.begin().catch(() => {}) : null;
   }
   /** @internal Returns whether a query overtakes others when the leader has a backlog, as a keep-alive must. */
   protected isUrgent?(query: Q): boolean;
 
-  /** @internal Called on the leader with a caller's authorized commands. Returns them as they go into the log. */
+  /** @internal A hook with which the leader rewrites a caller's authorized commands before they go into the log. */
   protected annotate?(slots: readonly Slot<C>[], caller: Caller): readonly Slot<C>[];
 
   /** Stops this server at once, like a crash. Everything that it has acknowledged is in its persister. */
@@ -285,7 +285,7 @@ export class ReplicatedService<C, R, Q, A> {
     return refuseTooNew(this.raft.id, machine, rules, slots);
   }
 
-  /** Answers once the state shows the versions that are in force. A new leader may not have applied or written them yet. */
+  /** Calls `answer` once this leader's state has the versions in force. A new leader may have yet to apply or write them. */
   async #withVersions(answer: () => Reply | Promise<Reply>): Promise<Reply> {
     try {
       await this.#rsm.read(() => null);
@@ -329,7 +329,7 @@ export class ReplicatedService<C, R, Q, A> {
     return reply;
   }
 
-  /** Adds a request to release the session to a successful reply, if other clients are waiting for one. */
+  /** Marks a successful reply to ask the client to end its session, if other clients are waiting for one. */
   #withReleaseRequest(reply: Reply): Reply {
     if (reply[0] !== Status.ok || !this.#queue.takeReleaseRequest()) return reply;
     return [reply[0], reply[1], reply[2], LEAVE];

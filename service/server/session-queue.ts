@@ -8,7 +8,7 @@ export const WAKE_SLICE = 256;
 /** The queue of clients that wait for a session while all are in use. It has one timer, however many wait. */
 export class SessionQueue {
   readonly #clock: Clock;
-  /** Clients that were woken but got no session. They go before all others, in LIFO order. */
+  /** Waiting clients that were woken but found no free session. They are woken again before all others, in LIFO order. */
   readonly #front: (() => void)[] = [];
   readonly #waiting = new Queue<() => void>();
   /** Waiting clients that `callAll` has yet to wake. It wakes only a limited number per tick. */
@@ -39,13 +39,13 @@ export class SessionQueue {
     });
   }
 
-  /** Wakes the first client, because there may be a session for it. */
+  /** Wakes the first client that waits for a session, because one may be free. */
   callNext(): void {
     this.#takeFirst()?.();
     this.#updateTimer();
   }
 
-  /** Wakes all clients, because leadership may have changed. */
+  /** Wakes all clients that wait for a session, because leadership may have changed. */
   callAll(): void {
     this.#releasesWanted = 0;
     while (this.#length > 0) this.#called.push(this.#takeFirst() as () => void);

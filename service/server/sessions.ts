@@ -70,7 +70,7 @@ export interface SessionsOptions<C> {
   /** The newest state machine version that this server supports. */
   readonly newestRules?: number;
   readonly old?: OldFormat<C>;
-  /** Maximum bytes of cached results, not counting numbers. Beyond it, results are evicted in LRU order. */
+  /** Maximum bytes of cached command results. Numeric results are not counted. Beyond it, results are evicted in LRU order. */
   readonly maxAnswerBytes?: number;
   /** A session that has been idle for this long may be evicted for a new one. */
   readonly idleMs?: number;
@@ -211,7 +211,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
   /**
    * Applies the commands of a request. A command whose sequence number the session has seen is not applied again, and gets its
-   * cached result. The same holds for a cancelled (null) slot: the first copy of a request in the log decides.
+   * cached result. If copies of a request differ in which commands are cancelled (null), the first copy in the log decides.
    */
   #applyAll(session: Session, firstSeq: number, slots: readonly Slot<C>[], context: ApplyContext): readonly Result[] {
     const { last, results: cached } = session;
@@ -323,7 +323,7 @@ export class Sessions<C, R> implements Replicated<Entry<C>, Results> {
 
 const UPGRADE_ADVICE = "run the release that the others run";
 
-/** The first chunk of a snapshot, after its `ClusterTag`. */
+/** The header in the first chunk of a snapshot: the fields that follow the cluster version tag. */
 type Header = [rules: number, sessionChunks: number, timeMs: number, ...limits: WrittenLimits];
 const OLD_HEADER: Header = [0, 0, 0, 0, 0, 0];
 
