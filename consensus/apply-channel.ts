@@ -34,7 +34,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
   readonly #log: CommittedLog;
   #batch: ApplyMsg[] = [];
   #next = 0;
-  /** The highest index that was delivered to the consumer or skipped. */
+  /** The highest log index that applyCh has delivered to the service, or skipped because the entry has no command. */
   #takenIndex: number;
   #snapshot: Snapshot | null = null;
   #waiter: ((result: Result) => void) | null = null;
@@ -59,7 +59,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     return this.#waiter !== null;
   }
 
-  /** The highest index that was delivered or skipped. The consumer may still be applying it. */
+  /** The highest log index that applyCh has delivered or skipped. The service may still be applying that entry. */
   get takenIndex(): number {
     return this.#takenIndex;
   }
@@ -189,7 +189,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
         return concatBytes(data.parts);
       },
     };
-    // `data` is not enumerable, so the message still equals the labs' ApplyMsg in a deep comparison.
+    // `data` is not enumerable, so the snapshot message still deep-equals the ApplyMsg that the MIT 6.5840 labs expect.
     return Object.defineProperty(message, "data", { value: data });
   }
 
@@ -198,7 +198,7 @@ export class ApplyChannel implements ApplyMessages, AsyncIterator<ApplyMsg, unde
     const { commitIndex, log } = this.#log;
     if (this.#batch.length > 0) this.#batch = [];
     this.#next = 0;
-    // An installed snapshot may have replaced the next entries. It is delivered instead, but only once it is durable.
+    // An installed snapshot may have replaced the next entries. That snapshot is delivered instead, once it is durable.
     if (this.#takenIndex < log.lastIncludedIndex) return;
     let bytes = 0;
     for (let index = this.#takenIndex + 1; index <= commitIndex && this.#batch.length < BATCH; index++) {

@@ -286,14 +286,14 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   #run(): void {
-    if (this.#isRunning) return; // A write completed synchronously. The outer loop picks up its effects.
+    if (this.#isRunning) return; // Re-entered by a write that completed synchronously. The outer call runs the new effects.
     this.#isRunning = true;
     try {
       while (this.#core.effects.length > 0 && !this.#isKilled) {
         for (const effect of this.#core.takeEffects()) if (!this.#isKilled) this.#perform(effect);
       }
     } catch (error) {
-      // The remaining effects are lost, so the core's state has diverged from what was done. Stop the server.
+      // The core assumes that all its effects (writes, messages) run, but the rest are now lost. Stop the server.
       this.#fail(error as Error);
       throw error;
     } finally {

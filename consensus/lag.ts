@@ -6,7 +6,7 @@ import type { LeaderCommit } from "./core/index.js";
  */
 export class LagTracker {
   #pending: LeaderCommit | null = null;
-  /** The latest time for which this server is known to have applied everything that the leader had committed by then. */
+  /** Everything that the leader had committed by this time is known to be applied on this server. */
   appliedUpTo = -Infinity;
 
   update(latest: LeaderCommit | null, appliedIndex: number): void {

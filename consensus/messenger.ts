@@ -17,7 +17,7 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   readonly #id: number;
   readonly #peers: ReadonlyMap<number, ClientEnd>;
   readonly #step: (event: ReplicaEvent<Q, A>) => void;
-  /** Incoming requests that await a reply, by number. One that the core answers in the same step uses `#current` instead. */
+  /** Incoming RPCs whose reply is still pending, by request number. An RPC that is answered synchronously is never added. */
   readonly #open = new RingMap<OpenRequest>();
   /** The "Service.Method" name of each RPC, built once because a newly built string is slower to look up. */
   readonly #fullNames: ReadonlyMap<string, string>;

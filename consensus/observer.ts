@@ -39,7 +39,7 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
   readonly state: S;
   readonly #core: ReplicaCore<Q, A, S>;
   readonly #observer: ReplicaObserver<Q, A, S>;
-  /** The number of effects that were already reported but that the driver has not taken yet. */
+  /** The number of the core's queued effects that the observer has already seen, but the driver has not taken yet. */
   #seen = 0;
 
   constructor(core: ReplicaCore<Q, A, S>, observer: ReplicaObserver<Q, A, S>) {

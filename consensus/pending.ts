@@ -20,7 +20,7 @@ export class Pending<T> {
     this.#mayStillHappen = mayStillHappen;
   }
 
-  /** Whether the call is pending. A call that `open` rejected because of its options never is. */
+  /** Whether call `id` is pending. False for a call that `open` rejected at once because of its timeout or abort signal. */
   has(id: number): boolean {
     return this.#calls.has(id);
   }

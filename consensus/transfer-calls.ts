@@ -5,7 +5,7 @@ import { Pending } from "./pending.js";
 /** Pending transferLeadership calls. Only one transfer runs at a time, and a new one supersedes the old. */
 export class TransferCalls {
   readonly calls: Pending<void>;
-  /** The ids of the calls that wait for the current transfer. */
+  /** The ids of the transferLeadership calls that wait for the leadership transfer in progress. */
   #waiting: number[] = [];
 
   constructor(clock: Clock) {

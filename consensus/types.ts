@@ -23,7 +23,7 @@ export interface ReplicaStatus extends ServerStatus {
 
 /** How far the applied state of a server is behind its leader. */
 export interface Lag {
-  /** Everything that the leader had committed this many milliseconds ago is applied. Infinity until that is first true. */
+  /** The lag: all that the leader had committed this many milliseconds ago is applied here. Infinity until first measured. */
   readonly ms: number;
   /** There is a leader, and everything that it has reported as committed is applied. */
   readonly isCurrent: boolean;

@@ -91,7 +91,7 @@ export class Access {
     throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that requires the operator role`);
   }
 
-  /** Waits for all earlier commands and their cooldown. The caller must call the returned function when its command ends. */
+  /** Waits until earlier operator commands and the pause after them are over. Returns a function that lets the next one run. */
   async #acquire(): Promise<() => void> {
     const before = this.#queueTail;
     let end = (): void => {};

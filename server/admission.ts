@@ -18,7 +18,7 @@ import type { Logger } from "../transport/index.js";
  * lost acknowledged entries and its vote, so it does not take part in consensus. Code `DATA_LOST`.
  */
 export class DataLostError extends KvraftError {
-  /** `hasServed` means that the node was admitted with its current data, which must be removed before it can get a copy. */
+  /** `hasServed` means that the node was allowed to vote with this directory. The error then says to remove it first. */
   constructor(directory: string, witness: number, hasServed = false) {
     const remove = hasServed ? `keep a copy of ${directory}, remove ${directory} and ` : "";
     super(
@@ -222,7 +222,10 @@ export async function introduce(options: AdmissionOptions): Promise<void> {
   await Promise.all(peers.map(untilMet));
 }
 
-/** A group's commit index at the time when its current leader was first seen to have committed an entry in its term. */
+/**
+ * The index that all peers must reach before a node that lost its data may vote again: the group's commit index when the leader
+ * of `term` was first seen to have committed an entry of that term.
+ */
 interface CatchUpTarget {
   readonly term: number;
   readonly index: number;

@@ -53,7 +53,7 @@ export class KvClient implements AsyncDisposable {
   readonly clerk: Clerk;
   /** User management, for operators. */
   readonly users: ClusterUsers;
-  /** Owns `clerk` and every Clerk from `makeClerk`. */
+  /** Owns all key/value clients (Clerks) on these connections: the default `clerk`, and those from `makeClerk`. */
   readonly #clerks: Clerks;
   readonly #nodes: readonly NodeAddress[];
   readonly #group: string;
@@ -96,7 +96,7 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Waits until there is a connection to at least one node. Other calls work without it.
+   * Waits until there is a connection to at least one node. Calling this before other methods is optional.
    * @throws RefusedError if most nodes refuse this client; UnavailableError with the reason for each node.
    */
   async ready({ timeoutMs = DEFAULT_TIMEOUT_MS }: { timeoutMs?: number } = {}): Promise<void> {

@@ -35,7 +35,7 @@ export interface DeprecatedNodeOptions {
   readonly services?: Readonly<Record<string, MakeService>>;
 }
 
-/** Registers the services of the option `services`, for peers and clients. Key/value groups take none. */
+/** Registers the custom RPC services of the deprecated option `services`, for peers and clients. Skips key/value groups. */
 export function addServices(
   { services = {} }: DeprecatedNodeOptions,
   groups: ReadonlyMap<string, Offering & { readonly own: object | null }>,

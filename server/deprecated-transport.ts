@@ -69,7 +69,7 @@ function routerOf(groups: NonNullable<ListenOptions["groups"]>): transport.Liste
   return { peer: groupServices(offerings, "peer"), client: groupServices(offerings, "client") };
 }
 
-/** A reference-counted view of one transport end, whose calls go to one group or to none. */
+/** An RPC endpoint that shares reference-counted connections with others, and may direct its calls to one group. */
 class SharedEnd implements TcpEnd {
   readonly #inner: transport.TcpEnd;
   /** The open endpoints that share the connections of `#inner`. */

@@ -1,9 +1,9 @@
 import type { Clock, TimerHandle } from "../runtime/index.js";
 import type { StorageStats } from "../storage/index.js";
 
-/** Even a slow disk completes some operation within this time, plus an allowance for large writes. */
+/** The disk counts as hung if it completes no operation within this time, plus an allowance for large writes. */
 const HANG_TIMEOUT_MS = 5000;
-/** The allowance for large writes assumes at least this throughput. */
+/** The lowest disk throughput that is assumed when the timeout for a hung disk is extended for a large write. */
 const MIN_BYTES_PER_MS = 1000;
 const POLL_INTERVAL_MS = 500;
 

@@ -400,7 +400,7 @@ export class Group {
     });
   }
 
-  /** Gives up leadership if the disk falls behind. Entries commit on the followers' disks alone, so our backlog has no bound. */
+  /** Gives up leadership if the disk falls behind: followers alone can commit, so the leader's unwritten bytes have no bound. */
   #onBacklog(): void {
     if (this.#undurableBytes <= MAX_UNDURABLE_BYTES || !this.isLeader || this.#isResigning) return;
     this.#options.logger.error({ group: this.name, bytes: this.#undurableBytes }, "the disk is falling behind");

@@ -64,9 +64,9 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   };
 }
 
-/** At this limit, a new connection evicts the oldest one. */
+/** The maximum number of open HTTP connections. At the limit, a new connection evicts the oldest one. */
 const MAX_CONNECTIONS = 64;
-/** These paths accept any Host header on a non-loopback address, because probes use names that the node does not know. */
+/** Paths that skip the DNS rebinding check, except on loopback, because probes use host names that the node does not know. */
 const PROBE_PATHS = ["/healthz", "/readyz", "/metrics"];
 
 async function handle(options: HttpOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -108,7 +108,7 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
  * attack needs a host name, so IP addresses and localhost are safe.
  */
 function isUnknownHost(header: string | undefined, names: readonly string[]): boolean {
-  // Browsers always send a Host header.
+  // A request without a Host header is not DNS rebinding, because browsers always send one.
   if (header === undefined) return false;
   const host = header
     .replace(/:\d+$/, "")

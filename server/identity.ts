@@ -90,7 +90,7 @@ export class Identity {
         admitted,
         groups,
       });
-      // Record the logs before opening them. If the operator removes a corrupt one, the next start must notice.
+      // Record in node.json which logs exist before opening them, so that the next start notices if a corrupt one was removed.
       if (found.incarnation === undefined || found.groups === undefined) await identity.#save(identity.#content);
       return identity;
     }
@@ -301,7 +301,7 @@ async function oldestLogs(directory: string, disk: Disk): Promise<Record<string,
     const names = await namesIn(join(directory, group), disk);
     const numbers = names.flatMap((name) => Number(/^wal-(\d+)/.exec(name)?.[1] ?? []));
     if (numbers.length === 0) continue;
-    // The previous run may have crashed before the file's directory entry was durable.
+    // Sync the directory, because the previous run may have crashed before the log file's name was durable.
     await disk.syncDirectory(join(directory, group)).catch((error: unknown) => {
       throw isDiskFull(error) ? new DiskFullError(directory, error) : new DiskFailedError(directory, error);
     });

@@ -61,7 +61,7 @@ export class Joining {
     const { identity, myid, peers, logger } = this.#options;
     if (!peers.ids.includes(id)) throw new InvalidArgumentError(`node ${id} is not a peer of node ${myid}`);
     const known = await identity.meet(id, incarnation, replace);
-    // The peer keeps retrying, so log each incarnation only once.
+    // A peer with a changed data directory keeps retrying, so log the error only once per directory.
     if (known.incarnation !== incarnation && this.#reported.get(id) !== incarnation) {
       this.#reported.set(id, incarnation);
       logger.error({ id }, `node ${id} has returned with a different data directory, so it must not vote`);

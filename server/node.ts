@@ -240,7 +240,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       this.#identity = identity;
       this.#peers = new Peers(config, this.#transportOptions);
       const names = [...config.groups, ...Object.keys(this.#stateMachines)];
-      // An error about a needless `replaceLostData` is thrown only after the groups open: one about a corrupt log is more useful.
+      // If `replaceLostData` is set but nothing is lost, throw only after the groups open: a corrupt-log error is more useful.
       const nothingLost = config.replaceLostData ? await identity.replaceLost(names, this.#runtime) : null;
       const admission = new AdmissionFilter(identity);
       // Wait for all groups even if one fails, so that those that did open can be closed.
@@ -351,7 +351,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     });
   }
 
-  /** Closes the connections of a changed user. This is deferred, because the caller is in the middle of applying an entry. */
+  /** Closes a changed user's connections. It waits for a timer, because it is called while a log entry is being applied. */
   #onUserChange(name: string): void {
     const dismiss = (): void => this.#transport?.dismiss(({ role, name: own }) => role !== "node" && own === name);
     this.#runtime.clock.setTimeout(dismiss, 0);

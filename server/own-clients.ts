@@ -20,7 +20,7 @@ export class OwnClients {
   readonly #clerks = new Map<string, Clerk>();
   readonly #groupClients = new Map<string, GroupClient<unknown, unknown, unknown>>();
   #isClosing = false;
-  /** Tells the clients' endpoints that the node has closed. `isClosed` is set only after pending calls have had time to finish. */
+  /** A flag that makes the clients' RPCs fail once the node has closed. It is set after pending calls have had time to finish. */
   readonly #owner = { name: "the node", isClosed: false };
 
   constructor(options: OwnClientsOptions) {

@@ -6,7 +6,7 @@ import { ConfigError } from "./config-error.js";
 import type { Sample } from "./load.js";
 import { notReady, type GroupStatus } from "./status.js";
 
-/** A node has this long to apply what its leader had committed when the check began. */
+/** To count as caught up, a node must apply within this time what its leader had committed when the readiness check began. */
 const CATCH_UP_TIMEOUT_MS = 1000;
 const POLL_INTERVAL_MS = 50;
 
@@ -52,7 +52,7 @@ export async function checkReadiness(poll: () => Promise<Sample[]>, clock: Clock
 function commitIndexes(samples: readonly Sample[]): Map<string, number> {
   const indexes = new Map<string, number>();
   for (const [name, group] of samples.flatMap(({ status }) => Object.entries(status?.groups ?? {}))) {
-    // If the caller's list of nodes lacks the leader, a follower that reports to have caught up stands in for it.
+    // If the leader is not among the polled nodes, use the commit index of a follower that reports it has caught up.
     if (!group.isSettled && group.isCaughtUp !== true) continue;
     indexes.set(name, Math.max(indexes.get(name) ?? 0, group.commitIndex));
   }
@@ -63,7 +63,7 @@ function commitIndexes(samples: readonly Sample[]): Map<string, number> {
 export function stopVerdict(readiness: Readiness, id: number): StopVerdict {
   const { samples } = readiness;
   const statuses = samples.flatMap(({ status }) => status ?? []);
-  // The nodes know all members, even if the caller has named only some.
+  // Take the member list from the nodes' statuses too, because the caller may have named only some of the nodes.
   const members = new Set([...samples, ...statuses.flatMap(({ peers }) => peers)].map((member) => member.id));
   if (!members.has(id)) throw new ConfigError("node", `there is no node ${id}; known are ${[...members].join(", ")}`);
   const majority = (members.size >> 1) + 1;

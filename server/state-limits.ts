@@ -17,7 +17,7 @@ const RESERVED_BYTES = 32 << 20;
 const STATE_FRACTION = 1 / 3;
 const HISTORY_FRACTION = 1 / 16;
 const LOG_FRACTION = 1 / 16;
-/** The heap that one entry of the log takes, and the size of the smallest entries in the log. */
+/** Estimates for sizing the log: the heap bytes that one entry takes, and (below) the log bytes of the smallest entry. */
 const ENTRY_HEAP_BYTES = 256;
 const MIN_ENTRY_BYTES = 32;
 const KEPT_LOG_BYTES = 8 << 20;

@@ -19,7 +19,7 @@ export function fullness({ keys, maxKeys, bytes, maxBytes }: StoreStatus): numbe
   return Math.max(keys / (maxKeys ?? Infinity), bytes / (maxBytes ?? Infinity));
 }
 
-/** The `fullness` at which the status and the metrics start to warn. */
+/** The fraction of a store's byte or key limit at which the status and the metrics warn that it is nearly full. */
 export const NEARLY_FULL = 0.8;
 
 /** The client operations that a node has served since it started. */

@@ -66,7 +66,7 @@ export class UserStore implements StateMachine<UserCommand, boolean, null>, User
     return [...this.#users.values()].toSorted((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  /** Returns false if the user to remove does not exist, or if adding one would exceed the limit. */
+  /** Adds, updates or removes a user. Returns false if the user to remove is unknown, or if there would be too many users. */
   apply(command: UserCommand): boolean {
     const name = command[1];
     const before = this.#users.get(name);

@@ -2,7 +2,7 @@ import { KvraftError } from "../runtime/index.js";
 
 const LOST = "This server has lost entries and votes that it may have acknowledged, so it must neither vote nor serve";
 
-/** Returns the recovery instructions. `remains` is the directory that the operator must remove first, if any. */
+/** Returns an error's advice on how to restore a node that lost data. `remains` is a directory to remove first, if any. */
 function repair(remains: string | null): string {
   const remove = remains === null ? "" : `remove ${remains} and `;
   return (
@@ -73,8 +73,8 @@ const SHORTAGES: Readonly<Record<string, string>> = {
 };
 
 /**
- * The disk is full, a limit is reached, or the system is out of memory or file descriptors. Pending writes are kept and
- * retried automatically. Code `DISK_FULL`.
+ * The disk is full, a quota or file size limit is reached, or the system is out of memory or file descriptors. Pending writes are
+ * kept and retried automatically. Code `DISK_FULL`.
  */
 export class DiskFullError extends KvraftError {
   constructor(directory: string, cause: unknown) {

@@ -22,7 +22,7 @@ const SYNCED = process.platform === "linux" ? fs.constants.O_DSYNC : 0;
 const { O_CREAT, O_RDONLY, O_RDWR, O_TRUNC } = fs.constants;
 const FLAGS = { create: O_RDWR | O_CREAT | O_TRUNC | SYNCED, existing: O_RDWR | SYNCED, read: O_RDONLY } as const;
 
-/** The bounds of one preallocation step. Between them, a step is about the file's current size. */
+/** The minimum and maximum bytes that are preallocated at a time. Within these bounds, a file roughly doubles each time. */
 const MIN_PREALLOCATION = 16 << 10;
 const MAX_PREALLOCATION = 512 << 10;
 const ZEROS = new Uint8Array(MAX_PREALLOCATION);

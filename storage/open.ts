@@ -163,7 +163,7 @@ async function syncTail(file: DiskFile, { bytes, content }: Found<ScannedSegment
 
 /** Removes temporary files, superseded snapshots and files in the old format. */
 async function removeObsolete(directory: Directory, { names, oldSegments }: Survey): Promise<string[]> {
-  // A rename by the previous process may not be durable yet.
+  // Sync the directory before removing files, because a rename by the previous process may not be durable yet.
   await directory.disk.syncDirectory(directory.path);
   const removed = [
     ...names.temporary,

@@ -21,7 +21,7 @@ export interface Base extends LogEnd {
 
 /** A WAL record, which takes effect atomically. */
 export interface LogRecord {
-  /** If not 0, the record takes effect only if the snapshot up to this index, which is written after it, reached the disk. */
+  /** The index of a snapshot written after this record, or 0. The record takes effect only if that snapshot reached the disk. */
   readonly needs: number;
   readonly changes: readonly StorageWrite[];
 }

@@ -105,9 +105,9 @@ export class Replay {
   }
 
   /**
-   * Ends the replay. Returns whether the snapshot that the last record needs reached the disk, or null if it needs none. The
-   * caller must log that outcome before any other write. Otherwise a later snapshot could revive a void record, and the loss
-   * of this snapshot would go undetected.
+   * Ends the WAL replay. If the last record began a snapshot installation, returns whether that snapshot reached the disk;
+   * otherwise null. The caller must log that outcome before any other write, or a later snapshot could make an aborted
+   * installation's record take effect, and the loss of this snapshot would go undetected.
    * @throws CorruptLogError
    */
   finish(): "arrived" | "never came" | null {

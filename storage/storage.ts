@@ -327,7 +327,7 @@ export class WalStorage implements DurableStorage {
     }
   }
 
-  /** Forwards a snapshot's chunks until the storage closes or fails. Errors go to `source`, so they do not count as disk failures. */
+  /** Yields a snapshot's chunks until the storage closes or fails. Notes any error in `source`, to tell it from a disk error. */
   async *#whileOpen(chunks: AsyncIterable<Uint8Array>, source: { error?: unknown }): AsyncGenerator<Uint8Array> {
     try {
       for await (const chunk of chunks) {
@@ -354,7 +354,7 @@ export class WalStorage implements DurableStorage {
           await this.#snapshots.save(snapshot);
         } catch (error) {
           if (!(error instanceof DiskFullError)) throw error;
-          // The log still has every entry, so just retry. The storage reports "full" only if an append finds no space either.
+          // No space for the snapshot. The log has every entry, so retry; only an append without space reports "full".
           if (!(await this.#waitForSpace())) return;
           continue;
         }

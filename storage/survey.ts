@@ -22,7 +22,7 @@ export interface Found<T> {
 export interface FoundLog extends LogEnd {
   readonly state: StoredState;
   readonly segments: Segment[];
-  /** Whether the snapshot that the last record needs reached the disk. See `Replay.finish`. */
+  /** If the last WAL record began a snapshot installation, whether that snapshot reached the disk. See `Replay.finish`. */
   readonly awaited: ReturnType<Replay["finish"]>;
 }
 

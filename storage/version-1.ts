@@ -14,7 +14,7 @@ type Step = readonly [tag: number, a: number, b: unknown, c: number];
 class OldLog {
   head: Row | null = null;
   rows: Row[] = [];
-  /** The index of the first entry. The snapshot must cover everything before it, and reach `resetIndex`. */
+  /** The index of the first entry. The snapshot must cover all earlier entries, and the index at which the log was last reset. */
   firstIndex = 1;
   resetIndex = 0;
 

@@ -25,7 +25,7 @@ const replicaSettings = {
   leaseReads: setting(boolean, false),
   /** How long the leader batches messages to a follower that the quorum does not need. 0 disables deferred replication. */
   followerBatchMs: setting(integer(0), 0),
-  /** @deprecated Use `followerBatchMs`. This value applies if that one is 0. */
+  /** @deprecated Use `followerBatchMs`. `restMs` applies only if `followerBatchMs` is 0. */
   restMs: setting(integer(0), 0),
   /** Maximum appends or snapshot chunks in flight to one follower. Further entries wait and are sent as a batch. */
   maxInflightMessages: setting(integer(1), 64),

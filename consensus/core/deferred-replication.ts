@@ -35,7 +35,7 @@ export function isOutsideQuorum(leader: Leader, follower: Progress): boolean {
   );
 }
 
-/** Defers a follower, unless it is distant or catching up, or a leadership transfer is in progress. */
+/** Starts batching the messages to a follower, unless it is distant or catching up, or leadership is being transferred. */
 export function defer(leader: Leader, follower: Progress, deferral: Deferral): void {
   const { followerBatchMs = 0 } = leader.config;
   if (follower.minRoundTripMs > followerBatchMs * NEAR_FRACTION || leader.transferTarget !== null) return;

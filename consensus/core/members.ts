@@ -83,8 +83,8 @@ export class MembersInLog {
   }
 
   /**
-   * Records that the log holds `entries`, possibly with holes, from `firstIndex`. Returns whether the members may have
-   * changed.
+   * Notes the configuration entries among `entries`, which the log holds from `firstIndex` on, possibly with holes. Returns
+   * whether the members may have changed.
    */
   note(firstIndex: number, entries: readonly (Entry | undefined)[]): boolean {
     for (let i = 0; i < entries.length; i++) {

@@ -255,7 +255,7 @@ export class ServerCore<
     if (hasStored && oldestSentAt < Infinity)
       follower.minRoundTripMs = Math.min(follower.minRoundTripMs, state.now - oldestSentAt);
     if (!hasStored && follower.readContext === confirmed) return;
-    // A ReadIndex reply defers only reads: the follower that replied first may still be the slowest to store entries.
+    // After a ReadIndex reply, batch only reads for this follower: the one that replied first may be the slowest to store entries.
     if (isOutsideQuorum(state, follower))
       defer(state, follower, hasStored ? "everything" : (follower.deferred ?? "reads"));
     else if (follower.deferred !== null) this.#resume(follower);
@@ -266,8 +266,8 @@ export class ServerCore<
     state.nextBatchAt = Infinity;
     for (const follower of state.followers) {
       const deferral = follower.deferred;
-      // Defer the follower again after its batch; its reply will show whether the quorum needs it. If the batch was empty, the
-      // follower is no longer deferred, so its next entry goes out immediately.
+      // After sending a follower its batch, keep batching; its reply will show whether the quorum needs it. If there was nothing
+      // to send, stop batching, so that its next entry goes out immediately.
       if (deferral !== null && this.#resume(follower)) defer(state, follower, deferral);
     }
   }
@@ -316,7 +316,7 @@ export class ServerCore<
       throw new InvalidArgumentError(`snapshot at ${index} is ahead of the commit index ${state.commitIndex}`);
     }
     if (index <= state.snapshotIndex) return false;
-    // Deferred entries must be sent before they are compacted, or the follower would need a snapshot.
+    // Send the entries that are batched for a follower before compacting them, or it would need a snapshot.
     this.#sendBatches();
     const { term } = state.log.entryAt(index);
     state.persistSnapshot({ index, term, data, members: state.membersAt(index) }, false, false);

@@ -310,7 +310,7 @@ export abstract class ServerState<
     }
     // Sequence numbers restart with the process, so only the term identifies a reply from before a restart.
     if (!this.isLeader() || term < this.term) return undefined;
-    // A reply carries the follower's term, so the rejection of a request from an earlier term can carry the current one.
+    // A reply carries the follower's term, so the term alone cannot show that the request predates this leadership.
     if (seq <= this.seqBeforeLeading) return undefined;
     const progress = this.progressOf(from);
     if (progress === undefined) return undefined;

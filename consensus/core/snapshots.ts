@@ -47,7 +47,7 @@ export class IncomingSnapshot {
 const NO_BYTES = new Uint8Array(0);
 
 export interface Chunk {
-  /** The chunk's bytes. It is empty if they must be read from disk through `slice`. */
+  /** The snapshot chunk's bytes. Empty if they are not in memory; `slice` then gives the range to read from disk. */
   readonly data: Uint8Array;
   readonly slice: Slice | undefined;
   readonly length: number;

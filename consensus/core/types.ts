@@ -57,12 +57,12 @@ export interface RequestMessage extends Message {
 }
 
 export type ReplicaEvent<Q extends RequestMessage, A extends Message> =
-  /** Time has passed; due timers run. */
+  /** Tells the core that time has passed, so that it runs the timers that are due. */
   | { readonly type: "tick" }
   /** A peer's request. The core emits exactly one `reply` effect with the same `request` number. */
   | { readonly type: "request"; readonly request: number; readonly message: Q }
   | { readonly type: "reply"; readonly from: number; readonly message: A }
-  /** Request `seq` got no reply. The peer may still have received it. */
+  /** The outgoing RPC numbered `seq` got no reply. The peer may still have received it. */
   | { readonly type: "unanswered"; readonly to: number; readonly seq: number }
   /** Storage reports that all writes numbered up to `write` are durable. */
   | { readonly type: "persisted"; readonly write: number };
@@ -199,9 +199,9 @@ export interface ReplicaState {
  */
 export interface ReplicaCore<Q extends RequestMessage, A extends Message, S extends ReplicaState> {
   readonly state: S;
-  /** The effects that `takeEffects` has not returned yet. */
+  /** The effects (writes, messages, notifications) that the core has queued and `takeEffects` has not returned yet. */
   readonly effects: readonly ReplicaEffect<Q, A>[];
-  /** The effects since the last call, in the order in which to carry them out. */
+  /** Removes and returns the effects (writes, messages, notifications) that the core has queued, in execution order. */
   takeEffects(): readonly ReplicaEffect<Q, A>[];
   /** Returns a copy of the server's status as plain data. */
   describe(): ServerStatus;

@@ -23,7 +23,7 @@ export class Window {
   /** The requests in flight, oldest first. */
   protected readonly inflight = new Queue<InflightRequest>();
   #bytes = 0;
-  /** The `seq` of each chunk that was acknowledged while an earlier one is still missing. */
+  /** The sequence numbers of the snapshot chunks that were acknowledged while an earlier chunk is still missing. */
   readonly #outOfOrder = new Set<number>();
   #isPipelining = false;
 
@@ -60,7 +60,7 @@ export class Window {
     return false;
   }
 
-  /** Abandons the requests in flight and closes the window. The next chunk starts at `offset`. */
+  /** Abandons the requests in flight and stops pipelining. A snapshot transfer resumes at byte `offset`. */
   restartAt(offset: number): void {
     this.removeAll();
     this.#isPipelining = false;
@@ -84,11 +84,11 @@ export class Window {
       this.nextOffset = Math.max(this.nextOffset, offset);
       this.removeUpTo(offset);
     }
-    // The oldest chunk in flight is the first that the receiver lacks. If it acknowledged that chunk earlier, it has restarted.
+    // The receiver lacks the oldest chunk in flight. If it acknowledged that chunk earlier, it restarted and lost it: resend.
     if (this.#outOfOrder.has(this.inflight.at(0)?.seq ?? 0)) this.restartAt(offset);
   }
 
-  /** Removes the requests that an acknowledgement of `lastIndex` covers. */
+  /** Removes the requests in flight that end at or before `lastIndex`, which the peer has acknowledged. */
   protected removeUpTo(lastIndex: number): void {
     for (
       let first = this.inflight.at(0);

@@ -22,7 +22,7 @@ export function handleAppendEntries(state: RaftState, request: number, message: 
   storeEntries(state, prevLogIndex, message.entries);
   // Step 5: follow leaderCommit, but only up to the last new entry. Later ones may come from another leader.
   state.advanceCommit(Math.min(message.leaderCommit, lastNew));
-  // While a snapshot is being written, a heartbeat acknowledges only prevLogIndex, which may already be durable.
+  // While an installed snapshot is not durable yet, a heartbeat reply acknowledges only prevLogIndex, which may be durable.
   const index = lastNew > state.durableIndex && message.entries.length === 0 ? prevLogIndex : lastNew;
   const reply: AppendEntriesReply = {
     type: "appendEntriesReply",

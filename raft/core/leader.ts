@@ -127,7 +127,7 @@ function onMismatch(state: RaftState, progress: FollowerProgress, message: Appen
   if (message.index <= progress.matchIndex) {
     // A follower never truncates what it acknowledged in this term, so rejecting it means reordered messages or data loss.
     if (!state.detectDataLoss(progress, message.seq)) {
-      // This append overtook its predecessor, which has since arrived. Later appends were rejected too, so resend them.
+      // The rejected append overtook an earlier one, which has since arrived. Later appends were rejected too, so resend them.
       if (progress.isInflight(message.seq)) progress.retreat();
       return;
     }

@@ -46,7 +46,7 @@ export function isCommand(value: unknown): boolean {
 
 /** Adapts the callback of one group to the `StateMachine` interface. */
 export class CallbackMachine implements StateMachine<Command, unknown> {
-  /** Without this property, the service would make an extra call to the user's `snapshot` to detect its return type. */
+  /** Declaring this spares the user's `snapshot` a trial call, which would detect whether it returns one array or chunks. */
   readonly hasStableSnapshots = false;
   readonly #group: number;
   readonly #apply: PaxosCallback;
@@ -115,7 +115,7 @@ export class CallbackMachine implements StateMachine<Command, unknown> {
       throw this.#error(`threw ${where}: ${cause instanceof Error ? cause.message : String(cause)}`, cause);
     }
     if (typeof (result as { then?: unknown } | null | undefined)?.then !== "function") return result;
-    // Nothing awaits this promise, so its rejection would crash the process.
+    // Nothing awaits the promise that the user's code returned, so catch its rejection, which would crash the process.
     void Promise.resolve(result).catch(() => {});
     throw this.#error(`returned a promise ${where}; it must be synchronous, and return its result`);
   }
@@ -133,7 +133,7 @@ type OldEntry =
 type OldRow = readonly [id: number, token: number, last: number, ...answers: Uint8Array[]];
 
 const OLD_MAX_SESSIONS = 10_000;
-/** Converts a session token of version 0.1, a short number. No request can carry one, but log replay compares them. */
+/** Converts a numeric session token of version 0.1 to a string. New requests never carry one, but log replay compares them. */
 const tokenOf = String as (token: number) => string;
 
 /** Reads a group's data from version 0.1. Each of its numbered batches becomes one command with several items. */

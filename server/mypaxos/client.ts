@@ -35,7 +35,7 @@ export interface PaxosClientOptions extends Partial<ClusterConfig> {
 }
 
 const DEFAULT_CLOSE_MS = 10_000;
-/** Nodes refuse a client's request of more than 65,536 values, and each item is one. */
+/** The maximum number of items in a batch. Nodes refuse a request that encodes more than 65,536 values, and an item is one. */
 const MAX_BATCH_ITEMS = 65_000;
 /** The size of a request without its items. */
 const REQUEST_OVERHEAD_BYTES = 256;

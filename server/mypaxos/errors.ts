@@ -15,7 +15,7 @@ export class UnknownGroupError extends KvraftError {
  */
 export class GroupStoppedError extends KvraftError {
   readonly group: number;
-  /** The caller's batch may be the one on which the callback failed. */
+  /** The caller's items may have been applied, because the callback may have failed on that very batch. */
   override maybeApplied = true;
 
   constructor(group: number, cause: Error | string) {
