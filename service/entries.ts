@@ -108,7 +108,7 @@ const REQUEST: readonly Check[] = [isNumber, isToken, isNumber, Array.isArray];
 export const REGISTER: readonly Check[] = [isToken];
 /** Arguments of the method "EndSession". */
 export const END_SESSION: readonly Check[] = [isNumber, isToken];
-/** Valid arguments of "EndSession" that name no session: a session id is a log index, and no log grows this long. */
+/** Dummy "EndSession" arguments with which a client probes for the leader. No real session id (a log index) is this high. */
 export const NO_SESSION = [Number.MAX_SAFE_INTEGER, "-".repeat(TOKEN_LENGTH)] as const;
 
 /** Validates a tuple that has one element for each check. @throws InvalidArgumentError */

@@ -14,7 +14,7 @@ import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./job-store.js
 export const CHECK_INTERVAL_MS = 10_000;
 const MAX_VOTERS = 64;
 const REPLY_WAIT_MS = 1500;
-/** A clock reading is off by up to the duration of its poll, so a poll that takes longer than this is repeated. */
+/** Asking the other processes for their time is retried if it takes longer than this: the delay makes their answers inexact. */
 const MAX_POLL_MS = 3000;
 const MAX_ATTEMPTS = 3;
 const KEY_TTL_MS = 10_000;

@@ -53,7 +53,7 @@ export class Leases {
   #closing: Epoch[] = [{ startMs: Pending.closing }];
   #renewing: Epoch = { startMs: Pending.renewing };
   #renewingCount = 0;
-  /** The epoch of the lease last restored from a snapshot, kept for reuse: neighbours in the table mostly share one. */
+  /** The epoch (shared TTL start time) of the last lease read from a snapshot. The next lease can usually reuse the object. */
   #restored: Epoch = this.#fresh;
   /** Leases that have ended within the open transaction. Null outside of one. */
   #held: Map<number, Granted> | null = null;

@@ -28,7 +28,7 @@ export const ChunkKind = { items: -1, history: -2, leases: -3, timedLeases: -4 }
 /** The target size of a chunk. A single large item can exceed it. */
 const CHUNK_BYTES = 256 << 10;
 
-/** A restore checks this many leases for deleted keys at a time, which takes a few milliseconds at most. */
+/** A restore drops the single-key leases whose key is gone. It scans this many leases per step, in a few milliseconds. */
 const SLICE_LEASES = 4096;
 
 type Cell = Value | number | boolean | null;

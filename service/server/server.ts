@@ -285,7 +285,7 @@ export class ReplicatedService<C, R, Q, A> {
     return refuseTooNew(this.raft.id, machine, rules, slots);
   }
 
-  /** Calls `answer` once this leader's state has the versions in force. A new leader may have yet to apply or write them. */
+  /** Calls `answer` after a read barrier, so that all version entries are applied. If the log has none, writes the first one. */
   async #withVersions(answer: () => Reply | Promise<Reply>): Promise<Reply> {
     try {
       await this.#rsm.read(() => null);
