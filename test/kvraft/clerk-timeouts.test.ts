@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 
 import { Clerks, makeClerk } from "../../kvraft/index.js";
 import { Client, NO_LIMITS, Status } from "../../service/index.js";
@@ -31,80 +31,84 @@ test("a client that had to give up the only session does not wait for its own ne
     for (let i = 0; i < 6; i++) await expect(clerk.put("k", "v", { timeoutMs: 1000 })).resolves.toBeUndefined();
   }));
 
-test("a quiet watch warns only when the servers stop answering", () =>
-  clerkStory(1, { limits }, async ({ runtime, tap }) => {
-    let warnings = 0;
-    const clerk = makeClerk(tap.ends, { runtime, onWaiting: () => warnings++ });
-    track(clerk.watch("k")[Symbol.asyncIterator]().next());
-    await runtime.clock.sleep(60_000);
-    expect(warnings).toBe(0);
-    tap.onReply = never;
-    await runtime.clock.sleep(6000);
-    expect(warnings).toBe(1);
-  }));
-
-test("a quiet watch stays with a healthy leader", () =>
-  clerkStory(1, { limits }, async ({ clerk, runtime, tap }) => {
-    await clerk.put("k", "v");
-    tap.calls.length = 0;
-    const changes = clerk.watch("k")[Symbol.asyncIterator]();
-    for (let i = 0; i < 10; i++) {
-      await Promise.all([changes.next(), runtime.clock.sleep(6000).then(() => clerk.put("k", "v"))]);
-    }
-    expect(new Set(tap.calls.map(({ end }) => end)).size).toBe(1);
-  }));
-
-test.each([0, 2])("a watch that once lost %i replies leaves a frozen leader soon after its client has", (losses) =>
-  clerkStory(3, { limits }, async ({ clerk, cluster, runtime, tap }) => {
-    await clerk.put("other", "v");
-    const change = track(clerk.watch("k")[Symbol.asyncIterator]().next());
-    for (let lost = 0; lost < losses; lost++) {
-      tap.onReply = (first, { method }) => {
-        if (!method.endsWith("Ask")) return first;
-        tap.onReply = (reply) => reply;
-        return never();
-      };
+// In cluster version 1 each watch is a long poll of its own. In version 2 it uses a stream.
+describe.each([1, 2])("cluster version %i", (maxClusterVersion) => {
+  test("a quiet watch warns only when the servers stop answering", () =>
+    clerkStory(1, { limits, maxClusterVersion }, async ({ runtime, tap }) => {
+      let warnings = 0;
+      const clerk = makeClerk(tap.ends, { runtime, onWaiting: () => warnings++ });
+      track(clerk.watch("k")[Symbol.asyncIterator]().next());
       await runtime.clock.sleep(60_000);
-    }
-    // The worst moment is just after the watch has sent its poll.
-    const polls = (): number => tap.calls.filter(({ method }) => method.endsWith("Ask")).length;
-    for (const asked = polls(); polls() === asked;) await runtime.clock.sleep(20);
-    await runtime.clock.sleep(100);
-    const frozen = tap.calls.at(-1)?.end;
-    tap.onReply = (reply, { end }) => (end === frozen ? never() : reply);
-    cluster.isolate(await cluster.leader());
-    await clerk.put("k", "v");
-    await runtime.clock.sleep(1100);
-    expect(change.value?.value).toMatchObject({ revision: 2 });
-  }),
-);
+      expect(warnings).toBe(0);
+      tap.onReply = never;
+      await runtime.clock.sleep(6000);
+      expect(warnings).toBe(1);
+    }));
 
-test("a quiet watch repeats each lost poll after five seconds", () =>
-  clerkStory(1, { limits, size: 1 }, async ({ clerk, runtime, tap }) => {
-    track(clerk.watch("k", { from: 1 })[Symbol.asyncIterator]().next());
-    for (let lost = 0; lost < 3; lost++) {
-      await runtime.clock.sleep(30_000);
-      const sentAt: number[] = [];
-      tap.onCall = () => (sentAt.push(runtime.clock.now()) === 1 ? never() : undefined);
-      await runtime.clock.sleep(30_000);
-      expect(sentAt[1]! - sentAt[0]!).toBeLessThan(5100);
-    }
-  }));
+  test("a quiet watch stays with a healthy leader", () =>
+    clerkStory(1, { limits, maxClusterVersion }, async ({ clerk, runtime, tap }) => {
+      await clerk.put("k", "v");
+      tap.calls.length = 0;
+      const changes = clerk.watch("k")[Symbol.asyncIterator]();
+      for (let i = 0; i < 10; i++) {
+        await Promise.all([changes.next(), runtime.clock.sleep(6000).then(() => clerk.put("k", "v"))]);
+      }
+      expect(new Set(tap.calls.map(({ end }) => end)).size).toBe(1);
+    }));
 
-test("a watch doubles its wait for a change that fills the link for 12 seconds", () =>
-  clerkStory(1, { limits }, async ({ clerk, runtime, tap }) => {
-    await clerk.put("k", "large");
-    let link = Promise.resolve();
-    let copies = 0;
-    tap.onReply = (reply) => {
-      if (!JSON.stringify(reply).includes("large")) return reply;
-      copies++;
-      link = link.then(() => runtime.clock.sleep(12_000));
-      return link.then(() => reply);
-    };
-    await clerk.watch("k", { from: 1 })[Symbol.asyncIterator]().next();
-    expect(copies).toBe(2);
-  }));
+  test.each([0, 2])("a watch that once lost %i replies leaves a frozen leader soon after its client has", (losses) =>
+    clerkStory(3, { limits, maxClusterVersion }, async ({ clerk, cluster, runtime, tap }) => {
+      await clerk.put("other", "v");
+      const change = track(clerk.watch("k")[Symbol.asyncIterator]().next());
+      for (let lost = 0; lost < losses; lost++) {
+        tap.onReply = (first, { method }) => {
+          if (!method.endsWith("Ask")) return first;
+          tap.onReply = (reply) => reply;
+          return never();
+        };
+        await runtime.clock.sleep(60_000);
+      }
+      // The worst moment is just after the watch has sent its poll.
+      const polls = (): number => tap.calls.filter(({ method }) => method.endsWith("Ask")).length;
+      for (const asked = polls(); polls() === asked;) await runtime.clock.sleep(20);
+      await runtime.clock.sleep(100);
+      const frozen = tap.calls.at(-1)?.end;
+      tap.onReply = (reply, { end }) => (end === frozen ? never() : reply);
+      cluster.isolate(await cluster.leader());
+      await clerk.put("k", "v");
+      await runtime.clock.sleep(1100);
+      expect(change.value?.value).toMatchObject({ revision: 2 });
+    }),
+  );
+
+  test("a quiet watch repeats each lost poll after five seconds", () =>
+    clerkStory(1, { limits, maxClusterVersion, size: 1 }, async ({ clerk, runtime, tap }) => {
+      track(clerk.watch("k", { from: 1 })[Symbol.asyncIterator]().next());
+      for (let lost = 0; lost < 3; lost++) {
+        await runtime.clock.sleep(30_000);
+        const sentAt: number[] = [];
+        const isLongPoll = (args: unknown): boolean => (args as unknown[])[1] === true;
+        tap.onCall = ({ args }) => (isLongPoll(args) && sentAt.push(runtime.clock.now()) === 1 ? never() : undefined);
+        await runtime.clock.sleep(30_000);
+        expect(sentAt[1]! - sentAt[0]!).toBeLessThan(5100);
+      }
+    }));
+
+  test("a watch doubles its wait for a change that fills the link for 12 seconds", () =>
+    clerkStory(1, { limits, maxClusterVersion }, async ({ clerk, runtime, tap }) => {
+      await clerk.put("k", "large");
+      let link = Promise.resolve();
+      let copies = 0;
+      tap.onReply = (reply) => {
+        if (!JSON.stringify(reply).includes("large")) return reply;
+        copies++;
+        link = link.then(() => runtime.clock.sleep(12_000));
+        return link.then(() => reply);
+      };
+      await clerk.watch("k", { from: 1 })[Symbol.asyncIterator]().next();
+      expect(copies).toBe(2);
+    }));
+});
 
 test("without streams, an unread watch sends no polls and misses nothing", () =>
   clerkStory(1, { limits, maxClusterVersion: 1 }, async ({ clerk, tap }) => {

@@ -83,11 +83,15 @@ describe("clients that share their connections", () => {
       // Another client keeps this one's batcher busy, while other batchers are free.
       void others.at(-1)?.append("other", "x", { timeoutMs: 20_000 });
       await runtime.clock.sleep(5);
-      tap.onCall = () => undefined;
-      await first.append("k0", "c");
+      // That client's request stays stuck, so it cannot supersede the abandoned write on the servers.
+      tap.onCall = ({ args }) => (JSON.stringify(args).includes("other") ? new Promise(() => {}) : undefined);
+      const later = first.append("k0", "c");
+      await runtime.clock.sleep(3000);
       const ends = cluster.clientEnds();
       for (const { end, method, args } of kept) await ends[end]?.call(method, args);
-      expect(await first.get("k0")).toBe("ac");
+      tap.onCall = () => undefined;
+      await later;
+      expect(await first.get("k0")).toBeOneOf(["ac", "abc"]);
     }));
 
   test("a large value delays no other client", () =>

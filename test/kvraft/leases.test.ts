@@ -89,6 +89,17 @@ test("a waiter that is admitted late confirms its lease before it takes the lock
     await lock?.release();
   }));
 
+test("a leader expires the leases of a snapshot that it restores after its election", () =>
+  simulate({ seed }, async ({ clock }) => {
+    const [source, store] = [new KvStore(), new KvStore()];
+    source.apply([OpKind.grant, 8, 1000], { rules: 2, limits: NO_LIMITS });
+    const { ended, expiry } = leaderOf(clock, () => store.leases);
+    store.leases.listener = expiry;
+    await store.restore(Array.from(source.snapshot(), (chunk) => new Uint8Array(chunk)));
+    await clock.sleep(1100);
+    expect(ended).toEqual([8]);
+  }));
+
 describe.each([RAFT, PAXOS])("$name", (engine) => {
   const story =
     (tell: (story: LeaseStory) => Promise<void>, maxRaftState = -1) =>

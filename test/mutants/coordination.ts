@@ -78,14 +78,11 @@ const watchMutants: readonly Mutant[] = [
 
 const leaseMutants: readonly Mutant[] = [
   {
-    ...seen(
-      "restored-leases-never-end",
-      "a leader that restores its state after its election ends none of the leases in it",
-      1500,
-      [STORE, "    listener?.onReplaced();\n", ""],
-    ),
-    // With Raft a server that restores its state hardly ever leads before that is done.
-    engine: "paxos",
+    name: "restored-leases-never-end",
+    bug: "a leader that restores its state after its election ends none of the leases in it",
+    edits: [[STORE, "    listener?.onReplaced();\n", ""]],
+    scripts: leases,
+    note: "the sweep rarely elects a server before it has restored its snapshot",
   },
   seen("lease-ends-by-its-grant", "a lease expires one TTL after its grant, although it was renewed", 400, [
     LEASES,
