@@ -107,7 +107,9 @@ describe("a user waits while the nodes catch up, and is not refused", () => {
 });
 
 describe("a waiting watch delivers nothing after its permission has ended", () => {
-  test.each(ENGINE_NAMES)("%s", (engine) =>
+  // In cluster version 1 a watch is a long poll of its own. In version 2 it uses a stream.
+  const cases = ENGINE_NAMES.flatMap((engine) => [1, 2].map((version) => [engine, version] as const));
+  test.each(cases)("%s, cluster version %i", (engine, maxClusterVersion) =>
     withNodes(
       async (cluster) => {
         const { owner, secret } = await withUser(cluster);
@@ -118,7 +120,7 @@ describe("a waiting watch delivers nothing after its permission has ended", () =
         await owner.clerk.put("payroll/boss", "newer secret");
         expect(await next).toMatchObject(DENIED);
       },
-      { settings: { engine } },
+      { settings: { engine, maxClusterVersion } },
     ),
   );
 });
