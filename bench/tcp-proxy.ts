@@ -2,7 +2,7 @@ import { connect, createServer, type AddressInfo, type Server, type Socket } fro
 
 import type { Random } from "../runtime/index.js";
 
-/** What happens to the bytes in flight in one direction. */
+/** The link conditions of one direction. */
 export interface Conditions {
   /** A black hole: nothing arrives, and nobody is told. What was sent arrives when it ends, as TCP sends again. */
   isBlocked: boolean;
@@ -21,7 +21,7 @@ interface Direction extends Conditions {
 
 const CLEAR: Readonly<Conditions> = { isBlocked: false, delayMs: 0, jitterMs: 0, bytesPerSecond: Infinity };
 
-/** What one direction of one connection keeps in flight; beyond that the sender has to wait, as with real buffers. */
+/** The most bytes in flight in one direction of a connection. Beyond that the sender waits, as with real buffers. */
 const MAX_QUEUED_BYTES = 256 << 10;
 /** A slow link sends this many chunks per second, so that no connection waits long for another one. */
 const PIECES_A_SECOND = 100;
