@@ -86,6 +86,12 @@ function secureRandomBytes(count: number): Uint8Array {
   return entropy.slice(entropyUsed, (entropyUsed += count));
 }
 
+/** Emits a process warning. A browser has no process, so there the warning goes to the console. */
+export function emitWarning(message: string): void {
+  if (typeof globalThis.process?.emitWarning === "function") process.emitWarning(message, "KvraftWarning");
+  else console.warn(message);
+}
+
 /**
  * Returns the production runtime: the monotonic clock of the process, and a random source seeded from the system's entropy.
  * `seed` fixes only `random`; the time and `randomBytes` stay real.
@@ -97,7 +103,7 @@ export function realRuntime(seed?: number): Runtime {
     atTurnEnd: atTickEnd,
     randomBytes: secureRandomBytes,
     timeOfDay: () => Date.now(),
-    warn: (message) => process.emitWarning(message, "KvraftWarning"),
+    warn: emitWarning,
     pid: process.pid,
     heapBytes: oldGenerationBytes(
       getHeapStatistics().heap_size_limit,

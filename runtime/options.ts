@@ -1,0 +1,128 @@
+// The check of every options object in the public API, so that no argument is dropped silently.
+// A name that evidently asks for something is refused, because ignoring it would change what the call does. Any other
+// unknown name only causes a warning, because a program may pass an object that also holds data of its own.
+
+import { nearest } from "./checks.js";
+import { InvalidArgumentError } from "./errors.js";
+import { emitWarning } from "./real.js";
+
+/** The names in `CallOptions`. */
+export const CALL_OPTIONS: readonly string[] = ["signal", "timeoutMs"];
+
+const words = (text: string): string[] => text.split(" ");
+
+/** Options of some of kvraft's calls. The calls that do not take one of them refuse it. */
+const KVRAFT_OPTIONS = words(
+  "signal timeoutMs ttlMs lease onRevision limit after before keysOnly at from progress offsetMs skipMissed onError " +
+    "dataDir secret tls readMode maxRaftState seed",
+);
+
+/** Options with which other libraries make a write conditional. */
+const CONDITIONS = "NX XX ifAbsent ifNotExists ifMatch ifVersion";
+
+/** Names that other libraries use, and the options that may be meant by them, the most likely first. */
+const FOREIGN_OPTIONS: readonly (readonly [names: string, meant: string])[] = [
+  ["ttl ttlSeconds ttlSec expire expireIn expireAt expires expiresIn expiresAt expiry expiration", "ttlMs"],
+  ["expirationTtl maxAge EX PX EXAT PXAT", "ttlMs"],
+  ["timeout timeoutSeconds deadline deadlineMs wait waitMs maxWait maxTimeMS requestTimeout", "timeoutMs"],
+  ["abort abortSignal abortController cancel cancelToken cancellationToken", "signal"],
+  ["leaseId", "lease"],
+  ["to end endKey rangeEnd lt lte until", "before"],
+  ["start startKey startAfter gt gte cursor from", "after from"],
+  ["after since startRevision fromRevision", "from after"],
+  ["revision rev", "at from"],
+  ["count max take pageSize batchSize", "limit"],
+  ["progressNotify", "progress"],
+  ["dir directory path", "dataDir"],
+  ["password", "secret"],
+  ["ssl", "tls"],
+  [`${CONDITIONS} KEEPTTL prevKv prefix reverse offset consistency`, ""],
+];
+
+const plain = (name: string): string => name.toLowerCase().replace(/[-_]/g, "");
+
+/** Maps each name that is refused, in lower case, to the options that may be meant. */
+const REFUSED = new Map<string, readonly string[]>([
+  ...KVRAFT_OPTIONS.map((name) => [plain(name), []] as const),
+  ...FOREIGN_OPTIONS.flatMap(([names, meant]) => words(names).map((name) => [plain(name), words(meant)] as const)),
+]);
+
+/** Bounds the memory and the output if a program passes objects with ever new keys. */
+const MAX_WARNINGS = 100;
+/** The names that each call has warned of. */
+const warned = new Map<string, Set<string>>();
+let warningCount = 0;
+
+/**
+ * Checks the names in the options of `call`, which takes those in `known`. It does not check their values. Absent options
+ * and options whose value is undefined always pass. A valid object costs one pass over its keys and no allocation.
+ *
+ * @throws InvalidArgumentError if `options` is not an object of options, or if it has an option of another call, a near
+ * miss, or a usual name from another library. Any other unknown name causes one process warning per call and name.
+ */
+export function checkOptions(call: string, options: unknown, known: readonly string[]): void {
+  if (options === undefined) return;
+  if (typeof options !== "object" || options === null || options.constructor !== Object) {
+    checkIsObject(call, options, known);
+  }
+  for (const name in options as object) {
+    if (!known.includes(name) && (options as Record<string, unknown>)[name] !== undefined) {
+      reportUnknown(call, name, known);
+    }
+  }
+}
+
+function checkIsObject(call: string, options: unknown, known: readonly string[]): void {
+  const found = describeNonOptions(options);
+  if (found === undefined) return;
+  const meant =
+    typeof options === "number" ? ["ttlMs", "limit", "from", "timeoutMs"] : isSignal(options) ? ["signal"] : [];
+  const fitting = meant.filter((name) => known.includes(name)).map((name) => `{ ${name} }`);
+  const hint = fitting.length > 0 ? `did you mean ${fitting.join(" or ")}?` : listOptions(known);
+  const field = `the options of ${call}`;
+  throw new InvalidArgumentError(`${field} must be an object, not ${found}; ${hint}`, field);
+}
+
+/** Describes a value that cannot be options, or returns undefined. It shows no string, which may be a secret. */
+function describeNonOptions(value: unknown): string | undefined {
+  if (value === null || typeof value === "number" || typeof value === "boolean") return String(value);
+  if (typeof value !== "object") return `a ${typeof value}`;
+  if (Array.isArray(value)) return "an array";
+  if (ArrayBuffer.isView(value)) return "a byte array";
+  if (isSignal(value)) return "an AbortSignal";
+  for (const type of [Promise, Map, Set, Date]) if (value instanceof type) return `a ${type.name}`;
+  return undefined;
+}
+
+function isSignal(value: unknown): boolean {
+  return typeof value === "object" && value !== null && "aborted" in value && "addEventListener" in value;
+}
+
+function listOptions(known: readonly string[]): string {
+  return known.length === 0 ? "it takes no options" : `valid options: ${known.join(", ")}`;
+}
+
+function reportUnknown(call: string, name: string, known: readonly string[]): void {
+  if (warned.get(call)?.has(name)) return;
+  const hint = hintFor(name, known);
+  if (hint !== undefined) throw new InvalidArgumentError(`${call} has no option ${name}; ${hint}`, name);
+  if (warningCount === MAX_WARNINGS) return;
+  warned.set(call, (warned.get(call) ?? new Set<string>()).add(name));
+  const last = ++warningCount === MAX_WARNINGS ? ". Further unknown options are not reported" : "";
+  emitWarning(`${call} ignores the unknown option ${name}; ${listOptions(known)}${last}`);
+}
+
+/** Returns what to write instead of `name`, or undefined if the name means nothing to kvraft. */
+function hintFor(name: string, known: readonly string[]): string | undefined {
+  const candidates = REFUSED.get(plain(name));
+  const meant =
+    candidates === undefined
+      ? nearest(name, known)
+      : (known.find((option) => plain(option) === plain(name)) ??
+        candidates.find((option) => known.includes(option)) ??
+        known.find((option) => plain(option).startsWith(plain(name))));
+  if (meant !== undefined) return `did you mean ${meant}${meant.endsWith("Ms") ? " (in milliseconds)" : ""}?`;
+  if (candidates === undefined) return undefined;
+  const isCondition = words(CONDITIONS).some((condition) => plain(condition) === plain(name));
+  return isCondition ? "for a conditional write, use putIf or a transaction" : listOptions(known);
+}

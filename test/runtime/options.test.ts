@@ -1,0 +1,81 @@
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+
+import { CALL_OPTIONS, checkOptions, InvalidArgumentError } from "../../runtime/index.js";
+import { simulate } from "../../sim/index.js";
+
+const PUT = [...CALL_OPTIONS, "ttlMs", "lease"];
+const LIST = [...CALL_OPTIONS, "limit", "after", "before", "at"];
+const WATCH = ["signal", "from"];
+
+let warnings: unknown[];
+beforeEach(() => {
+  warnings = [];
+  vi.spyOn(process, "emitWarning").mockImplementation((message) => void warnings.push(message));
+});
+afterEach(() => void vi.restoreAllMocks());
+
+test("absent options, known names and undefined values pass", () => {
+  class Settings {
+    timeoutMs = 5;
+  }
+  for (const options of [undefined, {}, { ttlMs: 1 }, { ttl: undefined }, new Settings(), Object.create(null)]) {
+    checkOptions("put", options, PUT);
+  }
+  expect(warnings).toEqual([]);
+});
+
+test.each([
+  ["ttl", PUT, "did you mean ttlMs (in milliseconds)?"],
+  ["expireIn", PUT, "did you mean ttlMs"],
+  ["EX", PUT, "did you mean ttlMs"],
+  ["ttl_ms", PUT, "did you mean ttlMs"],
+  ["timeout", PUT, "did you mean timeoutMs"],
+  ["timeotMs", PUT, "did you mean timeoutMs"],
+  ["abortSignal", PUT, "did you mean signal?"],
+  ["NX", PUT, "for a conditional write, use putIf"],
+  ["limit", PUT, "valid options: signal, timeoutMs, ttlMs, lease"],
+  ["from", LIST, "did you mean after?"],
+  ["to", LIST, "did you mean before?"],
+  ["revision", LIST, "did you mean at?"],
+  ["revision", WATCH, "did you mean from?"],
+  ["to", CALL_OPTIONS, "valid options: signal, timeoutMs"],
+  ["timeoutMs", [], "it takes no options"],
+])("the option %s is refused with the right name", (name, known, hint) => {
+  for (const options of [{ [name]: 1 }, Object.create({ [name]: 1 })]) {
+    expect(() => checkOptions("call", options, known)).toThrow(InvalidArgumentError);
+    expect(() => checkOptions("call", options, known)).toThrow(`call has no option ${name}; ${hint}`);
+  }
+});
+
+test.each([
+  [5000, "5000; did you mean { ttlMs } or { timeoutMs }?"],
+  ["a secret", "a string;"],
+  [() => {}, "a function"],
+  [[], "an array"],
+  [null, "null"],
+  [true, "true"],
+  [new Uint8Array(1), "a byte array"],
+  [Promise.resolve({}), "a Promise"],
+  [new AbortController().signal, "an AbortSignal; did you mean { signal }?"],
+])("%s is refused in place of options", (options, found) => {
+  expect(() => checkOptions("put", options, PUT)).toThrow(`the options of put must be an object, not ${found}`);
+});
+
+test("any other name warns once per call, also in a simulation", async () => {
+  await simulate({ seed: 1 }, async () => {
+    for (const call of ["put", "put", "get"]) checkOptions(call, { requestId: 7 }, CALL_OPTIONS);
+  });
+  expect(warnings).toEqual([
+    "put ignores the unknown option requestId; valid options: signal, timeoutMs",
+    "get ignores the unknown option requestId; valid options: signal, timeoutMs",
+  ]);
+});
+
+test("the number of warnings is bounded, and names are still refused afterwards", async () => {
+  vi.resetModules();
+  const fresh = await import("../../runtime/options.js");
+  for (let i = 0; i < 1000; i++) fresh.checkOptions("put", { [`extra${i}`]: 1 }, PUT);
+  expect(warnings).toHaveLength(100);
+  expect(warnings.at(-1)).toContain("Further unknown options are not reported");
+  expect(() => fresh.checkOptions("put", { ttl: 1 }, PUT)).toThrow("ttlMs");
+});
