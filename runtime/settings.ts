@@ -1,5 +1,6 @@
 import { someOf, type Check, type Checks } from "./checks.js";
 import { InvalidArgumentError } from "./errors.js";
+import { DURATION, SIZE, withUnits } from "./units.js";
 
 /** One entry in a table of settings: its validator, its default and its command-line help. */
 export interface Setting<T, D extends T | undefined = T | undefined> extends Check<T> {
@@ -7,7 +8,8 @@ export interface Setting<T, D extends T | undefined = T | undefined> extends Che
   readonly defaultValue: D;
   /**
    * The placeholder for the flag's value, such as "<ms>". An empty string makes a boolean flag. With "<secret>" the setting has an
-   * environment variable but no flag, because other users of the machine can see the arguments of a process.
+   * environment variable but no flag, because other users of the machine can see the arguments of a process. With "<ms>" or
+   * "<bytes>" the setting also accepts a string with a unit, such as "10s" or "64MiB", from every source.
    */
   readonly argument: string;
   /** The text for --help. If it is empty, the setting has neither a flag nor an environment variable. */
@@ -30,8 +32,26 @@ export function setting<T, const D extends T | undefined>(
   help = "",
   deprecatedName?: string,
 ): Setting<T, D> {
-  const copy: Check<T> = (value, field) => check(value, field);
-  return Object.assign(copy, check, { defaultValue, argument, help, deprecatedName });
+  const { fromText } = check;
+  const parser = fromText && { fromText: (text: string): unknown => withoutBlanks(fromText(text.trim())) };
+  return Object.assign(lenient(check, argument), check, parser, { defaultValue, argument, help, deprecatedName });
+}
+
+/** Returns a new function that also accepts what people write for the same value: a unit, or a choice in another letter case. */
+function lenient<T>(check: Check<T>, argument: string): (value: unknown, field: string) => T {
+  if (argument === "<ms>") return withUnits(DURATION, check);
+  if (argument === "<bytes>") return withUnits(SIZE, check);
+  return (value, field) => {
+    const isMeant = (word: string): boolean =>
+      typeof value === "string" && word.toLowerCase() === value.trim().toLowerCase();
+    return check(check.words?.find(isMeant) ?? value, field);
+  };
+}
+
+/** Trims the strings of a parsed list, and drops those that were blank. */
+function withoutBlanks(parsed: unknown): unknown {
+  if (!Array.isArray(parsed)) return parsed;
+  return parsed.map((item: unknown) => (typeof item === "string" ? item.trim() : item)).filter((item) => item !== "");
 }
 
 /**
@@ -56,7 +76,11 @@ export function withDeprecatedNames(settings: Settings): Settings {
   for (const [name, each] of Object.entries(settings)) {
     if (each.deprecatedName === undefined) continue;
     const help = each.help && `deprecated name of ${flagOf(name)}`;
-    all[each.deprecatedName] = setting(each, undefined, each.argument, help);
+    all[each.deprecatedName] = Object.assign((value: unknown, field: string) => each(value, field), each, {
+      defaultValue: undefined,
+      help,
+      deprecatedName: undefined,
+    });
   }
   return all;
 }

@@ -83,7 +83,10 @@ function checkNodes(value: unknown, field: string): readonly NodeAddress[] {
 
 /** Parses "1=127.0.0.1:7001,2=127.0.0.1:7002". Nodes without an id are numbered from 1. */
 function nodesFrom(text: string): unknown {
-  const items = text.split(",").filter((item) => item !== "");
+  const items = text
+    .replace(/\s*=\s*/g, "=")
+    .split(/[\s,]+/)
+    .filter((item) => item !== "");
   return items.map((item, i) => {
     const match = /^(?:(\d+)=)?(?:\[([^\]]+)\]|([^:=[\]]+)):(\d+)$/.exec(item);
     if (match === null) throw mustBe(`nodes[${i}]`, "id=host:port or host:port", item);

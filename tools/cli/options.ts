@@ -1,20 +1,23 @@
-import { existsSync } from "node:fs";
-import { join } from "node:path";
-
 import type { Command } from "commander";
 
-import { nonEmpty, setting, integer, type Settings } from "../../runtime/index.js";
-import { ConfigError } from "../../server/config-error.js";
-import { clusterPart, combine, readConfigFile } from "../../server/config-sources.js";
+import { nonEmpty, setting, integer, type Check, type Settings } from "../../runtime/index.js";
 import { connect, type KvClient } from "../../server/connect.js";
-import { clusterSettings, DEFAULT_DATA_DIR, DEFAULT_GROUP, type ClusterConfig } from "../../server/settings.js";
+import { CLUSTER_FILE, findCluster } from "../../server/find-cluster.js";
+import { clusterSettings, DEFAULT_DATA_DIR, DEFAULT_GROUP } from "../../server/settings.js";
 import type { Waiting } from "../../kvraft/internal.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
 import { visible } from "./visible.js";
 
-/** The client configuration that `kvraft cluster` writes into its data directory. */
-export const CLUSTER_FILE = "cluster.json";
+export { CLUSTER_FILE };
+
+/** Returns a check for a duration such as "10s", "5m" or a bare number of milliseconds. Bounds and result are in milliseconds. */
+export const duration = (min = 0, max = Number.MAX_SAFE_INTEGER): Check<number> =>
+  setting(integer(min, max, "milliseconds"), undefined, "<ms>");
+
+/** Returns a check for a size such as "64MiB" or a bare number of bytes. Bounds and result are in bytes. */
+export const size = (min = 0, max = Number.MAX_SAFE_INTEGER): Check<number> =>
+  setting(integer(min, max, "bytes"), undefined, "<bytes>");
 
 const MAX_TIMEOUT_MS = 3_600_000;
 const configHelp = `a node's configuration file, or ${CLUSTER_FILE} (default: ./${DEFAULT_DATA_DIR}/${CLUSTER_FILE})`;
@@ -40,22 +43,14 @@ export async function withClient(
   { environment, err }: Pick<Outside, "environment" | "err">,
   use: (context: ClientContext) => Promise<number>,
 ): Promise<number> {
-  const { config: named, group, timeout: timeoutMs } = readFlags(ownFlags, texts);
-  const path = named ?? environment["KVRAFT_CONFIG"] ?? defaultFile(texts["nodes"] ?? environment["KVRAFT_NODES"]);
-  const file = path === undefined ? {} : clusterPart(readConfigFile(path));
-  const config = combine(clusterSettings, { file, environment, flags: texts });
-  if (config.nodes === undefined) {
-    throw new ConfigError(
-      "nodes",
-      "no cluster was given; pass --nodes host:port,host:port or --config FILE, or start one: kvraft cluster",
-    );
-  }
+  const { group, timeout: timeoutMs } = readFlags(ownFlags, texts);
+  const cluster = findCluster({ environment, flags: texts });
   let hasWarned = false;
   const onWaiting = ({ waitedMs, reason }: Waiting): void => {
     if (!hasWarned) err(`kvraft: no answer for ${Math.round(waitedMs / 1000)} s, still trying. ${visible(reason)}\n`);
     hasWarned = true;
   };
-  const client = connect({ ...(config as ClusterConfig), group, onWaiting });
+  const client = connect({ ...cluster, group, onWaiting });
   try {
     await client.ready({ timeoutMs });
     return await use({ client, group, limits: { timeoutMs } });
@@ -101,9 +96,4 @@ export function addActions(program: Command, outside: Outside, no: (text: string
       });
     });
   };
-}
-
-function defaultFile(nodes: unknown): string | undefined {
-  const file = join(DEFAULT_DATA_DIR, CLUSTER_FILE);
-  return nodes === undefined && existsSync(file) ? file : undefined;
 }
