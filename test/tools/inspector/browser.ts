@@ -15,6 +15,19 @@ function chromiumPath(): string {
   return path;
 }
 
+/** Waits until the page has drawn. It draws in animation frames, so right after an input it still shows its previous state. */
+export async function drawn(page: Page): Promise<void> {
+  await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))");
+}
+
+/** Presses keys in order, and waits until the page shows the effect of each. */
+export async function press(page: Page, ...keys: string[]): Promise<void> {
+  for (const key of keys) {
+    await page.keyboard.press(key);
+    await drawn(page);
+  }
+}
+
 /** A headless browser, and a folder for the pages that it opens. */
 export class Chromium {
   readonly folder = mkdtempSync(join(tmpdir(), "kvraft-pages-"));
@@ -31,19 +44,30 @@ export class Chromium {
     return new Chromium(await chromium.launch({ executablePath: chromiumPath(), headless: true, args }));
   }
 
-  /** Opens a page from a file. What it writes to the console as an error, and whatever it asks the network for, is kept. */
-  async open(html: string, hash = ""): Promise<{ page: Page; errors: string[]; requests: string[] }> {
+  /** Writes a page to a file, and returns its URL. */
+  save(html: string): string {
     const file = join(this.folder, `${++this.#count}.html`);
     writeFileSync(file, html);
+    return pathToFileURL(file).href;
+  }
+
+  /** Opens a page from a file. What it writes to the console as an error, and whatever it asks the network for, is kept. */
+  async open(html: string, hash = ""): Promise<{ page: Page; errors: string[]; requests: string[] }> {
+    const url = this.save(html);
     const page = await this.#browser.newPage({ viewport: { width: 1280, height: 800 }, colorScheme: "dark" });
     const errors: string[] = [];
     const requests: string[] = [];
     page.on("pageerror", (error) => errors.push(String(error)));
     page.on("console", (message) => message.type() === "error" && errors.push(message.text()));
-    page.on("request", (request) => requests.push(request.url()));
-    const url = pathToFileURL(file).href;
+    page.on("request", (request) => request.url().startsWith(url) || requests.push(request.url()));
     await page.goto(url + hash);
-    return { page, errors, requests: requests.filter((request) => request !== url + hash) };
+    await drawn(page);
+    return { page, errors, requests };
+  }
+
+  /** A page that is left playing would take processor time from all later tests. */
+  async closePages(): Promise<void> {
+    await Promise.all(this.#browser.contexts().map((context) => context.close()));
   }
 
   async stop(): Promise<void> {

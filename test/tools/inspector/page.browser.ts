@@ -2,11 +2,11 @@
 import { readFileSync } from "node:fs";
 
 import type { Page } from "playwright-core";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 
 import { inspectorHtml, recordPlan, type RecordedRun } from "../../../tools/inspector/index.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
-import { Chromium } from "./browser.js";
+import { Chromium, drawn, press } from "./browser.js";
 import { buildPage, buildRecording } from "./bundles.js";
 import { longRecord, smallRecord, STALE_READS } from "./records.js";
 
@@ -34,6 +34,7 @@ beforeAll(async () => {
   brokenTemplate = await buildPage(STALE_READS);
   bad = await findBadRun();
 }, 120_000);
+afterEach(() => chromium.closePages());
 afterAll(() => chromium?.stop());
 
 const LONG = { timeout: 30_000 };
@@ -54,10 +55,11 @@ async function sees(page: Page, selector: string, text: RegExp): Promise<void> {
 /** Crashes the leader at a commit. Where a fault of the plan does that very thing, it makes no difference: try the next. */
 async function forkByCrash(page: Page): Promise<void> {
   for (let tries = 0; tries < 5; tries++) {
-    await page.keyboard.press("c");
-    await page.keyboard.press("k");
+    await press(page, "c");
+    await press(page, "k");
     await page.getByRole("button", { name: "Crash it" }).click();
     await sees(page, "#compare", /The same up to event \d+|made no difference/);
+    await drawn(page);
     if (/The same up to/.test(await page.locator("#compare").innerText())) return;
     await page.locator("#compare .close").click();
   }
@@ -68,6 +70,7 @@ describe("a known-bad run", () => {
   test("opens at the violation, names the invariant, and makes no network requests", async () => {
     const { page, errors, requests } = await chromium.open(inspectorHtml(bad.record, brokenTemplate));
     await sees(page, "#verdict", /failed linearizability/);
+    await drawn(page);
     const violation = bad.record.events.kind.length;
     expect(await place(page)).toBeGreaterThan(1);
     expect(await place(page)).toBeLessThanOrEqual(violation);
@@ -77,15 +80,15 @@ describe("a known-bad run", () => {
 
   test("v jumps to the violations, the arrow keys step, and the URL follows", async () => {
     const { page } = await chromium.open(inspectorHtml(bad.record, brokenTemplate));
-    await page.keyboard.press("End");
-    await page.keyboard.press("Shift+V");
+    await press(page, "End");
+    await press(page, "Shift+V");
     await expect.poll(() => status(page), LONG).toMatch(/VIOLATION linearizability|returns/);
     const at = await place(page);
-    await page.keyboard.press("ArrowLeft");
+    await press(page, "ArrowLeft");
     await expect.poll(() => place(page), LONG).toBe(at - 1);
-    await page.keyboard.press("Shift+ArrowLeft");
+    await press(page, "Shift+ArrowLeft");
     await expect.poll(() => place(page), LONG).toBe(at - 11);
-    await page.keyboard.press("ArrowRight");
+    await press(page, "ArrowRight");
     await expect.poll(() => place(page), LONG).toBe(at - 10);
     const seq = bad.record.events.seq.slice(0, at - 10).reduce((sum, n) => sum + n, 0);
     await expect.poll(() => page.evaluate("location.hash"), LONG).toBe(`#seq=${seq}`);
@@ -94,17 +97,17 @@ describe("a known-bad run", () => {
   test("the illegal operation is shown with the checker's explanation", async () => {
     const { page } = await chromium.open(inspectorHtml(bad.record, brokenTemplate), "#seq=1");
     expect(await place(page)).toBe(1);
-    await page.keyboard.press("v");
-    await page.keyboard.press("Enter");
+    await press(page, "v");
+    await press(page, "Enter");
     await sees(page, "#details", /No order of the operations explains this answer/);
     expect(await page.locator(".explanation").innerText()).toContain("explains their outcomes");
-    await page.keyboard.press("Escape");
+    await press(page, "Escape");
     await expect.poll(() => details(page), LONG).toMatch(/^Event/);
   });
 
   test("runs again in the page to the same hash; a crash makes a fork, which is compared and saved as a test", async () => {
     const { page, errors } = await chromium.open(inspectorHtml(bad.record, brokenTemplate));
-    await page.keyboard.press("k");
+    await press(page, "k");
     await page.getByRole("button", { name: "Run it again as it was" }).click();
     await sees(page, "#compare", new RegExp(`The same run, hash ${bad.outcome.hash}`));
     await page
@@ -113,12 +116,12 @@ describe("a known-bad run", () => {
       .first()
       .click();
 
-    await page.keyboard.press("0");
-    await page.keyboard.press("Home");
+    await press(page, "0");
+    await press(page, "Home");
     await forkByCrash(page);
     expect(await page.locator("#title").innerText()).toMatch(/forked$/);
     const forked = await place(page);
-    await page.keyboard.press("t");
+    await press(page, "t");
     await expect.poll(() => page.locator("#title").innerText(), LONG).not.toMatch(/forked$/);
     await page.getByRole("button", { name: "Side by side" }).click();
     await page.getByRole("button", { name: "To the divergence" }).click();
@@ -141,19 +144,19 @@ describe("any run", () => {
   test("a plan has the same hash in the page as under Node, and a dropped message forks it", async () => {
     const { record, outcome } = await recordPlan(generatePlan(3));
     const { page } = await chromium.open(inspectorHtml(record, template), "#seq=1");
-    await page.keyboard.press("k");
+    await press(page, "k");
     await page.getByRole("button", { name: "Run it again as it was" }).click();
     await sees(page, "#compare", new RegExp(`The same run, hash ${outcome.hash}`));
     await page.locator("#compare .close").click();
 
-    await page.keyboard.press("e");
-    await page.keyboard.press("/");
+    await press(page, "e");
+    await press(page, "/");
     await page.keyboard.type("appendentries");
-    await page.keyboard.press("Enter");
-    await page.keyboard.press("Escape");
-    await page.keyboard.press("Enter");
+    await press(page, "Enter");
+    await press(page, "Escape");
+    await press(page, "Enter");
     await sees(page, "#details", /AppendEntries/);
-    await page.keyboard.press("k");
+    await press(page, "k");
     await page.getByRole("button", { name: "Drop it" }).click();
     await sees(page, "#compare", /drop AppendEntries/);
     await sees(page, "#compare", /The same up to event \d+/);
@@ -172,14 +175,14 @@ describe("any run", () => {
     const plan = generatePlan(3, "paxos");
     const { record } = await recordPlan(plan);
     const { page, errors } = await chromium.open(inspectorHtml(record, template), "#seq=1");
-    await page.keyboard.press("/");
+    await press(page, "/");
     await page.keyboard.type("accept 1 ballot");
-    await page.keyboard.press("Enter");
-    await page.keyboard.press("Escape");
-    await page.keyboard.press("Enter");
+    await press(page, "Enter");
+    await press(page, "Escape");
+    await press(page, "Enter");
     await sees(page, "#details", /S\d → S\d\s+Accept/);
     expect(await details(page)).toMatch(/entries\s+1·t\d+\.\d+ no-op/);
-    await page.keyboard.press("k");
+    await press(page, "k");
     await page.getByRole("button", { name: "Drop it" }).click();
     await sees(page, "#compare", /drop Accept S\d → S\d/);
     await sees(page, "#compare", /The same up to event \d+/);
@@ -194,17 +197,17 @@ describe("any run", () => {
     await sees(page, "#details", /Client 0: put x "hello"/);
     const stages = await page.locator(".chain li b").allInnerTexts();
     expect([...new Set(stages)]).toEqual(["call", "append", "replicate", "commit", "apply", "reply"]);
-    await page.keyboard.press("Home");
-    await page.keyboard.press("/");
+    await press(page, "Home");
+    await press(page, "/");
     await page.keyboard.type("lost s2");
-    await page.keyboard.press("Enter");
-    await page.keyboard.press("Escape");
-    await page.keyboard.press("Enter");
+    await press(page, "Enter");
+    await press(page, "Escape");
+    await press(page, "Enter");
     await sees(page, "#details", /S0 → S2\s+AppendEntries/);
     expect(await details(page)).toContain("lost at 0.040 s: loss");
     expect(await details(page)).toContain('put x "hello"');
     // The request of the client, halfway between the two lanes and times.
-    await page.keyboard.press("Escape");
+    await press(page, "Escape");
     const serverLane = 52 + (box.height - 56) / 6;
     await page.mouse.click(x(15), box.y + (35 + serverLane) / 2);
     await sees(page, "#details", /c0 → S0\s+Request/);
@@ -212,18 +215,18 @@ describe("any run", () => {
 
   test("a record without a plan says why it cannot be forked", async () => {
     const { page } = await chromium.open(inspectorHtml(smallRecord(), template));
-    await page.keyboard.press("k");
+    await press(page, "k");
     await sees(page, "#fork", /cannot be forked: its record holds no plan/);
     expect(await page.locator("#to-fork").isHidden()).toBe(true);
-    await page.keyboard.press("Escape");
+    await press(page, "Escape");
   });
 
   test("strings in a record cannot run as code in the page", async () => {
     const value = '</script><img src=x onerror="window.acted=1"><!-- <b>';
     const { page, errors, requests } = await chromium.open(inspectorHtml(smallRecord(value), template));
-    await page.keyboard.press("/");
+    await press(page, "/");
     await page.keyboard.type("put");
-    await page.keyboard.press("Enter");
+    await press(page, "Enter");
     expect(await page.evaluate("window.acted")).toBeUndefined();
     expect(await page.locator("img").count()).toBe(0);
     expect(requests).toEqual([]);
@@ -231,36 +234,37 @@ describe("any run", () => {
   });
 
   test("200,000 events load fast, and moving through them is smooth", async () => {
-    const html = inspectorHtml(longRecord(200_000), template);
-    const begin = performance.now();
-    const { page } = await chromium.open(html);
-    await sees(page, "#place", /of 200,0/);
-    const loadMs = performance.now() - begin;
-    // What the page itself does for a frame; how long a machine without a graphics card then paints says nothing.
-    const frames = (keys: number): Promise<number> =>
+    const { page } = await chromium.open(inspectorHtml(smallRecord(), template));
+    // The page's own processor time does not depend on other processes, nor on how long the machine takes to paint.
+    const devtools = await page.context().newCDPSession(page);
+    await devtools.send("Performance.enable", { timeDomain: "threadTicks" });
+    const cpuMsOf = async (metric: string, work: () => Promise<unknown>): Promise<number> => {
+      const read = async (): Promise<number> =>
+        (await devtools.send("Performance.getMetrics")).metrics.find(({ name }) => name === metric)!.value * 1000;
+      const before = await read();
+      await work();
+      return (await read()) - before;
+    };
+    const loadMs = await cpuMsOf("ThreadTime", async () => {
+      await page.goto(chromium.save(inspectorHtml(longRecord(200_000), template)));
+      await sees(page, "#place", /of 200,0/);
+    });
+    const KEYS = 60;
+    const move = (): Promise<void> =>
       page.evaluate(async (count) => {
-        const later = window.requestAnimationFrame.bind(window);
-        let drawingMs = 0;
-        window.requestAnimationFrame = (draw) =>
-          later((at) => {
-            const start = performance.now();
-            draw(at);
-            drawingMs += performance.now() - start;
-          });
         for (let i = 0; i < count; i++) {
           const key = i % 3 === 0 ? "c" : i % 3 === 1 ? "]" : "ArrowRight";
           document.dispatchEvent(new KeyboardEvent("keydown", { key }));
-          await new Promise((resolve) => void later(resolve));
+          await new Promise((resolve) => void requestAnimationFrame(resolve));
         }
-        window.requestAnimationFrame = later;
-        return drawingMs / count;
-      }, keys);
-    const farMs = await frames(60);
-    for (let i = 0; i < 12; i++) await page.keyboard.press("+");
-    const nearMs = await frames(60);
+      }, KEYS);
+    const farMs = (await cpuMsOf("ScriptDuration", move)) / KEYS;
+    for (let i = 0; i < 12; i++) await press(page, "+");
+    const nearMs = (await cpuMsOf("ScriptDuration", move)) / KEYS;
     console.log(
       `200,000 events: ${loadMs.toFixed(0)} ms to load, ${farMs.toFixed(1)} and ${nearMs.toFixed(1)} ms of work a frame`,
     );
+    expect(Math.min(loadMs, farMs, nearMs)).toBeGreaterThan(0);
     expect(loadMs).toBeLessThan(10_000);
     expect(Math.max(farMs, nearMs)).toBeLessThan(100);
   });

@@ -1,10 +1,10 @@
 /// <reference lib="dom" />
 import type { Page } from "playwright-core";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 
 import { inspectorHtml, lessonNames, readLesson, recordPlan, stageHtml } from "../../../tools/inspector/index.js";
 import { generatePlan } from "../../../tools/sweep/index.js";
-import { Chromium } from "./browser.js";
+import { Chromium, drawn, press } from "./browser.js";
 import { buildPage } from "./bundles.js";
 
 let chromium: Chromium;
@@ -16,6 +16,7 @@ beforeAll(async () => {
   template = await buildPage();
   html = stageHtml({ lessons: Object.fromEntries(lessonNames().map((name) => [name, readLesson(name)])) }, template);
 }, 120_000);
+afterEach(() => chromium.closePages());
 afterAll(() => chromium?.stop());
 
 const LONG = { timeout: 30_000 };
@@ -27,23 +28,20 @@ const time = async (page: Page): Promise<number> => Number.parseFloat(await page
 async function stepTo(page: Page, words: RegExp): Promise<void> {
   for (let steps = 0; steps < 200; steps++) {
     if (words.test(await narration(page))) return;
-    const before = await time(page);
-    await page.keyboard.press("ArrowRight");
-    await expect.poll(() => time(page), LONG).toBeGreaterThanOrEqual(before);
-    await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))");
+    await press(page, "ArrowRight");
   }
   throw new Error(`the story never says ${words}; at last it was "${await narration(page)}"`);
 }
 
 /** At the slowest speed a busy machine cannot play past what the test waits for. */
 async function slowly(page: Page): Promise<void> {
-  for (let i = 0; i < 2; i++) await page.keyboard.press("-");
+  for (let i = 0; i < 2; i++) await press(page, "-");
 }
 
 /** Presses something and picks a line of its menu. */
 async function choose(page: Page, words: RegExp, line: string): Promise<void> {
   await server(page, words).first().focus();
-  await page.keyboard.press("Enter");
+  await press(page, "Enter");
   await page.getByRole("menuitem", { name: line }).click();
 }
 
@@ -53,14 +51,15 @@ describe("the live visualizer", () => {
     await server(page, /^S0, follower, term 0/).waitFor(LONG);
     const began = await time(page);
     await expect.poll(() => time(page), LONG).toBeGreaterThan(began);
-    await page.keyboard.press("Space");
+    await press(page, "Space");
     await server(page, /^Play$/).waitFor(LONG);
     const stopped = await time(page);
+    await drawn(page);
     expect(await time(page)).toBe(stopped);
-    await page.keyboard.press("Home");
+    await press(page, "Home");
     await stepTo(page, /wins term 1 with 3 of 5 votes/);
     await server(page, /leader, term 1/).waitFor(LONG);
-    await page.keyboard.press("ArrowLeft");
+    await press(page, "ArrowLeft");
     await expect.poll(() => narration(page), LONG).not.toMatch(/wins/);
     expect(requests).toEqual([]);
     expect(errors).toEqual([]);
@@ -73,13 +72,13 @@ describe("the live visualizer", () => {
     await choose(page, /leader, term 1/, "Cut off from the others");
     // The simulation runs again, and goes on.
     await server(page, /^Pause$/).waitFor(LONG);
-    await page.keyboard.press("Space");
+    await press(page, "Space");
     await stepTo(page, /wins term 2/);
     expect(await server(page, /leader, term 1/).count()).toBe(1);
     expect(await server(page, /leader, term 2/).count()).toBe(1);
-    await page.keyboard.press("h");
+    await press(page, "h");
     await server(page, /^Pause$/).waitFor(LONG);
-    await page.keyboard.press("Space");
+    await press(page, "Space");
     await stepTo(page, /no longer leads/);
     expect(await server(page, /^S\d, leader/).count()).toBe(1);
     expect(errors).toEqual([]);
@@ -91,7 +90,7 @@ describe("the live visualizer", () => {
     await choose(page, /^S1, /, "Crash");
     await server(page, /^S1, down/).waitFor(LONG);
     // It stops the picture and writes the address at once.
-    await page.keyboard.press("s");
+    await press(page, "s");
     await expect.poll(() => page.evaluate("location.hash"), LONG).toMatch(/do=/);
     const other = await chromium.open(html, await page.evaluate<string>("location.hash"));
     await server(other.page, /^S1, down/).waitFor(LONG);
@@ -99,7 +98,7 @@ describe("the live visualizer", () => {
     expect(Math.abs((await time(other.page)) - (await time(page)))).toBeLessThan(0.011);
     await choose(page, /^S1, down/, "Start again");
     await server(page, /^S1, (follower|leader)/).waitFor(LONG);
-    await page.keyboard.press("u");
+    await press(page, "u");
     await server(page, /^S1, down/).waitFor(LONG);
   });
 
@@ -110,7 +109,7 @@ describe("the live visualizer", () => {
     await page.getByLabel("Value").fill("mine");
     await page.getByRole("button", { name: "Ask", exact: true }).click();
     await server(page, /^Pause$/).waitFor(LONG);
-    await page.keyboard.press("ArrowLeft");
+    await press(page, "ArrowLeft");
     await stepTo(page, /You have the answer/);
     await expect.poll(() => page.locator("#stage-stores").innerText(), LONG).toContain("mine");
     await page.getByRole("button", { name: /all correct/ }).click();
@@ -118,7 +117,7 @@ describe("the live visualizer", () => {
       .locator("#stage-verdict-text")
       .getByText(/can be put in order/)
       .waitFor(LONG);
-    await page.keyboard.press("Escape");
+    await press(page, "Escape");
     expect(await page.locator("dialog[open]").count()).toBe(0);
   });
 
@@ -134,7 +133,7 @@ describe("the live visualizer", () => {
 
   test("a lesson pauses at its steps, asks a question, and shows the answer", async () => {
     const { page, errors } = await chromium.open(html, "#lesson=cut-off-leader");
-    for (let i = 0; i < 3; i++) await page.keyboard.press("+");
+    for (let i = 0; i < 3; i++) await press(page, "+");
     const { steps } = readLesson("cut-off-leader");
     for (const [i, { answer, caption }] of steps.entries()) {
       await page.locator("#stage-lesson").getByText(caption).waitFor(LONG);
@@ -156,8 +155,9 @@ describe("the live visualizer", () => {
     expect(await time(page)).toBe(0);
     for (const name of ["figure-8", "two-proposers"]) {
       const opened = await chromium.open(html, `#lesson=${name}`);
-      for (let i = 0; i < 3; i++) await opened.page.keyboard.press("+");
+      for (let i = 0; i < 3; i++) await press(opened.page, "+");
       await opened.page.getByRole("button", { name: "Show the answer" }).click();
+      await drawn(opened.page);
       const sizes = await opened.page.evaluate(() => {
         const { clientHeight, scrollHeight } = document.querySelector("#stage aside") as HTMLElement;
         return { clientHeight, scrollHeight };
@@ -173,10 +173,10 @@ describe("the live visualizer", () => {
       .waitFor(LONG);
     await stepTo(page, /is committed/);
     const at = await time(page);
-    await page.keyboard.press("t");
+    await press(page, "t");
     await page.locator("#place").getByText(/event/).waitFor(LONG);
     expect(Number.parseFloat(await page.locator("#details small").innerText())).toBeCloseTo(at, 2);
-    await page.keyboard.press("p");
+    await press(page, "p");
     await expect.poll(() => time(page), LONG).toBe(at);
     expect(errors).toEqual([]);
   });
@@ -186,7 +186,7 @@ describe("the live visualizer", () => {
     const { page, errors } = await chromium.open(inspectorHtml(record, template));
     await page.locator("#place").getByText(/event/).waitFor(LONG);
     const at = Number.parseFloat(await page.locator("#details small").innerText());
-    await page.keyboard.press("p");
+    await press(page, "p");
     await server(page, /^S0, /).waitFor(LONG);
     expect(await time(page)).toBeCloseTo(at, 1);
     expect(errors).toEqual([]);
@@ -207,6 +207,7 @@ describe("the live visualizer", () => {
       [390, 844],
     ] as const) {
       await page.setViewportSize({ width, height });
+      await drawn(page);
       const problems = await page.evaluate(() =>
         [...document.querySelectorAll<HTMLElement>("#stage :is(button, select, input, th, td, text)")].flatMap(
           (each) => {
@@ -231,14 +232,14 @@ test("in the inspector a dialog takes all keys, and Escape closes it wherever th
   await place.getByText(/event/).waitFor(LONG);
   const before = await place.innerText();
   for (const key of ["k", "?"]) {
-    await page.keyboard.press(key);
+    await press(page, key);
     await page.locator("dialog[open]").waitFor(LONG);
     await page.evaluate(() => (document.activeElement as HTMLElement | null)?.blur());
-    await page.keyboard.press("ArrowRight");
-    await page.keyboard.press("Escape");
+    await press(page, "ArrowRight");
+    await press(page, "Escape");
     await page.locator("dialog[open]").waitFor({ ...LONG, state: "detached" });
   }
   expect(await place.innerText()).toBe(before);
-  await page.keyboard.press("ArrowRight");
+  await press(page, "ArrowRight");
   await expect.poll(() => place.innerText(), LONG).not.toBe(before);
 });
