@@ -1,4 +1,12 @@
-import { errorOf, KvraftError, number, realRuntime, TimeoutError, withDeadline } from "../runtime/index.js";
+import {
+  checkOptions,
+  errorOf,
+  KvraftError,
+  number,
+  realRuntime,
+  TimeoutError,
+  withDeadline,
+} from "../runtime/index.js";
 import type { CallOptions, Runtime, Sockets } from "../runtime/index.js";
 import { Clerks, type Clerk } from "../kvraft/internal.js";
 import { WAITING_MS, type Waiting } from "../service/internal.js";
@@ -6,9 +14,11 @@ import { NODE_SERVICE, type AdminReply } from "./admin.js";
 import { ClusterUsers } from "./cluster-users.js";
 import { ConfigError } from "./config-error.js";
 import { resolveCluster } from "./config.js";
+import { findCluster } from "./find-cluster.js";
 import { groupEnd } from "./group-routes.js";
 import { refusalOf, withFailFast, untilClosed } from "./local-end.js";
 import { checkReadiness, stopVerdict, type StopVerdict } from "./readiness.js";
+import { resolveSeeds, type Seeds } from "./seeds.js";
 import { DEFAULT_GROUP, NODE_GROUP, type ClusterConfig, type NodeAddress } from "./settings.js";
 import type { Sample } from "./load.js";
 import type { NodeStatus } from "./status.js";
@@ -16,7 +26,15 @@ import { connectTo, RefusedError, silentLogger } from "../transport/index.js";
 import type { Logger, TcpEnd, TransportLimits } from "../transport/index.js";
 
 /** The options of `connect`: the cluster's settings, plus those of this client. */
-export interface ClientOptions extends ClusterConfig {
+export interface ClientOptions extends ClientSettings, Pick<ClusterConfig, "nodes"> {}
+
+/** Like `ClientOptions`, but the addresses may be strings, and need no ids. */
+export interface SeedOptions extends ClientSettings {
+  readonly nodes: Seeds;
+}
+
+/** The options of `connect` other than the addresses. */
+export interface ClientSettings extends Omit<ClusterConfig, "nodes"> {
   /** The key/value group to talk to. Default "kv". */
   readonly group?: string;
   /**
@@ -42,6 +60,8 @@ export class RequestRefusedError extends KvraftError {}
 export class UnavailableError extends errorOf("UNAVAILABLE") {}
 
 const DEFAULT_TIMEOUT_MS = 5000;
+/** Stands in for the seeds while the other cluster settings are validated, because `resolveCluster` requires ids. */
+const ANY_NODE: NodeAddress = { id: 1, host: "localhost", port: 1 };
 const RETRY_MS = 50;
 /**
  * The connect timeout of admin RPCs. It is short, because a running node connects at once and a dead one is not worth the wait.
@@ -66,10 +86,12 @@ export class KvClient implements AsyncDisposable {
   readonly #owner = { name: "the client", isClosed: false };
 
   /** Use `connect`. */
-  constructor(options: ClientOptions) {
+  constructor(options: SeedOptions) {
     const { group = DEFAULT_GROUP, logger = silentLogger, runtime = realRuntime(), ...others } = options;
     const { sockets, limits, connectTimeoutMs = DEFAULT_TIMEOUT_MS, onWaiting, ...settings } = others;
-    const { nodes, clusterId, secret, tls } = resolveCluster(settings);
+    const seeds = resolveSeeds(settings.nodes);
+    const { clusterId, secret, tls } = resolveCluster({ ...settings, nodes: [ANY_NODE] });
+    const nodes = seeds.map(({ id, host, port }, i) => ({ id: id ?? i + 1, host, port }));
     this.#nodes = nodes;
     this.#group = group;
     this.#runtime = runtime;
@@ -78,8 +100,8 @@ export class KvClient implements AsyncDisposable {
       logger.warn({ ...waiting }, "calls have no reply yet; still retrying");
       onWaiting?.(waiting);
     };
-    this.#ends = nodes.map(({ id, host, port }) => {
-      const to = { host, port, as: "client", expectNodeId: String(id) } as const;
+    this.#ends = seeds.map(({ id, host, port }) => {
+      const to = { host, port, as: "client", expectNodeId: String(id ?? "") } as const;
       return connectTo({ ...to, runtime, sockets, clusterId, secret, tls, logger, limits });
     });
     const ends = this.#ends.map((end) =>
@@ -283,11 +305,44 @@ function accepted(reply: AdminReply): AdminReply & { ok: true } {
 const statusOf = (reply: AdminReply): NodeStatus => accepted(reply).status;
 
 /**
- * Creates a client of a cluster that runs in other processes. It connects to all nodes in the background and returns at once. If
- * it cannot connect, its calls fail: with RefusedError (REFUSED) if most nodes refuse it, for example for a wrong secret or
- * clusterId, and with UnavailableError (UNAVAILABLE) if no node was reached within `connectTimeoutMs`.
+ * Creates a client of a cluster that runs in other processes. One address is enough: the client learns the members from it, and
+ * that node forwards its calls while it cannot reach the leader. Without addresses, it uses the cluster that the command line
+ * would find: `KVRAFT_*` variables, the file in `KVRAFT_CONFIG`, or a `kvraft cluster` in the working directory.
+ *
+ * It connects in the background and returns at once. If it cannot connect, its calls fail: with RefusedError (REFUSED) if most
+ * nodes refuse it, for example for a wrong secret or clusterId, and with UnavailableError (UNAVAILABLE) if no node was reached
+ * within `connectTimeoutMs`.
  * @throws ConfigError naming the field.
+ * @example
+ * await using client = connect("127.0.0.1:7001");
  */
-export function connect(options: ClientOptions): KvClient {
-  return new KvClient(options);
+export function connect(nodes?: Seeds, options?: ClientSettings): KvClient;
+export function connect(options: SeedOptions): KvClient;
+export function connect(options: ClientOptions): KvClient;
+export function connect(target?: Seeds | SeedOptions, options?: ClientSettings): KvClient {
+  // Only the type is checked here, because the settings refuse every unknown name.
+  for (const each of [isSeeds(target) ? undefined : target, options]) {
+    checkOptions("connect", each, Object.keys(each ?? {}));
+  }
+  if (target === undefined) return new KvClient(withFoundCluster(options ?? {}));
+  if (!isSeeds(target)) {
+    if (options === undefined) return new KvClient(target);
+    throw new ConfigError("options", "connect takes one object of options, or addresses and then options");
+  }
+  if ((options as Partial<SeedOptions> | undefined)?.nodes !== undefined) {
+    throw new ConfigError("nodes", "the addresses are given twice; remove nodes from the options");
+  }
+  return new KvClient({ ...options, nodes: target });
+}
+
+function isSeeds(value: unknown): value is Seeds {
+  return typeof value === "string" || Array.isArray(value);
+}
+
+/** Adds the settings that the command line would find. A secret in `options` replaces one found in either form. */
+function withFoundCluster(options: ClientSettings): SeedOptions {
+  const { secret, secretFile, ...found } = findCluster();
+  const given = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
+  const hasSecret = "secret" in given || "secretFile" in given;
+  return { ...found, ...(!hasSecret && { secret, secretFile }), ...given } as SeedOptions;
 }

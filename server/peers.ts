@@ -5,6 +5,7 @@ import { groupEnd } from "./group-routes.js";
 import { NODE_SERVICE, type AdminReply } from "./admin.js";
 import type { Sample } from "./load.js";
 import { refusalOf } from "./local-end.js";
+import type { Membership } from "./members.js";
 import { NODE_GROUP, type NodeAddress } from "./settings.js";
 import type { PeerStatus } from "./status.js";
 import { connectTo, type ConnectOptions, type RefusedError, type TcpEnd } from "../transport/index.js";
@@ -23,6 +24,9 @@ interface Peer extends NodeAddress {
 export class Peers {
   readonly #peers: readonly Peer[];
   readonly #clock: Clock;
+  readonly #nodes: readonly NodeAddress[];
+  /** What the node's listener needs from its peers. */
+  readonly listenOptions = {};
 
   /** Connects at once, and reconnects whenever a connection is lost. */
   constructor(
@@ -31,6 +35,7 @@ export class Peers {
   ) {
     const { nodes, myid, clusterId, engine, secret, tls } = config;
     this.#clock = options.runtime.clock;
+    this.#nodes = nodes;
     const others = nodes.filter(({ id }) => id !== myid);
     this.#peers = others.map((node) => {
       const { host, port, id } = node;
@@ -43,6 +48,11 @@ export class Peers {
 
   get ids(): number[] {
     return this.#peers.map(({ id }) => id);
+  }
+
+  /** Returns the current members, this node included. Clients learn them from this function alone. */
+  membership(): Membership {
+    return { generation: 0, members: this.#nodes.map((node) => ({ ...node, bootId: "" })) };
   }
 
   /** Returns an RPC endpoint for the group on each peer, by id. */

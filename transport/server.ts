@@ -142,7 +142,9 @@ class TcpServer implements TransportServer, SessionHost {
     return new Promise((resolve, reject) => {
       const onError = (cause: Error): void => reject(new ListenError(host, port, cause));
       this.#listener.on("error", onError);
-      this.#listener.listen({ host, port, backlog: BACKLOG }, () => {
+      // Without `exclusive`, a `node:cluster` worker would share its listening socket with the other workers.
+      const at = { host, port, backlog: BACKLOG, exclusive: true };
+      this.#listener.listen(at, () => {
         this.#listener.off("error", onError);
         // An accept error, such as too many open files, loses one connection. The next accept may succeed.
         this.#listener.on("error", (error) => this.#logger.error({ err: error }, "accepting a connection failed"));
