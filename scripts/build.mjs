@@ -5,7 +5,7 @@
 //   node scripts/build.mjs build PATH ...     compiles these files or folders, and what they import, into build/
 import { execFileSync } from "node:child_process";
 import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
-import { dirname, join, posix } from "node:path";
+import { dirname, join, posix, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const BUNDLER_CONFIG = "scripts/rolldown.config.ts";
@@ -87,10 +87,15 @@ function withImports(files) {
 }
 
 function filesIn(folder) {
-  if (folder.endsWith(".ts")) return [folder];
+  if (folder.endsWith(".ts")) return [posix.normalize(slashed(folder))];
   const names = readdirSync(folder, { recursive: true, withFileTypes: true });
   const files = names.filter((entry) => entry.isFile() && entry.name.endsWith(".ts"));
-  return files.map((entry) => posix.join(entry.parentPath ?? entry.path, entry.name));
+  return files.map((entry) => posix.join(slashed(entry.parentPath), entry.name));
+}
+
+/** Imports are resolved with forward slashes on every platform. */
+function slashed(path) {
+  return path.replaceAll(sep, "/");
 }
 
 function compiled(path) {

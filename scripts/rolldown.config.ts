@@ -1,12 +1,15 @@
 // The three bundles of the package: the inspector's page, the dashboard, and the command line. `build.mjs` picks them by position.
 
 import { readdirSync, readFileSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { dirname, join, normalize, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { defineConfig, type InputOptions, type OutputOptions, type Plugin } from "rolldown";
 
-const root = fileURLToPath(new URL("../", import.meta.url));
+/** Paths are compared with forward slashes, which Windows accepts too. */
+const slashed = (path: string): string => path.replaceAll("\\", "/");
+
+const root = slashed(fileURLToPath(new URL("../", import.meta.url)));
 const page = `${root}tools/inspector/page/`;
 const shims = `${page}shims/`;
 
@@ -25,16 +28,19 @@ function shimNode(): Plugin {
     resolveId(source, importer) {
       const path =
         source.startsWith(".") && importer ? resolve(dirname(importer), source.replace(/\.js$/, ".ts")) : source;
-      if (path in SHIMS) return SHIMS[path];
+      // The bundler identifies a module by its native path. A second spelling would bundle the shim twice.
+      const shim = SHIMS[slashed(path)];
+      if (shim !== undefined) return normalize(shim);
       return source.startsWith("node:") ? { id: `\0${source}` } : null;
     },
     load(id) {
       return id.startsWith("\0node:") ? { code: "export default {};", moduleSideEffects: false } : null;
     },
     transform(code, id) {
-      if (id.includes("node_modules") || id.startsWith(shims)) return null;
+      const path = slashed(id);
+      if (path.includes("node_modules") || path.startsWith(shims)) return null;
       const imports = [
-        ...(id === `${root}sim/simulate.ts` ? [importOf("{ setImmediate, process }", "globals.ts")] : []),
+        ...(path === `${root}sim/simulate.ts` ? [importOf("{ setImmediate, process }", "globals.ts")] : []),
         ...(/\bBuffer\b/.test(code) ? [importOf("{ Buffer }", "buffer.ts")] : []),
       ];
       return imports.length === 0 ? null : `${imports.join("\n")}\n${code}`;
@@ -43,7 +49,7 @@ function shimNode(): Plugin {
 }
 
 function importOf(names: string, file: string): string {
-  return `import ${names} from ${JSON.stringify(shims + file)};`;
+  return `import ${names} from ${JSON.stringify(normalize(shims + file))};`;
 }
 
 /** Escapes the sequences that would end a script element. */
@@ -53,7 +59,7 @@ function inScript(code: string): string {
 
 /** Returns the licences of all packages in a bundle, as a comment that ships with it. */
 function licensesOf({ moduleIds }: { readonly moduleIds: readonly string[] }): string {
-  const packages = moduleIds.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id)?.[0] ?? []);
+  const packages = moduleIds.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(slashed(id))?.[0] ?? []);
   const texts = [...new Set(packages)].map((folder) => {
     const file = readdirSync(folder).find((name) => /^licen[cs]e/i.test(name));
     if (file === undefined) throw new Error(`${folder} has no licence`);
@@ -124,7 +130,8 @@ const cli = defineConfig({
   logLevel: "silent",
   resolve: { mainFields: ["module", "main"] },
   external: (id, importer) =>
-    id.startsWith("node:") || (importer?.endsWith("/cli/index.ts") === true && OF_COMMANDS.test(id) && !QUICK.test(id)),
+    id.startsWith("node:") ||
+    (slashed(importer ?? "").endsWith("/cli/index.ts") && OF_COMMANDS.test(slashed(id)) && !QUICK.test(id)),
   output: {
     dir: "dist/tools/cli",
     entryFileNames: "kvraft.cjs",
