@@ -1,6 +1,8 @@
 import { randomBytes } from "node:crypto";
 import * as fs from "node:fs/promises";
 import { connect, createServer, type Server } from "node:net";
+import { tmpdir } from "node:os";
+import { resolve as absolute } from "node:path";
 
 import { DirectoryLockedError, InvalidArgumentError, type DiskLock } from "../runtime/index.js";
 
@@ -12,50 +14,101 @@ import { DirectoryLockedError, InvalidArgumentError, type DiskLock } from "../ru
  * The kernel closes a listening socket when its process dies, and the leftover file refuses connections. Unlike a pid file,
  * this stays correct when pids are reused or the processes run in different containers. A stale socket file can be removed
  * without a race, because no two processes use the same name.
+ *
+ * On Windows a contender listens on a named pipe, and an empty file in the directory gives that pipe's name.
  */
 const NAME = /^lock-(\d+)-[0-9a-f]{12}\.sock$/;
+/** macOS allows 103 bytes for a socket's path, of which a contender's name takes up to 35. */
+const MAX_PREFIX_BYTES = 68;
+/** The bytes that a symbolic link adds to the path of the temporary directory. */
+const LINK_BYTES = "/kvraft-XXXXXX/d/".length;
 
 export async function lockDirectory(directory: string): Promise<DiskLock> {
-  const handle = await fs.open(directory, "r");
+  // The process may change its working directory before it releases the lock.
+  const path = absolute(directory);
+  const isPipe = process.platform === "win32";
+  const { prefix, close } = isPipe ? PIPES : await shortPathTo(path);
   try {
-    // A socket path is limited to about 100 bytes. /proc gives every directory a short path.
-    const short = process.platform === "linux" ? `/proc/self/fd/${handle.fd}` : directory;
     const name = `lock-${process.pid}-${randomBytes(6).toString("hex")}.sock`;
-    // Use a temporary name until the socket listens. Before that, other processes would take it for stale.
-    const server = await listen(directory, `${short}/${name}.new`);
-    await fs.rename(`${directory}/${name}.new`, `${directory}/${name}`);
+    // The name appears in the directory only once the server listens. Before that, other processes would take it for stale.
+    const server = await listen(directory, isPipe ? prefix + name : `${prefix}${name}.new`);
     const release = async (): Promise<void> => {
-      await fs.rm(`${directory}/${name}`, { force: true });
+      await removeName(`${path}/${name}`);
       await new Promise<void>((resolve) => void server.close(() => resolve()));
     };
-    for (const other of await fs.readdir(directory)) {
-      const match = NAME.exec(other);
-      if (match === null || other === name) continue;
-      if (await isAlive(`${short}/${other}`)) {
-        await release();
-        throw new DirectoryLockedError(directory, Number(match[1]));
+    try {
+      if (isPipe) await fs.writeFile(`${path}/${name}`, "");
+      else await fs.rename(`${path}/${name}.new`, `${path}/${name}`);
+      for (const other of await fs.readdir(path)) {
+        const match = NAME.exec(other);
+        if (match === null || other === name) continue;
+        if (await isAlive(prefix + other, isPipe)) throw new DirectoryLockedError(directory, Number(match[1]));
+        await removeName(`${path}/${other}`);
       }
-      await fs.rm(`${directory}/${other}`, { force: true });
+    } catch (error) {
+      await release();
+      throw error;
     }
     return { release };
   } finally {
-    await handle.close();
+    await close();
   }
+}
+
+/** A name that cannot be removed is harmless: nothing listens behind it, and the next owner tries again. */
+function removeName(file: string): Promise<void> {
+  return fs.unlink(file).catch(() => {});
+}
+
+/** Until `close` is called, a contender's address is `prefix` followed by its name. */
+interface Addresses {
+  readonly prefix: string;
+  readonly close: () => Promise<void>;
+}
+
+const PIPES: Addresses = { prefix: "\\\\.\\pipe\\kvraft-", close: () => Promise.resolve() };
+
+/** Returns a path to the directory that is short enough for sockets: its own, one through /proc, or a temporary symbolic link. */
+async function shortPathTo(directory: string): Promise<Addresses> {
+  if (Buffer.byteLength(directory) < MAX_PREFIX_BYTES)
+    return { prefix: `${directory}/`, close: () => Promise.resolve() };
+  if (process.platform === "linux") {
+    const handle = await fs.open(directory, "r");
+    return { prefix: `/proc/self/fd/${handle.fd}/`, close: () => handle.close() };
+  }
+  const temporary = Buffer.byteLength(tmpdir()) + LINK_BYTES <= MAX_PREFIX_BYTES ? tmpdir() : "/tmp";
+  // The link is in a private directory, so that no other user can redirect it.
+  const parent = await fs.mkdtemp(`${temporary}/kvraft-`);
+  const close = async (): Promise<void> => {
+    await removeName(`${parent}/d`);
+    await fs.rmdir(parent).catch(() => {});
+  };
+  try {
+    await fs.symlink(directory, `${parent}/d`);
+  } catch (error) {
+    await close();
+    throw error;
+  }
+  return { prefix: `${parent}/d/`, close };
 }
 
 function listen(directory: string, path: string): Promise<Server> {
   return new Promise((resolve, reject) => {
     const server = createServer((socket) => socket.destroy());
     server.unref();
-    server.once("error", (cause: NodeJS.ErrnoException) => {
-      const reason = `cannot lock the data directory ${directory} with a unix socket in it (${String(cause.code)})`;
-      reject(new InvalidArgumentError(`${reason}; use a directory on a local file system, with a shorter path`));
+    server.on("error", (cause: NodeJS.ErrnoException) => {
+      const reason = `cannot lock the data directory ${directory} with a socket (${String(cause.code)})`;
+      reject(new InvalidArgumentError(`${reason}; use a writable directory on a local file system`));
     });
-    server.listen(path, () => resolve(server));
+    // Without `exclusive`, a worker of node:cluster would ask the primary process to listen in its place.
+    server.listen({ path, exclusive: true }, () => resolve(server));
   });
 }
 
-function isAlive(path: string): Promise<boolean> {
+/** A named pipe exists only while its process lives. These errors mean that it is busy, or belongs to another user. */
+const PIPE_EXISTS = new Set(["EACCES", "EBUSY", "EPERM", "ETIMEDOUT"]);
+
+function isAlive(path: string, isPipe: boolean): Promise<boolean> {
   return new Promise((resolve, reject) => {
     const socket = connect(path);
     socket.once("connect", () => {
@@ -63,9 +116,10 @@ function isAlive(path: string): Promise<boolean> {
       resolve(true);
     });
     socket.once("error", (error: NodeJS.ErrnoException) => {
-      if (error.code === "ECONNREFUSED" || error.code === "ENOENT") resolve(false);
-      // EAGAIN means that the listen backlog is full, so the owner is alive.
-      else if (error.code === "EAGAIN") resolve(true);
+      const { code = "" } = error;
+      if (code === "ECONNREFUSED" || code === "ENOENT") resolve(false);
+      // EAGAIN means that the listen backlog is full, and ECONNRESET that a contender was listening a moment ago.
+      else if (code === "EAGAIN" || code === "ECONNRESET" || (isPipe && PIPE_EXISTS.has(code))) resolve(true);
       else reject(error);
     });
   });

@@ -142,6 +142,34 @@ async function isDirectory(path: string): Promise<boolean> {
   }
 }
 
+const CANNOT_FLUSH = new Set(["EACCES", "EBUSY", "EINVAL", "EISDIR", "ENOTSUP", "EPERM"]);
+
+async function syncPath(path: string, flags: "r" | "r+"): Promise<void> {
+  const fd = await call<number>((callback) => fs.open(path, flags, callback));
+  try {
+    await call((callback) => fs.fsync(fd, callback));
+  } finally {
+    await call((callback) => fs.close(fd, callback));
+  }
+}
+
+const IN_USE = new Set(["EACCES", "EBUSY", "EPERM"]);
+/** The backoff doubles from 1 ms up to this limit, so the retries take about 16 s in total. */
+const MAX_BACKOFF_MS = 8192;
+
+/** Windows refuses to replace or remove a file while a virus scanner, an indexer or a backup has it open. */
+async function retryWhileInUse(operation: () => Promise<void>): Promise<void> {
+  for (let backoffMs = 1; ; backoffMs *= 2) {
+    try {
+      return await operation();
+    } catch (error) {
+      const isInUse = process.platform === "win32" && IN_USE.has((error as NodeJS.ErrnoException).code ?? "");
+      if (!isInUse || backoffMs > MAX_BACKOFF_MS) throw error;
+    }
+    await new Promise((resolve) => setTimeout(resolve, backoffMs));
+  }
+}
+
 const PRIVATE = 0o700;
 const SHARED = 0o777;
 
@@ -182,22 +210,19 @@ class NodeDisk implements Disk {
   }
 
   rename(from: string, to: string): Promise<void> {
-    return call((callback) => fs.rename(from, to, callback));
+    return retryWhileInUse(() => call((callback) => fs.rename(from, to, callback)));
   }
 
   remove(path: string): Promise<void> {
-    return call((callback) => fs.unlink(path, callback));
+    return retryWhileInUse(() => call((callback) => fs.unlink(path, callback)));
   }
 
   async syncDirectory(path: string): Promise<void> {
-    // Windows can neither open nor sync a directory. NTFS journals file names itself.
-    if (process.platform === "win32") return;
-    const fd = await call<number>((callback) => fs.open(path, "r", callback));
-    try {
-      await call((callback) => fs.fsync(fd, callback));
-    } finally {
-      await call((callback) => fs.close(fd, callback));
-    }
+    if (process.platform !== "win32") return syncPath(path, "r");
+    // Windows flushes only handles with write access, and some of its file systems cannot flush a directory at all.
+    await syncPath(path, "r+").catch((error: NodeJS.ErrnoException) => {
+      if (!CANNOT_FLUSH.has(error.code ?? "")) throw error;
+    });
   }
 
   lock(directory: string): Promise<DiskLock> {
