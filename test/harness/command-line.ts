@@ -16,6 +16,7 @@ export async function kvraft(
   await main(args, {
     environment,
     out: (text) => (outcome.out += text),
+    outBytes: (bytes) => (outcome.out += Buffer.from(bytes).toString("latin1")),
     err: (text) => (outcome.err += text),
     input: () => Promise.resolve(input),
     isTerminal,

@@ -135,7 +135,9 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
 }
 
 function readyText(dataDir: string, page: string): string {
-  const config = dataDir === DEFAULT_DATA_DIR ? "" : ` --config ${join(dataDir, CLUSTER_FILE)}`;
+  const file = join(dataDir, CLUSTER_FILE);
+  // Double quotes keep a path with spaces together in sh, cmd.exe and PowerShell alike.
+  const config = dataDir === DEFAULT_DATA_DIR ? "" : ` --config ${/[\s&()';]/.test(file) ? `"${file}"` : file}`;
   return `the cluster is up; try: npx kvraft put greeting hello${config}\nwatch it at ${page}, or with: npx kvraft status --watch${config}\nCtrl-C stops it; data and logs stay in ${dataDir}`;
 }
 

@@ -1,12 +1,12 @@
-import { spawn, type ChildProcess } from "node:child_process";
-import { constants, hostname } from "node:os";
-import { isatty } from "node:tty";
+import { hostname } from "node:os";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import type { Command } from "commander";
 
 import { InvalidArgumentError, KvraftError, nonEmpty, setting, TimeoutError, integer } from "../../runtime/index.js";
 import type { Holder, Lock } from "../../kvraft/internal.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
+import { exitCodeOf, runUnder, Signals } from "./locked-command.js";
 import { clientFlags, withClient, type ClientContext } from "./options.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
 import { checkArguments } from "./value.js";
@@ -41,10 +41,6 @@ const electFlags = {
 const GRACE_FRACTION = 0.1;
 /** After this long, the user is told that the command is waiting for the lock. */
 const WAIT_NOTICE_MS = 500;
-/** The exit codes that shells use for the same cases. */
-const NOT_EXECUTABLE = 126;
-const NOT_FOUND = 127;
-const BY_SIGNAL = 128;
 
 const footer = (name: string): string => `
   kvraft ${name} nightly -- backup.sh --full
@@ -52,9 +48,13 @@ const footer = (name: string): string => `
 Without a command, it prints the lock's holder. The command gets its fencing token in KVRAFT_TOKEN. Resources that it
 changes should reject lower tokens, because a paused kvraft cannot stop it.
 
+It exits with 1 if another process holds the lock until the end of --wait, and with 3 if the cluster does not reply
+within --timeout, at the start or at the end of that wait.
+
 If the lock is lost or kvraft is killed, the command gets SIGTERM, and SIGKILL a tenth of --ttl later, before the next
 holder starts. Its child processes get the same signals, except in a terminal: there, a script should start its last
 program with "exec". The command's exit code is passed on; 126 and 127 mean that it could not be started.
+On Windows they are terminated at once, and child processes outlive a kvraft that is killed.
 ${EXIT_CODES_HELP}`;
 
 /** Adds `lock` and `elect`, which run a command while this process holds a lock. */
@@ -77,14 +77,20 @@ export function lockCommands(program: Command, outside: Outside): void {
   add("elect", "run a command while this process is the elected leader, which others can observe", electFlags);
 }
 
-async function show({ client, limits }: ClientContext, name: string, texts: Texts, outside: Outside): Promise<number> {
+/** Returns the lock's holder. @throws TimeoutError if the cluster does not reply within --timeout. */
+async function holderOf({ client, limits }: ClientContext, name: string, signal?: AbortSignal): Promise<Holder | null> {
   const over = AbortSignal.timeout(limits.timeoutMs);
-  let holder: Holder | null = null;
+  const stop = signal === undefined ? over : AbortSignal.any([over, signal]);
   try {
-    for await (holder of client.clerk.observe(name, { signal: over })) break;
+    for await (const holder of client.clerk.observe(name, { signal: stop })) return holder;
   } catch (error) {
-    throw over.aborted ? new TimeoutError(`no answer within ${limits.timeoutMs} ms`, false) : error;
+    if (!over.aborted) throw error;
   }
+  throw new TimeoutError(`no answer within ${limits.timeoutMs} ms. ${client.whyNot()}`, false);
+}
+
+async function show(context: ClientContext, name: string, texts: Texts, outside: Outside): Promise<number> {
+  const holder = await holderOf(context, name);
   if (texts["json"]) outside.out(visible(`${JSON.stringify(holder)}\n`));
   else if (holder === null) outside.err(visible(`the lock "${name}" is not held\n`));
   else outside.out(visible(`${holder.value || "(a lock without a name)"}, token ${holder.token}\n`));
@@ -92,7 +98,7 @@ async function show({ client, limits }: ClientContext, name: string, texts: Text
 }
 
 async function hold(
-  { client }: ClientContext,
+  context: ClientContext,
   name: string,
   command: readonly string[],
   texts: Texts,
@@ -101,134 +107,51 @@ async function hold(
   const { ttl, wait, value = `${hostname()} (process ${process.pid})` } = readFlags(electFlags, texts);
   const signals = new Signals();
   const say = (text: string): void => outside.err(`kvraft: ${visible(text)}\n`);
-  const timer = setTimeout(() => say(`waiting for the lock "${name}" ...`), WAIT_NOTICE_MS);
-  const options = { ttlMs: ttl, signal: signals.stop };
   let lock: Lock | null = null;
   try {
-    if (wait === 0) lock = await client.clerk.tryLock(name, { ...options, value });
-    else lock = await client.clerk.elect(name, value, { ...options, ...(wait !== undefined && { timeoutMs: wait }) });
-    clearTimeout(timer);
+    lock = await acquire(context, name, { value, ttlMs: ttl, signal: signals.stop }, wait ?? Infinity, say);
     if (signals.first === null && lock !== null)
       return await runUnder(lock, command, ttl * GRACE_FRACTION, signals, say);
   } catch (error) {
-    const isEnd = error instanceof KvraftError && (error.code === "TIMEOUT" || error.code === "ABORTED");
-    if (lock !== null || !isEnd) throw error;
+    if (lock !== null || signals.first === null || !(error instanceof KvraftError)) throw error;
   } finally {
-    clearTimeout(timer);
     signals.close();
-    await lock?.release();
+    // If the cluster does not reply, the lease expires instead.
+    if (lock !== null) await Promise.race([lock.release(), sleep(context.limits.timeoutMs, null, { ref: false })]);
   }
-  if (signals.first !== null) return BY_SIGNAL + constants.signals[signals.first];
+  if (signals.first !== null) return exitCodeOf(signals.first);
   say(
     wait === 0 ? `the lock "${name}" is held by another process` : `did not get the lock "${name}" within ${wait} ms`,
   );
   return Exit.no;
 }
 
-/** In a terminal the command must stay in the foreground process group, so that Ctrl-C and job control reach it. */
-const isInTerminal = [0, 1, 2].some((descriptor) => isatty(descriptor));
-/** How often to check whether the command's child processes have exited. */
-const POLL_INTERVAL_MS = 20;
-
-/** Runs the command while the lock is held, and resolves to its exit code. */
-function runUnder(
-  lock: Lock,
-  [file = "", ...args]: readonly string[],
-  graceMs: number,
-  signals: Signals,
-  say: (text: string) => void,
-): Promise<number> {
-  const watchdog = startWatchdog(graceMs);
-  return new Promise<number>((resolve, reject) => {
-    // With its own process group, signals also reach the command's child processes.
-    const detached = !isInTerminal && process.platform !== "win32";
-    const env = { ...process.env, KVRAFT_TOKEN: String(lock.token) };
-    const child = spawn(file, args, { stdio: "inherit", detached, env });
-    if (child.pid !== undefined) watchdog?.stdin?.write(`${detached ? -child.pid : child.pid}\n`);
-    /** Sends a signal to the command or its process group. Returns false if no process is left. */
-    const kill = (signal: NodeJS.Signals | 0): boolean => {
-      try {
-        return detached ? process.kill(-(child.pid as number), signal) : child.kill(signal);
-      } catch {
-        return false;
-      }
-    };
-    let timer: NodeJS.Timeout | undefined;
-    let isKilled = false;
-    /** Sends `signal`, and SIGKILL after the grace period. */
-    const stop = (signal: NodeJS.Signals): void => {
-      kill(signal);
-      timer ??= setTimeout(() => {
-        kill("SIGKILL");
-        isKilled = true;
-      }, graceMs);
-    };
-    const onLost = (): void => {
-      say(`${(lock.signal.reason as Error).message} [LOCK_LOST]`);
-      stop("SIGTERM");
-    };
-    if (lock.signal.aborted) onLost();
-    else lock.signal.addEventListener("abort", onLost);
-    signals.pass = (signal) => void kill(signal);
-    child.once("error", (error: NodeJS.ErrnoException) => {
-      lock.signal.removeEventListener("abort", onLost);
-      if (error.syscall?.startsWith("spawn") !== true) return reject(error);
-      say(`${file} cannot be started (${error.code})`);
-      resolve(error.code === "ENOENT" ? NOT_FOUND : NOT_EXECUTABLE);
-    });
-    child.once("exit", (code, signal) => {
-      lock.signal.removeEventListener("abort", onLost);
-      const ended = code ?? BY_SIGNAL + constants.signals[signal as NodeJS.Signals];
-      const isStopped = lock.signal.aborted || signals.first !== null;
-      // A script may leave background processes on purpose, so stop them only if the script itself was told to stop.
-      if (isStopped && detached) stop("SIGTERM");
-      const finish = (): void => {
-        if (isStopped && detached && !isKilled && kill(0)) return void setTimeout(finish, POLL_INTERVAL_MS);
-        clearTimeout(timer);
-        // If the lock was lost, the caller must not see success, even if the command exited with 0.
-        resolve(ended === 0 && lock.signal.aborted ? Exit.unavailable : ended);
-      };
-      finish();
-    });
-  }).finally(() => watchdog?.kill("SIGKILL"));
-}
-
 /**
- * Starts a shell that stops the command if this process dies. It reads a process or group id, and then waits for our end of the
- * pipe to close. Returns null on Windows, which terminates the children of a Node.js process automatically.
+ * Returns the lock, or null if another process has held it for `waitMs`.
+ * @throws TimeoutError if the cluster does not reply within --timeout, at the start or at the end of the wait.
  */
-function startWatchdog(graceMs: number): ChildProcess | null {
-  if (process.platform === "win32") return null;
-  const script = `read id || exit; read end; kill -s TERM -- "$id" && { sleep ${graceMs / 1000}; kill -s KILL -- "$id"; }`;
-  const shell = spawn("/bin/sh", ["-c", script], { stdio: ["pipe", "ignore", "ignore"], detached: true });
-  // On a system without a shell the command runs unguarded.
-  for (const emitter of [shell, shell.stdin]) emitter?.on("error", () => {});
-  return shell;
+async function acquire(
+  context: ClientContext,
+  name: string,
+  { value, ...options }: { readonly value: string; readonly ttlMs: number; readonly signal: AbortSignal },
+  waitMs: number,
+  say: (text: string) => void,
+): Promise<Lock | null> {
+  const { clerk } = context.client;
+  const deadline = performance.now() + waitMs;
+  // A waiting call cannot tell a held lock from a cluster that is down, so the first attempt does not wait.
+  const lock = await clerk.tryLock(name, { ...options, value, ...context.limits });
+  const timeoutMs = Math.ceil(deadline - performance.now());
+  if (lock !== null || timeoutMs <= 0) return lock;
+  const timer = setTimeout(() => say(`waiting for the lock "${name}" ...`), WAIT_NOTICE_MS);
+  try {
+    return await clerk.elect(name, value, { ...options, ...(timeoutMs < Infinity && { timeoutMs }) });
+  } catch (error) {
+    if (!(error instanceof TimeoutError)) throw error;
+  } finally {
+    clearTimeout(timer);
+  }
+  // The cluster may have gone down during the wait, and that must not be reported as a held lock.
+  await holderOf(context, name, options.signal);
+  return null;
 }
-
-/** Handles termination signals. They cancel the wait for the lock, and are forwarded to the command once it runs. */
-class Signals {
-  first: NodeJS.Signals | null = null;
-  pass: ((signal: NodeJS.Signals) => void) | null = null;
-  readonly #stop = new AbortController();
-  readonly #listener = (signal: NodeJS.Signals): void => {
-    this.first ??= signal;
-    // A terminal sends SIGINT to the whole foreground process group, so the command already has it.
-    if (this.pass === null) this.#stop.abort();
-    else if (signal !== "SIGINT" || !isInTerminal) this.pass(signal);
-  };
-
-  constructor() {
-    for (const signal of SIGNALS) process.on(signal, this.#listener);
-  }
-
-  get stop(): AbortSignal {
-    return this.#stop.signal;
-  }
-
-  close(): void {
-    for (const signal of SIGNALS) process.off(signal, this.#listener);
-  }
-}
-
-const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;

@@ -6,7 +6,8 @@ import { Command, CommanderError } from "commander";
 
 import { nearest } from "../../runtime/index.js";
 import { addCommands } from "./index.js";
-import { Exit, processOutside, type Outside } from "./outside.js";
+import { handleStreamErrors } from "./output.js";
+import { Exit, nodeOutside, processOutside, type Outside } from "./outside.js";
 
 /** Returns the package's version. Its package.json is next to `tools/` in the sources, and next to `dist/` when installed. */
 function version(): string {
@@ -49,14 +50,31 @@ export async function main(argv: readonly string[], outside: Outside = processOu
   }
 }
 
-if (process.argv[1] !== undefined && realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
-  // Ignore EPIPE, because the reader may close the pipe early: `kvraft sweep --replay 5 | head`.
-  process.stdout.on("error", (error: NodeJS.ErrnoException) => {
-    if (error.code !== "EPIPE") throw error;
+/** How long a stopped node waits for the reader of its last log lines. */
+const FLUSH_MS = 1000;
+
+/** Runs the command line as this process's program. */
+async function runProgram(given: readonly string[]): Promise<void> {
+  let [isNode, isOutputLost] = [false, false];
+  handleStreamErrors(({ code }) => {
+    isOutputLost = !isNode;
+    if (isOutputLost) processOutside.err(`kvraft: standard output cannot be written (${code}) [OUTPUT_FAILED]\n`);
   });
-  // Every command sets an exit code, so exiting without one is a bug.
-  process.once("exit", () => void (process.exitCode ??= Exit.bug));
-  main(process.argv.slice(2)).catch((error: unknown) => {
+  process.once("exit", () => {
+    // Every command sets an exit code, so exiting without one is a bug.
+    process.exitCode ??= Exit.bug;
+    if (isOutputLost && process.exitCode === Exit.ok) process.exitCode = Exit.output;
+  });
+  const argv = given;
+  isNode = argv[0] === "serve" || argv[0] === "cluster";
+  await main(argv, isNode ? nodeOutside() : processOutside);
+  // Pending writes would keep the process alive for as long as the reader stalls.
+  if (isNode && process.stdout.writableLength + process.stderr.writableLength > 0)
+    setTimeout(() => process.exit(), FLUSH_MS).unref();
+}
+
+if (process.argv[1] !== undefined && realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
+  runProgram(process.argv.slice(2)).catch((error: unknown) => {
     console.error(error);
     process.exit(Exit.bug);
   });

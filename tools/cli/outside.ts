@@ -2,12 +2,16 @@ import { buffer } from "node:stream/consumers";
 
 import { KvraftError } from "../../runtime/index.js";
 import type { Environment } from "../../server/config-sources.js";
+import { lossy, writeFully } from "./output.js";
+import { jsonLogger } from "./json-logger.js";
 import { visible } from "./visible.js";
 
 /** A command's access to its process: environment, standard streams and exit code. Tests pass their own. */
 export interface Outside {
   readonly environment: Environment;
   readonly out: (text: string) => void;
+  /** Writes bytes to standard output unchanged. */
+  readonly outBytes: (bytes: Uint8Array) => void;
   readonly err: (text: string) => void;
   /** Reads all of standard input. */
   readonly input: () => Promise<Uint8Array>;
@@ -20,7 +24,8 @@ export interface Outside {
 
 export const processOutside: Outside = {
   environment: process.env,
-  out: (text) => void process.stdout.write(text),
+  out: (text) => writeFully(process.stdout, text),
+  outBytes: (bytes) => writeFully(process.stdout, bytes),
   err: (text) => void process.stderr.write(text),
   input: () => buffer(process.stdin),
   isTerminal: process.stdout.isTTY,
@@ -28,6 +33,16 @@ export const processOutside: Outside = {
     process.exitCode = code;
   },
 };
+
+/** Returns the process as a node sees it. A node must outlive the reader of its log, so it drops lines that are not read. */
+export function nodeOutside(): Outside {
+  const notice = (dropped: number): string => {
+    let line = "";
+    jsonLogger("warn", {}, (text) => (line = text)).warn({ dropped }, "lines were dropped because the reader stalled");
+    return line;
+  };
+  return { ...processOutside, out: lossy(process.stdout, notice), err: lossy(process.stderr, notice) };
+}
 
 /** The exit codes of the commands. */
 export const Exit = {
@@ -42,6 +57,8 @@ export const Exit = {
   refused: 4,
   /** This node cannot run because of its data directory, disk or port. */
   node: 5,
+  /** The command succeeded, but its output could not be written. */
+  output: 6,
   /** An unexpected error in kvraft itself. */
   bug: 70,
 } as const;
@@ -53,7 +70,8 @@ Exit codes:
   2  invalid command line or configuration
   3  the cluster did not reply in time; the message says whether a write may have been applied
   4  a node refused the connection or the request
-  5  this node cannot run because of its data directory, disk or port`;
+  5  this node cannot run because of its data directory, disk or port
+  6  the command succeeded, but its output could not be written`;
 
 export const EXIT_OF: Readonly<Record<string, number>> = {
   CONFIG: Exit.usage,

@@ -1,6 +1,7 @@
 /** A second SIGINT within this time is a duplicate: the terminal signals both npx and this process, and npx forwards its copy. */
 const ECHO_MS = 500;
-const SIGNALS = ["SIGINT", "SIGTERM"] as const;
+/** Windows has no SIGTERM. Its service managers send SIGINT or SIGBREAK, which exists only there. */
+const SIGNALS = ["SIGINT", "SIGTERM", "SIGBREAK"] as const;
 
 /**
  * Calls `begin` on the first SIGINT or SIGTERM, and exits immediately on a second one. It also calls `begin` if the IPC channel
@@ -20,7 +21,10 @@ export function onStop(begin: (why: string) => void): void {
       else if (!isEcho) process.exit(signal === "SIGINT" ? 130 : 143);
     });
   }
-  process.on("disconnect", () => stop("the parent process is gone"));
+  const onDisconnect = (): void => stop("the parent process has disconnected");
+  process.on("disconnect", onDisconnect);
+  // The channel may have closed while this process was starting.
+  if (process.send !== undefined && !process.connected) queueMicrotask(onDisconnect);
   // The "disconnect" listener must not keep an otherwise idle process alive.
   process.channel?.unref();
 }

@@ -1,5 +1,5 @@
 import { spawn, type ChildProcess } from "node:child_process";
-import { closeSync, fchmodSync, fstatSync, openSync, readFileSync } from "node:fs";
+import { closeSync, fchmodSync, fstatSync, openSync, readSync } from "node:fs";
 
 import { PRIVATE_FILE } from "./private-files.js";
 import type { ReadyMessage } from "./serve.js";
@@ -22,6 +22,7 @@ const MAX_BACKOFF_MS = 10_000;
 const BACKOFF_RESET_MS = 10_000;
 
 const LAST_LINES = 3;
+const TAIL_BYTES = 64 << 10;
 
 /** Runs a process and restarts it with exponential backoff whenever it exits, until `stop` is called. */
 export class Supervisor {
@@ -41,11 +42,14 @@ export class Supervisor {
     const startedAt = performance.now();
     // The child gets its own process group, so that Ctrl-C reaches only the supervisor, which stops it gracefully. If the
     // supervisor dies, the IPC channel closes and the child exits.
-    const log = openSync(this.#options.logFile, "a", PRIVATE_FILE);
-    fchmodSync(log, PRIVATE_FILE);
-    const logStart = fstatSync(log).size;
-    const child = spawn(program, args, { stdio: ["ignore", "ignore", log, "ipc"], detached: true, windowsHide: true });
-    closeSync(log);
+    const log = openLog(this.#options.logFile);
+    const logStart = log?.size ?? 0;
+    const child = spawn(program, args, {
+      stdio: ["ignore", "ignore", log?.fd ?? "ignore", "ipc"],
+      detached: true,
+      windowsHide: true,
+    });
+    if (log !== null) closeSync(log.fd);
     this.#child = child;
     child.on("message", (message) => this.#options.onReady(message as ReadyMessage, child.pid as number));
     // If the spawn fails, there is an "error" event but no "exit".
@@ -53,7 +57,7 @@ export class Supervisor {
     child.once("exit", (code, signal) => this.#onEnd(signal ?? `exit code ${code}`, code, startedAt, logStart));
   }
 
-  /** Sends SIGTERM, and SIGKILL after `timeoutMs`. Resolves when the process has exited. */
+  /** Asks the process to stop, and kills it after `timeoutMs`. Resolves when the process has exited. */
   async stop(timeoutMs: number): Promise<void> {
     this.#isStopping = true;
     clearTimeout(this.#timer);
@@ -62,7 +66,9 @@ export class Supervisor {
     const ended = new Promise<void>((resolve) => {
       this.#ended = resolve;
     });
-    child.kill("SIGTERM");
+    // On Windows every signal kills at once, but a node also stops gracefully when its IPC channel closes.
+    if (process.platform !== "win32") child.kill("SIGTERM");
+    else if (child.connected) child.disconnect();
     const timer = setTimeout(() => child.kill("SIGKILL"), timeoutMs);
     await ended;
     clearTimeout(timer);
@@ -90,10 +96,40 @@ export class Supervisor {
   }
 }
 
+/** Opens the log for appending. Returns null if that fails, because a node without a log is better than no node. */
+function openLog(file: string): { readonly fd: number; readonly size: number } | null {
+  let fd: number;
+  try {
+    fd = openSync(file, "a+", PRIVATE_FILE);
+  } catch {
+    return null;
+  }
+  const stats = fstatSync(fd);
+  try {
+    if (stats.isFile()) fchmodSync(fd, PRIVATE_FILE);
+  } catch {
+    // Some file systems have no permissions.
+  }
+  return { fd, size: stats.size };
+}
+
 /** Returns the last plain-text lines of the log file after offset `start`. These are fatal errors; JSON log lines are skipped. */
 function errorOutput(file: string, start: number): string {
-  const lines = readFileSync(file).subarray(start).toString("utf8").trimEnd().split("\n");
+  const log = openLog(file);
+  if (log === null) return "";
+  const from = Math.max(start, log.size - TAIL_BYTES);
+  const tail = Buffer.alloc(Math.max(0, log.size - from));
+  try {
+    readSync(log.fd, tail, 0, tail.length, from);
+  } catch {
+    return "";
+  } finally {
+    closeSync(log.fd);
+  }
+  const lines = tail.toString("utf8").trimEnd().split(/\r?\n/);
+  // A tail that was cut begins in the middle of a line.
   return lines
+    .slice(from > start ? 1 : 0)
     .filter((line) => !line.startsWith("{"))
     .slice(-LAST_LINES)
     .join("\n");

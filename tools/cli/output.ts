@@ -1,0 +1,58 @@
+// Standard output and standard error can fail at any time: the reader exits or stalls, or the disk fills up. An unhandled
+// stream error would end the process with code 1, which scripts take for "no such key".
+
+import { fstatSync, writeFileSync } from "node:fs";
+
+/** The part of `process.stdout` that this file uses. */
+export type Stream = Pick<NodeJS.WriteStream, "write" | "writableLength" | "emit"> & { readonly fd: number };
+
+/** A node buffers at most this much for a stalled reader. */
+export const MAX_BACKLOG = 1 << 20;
+
+/** Writes everything, or emits "error" on the stream. Node's own stream for a file ignores a short write to a full disk. */
+export function writeFully(stream: Stream, data: string | Uint8Array): void {
+  if (!isFile(stream.fd)) return void stream.write(data);
+  try {
+    writeFileSync(stream.fd, data);
+  } catch (error) {
+    stream.emit("error", error);
+  }
+}
+
+const files: (boolean | undefined)[] = [];
+
+function isFile(fd: number): boolean {
+  try {
+    return (files[fd] ??= fstatSync(fd).isFile());
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Returns a function that writes lines, and drops them while the reader is `MAX_BACKLOG` behind. Once the reader has caught up,
+ * the next line is preceded by `notice` with the number of dropped lines.
+ */
+export function lossy(
+  stream: Pick<Stream, "write" | "writableLength">,
+  notice: (dropped: number) => string,
+): (line: string) => void {
+  let dropped = 0;
+  return (line) => {
+    if (stream.writableLength > (dropped > 0 ? 0 : MAX_BACKLOG)) return void dropped++;
+    stream.write(dropped > 0 ? notice(dropped) + line : line);
+    dropped = 0;
+  };
+}
+
+/** Keeps errors of both streams from ending the process. Calls `onLost` for the first error that loses wanted output. */
+export function handleStreamErrors(onLost: (error: NodeJS.ErrnoException) => void): void {
+  let isLost = false;
+  process.stderr.on("error", () => {});
+  process.stdout.on("error", (error: NodeJS.ErrnoException) => {
+    // A reader may close the pipe once it has seen enough, as `head` does. Windows reports that as EOF.
+    if (isLost || error.code === "EPIPE" || error.code === "EOF") return;
+    isLost = true;
+    onLost(error);
+  });
+}
