@@ -118,6 +118,8 @@ export abstract class ServerState<
     // A restarted server may have granted a lease just before it stopped, so it refuses votes for one lease period.
     if (this.config.leaseReads && this.term > 0) this.lastLeaderContact = this.now;
     this.resetElectionTimer();
+    // The only member has no leader to wait for and no rival, so it starts its election at once.
+    if (this.members.others.length === 0) this.electionDeadline = this.now;
   }
 
   /** Whether this leader has committed all that earlier leaders may have committed. Until then it cannot serve reads. */
