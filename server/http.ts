@@ -1,8 +1,8 @@
-import { readFile } from "node:fs/promises";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { isIP, type AddressInfo } from "node:net";
 
 import type { Sample } from "./load.js";
+import { statusPage } from "./page.js";
 import { notHealthy, notReady, type NodeStatus } from "./status.js";
 import { ListenError, HandshakeLimiter } from "../transport/index.js";
 
@@ -51,7 +51,8 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
   await new Promise<void>((resolve, reject) => {
     // Errors after the server listens concern single connections that could not be accepted, and are ignored.
     server.on("error", (cause) => reject(new ListenError(host, port, cause)));
-    server.listen(port, host, resolve);
+    // Without `exclusive`, the workers of node:cluster would share one port, and a probe would reach any of their nodes.
+    server.listen({ port, host, exclusive: true }, resolve);
   });
   const bound = server.address() as AddressInfo;
   return {
@@ -126,19 +127,7 @@ const POLICY =
 
 async function sendPage(response: ServerResponse): Promise<void> {
   response.setHeader("content-security-policy", POLICY);
-  send(response, 200, "text/html; charset=utf-8", await builtPage());
-}
-
-/** Reads the dashboard page: next to this module in a built package, or from dist/ when running from the sources. */
-async function builtPage(): Promise<string> {
-  for (const candidate of ["page.html", "../dist/server/page.html"]) {
-    try {
-      return await readFile(new URL(candidate, import.meta.url), "utf8");
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-    }
-  }
-  return "<!doctype html><title>kvraft</title><p>The page is not built; run <code>npm run build</code> first.";
+  send(response, 200, "text/html; charset=utf-8", await statusPage());
 }
 
 function sendReasons(response: ServerResponse, reasons: readonly string[]): void {

@@ -1,8 +1,7 @@
-import { Counter, Gauge, Histogram, Registry, type LabelValues } from "prom-client";
-
 import type { GroupObserver } from "./observer.js";
 import { RELEASE } from "./release.js";
 import { fullness, NEARLY_FULL, type GroupStatus, type NodeStatus, type PeerStatus } from "./status.js";
+import { Counter, Gauge, Histogram, Registry, type LabelValues } from "./vendor/prom-client.js";
 
 /** Histogram buckets from 0.1 ms, one fsync on a fast disk, up to latencies that only occur in an outage. */
 const SECONDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5];
