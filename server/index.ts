@@ -1,5 +1,5 @@
 /**
- * A real cluster: nodes with a disk and TCP, and their clients.
+ * A store in this process, or a real cluster: nodes with a disk and TCP, and their clients.
  * @module kvraft/server
  */
 export { DataLostError } from "./admission.js";
@@ -17,6 +17,7 @@ export { inspect } from "./inspect.js";
 export { KvNode } from "./node.js";
 export type { GroupWatcher } from "./observer.js";
 export type { StopVerdict } from "./readiness.js";
+export { openStore, type StoreOptions } from "./open-store.js";
 export { startNode } from "./start.js";
 export type { CloseOptions, NodeEvents, NodeOptions } from "./node-options.js";
 export {
@@ -47,4 +48,41 @@ export {
 export { ListenError, RefusedError, UnsafeBindError, type Logger, type TransportLimits } from "../transport/index.js";
 export type { RecoveryReport, StorageHealth, StorageStats } from "../storage/index.js";
 export type { EndState, RefusalReason } from "../transport/index.js";
+export type {
+  Change,
+  Changes,
+  Clerk,
+  Comparison,
+  Entry,
+  EveryOptions,
+  Holder,
+  Job,
+  JobRun,
+} from "../kvraft/internal.js";
+export type {
+  KvCallOptions,
+  Lease,
+  LeaseId,
+  LeaseOptions,
+  ListOptions,
+  Lock,
+  LockOptions,
+} from "../kvraft/internal.js";
+export type { PutOptions, Transaction, TxnOp, TxnResult, Value, WatchOptions } from "../kvraft/internal.js";
+export {
+  ClockSkewError,
+  ClosedError,
+  CompactedError,
+  LeaseEndedError,
+  LockLostError,
+  NotTextError,
+  ReadTooLargeError,
+  SessionExpiredError,
+  StateMachineError,
+  StoppedError,
+  StoreFullError,
+  TooManyWatchesError,
+  ValueTooLargeError,
+} from "../kvraft/internal.js";
+export { AbortError, InvalidArgumentError, KvraftError, TimeoutError, type CallOptions } from "../runtime/index.js";
 export * from "./deprecated.js";

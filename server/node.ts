@@ -2,7 +2,7 @@
 
 import { EventEmitter } from "node:events";
 
-import { InvalidArgumentError, KvraftError, realRuntime, withDeadline } from "../runtime/index.js";
+import { checkOptions, InvalidArgumentError, KvraftError, realRuntime, withDeadline } from "../runtime/index.js";
 import type { CallOptions, Disk, Runtime, Sockets } from "../runtime/index.js";
 import { Server } from "../labrpc/internal.js";
 import { Members } from "../consensus/index.js";
@@ -14,9 +14,9 @@ import { Access } from "./access.js";
 import { clusterViewOf } from "./cluster-view.js";
 import type { ResolvedNode } from "./config.js";
 import { addServices } from "./deprecated-options.js";
-import { engines } from "./engines.js";
-import { CloseTimeoutError, Group, groupDirectory, type AnyStateMachine, type GroupListener } from "./group.js";
+import { CloseTimeoutError, Group, type AnyStateMachine, type GroupListener } from "./group.js";
 import type { GroupClient } from "./group-client.js";
+import { groupConfigOf } from "./group-config.js";
 import { groupServices } from "./group-routes.js";
 import { serveHttp, type HttpServer } from "./http.js";
 import { Identity } from "./identity.js";
@@ -28,7 +28,6 @@ import { OwnClients } from "./own-clients.js";
 import { addressText, Peers } from "./peers.js";
 import { RELEASE } from "./release.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "./settings.js";
-import { logLimitsOf, stateLimitsOf } from "./state-limits.js";
 import type { NodeStatus } from "./status.js";
 import { UserStore, type UserCommand, type UserRecord } from "./users.js";
 import { nodeDisk } from "../storage/index.js";
@@ -222,7 +221,13 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
    * promise.
    * @throws CloseTimeoutError (CLOSE_TIMEOUT) if the disk hangs. Everything else is closed by then.
    */
-  close({ timeoutMs = this.#config.closeTimeout, diskTimeoutMs = DISK_CLOSE_MS }: CloseOptions = {}): Promise<void> {
+  close(options: CloseOptions = {}): Promise<void> {
+    try {
+      checkOptions("close", options, ["timeoutMs", "diskTimeoutMs"]);
+    } catch (error) {
+      return Promise.reject(error as Error);
+    }
+    const { timeoutMs = this.#config.closeTimeout, diskTimeoutMs = DISK_CLOSE_MS } = options;
     this.#closing ??= this.#close(timeoutMs, diskTimeoutMs);
     return this.#closing;
   }
@@ -231,11 +236,16 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return this.close();
   }
 
-  /** @internal Called once by `startNode`. */
-  async start(): Promise<this> {
+  /** @internal */
+  groupOf(name: string): Group {
+    return this.#group(name);
+  }
+
+  /** @internal Called once by `startNode`, or by `openStore`, whose node has no port. */
+  async start({ hasPort = true } = {}): Promise<this> {
     const config = this.#config;
     try {
-      if (!config.enableDataPersistence) this.#warnOfLoss();
+      if (hasPort && !config.enableDataPersistence) this.#warnOfLoss();
       const identity = await Identity.open(config, this.#runtime, this.#disk);
       this.#identity = identity;
       this.#peers = new Peers(config, this.#transportOptions);
@@ -251,7 +261,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       addServices(this.#options, this.#groups, (group) => this.rsm(group));
       const { clock } = this.#runtime;
       const joining = new Joining({ identity, myid: this.id, peers: this.#peers, clock, logger: this.#logger });
-      this.#transport = await this.#listen(joining);
+      if (hasPort) this.#transport = await this.#listen(joining);
       if (config.http !== undefined) {
         const metrics = this.#metrics ?? new NodeMetrics(() => this.status());
         const status = (): NodeStatus => this.status();
@@ -272,7 +282,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     const earlyEvents = this.#earlyEvents ?? [];
     this.#earlyEvents = null;
     for (const emit of earlyEvents) this.#emitLater(emit);
-    const address = addressText(this.address);
+    const address = hasPort ? addressText(this.address) : null;
     this.#logger.info({ node: this.id, address, groups: [...this.#groups.keys()] }, "the node has started");
     return this;
   }
@@ -291,37 +301,18 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   }
 
   #open(group: string, admission: AdmissionFilter): Promise<Group> {
-    const { groupSettings = {} } = this.#options;
-    const { nodes, myid, engine, maxRaftState, maxPendingBytes, maxSessions } = this.#config;
-    const { dataDir, enableDataPersistence, electionTimeout, heartbeatInterval } = this.#config;
     return Group.open({
-      name: group,
-      ids: nodes.map(({ id }) => id),
-      myid,
+      ...groupConfigOf(group, this.#config, this.#runtime),
       ends: (this.#peers as Peers).endsOf(group),
       runtime: this.#runtime,
-      engine: engines[engine],
-      config: {
-        followerBatchMs: Math.min(this.#config.followerBatchMs, heartbeatInterval),
-        heartbeatMs: heartbeatInterval,
-        electionTimeoutMinMs: electionTimeout,
-        electionTimeoutMaxMs: 2 * electionTimeout,
-      },
-      maxRaftState: this.#options.maxRaftStates?.[group] ?? maxRaftState,
-      maxPendingBytes,
+      maxRaftState: this.#options.maxRaftStates?.[group] ?? this.#config.maxRaftState,
       maxFrameBytes: resolveLimits(this.#limits).maxFrameBytes,
-      maxSessions,
-      maxWatches: this.#config.maxWatches,
-      limits: stateLimitsOf(this.#config, this.#runtime),
-      logLimits: logLimitsOf(this.#config, this.#runtime),
-      maxClusterVersion: this.#config.maxClusterVersion,
       clusterView: this.#clusterView,
-      dir: enableDataPersistence ? groupDirectory(dataDir, myid, group) : null,
       witness: (this.#identity as Identity).witnessOf(group),
       disk: this.#disk,
       stateMachine: this.#stateMachines[group],
       guard: this.#users === null ? undefined : this.#access.guard,
-      settings: groupSettings[group],
+      settings: this.#options.groupSettings?.[group],
       observer: this.#metrics?.observerOf(group),
       watcher: this.#options.watch?.(group),
       admission,

@@ -27,6 +27,13 @@ export async function startNode(options: NodeOptions): Promise<KvNode> {
 
 /** Creates a node without starting it, so that the caller can attach listeners before the first event. @throws ConfigError */
 export function makeNode(options: NodeOptions): KvNode {
+  if (typeof options !== "object" || options === null || Array.isArray(options)) {
+    const example = '{ nodes: [{ id: 1, host: "127.0.0.1", port: 7001 }], myid: 1 }';
+    throw new ConfigError(
+      "options",
+      `startNode needs an object of options, such as ${example}; for a store in this process alone, call openStore()`,
+    );
+  }
   const { stateMachines = {}, groupSettings = {}, services: _v, maxRaftStates: _x, ...others } = options;
   const { measure: _m, logger: _l, runtime: _r, disk: _d, sockets: _s, limits: _t, watch: _w, ...settings } = others;
   const config = resolveNode(settings);

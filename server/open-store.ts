@@ -1,0 +1,116 @@
+// `openStore` runs a cluster of one node without a port, and returns a Clerk that owns the node.
+
+import { CALL_OPTIONS, checkOptions, realRuntime, type CallOptions, type Runtime } from "../runtime/index.js";
+import type { ClientEnd } from "../labrpc/internal.js";
+import { makeClerk, StoppedError, type Clerk } from "../kvraft/internal.js";
+import { ConfigError, configured } from "./config-error.js";
+import type { Group } from "./group.js";
+import { untilClosed } from "./local-end.js";
+import type { KvNode } from "./node.js";
+import type { NodeOptions } from "./node-options.js";
+import { DEFAULT_GROUP, nodeSettings } from "./settings.js";
+import { makeNode } from "./start.js";
+import { resolveLimits } from "../transport/index.js";
+
+const OPTIONS: readonly (keyof StoreOptions)[] = [
+  "dataDir",
+  "engine",
+  "maxValueBytes",
+  "maxStateBytes",
+  "maxKeys",
+  "maxHistoryBytes",
+  "maxWatches",
+  "maxRaftState",
+  "maxClusterVersion",
+  "logger",
+  "runtime",
+  "disk",
+];
+
+/** The options of `openStore`. All but `dataDir` mean the same as in `startNode`. */
+export interface StoreOptions
+  extends
+    Pick<NodeOptions, "maxValueBytes" | "maxStateBytes" | "maxKeys" | "maxHistoryBytes" | "maxWatches">,
+    Pick<NodeOptions, "engine" | "maxRaftState" | "maxClusterVersion" | "logger" | "runtime" | "disk"> {
+  /** The directory of a durable store. It is created if it is missing. Without it, the store is in memory. */
+  readonly dataDir?: string | undefined;
+}
+
+/**
+ * Opens a key/value store in this process: one node, with no port and no replicas. It is in memory unless `dataDir` is given.
+ * Close the clerk, or the process does not exit; that also stops the node and releases the directory.
+ *
+ * To serve the directory to other processes later, run `kvraft serve --nodes 1=127.0.0.1:7001 --myid 1 --data-dir DIR`.
+ * If the disk fails, calls fail with STOPPED, and the error's `cause` is the reason.
+ *
+ * @example
+ * await using kv = await openStore({ dataDir: "data" });
+ * await kv.put("greeting", "hello");
+ *
+ * @throws ConfigError (CONFIG) naming the option; DirectoryLockedError (DIRECTORY_LOCKED) if the directory is already open; the
+ * other errors of `startNode` about a data directory.
+ */
+export async function openStore(options: StoreOptions = {}): Promise<Clerk> {
+  checkStoreOptions(options);
+  const { runtime = realRuntime(), dataDir } = options;
+  const given = Object.fromEntries(OPTIONS.map((name) => [name, options[name]]));
+  const nodes = [{ id: 1, host: "127.0.0.1", port: 0 }];
+  const node = makeNode({ ...given, nodes, myid: 1, runtime, enableDataPersistence: dataDir !== undefined });
+  // The caller cannot listen to the node, so a failure is reported by the clerk's calls instead of crashing the process.
+  node.on("error", () => {});
+  await node.start({ hasPort: false });
+  // The election starts with a timer. Once that has fired, the first call finds a leader and needs no retry.
+  await runtime.clock.sleep(0);
+  return owningClerk(node, runtime);
+}
+
+function checkStoreOptions(options: StoreOptions): void {
+  if (typeof options === "string") {
+    throw new ConfigError("dataDir", "openStore takes an object of options; write openStore({ dataDir })");
+  }
+  for (const [name, value] of Object.entries(options ?? {})) {
+    const isOfNode = Object.hasOwn(nodeSettings, name) || ["host", "port", "stateMachines"].includes(name);
+    if (isOfNode && value !== undefined && !OPTIONS.includes(name as keyof StoreOptions)) {
+      const instead = "use startNode for a node of a cluster, or connect for a client";
+      throw new ConfigError(name, `openStore has no option ${name}; ${instead}`);
+    }
+  }
+  configured(() => checkOptions("openStore", options, OPTIONS));
+}
+
+/** Returns a clerk of the node's store. Closing it closes the node too, even if its pending calls do not finish in time. */
+function owningClerk(node: KvNode, runtime: Runtime): Clerk {
+  const owner = { name: "the store", isClosed: false };
+  const end = untilClosed(untilFailed(node.groupOf(DEFAULT_GROUP)), owner);
+  const clerk = makeClerk([end], { runtime, maxBytes: resolveLimits().maxClientFrameBytes });
+  const [close, dispose] = [clerk.close.bind(clerk), clerk[Symbol.asyncDispose].bind(clerk)];
+  const stop = (): Promise<void> => {
+    owner.isClosed = true;
+    return node.close();
+  };
+  clerk.close = async (options?: CallOptions) => {
+    checkOptions("close", options, CALL_OPTIONS);
+    await close(options).catch(ignoreStopped).finally(stop);
+  };
+  clerk[Symbol.asyncDispose] = () => Promise.resolve(dispose()).finally(stop);
+  return clerk;
+}
+
+/** A store that has failed cannot end the clerk's session, which is no reason for `close` to fail. */
+function ignoreStopped(error: unknown): void {
+  if (!(error instanceof StoppedError)) throw error;
+}
+
+/** Returns the group's endpoint, whose calls fail once the group has stopped, because no other node can take over. */
+function untilFailed(group: Group): ClientEnd {
+  const { localEnd } = group;
+  return {
+    ...localEnd,
+    call: (method, args, hint) => {
+      const { failure } = group;
+      if (failure === null) return localEnd.call(method, args, hint);
+      const error = new StoppedError(`the store has stopped: ${failure.message}`);
+      return Promise.reject(Object.assign(error, { cause: failure }));
+    },
+  };
+}
