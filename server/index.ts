@@ -8,6 +8,8 @@ export type { UserRecord } from "./users.js";
 export { ConfigError } from "./config-error.js";
 export type { ClusterConfig, LogLevel, NodeAddress, NodeConfig, TlsConfig } from "./settings.js";
 export { connect, KvClient, RequestRefusedError, UnavailableError, type ClientOptions } from "./connect.js";
+export type { ClientSettings, SeedOptions } from "./connect.js";
+export type { SeedAddress, Seeds } from "./seeds.js";
 export { connectTo, listen } from "./deprecated-transport.js";
 export type { ConnectOptions, ListenOptions, TcpEnd, TransportServer } from "./deprecated-transport.js";
 export type { GroupClient } from "./group-client.js";

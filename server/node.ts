@@ -21,6 +21,7 @@ import { groupServices } from "./group-routes.js";
 import { serveHttp, type HttpServer } from "./http.js";
 import { Identity } from "./identity.js";
 import { Joining } from "./joining.js";
+import { makeMembersService } from "./members.js";
 import { NodeMetrics } from "./metrics.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./node-options.js";
 import type { Sample } from "./load.js";
@@ -326,6 +327,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     const node = { peer: new Server(), client: new Server() };
     for (const server of [node.peer, node.client]) server.addService(makeNodeService(this, this.#access));
     node.peer.addService(makePeerService((...who) => joining.meet(...who)));
+    node.client.addService(makeMembersService(this.#peers as Peers));
     const groups = {
       get: (name: string) => (name === NODE_GROUP ? { servers: node } : this.#groups.get(name)),
       keys: () => [NODE_GROUP, ...this.#groups.keys()],
@@ -335,6 +337,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       ...{ ...bind, advertise: port === 0 ? { host } : { host, port } },
       ...{ clusterId, nodeId: String(myid), engine, secret, tls, allowUnauthenticated },
       ...this.#transportOptions,
+      ...(this.#peers as Peers).listenOptions,
       members: nodes.filter(({ id }) => id !== myid).map(({ id }) => String(id)),
       users: this.#users ?? undefined,
       server: { peer: groupServices(groups, "peer"), client: groupServices(groups, "client") },
