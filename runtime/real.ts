@@ -1,4 +1,5 @@
 import { randomFillSync, randomInt } from "node:crypto";
+import os from "node:os";
 import { getHeapStatistics } from "node:v8";
 
 import { oldGenerationBytes } from "./heap.js";
@@ -86,6 +87,28 @@ function secureRandomBytes(count: number): Uint8Array {
   return entropy.slice(entropyUsed, (entropyUsed += count));
 }
 
+/** A smaller step between two clocks is noise. Some systems report their uptime in whole seconds. */
+const MIN_SUSPEND_MS = 1500;
+let wallOffsetMs: number | undefined;
+let bootOffsetMs = 0;
+let totalSuspendedMs = 0;
+
+/**
+ * A suspend moves both the wall clock and the uptime ahead of the monotonic clock. The wall clock is cheap to read but can also be
+ * set, so it only says when to read the uptime.
+ */
+function suspendedMs(): number {
+  const wall = Date.now() - performance.now();
+  const isFirst = wallOffsetMs === undefined;
+  const hasStepped = Math.abs(wall - (wallOffsetMs ?? wall)) >= MIN_SUSPEND_MS;
+  wallOffsetMs = wall;
+  if (!isFirst && !hasStepped) return totalSuspendedMs;
+  const boot = os.uptime() * 1000 - performance.now();
+  if (!isFirst && boot - bootOffsetMs >= MIN_SUSPEND_MS) totalSuspendedMs += boot - bootOffsetMs;
+  bootOffsetMs = boot;
+  return totalSuspendedMs;
+}
+
 /** Emits a process warning. A browser has no process, so there the warning goes to the console. */
 export function emitWarning(message: string): void {
   if (typeof globalThis.process?.emitWarning === "function") process.emitWarning(message, "KvraftWarning");
@@ -103,6 +126,7 @@ export function realRuntime(seed?: number): Runtime {
     atTurnEnd: atTickEnd,
     randomBytes: secureRandomBytes,
     timeOfDay: () => Date.now(),
+    suspendedMs,
     warn: emitWarning,
     pid: process.pid,
     heapBytes: oldGenerationBytes(

@@ -45,6 +45,11 @@ export interface Runtime {
    * differs between machines. Without it, the time of `clock` is used.
    */
   timeOfDay?(): number;
+  /**
+   * Optional. Returns the total milliseconds for which the system was suspended and `clock` stood still, as it does on Linux.
+   * Leases count that time, so that a lock's `signal` aborts on resume.
+   */
+  suspendedMs?(): number;
   /** Optional. Reports a problem that no call can return and for which the program has set no handler. */
   warn?(message: string): void;
   /** Optional. The id of this process. */
