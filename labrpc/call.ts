@@ -1,8 +1,8 @@
 import { decode, type Clock, type Random } from "../runtime/index.js";
 import { RemoteError } from "./errors.js";
-import { encodeRequest, serve } from "./serve.js";
+import { checkHint, encodeRequest, serve } from "./serve.js";
 import type { Server } from "./server.js";
-import type { ClientEnd } from "./types.js";
+import type { CallHint, ClientEnd } from "./types.js";
 
 // The delays of the labs' network, in integer milliseconds. The bounds are inclusive.
 const SHORT_DELAY_MAX_MS = 26;
@@ -76,10 +76,11 @@ export class End implements ClientEnd {
     this.#state = state;
   }
 
-  call<Reply = unknown>(method: string, args: unknown): Promise<Reply | null> {
+  call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null> {
     const state = this.#state;
     let request: Uint8Array;
     try {
+      checkHint(hint);
       request = encodeRequest(method, args);
     } catch (error) {
       return Promise.reject(error);

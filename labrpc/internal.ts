@@ -1,4 +1,4 @@
 // The entry point for other modules of this repository. Unlike index.ts, it is not published.
 
 export * from "./index.js";
-export { carryOut, checkMethod, encodeRequest, serve } from "./serve.js";
+export { carryOut, checkHint, checkMethod, encodeRequest, serve } from "./serve.js";

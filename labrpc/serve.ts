@@ -1,7 +1,7 @@
-import { encode } from "../runtime/index.js";
+import { checkOptions, encode } from "../runtime/index.js";
 import { RemoteError } from "./errors.js";
 import type { Server } from "./server.js";
-import type { Caller, Handler } from "./types.js";
+import type { Caller, Handler, LongPoll } from "./types.js";
 
 /** Looks up the handler of "Service.Method", or returns an error if there is none. `Server` implements it. */
 export type Services = Pick<Server, "accept">;
@@ -22,6 +22,12 @@ export function checkMethod(method: unknown): asserts method is string {
   if (dot >= 1 && dot < (method as string).length - 1) return;
   const found = typeof method === "string" ? `"${method.slice(0, MAX_QUOTED_LENGTH)}"` : typeof method;
   throw new RemoteError("BAD_METHOD", `a method name must have the form "Service.Method", not ${found}`);
+}
+
+/** Refuses options in place of a hint. An RPC has no timeout or signal of its own, so they would have no effect. */
+export function checkHint(hint: unknown): void {
+  if (hint === undefined || hint === null || hint === "urgent" || (hint as Partial<LongPoll>).setQueued) return;
+  checkOptions("call", hint, []);
 }
 
 const MAX_QUOTED_LENGTH = 100;

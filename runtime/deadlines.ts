@@ -41,11 +41,17 @@ function aborted(what: string, signal: AbortSignal): LimitError {
   return (maybeApplied) => new AbortError(`${what} was aborted`, maybeApplied, signal.reason);
 }
 
-/** Returns the error for a call that must not start: its timeout is invalid or 0, or its signal is already aborted. */
+/** Returns the error for a call that must not start: its timeout is invalid or 0, or its signal is invalid or aborted. */
 export function refusal(what: string, options: CallOptions): Error | undefined {
   const { signal, timeoutMs } = options;
   if (timeoutMs !== undefined && !(typeof timeoutMs === "number" && timeoutMs >= 0)) {
     return new InvalidArgumentError(`timeoutMs must be a number of milliseconds, 0 or more, not ${String(timeoutMs)}`);
+  }
+  if (signal && typeof signal.addEventListener !== "function") {
+    return new InvalidArgumentError(
+      "signal must be an AbortSignal, such as the signal of an AbortController",
+      "signal",
+    );
   }
   if (signal?.aborted) return aborted(what, signal)(false);
   if (timeoutMs === 0) return timedOut(what, 0)(false);

@@ -14,7 +14,8 @@ const words = (text: string): string[] => text.split(" ");
 /** Options of some of kvraft's calls. The calls that do not take one of them refuse it. */
 const KVRAFT_OPTIONS = words(
   "signal timeoutMs ttlMs lease onRevision limit after before keysOnly at from progress offsetMs skipMissed onError " +
-    "dataDir secret tls readMode maxRaftState seed",
+    "value dataDir secret secretFile tls readMode maxRaftState maxLogEntries maxSessions sessionIdleMs maxBytes " +
+    "maxWatches maxPendingBytes connectTimeoutMs diskTimeoutMs onWaiting onFailure quorum seed limitMs",
 );
 
 /** Options with which other libraries make a write conditional. */
@@ -63,7 +64,7 @@ let warningCount = 0;
 export function checkOptions(call: string, options: unknown, known: readonly string[]): void {
   if (options === undefined) return;
   if (typeof options !== "object" || options === null || options.constructor !== Object) {
-    checkIsObject(call, options, known);
+    checkIsOptions(call, options, known);
   }
   for (const name in options as object) {
     if (!known.includes(name) && (options as Record<string, unknown>)[name] !== undefined) {
@@ -72,15 +73,16 @@ export function checkOptions(call: string, options: unknown, known: readonly str
   }
 }
 
-function checkIsObject(call: string, options: unknown, known: readonly string[]): void {
+/** Refuses a number, a function or the like in place of options. It is for calls that validate the names themselves. */
+export function checkIsOptions(call: string, options: unknown, known?: readonly string[]): void {
   const found = describeNonOptions(options);
   if (found === undefined) return;
   const meant =
     typeof options === "number" ? ["ttlMs", "limit", "from", "timeoutMs"] : isSignal(options) ? ["signal"] : [];
-  const fitting = meant.filter((name) => known.includes(name)).map((name) => `{ ${name} }`);
-  const hint = fitting.length > 0 ? `did you mean ${fitting.join(" or ")}?` : listOptions(known);
+  const fitting = meant.filter((name) => known?.includes(name)).map((name) => `{ ${name} }`);
+  const hint = fitting.length > 0 ? `; did you mean ${fitting.join(" or ")}?` : known ? `; ${listOptions(known)}` : "";
   const field = `the options of ${call}`;
-  throw new InvalidArgumentError(`${field} must be an object, not ${found}; ${hint}`, field);
+  throw new InvalidArgumentError(`${field} must be an object, not ${found}${hint}`, field);
 }
 
 /** Describes a value that cannot be options, or returns undefined. It shows no string, which may be a secret. */
@@ -90,8 +92,8 @@ function describeNonOptions(value: unknown): string | undefined {
   if (Array.isArray(value)) return "an array";
   if (ArrayBuffer.isView(value)) return "a byte array";
   if (isSignal(value)) return "an AbortSignal";
-  for (const type of [Promise, Map, Set, Date]) if (value instanceof type) return `a ${type.name}`;
-  return undefined;
+  const type = /^\[object (Promise|Map|Set|Date)\]$/.exec(Object.prototype.toString.call(value))?.[1];
+  return type && `a ${type}`;
 }
 
 function isSignal(value: unknown): boolean {

@@ -1,4 +1,11 @@
-import { InvalidArgumentError, KvraftError, SeededRandom, type Random, type Runtime } from "../runtime/index.js";
+import {
+  checkOptions,
+  InvalidArgumentError,
+  KvraftError,
+  SeededRandom,
+  type Random,
+  type Runtime,
+} from "../runtime/index.js";
 import { VirtualClock } from "./clock.js";
 import type { SimEvent } from "./heap.js";
 import { installGuard, uninstallGuard } from "./guard.js";
@@ -95,6 +102,8 @@ function listWaiting(waiting: readonly string[]): string {
  */
 export function simulate<T>(options: SimulateOptions, main: (runtime: SimRuntime) => Promise<T>): Promise<T> {
   return new Promise<T>((resolve, reject) => {
+    checkOptions("simulate", options, ["seed", "limitMs", "pace", "onEnd"]);
+    checkOptions("the pace of simulate", options.pace || undefined, ["everyMs", "pause"]);
     const { limitMs = Infinity } = options;
     if (!(limitMs > 0)) throw new InvalidArgumentError(`limitMs must be a positive number, not ${String(limitMs)}`);
     if (options.pace && !(options.pace.everyMs > 0)) {

@@ -1,4 +1,12 @@
-import { forkRandom, InvalidArgumentError, type CallOptions, type Random, type Runtime } from "../../runtime/index.js";
+import {
+  CALL_OPTIONS,
+  checkOptions,
+  forkRandom,
+  InvalidArgumentError,
+  type CallOptions,
+  type Random,
+  type Runtime,
+} from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { Acceptors } from "./acceptors.js";
 import { TrimmedError } from "./errors.js";
@@ -67,6 +75,7 @@ export interface PaxosKV {
 
 /** Creates a client of the given acceptors. @throws InvalidArgumentError for no acceptors, or an invalid quorum or id. */
 export function makePaxosKV(acceptors: readonly ClientEnd[], options: PaxosKVOptions): PaxosKV {
+  checkOptions("makePaxosKV", options, ["runtime", "proposerId", "quorum"]);
   return new Store(acceptors, options);
 }
 
@@ -86,16 +95,19 @@ class Store implements PaxosKV {
   }
 
   async set(key: string, version: number, value: unknown, options: CallOptions = {}): Promise<Outcome> {
+    checkOptions("set", options, CALL_OPTIONS);
     encodeValue(value);
     return this.#proposer(key, version).runPaxos(value, options);
   }
 
   async get(key: string, version: number, options: CallOptions = {}): Promise<Versioned | null> {
+    checkOptions("get", options, CALL_OPTIONS);
     const outcome = await this.#proposer(key, version).runPaxos(undefined, options);
     return outcome && { version, value: outcome.value };
   }
 
   async put(key: string, value: unknown, options: CallOptions = {}): Promise<number> {
+    checkOptions("put", options, CALL_OPTIONS);
     checkKey(key);
     const copy = copyOf(value);
     let proposer: Proposer | null = null;
@@ -118,17 +130,20 @@ class Store implements PaxosKV {
   }
 
   async latest(key: string, options: CallOptions = {}): Promise<Versioned | null> {
+    checkOptions("latest", options, CALL_OPTIONS);
     checkKey(key);
     return this.#within(`reading ${JSON.stringify(key)}`, options, (signal) => this.#latest(key, signal));
   }
 
   async versions(key: string, options: CallOptions = {}): Promise<number[]> {
+    checkOptions("versions", options, CALL_OPTIONS);
     checkKey(key);
     const what = `listing the versions of ${JSON.stringify(key)}`;
     return this.#within(what, options, (signal) => this.#versions(key, signal));
   }
 
   async trim(key: string, below: number, options: CallOptions = {}): Promise<void> {
+    checkOptions("trim", options, CALL_OPTIONS);
     checkKey(key);
     checkVersion(below, "below");
     let isSent = false;

@@ -1,4 +1,4 @@
-import { assert, forkRandom, InvalidArgumentError } from "../../runtime/index.js";
+import { assert, CALL_OPTIONS, checkOptions, forkRandom, InvalidArgumentError } from "../../runtime/index.js";
 import type { CallOptions, Random, Runtime } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import type { AcceptorState } from "./acceptor.js";
@@ -15,6 +15,9 @@ import {
   type ProposerOptions,
 } from "./settings.js";
 import { proposerBackoff, runWithDeadline } from "./waiting.js";
+
+const OPTIONS = ["register", "acceptors", "runtime", "ballot", "quorum"];
+const BALLOT_OPTIONS = ["n", "proposerId"];
 
 /** The result of a phase. `ok` means that a quorum agreed. A retry must exceed `highest`, the highest ballot reported. */
 export interface Phase {
@@ -54,7 +57,10 @@ export class Proposer {
   #isBusy = false;
 
   /** @throws InvalidArgumentError for an invalid register, quorum or ballot, or if there are no acceptors. */
-  constructor({ register, acceptors, runtime, ballot = {}, quorum }: ProposerOptions) {
+  constructor(options: ProposerOptions) {
+    checkOptions("Proposer", options, OPTIONS);
+    const { register, acceptors, runtime, ballot = {}, quorum } = options;
+    checkOptions("the ballot of Proposer", ballot, BALLOT_OPTIONS);
     checkRegister(register);
     this.register = { key: register.key, version: register.version };
     this.#acceptors = new Acceptors(acceptors, runtime.clock, quorum);
@@ -133,11 +139,16 @@ export class Proposer {
   runPaxos(value: unknown, options?: CallOptions): Promise<Outcome>;
   runPaxos(value?: undefined, options?: CallOptions): Promise<Outcome | null>;
   runPaxos(value?: unknown, options: CallOptions = {}): Promise<Outcome | null> {
-    return this.finish(value === undefined ? null : { value, author: null }, options);
+    return this.#decide("runPaxos", value === undefined ? null : { value, author: null }, options);
   }
 
   /** Like `runPaxos`, but a proposal with an author is completed on behalf of that original proposer. */
-  async finish(own: Own | null, options: CallOptions = {}): Promise<Outcome | null> {
+  finish(own: Own | null, options: CallOptions = {}): Promise<Outcome | null> {
+    return this.#decide("finish", own, options);
+  }
+
+  async #decide(call: string, own: Own | null, options: CallOptions): Promise<Outcome | null> {
+    checkOptions(call, options, CALL_OPTIONS);
     // Copy the value, so that the caller's later mutations do not change the proposal.
     const copy = own && { value: copyOf(own.value), author: own.author };
     if (this.#isBusy)

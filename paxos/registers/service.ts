@@ -1,4 +1,4 @@
-import { allOf, InvalidArgumentError, mustBe, integer, type Check } from "../../runtime/index.js";
+import { allOf, checkOptions, integer, InvalidArgumentError, mustBe, type Check } from "../../runtime/index.js";
 import { makeService, type Service } from "../../labrpc/internal.js";
 import { BadMessageError } from "../../consensus/index.js";
 import type { Storage } from "../../storage/index.js";
@@ -35,7 +35,9 @@ const trimming = allOf({ key: checkKey, below: checkVersion });
  * Starts an acceptor from the state in its storage. Only the storage needs closing, which is up to the caller. After a
  * failed write, the acceptor replies to each call with an error (STORAGE_FAILED).
  */
-export function startAcceptor({ storage, snapshotFrom = 1 << 20 }: AcceptorOptions): AcceptorServer {
+export function startAcceptor(options: AcceptorOptions): AcceptorServer {
+  checkOptions("startAcceptor", options, ["storage", "snapshotFrom"]);
+  const { storage, snapshotFrom = 1 << 20 } = options;
   if (!(snapshotFrom >= 1)) {
     throw new InvalidArgumentError(`snapshotFrom must be at least 1 byte, got ${String(snapshotFrom)}`);
   }

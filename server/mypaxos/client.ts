@@ -1,4 +1,7 @@
 import {
+  CALL_OPTIONS,
+  checkIsOptions,
+  checkOptions,
   EncodeError,
   getOrMake,
   InvalidArgumentError,
@@ -79,6 +82,7 @@ export class PaxosClient implements AsyncDisposable {
    * @throws ConfigError naming the field.
    */
   constructor(options: PaxosClientOptions = {}) {
+    checkIsOptions("PaxosClient", options);
     const { sendBufferSize, flushIntervalMs, logger, runtime, limits, ...settings } = options;
     const sending = configured(() => resolveSettings(sendSettings, { sendBufferSize, flushIntervalMs }));
     this.#runtime = runtime ?? realRuntime();
@@ -112,6 +116,7 @@ export class PaxosClient implements AsyncDisposable {
    * undefined if it returned nothing.
    */
   async submit(item: Uint8Array | string, group: number, options: CallOptions = {}): Promise<unknown> {
+    checkOptions("submit", options, CALL_OPTIONS);
     return this.#add(bytesOf(item), group, options);
   }
 
@@ -124,6 +129,7 @@ export class PaxosClient implements AsyncDisposable {
     group: number,
     options: CallOptions = {},
   ): Promise<unknown[]> {
+    checkOptions("submitAll", options, CALL_OPTIONS);
     if (!Array.isArray(items)) throw new InvalidArgumentError(`submitAll takes a list of items, not ${typeof items}`);
     if (items.length > MAX_BATCH_ITEMS) {
       throw new EncodeError(`submitAll: ${items.length} items exceed the limit of ${MAX_BATCH_ITEMS}; split the batch`);
@@ -148,6 +154,11 @@ export class PaxosClient implements AsyncDisposable {
    * Items still pending then fail with CLOSED. Repeated calls return the same promise.
    */
   close(options: CallOptions = {}): Promise<void> {
+    try {
+      checkOptions("close", options ?? undefined, CALL_OPTIONS);
+    } catch (error) {
+      return Promise.reject(error);
+    }
     this.#closing ??= this.#close(options);
     return this.#closing;
   }

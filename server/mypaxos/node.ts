@@ -1,6 +1,6 @@
 import { EventEmitter } from "node:events";
 
-import { InvalidArgumentError } from "../../runtime/index.js";
+import { checkIsOptions, checkOptions, InvalidArgumentError } from "../../runtime/index.js";
 import { ConfigError } from "../config-error.js";
 import type { NodeConfig } from "../settings.js";
 import type { KvNode } from "../node.js";
@@ -8,7 +8,7 @@ import { makeNode } from "../start.js";
 import type { CloseOptions, NodeOptions } from "../node-options.js";
 import type { NodeStatus } from "../status.js";
 import { CallbackMachine, isCommand, oldFormat, type PaxosCallback, type PaxosStateMachine } from "./callback.js";
-import { resolvePaxosConfig, type PaxosConfig, type PaxosSettings } from "./config.js";
+import { paxosSettings, resolvePaxosConfig, type PaxosConfig, type PaxosSettings } from "./config.js";
 import { checkGroupId, groupIdOf, groupName } from "./groups.js";
 
 /** The options of `startNode` that a MyPaxos configuration does not cover. `engine` defaults to "paxos". */
@@ -46,6 +46,16 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
    */
   constructor(config: string | PaxosConfig, options: PaxosNodeOptions = {}) {
     super();
+    checkIsOptions("PaxosNode", options);
+    // The node validates the other names when it starts, but would let the configuration override these.
+    for (const name of Object.keys(paxosSettings)) {
+      const value: unknown = Reflect.get(options, name);
+      if (value === undefined || value === Reflect.get(Object(config), name)) continue;
+      throw new ConfigError(
+        name,
+        `${name} is not an option of PaxosNode; put it in the configuration, the first argument`,
+      );
+    }
     const { groups = {}, ...rest } = options;
     this.#settings = resolvePaxosConfig(config);
     this.#options = rest;
@@ -113,6 +123,7 @@ export class PaxosNode extends EventEmitter<PaxosNodeEvents> implements AsyncDis
 
   /** Shuts the node down gracefully; see `KvNode.close`. */
   async close(options?: CloseOptions): Promise<void> {
+    checkOptions("close", options, ["timeoutMs", "diskTimeoutMs"]);
     const node = await this.#starting?.catch(() => undefined);
     await node?.close(options);
   }

@@ -1,5 +1,5 @@
 import type { ClientEnd } from "../../labrpc/internal.js";
-import type { Runtime } from "../../runtime/index.js";
+import { checkOptions, type Runtime } from "../../runtime/index.js";
 import { LinkNetwork, type Host, type Link, type LinkConditions, type NetObserver } from "../net/index.js";
 import { MessageRecorder, type RunRecorder } from "../record/index.js";
 import { clientName, Machine, serverName, type Process, type MachineContext } from "./machine.js";
@@ -87,7 +87,9 @@ export interface ClusterOptions {
  * faults, and cut links.
  */
 export function startCluster(runtime: Runtime, options: ClusterOptions): Cluster {
+  checkOptions("startCluster", options, ["servers", "conditions", "disk", "processor", "observer", "recorder", "run"]);
   const { servers, conditions = {}, disk = {}, recorder, processor, run } = options;
+  checkOptions("the processor of startCluster", processor, ["bytesPerMs"]);
   const { observer = recorder ? new MessageRecorder(recorder) : {} } = options;
   const network = new LinkNetwork(runtime, { conditions, observer });
   const context = { runtime, network, servers, disk, processor };

@@ -1,5 +1,5 @@
 import { Server, type ClientEnd, type Service } from "../../labrpc/internal.js";
-import { forkRandom, type Disk, type Random, type Runtime, type Sockets } from "../../runtime/index.js";
+import { checkOptions, forkRandom, type Disk, type Random, type Runtime, type Sockets } from "../../runtime/index.js";
 import { DiskTiming, instantDisk, SimDisk, type DiskTimes, type SimDiskOptions } from "../disk/index.js";
 import { socketsOf, type Host, type LinkNetwork } from "../net/index.js";
 import { MachineClock } from "./clock.js";
@@ -44,6 +44,8 @@ export interface MachineContext {
 
 type DiskShape = Pick<SimDiskOptions, "blockBytes" | "bytesPerMs" | "writesSynced">;
 
+const DISK_OPTIONS = [...Object.keys(instantDisk), "blockBytes", "bytesPerMs", "writesSynced"];
+
 /** A simulated machine with a clock, a disk and a network host. It runs at most one process at a time. */
 export abstract class Machine {
   readonly number: number;
@@ -70,6 +72,7 @@ export abstract class Machine {
   #pauses = 0;
 
   constructor(number: number, { runtime, network, servers, disk = {}, processor }: MachineContext) {
+    checkOptions("the disk of a machine", disk ?? undefined, DISK_OPTIONS);
     this.number = number;
     this.runtime = runtime;
     this.#servers = servers;
@@ -84,11 +87,12 @@ export abstract class Machine {
     this.host.computer = this.processor;
     this.host.gate = this.#gate;
     const random = forkRandom(runtime.random, `disk ${number}`);
-    this.timing = new DiskTiming({ ...instantDisk, ...disk }, runtime.clock, forkRandom(random, "timing"));
+    const { writeMs, syncMs, slowRate, slowMs, blockBytes, bytesPerMs, writesSynced } = { ...instantDisk, ...disk };
+    this.timing = new DiskTiming({ writeMs, syncMs, slowRate, slowMs }, runtime.clock, forkRandom(random, "timing"));
     this.disk = new SimDisk(
       { clock: runtime.clock, random },
       {
-        ...disk,
+        ...({ blockBytes, bytesPerMs, writesSynced } as DiskShape),
         latency: (operation) => this.timing.next(operation),
         gate: (complete) => (this.isPaused ? this.#hold(complete) : admit(complete)),
       },

@@ -1,4 +1,5 @@
 import {
+  checkOptions,
   DirectoryLockedError,
   forkRandom,
   InvalidArgumentError,
@@ -84,6 +85,7 @@ export class SimDisk {
   #end: () => void = () => {};
 
   constructor(runtime: Runtime, options: SimDiskOptions = {}) {
+    checkOptions("SimDisk", options, ["latencyMs", "latency", "blockBytes", "bytesPerMs", "writesSynced", "gate"]);
     const { latencyMs = [0, 0], blockBytes = 4096 } = options;
     if (!(latencyMs[0] >= 0 && latencyMs[1] >= latencyMs[0])) {
       throw new InvalidArgumentError(`latencyMs must be a pair of milliseconds in order, not ${latencyMs.join(", ")}`);

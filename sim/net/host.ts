@@ -11,7 +11,7 @@ export interface Fabric {
   readonly observer: NetObserver;
   readonly conditions: LinkConditions;
   host(name: string): Host;
-  call(link: Link, boot: number, method: string, args: unknown): Promise<unknown>;
+  call(link: Link, boot: number, method: string, args: unknown, hint?: unknown): Promise<unknown>;
   draw(link: Link): Delivery;
   nextId(): number;
   note(value: number): void;
@@ -166,7 +166,7 @@ export class Host {
   end(to: string): ClientEnd {
     const { network, boot } = this;
     const link = this.linkTo(network.host(to));
-    return { call: (method, args) => network.call(link, boot, method, args) as Promise<never> };
+    return { call: (method, args, hint) => network.call(link, boot, method, args, hint) as Promise<never> };
   }
 
   /** Heals all outgoing links. */

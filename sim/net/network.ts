@@ -1,9 +1,18 @@
-import { forkRandom, InvalidArgumentError, type Clock, type Random, type Runtime } from "../../runtime/index.js";
-import { encodeRequest } from "../../labrpc/internal.js";
+import {
+  checkOptions,
+  forkRandom,
+  InvalidArgumentError,
+  type Clock,
+  type Random,
+  type Runtime,
+} from "../../runtime/index.js";
+import { checkHint, encodeRequest } from "../../labrpc/internal.js";
 import { deliveryOf, quietConditions, type Delivery, type LinkConditions } from "./conditions.js";
 import { LinkCall } from "./call.js";
 import { Host, type Fabric, type Link } from "./host.js";
 import type { NetObserver } from "./message.js";
+
+const CONDITIONS = [...Object.keys(quietConditions), "bytesPerMs"];
 
 /**
  * A simulated network of directed links. A call is two messages, a request and a reply. Each may be lost, delayed, reordered or
@@ -25,6 +34,8 @@ export class LinkNetwork implements Fabric {
   #count = 0;
 
   constructor(runtime: Runtime, options: { conditions?: Partial<LinkConditions>; observer?: NetObserver } = {}) {
+    checkOptions("LinkNetwork", options, ["conditions", "observer"]);
+    checkOptions("the conditions of a network", options.conditions ?? undefined, CONDITIONS);
     this.conditions = { ...quietConditions, ...options.conditions };
     this.clock = runtime.clock;
     this.random = forkRandom(runtime.random, "network");
@@ -59,9 +70,10 @@ export class LinkNetwork implements Fabric {
     this.#runtime.note?.(value);
   }
 
-  call(link: Link, boot: number, method: string, args: unknown): Promise<unknown> {
+  call(link: Link, boot: number, method: string, args: unknown, hint?: unknown): Promise<unknown> {
     let bytes: Uint8Array;
     try {
+      checkHint(hint);
       bytes = encodeRequest(method, args);
     } catch (error) {
       return Promise.reject(error);

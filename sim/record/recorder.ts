@@ -1,4 +1,4 @@
-import { concatBytes } from "../../runtime/index.js";
+import { checkOptions, concatBytes } from "../../runtime/index.js";
 import { describeValue } from "../describe.js";
 import { checkLinearizable } from "../checker/index.js";
 import type { HistoryEvent, HistoryFunction, HistoryValue } from "../history.js";
@@ -109,6 +109,16 @@ export class RunRecorder {
   #writtenSeq = 0;
 
   constructor(options: RecorderOptions) {
+    checkOptions("RunRecorder", options, [
+      "title",
+      "servers",
+      "clients",
+      "seed",
+      "replay",
+      "plan",
+      "describe",
+      "clock",
+    ]);
     this.#options = options;
     this.#interner = new Interner(options.describe ?? ((command) => describeEntry(command as KvEntry)));
     this.#stores = Array.from({ length: options.servers }, () => new StoreReplica(this.#interner));
@@ -247,6 +257,7 @@ export class RunRecorder {
 
   /** Returns the record of all events so far. */
   finish(ending: RecordEnding = {}): RunRecord {
+    checkOptions("finish", ending, ["outcome", "illegal", "history", "hash", "plan"]);
     const { history = [] } = ending;
     const { outcome = judge(history), illegal = findIllegal(history, this.#operations) } = ending;
     const { title, servers, clients, seed = null, replay = null } = this.#options;

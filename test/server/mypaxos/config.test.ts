@@ -74,7 +74,7 @@ describe("the configuration of MyPaxos", () => {
     [{ nodes: [nodes[0], nodes[0]] }, "nodes", /the same id 1/],
     [{ myid: 4 }, "myid", /the id of one of the nodes \(1, 2, 3\), not 4/],
     [{ myid: undefined }, "myid", /myid is missing/],
-    [{ timeout: "1000" }, "timeout", /an integer number of milliseconds from 20 to 60000, not "1000"/],
+    [{ timeout: "soon" }, "timeout", /from 20 to 60000.*not "soon"/],
     [{ timeout: 0 }, "timeout", /from 20 to 60000, not 0/],
     [{ learningInterval: 0 }, "learningInterval", /from 1 to 60000, not 0/],
     [{ dataDir: 7 }, "dataDir", /a non-empty string, not 7/],
