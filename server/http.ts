@@ -1,6 +1,7 @@
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import { isIP, type AddressInfo } from "node:net";
 
+import type { ClientFlags } from "./client-flags.js";
 import type { Sample } from "./load.js";
 import { statusPage } from "./page.js";
 import { notHealthy, notReady, type NodeStatus } from "./status.js";
@@ -14,6 +15,8 @@ export interface HttpOptions {
   readonly status: () => NodeStatus;
   /** Returns the status of every node. */
   readonly cluster: () => Promise<readonly Sample[]>;
+  /** Returns the flags for the command that the page offers, for a browser on this machine or on another. */
+  readonly clientFlags: (isLocal: boolean) => ClientFlags;
   readonly metrics: { readonly contentType: string; text(): Promise<string> };
 }
 
@@ -28,6 +31,7 @@ export interface HttpServer {
  *
  *   /          a live page of the whole cluster
  *   /cluster   what the page shows, as JSON: the status of each node
+ *   /flags     the flags for the command that the page offers, as JSON; never a secret
  *   /healthz   200 while every group works, 503 with the reasons after one has stopped: restart or repair the node
  *   /readyz    200 while the node can serve and has caught up, 503 with the reasons if it cannot: send clients elsewhere
  *   /status    JSON
@@ -86,6 +90,8 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
       return sendPage(response);
     case "/cluster":
       return send(response, 200, "application/json", `${JSON.stringify(await options.cluster())}\n`);
+    case "/flags":
+      return send(response, 200, "application/json", `${JSON.stringify(options.clientFlags(isLocal))}\n`);
     case "/healthz":
       return sendReasons(response, notHealthy(options.status()));
     case "/readyz":

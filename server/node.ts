@@ -11,6 +11,7 @@ import { CLUSTER_VERSION } from "../service/internal.js";
 import { makeNodeService, makePeerService } from "./admin.js";
 import { AdmissionFilter } from "./admission.js";
 import { Access } from "./access.js";
+import { clientFlagsOf } from "./client-flags.js";
 import { clusterViewOf } from "./cluster-view.js";
 import type { ResolvedNode } from "./config.js";
 import { addServices } from "./deprecated-options.js";
@@ -45,7 +46,7 @@ const ADMIN_DEADLINE = { timeoutMs: 5000 };
 export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable {
   readonly id: number;
   readonly #config: ResolvedNode;
-  readonly #options: Pick<NodeOptions, "groupSettings" | "watch" | "services" | "maxRaftStates">;
+  readonly #options: NodeOptions;
   /** The state machines of the groups that are not key/value stores. */
   readonly #stateMachines: Readonly<Record<string, AnyStateMachine>>;
   /** The replicated users, or null if the cluster has no authentication. */
@@ -268,7 +269,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
         const status = (): NodeStatus => this.status();
         const hosts = [config.http.host, ...config.nodes.map(({ host }) => host)];
         const cluster = (): Promise<Sample[]> => this.#cluster();
-        this.#http = await serveHttp({ ...config.http, names: hosts, status, cluster, metrics });
+        const clientFlags = clientFlagsOf(this.#options);
+        this.#http = await serveHttp({ ...config.http, names: hosts, status, cluster, clientFlags, metrics });
       }
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
       if (config.enableDataPersistence && config.nodes.length > 1) {

@@ -1,5 +1,6 @@
 import { byId, el, fill } from "../inspector/page/dom.js";
 import { defineColors, termColor, themeOf } from "../inspector/page/theme.js";
+import type { ClientFlags } from "../../server/client-flags.js";
 import { loadBetween, transferCommand, viewOf, type Load, type NodeView, type Sample } from "../../server/load.js";
 import { plot } from "./plot.js";
 
@@ -18,6 +19,7 @@ interface DataPoint {
 }
 
 let last: { readonly samples: readonly Sample[]; readonly atMs: number } | null = null;
+let clientFlags: ClientFlags = { flags: "", note: "" };
 let history: DataPoint[] = [];
 const chosen = byId("group") as HTMLSelectElement;
 const dark = matchMedia("(prefers-color-scheme: dark)");
@@ -44,7 +46,8 @@ function show(samples: readonly Sample[], atMs: number): void {
   document.title = `${leads} · kvraft`;
   showNodes(view.nodes);
   showPlots(view.nodes);
-  const command = transferCommand(samples, group);
+  const command = `${transferCommand(samples, group)} ${clientFlags.flags}`.trim();
+  byId("note").textContent = clientFlags.note;
   if (byId("transfer").textContent !== command) byId("transfer").textContent = command;
 }
 
@@ -121,11 +124,18 @@ function showPlots(nodes: readonly NodeView[]): void {
   );
 }
 
+async function get<T>(path: string): Promise<T> {
+  const response = await fetch(path, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  if (!response.ok) throw new Error(await response.text());
+  return (await response.json()) as T;
+}
+
 async function poll(): Promise<void> {
   try {
-    const response = await fetch("cluster", { signal: AbortSignal.timeout(TIMEOUT_MS) });
-    if (!response.ok) throw new Error(await response.text());
-    show((await response.json()) as Sample[], performance.now());
+    // The flags are fetched each time, because the node may have restarted with other settings.
+    const [samples, flags] = await Promise.all([get<Sample[]>("cluster"), get<ClientFlags>("flags")]);
+    clientFlags = flags;
+    show(samples, performance.now());
   } catch {
     showSummary(`The node at ${location.host} does not answer; trying again.`, true);
   }
