@@ -1,7 +1,8 @@
-import { mustBe } from "../runtime/index.js";
+import { checkOptions, mustBe } from "../runtime/index.js";
 import { ConfigError, configured } from "./config-error.js";
 import { resolveNode } from "./config.js";
 import type { AnyOnePieceMachine } from "./deprecated-options.js";
+import type { GroupSettings } from "./group.js";
 import { KvNode } from "./node.js";
 import type { NodeOptions } from "./node-options.js";
 import { checkGroupName, nameCheck } from "./settings.js";
@@ -44,7 +45,7 @@ export function makeNode(options: NodeOptions): KvNode {
   if (config.groups.length === 0 && Object.keys(stateMachines).length === 0) {
     throw new ConfigError("groups", "a node needs at least one group; name one in groups or stateMachines");
   }
-  checkVersionSettings(groupSettings, Object.keys(stateMachines));
+  checkGroupSettings(groupSettings, Object.keys(stateMachines));
   for (const field of config.exposed) {
     options.logger?.warn(
       { field },
@@ -54,17 +55,24 @@ export function makeNode(options: NodeOptions): KvNode {
   return new KvNode(config, options);
 }
 
+const GROUP_SETTINGS: readonly (keyof GroupSettings)[] = [
+  "isCommand",
+  "isQuery",
+  "isQuestion",
+  "old",
+  "rules",
+  "maxRules",
+  "maxRaftState",
+  "isOpen",
+];
 const NEAR_MAX_RULES = /^max[-_]?(rules?|(machine)?version)$/i;
 
 /**
- * Rejects a misspelled or misplaced `maxRules`, the cap on a group's state machine version. That version never decreases, so a
- * silently ignored cap could not be repaired later. Other unknown names are accepted, because existing programs may pass them.
+ * Checks the names in `groupSettings`. It is strictest with `maxRules`, the cap on a group's state machine version: that version
+ * never decreases, so an ignored cap could not be repaired later.
  * @throws ConfigError
  */
-function checkVersionSettings(
-  groupSettings: NonNullable<NodeOptions["groupSettings"]>,
-  groups: readonly string[],
-): void {
+function checkGroupSettings(groupSettings: NonNullable<NodeOptions["groupSettings"]>, groups: readonly string[]): void {
   for (const [group, settings] of Object.entries(groupSettings)) {
     for (const name of Object.keys(settings ?? {})) {
       const field = `groupSettings.${group}.${name}`;
@@ -76,10 +84,8 @@ function checkVersionSettings(
           `${field}: stateMachines has no group "${group}"; key/value groups follow maxClusterVersion`,
         );
       }
-      if (name !== "rules" && /^rules?$/i.test(name))
-        process.emitWarning(`${field} is unknown and ignored; write rules`);
-      if (name === "rules" && !groups.includes(group))
-        process.emitWarning(`${field} is ignored: stateMachines has no group "${group}"`);
+      if (!groups.includes(group)) process.emitWarning(`${field} is ignored: stateMachines has no group "${group}"`);
     }
+    configured(() => checkOptions(`groupSettings.${group}`, settings ?? undefined, GROUP_SETTINGS));
   }
 }

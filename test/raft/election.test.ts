@@ -8,7 +8,7 @@ const granted = (reply: unknown): boolean => (reply as RequestVoteReply).granted
 
 describe("election timers (§5.2)", () => {
   test("timeouts are random within their bounds, and chosen anew each time", () => {
-    const cluster = new CoreCluster(1, { config: { electionTimeoutMinMs: 300, electionTimeoutMaxMs: 450 } });
+    const cluster = new CoreCluster(3, { config: { electionTimeoutMinMs: 300, electionTimeoutMaxMs: 450 } });
     const drawn = new Set<number>();
     for (let i = 0; i < 200; i++) {
       cluster.restart(0);

@@ -131,6 +131,11 @@ test.each([undefined, null, "127.0.0.1:7001", 7001])("startNode(%j) says what it
 test("a node and its log refuse a misspelt option, and keep running", () =>
   withNodes(
     async (cluster) => {
+      const misspelt = cluster.start(1, {
+        stateMachines: { own: new kvraft.KvStore() },
+        groupSettings: { own: { isopen: true } as never },
+      });
+      await expect(misspelt).rejects.toMatchObject({ code: "CONFIG", message: expect.stringContaining("isOpen") });
       const node = await cluster.start(1);
       const wrong = { timeout: 5 } as never;
       const refused = { code: "INVALID_ARGUMENT", message: expect.stringContaining("timeoutMs") as string };
