@@ -1,9 +1,10 @@
 /** What somebody notices who runs kvraft once: how long a command takes, and the memory of a node at rest. Beside a bare Node. */
-import { spawn, spawnSync } from "node:child_process";
+import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { cpSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
+import type { StoreOptions } from "../server/index.js";
 import { percentile } from "./figures.js";
 import { finding, findingsTable, MB, megabytes } from "./goals.js";
 import { isLeader, Nodes, serving } from "./nodes.js";
@@ -13,6 +14,7 @@ const ROUNDS = 40;
 /** V8 gives memory back once it has had little to do for a while. */
 const REST_MS = 30_000;
 const GET_MS = 80;
+const FIRST_WRITE_MS = 50;
 const IDLE_BYTES = 25 * MB;
 
 /** Runs Node in its own process; milliseconds until it has ended. */
@@ -21,6 +23,22 @@ function run(args: readonly string[]): number {
   const { status, stderr } = spawnSync(process.execPath, args, { encoding: "utf8" });
   if (status !== 0) throw new Error(stderr);
   return performance.now() - started;
+}
+
+/** Returns the median time from calling `openStore` in a new process to the reply to its first write, without the import. */
+function firstWriteMs(optionsOf: (round: number) => StoreOptions): number {
+  const times = Array.from({ length: ROUNDS }, (_, round) => {
+    const program = `const { openStore } = await import("kvraft/server");
+      const started = performance.now();
+      const kv = await openStore(${JSON.stringify(optionsOf(round))});
+      await kv.put("key", "value");
+      console.log(performance.now() - started);
+      await kv.close();`;
+    return Number(
+      execFileSync(process.execPath, ["--input-type=module", "-e", program], { cwd: ROOT, encoding: "utf8" }),
+    );
+  });
+  return percentile(times, 0.5);
 }
 
 const residentBytes = (pid: number): number =>
@@ -52,8 +70,11 @@ const [bareMs, getMs] = [0, 1].map((side) =>
   ),
 ) as [number, number];
 
+const inMemoryMs = firstWriteMs(() => ({}));
+const durableMs = firstWriteMs((round) => ({ dataDir: resolve(nodes.root, `store-${round}`) }));
+
 const bare = spawn(process.execPath, ["-e", "setInterval(() => {}, 1e9)"]);
-await new Promise((resolve) => setTimeout(resolve, REST_MS));
+await new Promise((done) => setTimeout(done, REST_MS));
 const bareBytes = residentBytes(bare.pid as number);
 bare.kill();
 const idleBytes = Math.max(...nodes.ids.map((id) => residentBytes(nodes.process(id).pid as number)));
@@ -63,6 +84,13 @@ console.log(
   findingsTable([
     finding("node -e 0, the median of 40", `${bareMs.toFixed(0)} ms`),
     finding("kvraft get, longer by", `${beyond.ms.toFixed(0)} ms`, `at most ${GET_MS} ms`, beyond.ms <= GET_MS),
+    finding(
+      "openStore() and a first write",
+      `${inMemoryMs.toFixed(0)} ms`,
+      `at most ${FIRST_WRITE_MS} ms`,
+      inMemoryMs <= FIRST_WRITE_MS,
+    ),
+    finding("the same with a new dataDir", `${durableMs.toFixed(0)} ms`),
     finding("memory of a bare Node", megabytes(bareBytes)),
     finding(
       "an idle node, more by",
