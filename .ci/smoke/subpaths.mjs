@@ -10,7 +10,7 @@ const promised = {
   "kvraft/service": ["startService", "Client"],
   "kvraft/kvraft": ["startKVServer", "makeClerk"],
   "kvraft/labs": ["makeService", "Channel", "encode", "decode"],
-  "kvraft/server": ["startNode", "connect", "openStorage", "PaxosNode", "PaxosClient"],
+  "kvraft/server": ["openStore", "startNode", "connect", "openStorage", "PaxosNode", "PaxosClient"],
   "kvraft/sim": [
     ...["simulate", "SimulationDeadlock", "checkLinearizable", "realRuntime"],
     ...["startCluster", "HistoryRecorder", "RunRecorder", "inspectorHtml"],
