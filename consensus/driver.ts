@@ -1,7 +1,8 @@
 import {
-  SnapshotBlob,
-  concatBytes,
   BytePool,
+  CALL_OPTIONS,
+  checkOptions,
+  concatBytes,
   encodeBriefly,
   EncodeError,
   forkRandom,
@@ -9,6 +10,7 @@ import {
   InvariantError,
   isCount,
   MICROTASK,
+  SnapshotBlob,
   type CallOptions,
   type Runtime,
   type TimerHandle,
@@ -30,6 +32,7 @@ import { KilledError, NotLeaderError, StorageFailedError } from "./errors.js";
 import { LagTracker } from "./lag.js";
 import { Messenger } from "./messenger.js";
 import { ObservedCore, type ReplicaObserver } from "./observer.js";
+import { checkLogOptions } from "./options.js";
 import { ReadCalls } from "./read-calls.js";
 import { TransferCalls } from "./transfer-calls.js";
 import type { Storage } from "../storage/index.js";
@@ -45,6 +48,7 @@ export function makeReplicatedLog<Q extends RequestMessage, A extends Message, S
   engine: Engine<Q, A, S>,
   options: ReplicaOptions<Q, A, S>,
 ): ReplicatedLog {
+  checkLogOptions(`make${engine.name}`, options);
   return new Driver(engine, options);
 }
 
@@ -211,6 +215,11 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   readBarrier(options: CallOptions = {}): Promise<void> {
+    try {
+      checkOptions("readBarrier", options, CALL_OPTIONS);
+    } catch (error) {
+      return Promise.reject(error);
+    }
     const { id, promise } = this.#reads.calls.open(options);
     if (!this.#reads.calls.has(id)) return promise;
     if (this.#isKilled || !this.#core.read(this.#now(), id)) this.#reads.calls.reject(id, this.#notLeader());
@@ -219,6 +228,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   async transferLeadership(target?: number, options: CallOptions = {}): Promise<void> {
+    checkOptions("transferLeadership", options, CALL_OPTIONS);
     const { calls } = this.#transfers;
     const { id, promise } = calls.open(options);
     if (!calls.has(id)) return promise;

@@ -1,5 +1,4 @@
-import { CALL_OPTIONS, checkOptions, RingMap, refusal, watchDeadline } from "../runtime/index.js";
-import type { CallOptions, Clock } from "../runtime/index.js";
+import { RingMap, refusal, watchDeadline, type CallOptions, type Clock } from "../runtime/index.js";
 
 interface Waiter<T> {
   resolve(value: T): void;
@@ -21,18 +20,13 @@ export class Pending<T> {
     this.#mayStillHappen = mayStillHappen;
   }
 
-  /** Whether call `id` is pending. False for a call that `open` rejected at once because of its options. */
+  /** Whether call `id` is pending. False for a call that `open` rejected at once because of its timeout or abort signal. */
   has(id: number): boolean {
     return this.#calls.has(id);
   }
 
   open(options: CallOptions): { id: number; promise: Promise<T> } {
     const id = ++this.#count;
-    try {
-      checkOptions(this.#what, options, CALL_OPTIONS);
-    } catch (error) {
-      return { id, promise: Promise.reject(error as Error) };
-    }
     const refused = refusal(this.#what, options);
     if (refused !== undefined) return { id, promise: Promise.reject(refused) };
     const promise = new Promise<T>((resolve, reject) => {

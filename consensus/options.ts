@@ -1,0 +1,22 @@
+import { checkOptions } from "../runtime/index.js";
+import type { LogOptions } from "./engine.js";
+
+const OPTIONS = [
+  "peers",
+  "me",
+  "ids",
+  "persister",
+  "runtime",
+  "config",
+  "observer",
+  "onFailure",
+  "onFollowerDataLoss",
+  "onAmnesia",
+];
+
+/** Checks the names in the options of `makeRaft` or `makePaxos`. @throws InvalidArgumentError */
+export function checkLogOptions(call: string, options: LogOptions): void {
+  // A service passes all of its own options to its engine, and has already checked their names.
+  const isFromService = Boolean(options?.peers) && "servers" in options && "maxRaftState" in options;
+  if (!isFromService) checkOptions(call, options, OPTIONS);
+}
