@@ -14,7 +14,11 @@ const BUNDLES = [
   { from: "tools/inspector/page", to: "dist/tools/inspector/page.html" },
   { from: "tools/dashboard", to: "dist/server/page.html" },
   { from: "tools/cli/main.ts", to: "dist/tools/cli/kvraft.cjs" },
+  { from: "server/vendor/prom-client.ts", to: "dist/server/vendor/prom-client.js" },
+  { from: "server/vendor/jsonc-parser.ts", to: "dist/server/vendor/jsonc-parser.js" },
 ];
+/** In dist/, a bundle takes the place of each of these modules. Each one says why. */
+const REPLACED = ["server/page.ts", "server/vendor/prom-client.ts", "server/vendor/jsonc-parser.ts"];
 /** As in tsconfig.json, only imports that are marked as types are removed. */
 const OPTIONS = { target: "es2023", typescript: { onlyRemoveTypeImports: true } };
 
@@ -23,7 +27,9 @@ const isPackage = process.argv[2] === "--package";
 const [target = "dist", ...folders] = isPackage ? [] : process.argv.slice(2);
 if (isPackage) rmSync("dist", { recursive: true, force: true });
 const sources = withImports(folders.length > 0 ? folders.flatMap(filesIn) : shipped());
-const stale = sources.filter((path) => timeOf(path) !== timeOf(compiled(path)));
+const stale = sources
+  .filter((path) => target !== "dist" || !REPLACED.includes(path))
+  .filter((path) => timeOf(path) !== timeOf(compiled(path)));
 const staleBundles = (target === "dist" ? BUNDLES : []).filter(({ from, to }) => {
   const parts = [BUNDLER_CONFIG, "package-lock.json", ...withImports(filesIn(from))];
   return parts.some((path) => stale.includes(path) || timeOf(path) > timeOf(to));

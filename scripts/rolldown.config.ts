@@ -1,10 +1,11 @@
-// The three bundles of the package: the inspector's page, the dashboard, and the command line. `build.mjs` picks them by position.
+// The bundles of the package: two pages, the command line and two inlined libraries. `build.mjs` picks them by position.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { dirname, join, normalize, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { defineConfig, type InputOptions, type OutputOptions, type Plugin } from "rolldown";
+import { esmExternalRequirePlugin } from "rolldown/plugins";
 
 /** Paths are compared with forward slashes, which Windows accepts too. */
 const slashed = (path: string): string => path.replaceAll("\\", "/");
@@ -68,8 +69,8 @@ function licensesOf({ moduleIds }: { readonly moduleIds: readonly string[] }): s
   return texts.length === 0 ? "" : `/*!\n${texts.join("\n\n").replaceAll("*/", "* /")}\n*/`;
 }
 
-/** Puts styles and script into the page.html of `folder`. */
-function writePage(folder: string, styles = ["page.css"]): Plugin {
+/** Puts styles and script into the page.html of `folder`. With `exportName`, page.js exports a function that returns the page. */
+function writePage(folder: string, styles: readonly string[], exportName?: string): Plugin {
   return {
     name: "write-page",
     generateBundle(_options, bundle) {
@@ -85,6 +86,9 @@ function writePage(folder: string, styles = ["page.css"]): Plugin {
       const source = parts.map((part, i) => (i % 2 === 1 ? texts[part] : part)).join("");
       delete bundle[script.fileName];
       this.emitFile({ type: "asset", fileName: "page.html", source });
+      if (exportName === undefined) return;
+      const module = `export async function ${exportName}() {\n  return ${JSON.stringify(source)};\n}\n`;
+      this.emitFile({ type: "asset", fileName: "page.js", source: module });
     },
   };
 }
@@ -112,8 +116,8 @@ const dashboard = defineConfig({
   input: "tools/dashboard/main.ts",
   platform: "browser",
   logLevel: "silent",
-  plugins: [writePage(`${root}tools/dashboard/`)],
-  output: { dir: "dist/server", entryFileNames: "page.js", format: "iife", minify: true, postFooter: licensesOf },
+  plugins: [writePage(`${root}tools/dashboard/`, ["page.css"], "statusPage")],
+  output: { dir: "dist/server", entryFileNames: "script.js", format: "iife", minify: true, postFooter: licensesOf },
 });
 
 /** Commands for a running cluster. As separate modules they take longer to load than the cluster takes to answer. */
@@ -143,4 +147,30 @@ const cli = defineConfig({
   },
 });
 
-export default defineConfig([{ ...input, output }, dashboard, cli]);
+/** The parts of prom-client that a node uses. Its index also loads a push gateway client, node:cluster and OpenTelemetry. */
+const PROM_CLIENT = ["Counter", "Gauge", "Histogram", "Registry"]
+  .map((name) => `export { default as ${name} } from "prom-client/lib/${name.toLowerCase()}.js";`)
+  .join("\n");
+
+/** Inlines a library into its module in server/vendor/. The result is an ES module that never calls `require`. */
+function vendored(name: string, code?: string): InputOptions & { output: OutputOptions } {
+  return {
+    input: `server/vendor/${name}.ts`,
+    platform: "neutral",
+    logLevel: "silent",
+    resolve: { mainFields: ["module", "main"] },
+    plugins: [
+      esmExternalRequirePlugin({ external: ["util"] }),
+      { name: "entry", load: (id) => (id.endsWith(`${name}.ts`) ? code : null) },
+    ],
+    output: { dir: "dist/server/vendor", format: "esm", paths: { util: "node:util" }, postFooter: licensesOf },
+  };
+}
+
+export default defineConfig([
+  { ...input, output },
+  dashboard,
+  cli,
+  vendored("prom-client", PROM_CLIENT),
+  vendored("jsonc-parser"),
+]);
