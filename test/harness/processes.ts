@@ -1,10 +1,14 @@
 import { spawn, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
 import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
+import type { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 
 import { onTestFinished } from "vitest";
+
+import { isWindows } from "./platform.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 
@@ -50,12 +54,12 @@ export class Program {
       if (logFile !== undefined) appendFileSync(logFile, `${line}\n`);
       onErrorLine?.(line);
     });
-    this.ended = new Promise((resolve) => {
-      this.process.once("close", (code, signal) => {
-        this.#isOver = true;
-        this.#changed();
-        resolve(code ?? (signal as string));
-      });
+    // Node emits no "close" for a child that its parent has disconnected, so this waits for the exit and both streams.
+    const streams = [this.process.stdout, this.process.stderr].map((stream) => once(stream as Readable, "close"));
+    this.ended = Promise.all([once(this.process, "exit"), ...streams]).then(([[code, signal]]) => {
+      this.#isOver = true;
+      this.#changed();
+      return (code ?? signal) as number | string;
     });
   }
 
@@ -68,7 +72,9 @@ export class Program {
   }
 
   signal(signal: NodeJS.Signals): void {
-    this.process.kill(signal);
+    // On Windows every signal kills at once. A closed IPC channel asks for the same graceful stop as these two.
+    if (isWindows && (signal === "SIGINT" || signal === "SIGTERM")) this.process.disconnect();
+    else this.process.kill(signal);
   }
 
   /** The next line of standard output that fits; those before it are dropped. */

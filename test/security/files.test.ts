@@ -1,13 +1,16 @@
 import { chmodSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-import { describe, expect, onTestFinished, test } from "vitest";
+import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
 
 import { connect, startNode, type NodeOptions } from "../../server/index.js";
 import { kvraft } from "../harness/command-line.js";
 import { addresses, scratch } from "../harness/nodes.js";
 import { Program } from "../harness/processes.js";
+import { needs } from "../harness/platform.js";
 import { LogBook } from "../transport/world.js";
+
+beforeEach(() => needs("modes"));
 
 const modeOf = (path: string): number => statSync(path).mode & 0o777;
 

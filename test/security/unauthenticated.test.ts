@@ -10,6 +10,7 @@ import { FrameKind } from "../../transport/frames.js";
 import { withNodes } from "../harness/node-story.js";
 import { addresses, scratch, TestNodes } from "../harness/nodes.js";
 import { Program } from "../harness/processes.js";
+import { needs } from "../harness/platform.js";
 import { LogBook, speak, until, World } from "../transport/world.js";
 
 const SECRET = "a secret of sixteen bytes or more";
@@ -127,6 +128,7 @@ test("a node that runs out of open files waits and loses nothing", async () => {
     "--max-raft-state",
     "1000",
   ];
+  needs("shell");
   const program = new Program(["serve", ...settings], { starter: ["sh", "-c", 'ulimit -n 140; exec "$@"', "sh"] });
   await program.said("the node has started");
   await using client = connectNodes({ nodes: [at] });

@@ -3,6 +3,7 @@ import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 
 import { kvraft } from "../harness/command-line.js";
+import { needs } from "../harness/platform.js";
 
 /** Returns the completions that bash offers for the last of these words. */
 async function offered(...words: string[]): Promise<string[]> {
@@ -15,6 +16,7 @@ async function offered(...words: string[]): Promise<string[]> {
 }
 
 test("bash completes commands, flags and the words that a flag takes", async () => {
+  needs("shell");
   expect(await offered("s")).toEqual(["sweep", "serve", "set", "status", "snapshot"]);
   expect(await offered("cluster", "--s")).toEqual(["--size"]);
   expect(await offered("rm", "--time")).toEqual(["--timeout"]);

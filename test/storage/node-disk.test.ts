@@ -10,6 +10,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 
 import { DirectoryLockedError } from "../../runtime/index.js";
 import { formatInspection, inspect, NO_CHANGE, openStorage, type DurableStorage } from "../../storage/index.js";
+import { isWindows } from "../harness/platform.js";
 
 const project = fileURLToPath(new URL("../../", import.meta.url));
 /** Inside the project, where Node finds the packages. */
@@ -76,7 +77,7 @@ describe("the real disk", () => {
     await using storage = await openStorage({ dir });
     for (let i = 1; i <= 50; i++) await append(storage, i, i * 97);
     // What a killed process leaves.
-    cpSync(dir, copy, { recursive: true, filter: (name) => !/lock[^/]*$/.test(name) });
+    cpSync(dir, copy, { recursive: true, filter: (name) => !/lock[^/\\]*$/.test(name) });
     for (let life = 1; life <= 3; life++) {
       await using next = await openStorage({ dir: copy });
       expect(next.recovery.cut).toBeNull();
@@ -108,7 +109,7 @@ describe("the real disk", () => {
       const { child, said } = await startHolder(script, dir);
       expect(said).toBe(`wrote ${life}`);
       await expect(openStorage({ dir })).rejects.toMatchObject({ code: "DIRECTORY_LOCKED", pid: child.pid });
-      child.kill("SIGSTOP");
+      if (!isWindows) child.kill("SIGSTOP");
       await expect(openStorage({ dir })).rejects.toThrow(`in use by process ${child.pid}`);
       child.kill("SIGKILL");
       await once(child, "exit");

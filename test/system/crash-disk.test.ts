@@ -1,9 +1,12 @@
-import { expect } from "vitest";
+import { beforeEach, expect } from "vitest";
 
 import { DEFAULT_ENGINE } from "../../server/settings.js";
 import { crashTest, type Scene } from "../harness/crash-story.js";
 import { smallDisks, type SmallDisk } from "../harness/small-disks.js";
 import { SOAK_ENGINES } from "../harness/soak.js";
+import { needs } from "../harness/platform.js";
+
+beforeEach(() => needs("linux"));
 
 /** Fills one node's disk for a while. The node must report it, give up leadership, and recover when space is freed. */
 async function fillFor({ cluster, load }: Scene, disk: SmallDisk, role: "leader" | "follower"): Promise<void> {

@@ -1,10 +1,13 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { expect } from "vitest";
+import { beforeEach, expect } from "vitest";
 
 import type { EngineName } from "../../server/settings.js";
 import { transportLimits } from "../../transport/limits.js";
 import { crashTest, type Scene } from "../harness/crash-story.js";
+import { needs } from "../harness/platform.js";
+
+beforeEach(() => needs("signals"));
 
 const TIMEOUT_MS = 300;
 /** Long enough for all other nodes to start an election. */

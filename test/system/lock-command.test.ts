@@ -7,10 +7,12 @@ import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { kvraft } from "../harness/command-line.js";
 import { TestNodes } from "../harness/nodes.js";
 import { PROGRAM } from "../harness/processes.js";
+import { needs } from "../harness/platform.js";
 
+let nodes: TestNodes;
 let environment: Record<string, string>;
 beforeEach(async () => {
-  const nodes = await TestNodes.start(3);
+  nodes = await TestNodes.start(3);
   environment = { KVRAFT_NODES: nodes.addresses.map(({ id, host, port }) => `${id}=${host}:${port}`).join(",") };
 });
 
@@ -32,7 +34,12 @@ const holder = async (name: string): Promise<unknown> =>
   JSON.parse((await kvraft(["lock", name, "--json"], environment)).out);
 
 test("one command at a time, with its token; the exit code is passed on", async () => {
-  const command = ["--", "sh", "-c", 'echo "token $KVRAFT_TOKEN"; exit 7'];
+  const command = [
+    "--",
+    process.execPath,
+    "-e",
+    'console.log("token", process.env.KVRAFT_TOKEN); process.exitCode = 7',
+  ];
   const all = [1, 2, 3].map(() => start("lock", "nightly", ...command));
   for (const { ended } of all) expect(await ended).toEqual([7, null]);
   const tokens = await Promise.all(all.map(({ out }) => out));
@@ -49,6 +56,7 @@ test("one command at a time, with its token; the exit code is passed on", async 
 });
 
 test("elect: others see the leader, --wait 0 exits with 1, and signals reach the command", async () => {
+  needs("signals");
   const first = start(
     "elect",
     "boss",
@@ -76,7 +84,27 @@ test("elect: others see the leader, --wait 0 exits with 1, and signals reach the
   expect(await second.ended).toEqual([0, null]);
 });
 
+test("without a majority it exits with 3, not as if the lock were held", async () => {
+  const lock = await nodes.node(1).clerk.lock("x", { ttlMs: 60_000 });
+  const waiting = kvraft(["lock", "x", "--wait", "1s", "--timeout", "300ms", "--", "true"], environment);
+  await Promise.race([
+    nodes
+      .node(1)
+      .clerk.watch("locks/x/", { from: lock.token + 1 })
+      [Symbol.asyncIterator]()
+      .next(),
+    waiting,
+  ]);
+  await Promise.all([2, 3].map((id) => nodes.node(id).close({ timeoutMs: 0 })));
+  const later = [[], ["--wait", "0"], ["--wait", "100"]].map((wait) =>
+    kvraft(["lock", "y", ...wait, "--timeout", "300ms", "--", "true"], environment),
+  );
+  for (const { code, err } of await Promise.all([waiting, ...later]))
+    expect([code, err]).toEqual([3, expect.stringMatching(/\[(TIMEOUT|UNAVAILABLE)\]/)]);
+});
+
 test("a lost lock kills a command that ignores SIGTERM", async () => {
+  needs("signals");
   const stubborn = ["sh", "-c", "trap '' TERM; echo in; while :; do sleep 0.1; done"];
   const { child, ended, err } = start("lock", "x", "--ttl", "2500", "--", ...stubborn);
   await once(child.stdout!, "data");
@@ -88,6 +116,7 @@ test("a lost lock kills a command that ignores SIGTERM", async () => {
 });
 
 test("the command's child processes are stopped with it", async () => {
+  needs("signals");
   const script = "sh -c 'trap \"\" TERM; while :; do echo; sleep 0.1; done' & wait";
   const { child, ended } = start("lock", "x", "--ttl", "5000", "--", "sh", "-c", script);
   await once(child.stdout!, "data");
@@ -97,6 +126,7 @@ test("the command's child processes are stopped with it", async () => {
 });
 
 test("the command ends when kvraft itself is killed", async () => {
+  needs("signals");
   // The script eventually exits on its own, so that a failed test leaves no process behind.
   // The list is made before "in", because the SIGTERM would also end `seq`.
   const stubborn =
@@ -109,6 +139,7 @@ test("the command ends when kvraft itself is killed", async () => {
 });
 
 test("watch prints each change until it is told to stop", async () => {
+  needs("signals");
   await kvraft(["txn", "put a/1 x", "put b y"], environment);
   await kvraft(["del", "a/1"], environment);
   const { child, ended, out } = start("watch", "a/", "--from", "1");

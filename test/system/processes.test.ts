@@ -8,6 +8,7 @@ import { connect, type KvClient } from "../../server/index.js";
 import { kvraft } from "../harness/command-line.js";
 import { addresses, scratch } from "../harness/nodes.js";
 import { PROGRAM, Program, type Json } from "../harness/processes.js";
+import { isWindows, needs } from "../harness/platform.js";
 
 function isAlive(pid: number): boolean {
   try {
@@ -55,7 +56,11 @@ describe("kvraft cluster", () => {
     const killed = pids.get(2)!;
     process.kill(killed, "SIGKILL");
     const isOf2 = (event: Json): boolean => event["id"] === 2;
-    expect(await cluster.event(isOf2)).toMatchObject({ event: "exit", how: "SIGKILL", restartMs: 200 });
+    expect(await cluster.event(isOf2)).toMatchObject({
+      event: "exit",
+      how: isWindows ? "exit code 1" : "SIGKILL",
+      restartMs: 200,
+    });
     const again = await cluster.event(isOf2);
     expect(again).toMatchObject({ event: "node" });
     expect(await kvraft(["append", "k", "w", ...config])).toMatchObject({ code: 0 });
@@ -105,6 +110,7 @@ describe("kvraft serve", () => {
   }
 
   test("SIGTERM makes the leader transfer leadership; a second signal exits at once", async () => {
+    needs("signals");
     const { nodes, client } = await startThree();
     await using _client = client;
     const first = await leaderOf(client);
@@ -144,6 +150,7 @@ describe("kvraft serve", () => {
 });
 
 test("a closed output pipe is not an error", () => {
+  needs("shell");
   const command = '"$0" "$1" sweep --replay 5 | head -n 1';
   const { stdout, stderr } = spawnSync("sh", ["-c", command, process.execPath, PROGRAM], { encoding: "utf8" });
   expect(stdout).toMatch(/^\d servers; .*\n$/);

@@ -1,0 +1,24 @@
+import { onTestFinished, TestRunner } from "vitest";
+
+export const isWindows = process.platform === "win32";
+
+const LACKS = {
+  signals: isWindows && "Windows can neither pause a process nor send it a signal that it could handle",
+  shell: isWindows && "Windows has no POSIX shell",
+  modes: isWindows && "Windows has access control lists instead of file modes",
+  sockets: isWindows && "Windows has no Unix sockets",
+  linux: process.platform !== "linux" && "only Linux has /proc, /dev/full, prlimit and mount namespaces",
+} as const;
+
+/** Skips the running test, with the reason, if this platform lacks the feature. */
+export function needs(feature: keyof typeof LACKS): void {
+  const reason = LACKS[feature];
+  if (reason !== false) TestRunner.getCurrentTest()?.context.skip(reason);
+}
+
+/** Makes the product take another platform's branches until the test ends. */
+export function pretendPlatform(platform: NodeJS.Platform): void {
+  const real = process.platform;
+  Object.defineProperty(process, "platform", { value: platform });
+  onTestFinished(() => void Object.defineProperty(process, "platform", { value: real }));
+}
