@@ -1,12 +1,12 @@
-import { InvalidArgumentError, SeededRandom } from "../../runtime/index.js";
+import { checkOptions, InvalidArgumentError, SeededRandom } from "../../runtime/index.js";
 import type { HistoryEvent, HistoryFunction, HistoryValue } from "../history.js";
-import { compile, isDelete, stepOf, type Step } from "./model.js";
+import { compile, isDelete, stepOf, type Beginning, type Step } from "./model.js";
 import { pairOperations, type Operation } from "./operations.js";
 import { keysOf } from "./store-model.js";
 import { hasRevisions, verifyRevisions, type Reason } from "./revisions.js";
 import { Search, type Verdict } from "./search.js";
 import { Shrinker } from "./shrink.js";
-import { explain } from "./timeline.js";
+import { explain, milliseconds, type Wording } from "./timeline.js";
 
 export { parseHistory, toJsonLines } from "./json-lines.js";
 export type { Reason } from "./revisions.js";
@@ -20,7 +20,13 @@ export interface CheckOptions {
   maxNodes?: number;
   /** Set this if keys outside the history were deleted too. A new key may then start at any version. */
   othersDelete?: boolean;
+  /** The value of every key before the history. Default: null, for absent. It cannot be combined with versions or revisions. */
+  initialValue?: string | null;
+  /** Formats an event's `time` in the explanation of a history without revisions. Default: as milliseconds. */
+  formatTime?: (time: number) => string;
 }
+
+const CHECK_OPTIONS = ["timeoutMs", "maxNodes", "othersDelete", "initialValue", "formatTime"];
 
 /** An operation of a counterexample. */
 export interface CheckedOperation {
@@ -90,11 +96,11 @@ interface Decision {
 
 function decide(
   steps: readonly Step[],
-  hasDeletes: boolean,
+  beginning: Beginning,
   budget: number,
   isExpired: (() => boolean) | undefined,
 ): Decision {
-  const problem = compile(steps, [], { value: null, version: 0, hasDeletes });
+  const problem = compile(steps, [], beginning);
   const first = new Search(problem, new SeededRandom(1));
   const verdict = first.run(budget, isExpired);
   if (verdict !== "not-linearizable") return { verdict, nodes: first.nodes, stuckAt: -1 };
@@ -117,36 +123,55 @@ function requirePositive(name: string, value: number | undefined): void {
     throw new InvalidArgumentError(`${name} must be greater than 0, not ${value}`);
 }
 
+const isInformative = ({ hasError }: Operation): boolean => !hasError;
+
+function checkInitialValue(value: unknown, operations: readonly Operation[]): void {
+  if (typeof value !== "string") {
+    throw new InvalidArgumentError(`initialValue must be a string or null, not a value of type ${typeof value}`);
+  }
+  if (operations.some(({ f, revision }) => f === "read" || f === "putif" || revision !== undefined)) {
+    throw new InvalidArgumentError(
+      "a history with versions or revisions cannot have an initial value; record the first writes instead",
+    );
+  }
+}
+
 /**
  * Checks whether a history is linearizable: whether each operation can take effect atomically between its invocation and its
- * completion and return the recorded result. All keys start absent. If the results include revisions, those define the order,
+ * completion and return the recorded result. Keys start absent by default. If the results include revisions, those define the order,
  * and operations may span several keys. Otherwise keys are independent, and the checker searches for an order for each key.
+ *
+ * A cas that ends in "fail" saw another value. If that event has an `error` field, as in Jepsen, the cas only did not happen.
  *
  * Without `timeoutMs` the checker reads no clock, and the same history always gives the same result.
  *
  * @throws HistoryError (code `BAD_HISTORY`) if the history is malformed.
  */
 export function checkLinearizable(history: readonly HistoryEvent[], options: CheckOptions = {}): CheckResult {
-  const { timeoutMs, maxNodes = DEFAULT_MAX_NODES } = options;
+  checkOptions("checkLinearizable", options, CHECK_OPTIONS);
+  const { timeoutMs, maxNodes = DEFAULT_MAX_NODES, initialValue = null, formatTime = milliseconds } = options;
   requirePositive("timeoutMs", timeoutMs);
   requirePositive("maxNodes", maxNodes);
   const giveUpAt = timeoutMs === undefined ? undefined : wallNow() + timeoutMs;
   const isExpired = giveUpAt === undefined ? undefined : (): boolean => wallNow() >= giveUpAt;
 
   const operations = pairOperations(history, (index) => `event ${index}`);
-  if (hasRevisions(operations)) return checkRevisions(operations, maxNodes, isExpired);
+  if (initialValue !== null) checkInitialValue(initialValue, operations);
+  if (hasRevisions(operations.filter(isInformative))) return checkRevisions(operations, maxNodes, isExpired);
   let undecided = partitionByKey(operations);
   const hasDeletes = options.othersDelete === true || undecided.some(({ steps }) => steps.some(isDelete));
+  const beginning = { value: initialValue, version: 0, hasDeletes };
   const counts = { operations: operations.length, keys: undecided.length };
   let nodes = 0;
   for (const budget of [...EARLY_BUDGETS.filter((early) => early < maxNodes), maxNodes]) {
     const left: Partition[] = [];
     for (const partition of undecided) {
-      const decision = isExpired?.() ? undefined : decide(partition.steps, hasDeletes, budget, isExpired);
+      const decision = isExpired?.() ? undefined : decide(partition.steps, beginning, budget, isExpired);
       nodes += decision?.nodes ?? 0;
       if (decision?.verdict === "not-linearizable") {
-        const shrinker = new Shrinker(hasDeletes, isExpired);
-        return { verdict: decision.verdict, ...counts, nodes, ...refute(partition, decision.stuckAt, shrinker) };
+        const shrinker = new Shrinker(beginning, isExpired);
+        const details = refute(partition, decision.stuckAt, shrinker, { initialValue, formatTime });
+        return { verdict: decision.verdict, ...counts, nodes, ...details };
       }
       if (decision?.verdict !== "linearizable") left.push(partition);
     }
@@ -170,7 +195,7 @@ function checkRevisions(
   isExpired: (() => boolean) | undefined,
 ): CheckResult {
   const keys = new Set(operations.flatMap((operation) => keysOf(operation))).size;
-  const { operations: shown, ...judgement } = verifyRevisions(operations, maxNodes, isExpired);
+  const { operations: shown, ...judgement } = verifyRevisions(operations.filter(isInformative), maxNodes, isExpired);
   const counts = { operations: operations.length, keys };
   if (shown === undefined) return { ...judgement, ...counts };
   const counterexample = shown.map(toChecked);
@@ -184,6 +209,7 @@ function refute(
   { key, steps }: Partition,
   stuckAt: number,
   shrinker: Shrinker,
+  wording: Wording,
 ): Pick<CheckResult, "key" | "window" | "counterexample" | "explanation"> {
   const example = shrinker.shrink(steps, stuckAt);
   const counterexample = example.steps.map((step) => toChecked(step.operation));
@@ -191,5 +217,5 @@ function refute(
     from: Math.min(...counterexample.map((operation) => operation.call)),
     to: example.culprit.operation.returnTime as number,
   };
-  return { key, window, counterexample, explanation: explain(key, example) };
+  return { key, window, counterexample, explanation: explain(key, example, wording) };
 }

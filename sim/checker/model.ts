@@ -71,7 +71,7 @@ function putIf(operation: Operation): Step {
 export function stepOf(operation: Operation): Step | undefined {
   const { f, input, output, outcome } = operation;
   const isKnown = outcome === "ok";
-  if (outcome === "fail" && f !== "cas") return undefined;
+  if (outcome === "fail" && (f !== "cas" || operation.hasError)) return undefined;
   switch (f) {
     case "get":
       return isKnown ? makeStep(operation, READ, { expected: output as string | null }) : undefined;

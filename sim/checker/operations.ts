@@ -14,6 +14,8 @@ export interface Operation {
   readonly call: number;
   ret: number;
   outcome: "ok" | "fail" | "info" | "missing";
+  /** Whether it failed with an `error`. Such a failure says nothing about the store, not even for a cas. */
+  hasError: boolean;
   /** The result, if the operation completed with ok. */
   output: HistoryValue | undefined;
   /** The store's revision, if the result includes it. */
@@ -41,6 +43,8 @@ function complete(operation: Operation, event: HistoryEvent, position: number, w
   }
   operation.outcome = event.type as "ok" | "fail" | "info";
   operation.revision = event.revision;
+  operation.hasError =
+    event.type === "fail" && event.revision === undefined && Boolean((event as { error?: unknown }).error);
   if (event.type !== "info") {
     operation.ret = position;
     operation.returnTime = event.time;
@@ -66,7 +70,7 @@ export function pairOperations(history: readonly HistoryEvent[], where: (index: 
     if (event.type !== "invoke") {
       if (!pending || pending.outcome === "info") {
         throw new HistoryError(
-          `${where(index)}: process ${event.process} has type "${event.type}" without an invocation before it`,
+          `${where(index)}: process ${event.process} has type "${event.type}" without an invocation before it; add the "invoke" or remove this event`,
         );
       }
       complete(pending, event, position, where(index));
@@ -89,6 +93,7 @@ export function pairOperations(history: readonly HistoryEvent[], where: (index: 
       call: position,
       ret: NEVER,
       outcome: "missing",
+      hasError: false,
       output: undefined,
       revision: undefined,
       callTime: event.time,

@@ -14,8 +14,6 @@ const NODES_ALONE = 200;
 
 type InitialValue = Pick<Beginning, "value" | "version">;
 
-const ABSENT_KEY: InitialValue = { value: null, version: 0 };
-
 interface Anchor {
   readonly step: Step;
   readonly initial: InitialValue;
@@ -27,7 +25,7 @@ export interface Counterexample {
   readonly steps: readonly Step[];
   /** The step that cannot be linearized. Until it returned, the history was linearizable. */
   readonly culprit: Step;
-  /** The step from which the key's value is known; without it the key begins absent. */
+  /** The step from which the key's value is known; without it the key has its initial value. */
   readonly anchor: Step | undefined;
   /** The number of further writes that were allowed to happen at any time, any number of times, to no avail. */
   readonly freed: number;
@@ -49,13 +47,13 @@ export interface Counterexample {
  *   explained, and need not be shown.
  */
 export class Shrinker {
-  readonly #hasDeletes: boolean;
+  readonly #beginning: Beginning;
   readonly #isExpired: (() => boolean) | undefined;
   #nodesLeft = NODES_IN_ALL;
 
-  /** `hasDeletes` must be the same as in the search that rejected the history. */
-  constructor(hasDeletes: boolean, isExpired: (() => boolean) | undefined) {
-    this.#hasDeletes = hasDeletes;
+  /** `beginning` must be the same as in the search that rejected the history. */
+  constructor(beginning: Beginning, isExpired: (() => boolean) | undefined) {
+    this.#beginning = beginning;
     this.#isExpired = isExpired;
   }
 
@@ -65,13 +63,13 @@ export class Shrinker {
     const prefix = cut(steps, end);
     const culprit = prefix.find((step) => step.ret === end) as Step;
     const writes = prefix.filter((step) => step !== culprit && !isPure(step.kind));
-    if (this.#isImpossible([culprit], writes, ABSENT_KEY, NODES_ALONE)) {
+    if (this.#isImpossible([culprit], writes, this.#beginning, NODES_ALONE)) {
       return { steps: [culprit], culprit, anchor: undefined, freed: writes.length, omitted: 0 };
     }
     const anchor = this.#latestAnchor(prefix, culprit);
     const { kept, freed } = anchor
       ? this.#reduce(since(prefix, anchor.step), culprit, anchor.initial)
-      : this.#reduce(prefix, culprit, ABSENT_KEY);
+      : this.#reduce(prefix, culprit, this.#beginning);
     const ends = anchor ? [anchor.step, culprit] : [culprit];
     const others = kept.filter((step) => step !== culprit);
     const shown = [...ends, ...others.slice(Math.max(0, others.length - (MOST_SHOWN - ends.length)))];
@@ -80,15 +78,20 @@ export class Shrinker {
     return { steps: shown, culprit, anchor: anchor?.step, freed, omitted };
   }
 
+  /** Whether the budget or the time is used up. Preparing a trial takes linear time, so the loops over trials check this too. */
+  #isSpent(): boolean {
+    return this.#nodesLeft <= 0 || this.#isExpired?.() === true;
+  }
+
   #isImpossible(
     steps: readonly Step[],
     free: readonly Step[],
     initial: InitialValue,
     nodes = NODES_PER_TRIAL,
   ): boolean {
+    if (this.#isSpent()) return false;
     const budget = Math.min(nodes, this.#nodesLeft);
-    if (budget <= 0) return false;
-    const search = new Search(compile(steps, free, { ...initial, hasDeletes: this.#hasDeletes }), new SeededRandom(1));
+    const search = new Search(compile(steps, free, { ...this.#beginning, ...initial }), new SeededRandom(1));
     const verdict = search.run(budget, this.#isExpired);
     // Setting up a search costs as much as some nodes.
     this.#nodesLeft -= search.nodes + (steps.length >> 3);
@@ -98,7 +101,8 @@ export class Shrinker {
   /** The search may have looked ahead, so this gallops backwards from where it was stuck, and then bisects. */
   #firstImpossibleReturn(steps: readonly Step[], stuckAt: number): number {
     const returns = steps.flatMap((step) => (step.ret <= stuckAt ? [step.ret] : [])).sort((a, b) => a - b);
-    const isImpossible = (i: number): boolean => this.#isImpossible(cut(steps, returns[i] as number), [], ABSENT_KEY);
+    const isImpossible = (i: number): boolean =>
+      this.#isImpossible(cut(steps, returns[i] as number), [], this.#beginning);
     let bad = returns.length - 1;
     let good = -1;
     for (let stride = 1; good < bad - 1; stride *= 2) {
@@ -126,7 +130,7 @@ export class Shrinker {
     });
     anchors.sort((a, b) => b.step.ret - a.step.ret);
     // Try the last 32 anchors one by one, then at growing distances, because longer windows make trials more expensive.
-    for (let i = 0; i < anchors.length; i += i < 32 ? 1 : i >> 2) {
+    for (let i = 0; i < anchors.length && !this.#isSpent(); i += i < 32 ? 1 : i >> 2) {
       const anchor = anchors[i] as Anchor;
       if (this.#isImpossible(since(prefix, anchor.step), [], anchor.initial)) return anchor;
     }
@@ -145,6 +149,7 @@ export class Shrinker {
       piece = Math.max(1, piece);
       const before = kept.length;
       for (let start = 0; start < kept.length;) {
+        if (this.#isSpent()) return { kept, freed: free.length };
         const isKept = (step: Step, i: number): boolean => i < start || i >= start + piece || step === culprit;
         const rest = kept.filter(isKept);
         const removed = kept.filter((step, i) => !isKept(step, i));

@@ -49,15 +49,21 @@ export function timeline(operations: readonly Operation[], noteOf: (operation: O
   });
 }
 
+/** The options of a check that its explanation depends on. */
+export interface Wording {
+  readonly initialValue: string | null;
+  readonly formatTime: (time: number) => string;
+}
+
 /** Formats the counterexample as a human-readable timeline. */
-export function explain(key: string, example: Counterexample): string {
+export function explain(key: string, example: Counterexample, { initialValue, formatTime }: Wording): string {
   const operations = example.steps.map((step) => step.operation);
   const { anchor, culprit } = example;
   const lines = timeline(operations, (operation) =>
     operation === culprit.operation ? "fits nowhere" : operation === anchor?.operation ? "from here" : "",
   );
-  const from = milliseconds(Math.min(...operations.map((operation) => operation.callTime)));
-  const to = milliseconds(culprit.operation.returnTime as number);
+  const from = formatTime(Math.min(...operations.map((operation) => operation.callTime)));
+  const to = formatTime(culprit.operation.returnTime as number);
   const claim =
     operations.length === 1
       ? "this operation cannot have had this outcome"
@@ -69,7 +75,7 @@ export function explain(key: string, example: Counterexample): string {
     "",
     anchor
       ? `The key's value is known from the operation marked "from here"; it left what it read or wrote.`
-      : "The key is absent at the beginning.",
+      : `The key is ${describeValue(initialValue, LONGEST_VALUE)} at the beginning.`,
   ];
   if (example.freed > 0) {
     const [writes, their] = example.freed === 1 ? ["Another write", "its"] : [`${example.freed} other writes`, "their"];
