@@ -1,6 +1,8 @@
-import { readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 
-import { beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 
 import {
   checkLesson,
@@ -354,6 +356,19 @@ describe("a lesson that cannot be shown", () => {
   test("is reported with its file name, or with the closest known name", () => {
     expect(() => readLesson("figure8")).toThrow('there is no lesson or file "figure8"; did you mean figure-8?');
     expect(() => readLesson("package.json")).toThrow(/^package.json: unknown setting name/);
+  });
+
+  test("may have comments, trailing commas and any encoding; a syntax error names its line", () => {
+    const folder = mkdtempSync(join(tmpdir(), "kvraft-lesson-"));
+    onTestFinished(() => rmSync(folder, { recursive: true }));
+    const file = join(folder, "mine.json");
+    const plain = readFileSync("examples/lessons/write.json", "utf8");
+    for (const encoding of ["utf8", "utf16le"] as const) {
+      writeFileSync(file, `\ufeff// Mine.\r\n${plain.replace(/\s*\}\s*$/, ", /* The end. */ }")}`, encoding);
+      expect(readLesson(file)).toEqual(readLesson("write"));
+    }
+    writeFileSync(file, '{\n  "title": "a"\n  "servers": 3\n}');
+    expect(() => readLesson(file)).toThrow("mine.json: line 3, column 3: comma expected");
   });
 });
 

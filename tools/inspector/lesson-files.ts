@@ -1,6 +1,8 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
+import { parse, printParseErrorCode, type ParseError } from "jsonc-parser";
+
 import { InvalidArgumentError, nearest } from "../../runtime/index.js";
 import { EventKind, type RunRecord } from "../../sim/internal.js";
 import { checkLesson, findMoments, planOfLesson, type Lesson, type Moments } from "./lesson.js";
@@ -38,10 +40,27 @@ export function readLesson(nameOrFile: string): Lesson {
   }
   const file = isName ? `${shippedLessons()}${nameOrFile}${ENDING}` : nameOrFile;
   try {
-    return checkLesson(JSON.parse(readFileSync(file, "utf8")));
+    return checkLesson(parseLesson(readFileSync(file)));
   } catch (error) {
     throw new InvalidArgumentError(`${file}: ${(error as Error).message}`);
   }
+}
+
+/** Parses JSON with comments and trailing commas. A byte order mark selects UTF-16, which Windows PowerShell writes. */
+function parseLesson(bytes: Uint8Array): unknown {
+  const text = new TextDecoder(bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8").decode(bytes);
+  const errors: ParseError[] = [];
+  const value: unknown = parse(text, errors, { allowTrailingComma: true });
+  const [first] = errors;
+  if (first === undefined) return value;
+  const lines = text.slice(0, first.offset).split("\n");
+  const problem = printParseErrorCode(first.error)
+    .replace(/\B[A-Z]/g, " $&")
+    .toLowerCase();
+  const column = (lines.at(-1) as string).length + 1;
+  throw new InvalidArgumentError(
+    `line ${lines.length}, column ${column}: ${problem}; a lesson is JSON, with comments if you like`,
+  );
 }
 
 /** A lesson that was run. */
