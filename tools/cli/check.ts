@@ -1,10 +1,13 @@
-import { readFileSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 
 import type { Command } from "commander";
 
-import { KvraftError, positive, setting } from "../../runtime/index.js";
-import { checkLinearizable, parseHistory, type CheckResult } from "../../sim/internal.js";
+import { boolean, integer, KvraftError, oneOf, positive, setting, TimeoutError } from "../../runtime/index.js";
+import type { Resolved } from "../../runtime/index.js";
+import type { CheckResult } from "../../sim/internal.js";
 import { addCommand, readFlags } from "./command.js";
+import { readEntries } from "./history/entries.js";
+import { judge, type Judgement } from "./history/judge.js";
 import type { Outside } from "./outside.js";
 import { visible } from "./visible.js";
 
@@ -12,36 +15,45 @@ import { visible } from "./visible.js";
 const EXIT: Readonly<Record<CheckResult["verdict"], number>> = { linearizable: 0, "not-linearizable": 1, unknown: 2 };
 const EXIT_UNREADABLE = 2;
 
-const STDIN_FD = 0;
+const DEFAULT_MAX_NODES = 5_000_000;
+/** The longest delay that a timer supports. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
 
 const checkFlags = {
-  timeoutMs: setting(positive(), undefined, "<ms>", "timeout (default: a fixed budget of search steps)"),
+  format: setting(oneOf(["kvraft", "jepsen"]), undefined, "<format>", "meaning of the events (default: detected)"),
+  initial: setting((value) => String(value), undefined, "<value>", "value of every key at the start (default: absent)"),
+  ignoreNilReads: setting(boolean, false, "", "accept every read of nil, as Knossos does"),
+  timeout: setting(positive(), undefined, "<ms>", "timeout for reading and checking, such as 30s (default: none)"),
+  timeoutMs: setting(positive(), undefined, "<ms>", "deprecated name of --timeout"),
+  maxNodes: setting(integer(1), DEFAULT_MAX_NODES, "<count>", "maximum search steps per key"),
 };
+
+type Flags = Resolved<typeof checkFlags>;
 
 /** Adds `kvraft check`, which checks a recorded history for linearizability. */
 export function checkCommand(program: Command, outside: Outside): void {
   const description =
-    "check whether a recorded history is linearizable; reads JSON lines in Jepsen's format, or - for standard input";
-  const footer = "\nExit codes: 0 linearizable, 1 not linearizable, 2 undecided, unreadable file or invalid options";
+    "check whether a history from kvraft or Jepsen is linearizable; reads JSON or EDN, or - for standard input";
+  const footer =
+    "\nExit codes: 0 linearizable, 1 not linearizable, 2 undecided, unreadable or empty file, or invalid options";
   addCommand(
     program,
     outside,
     { usage: "check <history>", description, flags: checkFlags, footer },
-    (texts, [file = ""]) =>
-      Promise.resolve(check(file, readFlags(checkFlags, texts).timeoutMs, texts["json"] !== undefined, outside)),
+    (texts, [file = ""]) => check(file, readFlags(checkFlags, texts), texts["json"] !== undefined, outside),
   );
 }
 
-function check(file: string, timeoutMs: number | undefined, json: boolean, { out, err }: Outside): number {
-  let result: CheckResult;
+async function check(file: string, flags: Flags, json: boolean, outside: Outside): Promise<number> {
+  const { out, err } = outside;
   const started = performance.now();
+  let result: Judgement;
   try {
-    const history = parseHistory(read(file));
-    result = checkLinearizable(history, timeoutMs === undefined ? {} : { timeoutMs });
+    result = await readAndJudge(file, flags, outside);
   } catch (error) {
     // A KvraftError means that the history cannot be read or parsed. Any other error is a bug.
     if (!(error instanceof KvraftError)) throw error;
-    err(`kvraft: ${name(file)}: ${error.message} [${error.code}]\n`);
+    err(visible(`kvraft: ${file === "-" ? "standard input" : file}: ${error.message} [${error.code}]\n`));
     return EXIT_UNREADABLE;
   }
   if (json) {
@@ -50,18 +62,56 @@ function check(file: string, timeoutMs: number | undefined, json: boolean, { out
     const ms = Math.round(performance.now() - started);
     out(`${result.verdict}: ${result.operations} operations on ${result.keys} keys, ${ms} ms\n`);
     if (result.verdict !== "linearizable") out(visible(`${result.explanation}\n`));
+    for (const note of result.notes ?? []) out(visible(`${note}\n`));
   }
   return EXIT[result.verdict];
 }
 
-function read(file: string): string {
+async function readAndJudge(file: string, flags: Flags, outside: Outside): Promise<Judgement> {
+  const { format, initial, ignoreNilReads, maxNodes } = flags;
+  const timeoutMs = flags.timeout ?? flags.timeoutMs ?? Infinity;
+  const deadline = performance.now() + timeoutMs;
+  const timedOut = (): Error =>
+    new TimeoutError(`the history was not read within ${timeoutMs} ms; raise --timeout`, false);
+  const bytes = file === "-" ? await readInput(outside, timeoutMs, timedOut) : await read(file);
+  const history = await readEntries(bytes, () => {
+    if (performance.now() >= deadline) throw timedOut();
+  });
+  // If the time is up, the checker still validates and counts the events, and returns "unknown".
+  const limits = () => ({ maxNodes, timeoutMs: Math.max(Number.MIN_VALUE, deadline - performance.now()) });
+  const result = judge(history, { format, initial, ignoreNilReads, limits });
+  if (result.verdict !== "unknown") return result;
+  const explanation = result.explanation
+    .replace(/within [\d.e-]+ ms/, `within ${timeoutMs} ms`)
+    .replace(/\btimeoutMs\b/, "--timeout")
+    .replace(/\bmaxNodes\b/, "--max-nodes");
+  return { ...result, explanation };
+}
+
+function readInput({ input }: Outside, timeoutMs: number, timedOut: () => Error): Promise<Uint8Array> {
+  return new Promise((resolve, reject) => {
+    const giveUp = (): void => {
+      reject(timedOut());
+      // An open pipe would keep the process alive.
+      process.stdin.destroy();
+    };
+    const timer = setTimeout(giveUp, Math.min(timeoutMs, MAX_TIMER_MS));
+    input()
+      .finally(() => clearTimeout(timer))
+      .then(resolve, (cause: unknown) => reject(unreadable(cause)));
+  });
+}
+
+async function read(file: string): Promise<Uint8Array> {
   try {
-    return readFileSync(file === "-" ? STDIN_FD : file, "utf8");
+    return await readFile(file);
   } catch (cause) {
-    throw new KvraftError("UNREADABLE", `cannot be read (${(cause as Error).message})`, { cause });
+    throw unreadable(cause);
   }
 }
 
-function name(file: string): string {
-  return file === "-" ? "standard input" : file;
+function unreadable(cause: unknown): KvraftError {
+  const { code, message } = cause as NodeJS.ErrnoException;
+  const hint = code === "EISDIR" ? "; name a file in it, such as history.edn" : "";
+  return new KvraftError("UNREADABLE", `cannot be read (${message})${hint}`, { cause });
 }

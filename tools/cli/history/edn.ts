@@ -1,0 +1,31 @@
+// This file is imported on demand, so that only a history in EDN loads the parser.
+
+import { parseEDNString } from "edn-data";
+
+const OPTIONS = { mapAs: "map", setAs: "set", listAs: "array", keywordAs: "string", charAs: "string" } as const;
+
+/** Parses one EDN map into the data that its JSON form would have. Throws if it is malformed. */
+export function parseEdn(text: string): unknown {
+  // The parser drops a key without a value. A last pair that arrives intact shows that all keys have one.
+  const map = parseEDNString(`${text.slice(0, -1)} ${END} true}`, OPTIONS) as Map<unknown, unknown>;
+  if (map.get(END.slice(1)) !== true) throw new SyntaxError("a key has no value");
+  map.delete(END.slice(1));
+  return toJson(map);
+}
+
+const END = ":_";
+
+/** Converts collections to arrays and objects, and drops tags. A set is sorted, so that equal sets have the same form. */
+function toJson(value: unknown): unknown {
+  if (typeof value === "bigint") return Number(value);
+  if (typeof value !== "object" || value === null) return value;
+  if (Array.isArray(value)) return value.map(toJson);
+  if (value instanceof Set) return { set: [...value].map((item) => JSON.stringify(toJson(item))).sort() };
+  if (value instanceof Map) {
+    const object: Record<string, unknown> = {};
+    for (const [key, item] of value) object[typeof key === "string" ? key : JSON.stringify(toJson(key))] = toJson(item);
+    return object;
+  }
+  if ("sym" in value) return value.sym;
+  return "val" in value ? toJson(value.val) : JSON.stringify(value);
+}

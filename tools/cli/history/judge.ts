@@ -1,0 +1,99 @@
+// Checks a parsed history file, and words the result in terms of the file's lines and the command's flags.
+
+import { checkLinearizable, HistoryError } from "../../../sim/internal.js";
+import type { CheckOptions, CheckResult, HistoryEvent } from "../../../sim/internal.js";
+import type { HistoryFile } from "./entries.js";
+import { fromJepsen, isJepsen } from "./jepsen.js";
+
+/** The flags of `kvraft check` that affect the verdict. */
+export interface JudgeOptions {
+  readonly format: "kvraft" | "jepsen" | undefined;
+  readonly initial: string | undefined;
+  readonly ignoreNilReads: boolean;
+  /** Returns the limits of the search. It is called when the search starts, because the time before that counts too. */
+  readonly limits: () => CheckOptions;
+}
+
+/** A verdict, with the assumptions and hints that help to read it. */
+export interface Judgement extends CheckResult {
+  readonly notes?: readonly string[];
+}
+
+/** Checks a history in either format. @throws HistoryError if it is malformed or has no operations. */
+export function judge(file: HistoryFile, options: JudgeOptions): Judgement {
+  if (file.entries.length === 0) {
+    throw new HistoryError("the history is empty, which proves nothing; check that the test wrote its events here");
+  }
+  const format = options.format ?? (isJepsen(file) ? "jepsen" : "kvraft");
+  return format === "jepsen" ? judgeJepsen(file, options) : judgeOwn(file, options);
+}
+
+function judgeOwn({ entries }: HistoryFile, { initial, ignoreNilReads, limits }: JudgeOptions): Judgement {
+  const events = entries.map(({ event }) => {
+    const isIgnored = ignoreNilReads && event["f"] === "get" && event["type"] === "ok" && event["value"] === null;
+    return (isIgnored ? { ...event, type: "fail", revision: undefined } : event) as unknown as HistoryEvent;
+  });
+  const parsed = parseValue(initial) ?? null;
+  const initialValue = parsed === null || typeof parsed === "string" ? parsed : (initial as string);
+  const lines = entries.map(({ line }) => line);
+  const result = check(events, lines, { ...limits(), initialValue });
+  if (!result.counterexample?.some(({ f, type }) => f === "cas" && type === "fail")) return result;
+  return {
+    ...result,
+    notes: ["A failed cas counts as having seen another value. If it only did not happen, pass --format jepsen."],
+  };
+}
+
+function judgeJepsen(file: HistoryFile, { initial, ignoreNilReads, limits }: JudgeOptions): Judgement {
+  const { events, lines, initialValue, notes } = fromJepsen(file, { initial: parseValue(initial), ignoreNilReads });
+  if (events.length === 0) {
+    throw new HistoryError("the history has only nemesis events, which proves nothing; check that the clients ran");
+  }
+  const lineAt = (position: number): number => lines[position] as number;
+  const result = check(events, lines, { ...limits(), initialValue, formatTime: (time) => `line ${lineAt(time)}` });
+  const { counterexample, window } = result;
+  const hints = [`Read as a Jepsen history: ${notes.join(", ")}.`];
+  if (!events.some(({ type }) => type === "ok")) hints.push("No operation succeeded, so the verdict proves little.");
+  if (!counterexample || !window) return { ...result, notes: hints };
+  if (
+    !ignoreNilReads &&
+    counterexample.some((each) => each.f === "get" && each.result === null && each.return === window.to)
+  ) {
+    hints.push(
+      "A read of nil claims that the key is absent. To accept any such read, as Knossos does, pass --ignore-nil-reads.",
+    );
+  } else if (initial === undefined && !events.some(({ f, time }) => f === "put" && time < window.from)) {
+    hints.push("If the test's keys have a value at the start, pass it with --initial.");
+  }
+  return {
+    ...result,
+    window: { from: lineAt(window.from), to: lineAt(window.to) },
+    counterexample: counterexample.map((each) => ({
+      ...each,
+      call: lineAt(each.call),
+      return: each.return === null ? null : lineAt(each.return),
+    })),
+    notes: hints,
+  };
+}
+
+/** Parses a flag's value as JSON or nil. Anything else is a string. */
+function parseValue(text: string | undefined): unknown {
+  if (text === undefined) return undefined;
+  try {
+    return text === "nil" ? null : JSON.parse(text);
+  } catch {
+    return text;
+  }
+}
+
+/** Runs the checker. Its errors name an event by its index, which is replaced with its line. */
+function check(events: readonly HistoryEvent[], lines: readonly number[], options: CheckOptions): CheckResult {
+  try {
+    return checkLinearizable(events, options);
+  } catch (cause) {
+    if (!(cause instanceof HistoryError)) throw cause;
+    const message = cause.message.replace(/^event (\d+)/, (_, index: string) => `line ${lines[Number(index)]}`);
+    throw new HistoryError(message, { cause });
+  }
+}
