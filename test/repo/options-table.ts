@@ -1,0 +1,147 @@
+// How to make each public call that takes options. A row prepares the receiver and valid arguments, and leaves the options open.
+
+import * as kv from "../../kvraft/index.js";
+import { Network, Server } from "../../labrpc/index.js";
+import * as paxos from "../../paxos/index.js";
+import { makeRaft, Persister } from "../../raft/index.js";
+import type { Runtime } from "../../runtime/index.js";
+import * as server from "../../server/index.js";
+import * as service from "../../service/index.js";
+import * as sim from "../../sim/index.js";
+
+/** Options that are wrong on purpose. */
+type Wrong = never;
+export type Call = (options: Wrong) => unknown;
+type Row = (runtime: Runtime) => Call | Promise<Call>;
+
+/** Returns a row for a call whose options have required members, which `required` supplies. */
+function withRequired(required: (runtime: Runtime) => object, call: (options: Wrong, runtime: Runtime) => unknown): Row {
+  return (runtime) => (options: unknown) =>
+    call((typeof options === "object" ? { ...required(runtime), ...options } : options) as Wrong, runtime);
+}
+
+/** Returns the rows of the methods of one type. Each method has the arguments that come before its options. */
+function methods(type: string, make: (runtime: Runtime) => object | Promise<object>, args: Record<string, unknown[]>): Record<string, Row> {
+  const rows = Object.entries(args).map(([method, before]): [string, Row] => [
+    `${type}.${method}`,
+    async (runtime) => {
+      const receiver = await make(runtime);
+      return (options) => Reflect.apply(Reflect.get(receiver, method), receiver, [...before, options]);
+    },
+  ]);
+  return Object.fromEntries(rows);
+}
+
+const nothing = (): void => {};
+const nodes = [{ id: 1, host: "s0", port: 7001 }];
+const secret = "a secret that is long enough for a test";
+const ends = (runtime: Runtime) => [new Network(runtime).makeEnd("end")];
+const disk = (runtime: Runtime) => new sim.SimDisk(runtime).mount();
+const sockets = (runtime: Runtime) => sim.socketsOf(new sim.LinkNetwork(runtime).host("s0"));
+const machine = () => ({ apply: () => null, snapshot: () => new Uint8Array(), restore: nothing });
+
+const ofLog = (runtime: Runtime) => ({ peers: ends(runtime), me: 0, persister: new Persister(), runtime });
+const ofServer = (runtime: Runtime) => ({ servers: ends(runtime), me: 0, persister: new Persister(), maxRaftState: -1, runtime });
+const ofRsm = (runtime: Runtime) => ({ ...ofServer(runtime), stateMachine: machine() });
+const ofService = (runtime: Runtime) => ({ ...ofRsm(runtime), name: "Test" });
+const ofClient = (runtime: Runtime) => ({ name: "Test", servers: ends(runtime), runtime });
+const ofProposer = (runtime: Runtime) => ({ register: { key: "k", version: 0 }, acceptors: ends(runtime), runtime });
+const ofNetwork = (runtime: Runtime) => ({ runtime, sockets: sockets(runtime), secret });
+const ofConnect = (runtime: Runtime) => ({ ...ofNetwork(runtime), nodes });
+const ofNode = (runtime: Runtime) => ({ ...ofConnect(runtime), myid: 1, enableDataPersistence: false });
+const ofTcp = (runtime: Runtime) => ({ ...ofNetwork(runtime), host: "s0", port: 7001, clusterId: "test" });
+const ofEnd = (runtime: Runtime) => ({ ...ofTcp(runtime), as: "client" as const });
+const ofListen = (runtime: Runtime) => ({ ...ofTcp(runtime), nodeId: "1", server: new Server() });
+const ofPaxosNode = (runtime: Runtime) => ({ ...ofNetwork(runtime), groups: { 1: nothing } });
+const paxosConfig = { nodes, myid: 1, enableDataPersistence: false };
+const ofRecorder = () => ({ title: "test", servers: 1, clients: 0 });
+const onlyRuntime = (runtime: Runtime) => ({ runtime });
+
+const store = (runtime: Runtime) => server.openStore({ runtime });
+const client = (runtime: Runtime) => server.connect(ofConnect(runtime));
+const inTransaction = (use: (tx: kv.Transaction, options: Wrong) => unknown): Row => async (runtime) => {
+  const clerk = await store(runtime);
+  return (options) => clerk.transaction((tx) => use(tx, options));
+};
+
+export const TABLE: Record<string, Row> = {
+  makeRaft: withRequired(ofLog, makeRaft),
+  makePaxos: withRequired(ofLog, paxos.makePaxos),
+  ...methods("ReplicatedLog", (runtime) => makeRaft(ofLog(runtime)), { readBarrier: [], transferLeadership: [0] }),
+
+  makePaxosKV: withRequired(onlyRuntime, (options, runtime) => paxos.makePaxosKV(ends(runtime), options)),
+  ...methods("PaxosKV", (runtime) => paxos.makePaxosKV(ends(runtime), { runtime }), {
+    ...{ set: ["k", 0, "v"], get: ["k", 0], put: ["k", "v"], latest: ["k"], versions: ["k"], trim: ["k", 0] },
+  }),
+  startAcceptor: withRequired(() => ({ storage: new Persister() }), paxos.startAcceptor),
+  "new Proposer": withRequired(ofProposer, (options) => new paxos.Proposer(options)),
+  ...methods("Proposer", (runtime) => new paxos.Proposer(ofProposer(runtime)), { runPaxos: ["v"], finish: [null] }),
+
+  makeClerk: withRequired(onlyRuntime, (options, runtime) => kv.makeClerk(ends(runtime), options)),
+  "new Clerks": withRequired(onlyRuntime, (options, runtime) => new kv.Clerks(ends(runtime), options)),
+  ...methods("Clerks", (runtime) => new kv.Clerks(ends(runtime), { runtime }), { close: [] }),
+  ...methods("Clerk", store, {
+    ...{ get: ["k"], getJSON: ["k"], read: ["k"], entry: ["k"], list: ["k"], scan: ["k"], watch: ["k"] },
+    ...{ put: ["k", "v"], putJSON: ["k", 1], putIf: ["k", "v", 0], append: ["k", "v"], increment: ["k", 1] },
+    ...{ delete: ["k"], deleteRange: ["k"], transaction: [nothing], compare: [[], [], []], lease: [], close: [] },
+    ...{ lock: ["l"], tryLock: ["l"], withLock: ["l", nothing], semaphore: ["l", 2], elect: ["l", "v"] },
+    ...{ observe: ["l"], every: ["j", 60_000, nothing] },
+  }),
+  "Transaction.put": inTransaction((tx, options) => tx.put("k", "v", options)),
+  ...methods("Job", async (runtime) => (await store(runtime)).every("j", 60_000, nothing), { close: [] }),
+  startKVServer: withRequired(ofServer, kv.startKVServer),
+  startRsm: withRequired(ofRsm, kv.startRsm),
+  makeRsm: withRequired(
+    (runtime) => ({ log: makeRaft(ofLog(runtime)), snapshot: null, stateMachine: machine(), maxRaftState: -1, runtime }),
+    kv.makeRsm,
+  ),
+  ...methods("Rsm", (runtime) => kv.startRsm(ofRsm(runtime)).rsm, { submit: [1], read: [nothing] }),
+
+  startService: withRequired(ofService, service.startService),
+  "new ReplicatedService": withRequired(ofService, (options) => new service.ReplicatedService(options)),
+  ...methods("ReplicatedService", (runtime) => kv.startKVServer(ofServer(runtime)), { read: [nothing] }),
+  "new Client": withRequired(ofClient, (options) => new service.Client(options)),
+  ...methods("Client", (runtime) => new service.Client(ofClient(runtime)), { submit: [1], query: [1], ask: [1], close: [] }),
+
+  simulate: withRequired(() => ({ seed: 1 }), (options) => sim.simulate(options, async () => {})),
+  checkLinearizable: () => (options) => sim.checkLinearizable([], options),
+  startCluster: withRequired(() => ({ servers: 1, run: nothing }), (options, runtime) => sim.startCluster(runtime, options)),
+  "new SimDisk": (runtime) => (options) => new sim.SimDisk(runtime, options),
+  "new LinkNetwork": (runtime) => (options) => new sim.LinkNetwork(runtime, options),
+  "new RunRecorder": withRequired(ofRecorder, (options) => new sim.RunRecorder(options)),
+  ...methods("RunRecorder", () => new sim.RunRecorder(ofRecorder()), { finish: [] }),
+
+  openStore: withRequired(onlyRuntime, server.openStore),
+  openStorage: withRequired((runtime) => ({ dir: "/data", disk: disk(runtime), runtime }), server.openStorage),
+  startNode: withRequired(ofNode, server.startNode),
+  ...methods("KvNode", (runtime) => server.startNode(ofNode(runtime)), { transferLeadership: ["kv", 1], close: [] }),
+  ...methods("GroupClient", async (runtime) => {
+    const node = await server.startNode({ ...ofNode(runtime), stateMachines: { own: machine() } });
+    return node.clientOf("own");
+  }, { read: [nothing] }),
+  connect: withRequired(ofConnect, server.connect),
+  "new KvClient": withRequired(ofConnect, (options) => new server.KvClient(options)),
+  ...methods("KvClient", client, { ready: [], status: [], canStop: [1], transferLeadership: [1], snapshot: [1] }),
+  ...methods("ClusterUsers", (runtime) => client(runtime).users, { list: [], set: ["ada"], remove: ["ada"] }),
+  "ClusterUsers.set 2": (runtime) => (options) => client(runtime).users.set("ada", {}, options),
+  connectTo: withRequired(ofEnd, server.connectTo),
+  ...methods("TcpEnd", (runtime) => server.connectTo(ofEnd(runtime)), { ready: [] }),
+  listen: withRequired(ofListen, server.listen),
+  ...methods("TransportServer", (runtime) => server.listen(ofListen(runtime)), { close: [] }),
+
+  "new PaxosClient": withRequired(onlyRuntime, (options) => new server.PaxosClient(options)),
+  ...methods("PaxosClient", (runtime) => new server.PaxosClient({ runtime }), { submit: ["v", 1], submitAll: [["v"], 1], close: [] }),
+  "new PaxosNode": withRequired(ofPaxosNode, (options) => new server.PaxosNode(paxosConfig, options).start()),
+  startPaxosNode: withRequired(ofPaxosNode, (options) => server.startPaxosNode(paxosConfig, options)),
+  ...methods("PaxosNode", () => new server.PaxosNode(paxosConfig), { close: [] }),
+};
+
+/** Calls whose parameter looks like options, but to which the rule does not apply. */
+export const EXEMPT: readonly string[] = [
+  // The parameter is data, or a runtime.
+  ...["SortedList.add", "SortedList.replace", "SortedList.replace 2", "SortedList.delete", "new SnapshotParts"],
+  // The user implements this method, and kvraft calls it.
+  "Listener.listen",
+  // These are base classes and parts, which receive all options of the object that owns and has checked them.
+  ...["new Machine", "new KvNode", "new KvNode 2", "new Lanes", "new Rsm", "new Sessions"],
+];

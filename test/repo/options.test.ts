@@ -1,0 +1,64 @@
+// No argument is dropped silently: every public call that takes options refuses a misspelling of each of them, a number and
+// a function. If you add such a call, check its options with `checkOptions`, and add a row to options-table.ts.
+
+import net from "node:net";
+
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+
+import { KvraftError } from "../../runtime/index.js";
+import { simulate } from "../../sim/index.js";
+import { findCallsWithOptions } from "./option-calls.js";
+import { EXEMPT, TABLE, type Call } from "./options-table.js";
+
+const calls = findCallsWithOptions();
+
+beforeAll(() => {
+  // A call that drops its options falls back to its defaults, and those must not reach a real address.
+  const refuse = (): never => {
+    throw new Error("the call used a real socket");
+  };
+  vi.spyOn(net.Socket.prototype, "connect").mockImplementation(refuse);
+  vi.spyOn(net.Server.prototype, "listen").mockImplementation(refuse);
+});
+afterAll(() => void vi.restoreAllMocks());
+
+/** Returns the message with which the call refuses the options, or else what it does instead. */
+async function outcomeOf(call: Call, options: unknown): Promise<string> {
+  try {
+    const result = await call(options as never);
+    // An iterator may report the error on its first step.
+    await (result as Partial<AsyncIterable<unknown>> | undefined)?.[Symbol.asyncIterator]?.().next();
+    return "accepted";
+  } catch (error) {
+    const isRefusal = error instanceof KvraftError && ["INVALID_ARGUMENT", "CONFIG"].includes(error.code);
+    return isRefusal ? `refused: ${error.message}` : `failed: ${String(error)}`;
+  }
+}
+
+test("the table has a row for each call that takes options, and no other", () => {
+  expect([...Object.keys(TABLE), ...EXEMPT].sort()).toEqual([...calls.keys()].sort());
+});
+
+test("every call refuses a number, a function and a misspelling of each of its options", async () => {
+  const problems: string[] = [];
+  for (const [name, prepare] of Object.entries(TABLE)) {
+    const attempts = [
+      { options: 5000, says: /^refused/ },
+      { options: () => {}, says: /^refused/ },
+      // The error must suggest the right name, which also shows that the call knows every option of its type.
+      ...(calls.get(name) ?? []).map((option) => ({
+        options: { [option + option.at(-1)]: 1 },
+        says: new RegExp(`^refused: .*\\b${option}\\b`),
+      })),
+    ];
+    await simulate({ seed: 1 }, async (runtime) => {
+      const call = await prepare(runtime);
+      for (const { options, says } of attempts) {
+        const waiting = runtime.clock.sleep(100).then(() => "accepted, and still waiting");
+        const outcome = await Promise.race([outcomeOf(call, options), waiting]);
+        if (!says.test(outcome)) problems.push(`${name} with ${JSON.stringify(options) ?? "a function"}: ${outcome}`);
+      }
+    }).catch((error: unknown) => problems.push(`${name} cannot be prepared: ${String(error)}`));
+  }
+  expect(problems).toEqual([]);
+});
