@@ -15,7 +15,12 @@ export function findCallsWithOptions(): Map<string, string[]> {
     path === undefined ? [] : [ROOT + path.replace(/^\.\/dist\/(.*)\.js$/, "$1.ts")],
   );
   // The smallest standard library that has Promise and Pick loads fastest.
-  const program = ts.createProgram(files, { module: ts.ModuleKind.NodeNext, strict: true, types: [], lib: ["lib.es5.d.ts"] });
+  const program = ts.createProgram(files, {
+    module: ts.ModuleKind.NodeNext,
+    strict: true,
+    types: [],
+    lib: ["lib.es5.d.ts"],
+  });
   const checker = program.getTypeChecker();
   const calls = new Map<string, string[]>();
   const seen = new Set<ts.Type>();
@@ -32,7 +37,10 @@ export function findCallsWithOptions(): Map<string, string[]> {
         const members = type.isUnion() ? [] : type.getProperties().filter(isOwn);
         const isOptions = isNamedOptions || members.some(({ flags }) => flags & ts.SymbolFlags.Optional);
         if (isOptions && members.length > 0 && !NOT_OPTIONS.test((type.aliasSymbol ?? type.symbol)?.name ?? "")) {
-          calls.set(++found === 1 ? name : `${name} ${found}`, members.map((member) => member.name));
+          calls.set(
+            ++found === 1 ? name : `${name} ${found}`,
+            members.map((member) => member.name),
+          );
         }
         for (const callback of type.getCallSignatures()) callback.parameters.map(typeOf).forEach(visitType);
       }

@@ -15,13 +15,20 @@ export type Call = (options: Wrong) => unknown;
 type Row = (runtime: Runtime) => Call | Promise<Call>;
 
 /** Returns a row for a call whose options have required members, which `required` supplies. */
-function withRequired(required: (runtime: Runtime) => object, call: (options: Wrong, runtime: Runtime) => unknown): Row {
+function withRequired(
+  required: (runtime: Runtime) => object,
+  call: (options: Wrong, runtime: Runtime) => unknown,
+): Row {
   return (runtime) => (options: unknown) =>
     call((typeof options === "object" ? { ...required(runtime), ...options } : options) as Wrong, runtime);
 }
 
 /** Returns the rows of the methods of one type. Each method has the arguments that come before its options. */
-function methods(type: string, make: (runtime: Runtime) => object | Promise<object>, args: Record<string, unknown[]>): Record<string, Row> {
+function methods(
+  type: string,
+  make: (runtime: Runtime) => object | Promise<object>,
+  args: Record<string, unknown[]>,
+): Record<string, Row> {
   const rows = Object.entries(args).map(([method, before]): [string, Row] => [
     `${type}.${method}`,
     async (runtime) => {
@@ -41,7 +48,13 @@ const sockets = (runtime: Runtime) => sim.socketsOf(new sim.LinkNetwork(runtime)
 const machine = () => ({ apply: () => null, snapshot: () => new Uint8Array(), restore: nothing });
 
 const ofLog = (runtime: Runtime) => ({ peers: ends(runtime), me: 0, persister: new Persister(), runtime });
-const ofServer = (runtime: Runtime) => ({ servers: ends(runtime), me: 0, persister: new Persister(), maxRaftState: -1, runtime });
+const ofServer = (runtime: Runtime) => ({
+  servers: ends(runtime),
+  me: 0,
+  persister: new Persister(),
+  maxRaftState: -1,
+  runtime,
+});
 const ofRsm = (runtime: Runtime) => ({ ...ofServer(runtime), stateMachine: machine() });
 const ofService = (runtime: Runtime) => ({ ...ofRsm(runtime), name: "Test" });
 const ofClient = (runtime: Runtime) => ({ name: "Test", servers: ends(runtime), runtime });
@@ -59,10 +72,12 @@ const onlyRuntime = (runtime: Runtime) => ({ runtime });
 
 const store = (runtime: Runtime) => server.openStore({ runtime });
 const client = (runtime: Runtime) => server.connect(ofConnect(runtime));
-const inTransaction = (use: (tx: kv.Transaction, options: Wrong) => unknown): Row => async (runtime) => {
-  const clerk = await store(runtime);
-  return (options) => clerk.transaction((tx) => use(tx, options));
-};
+const inTransaction =
+  (use: (tx: kv.Transaction, options: Wrong) => unknown): Row =>
+  async (runtime) => {
+    const clerk = await store(runtime);
+    return (options) => clerk.transaction((tx) => use(tx, options));
+  };
 
 export const TABLE: Record<string, Row> = {
   makeRaft: withRequired(ofLog, makeRaft),
@@ -92,7 +107,13 @@ export const TABLE: Record<string, Row> = {
   startKVServer: withRequired(ofServer, kv.startKVServer),
   startRsm: withRequired(ofRsm, kv.startRsm),
   makeRsm: withRequired(
-    (runtime) => ({ log: makeRaft(ofLog(runtime)), snapshot: null, stateMachine: machine(), maxRaftState: -1, runtime }),
+    (runtime) => ({
+      log: makeRaft(ofLog(runtime)),
+      snapshot: null,
+      stateMachine: machine(),
+      maxRaftState: -1,
+      runtime,
+    }),
     kv.makeRsm,
   ),
   ...methods("Rsm", (runtime) => kv.startRsm(ofRsm(runtime)).rsm, { submit: [1], read: [nothing] }),
@@ -101,11 +122,22 @@ export const TABLE: Record<string, Row> = {
   "new ReplicatedService": withRequired(ofService, (options) => new service.ReplicatedService(options)),
   ...methods("ReplicatedService", (runtime) => kv.startKVServer(ofServer(runtime)), { read: [nothing] }),
   "new Client": withRequired(ofClient, (options) => new service.Client(options)),
-  ...methods("Client", (runtime) => new service.Client(ofClient(runtime)), { submit: [1], query: [1], ask: [1], close: [] }),
+  ...methods("Client", (runtime) => new service.Client(ofClient(runtime)), {
+    submit: [1],
+    query: [1],
+    ask: [1],
+    close: [],
+  }),
 
-  simulate: withRequired(() => ({ seed: 1 }), (options) => sim.simulate(options, async () => {})),
+  simulate: withRequired(
+    () => ({ seed: 1 }),
+    (options) => sim.simulate(options, async () => {}),
+  ),
   checkLinearizable: () => (options) => sim.checkLinearizable([], options),
-  startCluster: withRequired(() => ({ servers: 1, run: nothing }), (options, runtime) => sim.startCluster(runtime, options)),
+  startCluster: withRequired(
+    () => ({ servers: 1, run: nothing }),
+    (options, runtime) => sim.startCluster(runtime, options),
+  ),
   "new SimDisk": (runtime) => (options) => new sim.SimDisk(runtime, options),
   "new LinkNetwork": (runtime) => (options) => new sim.LinkNetwork(runtime, options),
   "new RunRecorder": withRequired(ofRecorder, (options) => new sim.RunRecorder(options)),
@@ -115,10 +147,14 @@ export const TABLE: Record<string, Row> = {
   openStorage: withRequired((runtime) => ({ dir: "/data", disk: disk(runtime), runtime }), server.openStorage),
   startNode: withRequired(ofNode, server.startNode),
   ...methods("KvNode", (runtime) => server.startNode(ofNode(runtime)), { transferLeadership: ["kv", 1], close: [] }),
-  ...methods("GroupClient", async (runtime) => {
-    const node = await server.startNode({ ...ofNode(runtime), stateMachines: { own: machine() } });
-    return node.clientOf("own");
-  }, { read: [nothing] }),
+  ...methods(
+    "GroupClient",
+    async (runtime) => {
+      const node = await server.startNode({ ...ofNode(runtime), stateMachines: { own: machine() } });
+      return node.clientOf("own");
+    },
+    { read: [nothing] },
+  ),
   connect: withRequired(ofConnect, server.connect),
   "new KvClient": withRequired(ofConnect, (options) => new server.KvClient(options)),
   ...methods("KvClient", client, { ready: [], status: [], canStop: [1], transferLeadership: [1], snapshot: [1] }),
@@ -130,7 +166,11 @@ export const TABLE: Record<string, Row> = {
   ...methods("TransportServer", (runtime) => server.listen(ofListen(runtime)), { close: [] }),
 
   "new PaxosClient": withRequired(onlyRuntime, (options) => new server.PaxosClient(options)),
-  ...methods("PaxosClient", (runtime) => new server.PaxosClient({ runtime }), { submit: ["v", 1], submitAll: [["v"], 1], close: [] }),
+  ...methods("PaxosClient", (runtime) => new server.PaxosClient({ runtime }), {
+    submit: ["v", 1],
+    submitAll: [["v"], 1],
+    close: [],
+  }),
   "new PaxosNode": withRequired(ofPaxosNode, (options) => new server.PaxosNode(paxosConfig, options).start()),
   startPaxosNode: withRequired(ofPaxosNode, (options) => server.startPaxosNode(paxosConfig, options)),
   ...methods("PaxosNode", () => new server.PaxosNode(paxosConfig), { close: [] }),
