@@ -145,7 +145,8 @@ export function someOf<C extends Checks>(fields: C): Check<Partial<Checked<C>>> 
 
 const within = (field: string, name: string): string => (field === "" ? name : `${field}.${name}`);
 
-function unknownField(field: string, name: string, known: readonly string[]): InvalidArgumentError {
+/** Returns the error for an unknown field, with the name that was probably meant. */
+export function unknownField(field: string, name: string, known: readonly string[]): InvalidArgumentError {
   const near = nearest(name, known);
   const hint = near === undefined ? `valid settings: ${known.join(", ")}` : `did you mean ${near}?`;
   return new InvalidArgumentError(`unknown setting ${field}; ${hint}`, field);

@@ -16,7 +16,7 @@ export {
   type LastReply,
 } from "./errors.js";
 export { closeWithin, onAbort, refusal, withDeadline, watchDeadline, within, type LimitError } from "./deadlines.js";
-export { CALL_OPTIONS, checkIsOptions, checkOptions } from "./options.js";
+export { CALL_OPTIONS, checkIsOptions, checkOptions, checkSettingNames } from "./options.js";
 export { getOrMake } from "./maps.js";
 export { RingMap } from "./ring-map.js";
 export { Backoff } from "./backoff.js";

@@ -2,7 +2,7 @@
 // A name that evidently asks for something is refused, because ignoring it would change what the call does. Any other
 // unknown name only causes a warning, because a program may pass an object that also holds data of its own.
 
-import { nearest } from "./checks.js";
+import { nearest, unknownField } from "./checks.js";
 import { InvalidArgumentError } from "./errors.js";
 import { emitWarning } from "./real.js";
 
@@ -71,6 +71,16 @@ export function checkOptions(call: string, options: unknown, known: readonly str
       reportUnknown(call, name, known);
     }
   }
+}
+
+/**
+ * The strict form of `checkOptions`, for settings: it refuses every unknown name. A call that takes some options apart and
+ * validates the rest as settings runs this first, so that the error can suggest any of its names.
+ */
+export function checkSettingNames(call: string, options: unknown, known: readonly string[]): void {
+  if (options === undefined) return;
+  checkIsOptions(call, options, known);
+  for (const name of Object.keys(options as object)) if (!known.includes(name)) throw unknownField(name, name, known);
 }
 
 /** Refuses a number, a function or the like in place of options. It is for calls that validate the names themselves. */

@@ -1,7 +1,7 @@
 import {
   CALL_OPTIONS,
-  checkIsOptions,
   checkOptions,
+  checkSettingNames,
   EncodeError,
   getOrMake,
   InvalidArgumentError,
@@ -15,7 +15,7 @@ import { StateMachineError } from "../../service/internal.js";
 import { NODE_SERVICE, type AdminReply } from "../admin.js";
 import { configured } from "../config-error.js";
 import { resolveCluster, type ResolvedCluster } from "../config.js";
-import { NODE_GROUP, sendSettings, type ClusterConfig, type NodeAddress } from "../settings.js";
+import { clusterSettings, NODE_GROUP, sendSettings, type ClusterConfig, type NodeAddress } from "../settings.js";
 import { GROUP_SERVICE } from "../group.js";
 import { groupEnd } from "../group-routes.js";
 import { refusalOf, withFailFast } from "../local-end.js";
@@ -36,6 +36,8 @@ export interface PaxosClientOptions extends Partial<ClusterConfig> {
   readonly runtime?: Runtime;
   readonly limits?: Partial<TransportLimits>;
 }
+
+const OPTIONS = [...Object.keys({ ...clusterSettings, ...sendSettings }), "logger", "runtime", "limits"];
 
 const DEFAULT_CLOSE_MS = 10_000;
 /** The maximum number of items in a batch. Nodes refuse a request that encodes more than 65,536 values, and an item is one. */
@@ -82,7 +84,7 @@ export class PaxosClient implements AsyncDisposable {
    * @throws ConfigError naming the field.
    */
   constructor(options: PaxosClientOptions = {}) {
-    checkIsOptions("PaxosClient", options);
+    configured(() => checkSettingNames("PaxosClient", options, OPTIONS));
     const { sendBufferSize, flushIntervalMs, logger, runtime, limits, ...settings } = options;
     const sending = configured(() => resolveSettings(sendSettings, { sendBufferSize, flushIntervalMs }));
     this.#runtime = runtime ?? realRuntime();

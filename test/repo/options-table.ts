@@ -151,11 +151,11 @@ export const TABLE: Record<string, Row> = {
     "GroupClient",
     async (runtime) => {
       const node = await server.startNode({ ...ofNode(runtime), stateMachines: { own: machine() } });
-      return node.clientOf("own");
+      return node.rsm("own");
     },
     { read: [nothing] },
   ),
-  connect: withRequired(ofConnect, server.connect),
+  connect: withRequired(ofConnect, (options) => server.connect(options)),
   "new KvClient": withRequired(ofConnect, (options) => new server.KvClient(options)),
   ...methods("KvClient", client, { ready: [], status: [], canStop: [1], transferLeadership: [1], snapshot: [1] }),
   ...methods("ClusterUsers", (runtime) => client(runtime).users, { list: [], set: ["ada"], remove: ["ada"] }),
@@ -183,5 +183,5 @@ export const EXEMPT: readonly string[] = [
   // The user implements this method, and kvraft calls it.
   "Listener.listen",
   // These are base classes and parts, which receive all options of the object that owns and has checked them.
-  ...["new Machine", "new KvNode", "new KvNode 2", "new Lanes", "new Rsm", "new Sessions"],
+  ...["new Machine", "new KvNode", "new Lanes", "new Rsm", "new Sessions"],
 ];

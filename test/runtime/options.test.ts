@@ -1,7 +1,9 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 
-import { CALL_OPTIONS, checkOptions, InvalidArgumentError } from "../../runtime/index.js";
-import { simulate } from "../../sim/index.js";
+import { Network } from "../../labrpc/index.js";
+import { CALL_OPTIONS, checkOptions, checkSettingNames, InvalidArgumentError, refusal } from "../../runtime/index.js";
+import { PaxosNode } from "../../server/index.js";
+import { LinkNetwork, simulate, startCluster } from "../../sim/index.js";
 
 const PUT = [...CALL_OPTIONS, "ttlMs", "lease"];
 const LIST = [...CALL_OPTIONS, "limit", "after", "before", "at"];
@@ -79,4 +81,37 @@ test("the number of warnings is bounded, and names are still refused afterwards"
   expect(warnings).toHaveLength(100);
   expect(warnings.at(-1)).toContain("Further unknown options are not reported");
   expect(() => fresh.checkOptions("put", { ttl: 1 }, PUT)).toThrow("ttlMs");
+});
+
+test("settings refuse every unknown name", () => {
+  checkSettingNames("start", { logger: 1 }, ["logger"]);
+  expect(() => checkSettingNames("start", { loger: 1 }, ["logger"])).toThrow("did you mean logger?");
+  expect(() => checkSettingNames("start", { extra: 1 }, ["logger"])).toThrow("unknown setting extra");
+});
+
+test("options inside options are checked too", async () => {
+  await simulate({ seed: 1 }, async (runtime) => {
+    const start = (options: object) => () => startCluster(runtime, { servers: 1, run: () => {}, ...options });
+    expect(start({ conditions: { delay: [1, 2] } })).toThrow("did you mean delayMs");
+    expect(start({ disk: { syncMS: [1, 2] } })).toThrow("did you mean syncMs");
+    expect(start({ processor: { bytesPerMS: 1 } })).toThrow("did you mean bytesPerMs");
+  });
+  await expect(simulate({ seed: 1, pace: { every: 1 } as never }, async () => {})).rejects.toThrow("mean everyMs");
+  const config = { nodes: [{ id: 1, host: "127.0.0.1", port: 1 }], myid: 1 };
+  expect(() => new PaxosNode(config, { dataDir: "data" } as never)).toThrow("put it in the configuration");
+  expect(new PaxosNode(config, config as never).id).toBe(1);
+  expect(warnings).toEqual([]);
+});
+
+test("an RPC refuses a timeout, which it would ignore", async () => {
+  await simulate({ seed: 1 }, async (runtime) => {
+    for (const end of [new Network(runtime).makeEnd("a"), new LinkNetwork(runtime).host("a").end("b")]) {
+      await expect(end.call("A.B", [], { timeoutMs: 5 } as never)).rejects.toThrow("call has no option timeoutMs");
+      expect(await end.call("A.B", [], "urgent")).toBeNull();
+    }
+  });
+});
+
+test("a controller in place of its signal is refused", () => {
+  expect(refusal("put", { signal: new AbortController() as never })?.message).toContain("must be an AbortSignal");
 });
