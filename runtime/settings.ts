@@ -1,6 +1,6 @@
 import { someOf, type Check, type Checks } from "./checks.js";
 import { InvalidArgumentError } from "./errors.js";
-import { DURATION, SIZE, withUnits } from "./units.js";
+import { QUANTITIES, withUnits } from "./units.js";
 
 /** One entry in a table of settings: its validator, its default and its command-line help. */
 export interface Setting<T, D extends T | undefined = T | undefined> extends Check<T> {
@@ -8,8 +8,8 @@ export interface Setting<T, D extends T | undefined = T | undefined> extends Che
   readonly defaultValue: D;
   /**
    * The placeholder for the flag's value, such as "<ms>". An empty string makes a boolean flag. With "<secret>" the setting has an
-   * environment variable but no flag, because other users of the machine can see the arguments of a process. With "<ms>" or
-   * "<bytes>" the setting also accepts a string with a unit, such as "10s" or "64MiB", from every source.
+   * environment variable but no flag, because other users of the machine can see the arguments of a process. With "<ms>",
+   * "<seconds>" or "<bytes>" the setting also accepts a string with a unit, such as "10s" or "64MiB", from every source.
    */
   readonly argument: string;
   /** The text for --help. If it is empty, the setting has neither a flag nor an environment variable. */
@@ -39,8 +39,8 @@ export function setting<T, const D extends T | undefined>(
 
 /** Returns a new function that also accepts what people write for the same value: a unit, or a choice in another letter case. */
 function lenient<T>(check: Check<T>, argument: string): (value: unknown, field: string) => T {
-  if (argument === "<ms>") return withUnits(DURATION, check);
-  if (argument === "<bytes>") return withUnits(SIZE, check);
+  const quantity = QUANTITIES.get(argument);
+  if (quantity !== undefined) return withUnits(quantity, check);
   return (value, field) => {
     const isMeant = (word: string): boolean =>
       typeof value === "string" && word.toLowerCase() === value.trim().toLowerCase();

@@ -6,7 +6,9 @@ export interface Quantity {
   /** The unit of a bare number. */
   readonly base: string;
   readonly examples: string;
-  /** Returns how many base units the named unit has, or undefined if the name is unknown or ambiguous. */
+  /** How many of the units that `factorOf` counts make one base unit. The default is 1. */
+  readonly scale?: number;
+  /** Returns the milliseconds or bytes in the named unit, or undefined if the name is unknown or ambiguous. */
   readonly factorOf: (unit: string) => number | undefined;
 }
 
@@ -21,13 +23,16 @@ const DURATION_UNITS: readonly (readonly [names: RegExp, ms: number])[] = [
   [/^(w|weeks?)$/i, 604_800_000],
 ];
 
-export const DURATION: Quantity = {
+const DURATION: Quantity = {
   base: "ms",
   examples: "500ms, 10s, 5m, 2h or 30d",
   factorOf: (unit) => DURATION_UNITS.find(([names]) => names.test(unit))?.[1],
 };
 
-export const SIZE: Quantity = {
+/** A duration whose bare number counts seconds. */
+const SECONDS: Quantity = { ...DURATION, base: "s", examples: "10s, 5m or 2h", scale: 1000 };
+
+const SIZE: Quantity = {
   base: "bytes",
   examples: "512KiB, 64MiB, 2GiB or 100MB",
   factorOf: (unit) => {
@@ -38,8 +43,15 @@ export const SIZE: Quantity = {
   },
 };
 
+/** The quantity of each placeholder that stands for one. */
+export const QUANTITIES: ReadonlyMap<string, Quantity> = new Map([
+  ["<ms>", DURATION],
+  ["<seconds>", SECONDS],
+  ["<bytes>", SIZE],
+]);
+
 /** Parses "250", "1.5s" or "1h 30m" into base units. Returns undefined if the text is no such quantity. */
-function parse({ factorOf }: Quantity, given: string): number | undefined {
+function parse({ factorOf, scale = 1 }: Quantity, given: string): number | undefined {
   const text = given.trim();
   if (/^-?\d+(\.\d+)?$/.test(text)) return Number(text);
   let [sum, length] = [0, 0];
@@ -49,10 +61,10 @@ function parse({ factorOf }: Quantity, given: string): number | undefined {
   }
   if (length === 0 || length < text.length || Number.isNaN(sum)) return undefined;
   // Rounding must not turn a small amount into 0, which switches many settings off.
-  return Math.round(sum) || sum;
+  return (Math.round(sum) || sum) / scale;
 }
 
-/** Extends a check of a number so that it also accepts a string with a unit. Errors show the value as it was written. */
+/** Extends a check of a number so that it also accepts a string with a unit. Errors also show the value as written. */
 export function withUnits<T>(quantity: Quantity, check: Check<T>): (value: unknown, field: string) => T {
   return (value, field) => {
     if (typeof value !== "string") return check(value, field);
@@ -61,8 +73,8 @@ export function withUnits<T>(quantity: Quantity, check: Check<T>): (value: unkno
       return check(amount ?? value, field);
     } catch (error) {
       if (!(error instanceof InvalidArgumentError) || error.expected === undefined) throw error;
-      const hint =
-        amount === undefined ? `; a unit works too, as in ${quantity.examples}` : ` ${quantity.base} (${value.trim()})`;
+      const unit = value.trim() === String(amount) ? "" : ` ${quantity.base} (${value.trim()})`;
+      const hint = amount === undefined ? `; a unit works too, as in ${quantity.examples}` : unit;
       throw new InvalidArgumentError(error.message + hint, field, error.expected);
     }
   };

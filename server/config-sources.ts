@@ -1,22 +1,22 @@
 import { readFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 
-import { parse, printParseErrorCode, visit, type ParseError } from "jsonc-parser";
-
-import { mustBe, sourcesOf, readText, someOf, toCurrentNames, withDeprecatedNames } from "../runtime/index.js";
+import { mustBe, nearest, sourcesOf, readText, someOf, toCurrentNames, withDeprecatedNames } from "../runtime/index.js";
 import type { Settings } from "../runtime/index.js";
 import { ConfigError, configured } from "./config-error.js";
 import { clusterSettings, nodeSettings, type NodeConfig } from "./settings.js";
+import { decodeText, expandHome } from "./typed-files.js";
+import { parse, printParseErrorCode, visit, type ParseError } from "./vendor/jsonc-parser.js";
 
 /** Settings as the user wrote them, before validation. */
 export type RawConfig = Readonly<Record<string, unknown>>;
 
 /** Reads a configuration file, which is JSON with optional comments and trailing commas. @throws ConfigError */
-export function readConfigFile(path: string): RawConfig {
+export function readConfigFile(given: string): RawConfig {
+  const path = expandHome(given);
   let content: string;
   try {
-    // Some editors start the file with a byte order mark, which is not JSON.
-    content = readFileSync(path, "utf8").replace(/^\ufeff/, "");
+    content = decodeText(readFileSync(path));
   } catch (cause) {
     throw new ConfigError(
       "config",
@@ -37,7 +37,14 @@ export function readConfigFile(path: string): RawConfig {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     throw new ConfigError("config", mustBe(path, "an object", value).message);
   }
-  return fromFile(value as Record<string, unknown>, dirname(path));
+  return fromFile(withoutSchema(value) as RawConfig, dirname(path));
+}
+
+/** Drops `$schema`, which tells an editor how to check a JSON file and is not a setting. */
+export function withoutSchema(values: object): object {
+  if (typeof values !== "object" || values === null || !("$schema" in values)) return values;
+  const { $schema: _, ...settings } = values;
+  return settings;
 }
 
 function positionOf(offset: number, content: string): string {
@@ -66,12 +73,12 @@ function rejectDuplicateKeys(path: string, content: string): void {
 }
 
 /** Resolves the relative paths in a configuration file against the file's folder. */
-function fromFile(values: Record<string, unknown>, folder: string): RawConfig {
+function fromFile(values: RawConfig, folder: string): RawConfig {
   const result = { ...values };
   for (const { path, setting } of sourcesOf(nodeSettings)) {
     const value = valueAt(result, path);
     if (setting.argument === "<path>" && typeof value === "string" && value !== "")
-      put(result, path, resolve(folder, value));
+      put(result, path, resolve(folder, expandHome(value, folder)));
   }
   return result;
 }
@@ -89,6 +96,35 @@ function put(config: Record<string, unknown>, path: string, value: unknown): voi
 }
 
 export type Environment = Readonly<Record<string, string | undefined>>;
+
+const PREFIX = "KVRAFT_";
+
+/** A `KVRAFT_` variable that has no effect. `meant` is the variable with a similar name, if there is one. */
+export interface UnknownVariable {
+  readonly variable: string;
+  readonly meant: string | undefined;
+  readonly message: string;
+}
+
+/** Lists the variables that look like settings but are none. */
+export function unknownVariables(environment: Environment): UnknownVariable[] {
+  const settings = sourcesOf(withDeprecatedNames(nodeSettings)).filter(({ setting }) => setting.help !== "");
+  const names = ["CONFIG", ...settings.map(({ variable }) => variable.slice(PREFIX.length))];
+  return Object.keys(environment).flatMap((variable) => {
+    const [, name] = /^KV_?RAFT_(.*)/i.exec(variable) ?? [];
+    // `kvraft lock` passes KVRAFT_TOKEN to its command.
+    if (name === undefined || variable === "KVRAFT_TOKEN") return [];
+    // Windows ignores the letter case of variables, so there a name in lower case has its effect.
+    const isRead = variable.toUpperCase() === PREFIX + name.toUpperCase() && variable.toUpperCase() in environment;
+    if (isRead && names.includes(name.toUpperCase())) return [];
+    const isSame = (each: string): boolean => each.replaceAll("_", "") === name.toUpperCase().replace(/[-_]/g, "");
+    const near = names.find(isSame) ?? nearest(name, names);
+    const meant = near && PREFIX + near;
+    const client = name === "GROUP" ? " A client chooses its group with --group." : "";
+    const hint = meant === undefined ? "" : `; did you mean ${meant}?${client}`;
+    return [{ variable, meant, message: `${variable} is in the environment, but there is no such setting${hint}` }];
+  });
+}
 
 /**
  * Merges the sources of settings: flags override the environment, which overrides the file. Each source is validated separately,

@@ -3,9 +3,12 @@ import { join, resolve } from "node:path";
 import { createSecureContext } from "node:tls";
 
 import { mustBe, resolveSettings, type Resolved } from "../runtime/index.js";
+import { parseUserSecret } from "../transport/index.js";
 import { ConfigError, configured } from "./config-error.js";
+import { withoutSchema } from "./config-sources.js";
 import { clusterSettings, nodeSettings } from "./settings.js";
 import type { ClusterConfig, DeprecatedNodeSettings, NodeAddress } from "./settings.js";
+import { decodeText, expandHome } from "./typed-files.js";
 
 const LOOPBACK = /^(localhost|::1|127(\.\d{1,3}){3})$/;
 
@@ -36,7 +39,7 @@ export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, 
 
 /** @throws ConfigError naming the field. */
 export function resolveCluster(values: object): ResolvedCluster {
-  return configured(() => completed(resolveSettings(clusterSettings, values)));
+  return configured(() => completed(resolveSettings(clusterSettings, withoutSchema(values))));
 }
 
 function completed({ nodes, clusterId, secret, secretFile, tls }: GivenCluster): ResolvedCluster {
@@ -52,8 +55,9 @@ function completed({ nodes, clusterId, secret, secretFile, tls }: GivenCluster):
 /** @throws ConfigError naming the field. */
 export function resolveNode(values: object): ResolvedNode {
   return configured(() => {
-    const { httpHost, httpPort, bind, ...config } = resolveSettings(nodeSettings, values);
-    const { myid, electionTimeout, heartbeatInterval = Math.max(1, Math.floor(electionTimeout / 5)), dataDir } = config;
+    const { httpHost, httpPort, bind, ...config } = resolveSettings(nodeSettings, withoutSchema(values));
+    const { myid, electionTimeout, heartbeatInterval = Math.max(1, Math.floor(electionTimeout / 5)) } = config;
+    const dataDir = expandHome(config.dataDir);
     const cluster = completed(config);
     const address = cluster.nodes.find(({ id }) => id === myid);
     if (address === undefined || myid === undefined) {
@@ -107,14 +111,17 @@ function httpOf(
 
 function secretOf(value: ClusterConfig["secret"], file: string | undefined): ResolvedCluster["secret"] {
   const found = textOf("secret", value, file);
-  if (file === undefined || typeof found !== "string") return found;
+  if (typeof found !== "string") return found;
+  // A shared secret keeps its bytes, because running nodes and the secrets of their users depend on them.
+  if (file === undefined) return parseUserSecret(found.trim()) === null ? found : found.trim();
   if (found.trim() !== "") return found.trim();
   throw new ConfigError("secretFile", "secretFile names an empty file; fill it with: openssl rand -hex 32");
 }
 
 /** Returns `[field]` if the file is world-readable. Windows has no such mode bits, so it is not checked. */
 function exposedBy(field: string, file: string | undefined): string[] {
-  const isExposed = file !== undefined && process.platform !== "win32" && (statSync(file).mode & 0o004) !== 0;
+  const isExposed =
+    file !== undefined && process.platform !== "win32" && (statSync(expandHome(file)).mode & 0o004) !== 0;
   return isExposed ? [field] : [];
 }
 
@@ -152,7 +159,7 @@ function textOf<T>(name: string, value: T | undefined, path: string | undefined)
   const field = `${name}File`;
   if (value !== undefined) throw new ConfigError(field, `${name} and ${field} are both given; remove one`);
   try {
-    return readFileSync(path, "utf8");
+    return decodeText(readFileSync(expandHome(path)));
   } catch (cause) {
     const code = (cause as NodeJS.ErrnoException).code ?? String(cause);
     // The message omits the path, because a user who confuses `secretFile` with `secret` has put the secret there.

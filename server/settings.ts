@@ -66,7 +66,8 @@ const address: Check<NodeAddress> = allOf({ id: nodeId, host: nonEmpty, port: po
 const addressList = listOf(address, "{id, host, port}");
 
 function checkNodes(value: unknown, field: string): readonly NodeAddress[] {
-  const nodes = addressList(value, field);
+  const isText = typeof value === "string" || (Array.isArray(value) && value.every((item) => typeof item === "string"));
+  const nodes = addressList(isText ? nodesFrom(String(value)) : value, field);
   if (nodes.length === 0 || nodes.length > MAX_NODES) throw mustBe(field, `a list of 1 to ${MAX_NODES} nodes`, value);
   for (const [i, { id, host, port }] of nodes.entries()) {
     const same = nodes.findIndex((other) => other.id === id || (other.host === host && other.port === port));
@@ -81,14 +82,25 @@ function checkNodes(value: unknown, field: string): readonly NodeAddress[] {
   return [...nodes].sort((a, b) => a.id - b.id);
 }
 
-/** Parses "1=127.0.0.1:7001,2=127.0.0.1:7002". Nodes without an id are numbered from 1. */
-function nodesFrom(text: string): unknown {
-  const items = text
+/** Splits a list of addresses at commas, blanks and line ends. */
+export function splitNodes(text: string): string[] {
+  return text
     .replace(/\s*=\s*/g, "=")
     .split(/[\s,]+/)
     .filter((item) => item !== "");
-  return items.map((item, i) => {
+}
+
+/** Parses "1=127.0.0.1:7001,2=127.0.0.1:7002". Nodes without an id are numbered from 1. */
+function nodesFrom(text: string): unknown {
+  return splitNodes(text).map((item, i) => {
     const match = /^(?:(\d+)=)?(?:\[([^\]]+)\]|([^:=[\]]+)):(\d+)$/.exec(item);
+    if (/^(\d+=)?https?:\/\//i.test(item)) {
+      throw mustBe(
+        `nodes[${i}]`,
+        "host:port with a node's own port (a URL names its HTTP port, which serves only status)",
+        item,
+      );
+    }
     if (match === null) throw mustBe(`nodes[${i}]`, "id=host:port or host:port", item);
     const [, id, host6, host, port] = match;
     return { id: id === undefined ? i + 1 : Number(id), host: host6 ?? host, port: Number(port) };
@@ -146,11 +158,11 @@ export const clusterSettings = {
     "name of the cluster; peers and clients with a different one are refused",
   ),
   /**
-   * The secret that nodes and clients share, at least 16 bytes. A file also accepts `{"peer": ..., "client": ...}`. There is no
-   * flag, because other users of the machine could see it.
+   * The secret that nodes and clients share, at least 16 bytes; nodes accept it with or without a trailing line end. A file also
+   * accepts `{"peer": ..., "client": ...}`. There is no flag, because other users of the machine could see it.
    */
   secret: setting(hidden(secret), undefined, "<secret>", "secret that nodes and clients share"),
-  /** A file that holds the secret. Leading and trailing whitespace is ignored. */
+  /** A file that holds the secret. It is UTF-8 or UTF-16; leading and trailing whitespace is ignored. */
   secretFile: setting(hidden(nonEmpty), undefined, "<path>", "file that holds the secret"),
   /** Mutual TLS. The CA certificate, the certificate and the key are all required, as files or inline. */
   tls: setting(
@@ -299,7 +311,7 @@ export const nodeSettings = {
    * use it to read at one revision. 0 keeps no history.
    */
   maxHistoryBytes: setting(
-    integer(0),
+    integer(0, Number.MAX_SAFE_INTEGER, "bytes"),
     DEFAULT_HISTORY_BYTES,
     "<bytes>",
     "size of the change history from which watches resume",
@@ -334,6 +346,24 @@ export type ClusterConfig = Given<typeof clusterSettings, "nodes">;
 export type TlsConfig = NonNullable<ClusterConfig["tls"]>;
 /** The settings of one node, as written in a configuration file. Times are in milliseconds, sizes in bytes. */
 export type NodeConfig = Given<typeof nodeSettings, "nodes" | "myid"> & Partial<DeprecatedNodeSettings>;
+
+/** A duration with a unit, such as "500ms", "10s", "5m", "2h", "30d" or "1h30m". */
+export type Duration = `${number}${string}${"s" | "m" | "h" | "d" | "w"}`;
+/** A size with a unit, such as "64MiB" (powers of 1024) or "100MB" (powers of 1000). */
+export type Size = `${number}${string}B`;
+
+/** The options `T`, in which each duration and size may also be a string with a unit. */
+export type WithUnits<T> = {
+  [N in keyof T]: N extends "limits"
+    ? WithUnits<T[N]>
+    : N extends "groupSettings"
+      ? { [G in keyof NonNullable<T[N]>]: WithUnits<NonNullable<T[N]>[G]> }
+      : N extends `${string}${"Ms" | "Timeout" | "Interval"}` | "timeout" | "followerRest"
+        ? T[N] | Duration
+        : N extends `${string}Bytes` | "maxRaftState"
+          ? T[N] | Size
+          : T[N];
+};
 
 /** The deprecated names in `nodeSettings`. They are declared here so that editors can mark them. */
 export type DeprecatedNodeSettings = {

@@ -73,7 +73,7 @@ describe("commands against a cluster", () => {
       [["txn", "if missing a/1", "else delete-range a/", "--json"], 1, '{"ok":false,"revision":4,"results":[2]}\n'],
       [["del", "a/", "--prefix"], 1, "", 'no key begins with "a/"\n'],
       [["del", "b", "--prefix"], 0, "deleted 1 key\n"],
-      [["put", "gone", "x", "--ttl", "1"], 0, "ok\n"],
+      [["put", "gone", "x", "--ttl", "1ms"], 0, "ok\n"],
     ];
     for (const [args, code, out, err = ""] of story) {
       expect(await kvraft(args, environment), args.join(" ")).toEqual({ code, out, err });
@@ -255,7 +255,7 @@ describe("errors", () => {
     [["put", "k"], 2, /no value was given; pass one as an argument, or --file <path>, or "-"/],
     [["put", "k", "v", "--file", "LICENSE"], 2, /both given/],
     [["put", "k", "--file", "/no/such/file"], 2, /--file \/no\/such\/file cannot be read \(ENOENT\)/],
-    [["put", "k", "--file", process.execPath], 2, /is not UTF-8 text; values are text; encode bytes first/],
+    [["append", "k", "--file", process.execPath], 2, /is not UTF-8 text, and only text can be appended/],
     [["put", "k", "a\uFFFD"], 2, /the argument "a\uFFFD" is not UTF-8 text/],
     [["put", "k", "v", "--ttl", "0"], 2, /--ttl must be an integer number of milliseconds from 1/],
     [["txn", "if value a = 1"], 2, /the transaction has no operations/],

@@ -37,7 +37,7 @@ describe("settings of a node", () => {
   test.each<[what: object, field: string, message: RegExp]>([
     [{ nodes: undefined }, "nodes", /nodes is missing; it must be a list of \{id, host, port\}/],
     [{ nodes: [] }, "nodes", /a list of 1 to 9 nodes/],
-    [{ nodes: "x" }, "nodes", /must be a list of \{id, host, port\}, not "x"/],
+    [{ nodes: 7 }, "nodes", /must be a list of \{id, host, port\}, not 7/],
     [{ nodes: [{ id: 1, host: "h" }] }, "nodes[0].port", /nodes\[0\]\.port is missing/],
     [{ nodes: [{ id: 1, host: "h", port: 70_000 }] }, "nodes[0].port", /from 0 to 65535, not 70000/],
     [

@@ -55,8 +55,8 @@ describe.each([
 
   test("--help lists the flag, and marks the old one as deprecated", async () => {
     const help = await serve("--help");
-    expect(help).toContain(`\n  ${flag} <ms>`);
-    expect(help).toMatch(new RegExp(`\\n  ${oldFlag} <ms>\\s+deprecated\\s+name\\s+of\\s+${flag}`));
+    expect(help).toContain(`\n  ${flag} <duration>`);
+    expect(help).toMatch(new RegExp(`\\n  ${oldFlag} <duration>\\s+deprecated\\s+name\\s+of\\s+${flag}`));
   });
 });
 

@@ -13,8 +13,8 @@ const WARM_UP_FRACTION = 0.2;
 
 const benchFlags = {
   clients: setting(integer(1, MAX_CLIENTS), 64, "<number>", "number of clients; each has one call in flight"),
-  seconds: setting(integer(1, MAX_SECONDS), 5, "<number>", "duration, after a warm-up of a fifth of it"),
-  valueBytes: setting(integer(0, MAX_VALUE_BYTES), 256, "<number>", "size of the values in bytes"),
+  seconds: setting(integer(1, MAX_SECONDS), 5, "<seconds>", "duration, after a warm-up of a fifth of it"),
+  valueBytes: setting(integer(0, MAX_VALUE_BYTES), 256, "<bytes>", "size of the values"),
   keys: setting(integer(1, MAX_KEYS), 1000, "<number>", "number of keys"),
   mix: setting(oneOf(MIXES), "mixed", "<mix>", "workload; mixed is 90 % gets and 10 % puts"),
 };

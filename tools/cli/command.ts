@@ -2,8 +2,9 @@ import { Option, type Command } from "commander";
 
 import { InvalidArgumentError, isFlag, sourcesOf, readText, setting, boolean } from "../../runtime/index.js";
 import type { SettingSource, Setting, Settings, Resolved } from "../../runtime/index.js";
+import { expandHome } from "../../server/typed-files.js";
 import { EXIT_CODES_HELP, run, type Outside } from "./outside.js";
-import { bytes } from "./table.js";
+import { visible } from "./visible.js";
 
 /** The unparsed value of each flag on the command line, by the path of its setting. */
 export type Texts = Readonly<Record<string, string>>;
@@ -20,6 +21,53 @@ export interface CommandSpec {
 /** The flags that every command has. */
 const common = { json: setting(boolean, false, "", "print JSON") };
 
+/** Matches the placeholders of flags and arguments that name a file or folder. */
+export const PATH = /file|path|dir|folder|history|lesson/;
+
+interface Units {
+  readonly placeholder: string;
+  readonly help?: string;
+  /** The units in which a default is shown, the largest first. */
+  readonly factors: Readonly<Record<string, number>>;
+}
+
+const UNITS: Readonly<Record<string, Units>> = {
+  "<ms>": {
+    placeholder: "<duration>",
+    help: "A <duration> is 500ms, 10s, 5m, 2h or 30d; a bare number is milliseconds.",
+    factors: { m: 60_000, s: 1000, ms: 1 },
+  },
+  "<seconds>": {
+    placeholder: "<seconds>",
+    help: "<seconds> also takes a unit, as in 90s, 5m or 2h.",
+    factors: { s: 1 },
+  },
+  "<bytes>": {
+    placeholder: "<size>",
+    help: "A <size> is 512KiB, 64MiB, 2GiB or 100MB; a bare number is bytes.",
+    factors: { MiB: 2 ** 20, KiB: 2 ** 10, B: 1 },
+  },
+};
+
+/** Prints a warning to standard error. */
+export function warn({ err }: Pick<Outside, "err">, message: string): void {
+  err(`kvraft: warning: ${visible(message)}\n`);
+}
+
+/** Warns of a bare number that was probably meant as seconds, which Redis, etcd and flock count. */
+function warnOfBareNumbers(texts: Texts, outside: Outside): void {
+  for (const name of ["ttl", "wait"]) {
+    const text = texts[name]?.trim() ?? "";
+    // Milliseconds are mostly whole thousands, and seconds (60, 3600, 86400) are not.
+    const isSuspect = name === "ttl" ? Number(text) % 1000 !== 0 : Number(text) < 100;
+    if (/^[1-9]\d*$/.test(text) && isSuspect) warn(outside, bareNumber(name, text));
+  }
+}
+
+/** Returns the warning about a duration flag without a unit. */
+export const bareNumber = (name: string, text: string): string =>
+  `--${name} ${text} means ${text} milliseconds; write ${text}s for seconds, or ${text}ms to silence this warning`;
+
 /** Adds a command to the program. `act` returns the exit code; what it throws is reported by `run`. */
 export function addCommand(
   program: Command,
@@ -31,8 +79,9 @@ export function addCommand(
   const [name, ...aliases] = names.split("|");
   if (outside.called !== undefined && ![name, ...aliases].includes(outside.called)) return;
   const command = program.command([name, ...words].join(" ")).aliases(aliases);
-  command.description(description).addHelpText("after", footer);
   const sources = sourcesOf({ ...flags, ...common }).filter((source) => source.setting.help !== "");
+  const units = new Set(sources.flatMap((source) => UNITS[source.setting.argument]?.help ?? []));
+  command.description(description).addHelpText("after", ["", ...units, footer].join("\n").replace(/^\n(?=\n)/, ""));
   const options = sources.map((source) => [source.path, optionOf(source.flag, source.setting)] as const);
   for (const [, option] of options) command.addOption(option);
   const secrets = sources.filter((source) => !isFlag(source.setting));
@@ -45,7 +94,12 @@ export function addCommand(
     }
     await run(outside, texts["json"] !== undefined, () => {
       for (const secret of secrets) refuseFlag(secret, texts);
-      return act(texts, command.args);
+      warnOfBareNumbers(texts, outside);
+      const isPath = (i: number): boolean => PATH.test(command.registeredArguments[i]?.name() ?? "");
+      return act(
+        texts,
+        command.args.map((arg, i) => (isPath(i) ? expandHome(arg) : arg)),
+      );
     });
   });
 }
@@ -64,21 +118,21 @@ function refuseFlag({ path, flag, variable }: SettingSource, texts: Texts): void
 function optionOf(flag: string, { argument, help, defaultValue, words }: Setting<unknown>): Option {
   if (argument === "") return new Option(flag, help);
   if (argument === "<secret>") return new Option(`${flag} [secret]`).hideHelp();
-  const value =
-    argument === "<bytes>"
-      ? bytes(defaultValue as number).replace(".0 ", " ")
-      : defaultValue === true
-        ? "yes"
-        : String(defaultValue);
+  const units = UNITS[argument];
+  const [unit, factor = 1] =
+    Object.entries(units?.factors ?? {}).find(([, each]) => Number(defaultValue) % each === 0) ?? [];
+  const plain = defaultValue === true ? "yes" : String(defaultValue);
+  const value = unit === undefined || defaultValue === 0 ? plain : `${Number(defaultValue) / factor}${unit}`;
   const text = defaultValue === undefined ? help : `${help} (default: ${value})`;
-  return new Option(`${flag} ${words ? `<${words.join("|")}>` : argument}`, text);
+  return new Option(`${flag} ${words ? `<${words.join("|")}>` : (units?.placeholder ?? argument)}`, text);
 }
 
 /** Parses a command's own flags and fills in the defaults. @throws InvalidArgumentError naming the flag. */
 export function readFlags<S extends Settings>(flags: S, texts: Texts): Resolved<S> {
   const values = sourcesOf(flags).map(({ path, flag, setting: each }) => {
     const text = texts[path];
-    return [path, text === undefined ? each.defaultValue : readText(each, text, flag)];
+    if (text === undefined) return [path, each.defaultValue];
+    return [path, readText(each, PATH.test(each.argument) ? expandHome(text) : text, flag)];
   });
   return Object.fromEntries(values) as Resolved<S>;
 }

@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 
 import { InvalidArgumentError } from "../../runtime/index.js";
-import { addCommand } from "./command.js";
+import { addCommand, PATH } from "./command.js";
 import { Exit, type Outside } from "./outside.js";
 
 /** The completions for a flag's value or an argument: a list of words, file names, or none for free text. */
@@ -35,7 +35,8 @@ export function completionCommand(
 ): void {
   const description = "print a completion script for bash, zsh or fish";
   const spec = { usage: "completion <shell>", description, flags: {}, footer: FOOTER };
-  addCommand(program, outside, spec, async (_texts, [shell = ""]) => {
+  addCommand(program, outside, spec, async (_texts, [typed = ""]) => {
+    const shell = typed.toLowerCase();
     if (!Object.hasOwn(SCRIPTS, shell)) {
       throw new InvalidArgumentError(
         `there is no completion for ${shell}; known are ${Object.keys(SCRIPTS).join(", ")}`,
@@ -66,7 +67,7 @@ function describe(command: Command): CommandInfo {
 }
 
 function valuesOf(placeholder: string): Values {
-  if (/file|path|dir|folder/.test(placeholder)) return "file";
+  if (PATH.test(placeholder)) return "file";
   return placeholder.includes("|") ? placeholder.split("|") : "text";
 }
 
@@ -89,8 +90,14 @@ function bash(commands: readonly CommandInfo[]): string {
 _kvraft() {
   local word=\${COMP_WORDS[COMP_CWORD]} before=\${COMP_WORDS[COMP_CWORD - 1]}
   COMPREPLY=()
-  if ((COMP_CWORD == 1)); then _kvraft_offer "${commands.flatMap(({ names }) => names).join(" ")}"; return; fi
-  case \${COMP_WORDS[1]} in
+  local at=1
+  while ((at < COMP_CWORD)) && [[ \${COMP_WORDS[at]} != @(${commands.flatMap(({ names }) => names).join("|")}) ]]; do at=$((at + 1)); done
+  if ((at == COMP_CWORD)); then
+    if [[ $before == --config || $before == --*-file ]]; then compopt -o default
+    elif [[ $before != --* || $before == --json ]]; then _kvraft_offer "${commands.flatMap(({ names }) => names).join(" ")}"; fi
+    return
+  fi
+  case \${COMP_WORDS[at]} in
 ${cases.join("\n")}
   esac
 }
@@ -122,6 +129,15 @@ _kvraft() {
   local -a commands=(
 ${names.join("\n")}
   )
+  while ((CURRENT > 2)) && [[ $words[2] == --* ]]; do
+    if [[ $words[2] != (--json|*=*) ]]; then
+      if ((CURRENT == 3)); then _files; return; fi
+      words[2]=()
+      ((CURRENT--))
+    fi
+    words[2]=()
+    ((CURRENT--))
+  done
   if ((CURRENT == 2)); then _describe command commands; return; fi
   shift words
   ((CURRENT--))

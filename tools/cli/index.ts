@@ -31,6 +31,18 @@ export async function addCommands(program: Command, outside: Outside, name = "")
   for (const add of adds) add(program, own.length > 0 ? { ...outside, called: name } : outside);
 }
 
+/** Moves the command to the front, so that its flags may also stand before it: `kvraft --json get k`. */
+export function commandFirst(argv: readonly string[]): readonly string[] {
+  for (let i = 0; i < argv.length; i++) {
+    const word = argv[i] as string;
+    if (!word.startsWith("-")) return [word, ...argv.slice(0, i), ...argv.slice(i + 1)];
+    if (/^(--|--help|--version|-[^-].*)$/.test(word)) break;
+    // Of the flags that commands share, only --json takes no value.
+    if (word !== "--json" && !word.includes("=")) i++;
+  }
+  return argv;
+}
+
 async function loadCompletion(): Promise<Add> {
   const { completionCommand } = await import("./completion.js");
   const everything = new Command();

@@ -1,18 +1,22 @@
 import type { Command } from "commander";
 
-import { setting, integer, boolean } from "../../runtime/index.js";
+import { InvalidArgumentError, TimeoutError, setting, integer, boolean } from "../../runtime/index.js";
 import type { Change, Entry } from "../../kvraft/internal.js";
+import { decodeText } from "../../server/typed-files.js";
+import { cellOf, fieldOf, rowsOf } from "./cells.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
 import { addActions, clientFlags, withClient, type CommandResult, type ClientContext } from "./options.js";
 import { Exit, type Outside } from "./outside.js";
 import { onLeave } from "./signals.js";
-import { table } from "./table.js";
-import { parseTransaction } from "./txn.js";
+import { parseTransaction, type Parsed } from "./txn.js";
 import { checkArguments } from "./value.js";
 import { visible } from "./visible.js";
 
+/** The keys that `list` reads with one call. --timeout applies to each call, so that it does not limit the size of a list. */
+const PAGE_KEYS = 10_000;
+
 const listFlags = {
-  limit: setting(integer(1), undefined, "<n>", "maximum number of keys to print"),
+  limit: setting(integer(1), undefined, "<n>", "maximum number of keys to print (default: all)"),
   keysOnly: setting(boolean, false, "", "omit the values"),
 };
 
@@ -22,9 +26,10 @@ const watchFlags = {
 
 const TXN_FOOTER = `
 Each line is a comparison or an operation. Put strings with spaces in double quotes, as in JSON.
-  if      value KEY = TEXT, value KEY != TEXT, version|created|modified KEY =|!=|<|> NUMBER, exists KEY, missing KEY
-  then    put KEY TEXT, append KEY TEXT, delete KEY, delete-range PREFIX, get KEY
+  if      value KEY =|!= VALUE, version|created|modified KEY =|!=|<|> NUMBER, exists KEY, missing KEY
+  then    put KEY VALUE, append KEY TEXT, delete KEY, delete-range PREFIX, get KEY
   else    the same operations as "then"; they run if any comparison fails
+A VALUE is TEXT, or bytes: hex ff0001, base64 /wAB. A line that begins with # is a comment.
 
   kvraft txn 'if value stock = 1' 'then put stock 0' 'put sold yes' 'else get stock'
 
@@ -38,8 +43,6 @@ export function keyCommands(program: Command, outside: Outside): void {
     checkArguments(args);
     return Promise.resolve(args);
   };
-  const columns = (rows: readonly (readonly string[])[]): string =>
-    outside.isTerminal ? table(rows) : rows.map((row) => row.join("\t")).join("\n");
 
   const list = async (
     { client, limits }: ClientContext,
@@ -53,7 +56,7 @@ export function keyCommands(program: Command, outside: Outside): void {
       const page = await client.clerk.list(prefix, {
         ...limits,
         keysOnly,
-        ...(limit < Infinity && { limit: limit - entries.length }),
+        limit: Math.min(limit - entries.length, PAGE_KEYS),
         ...(entries.length > 0 && { at: revision, after: (entries.at(-1) as Entry).key }),
       });
       entries.push(...page.entries);
@@ -61,7 +64,8 @@ export function keyCommands(program: Command, outside: Outside): void {
     }
     const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
     if (entries.length === 0) return { json, text: `no key begins with "${prefix}"`, isNo: true };
-    return { json, text: columns(entries.map((entry) => [oneLine(entry.key), ...(keysOnly ? [] : [textOf(entry)])])) };
+    const rows = texts["json"] ? [] : entries.map(({ key, value }) => (keysOnly ? [key] : [key, value]));
+    return { json, text: rowsOf(rows, outside.isTerminal) };
   };
   add("list|ls [prefix]", "print the keys with this prefix, and their values", list, listFlags, checked);
 
@@ -82,20 +86,22 @@ export function keyCommands(program: Command, outside: Outside): void {
     },
   );
 
-  const transact = async ({ client, limits }: ClientContext, lines: readonly string[]): Promise<CommandResult> => {
-    const { comparisons, steps, otherwise } = parseTransaction(lines);
+  const transact = async (
+    { client, limits }: ClientContext,
+    { comparisons, steps, otherwise }: Parsed,
+  ): Promise<CommandResult> => {
     const { ok, revision, results } = await client.clerk.compare(comparisons, steps, otherwise, limits);
     const done = ok ? steps : otherwise;
     const json = results.map((result) => (typeof result === "object" && result !== null ? jsonOf(result) : result));
     const read = results.flatMap((result, i) => {
       const [what, key] = done[i] ?? [];
       if (what !== "get") return [];
-      return [[oneLine(key), result === null ? "(absent)" : textOf(result as Entry)]];
+      return [[key, (result as Entry | null)?.value ?? null]];
     });
     const head = ok ? `ok, revision ${revision}` : `no: a comparison does not hold at revision ${revision}`;
     return {
       json: { ok, revision, results: json },
-      text: [head, ...(read.length > 0 ? [columns(read)] : [])].join("\n"),
+      text: [head, ...(read.length > 0 ? [rowsOf(read, outside.isTerminal)] : [])].join("\n"),
       isNo: !ok,
     };
   };
@@ -105,17 +111,19 @@ export function keyCommands(program: Command, outside: Outside): void {
     transact,
     {},
     async (args) => {
-      const lines = args.length > 0 ? args : new TextDecoder().decode(await outside.input()).split("\n");
-      await checked(lines);
-      parseTransaction(lines);
-      return lines;
+      if (args.length > 0) return parseTransaction(await checked(args));
+      const lines = decodeText(await outside.input()).split(/\r\n?|\n/);
+      const bad = lines.findIndex((line) => line.includes("\uFFFD"));
+      if (bad >= 0)
+        throw new InvalidArgumentError(`line ${bad + 1} of standard input is not UTF-8 text; save it as UTF-8`);
+      return parseTransaction(lines);
     },
     TXN_FOOTER,
   );
 }
 
 async function watch(
-  { client }: ClientContext,
+  { client, limits }: ClientContext,
   prefix: string,
   from: number | undefined,
   json: boolean,
@@ -123,6 +131,13 @@ async function watch(
 ): Promise<number> {
   const stop = new AbortController();
   const leave = onLeave(() => stop.abort());
+  // A watch waits through outages without limit, so a read beside it finds out whether the cluster serves at all.
+  let failure: unknown;
+  client.clerk.list(prefix, { ...limits, signal: stop.signal, limit: 1, keysOnly: true }).catch((error: unknown) => {
+    if (!(error instanceof TimeoutError)) return;
+    failure = new TimeoutError(error.message.replace(/^list/, "watch"), false);
+    stop.abort();
+  });
   try {
     for await (const { revision, changes } of client.clerk.watch(prefix, {
       signal: stop.signal,
@@ -137,12 +152,16 @@ async function watch(
     if (!stop.signal.aborted) throw error;
   } finally {
     leave();
+    stop.abort();
   }
+  if (failure !== undefined) throw failure;
   return Exit.ok;
 }
 
 const wordsOf = (change: Change): string[] =>
-  change.type === "put" ? ["put", oneLine(change.entry.key), textOf(change.entry)] : ["delete", oneLine(change.key)];
+  change.type === "put"
+    ? ["put", cellOf(change.entry.key), cellOf(change.entry.value)]
+    : ["delete", cellOf(change.key)];
 
 const changeOf = (change: Change): object =>
   change.type === "put" ? { type: "put", ...jsonOf(change.entry) } : change;
@@ -150,11 +169,5 @@ const changeOf = (change: Change): object =>
 /** Converts an entry for JSON output. A binary value goes into the field `base64` instead of `value`. */
 function jsonOf({ key, value, ...numbers }: Entry, keysOnly = false): object {
   if (keysOnly) return { key, ...numbers };
-  const shown = typeof value === "string" ? { value } : { base64: Buffer.from(value).toString("base64") };
-  return { key, ...shown, ...numbers };
+  return { key, ...fieldOf(value), ...numbers };
 }
-
-const textOf = ({ value }: Entry): string => (typeof value === "string" ? oneLine(value) : `(${value.length} bytes)`);
-
-/** Escapes tabs and newlines as JSON does, because they separate the columns and rows of the output. */
-const oneLine = (text: string): string => text.replaceAll("\n", "\\n").replaceAll("\t", "\\t");

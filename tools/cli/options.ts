@@ -5,7 +5,7 @@ import { connect, type KvClient } from "../../server/connect.js";
 import { CLUSTER_FILE, findCluster } from "../../server/find-cluster.js";
 import { clusterSettings, DEFAULT_DATA_DIR, DEFAULT_GROUP } from "../../server/settings.js";
 import type { Waiting } from "../../kvraft/internal.js";
-import { addCommand, readFlags, type Texts } from "./command.js";
+import { addCommand, bareNumber, readFlags, warn, type Texts } from "./command.js";
 import { Exit, EXIT_CODES_HELP, type Outside } from "./outside.js";
 import { visible } from "./visible.js";
 
@@ -25,10 +25,19 @@ const configHelp = `a node's configuration file, or ${CLUSTER_FILE} (default: ./
 const ownFlags = {
   config: setting(nonEmpty, undefined, "<file>", configHelp),
   group: setting(nonEmpty, DEFAULT_GROUP, "<name>", "key/value group"),
-  timeout: setting(integer(1, MAX_TIMEOUT_MS, "milliseconds"), 5000, "<ms>", "request timeout"),
+  timeout: setting(
+    integer(1, MAX_TIMEOUT_MS, "milliseconds"),
+    5000,
+    "<ms>",
+    "give up if the cluster does not answer a request in this time",
+  ),
 };
 /** The flags of every command that talks to a cluster. */
-export const clientFlags = { ...ownFlags, ...clusterSettings };
+export const clientFlags = {
+  ...ownFlags,
+  ...clusterSettings,
+  nodes: setting(nonEmpty, undefined, "<list>", "one address or several: host:port,host:port"),
+};
 
 /** What a command gets once it is connected: the client, the group and the timeout for its calls. */
 export interface ClientContext {
@@ -44,7 +53,9 @@ export async function withClient(
   use: (context: ClientContext) => Promise<number>,
 ): Promise<number> {
   const { group, timeout: timeoutMs } = readFlags(ownFlags, texts);
-  const cluster = findCluster({ environment, flags: texts });
+  const typed = texts["timeout"]?.trim() ?? "";
+  if (/^\d\d?$/.test(typed)) warn({ err }, bareNumber("timeout", typed));
+  const cluster = findCluster({ environment, flags: texts, warn: (message) => warn({ err }, message) });
   let hasWarned = false;
   const onWaiting = ({ waitedMs, reason }: Waiting): void => {
     if (!hasWarned) err(`kvraft: no answer for ${Math.round(waitedMs / 1000)} s, still trying. ${visible(reason)}\n`);
@@ -66,17 +77,19 @@ export interface CommandResult {
   readonly isNo?: boolean;
   /** Marks the text as a stored value. Unless the output is a terminal, it is printed byte for byte, without a newline. */
   readonly isExact?: boolean;
+  /** A stored value that is not text. Unless the output is a terminal, it is printed instead of `text`. */
+  readonly bytes?: Uint8Array;
 }
 
-type Action = (context: ClientContext, args: readonly string[], texts: Texts) => Promise<CommandResult>;
+type Action<A> = (context: ClientContext, args: A, texts: Texts) => Promise<CommandResult>;
 /** Validates and completes the arguments before connecting. */
-type Prepare = (args: readonly string[], texts: Texts) => Promise<readonly string[]>;
-type AddAction = (
+type Prepare<A> = (args: readonly string[], texts: Texts) => Promise<A>;
+type AddAction = <A = readonly string[]>(
   usage: string,
   description: string,
-  action: Action,
+  action: Action<A>,
   own?: Settings,
-  prepare?: Prepare,
+  prepare?: Prepare<A>,
   footer?: string,
 ) => void;
 
@@ -86,10 +99,11 @@ export function addActions(program: Command, outside: Outside, no: (text: string
     const spec = { usage, description, flags: { ...own, ...clientFlags }, footer: footer + EXIT_CODES_HELP };
     addCommand(program, outside, spec, async (texts, given) => {
       readFlags(own, texts);
-      const args = prepare === undefined ? given : await prepare(given, texts);
+      const args = prepare === undefined ? (given as never) : await prepare(given, texts);
       return withClient(texts, outside, async (context) => {
-        const { json, text, isNo = false, isExact = false } = await action(context, args, texts);
+        const { json, text, bytes, isNo = false, isExact = false } = await action(context, args, texts);
         if (texts["json"]) outside.out(visible(`${JSON.stringify(json)}\n`));
+        else if (bytes !== undefined && !outside.isTerminal) outside.outBytes(bytes);
         else if (isExact && !outside.isTerminal) outside.out(text);
         else (isNo ? no : outside.out)(visible(`${text}\n`));
         return isNo ? Exit.no : Exit.ok;

@@ -1,13 +1,13 @@
 import type { Command } from "commander";
 
-import { nonEmpty, sourcesOf, setting, withDeprecatedNames } from "../../runtime/index.js";
-import { resolveNode } from "../../server/config.js";
-import { combine, readConfigFile } from "../../server/config-sources.js";
+import { nonEmpty, setting, withDeprecatedNames } from "../../runtime/index.js";
+import { resolveNode, type ResolvedNode } from "../../server/config.js";
+import { combine, readConfigFile, unknownVariables } from "../../server/config-sources.js";
 import type { KvNode } from "../../server/node.js";
 import { nodeSettings, type NodeConfig } from "../../server/settings.js";
 import { startNode } from "../../server/start.js";
 import type { Logger } from "../../transport/index.js";
-import { addCommand, readFlags, type Texts } from "./command.js";
+import { addCommand, readFlags, warn, type Texts } from "./command.js";
 import { jsonLogger } from "./json-logger.js";
 import { Exit, type Outside } from "./outside.js";
 import { onStop } from "./signals.js";
@@ -42,16 +42,22 @@ export function serveCommand(program: Command, outside: Outside): void {
 
 async function serve(texts: Texts, outside: Outside): Promise<number> {
   const { environment } = outside;
-  const path = readFlags(ownFlags, texts).config ?? environment["KVRAFT_CONFIG"];
+  const path = readFlags(ownFlags, texts).config ?? (environment["KVRAFT_CONFIG"] || undefined);
   const file = path === undefined ? {} : readConfigFile(path);
-  const config = combine(nodeSettings, { file, environment, flags: texts });
-  const { myid, logLevel, closeTimeout } = resolveNode(config);
+  const unknown = unknownVariables(environment);
+  const configure = (): [Partial<NodeConfig>, ResolvedNode] => {
+    try {
+      const given = combine(nodeSettings, { file, environment, flags: texts });
+      return [given, resolveNode(given)];
+    } catch (error) {
+      // A misspelt variable is the likely cause of a missing setting, and there is no logger yet.
+      for (const { meant, message } of unknown) if (meant !== undefined) warn(outside, message);
+      throw error;
+    }
+  };
+  const [config, { myid, logLevel, closeTimeout }] = configure();
   const logger = jsonLogger(logLevel, { node: myid }, outside.err);
-  const known = new Set(["KVRAFT_CONFIG", ...sourcesOf(nodeFlags).map(({ variable }) => variable)]);
-  for (const variable of Object.keys(environment)) {
-    if (!variable.startsWith("KVRAFT_") || known.has(variable)) continue;
-    logger.warn({ variable }, `${variable} is in the environment, but there is no such setting`);
-  }
+  for (const { variable, message } of unknown) logger.warn({ variable }, message);
   // The cast is safe, because `resolveNode` has checked that the required settings are present.
   const node = await startNode({ ...(config as NodeConfig), logger });
   announce(node, texts["json"] !== undefined, outside);
@@ -63,7 +69,8 @@ function announce(node: KvNode, json: boolean, outside: Outside): void {
   const message: ReadyMessage = { type: "ready", id, address, http };
   const where = http === null ? "" : `, http://${http}`;
   outside.out(json ? `${JSON.stringify(message)}\n` : `node ${id} listens on ${address}${where}\n`);
-  process.send?.(message);
+  // The parent may have disconnected during the start.
+  if (process.connected) process.send?.(message);
 }
 
 /** Waits for a signal or a failure, and closes the node. Returns the exit code. */

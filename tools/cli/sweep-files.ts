@@ -3,6 +3,7 @@ import { join } from "node:path";
 
 import { checkWritable, notWritable, recordPlan, writeInspector, writeText } from "../inspector/index.js";
 import { InvalidArgumentError, KvraftError } from "../../runtime/index.js";
+import { decodeText } from "../../server/typed-files.js";
 import { checkPlan, type Outcome, type Plan } from "../sweep/index.js";
 import { planOf, programOf, STUCK, type Drawing } from "../sweep/runner/index.js";
 import { nodeDisk } from "../../storage/index.js";
@@ -20,7 +21,7 @@ export function readPlan(source: string, drawing: Drawing = { engine: "raft" }):
   }
   let plan: unknown;
   try {
-    plan = JSON.parse(readFileSync(source, "utf8"));
+    plan = JSON.parse(decodeText(readFileSync(source)));
   } catch (cause) {
     throw new InvalidArgumentError(`${source} is neither a seed nor a file with a plan (${(cause as Error).message})`);
   }

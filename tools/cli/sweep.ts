@@ -11,6 +11,7 @@ import { InvalidArgumentError, KvraftError, nonEmpty, oneOf, setting, integer, b
 import type { Resolved } from "../../runtime/index.js";
 import { ENGINE_NAMES, testOfPlan, type EngineName, type Outcome, type Plan } from "../sweep/index.js";
 import { checkPlanRun, planOf, programOf, shrinkPlan, sweep, type Drawing } from "../sweep/runner/index.js";
+import { decodeText } from "../../server/typed-files.js";
 import { addCommand, readFlags } from "./command.js";
 import { Exit, type Outside } from "./outside.js";
 import { parseSeedList } from "./seed-list.js";
@@ -39,7 +40,7 @@ const sweepFlags = {
     'first run the seeds in this file, one per line: "SEED why" or "paxos SEED why"',
   ),
   workers: setting(integer(1, MAX_WORKERS), availableParallelism(), "<number>", "number of threads"),
-  seconds: setting(integer(1, 1e6), undefined, "<number>", "start no more seeds after this time"),
+  seconds: setting(integer(1, 1e6), undefined, "<seconds>", "start no more seeds after this time"),
   maxFailures: setting(integer(1, 1e6), 10, "<number>", "start no more seeds after this many failures"),
   checkDeterminism: setting(boolean, false, "", "run each seed twice, once unobserved, and compare"),
   coverage: setting(
@@ -220,7 +221,7 @@ function verdict({ seed, violation, hash, events, simulatedMs, operations, unans
 function readSeedList(file: string, engine: EngineName): number[] {
   let text: string;
   try {
-    text = readFileSync(file, "utf8");
+    text = decodeText(readFileSync(file));
   } catch (cause) {
     throw new KvraftError("INVALID_ARGUMENT", `--also ${file} cannot be read: ${(cause as Error).message}`, { cause });
   }

@@ -1,5 +1,6 @@
 import { InvalidArgumentError, nearest } from "../../runtime/index.js";
-import type { Comparison, TxnOp } from "../../kvraft/internal.js";
+import type { Comparison, TxnOp, Value } from "../../kvraft/internal.js";
+import { decodeBytes } from "./value.js";
 
 /** A transaction, parsed from the input of `kvraft txn`. */
 export interface Parsed {
@@ -26,9 +27,11 @@ export function parseTransaction(lines: readonly string[]): Parsed {
   const [steps, otherwise]: [TxnOp[], TxnOp[]] = [[], []];
   let section = "then";
   for (const line of lines) {
+    if (line.trimStart().startsWith("#")) continue;
     const words = wordsOf(line);
-    if (SECTIONS.includes(words[0] as string)) section = words.shift() as string;
-    if (words.length === 0) continue;
+    if (SECTIONS.includes(words[0]?.toLowerCase() ?? "")) section = (words.shift() as string).toLowerCase();
+    if (words[0] === undefined) continue;
+    words[0] = words[0].toLowerCase();
     if (section === "if") comparisons.push(comparisonOf(words, line));
     else (section === "then" ? steps : otherwise).push(stepOf(words, line));
   }
@@ -49,6 +52,21 @@ function wordsOf(line: string): string[] {
   });
 }
 
+/** Reads a value, which is one word of text, or "hex" or "base64" and the bytes. Returns undefined for anything else. */
+function valueIn(words: readonly string[], line: string): Value | undefined {
+  const [first, data = ""] = words;
+  if (words.length === 1) return first;
+  const encoding = first?.toLowerCase();
+  if (words.length !== 2 || (encoding !== "hex" && encoding !== "base64")) return undefined;
+  return decodeBytes(encoding, data, `${line}: the value`);
+}
+
+function putOf([, key = "", ...rest]: readonly string[], line: string): TxnOp {
+  const value = valueIn(rest, line);
+  if (value === undefined) throw new InvalidArgumentError(`${line}: write put KEY TEXT; ${QUOTES}`);
+  return ["put", key, value];
+}
+
 function comparisonOf(words: readonly string[], line: string): Comparison {
   const [field = "", key = "", relation = "", operand = ""] = words;
   const check = (isRight: boolean, usage: string): void => {
@@ -61,8 +79,9 @@ function comparisonOf(words: readonly string[], line: string): Comparison {
   const sign = RELATIONS.find((each) => each === relation);
   if (field === "value") {
     const isSign = sign === "=" || sign === "!=";
-    check(words.length === 4 && isSign, `value KEY = TEXT, or !=; ${QUOTES}`);
-    return [key, field, sign as "=" | "!=", operand];
+    const value = valueIn(words.slice(3), line);
+    check(value !== undefined && isSign, `value KEY = TEXT, or !=; ${QUOTES}`);
+    return [key, field, sign as "=" | "!=", value as Value];
   }
   if (STEPS.includes(field))
     throw new InvalidArgumentError(`${line}: this is not a comparison; write "then" before it`);
@@ -75,12 +94,13 @@ function comparisonOf(words: readonly string[], line: string): Comparison {
 function stepOf(words: readonly string[], line: string): TxnOp {
   const [what = "", key, value] = words;
   if (!STEPS.includes(what)) throw unknown(what, STEPS, line);
-  const takesText = what === "put" || what === "append";
+  if (what === "put") return putOf(words, line);
+  const takesText = what === "append";
   if (words.length !== (takesText ? 3 : 2)) {
     const usage = takesText ? `${what} KEY TEXT; ${QUOTES}` : `${what} ${what === "delete-range" ? "PREFIX" : "KEY"}`;
     throw new InvalidArgumentError(`${line}: write ${usage}`);
   }
-  if (what === "put" || what === "append") return [what, key as string, value as string];
+  if (takesText) return [what, key as string, value as string];
   return [what === "delete-range" ? "deleteRange" : (what as "delete" | "get"), key as string];
 }
 

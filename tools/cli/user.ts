@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 
-import { InvalidArgumentError, listOf, nonEmpty, oneOf, setting, boolean } from "../../runtime/index.js";
+import { InvalidArgumentError, listOf, nonEmpty, oneOf, setting, boolean, type Setting } from "../../runtime/index.js";
 import type { UserSettings } from "../../server/cluster-users.js";
 import type { UserRecord } from "../../server/users.js";
 import { readFlags, type Texts } from "./command.js";
@@ -9,12 +9,17 @@ import type { Outside } from "./outside.js";
 import { table } from "./table.js";
 
 const prefixes = listOf(nonEmpty, "prefixes of keys");
+/** Only blanks after a comma are dropped. A blank at the end belongs to its prefix, and dropping it would grant more. */
+const prefixFlag = (help: string): Setting<readonly string[], undefined> =>
+  Object.assign(setting(prefixes, undefined, "<prefixes>", help), {
+    fromText: (text: string) => text.split(/,\s*/).filter((prefix) => prefix !== ""),
+  });
 const role = oneOf(["client", "operator"]);
 
 const userFlags = {
   all: setting(boolean, false, "", "let the user read and write every key"),
-  read: setting(prefixes, undefined, "<prefixes>", "key prefixes the user may read, such as app/,config/"),
-  write: setting(prefixes, undefined, "<prefixes>", "key prefixes the user may write"),
+  read: prefixFlag("key prefixes the user may read, such as app/,config/"),
+  write: prefixFlag("key prefixes the user may write"),
   role: setting(role, undefined, "<role>", "operators may also manage users, transfer leadership and take snapshots"),
   newSecret: setting(boolean, false, "", "generate a new secret for an existing user, and revoke the old one"),
 };
@@ -33,9 +38,10 @@ export function userCommand(program: Command, outside: Outside): void {
     "manage the cluster's users; add prints the secret of a new user",
     (context, [action = "", name = ""], texts) => (actions[action] as Action)(context, name, texts, outside),
     userFlags,
-    async ([action = "", name]) => {
+    async ([typed = "", name]) => {
+      const action = typed.toLowerCase();
       if (!Object.hasOwn(actions, action))
-        throw new InvalidArgumentError(`user: unknown action "${action}"; use add, list or remove`);
+        throw new InvalidArgumentError(`user: unknown action "${typed}"; use add, list or remove`);
       if (name === undefined && action !== "list")
         throw new InvalidArgumentError(`user ${action}: the user name is missing`);
       return [action, name ?? ""];
@@ -80,4 +86,8 @@ function authMethodOf({ name, verifier }: UserRecord): string {
   return name === "default" ? "any unnamed credential" : "its certificate";
 }
 
-const keys = (given: readonly string[]): string => (given.includes("") ? "all keys" : given.join(", ") || "nothing");
+const keys = (given: readonly string[]): string =>
+  given.includes("") ? "all keys" : given.map(quoted).join(", ") || "nothing";
+
+/** Quotes a prefix that could be mistaken for several, or for the words of the table. */
+const quoted = (prefix: string): string => (/[\s,"\\\p{Cc}]|^nothing$/u.test(prefix) ? JSON.stringify(prefix) : prefix);

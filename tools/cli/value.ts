@@ -1,33 +1,70 @@
+import { isUtf8 } from "node:buffer";
 import { readFileSync } from "node:fs";
 
-import { InvalidArgumentError, nonEmpty, setting } from "../../runtime/index.js";
-import { readFlags, type Texts } from "./command.js";
+import { boolean, InvalidArgumentError, nonEmpty, setting } from "../../runtime/index.js";
+import type { Value } from "../../kvraft/internal.js";
+import { decodeText } from "../../server/typed-files.js";
+import { readFlags, warn, type Texts } from "./command.js";
 import type { Outside } from "./outside.js";
 
-/** The flags of the commands that take a value. */
-export const valueFlags = {
+/** The flags of the commands that take text. */
+export const textFlags = {
   file: setting(nonEmpty, undefined, "<path>", "read the value from this file, byte for byte"),
 };
 
+/** The flags of the commands that take text or bytes. */
+export const valueFlags = {
+  ...textFlags,
+  bytes: setting(boolean, false, "", "store bytes even if the value is UTF-8 text"),
+  hex: setting(boolean, false, "", "values are bytes in hex, as list prints them"),
+  base64: setting(boolean, false, "", "values are bytes in base64, as --json prints them"),
+};
+
 const STDIN = "-";
-const ONLY_TEXT = "values are text; encode bytes first, for instance with base64";
+
+/** Decodes bytes strictly, because `Buffer.from` silently skips what it cannot read. @throws InvalidArgumentError */
+export function decodeBytes(encoding: "hex" | "base64", given: string, what: string): Uint8Array {
+  const text = given.replace(/\s/g, "").replace(encoding === "hex" ? /^(\\x|0x)/ : /={1,2}$/, "");
+  const isValid =
+    encoding === "hex"
+      ? !/[^\da-f]/i.test(text) && text.length % 2 === 0
+      : !/[^\w+/-]/.test(text) && text.length % 4 !== 1;
+  if (isValid) return Buffer.from(text, encoding);
+  throw new InvalidArgumentError(`${what} is not ${encoding}; write it like ${encoding === "hex" ? "ff0001" : "/wAB"}`);
+}
+
+/** Returns the value that an argument or the contents of a file stand for. Contents that are not UTF-8 are bytes. */
+export function valueOf(given: string | Uint8Array, texts: Texts, what: string): Value {
+  const { bytes, hex, base64 } = readFlags(valueFlags, texts);
+  if (hex && base64) throw new InvalidArgumentError("--hex and --base64 are both given; remove one");
+  if (hex || base64)
+    return decodeBytes(hex ? "hex" : "base64", typeof given === "string" ? given : decodeText(given), what);
+  if (typeof given === "string") return bytes ? Buffer.from(given) : given;
+  return bytes || !isUtf8(given) ? given : Buffer.from(given).toString();
+}
 
 /**
  * Returns a command's value: from its argument, from --file, or from standard input if the argument is "-".
- * @throws InvalidArgumentError if there is no value, or it is not UTF-8.
+ * @throws InvalidArgumentError if there is no value, or it is not in the encoding that a flag names.
  */
-export async function readValue(given: string | undefined, texts: Texts, outside: Outside): Promise<string> {
-  const { file } = readFlags(valueFlags, texts);
-  if (file !== undefined) {
-    if (given !== undefined) throw new InvalidArgumentError("a value and --file are both given; remove one");
-    return textOf(readBytes(file), file);
+export async function readValue(given: string | undefined, texts: Texts, outside: Outside): Promise<Value> {
+  const { file, bytes } = readFlags(valueFlags, texts);
+  if (file !== undefined && given !== undefined) {
+    throw new InvalidArgumentError("a value and --file are both given; remove one");
   }
-  if (given === undefined) {
+  if (file === undefined && given === undefined) {
     throw new InvalidArgumentError(
       'no value was given; pass one as an argument, or --file <path>, or "-" for standard input',
     );
   }
-  return given === STDIN ? textOf(await outside.input(), "standard input") : given;
+  if (given !== undefined && given !== STDIN) return valueOf(given, texts, "the value");
+  const source = file ?? "standard input";
+  const contents = file === undefined ? await outside.input() : readBytes(file);
+  const value = valueOf(contents, texts, source);
+  if (value === contents && !bytes && contents[0] === 0xff && contents[1] === 0xfe) {
+    warn(outside, `${source} looks like UTF-16, so it counts as bytes; save it as UTF-8 for text, or pass --bytes`);
+  }
+  return value;
 }
 
 function readBytes(file: string): Uint8Array {
@@ -38,21 +75,13 @@ function readBytes(file: string): Uint8Array {
   }
 }
 
-function textOf(bytes: Uint8Array, source: string): string {
-  try {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
-  } catch {
-    throw new InvalidArgumentError(`${source} is not UTF-8 text; ${ONLY_TEXT}`);
-  }
-}
-
 /** Rejects arguments that contain U+FFFD. Node.js substitutes it for invalid UTF-8, and the original bytes are lost. */
 export function checkArguments(args: readonly string[]): void {
   for (const text of args) {
     if (!text.includes("\uFFFD")) continue;
     throw new InvalidArgumentError(
-      `the argument ${JSON.stringify(text)} is not UTF-8 text; ${ONLY_TEXT}. A value that really holds U+FFFD can come from ` +
-        `a file: --file <path>`,
+      `the argument ${JSON.stringify(text)} is not UTF-8 text; pass bytes in hex or base64. A value that really holds U+FFFD ` +
+        `can come from a file: --file <path>`,
     );
   }
 }

@@ -1,5 +1,8 @@
+import { homedir } from "node:os";
+
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
 
+import { integer, setting } from "../../runtime/index.js";
 import { PASSING_FAULTS, type FaultKind } from "../sweep/index.js";
 import { KEY_ACTIONS, isKeyAction, STEP_MS, type KeyPress } from "./key-controls.js";
 
@@ -58,7 +61,7 @@ export function parseOptions(args: readonly string[], random: () => number): Dem
     )
     .option("--servers <number>", "number of servers", integerIn(1, 9), DEFAULTS.servers)
     .option("--clients <number>", "number of clients", integerIn(1, 50), DEFAULTS.clients)
-    .option("--seconds <number>", "duration of fault injection", integerIn(1, 3600), DEFAULTS.seconds)
+    .option("--seconds <seconds>", "duration of fault injection, such as 30 or 2m", parseSeconds, DEFAULTS.seconds)
     .addOption(
       new Option("--faults <list>", `"all", "none", or some of ${PASSING_FAULTS.join(",")}`)
         .argParser(parseFaults)
@@ -66,8 +69,8 @@ export function parseOptions(args: readonly string[], random: () => number): Dem
     )
     .option("--fast", "run at full speed and print events as lines")
     .option("--keys <list>", "replay key presses from a run's summary, e.g. c12.34,h14.00", parseKeys, [])
-    .option("--history <file>", "write the operation history, for `npx kvraft check`")
-    .option("--inspect <file>", "write the run as an HTML page with every message, log and store")
+    .option("--history <file>", "write the operation history, for `npx kvraft check`", parsePath)
+    .option("--inspect <file>", "write the run as an HTML page with every message, log and store", parsePath)
     .allowExcessArguments(false)
     .exitOverride()
     .configureOutput({ writeOut: (text) => (printed += text), writeErr: (text) => (printed += text) });
@@ -92,8 +95,22 @@ function integerIn(least: number, most: number): (text: string) => number {
   };
 }
 
+const parsePath = (text: string): string => text.replace(/^~(?=[/\\])/, () => homedir());
+
+function parseSeconds(text: string): number {
+  try {
+    return setting(integer(1, 3600), undefined, "<seconds>")(text, "--seconds");
+  } catch {
+    throw new InvalidArgumentError(
+      "It must be an integer from 1 to 3600, or whole seconds with a unit, such as 90s or 2m.",
+    );
+  }
+}
+
+const itemsOf = (text: string): string[] => text.trim().split(/\s*,\s*/);
+
 function parseKeys(text: string): readonly KeyPress[] {
-  return text.split(",").map((part) => {
+  return itemsOf(text).map((part) => {
     const key = part.slice(0, 1);
     const atMs = Math.round(Number(part.slice(1)) * 1000);
     if (isKeyAction(key) && /^.\d+(\.\d+)?$/.test(part) && atMs % STEP_MS === 0) return { key, atMs };
@@ -102,10 +119,11 @@ function parseKeys(text: string): readonly KeyPress[] {
   });
 }
 
-function parseFaults(text: string): readonly FaultKind[] {
+function parseFaults(typed: string): readonly FaultKind[] {
+  const text = typed.trim().toLowerCase();
   if (text === "all") return PASSING_FAULTS;
   if (text === "none") return [];
-  const names = text.split(",").map((name) => ALIASES.get(name) ?? name);
+  const names = itemsOf(text).map((name) => ALIASES.get(name) ?? name);
   const unknown = names.filter((name) => !PASSING_FAULTS.some((kind) => kind === name));
   if (unknown.length > 0) {
     const named = unknown.map((name) => `"${name}"`).join(", ");

@@ -1,0 +1,69 @@
+import { expect, test } from "vitest";
+
+import { cellOf } from "../../tools/cli/cells.js";
+import { kvraft } from "../harness/command-line.js";
+import { TestNodes } from "../harness/nodes.js";
+
+const BYTES = Buffer.of(255, 0, 1);
+const addressOf = ({ addresses: [first] }: TestNodes): Record<string, string> => ({
+  KVRAFT_NODES: `${first?.host}:${first?.port}`,
+});
+
+test("every short string comes back from its cell", () => {
+  const decode = (cell: string): string =>
+    cell.replace(/\\([\\nt]|u00[\da-f]{2})/g, (escape) => JSON.parse(`"${escape}"`) as string);
+  const parts = ["", "\\", "n", "\n", "\t", "x", "u000d", "\r", " ", "(absent)"];
+  const texts = parts.flatMap((a) => parts.flatMap((b) => parts.flatMap((c) => parts.map((d) => a + b + c + d))));
+  for (const isTable of [false, true]) {
+    const isWrong = (text: string): boolean => {
+      const cell = cellOf(text, isTable);
+      return decode(isTable ? cell.trim() : cell) !== text || /^\\x|^\(absent\)$|\p{Cc}/u.test(cell);
+    };
+    expect(texts.filter(isWrong)).toEqual([]);
+  }
+  for (const text of ["C:\\data\\users", '{"a":"\\"b\\""}']) expect(cellOf(text)).toBe(text);
+});
+
+test("the commands read and write bytes", async () => {
+  const nodes = await TestNodes.start(1);
+  const story: [args: string[], code: number, out: string | RegExp, input?: Buffer][] = [
+    [["put", "a", "-"], 0, "ok\n", BYTES],
+    [["get", "a"], 0, "\xff\x00\x01"],
+    [["get", "a", "--json"], 0, '{"key":"a","base64":"/wAB","version":1}\n'],
+    [["put", "b", "/wAB", "--base64"], 0, "ok\n"],
+    [["cas", "b", "\\xff0001", "00", "--hex"], 0, /^ok/],
+    [["cas", "b", "x", "y", "--json"], 1, /"base64":"AA=="/],
+    [["put", "c", "hi", "--bytes"], 0, "ok\n"],
+    [["put", "d", "\\x6869"], 0, "ok\n"],
+    [["list"], 0, "a\t\\xff0001\nb\t\\x00\nc\t\\x6869\nd\t\\\\x6869\n"],
+    [["txn", "IF value a = hex ff0001", "then put e base64 AQ==", "get e", "get f"], 0, /\ne\t\\x01\nf\t\(absent\)\n$/],
+    [["txn", "--json"], 0, /"base64":"\/wAB"/, Buffer.from("\ufeff# a comment\r\nget a\r\n", "utf16le")],
+    [["put", "k", "f", "--hex"], 2, ""],
+    [["put", "k", "a!", "--base64"], 2, ""],
+    [["append", "a", "-"], 2, "", BYTES],
+  ];
+  for (const [args, code, out, input = Buffer.of()] of story) {
+    const expected = { code, out: typeof out === "string" ? out : expect.stringMatching(out) };
+    expect(await kvraft(args, addressOf(nodes), { input, isTerminal: false }), args.join(" ")).toMatchObject(expected);
+  }
+  expect(await kvraft(["get", "a"], addressOf(nodes))).toMatchObject({ out: "\\xff0001\n" });
+});
+
+test("list prints every key, however many replies that takes", async () => {
+  const nodes = await TestNodes.start(1);
+  await Promise.all([..."abcde"].map((key) => nodes.node(1).clerk.put(key, "v".repeat(600_000))));
+  const { out } = await kvraft(["list"], addressOf(nodes), { isTerminal: false });
+  expect(out.match(/^./gm)).toEqual([..."abcde"]);
+});
+
+test("every command ends at --timeout if there is no majority", async () => {
+  const nodes = await TestNodes.start(3, { timeout: 100 });
+  await Promise.all([2, 3].map((id) => nodes.node(id).close({ timeoutMs: 0 })));
+  const lines = ["get k", "put k v", "append k v", "del k", "cas k a b", "list", "watch", "transfer 2", "bench"];
+  const commands = [...lines.map((line) => line.split(" ")), ["txn", "get k"]];
+  const codeOf = async (args: string[]): Promise<number> =>
+    (await kvraft([...args, "--timeout", "300ms"], addressOf(nodes))).code;
+  const codes = await Promise.all(commands.map(codeOf));
+  // A node that still leads refuses the transfer instead.
+  expect(commands.filter(([name], i) => codes[i] !== 3 && !(name === "transfer" && codes[i] === 4))).toEqual([]);
+});
