@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { Command, CommanderError } from "commander";
 
 import { nearest } from "../../runtime/index.js";
-import { addCommands } from "./index.js";
+import { addCommands, commandFirst } from "./index.js";
 import { handleStreamErrors } from "./output.js";
 import { Exit, nodeOutside, processOutside, type Outside } from "./outside.js";
 
@@ -22,9 +22,10 @@ function version(): string {
 }
 
 /**
- * Runs the command line; `argv` excludes node and the script. Sets the exit code through `outside`, and never exits the process.
+ * Runs the command line; `given` excludes node and the script. Sets the exit code through `outside`, and never exits the process.
  */
-export async function main(argv: readonly string[], outside: Outside = processOutside): Promise<void> {
+export async function main(given: readonly string[], outside: Outside = processOutside): Promise<void> {
+  const argv = commandFirst(given);
   const program = new Command("kvraft")
     .description("a key/value service replicated by Raft")
     .version(version())
@@ -54,8 +55,9 @@ export async function main(argv: readonly string[], outside: Outside = processOu
 const FLUSH_MS = 1000;
 
 /** Runs the command line as this process's program. */
-async function runProgram(given: readonly string[]): Promise<void> {
-  let [isNode, isOutputLost] = [false, false];
+async function runProgram(argv: readonly string[]): Promise<void> {
+  const isNode = ["serve", "cluster"].includes(commandFirst(argv)[0] ?? "");
+  let isOutputLost = false;
   handleStreamErrors(({ code }) => {
     isOutputLost = !isNode;
     if (isOutputLost) processOutside.err(`kvraft: standard output cannot be written (${code}) [OUTPUT_FAILED]\n`);
@@ -65,8 +67,6 @@ async function runProgram(given: readonly string[]): Promise<void> {
     process.exitCode ??= Exit.bug;
     if (isOutputLost && process.exitCode === Exit.ok) process.exitCode = Exit.output;
   });
-  const argv = given;
-  isNode = argv[0] === "serve" || argv[0] === "cluster";
   await main(argv, isNode ? nodeOutside() : processOutside);
   // Pending writes would keep the process alive for as long as the reader stalls.
   if (isNode && process.stdout.writableLength + process.stderr.writableLength > 0)
