@@ -30,17 +30,22 @@ export const OpKind = {
    * it, from cluster version 2 on.
    */
   checkpoint: 12,
+  /** Adds an integer to the one that a key holds as text, from cluster version 2 on. */
+  increment: 13,
 } as const;
 
 /** A stored value: a string or bytes. The store never converts one into the other. */
 export type Value = string | Uint8Array;
 
-/** A write to one key or a range of keys, which can stand alone or be part of a transaction. */
+/**
+ * A write to one key or a range of keys, which can stand alone or be part of a transaction. With `ttlMs`, `lease` is the id of a
+ * new lease that is dedicated to the key. That form, and a putIf with any lease, need cluster version 2.
+ */
 export type SimpleOp =
-  | readonly [kind: typeof OpKind.put, key: string, value: Value, lease?: number]
+  | readonly [kind: typeof OpKind.put, key: string, value: Value, lease?: number, ttlMs?: number]
   | readonly [kind: typeof OpKind.append, key: string, text: string]
   | readonly [kind: typeof OpKind.delete, key: string]
-  | readonly [kind: typeof OpKind.putIf, key: string, value: Value, version: number]
+  | readonly [kind: typeof OpKind.putIf, key: string, value: Value, version: number, lease?: number, ttlMs?: number]
   | readonly [kind: typeof OpKind.deleteRange, ...Span];
 
 /**
@@ -53,6 +58,20 @@ export type Span = readonly [prefix: string, from: string, to: string];
 export type Condition = readonly [key: string, field: Field, relation: Relation, operand: number | Value | null];
 export const Field = { version: 0, created: 1, modified: 2, value: 3 } as const;
 export type Field = (typeof Field)[keyof typeof Field];
+/** Marks a `RangeCondition`, in the position of a condition's field. */
+export const RANGE = 4;
+/**
+ * The condition that a range has not changed since `revision`, from cluster version 2 on: it still has `count` keys, and none of
+ * them was modified later. An insert fails the second test, and a delete without an insert the first.
+ */
+export type RangeCondition = readonly [
+  prefix: string,
+  field: typeof RANGE,
+  count: number,
+  revision: number,
+  from: string,
+  to: string,
+];
 /** The comparison operator in a condition of a transaction. */
 export type Relation = "=" | "!=" | "<" | ">";
 
@@ -64,7 +83,7 @@ export type WriteOp =
   | SimpleOp
   | readonly [
       kind: typeof OpKind.transaction,
-      conditions: readonly Condition[],
+      conditions: readonly (Condition | RangeCondition)[],
       then: readonly TransactionOp[],
       otherwise: readonly TransactionOp[],
     ]
@@ -74,6 +93,7 @@ export type WriteOp =
    */
   | readonly [kind: typeof OpKind.grant, lease: number, ttlMs: number, owner?: string]
   | readonly [kind: typeof OpKind.revoke, lease: number]
+  | readonly [kind: typeof OpKind.increment, key: string, by: number]
   /** If `queue` is given, the result also counts the other keys in the wait queue with that prefix. */
   | readonly [kind: typeof OpKind.putFor, key: string, value: Value, lease: number, ttlMs: number, queue?: string];
 
@@ -96,6 +116,10 @@ export const Refused = {
   lease: 5,
   /** The transaction would read more bytes than allowed. */
   readBytes: 6,
+  /** The value to increment is not an integer. */
+  notInteger: 7,
+  /** The result of an increment would not be a safe integer. */
+  overflow: 8,
 } as const;
 
 /** The result of a refused write. `wanted` is the number of bytes or keys that it would have reached, and `limit` the maximum. */
@@ -123,6 +147,7 @@ export type Effect = number;
  * - put, append, putFor: the revision.
  * - delete: the revision, negated if the key was absent.
  * - putIf, deleteRange, putFor with a queue: the revision and the effect.
+ * - increment: the revision and the new number.
  * - grant, revoke: 1, or 0 if the lease was already granted or revoked.
  */
 export type WriteResult = number | readonly [revision: number, effect: Effect] | Refusal | TransactionResult;
@@ -160,9 +185,13 @@ export type Query =
 
 /** The result of reading one key: its value and version, or null if the key does not exist. */
 export type ReadResult = readonly [value: Value, version: number] | null;
-export type EntryResult = readonly [revision: number, row: KeyValue | null];
-/** One page of a list, and the revision at which it was read. */
-export type ListResult = readonly [revision: number, rows: readonly KeyValue[], hasMore: boolean];
+/** From cluster version 2 on, a key with a lease also has that lease's TTL, and its id unless it is dedicated to the key. */
+export type EntryResult = readonly [revision: number, row: KeyValue | null, ttlMs?: number, lease?: number];
+/**
+ * One page of a list, and the revision at which it was read. From cluster version 2 on, a full page at the latest revision also has
+ * the number of keys in the whole span.
+ */
+export type ListResult = readonly [revision: number, rows: readonly KeyValue[], hasMore: boolean, total?: number];
 /** One change to a key. A tuple with only the key means that it was deleted. */
 export type ChangeRow = KeyValue | readonly [key: string];
 export type RevisionRow = readonly [revision: number, ...changes: ChangeRow[]];
@@ -176,6 +205,8 @@ export type QueryResult = number | ReadResult | EntryResult | ListResult | Chang
 // ---- checks -------------------------------------------------------------------------------------------------------------------
 
 export const MAX_TRANSACTION_OPS = 1024;
+/** Maximum range conditions in one transaction. Each costs a step per block of keys in its range. */
+export const MAX_TRANSACTION_RANGES = 128;
 export const MAX_TRANSACTION_BYTES = 16 << 20;
 /** Maximum bytes that the operations of one transaction may read, because every server caches the result in the session. */
 export const MAX_READ_BYTES = 1 << 20;
@@ -193,6 +224,7 @@ export function isWriteOp(op: unknown): boolean {
       return (
         op.length === 4 &&
         isListOf(op[1], isCondition) &&
+        (op[1] as RangeCondition[]).filter(isRange).length <= MAX_TRANSACTION_RANGES &&
         isListOf(op[2], isTransactionOp) &&
         isListOf(op[3], isTransactionOp)
       );
@@ -200,6 +232,8 @@ export function isWriteOp(op: unknown): boolean {
       return op.length === 3 && isPositive(op[1]) && isTtl(op[2]);
     case OpKind.revoke:
       return op.length === 2 && isPositive(op[1]);
+    case OpKind.increment:
+      return op.length === 3 && isText(op[1]) && Number.isSafeInteger(op[2]);
     case OpKind.putFor:
       return (
         (op.length === 5 || (op.length === 6 && isText(op[5]))) &&
@@ -216,8 +250,29 @@ export function isWriteOp(op: unknown): boolean {
 /** Returns the lowest cluster version in which every node accepts this write. */
 export function minClusterVersion(op: WriteOp | LeaderOp): number {
   if (op[0] === OpKind.expire || op[0] === OpKind.checkpoint) return 2;
+  if (op[0] === OpKind.increment || hasNewLeaseForm(op)) return 2;
+  if (op[0] === OpKind.transaction)
+    return op[1].some(isRange) || op[2].some(hasNewLeaseForm) || op[3].some(hasNewLeaseForm) ? 2 : 1;
   const ttlMs = op[0] === OpKind.grant ? op[2] : op[0] === OpKind.putFor ? op[4] : 0;
   return ttlMs > MAX_V1_TTL_MS ? 2 : 1;
+}
+
+function hasNewLeaseForm(op: WriteOp | TransactionOp): boolean {
+  return (op[0] === OpKind.put || op[0] === OpKind.putIf) && op.length > 4;
+}
+
+export function isRange(condition: Condition | RangeCondition): condition is RangeCondition {
+  return condition[1] === RANGE;
+}
+
+/** Returns the id of the lease that a put or putIf names, whether it exists or is new. */
+export function leaseOfPut(op: WriteOp | TransactionOp): number | undefined {
+  return op[0] === OpKind.put ? op[3] : op[0] === OpKind.putIf ? op[4] : undefined;
+}
+
+/** Returns the TTL of a put or putIf that grants a dedicated lease. */
+export function ttlOfPut(op: TransactionOp): number | undefined {
+  return op[0] === OpKind.put ? op[4] : op[0] === OpKind.putIf ? op[5] : undefined;
 }
 
 /** Lets a client hold back the writes that the cluster version does not allow yet. */
@@ -229,16 +284,23 @@ function isSimpleOp(op: readonly unknown[]): boolean {
     case OpKind.delete:
       return op.length === 2;
     case OpKind.put:
-      return (op.length === 3 || (op.length === 4 && isPositive(op[3]))) && isValue(op[2]);
+      return endsWithLease(op, 3) && isValue(op[2]);
     case OpKind.append:
       return op.length === 3 && isText(op[2]);
     case OpKind.deleteRange:
       return op.length === 4 && isText(op[2]) && isText(op[3]);
     case OpKind.putIf:
-      return op.length === 4 && isValue(op[2]) && isCount(op[3]);
+      return endsWithLease(op, 4) && isValue(op[2]) && isCount(op[3]);
     default:
       return false;
   }
+}
+
+/** Whether a write ends at index `at`, or has only a lease and an optional TTL from there on. */
+function endsWithLease(op: readonly unknown[], at: number): boolean {
+  return (
+    op.length === at || (isPositive(op[at]) && (op.length === at + 1 || (op.length === at + 2 && isTtl(op[at + 1]))))
+  );
 }
 
 function isTransactionOp(op: unknown): boolean {
@@ -246,7 +308,12 @@ function isTransactionOp(op: unknown): boolean {
 }
 
 function isCondition(condition: unknown): boolean {
-  if (!Array.isArray(condition) || condition.length !== 4) return false;
+  if (!Array.isArray(condition)) return false;
+  if (condition[1] === RANGE) {
+    const [prefix, , count, revision, from, to] = condition as unknown[];
+    return condition.length === 6 && [prefix, from, to].every(isText) && isCount(count) && isCount(revision);
+  }
+  if (condition.length !== 4) return false;
   const [key, field, relation, operand] = condition as unknown[];
   if (!isText(key) || !RELATIONS.includes(relation)) return false;
   if (field === Field.value) return isValue(operand) || operand === null;
@@ -286,7 +353,7 @@ export function isText(value: unknown): value is string {
 
 /**
  * The keys that a request reads and writes, for permission checks. A range is represented by its prefix. Lease operations list
- * no keys, because only the owner knows a lease's id.
+ * no keys: server/lease-guard.ts checks them against the keys of the lease.
  */
 export interface Touched {
   readonly read: readonly string[];
@@ -310,6 +377,8 @@ export function touchedByWrite(op: WriteOp): Touched {
         ops.flatMap(([kind, key]) => ((kind === OpKind.get) === isRead ? key : []));
       return { read: [...conditions.map(([key]) => key), ...keys(true)], write: keys(false) };
     }
+    case OpKind.increment:
+      return { read: [op[1]], write: [op[1]] };
     case OpKind.putFor:
       return { read: op[5] === undefined ? [] : [op[5]], write: [op[1]] };
     default:

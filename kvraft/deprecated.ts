@@ -66,7 +66,7 @@ export type {
   TxnResult as Outcome,
   /** @deprecated Use `TxnOp`. */
   TxnOp as Step,
-} from "./client/transaction.js";
+} from "./client/compare.js";
 export {
   /** @deprecated Use `startKVServer`, which validates every operation. */
   isWriteOp,

@@ -38,6 +38,27 @@ export class NotTextError extends KvraftError {
   }
 }
 
+/** `getJSON` found a value that is not JSON. Code `NOT_JSON`. */
+export class NotJsonError extends KvraftError {
+  constructor(call: string, key: string) {
+    super("NOT_JSON", `${call}: ${valueOf(key)} is not JSON; read it with entry(), or replace it with putJSON()`);
+  }
+}
+
+/** `increment` found a value that is not a decimal integer. Nothing was written. Code `NOT_INTEGER`. */
+export class NotIntegerError extends KvraftError {
+  constructor(call: string, key: string | undefined) {
+    super("NOT_INTEGER", `${call}: ${valueOf(key)} is not an integer; delete the key, or put a number such as "0"`);
+  }
+}
+
+/** `increment` would leave the range in which JavaScript's integers are exact. Nothing was written. Code `OVERFLOW`. */
+export class OverflowError extends KvraftError {
+  constructor(call: string, key: string | undefined) {
+    super("OVERFLOW", `${call}: ${valueOf(key)} would be outside ±${Number.MAX_SAFE_INTEGER}; reset the counter`);
+  }
+}
+
 /** The abort reason of a lock's `signal`: the lock's lease was not renewed in time. Code `LOCK_LOST`. */
 export class LockLostError extends KvraftError {
   /** `key` is the holder's key in the wait queue, "locks/NAME/ID". */
@@ -98,6 +119,10 @@ export function errorOfRefusal(call: string, key: string | undefined, [why, want
       return new LeaseEndedError(call, key);
     case Refused.readBytes:
       return new ReadTooLargeError(call, wanted, limit);
+    case Refused.notInteger:
+      return new NotIntegerError(call, key);
+    case Refused.overflow:
+      return new OverflowError(call, key);
   }
 }
 

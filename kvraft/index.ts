@@ -3,12 +3,14 @@
  * @module kvraft/kvraft
  */
 export { makeClerk, type ClerkOptions } from "./client/clerk.js";
-export type { Clerk, KvCallOptions, ListOptions, PutOptions } from "./client/contract.js";
+export type { Clerk } from "./client/contract.js";
+export type { KvCallOptions, ListOptions, PutOptions, RangeOptions } from "./client/call-options.js";
 export { OpKind, QueryKind, Refused } from "./commands.js";
 export type {
   QueryResult,
   Condition,
   Query,
+  RangeCondition,
   ReadResult,
   Refusal,
   Relation,
@@ -23,7 +25,10 @@ export {
   CompactedError,
   LeaseEndedError,
   LockLostError,
+  NotIntegerError,
+  NotJsonError,
   NotTextError,
+  OverflowError,
   ReadTooLargeError,
   StoreFullError,
   TooManyWatchesError,
@@ -34,11 +39,13 @@ export { ClockSkewError } from "./client/job-clock.js";
 export { KvStore } from "./store/kv-store.js";
 export type { EveryOptions, Job, JobRun } from "./client/every.js";
 export type { Lease, LeaseOptions } from "./client/lease.js";
-export type { Lock, LockOptions } from "./client/lock.js";
+export type { HeldLock, Lock, LockOptions } from "./client/lock.js";
 export type { Holder } from "./client/observe.js";
 export { oldFormat } from "./store/old-format.js";
 export { startKVServer, type KVServer, type KVServerOptions, type KVServerStatus } from "./server/server.js";
-export type { Comparison, LeaseId, TxnResult, TxnOp, Transaction } from "./client/transaction.js";
+export type { Comparison, TxnResult, TxnOp } from "./client/compare.js";
+export type { Transaction } from "./client/transaction.js";
+export type { LeaseId, Lifetime } from "./client/values.js";
 export type { WatchOptions } from "./client/watch.js";
 export {
   ClosedError,

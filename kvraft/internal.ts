@@ -7,3 +7,4 @@ export type { KvGuard } from "./server/lease-guard.js";
 export { DEFAULT_HISTORY_BYTES } from "./server/server.js";
 export { STREAM_TIMEOUT_MS } from "./server/stream-hub.js";
 export { ITEM_BYTES } from "./store/items.js";
+export { closeOptionsOf } from "./client/arguments.js";

@@ -1,4 +1,4 @@
-import { InvalidArgumentError, isCount, mustBe, utf8Length } from "../../runtime/index.js";
+import { CALL_OPTIONS, checkOptions, InvalidArgumentError, isCount, mustBe, utf8Length } from "../../runtime/index.js";
 import { isText, MAX_TRANSACTION_BYTES, type WriteOp } from "../commands.js";
 
 // The clerk validates arguments before sending them, because one invalid call would fail its whole batch.
@@ -34,8 +34,74 @@ export function checkValue(value: unknown): void {
   if (!(value instanceof Uint8Array)) checkKey(value, "value", "a string or a Uint8Array");
 }
 
-export function checkOptions(call: string, options: unknown): void {
-  if (typeof options !== "object" || options === null) throw mustBe(`the options of ${call}`, "an object", options);
+const KEY = [...CALL_OPTIONS, "onRevision"];
+const RANGE = ["limit", "after", "before", "keysOnly"];
+
+/** The names of the options that each kind of call takes. */
+export const Known = {
+  call: CALL_OPTIONS,
+  key: KEY,
+  put: [...KEY, "ttlMs", "lease"],
+  putStep: ["ttlMs", "lease"],
+  list: [...KEY, ...RANGE, "at"],
+  listStep: RANGE,
+  deleteRange: [...KEY, "from", "before"],
+  deleteRangeStep: ["from", "before"],
+  lease: [...CALL_OPTIONS, "ttlMs"],
+  tryLock: [...CALL_OPTIONS, "ttlMs", "value"],
+  watch: ["from", "progress", "signal"],
+  observe: ["signal"],
+  every: ["offsetMs", "ttlMs", "skipMissed", "onError"],
+  clerk: ["runtime", "maxBytes", "onWaiting"],
+} as const satisfies Record<string, readonly string[]>;
+
+/** Checks the names in a call's options, and that no argument follows them. */
+export function checkArguments(
+  call: string,
+  options: unknown,
+  known: readonly string[],
+  surplus: readonly unknown[],
+): void {
+  if (surplus.length > 0) checkSurplus(call, surplus);
+  if (options === undefined) return;
+  checkOptions(call, options, known);
+  checkCallback("onRevision", (options as { onRevision?: unknown }).onRevision);
+}
+
+export function checkSurplus(call: string, surplus: readonly unknown[]): void {
+  const extra = surplus.find((argument) => argument !== undefined);
+  if (extra === undefined) return;
+  const advice = typeof extra === "function" ? "it takes no callback" : "remove it, or make a separate call";
+  throw new InvalidArgumentError(`${call} got an argument too many (of type ${typeof extra}); ${advice}`);
+}
+
+/** Whether a call's arguments are those that `Array.prototype.map` and `forEach` pass, as in `keys.map(clerk.get, clerk)`. */
+export function isArrayCallback(first: unknown, index: unknown, array: unknown): boolean {
+  return typeof index === "number" && Array.isArray(array) && array[index] === first;
+}
+
+/** Checks the arguments of a call that takes one key or name, and returns its options. Such a call may serve as an array's callback. */
+export function optionsAfter<T>(
+  call: string,
+  key: string,
+  options: T | undefined,
+  known: readonly string[],
+  surplus: readonly unknown[],
+): T | undefined {
+  if (isArrayCallback(key, options, surplus[0])) return undefined;
+  checkArguments(call, options ?? undefined, known, surplus);
+  return options ?? undefined;
+}
+
+/** Checks the arguments of a `close`, and returns its options. It may serve as a process's signal handler, which gets a name and a number. */
+export function closeOptionsOf<T>(options: T | undefined, surplus: readonly unknown[]): T | undefined {
+  if (typeof options === "string" && /^SIG[A-Z0-9]+$/.test(options)) return undefined;
+  checkArguments("close", options, Known.call, surplus);
+  return options;
+}
+
+export function checkCallback(name: string, callback: unknown): void {
+  if ((callback ?? null) !== null && typeof callback !== "function") throw mustBe(name, "a function", callback);
 }
 
 export function checkBytes(transaction: WriteOp): void {

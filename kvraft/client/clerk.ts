@@ -1,47 +1,36 @@
 // The implementation of `Clerk` (contract.ts).
 //
 // It validates arguments, encodes each call as a command or query (commands.ts), and decodes the result. The service `Client`
-// does the batching, retries, sessions and leader discovery. Transactions, leases, locks, watches and jobs have their own files,
-// and reach the store through the small interfaces that this class builds for them.
+// does the batching, retries, sessions and leader discovery. Ranges, transactions, leases, locks, watches and jobs have their own
+// files. Each method collects the arguments after its last parameter in `surplus`, in order to refuse them.
 
-import { forkRandom, InvalidArgumentError, isCount, KvraftError, randomBytes } from "../../runtime/index.js";
-import { mustBe, within } from "../../runtime/index.js";
+import { checkOptions, forkRandom, InvalidArgumentError, isCount, mustBe, randomBytes } from "../../runtime/index.js";
 import type { CallOptions, Random, Runtime } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import {
-  Client,
-  type ClientOptions,
-  type BatcherPool,
-  type ServiceCallOptions,
-  type Span,
-} from "../../service/internal.js";
-import { checkBytes, checkCount, checkKey, checkOptions, checkValue, sizeOf } from "./arguments.js";
-import { ClientStream } from "./client-stream.js";
-import {
-  isWriteOp,
-  JOBS,
-  LOCKS,
-  OpKind,
-  QueryKind,
-  VERSION_GATE,
-  type QueryResult,
-  type Compacted,
-  type EntryResult,
-  type ListResult,
-} from "../commands.js";
-import type { Query, ReadResult, Refusal, TransactionResult, Value, WriteOp, WriteResult } from "../commands.js";
-import { Contender, Contention, isContentionKey } from "./contention.js";
-import type { Clerk, KvCallOptions, ListOptions, PutOptions } from "./contract.js";
-import { entryOf, type Changes, type Entry } from "../entry.js";
-import { CompactedError, errorOfRefusal, NotTextError } from "../errors.js";
-import { JobRunner, type EveryOptions, type Job, type JobRun } from "./every.js";
-import { checkTtl, openLease, type LeaseKeepAlive, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
-import { LockQueue, type LockStore, type Lock, type LockOptions } from "./lock.js";
-import { observe, type Holder } from "./observe.js";
+import { Client, VersionError, type BatcherPool, type ClientOptions } from "../../service/internal.js";
+import { JOBS, LOCKS, OpKind, QueryKind, VERSION_GATE } from "../commands.js";
+import type { EntryResult, ReadResult, Refusal, Value, WriteOp } from "../commands.js";
+import { entryWithLease, type Changes, type Entry } from "../entry.js";
+import { CompactedError, errorOfRefusal } from "../errors.js";
 import { KV_SERVICE } from "../server/server.js";
-import { conditionOf, operationOf, ownOf, putOf, resultOf, spanOf, transact } from "./transaction.js";
-import type { Comparison, TxnResult, TxnOp, TransactionHost, Transaction } from "./transaction.js";
-import { TransactionOrder } from "./transaction-order.js";
+import { sumOf } from "../store/refusals.js";
+import { checkArguments, checkCount, checkKey, checkSurplus, checkValue, closeOptionsOf } from "./arguments.js";
+import { Known, optionsAfter, sizeOf } from "./arguments.js";
+import type { KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
+import { callOf, remainingOf, textOf, type StoreClient } from "./calls.js";
+import { ClientStream } from "./client-stream.js";
+import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
+import { Contention } from "./contention.js";
+import type { Clerk } from "./contract.js";
+import { JobRunner, type EveryOptions, type Job, type JobRun } from "./every.js";
+import { openLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
+import { LockQueue, runLocked, type HeldLock, type LockStore, type Lock, type LockOptions } from "./lock.js";
+import { observe, type Holder } from "./observe.js";
+import { list, scan } from "./ranges.js";
+import { RenewedLeases } from "./renewed-leases.js";
+import type { Transaction } from "./transaction.js";
+import { runTransaction, type Transactor } from "./transactor.js";
+import { fromJson, lifetimeOf, ownOf, putOf, toJson } from "./values.js";
 import { Watches, type WatchOptions } from "./watch.js";
 
 /** The random bytes in a lease id, which must fit into the 53 bits of a safe integer. */
@@ -51,41 +40,79 @@ const LEASE_BYTES = 7;
 export type ClerkOptions = Pick<ClientOptions, "runtime" | "maxBytes" | "onWaiting">;
 
 export class KVClerk implements Clerk {
-  readonly #client: Client<WriteOp, WriteResult, Query, QueryResult>;
+  readonly #client: StoreClient;
   readonly #runtime: Runtime;
   /** The leases that this clerk renews, including one for each lock that it holds or waits for. */
-  readonly #leases = new Set<LeaseKeepAlive>();
+  readonly #leases: RenewedLeases;
   readonly #watches: Watches;
   #cachedStore: (LockStore & LeaseStore) | undefined;
-  #contention: Contention | undefined;
+  #transactor: Transactor | undefined;
 
   /** `batchers` and `stream` are shared with other clerks. If they are omitted, the clerk creates its own. */
   constructor(options: ClientOptions, batchers?: BatcherPool, stream?: ClientStream) {
     this.#client = new Client({ ...options, sizeOf, gate: VERSION_GATE }, batchers);
     this.#runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
+    this.#leases = new RenewedLeases(options.runtime);
     this.#watches = new Watches(this.#client, stream ?? new ClientStream(this.#client as never, this.#runtime));
   }
 
-  async get(key: string, options?: KvCallOptions): Promise<string> {
-    const item = await this.#read("get", key, options);
+  async get(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<string> {
+    const item = await this.#read("get", key, optionsAfter("get", key, options, Known.key, surplus));
     return item === null ? "" : textOf("get", key, item[0]);
   }
 
-  async put(key: string, value: Value, options?: PutOptions): Promise<void> {
-    const { ttlMs, lease } = options ?? {};
-    if (ttlMs === undefined) return void (await this.#write("put", putOf(key, value, lease), options));
-    checkTtl(ttlMs);
-    if (lease !== undefined)
-      throw new InvalidArgumentError("put takes either ttlMs or a lease, not both; a lease has its own TTL");
-    await this.#write("put", [OpKind.putFor, key, ownOf(value), this.#newLease(), ttlMs], options);
+  async getJSON<T>(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<T | null> {
+    const item = await this.#read("getJSON", key, optionsAfter("getJSON", key, options, Known.key, surplus));
+    return item && (fromJson(key, item[0]) as T);
   }
 
-  async append(key: string, value: string, options?: KvCallOptions): Promise<void> {
+  async put(key: string, value: Value, options?: PutOptions, ...surplus: unknown[]): Promise<void> {
+    await this.#put("put", key, value, options ?? undefined, surplus);
+  }
+
+  async putJSON(key: string, value: unknown, options?: PutOptions, ...surplus: unknown[]): Promise<void> {
+    await this.#put("putJSON", key, toJson(value), options, surplus);
+  }
+
+  #put(name: string, key: string, value: Value, options: PutOptions | undefined, surplus: unknown[]): Promise<unknown> {
+    checkArguments(name, options, Known.put, surplus);
+    const op = putOf(key, value, options, this.#newLease);
+    // Every cluster version knows this form of a put with a TTL.
+    return this.#write(name, op[4] === undefined ? op : [OpKind.putFor, key, op[2], op[3] as number, op[4]], options);
+  }
+
+  async append(key: string, value: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<void> {
+    checkArguments("append", options ?? undefined, Known.key, surplus);
     await this.#write("append", [OpKind.append, key, value], options);
   }
 
-  async read(key: string, options?: KvCallOptions): Promise<{ value: string; version: number } | null> {
-    const item = await this.#read("read", key, options);
+  async increment(key: string, by = 1, options: KvCallOptions = {}, ...surplus: unknown[]): Promise<number> {
+    const name = "increment";
+    if (!Number.isSafeInteger(by)) throw mustBe("the amount of increment", "a safe integer", by);
+    checkArguments(name, options, Known.key, surplus);
+    const { clock } = this.#runtime;
+    const beganAt = clock.now();
+    try {
+      return (await this.#write(name, [OpKind.increment, key, by], options))[1];
+    } catch (error) {
+      if (!(error instanceof VersionError) || error.maybeApplied) throw error;
+    }
+    // Cluster version 1 has no such write. A transaction's contention lock keeps a hot key fair.
+    const add = async (tx: Transaction): Promise<number> => {
+      const sum = sumOf((await tx.entry(key))?.value, by);
+      if (typeof sum !== "number") throw errorOfRefusal(name, key, sum);
+      tx.put(key, String(sum));
+      return sum;
+    };
+    return this.#transact(name, add, { ...remainingOf(clock, beganAt, options), onRevision: options.onRevision });
+  }
+
+  async read(
+    key: string,
+    options?: KvCallOptions,
+    ...surplus: unknown[]
+  ): Promise<{ value: string; version: number } | null> {
+    const item = await this.#read("read", key, optionsAfter("read", key, options, Known.key, surplus));
     return item && { value: textOf("read", key, item[0]), version: item[1] };
   }
 
@@ -93,169 +120,157 @@ export class KVClerk implements Clerk {
     key: string,
     value: Value,
     version: number,
-    options?: KvCallOptions,
+    options?: PutOptions,
+    ...surplus: unknown[]
   ): Promise<{ ok: boolean; version: number }> {
     if (!isCount(version)) {
       const message = `the version of putIf must be a non-negative integer (0 for an absent key), not ${String(version)}`;
       throw new InvalidArgumentError(message);
     }
-    const [, result] = await this.#write("putIf", [OpKind.putIf, key, ownOf(value), version], options);
+    checkArguments("putIf", options ?? undefined, Known.put, surplus);
+    const lifetime = lifetimeOf("putIf", options ?? {}, this.#newLease);
+    const [, result] = await this.#write("putIf", [OpKind.putIf, key, ownOf(value), version, ...lifetime], options);
     return { ok: result > 0, version: Math.abs(result) };
   }
 
-  async delete(key: string, options?: KvCallOptions): Promise<boolean> {
+  async delete(key: string, passed?: KvCallOptions, ...surplus: unknown[]): Promise<boolean> {
+    const options = optionsAfter("delete", key, passed, Known.key, surplus);
     const [, result] = await this.#write("delete", [OpKind.delete, key], options);
     return result > 0;
   }
 
-  entry(key: string, options?: KvCallOptions): Promise<Entry | null> {
-    return this.#entry("entry", key, options);
+  async entry(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<Entry | null> {
+    return await this.#entry("entry", key, optionsAfter("entry", key, options, Known.key, surplus));
   }
 
   async #entry(name: string, key: string, options?: KvCallOptions): Promise<Entry | null> {
     checkKey(key);
-    const result = await this.#client.query([QueryKind.entry, key, 0], callOf(name, options, key));
-    const [revision, row] = result as EntryResult;
-    options?.onRevision?.(revision);
-    return entryOf(row);
+    const result = (await this.#client.query([QueryKind.entry, key, 0], callOf(name, options, key))) as EntryResult;
+    options?.onRevision?.(result[0]);
+    return entryWithLease(result);
   }
 
   async list(
     prefix: string,
     options: ListOptions = {},
+    ...surplus: unknown[]
   ): Promise<{ entries: Entry[]; revision: number; more: boolean }> {
-    checkOptions("list", options);
-    const { limit = 0, after, before = "", keysOnly = false, at = 0, ...callOptions } = options;
-    for (const text of [prefix, after ?? "", before]) checkKey(text);
-    for (const [name, count] of Object.entries({ limit, at })) checkCount(name, count);
-    if (typeof keysOnly !== "boolean") throw new InvalidArgumentError("keysOnly must be true or false");
-    // A key followed by "\0" is the smallest string greater than that key.
-    const from = after === undefined ? "" : `${after}\0`;
-    const query: Query = [QueryKind.list, prefix, from, before, limit, keysOnly, at];
-    const result = (await this.#client.query(query, callOf("list", callOptions))) as ListResult | Compacted;
-    if (result.length === 1) throw new CompactedError("list", at, result[0]);
-    const [revision, rows, more] = result;
-    if (revision < at)
-      throw new InvalidArgumentError(`list cannot read at ${at}: the store is at revision ${revision}`);
-    // In the query 0 means the latest revision, but the caller means revision 0: the empty store.
-    if (options.at === 0) return { entries: [], revision: 0, more: false };
-    return { entries: rows.map((row) => entryOf(row)), revision, more };
+    checkArguments("list", options, Known.list, surplus);
+    return await list(this.#client, this.#runtime.clock, prefix, options);
   }
 
-  async deleteRange(prefix: string, options: KvCallOptions & { from?: string; before?: string } = {}): Promise<number> {
-    checkOptions("deleteRange", options);
+  scan(prefix: string, options: ListOptions = {}, ...surplus: unknown[]): AsyncIterable<Entry> {
+    checkArguments("scan", options, Known.list, surplus);
+    return scan(this.#client, prefix, options);
+  }
+
+  async deleteRange(
+    prefix: string,
+    options: KvCallOptions & { from?: string; before?: string } = {},
+    ...surplus: unknown[]
+  ): Promise<number> {
+    checkArguments("deleteRange", options, Known.deleteRange, surplus);
     const { from = "", before = "", ...callOptions } = options;
     for (const text of [from, before]) checkKey(text);
     const [, count] = await this.#write("deleteRange", [OpKind.deleteRange, prefix, from, before], callOptions);
     return count;
   }
 
-  transaction<T>(body: (tx: Transaction) => T | Promise<T>, options: KvCallOptions = {}): Promise<T> {
-    if (typeof body !== "function") return Promise.reject(mustBe("the body of a transaction", "a function", body));
-    const { clock } = this.#runtime;
-    const contention = (this.#contention ??= new Contention({
-      runtime: this.#runtime,
-      lock: (lockName, passed) => this.lock(lockName, passed),
-      count: async (prefix, limit, callOptions) =>
-        (await this.list(prefix, { ...callOptions, limit, keysOnly: true })).entries.length,
-    }));
-    const name = "transaction";
-    const attempts = async (callOptions: CallOptions): Promise<T> => {
-      const order = new TransactionOrder(clock, (onBlocking) => this.#client.claim(onBlocking));
-      const contender = new Contender(contention, order);
-      const trackedCall = (key?: string, span?: Span): ServiceCallOptions =>
-        ({ name, key, span, claim: order.claim, isTracked: true, signal: callOptions.signal }) as ServiceCallOptions;
-      const host: TransactionHost = {
-        read: (key, at) =>
-          this.#client.query([QueryKind.entry, key, at], trackedCall(key)) as ReturnType<TransactionHost["read"]>,
-        checkKey,
-        checkValue,
-        textOf,
-        commit: async (conditions, ops) => {
-          const op: WriteOp = [OpKind.transaction, conditions, ops, []];
-          checkBytes(op);
-          if (!contender.mayCommit(conditions, ops)) return false;
-          // The commit is ordered among the clerk's calls by its written keys only, so that transactions which read a common key
-          // do not wait for each other.
-          const sent = this.#client.submit(op, trackedCall(undefined, spanOf([], ops)));
-          contender.onCommitSent();
-          const result = (await sent) as TransactionResult | Refusal;
-          if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf(ops), result);
-          if (result[0]) options.onRevision?.(result[1]);
-          return result[0];
-        },
-        onReadOnly: (revision) => options.onRevision?.(revision),
-        beforeRetry: () => contender.beforeRetry(callOptions),
-        order,
-        signal: callOptions.signal,
-      };
-      try {
-        return await transact(body, host);
-      } finally {
-        contender.end();
-        order.end();
-      }
+  async transaction<T>(
+    body: (tx: Transaction) => T | Promise<T>,
+    options: KvCallOptions = {},
+    ...surplus: unknown[]
+  ): Promise<T> {
+    if (typeof body !== "function") throw mustBe("the body of a transaction", "a function", body);
+    checkArguments("transaction", options, Known.key, surplus);
+    return await this.#transact("transaction", body, options);
+  }
+
+  #transact<T>(name: string, body: (tx: Transaction) => T | Promise<T>, options: KvCallOptions): Promise<T> {
+    this.#transactor ??= {
+      client: this.#client,
+      newLease: this.#newLease,
+      contention: new Contention({
+        runtime: this.#runtime,
+        lock: (lockName, passed) => this.lock(lockName, passed),
+        count: async (prefix, limit, callOptions) =>
+          (await this.list(prefix, { ...callOptions, limit, keysOnly: true })).entries.length,
+      }),
     };
-    return this.#client.track(() => within(clock, name, options, attempts));
+    return runTransaction(this.#transactor, name, body, options);
   }
 
   async compare(
     comparisons: readonly Comparison[],
     then: readonly TxnOp[],
     otherwise: readonly TxnOp[] = [],
-    options: CallOptions = {},
+    options: KvCallOptions = {},
+    ...surplus: unknown[]
   ): Promise<TxnResult> {
-    const name = "compare";
-    const areLists = [comparisons, then, otherwise].every((list) => Array.isArray(list) && list.every(Array.isArray));
-    const op: WriteOp | null = areLists
-      ? [OpKind.transaction, comparisons.map(conditionOf), then.map(operationOf), otherwise.map(operationOf)]
-      : null;
-    if (op === null || !isWriteOp(op)) {
-      throw new InvalidArgumentError(
-        'compare takes lists like [["key", "version", "=", 1]] and [["put", "key", "value"], ["delete", "key"]], of up to ' +
-          "1024 elements",
-      );
-    }
-    checkBytes(op);
-    const [, conditions, thenOps, otherwiseOps] = op as WriteOp & { 0: typeof OpKind.transaction };
-    const span = spanOf(conditions, [...thenOps, ...otherwiseOps]);
-    const result = (await this.#client.submit(op, callOf(name, options, undefined, span))) as
-      | TransactionResult
-      | Refusal;
-    if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf([...then, ...otherwise]), result);
-    const [ok, revision, results] = result;
-    return { ok, revision, results: results.map(resultOf) };
+    checkArguments("compare", options, Known.key, surplus);
+    return await compare(this.#client, this.#newLease, [comparisons, then, otherwise], options);
   }
 
-  lease(options: LeaseOptions = {}): Promise<Lease> {
-    return openLease(this.#store, options);
+  async lease(options: LeaseOptions = {}, ...surplus: unknown[]): Promise<Lease> {
+    checkArguments("lease", options, Known.lease, surplus);
+    return await openLease(this.#store, options);
   }
 
-  lock(name: string, options: LockOptions = {}): Promise<Lock> {
-    return this.elect(name, "", options);
+  async lock(name: string, options?: LockOptions, ...surplus: unknown[]): Promise<Lock> {
+    refuseWork("lock", options, surplus);
+    return await this.#acquire(name, "", optionsAfter("lock", name, options, Known.lease, surplus) ?? {});
   }
 
-  async tryLock(name: string, { value = "", ...options }: LockOptions & { value?: string } = {}): Promise<Lock | null> {
+  async withLock<T>(name: string, ...rest: unknown[]): Promise<T> {
+    const [options = {}, work, ...surplus] = typeof rest[0] === "function" ? [undefined, ...rest] : rest;
+    if (typeof work !== "function" || surplus.some((argument) => argument !== undefined))
+      throw new InvalidArgumentError("withLock takes a function as its last argument: withLock(name, [options], work)");
+    checkOptions("withLock", options, Known.lease);
+    const lock = await this.#acquire(name, "", options as LockOptions);
+    return await runLocked(lock, (options as LockOptions).signal, work as (lock: HeldLock) => T);
+  }
+
+  async tryLock(name: string, passed?: LockOptions & { value?: string }, ...surplus: unknown[]): Promise<Lock | null> {
+    refuseWork("tryLock", passed, surplus);
+    const { value = "", ...options } = optionsAfter("tryLock", name, passed, Known.tryLock, surplus) ?? {};
     return this.#queue(LOCKS, name).acquire(value, options, false);
   }
 
-  async semaphore(name: string, permits: number, options: LockOptions = {}): Promise<Lock> {
+  async semaphore(name: string, permits: number, options: LockOptions = {}, ...surplus: unknown[]): Promise<Lock> {
     if (!isCount(permits) || permits === 0) {
       throw new InvalidArgumentError(`permits must be a positive integer, not ${String(permits)}`);
     }
+    checkArguments("semaphore", options, Known.lease, surplus);
     return (await this.#queue(LOCKS, name, permits).acquire("", options, true)) as Lock;
   }
 
-  async elect(name: string, value = "", options: LockOptions = {}): Promise<Lock> {
-    return (await this.#queue(LOCKS, name).acquire(value, options, true)) as Lock;
+  async elect(name: string, value = "", options: LockOptions = {}, ...surplus: unknown[]): Promise<Lock> {
+    checkArguments("elect", options, Known.lease, surplus);
+    return await this.#acquire(name, value, options);
   }
 
-  observe(name: string, options: { readonly signal?: AbortSignal } = {}): AsyncIterable<Holder | null> {
+  #acquire(name: string, value: string, options: LockOptions): Promise<Lock> {
+    return this.#queue(LOCKS, name).acquire(value, options, true) as Promise<Lock>;
+  }
+
+  observe(
+    name: string,
+    passed?: { readonly signal?: AbortSignal },
+    ...surplus: unknown[]
+  ): AsyncIterable<Holder | null> {
     checkKey(name, "name");
-    return observe(this.#store, `${LOCKS}${name}/`, options);
+    const { signal } = optionsAfter("observe", name, passed, Known.observe, surplus) ?? {};
+    return observe(this.#store, `${LOCKS}${name}/`, signal ? { signal } : {}, this.#watches.isClosed);
   }
 
-  every(name: string, periodMs: number, job: (run: JobRun) => unknown, options: EveryOptions = {}): Job {
+  every(
+    name: string,
+    periodMs: number,
+    job: (run: JobRun) => unknown,
+    options: EveryOptions = {},
+    ...surplus: unknown[]
+  ): Job {
+    checkArguments("every", options, Known.every, surplus);
     const queue = this.#queue(JOBS, name);
     const runtime = this.#runtime;
     const store = { runtime, clerk: this, queue, name, prefix: `${JOBS}${name}/`, id: randomName(runtime.random) };
@@ -271,7 +286,7 @@ export class KVClerk implements Clerk {
     return (this.#cachedStore ??= {
       clock: this.#runtime.clock,
       leases: this.#leases,
-      newLease: () => this.#newLease(),
+      newLease: this.#newLease,
       grant: async (lease, ttlMs, callOptions) => {
         const result = await this.#client.submit([OpKind.grant, lease, ttlMs], callOf("lease", callOptions));
         if (typeof result !== "number") throw errorOfRefusal("lease", undefined, result as Refusal);
@@ -299,41 +314,41 @@ export class KVClerk implements Clerk {
     });
   }
 
-  /** Reads all pages of a list at one revision. */
+  /** Lists a wait queue. Unlike `list`, it never gives up on a queue that keeps changing. */
   async #all(prefix: string, options: ListOptions): Promise<{ entries: Entry[]; revision: number }> {
     for (;;) {
       try {
-        const { entries, revision, ...first } = await this.list(prefix, options);
-        for (let { more } = first; more;) {
-          const page = await this.list(prefix, { ...options, at: revision, after: (entries.at(-1) as Entry).key });
-          entries.push(...page.entries);
-          ({ more } = page);
-        }
-        return { entries, revision };
+        return await this.list(prefix, options);
       } catch (error) {
-        // The first page's revision has been compacted, so start over.
-        if (!(error instanceof KvraftError && error.code === "COMPACTED")) throw error;
+        if (!(error instanceof CompactedError)) throw error;
       }
     }
   }
 
-  /** Generates an unguessable lease id, because any client that knows the id can revoke the lease and delete its keys. */
-  #newLease(): number {
+  /** Generates an unguessable lease id, because a client that knows the id can attach keys to the lease. */
+  readonly #newLease = (): number => {
     const bytes = randomBytes(this.#runtime, LEASE_BYTES);
     let number = (bytes[0] as number) % 16;
     for (let i = 1; i < LEASE_BYTES; i++) number = number * 256 + (bytes[i] as number);
     return number + 1;
-  }
+  };
 
-  watch(prefix: string, options: WatchOptions = {}): AsyncIterable<Changes> {
+  watch(prefix: string, passed?: WatchOptions, ...surplus: unknown[]): AsyncIterable<Changes> {
     checkKey(prefix);
+    if (typeof passed === "function")
+      throw new InvalidArgumentError(
+        "watch takes no listener; use `for await (const { changes } of clerk.watch(prefix))`",
+      );
+    const options = optionsAfter("watch", prefix, passed, Known.watch, surplus) ?? {};
     checkCount("from", options.from ?? 0);
+    if (typeof (options.progress ?? false) !== "boolean") throw mustBe("progress", "true or false", options.progress);
     return this.#watches.watch(prefix, options);
   }
 
-  close(options?: CallOptions): Promise<void> {
+  async close(passed?: CallOptions, ...surplus: unknown[]): Promise<void> {
+    const options = closeOptionsOf(passed, surplus);
     this.#closeLeasesAndWatches();
-    return this.#client.close(options);
+    await this.#client.close(options);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -342,7 +357,7 @@ export class KVClerk implements Clerk {
   }
 
   #closeLeasesAndWatches(): void {
-    for (const lease of this.#leases) lease.close();
+    this.#leases.close();
     this.#watches.close();
   }
 
@@ -361,7 +376,7 @@ export class KVClerk implements Clerk {
     const [kind, key, value] = op;
     checkKey(key);
     if (kind === OpKind.append) checkKey(value, "value");
-    else if (op.length > 2) checkValue(value);
+    else if (op.length > 2 && kind !== OpKind.increment) checkValue(value);
     const span = kind === OpKind.deleteRange ? { keys: [], prefixes: [key] } : undefined;
     const result = await this.#client.submit(op, callOf(name, options, key, span));
     if (typeof result !== "number" && result.length === 3) throw errorOfRefusal(name, key, result as Refusal);
@@ -371,18 +386,11 @@ export class KVClerk implements Clerk {
   }
 }
 
-/** Builds the options of a call field by field, because V8 takes microseconds for a spread that is followed by more fields. */
-function callOf(name: string, callOptions: CallOptions | undefined, key?: string, span?: Span): ServiceCallOptions {
-  // The locks on which contending transactions queue bypass the clerk's per-key call order. A transaction waits for its lock, so
-  // the lock must not wait behind a later deleteRange, which waits for the transaction.
-  const ordered = key !== undefined && isContentionKey(key) ? undefined : key;
-  return {
-    name,
-    key: ordered,
-    span,
-    signal: callOptions?.signal,
-    timeoutMs: callOptions?.timeoutMs,
-  } as ServiceCallOptions;
+function refuseWork(call: string, options: unknown, surplus: readonly unknown[]): void {
+  if (typeof options !== "function" && typeof surplus[0] !== "function") return;
+  throw new InvalidArgumentError(
+    `${call} takes no function; use withLock(name, [options], work), which also releases the lock`,
+  );
 }
 
 /** Generates ten random letters and digits. Two small numbers convert to a string faster than one large number. */
@@ -391,17 +399,10 @@ function randomName(random: Random): string {
   return half() + half();
 }
 
-/** Returns the key of a transaction that has only one operation. The store does not report which operation it refused. */
-function onlyKeyOf(ops: readonly (readonly [what: unknown, key: string, ...rest: unknown[]])[]): string | undefined {
-  return ops.length === 1 ? ops[0]?.[1] : undefined;
-}
-
-function textOf(name: string, key: string, value: Value): string {
-  if (typeof value === "string") return value;
-  throw new NotTextError(name, key);
-}
-
 /** Creates a client of the cluster. `servers` may be in any order. The clerk sends nothing before its first call. */
-export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions): Clerk {
+export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions): Clerk;
+export function makeClerk(servers: readonly ClientEnd[], options: ClerkOptions, ...surplus: unknown[]): Clerk {
+  checkSurplus("makeClerk", surplus);
+  checkOptions("makeClerk", options, Known.clerk);
   return new KVClerk({ ...options, name: KV_SERVICE, servers });
 }

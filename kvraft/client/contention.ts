@@ -6,7 +6,7 @@
 // retries.
 
 import { KvraftError, type CallOptions, type Runtime, type TimerHandle } from "../../runtime/index.js";
-import { LOCKS, type Condition, type SimpleOp } from "../commands.js";
+import { LOCKS, type Condition, type RangeCondition, type SimpleOp } from "../commands.js";
 import type { Lock, LockOptions } from "./lock.js";
 import type { TransactionOrder } from "./transaction-order.js";
 
@@ -150,7 +150,7 @@ export class Contender {
   #isFarBehind = false;
   #retries = 0;
   #lossesWithLocks = 0;
-  #conditions: readonly Condition[] = [];
+  #conditions: readonly (Condition | RangeCondition)[] = [];
   #written: readonly string[] = [];
   /** The keys that this transaction read and that other writers changed between two of its attempts. */
   #changed: Set<string> | undefined;
@@ -162,7 +162,7 @@ export class Contender {
   }
 
   /** Returns false if the attempt must not commit, because it has to wait for an earlier write or join a key's wait queue. */
-  mayCommit(conditions: readonly Condition[], ops: readonly SimpleOp[]): boolean {
+  mayCommit(conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[]): boolean {
     this.#written = ops.slice(0, MAX_QUEUES).map(([, key]) => key);
     // An earlier write of this clerk to a key that was read is pending, so the commit would fail. The retry's read waits for it.
     if (conditions.some(([key]) => this.#order.claim.followsWrite(key))) return false;

@@ -1,46 +1,14 @@
 import type { CallOptions } from "../../runtime/index.js";
 import type { Value } from "../commands.js";
 import type { Changes, Entry } from "../entry.js";
+import type { KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
+import type { Comparison, TxnOp, TxnResult } from "./compare.js";
 import type { EveryOptions, Job, JobRun } from "./every.js";
 import type { Lease, LeaseOptions } from "./lease.js";
-import type { Lock, LockOptions } from "./lock.js";
+import type { HeldLock, Lock, LockOptions } from "./lock.js";
 import type { Holder } from "./observe.js";
-import type { Comparison, LeaseId, TxnResult, TxnOp, Transaction } from "./transaction.js";
+import type { Transaction } from "./transaction.js";
 import type { WatchOptions } from "./watch.js";
-
-/** Options of a call that reads or writes keys. */
-export interface KvCallOptions extends CallOptions {
-  /**
-   * Called just before the call resolves, with the store revision that the write created or the read observed. A watch from
-   * `revision + 1` misses no later change.
-   */
-  readonly onRevision?: ((revision: number) => void) | undefined;
-}
-
-/** Options of {@link Clerk.list}. */
-export interface ListOptions extends CallOptions {
-  /** Maximum number of entries. Default: as many as fit into one reply, about 1 MiB. */
-  readonly limit?: number;
-  /** Returns only keys greater than this one. To get the next page, pass the last key of the previous page. */
-  readonly after?: string;
-  /** Returns only keys less than this one. */
-  readonly before?: string;
-  /** Omits the values: each entry's `value` is `""`. */
-  readonly keysOnly?: boolean;
-  /** The revision to read at. Default: the latest. Pass the first page's `revision` to get consistent pages. */
-  readonly at?: number;
-}
-
-/** Options of {@link Clerk.put}. `ttlMs` and `lease` are mutually exclusive. */
-export interface PutOptions extends KvCallOptions {
-  /** The key expires after this many milliseconds, unless it is put again first. An append does not extend the TTL. */
-  readonly ttlMs?: number;
-  /**
-   * Attaches the key to a lease: the key is deleted when the lease expires or is revoked. A later put without the lease
-   * detaches it. If the lease has already ended, the call writes nothing and rejects with `LeaseEndedError` (`LEASE_ENDED`).
-   */
-  readonly lease?: LeaseId;
-}
 
 /**
  * A client of the key-value store.
@@ -50,7 +18,7 @@ export interface PutOptions extends KvCallOptions {
  * the order in which they were made. Keys and string values may be any well-formed strings (no lone surrogates).
  *
  * Any call can fail with:
- * - `InvalidArgumentError` if an argument is invalid.
+ * - `InvalidArgumentError` if an argument is invalid or surplus, or if an option is misspelt or belongs to another call.
  * - `TimeoutError` (`TIMEOUT`) or `AbortError` (`ABORTED`). Its `maybeApplied` says whether the write may still take effect.
  * - `SessionExpiredError` if the servers dropped the client's session while the outcome of a write was unknown.
  * - `ClosedError` after `close()`.
@@ -82,6 +50,39 @@ export interface Clerk {
    */
   put(key: string, value: Value, options?: PutOptions): Promise<void>;
   /**
+   * Returns the key's value parsed as JSON, or `null` if the key does not exist. `T` is not checked.
+   * @throws NotJsonError if the value is not JSON.
+   *
+   * @example
+   * ```ts
+   * const user = await clerk.getJSON<{ name: string }>("users/1");
+   * console.log(user?.name ?? "no such user");
+   * ```
+   */
+  getJSON<T = unknown>(key: string, options?: KvCallOptions): Promise<T | null>;
+  /**
+   * Sets the key to `JSON.stringify(value)`.
+   *
+   * @example
+   * ```ts
+   * await clerk.putJSON("users/1", { name: "Ada" }, { ttlMs: 60_000 });
+   * ```
+   */
+  putJSON(key: string, value: unknown, options?: PutOptions): Promise<void>;
+  /**
+   * Atomically adds the integer `by` (default: 1) to the decimal integer that the key holds, and returns the sum. An absent key
+   * counts as 0, and a key keeps its TTL or lease. In cluster version 1 it runs as a transaction, which is slower and, like a put,
+   * makes the key permanent.
+   * @throws NotIntegerError if the key holds anything else.
+   * @throws OverflowError if the sum is not a safe integer.
+   *
+   * @example
+   * ```ts
+   * console.log("visitor number", await clerk.increment("visits"));
+   * ```
+   */
+  increment(key: string, by?: number, options?: KvCallOptions): Promise<number>;
+  /**
    * Atomically appends a string to the key's value. Creates the key if it does not exist.
    * @throws NotTextError if the key holds bytes.
    *
@@ -106,7 +107,7 @@ export interface Clerk {
    * Compare-and-swap: writes only if the key is at `version`. Version 0 means that the key must not exist.
    *
    * If the result's `ok` is true, its `version` is the new version. Otherwise nothing was written, and `version` is the stored
-   * version, or 0 if the key does not exist.
+   * version, or 0 if the key does not exist. `ttlMs` and `lease` need cluster version 2.
    *
    * @example
    * ```ts
@@ -116,7 +117,7 @@ export interface Clerk {
    * if (!ok) console.log("another client wrote first");
    * ```
    */
-  putIf(key: string, value: Value, version: number, options?: KvCallOptions): Promise<{ ok: boolean; version: number }>;
+  putIf(key: string, value: Value, version: number, options?: PutOptions): Promise<{ ok: boolean; version: number }>;
   /**
    * Deletes the key, and returns whether it existed.
    *
@@ -128,7 +129,7 @@ export interface Clerk {
    */
   delete(key: string, options?: KvCallOptions): Promise<boolean>;
   /**
-   * Returns the key's value (a string or bytes) with its version and revisions, or `null` if the key does not exist.
+   * Returns the key's value (a string or bytes) with its version, revisions and lease, or `null` if the key does not exist.
    *
    * @example
    * ```ts
@@ -138,21 +139,31 @@ export interface Clerk {
    */
   entry(key: string, options?: KvCallOptions): Promise<Entry | null>;
   /**
-   * Returns one page of the keys that start with `prefix`, sorted as JavaScript compares strings. If `more` is true, request
-   * the next page with `after`, and pass the first page's `revision` as `at` so that all pages show the same state.
-   * @throws CompactedError if revision `at` has been compacted.
+   * Returns the keys that start with `prefix` at one revision, sorted as JavaScript compares strings. Without `limit` it returns
+   * all of them; {@link Clerk.scan} needs less memory. `more` says whether `limit` has left any out.
+   * @throws CompactedError if revision `at` has been compacted, or if the range keeps changing faster than it can be read.
    *
    * @example
    * ```ts
-   * let page = await clerk.list("users/", { limit: 100 });
-   * const users = [...page.entries];
-   * while (page.more) {
-   *   page = await clerk.list("users/", { limit: 100, after: users.at(-1)!.key, at: page.revision });
-   *   users.push(...page.entries);
-   * }
+   * const { entries: all } = await clerk.list("users/");
+   * const first = await clerk.list("users/", { limit: 100 });
+   * if (first.more) await clerk.list("users/", { limit: 100, after: first.entries.at(-1)!.key, at: first.revision });
+   * console.log(all.length);
    * ```
    */
   list(prefix: string, options?: ListOptions): Promise<{ entries: Entry[]; revision: number; more: boolean }>;
+  /**
+   * Yields the keys that start with `prefix` at one revision, in order. It holds one page of about 1 MiB at a time, and `timeoutMs`
+   * limits the wait for each page. The loop may be slow, and may change the keys that it has received.
+   * @throws CompactedError from the iterator, if the revision has been compacted and a key that was still to come has changed. With
+   * `limit` or `at`, or in cluster version 1, the compaction alone is enough.
+   *
+   * @example
+   * ```ts
+   * for await (const { key, value } of clerk.scan("users/")) console.log(key, value);
+   * ```
+   */
+  scan(prefix: string, options?: ListOptions): AsyncIterable<Entry>;
   /**
    * Deletes all keys that start with `prefix` in one revision, and returns how many there were. `from` (inclusive) and
    * `before` (exclusive) narrow the range.
@@ -202,12 +213,12 @@ export interface Clerk {
     comparisons: readonly Comparison[],
     then: readonly TxnOp[],
     otherwise?: readonly TxnOp[],
-    options?: CallOptions,
+    options?: KvCallOptions,
   ): Promise<TxnResult>;
   /**
    * Yields every change to the keys that start with `prefix`, exactly once and in order, with one item per revision. The watch
    * resumes automatically after a failover or a lost connection. It starts at revision `from`, by default the next one.
-   * Leaving the loop ends it.
+   * Leaving the loop ends it, and closing the clerk ends the loop without an error.
    * @throws CompactedError from the iterator, if a revision that the watch needs has been compacted.
    *
    * @example
@@ -215,7 +226,7 @@ export interface Clerk {
    * const { entries, revision } = await clerk.list("config/");
    * console.log(entries);
    * for await (const { changes } of clerk.watch("config/", { from: revision + 1 })) {
-   *   for (const change of changes) console.log(change.type === "put" ? change.entry : change.key);
+   *   for (const change of changes) console.log(change.key, change.type === "put" ? change.entry.value : "deleted");
    * }
    * ```
    */
@@ -252,6 +263,20 @@ export interface Clerk {
    * ```
    */
   lock(name: string, options?: LockOptions): Promise<Lock>;
+  /**
+   * Acquires a lock as {@link Clerk.lock} does, runs `work`, and releases the lock, also if `work` throws. Returns what `work`
+   * returns. Its `signal` aborts if the lock may be lost or the caller's `signal` aborts; `work` should then stop.
+   *
+   * @example
+   * ```ts
+   * await clerk.withLock("nightly", { timeoutMs: 30_000 }, async ({ token, signal }) => {
+   *   await clerk.put("reports/latest", `written with token ${token}`, { signal });
+   * });
+   * ```
+   */
+  withLock<T>(name: string, work: (lock: HeldLock) => T | Promise<T>): Promise<T>;
+  /** Runs `work` under a lock, with options for the wait and for the lock's TTL. */
+  withLock<T>(name: string, options: LockOptions | undefined, work: (lock: HeldLock) => T | Promise<T>): Promise<T>;
   /**
    * Acquires the lock if it is free, and otherwise returns `null` without waiting. `value` is published to observers, as in
    * {@link Clerk.elect}.
@@ -293,6 +318,7 @@ export interface Clerk {
   elect(name: string, value?: string, options?: LockOptions): Promise<Lock>;
   /**
    * Yields the current leader of an election or holder of a lock, and then each new one. Yields `null` if there is none.
+   * Closing the clerk ends the loop without an error.
    *
    * @example
    * ```ts
@@ -318,7 +344,7 @@ export interface Clerk {
    */
   every(name: string, periodMs: number, job: (run: JobRun) => unknown, options?: EveryOptions): Job;
   /**
-   * Closes the clerk. It rejects further calls, releases its locks and leases, ends its watches with `ClosedError`, and waits
+   * Closes the clerk. It rejects further calls, releases its locks and leases, ends its watch loops quietly, and waits
    * for the other calls in flight. It then ends its session on the servers, unless it shares the session with other clerks.
    *
    * @example

@@ -9,6 +9,7 @@ import {
   onAbort,
 } from "../../runtime/index.js";
 import { refusal, withDeadline, type CallOptions } from "../../runtime/index.js";
+import { checkCallback, closeOptionsOf } from "./arguments.js";
 import { ClockSkewError, describeMs, JobClock, TOLERANCE_MS } from "./job-clock.js";
 import { CHECK_INTERVAL_MS, ClockPoll } from "./job-poll.js";
 import { isSameSchedule, nextPeriod, periodStart, readProgress, writeProgress } from "./job-schedule.js";
@@ -129,6 +130,7 @@ export class JobRunner implements Job {
     }
     if (typeof job !== "function") throw mustBe("the job", "a function", job);
     if (typeof skipMissed !== "boolean") throw mustBe("skipMissed", "true or false", skipMissed);
+    checkCallback("onError", options.onError);
     if (ttlMs !== undefined) checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
     this.#store = store;
     this.#schedule = { periodMs, offsetMs };
@@ -141,7 +143,8 @@ export class JobRunner implements Job {
     void this.#watchClock();
   }
 
-  async close(options: CallOptions = {}): Promise<void> {
+  async close(passed?: CallOptions, ...surplus: unknown[]): Promise<void> {
+    const options = closeOptionsOf(passed, surplus) ?? {};
     const refused = refusal("close", options);
     if (refused) throw refused;
     const { clock } = this.#store.runtime;

@@ -5,7 +5,7 @@
 // since.
 
 import { fieldsOf, ignoreStoreFull, isTime, type JobStore } from "./job-store.js";
-import type { TxnOp } from "./transaction.js";
+import type { TxnOp } from "./compare.js";
 
 export interface Schedule {
   readonly periodMs: number;

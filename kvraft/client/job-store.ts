@@ -1,7 +1,7 @@
 import { KvraftError, type CallOptions, type Runtime } from "../../runtime/index.js";
 import type { Changes, Entry } from "../entry.js";
 import type { LockQueue } from "./lock.js";
-import type { Comparison, TxnResult, TxnOp } from "./transaction.js";
+import type { Comparison, TxnResult, TxnOp } from "./compare.js";
 import type { WatchOptions } from "./watch.js";
 
 /** The calls of a clerk that a job needs. */

@@ -3,6 +3,7 @@ import type { TimerHandle } from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";
 import { isTtl, MAX_TTL_MS } from "../commands.js";
 import { LeaseEndedError } from "../errors.js";
+import type { RenewedLeases } from "./renewed-leases.js";
 
 /** A lease that the clerk renews automatically. All keys attached to it are deleted together when it expires or is released. */
 export interface Lease {
@@ -32,7 +33,7 @@ export interface LeaseOptions extends CallOptions {
 export interface KeepAliveStore {
   readonly clock: Clock;
   /** The leases that the clerk renews. Closing the clerk revokes them. */
-  readonly leases: Set<LeaseKeepAlive>;
+  readonly leases: RenewedLeases;
   newLease(): number;
   /** Resets a lease to its full TTL. Returns that TTL, or 0 if the lease has ended. */
   renew(lease: number, options: CallOptions): Promise<number>;
@@ -102,7 +103,7 @@ export class LeaseKeepAlive implements Lease {
   #isLost = false;
   /** Whether the owner relies on the lease, and so must be notified before it expires. */
   #isConfirmed = false;
-  /** The lease is valid at least until this time on the local monotonic clock. */
+  /** The lease is valid at least until this time, as `RenewedLeases.now` measures it. */
   #expiresAt = 0;
   #renewTimer: TimerHandle | undefined;
   #expiryTimer: TimerHandle | undefined;
@@ -121,7 +122,7 @@ export class LeaseKeepAlive implements Lease {
   /** Creates the lease on the servers by calling `grant`, and starts the keep-alives. */
   async begin<T>(grant: (id: number) => Promise<T>): Promise<T> {
     this.#store.leases.add(this);
-    const sentAt = this.#store.clock.now();
+    const sentAt = this.#store.leases.now();
     try {
       const granted = await grant(this.id);
       // The clerk may have been closed meanwhile.
@@ -150,7 +151,7 @@ export class LeaseKeepAlive implements Lease {
   }
 
   get #mayHaveExpired(): boolean {
-    return this.#store.clock.now() >= this.#expiresAt;
+    return this.#store.leases.now() >= this.#expiresAt;
   }
 
   /** Counts the TTL from when the request was sent. That is safe, because the leader starts counting later, on receipt. */
@@ -164,19 +165,19 @@ export class LeaseKeepAlive implements Lease {
   #scheduleRenewal(at: number): void {
     const { clock } = this.#store;
     if (this.#renewTimer !== undefined) clock.clearTimeout(this.#renewTimer);
-    this.#renewTimer = clock.setTimeout(() => void this.#renew(), at - clock.now());
+    this.#renewTimer = clock.setTimeout(() => void this.#renew(), at - this.#store.leases.now());
   }
 
   #armExpiryTimer(): void {
     const { clock } = this.#store;
     if (this.#expiryTimer !== undefined) clock.clearTimeout(this.#expiryTimer);
-    this.#expiryTimer = clock.setTimeout(() => this.#lose(), this.#expiresAt - clock.now());
+    this.#expiryTimer = clock.setTimeout(() => this.#lose(), this.#expiresAt - this.#store.leases.now());
   }
 
   async #renew(signal?: AbortSignal): Promise<void> {
-    const { clock } = this.#store;
+    const { leases } = this.#store;
     const { ttlMs } = this.#options;
-    const sentAt = clock.now();
+    const sentAt = leases.now();
     // Null means that the keep-alive failed or timed out.
     const renewedMs = await this.#store
       .renew(this.id, { timeoutMs: ttlMs, ...(signal && { signal }) })
@@ -184,11 +185,20 @@ export class LeaseKeepAlive implements Lease {
     if (this.#isReleased || this.#isLost) return;
     // After a process pause the reply can be handled before the overdue expiry timer. The owner must still learn of the loss.
     if (renewedMs === 0 || (this.#isConfirmed && this.#mayHaveExpired)) this.#lose();
-    else if (renewedMs === null) this.#scheduleRenewal(clock.now() + ttlMs / RENEWALS_PER_TTL);
+    else if (renewedMs === null) this.#scheduleRenewal(leases.now() + ttlMs / RENEWALS_PER_TTL);
     else this.#onRenewed(sentAt);
   }
 
+  onResume(): void {
+    // Without a renewal timer the grant is still in flight, and its reply sets the timers.
+    if (this.#isLost || this.#renewTimer === undefined) return;
+    if (this.#isConfirmed && this.#mayHaveExpired) return this.#lose();
+    if (this.#isConfirmed) this.#armExpiryTimer();
+    this.#scheduleRenewal(this.#store.leases.now());
+  }
+
   #lose(): void {
+    this.#store.leases.forget(this);
     this.#stop();
     this.#isLost = true;
     this.#lost.abort(this.#options.lostError());
@@ -207,7 +217,9 @@ export class LeaseKeepAlive implements Lease {
   }
 
   /** Stops the keep-alives and revokes the lease. If the cluster does not reply, the lease expires instead. */
-  async release(): Promise<void> {
+  async release(...surplus: unknown[]): Promise<void> {
+    // A release must never fail, so an argument causes only a warning.
+    if (surplus.some((argument) => argument !== undefined)) this.#store.leases.warnOfArgument();
     if (this.#isReleased) return;
     this.#isReleased = true;
     this.#store.leases.delete(this);

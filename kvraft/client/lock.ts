@@ -27,6 +27,9 @@ export interface Lock {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
+/** The argument of the function that `Clerk.withLock` runs. */
+export type HeldLock = Pick<Lock, "token" | "signal">;
+
 /** Options for acquiring a lock. `timeoutMs` and `signal` limit the wait, not how long the lock is held. */
 export interface LockOptions extends CallOptions {
   /**
@@ -165,6 +168,24 @@ export class LockQueue {
       // The revision has been compacted, so the caller reads the queue again.
       if (!(error instanceof KvraftError && error.code === "COMPACTED")) throw error;
     }
+  }
+}
+
+/** Runs `work`, whose signal also follows `signal`, and then releases the lock. */
+export async function runLocked<T>(
+  lock: Lock,
+  signal: AbortSignal | undefined,
+  work: (lock: HeldLock) => T | Promise<T>,
+): Promise<T> {
+  const stop = new AbortController();
+  const signals = signal ? [lock.signal, signal] : [];
+  const removers = signals.map((each) => onAbort(each, () => stop.abort(each.reason)));
+  for (const each of signals) if (each.aborted) stop.abort(each.reason);
+  try {
+    return await work({ token: lock.token, signal: signal ? stop.signal : lock.signal });
+  } finally {
+    for (const remove of removers) remove();
+    await lock.release();
   }
 }
 

@@ -1,4 +1,5 @@
 import { KvraftError } from "../../runtime/index.js";
+import { ClosedError } from "../../service/internal.js";
 import type { Entry } from "../entry.js";
 import { isInQueue } from "../commands.js";
 import type { LockStore } from "./lock.js";
@@ -11,11 +12,25 @@ export interface Holder {
   readonly value: string;
 }
 
+/** Follows the head of a wait queue until the clerk closes. If the clerk `wasClosed` before the call, it throws instead. */
+export async function* observe(
+  store: Pick<LockStore, "entries" | "watch">,
+  prefix: string,
+  options: { readonly signal?: AbortSignal },
+  wasClosed: boolean,
+): AsyncGenerator<Holder | null> {
+  try {
+    yield* heads(store, prefix, options);
+  } catch (error) {
+    if (wasClosed || !(error instanceof ClosedError)) throw error;
+  }
+}
+
 /**
  * Yields the head of a wait queue, first the current one and then each new one, or null if the queue is empty. No holder is
  * skipped unless the watch falls behind compaction, in which case it continues with the current head.
  */
-export async function* observe(
+async function* heads(
   store: Pick<LockStore, "entries" | "watch">,
   prefix: string,
   options: { readonly signal?: AbortSignal },

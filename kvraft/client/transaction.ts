@@ -1,19 +1,23 @@
-import { InvalidArgumentError, isCount, onAbort } from "../../runtime/index.js";
-import type { Span } from "../../service/internal.js";
-import { Field, MAX_TRANSACTION_OPS, OpKind } from "../commands.js";
+import { InvalidArgumentError, onAbort } from "../../runtime/index.js";
+import { Field, MAX_TRANSACTION_OPS, MAX_TRANSACTION_RANGES, OpKind, RANGE } from "../commands.js";
 import type {
   Compacted,
   Condition,
   EntryResult,
-  Relation,
   KeyValue,
+  ListResult,
+  RangeCondition,
   SimpleOp,
-  TransactionOp,
+  Span,
   Value,
 } from "../commands.js";
-import { entryOf, type Entry } from "../entry.js";
-import type { Lease } from "./lease.js";
+import { entryOf, entryWithLease, type Entry } from "../entry.js";
+import { checkArguments, checkKey, checkSurplus, checkValue, isArrayCallback, Known } from "./arguments.js";
+import type { RangeOptions } from "./call-options.js";
+import { textOf } from "./calls.js";
+import { keyAfter, rangeOf } from "./ranges.js";
 import type { TransactionOrder } from "./transaction-order.js";
+import { ownOf, putOf, type Lifetime } from "./values.js";
 
 /**
  * The handle that a transaction's function reads and writes through. Reads see one revision of the store, plus the
@@ -27,8 +31,14 @@ export interface Transaction {
    * value, but its version and revisions are still the stored ones (0 for a new key).
    */
   entry(key: string): Promise<Entry | null>;
-  /** Buffers a put. With `lease`, the key is deleted when that lease expires or is revoked. */
-  put(key: string, value: Value, options?: { readonly lease?: LeaseId | undefined }): void;
+  /**
+   * Returns the keys that start with `prefix`, like `Clerk.list`. The transaction runs again if a key in the range that it read is
+   * inserted, changed or deleted before the commit. A transaction that also writes needs cluster version 2, and may list 128 ranges
+   * of any size.
+   */
+  list(prefix: string, options?: RangeOptions): Promise<{ entries: Entry[]; more: boolean }>;
+  /** Buffers a put. `ttlMs` needs cluster version 2. */
+  put(key: string, value: Value, options?: Lifetime): void;
   /** Buffers a delete. */
   delete(key: string): void;
 }
@@ -37,11 +47,11 @@ export interface Transaction {
 export interface TransactionHost {
   /** Reads a key at revision `at`, or at the latest revision if `at` is 0. */
   readonly read: (key: string, at: number) => Promise<EntryResult | Compacted>;
-  readonly textOf: (name: string, key: string, value: Value) => string;
-  readonly checkKey: (key: unknown) => void;
-  readonly checkValue: (value: unknown) => void;
+  /** Reads one page of a range at revision `at`, or at the latest revision if `at` is 0. */
+  readonly list: (span: Span, limit: number, keysOnly: boolean, at: number) => Promise<ListResult | Compacted>;
+  readonly newLease: () => number;
   /** Tries to commit. Resolves to false if a key that the attempt read has changed. */
-  readonly commit: (conditions: readonly Condition[], ops: readonly SimpleOp[]) => Promise<boolean>;
+  readonly commit: (conditions: readonly (Condition | RangeCondition)[], ops: readonly SimpleOp[]) => Promise<boolean>;
   /** Called instead of `commit` for a read-only transaction, with the revision that it read, or 0 if it read nothing. */
   readonly onReadOnly: (revision: number) => void;
   /** Waits until the next attempt may start. */
@@ -88,6 +98,8 @@ class Attempt implements Transaction {
   #revision: number | undefined;
   /** For each key that was read, the condition under which it is unchanged. */
   readonly #readSet = new Map<string, Condition>();
+  /** For each range that was listed, the condition under which it is unchanged. */
+  readonly #ranges = new Map<string, RangeCondition>();
   /** The buffered writes by key. The last write to a key wins. */
   readonly #writes = new Map<string, SimpleOp>();
   #isOver = false;
@@ -107,12 +119,13 @@ class Attempt implements Transaction {
   }
 
   #check(key: string): void {
-    this.#host.checkKey(key);
+    checkKey(key);
     if (!this.#isOver) return;
     throw new InvalidArgumentError("this transaction has ended; its function must await all that it does with `tx`");
   }
 
-  async get(key: string): Promise<string> {
+  async get(key: string, ...surplus: unknown[]): Promise<string> {
+    checkOnlyKey("tx.get", key, surplus);
     const written = this.#writes.get(key);
     if (written === undefined) return this.#textOf(key, (await this.entry(key))?.value);
     this.#check(key);
@@ -120,30 +133,83 @@ class Attempt implements Transaction {
   }
 
   #textOf(key: string, value: Value | undefined): string {
-    return value === undefined ? "" : this.#host.textOf("get", key, value);
+    return value === undefined ? "" : textOf("get", key, value);
   }
 
-  async entry(key: string): Promise<Entry | null> {
+  async entry(key: string, ...surplus: unknown[]): Promise<Entry | null> {
+    checkOnlyKey("tx.entry", key, surplus);
     this.#check(key);
     const written = this.#writes.get(key);
-    let [revision, row] = this.#unlessCompacted(await this.#read(key));
-    // Among concurrent first reads, the first result fixes the revision. A read that saw another revision is repeated.
-    if (revision !== (this.#revision ??= revision)) [revision, row] = this.#unlessCompacted(await this.#read(key));
-    if (revision !== this.#revision)
-      throw this.#conflict("the first read saw the empty store, whose revision cannot be read again");
+    const found = await this.#read(key, (at) => this.#host.read(key, at));
+    const [, row] = found;
     this.#readSet.set(key, unchanged(key, row));
-    if (written === undefined) return entryOf(row);
-    if (written[0] !== OpKind.put) return null;
-    return { key, version: 0, created: 0, modified: 0, ...entryOf(row), value: ownOf(written[2]) };
+    if (written === undefined) return entryWithLease(found);
+    return written[0] === OpKind.put ? afterPut(key, written[2], entryOf(row)) : null;
   }
 
-  #read(key: string): Promise<EntryResult | Compacted> {
-    return this.#host.order.read(key, this.#host.read(key, this.#revision ?? 0));
+  async list(
+    prefix: string,
+    options: RangeOptions = {},
+    ...surplus: unknown[]
+  ): Promise<{ entries: Entry[]; more: boolean }> {
+    this.#check(prefix);
+    checkArguments("tx.list", options, Known.listStep, surplus);
+    const { span, limit, keysOnly } = rangeOf(prefix, options);
+    const [, from, to] = span;
+    const isInSpan = (key: string): boolean => key.startsWith(prefix) && key >= from && (to === "" || key < to);
+    const written = [...this.#writes.values()].filter(([, key]) => isInSpan(key));
+    // Each buffered write may delete one of the stored keys, and one further key decides `more`.
+    const stored = await this.#readRange(span, limit && limit + written.length + 1, keysOnly);
+    const byKey = new Map(stored.map((row) => [row[0], entryOf(row)]));
+    for (const op of written) {
+      if (op[0] === OpKind.put) byKey.set(op[1], afterPut(op[1], keysOnly ? "" : op[2], byKey.get(op[1])));
+      else byKey.delete(op[1]);
+    }
+    const entries = [...byKey.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+    const more = limit > 0 && entries.length > limit;
+    return { entries: more ? entries.slice(0, limit) : entries, more };
   }
 
-  #unlessCompacted(found: EntryResult | Compacted): EntryResult {
-    if (found.length === 1) throw this.#conflict("the revision of this transaction has been compacted");
+  /** Reads up to `limit` stored keys (0 means all), and records the part of the range that this has covered. */
+  async #readRange([prefix, from, to]: Span, limit: number, keysOnly: boolean): Promise<KeyValue[]> {
+    const rows: KeyValue[] = [];
+    let [next, more] = [from, true];
+    while (more && (limit === 0 || rows.length < limit)) {
+      const span: Span = [prefix, next, to];
+      const page = await this.#read(prefix, (at) => this.#host.list(span, limit && limit - rows.length, keysOnly, at));
+      for (const row of page[1]) rows.push(row);
+      more = page[2];
+      if (more) next = keyAfter((rows.at(-1) as KeyValue)[0]);
+    }
+    const end = more ? next : to;
+    this.#ranges.set(JSON.stringify([prefix, from, end]), [
+      prefix,
+      RANGE,
+      rows.length,
+      this.#revision as number,
+      from,
+      end,
+    ]);
+    return rows;
+  }
+
+  /** Runs a query at this attempt's revision. */
+  async #read<T extends EntryResult | ListResult>(
+    key: string,
+    query: (at: number) => Promise<T | Compacted>,
+  ): Promise<T> {
+    const send = (): Promise<T | Compacted> => this.#host.order.read(key, query(this.#revision ?? 0));
+    let found = this.#unlessCompacted<T>(await send());
+    // Among concurrent first reads, the first result fixes the revision. A read that saw another revision is repeated.
+    if (found[0] !== (this.#revision ??= found[0])) found = this.#unlessCompacted<T>(await send());
+    if (found[0] !== this.#revision)
+      throw this.#conflict("the first read saw the empty store, whose revision cannot be read again");
     return found;
+  }
+
+  #unlessCompacted<T extends EntryResult | ListResult>(found: T | Compacted): T {
+    if (found.length === 1) throw this.#conflict("the revision of this transaction has been compacted");
+    return found as T;
   }
 
   #conflict(why: string): Error {
@@ -151,14 +217,16 @@ class Attempt implements Transaction {
     return new Error(`${why}, so the transaction runs again`);
   }
 
-  put(key: string, value: Value, { lease }: { readonly lease?: LeaseId | undefined } = {}): void {
+  put(key: string, value: Value, options?: Lifetime, ...surplus: unknown[]): void {
     this.#check(key);
-    this.#host.checkValue(value);
-    this.#writes.set(key, putOf(key, value, lease));
+    checkValue(value);
+    checkArguments("tx.put", options, Known.putStep, surplus);
+    this.#writes.set(key, putOf(key, value, options, this.#host.newLease));
     this.#host.order.write(key);
   }
 
-  delete(key: string): void {
+  delete(key: string, ...surplus: unknown[]): void {
+    checkOnlyKey("tx.delete", key, surplus);
     this.#check(key);
     this.#writes.set(key, [OpKind.delete, key]);
     this.#host.order.write(key);
@@ -170,14 +238,29 @@ class Attempt implements Transaction {
       this.#host.onReadOnly(this.#revision ?? 0);
       return true;
     }
-    if (Math.max(this.#readSet.size, this.#writes.size) > MAX_TRANSACTION_OPS) {
-      const found = `this one reads ${this.#readSet.size} and writes ${this.#writes.size}`;
+    if (this.#ranges.size > MAX_TRANSACTION_RANGES) {
+      throw new InvalidArgumentError(
+        `a transaction may list at most ${MAX_TRANSACTION_RANGES} ranges; this one lists ${this.#ranges.size}, so list a common prefix`,
+      );
+    }
+    const reads = this.#readSet.size + this.#ranges.size;
+    if (Math.max(reads, this.#writes.size) > MAX_TRANSACTION_OPS) {
+      const found = `this one reads ${reads} and writes ${this.#writes.size}`;
       throw new InvalidArgumentError(
         `a transaction may read at most ${MAX_TRANSACTION_OPS} keys and write as many; ${found}, so split it`,
       );
     }
-    return this.#host.commit([...this.#readSet.values()], [...this.#writes.values()]);
+    return this.#host.commit([...this.#readSet.values(), ...this.#ranges.values()], [...this.#writes.values()]);
   }
+}
+
+function checkOnlyKey(call: string, key: string, surplus: readonly unknown[]): void {
+  if (surplus.length > 0 && !isArrayCallback(key, surplus[0], surplus[1])) checkSurplus(call, surplus);
+}
+
+/** Returns a key's entry after a buffered put. Its version and revisions are still the stored ones. */
+function afterPut(key: string, value: Value, stored: Entry | null | undefined): Entry {
+  return { version: 0, created: 0, modified: 0, ...stored, key, value: ownOf(value) };
 }
 
 /**
@@ -186,83 +269,4 @@ class Attempt implements Transaction {
  */
 function unchanged(key: string, row: KeyValue | null): Condition {
   return row?.[4] === 0 ? [key, Field.version, "=", row[2]] : [key, Field.modified, "=", row?.[4] ?? 0];
-}
-
-/** Identifies a lease: a {@link Lease}, or any object with its `id`. */
-export type LeaseId = Pick<Lease, "id">;
-
-/** @throws InvalidArgumentError */
-export function putOf(key: string, value: Value, lease?: LeaseId): SimpleOp & { readonly 0: typeof OpKind.put } {
-  if (lease === undefined) return [OpKind.put, key, ownOf(value)];
-  const { id = 0 } = (lease as Partial<LeaseId> | null) ?? {};
-  if (isCount(id) && id > 0) return [OpKind.put, key, ownOf(value), id];
-  throw new InvalidArgumentError("`lease` must be a lease from clerk.lease(), or an object with its id");
-}
-
-/** Makes a defensive copy of bytes, because the caller may modify them after the call. */
-export function ownOf<T>(value: T): T | Uint8Array {
-  return value instanceof Uint8Array ? new Uint8Array(value) : value;
-}
-
-// ---- the primitive ------------------------------------------------------------------------------------------------------------
-
-/**
- * A condition of `Clerk.compare`, such as `["stock", "version", "=", 3]`. For a key that does not exist, `version`, `created`
- * and `modified` are 0, and `value` is `null`. Values can only be compared with `=` and `!=`.
- */
-export type Comparison =
-  | readonly [key: string, field: "version" | "created" | "modified", relation: Relation, operand: number]
-  | readonly [key: string, field: "value", relation: "=" | "!=", operand: Value | null];
-
-/**
- * An operation of `Clerk.compare`. The result of `put` and `append` is the key's new version, of `delete` the deleted version
- * (0 if the key did not exist), of `deleteRange` the number of deleted keys, and of `get` the entry or `null`.
- */
-export type TxnOp =
-  | readonly [kind: "put", key: string, value: Value, options?: { readonly lease?: LeaseId | undefined }]
-  | readonly [kind: "append", key: string, text: string]
-  | readonly [kind: "delete", key: string]
-  | readonly [kind: "deleteRange", prefix: string]
-  /** The `get` operations of one call may read 1 MiB in total. */
-  | readonly [kind: "get", key: string];
-
-/** The result of `Clerk.compare`. */
-export interface TxnResult {
-  /** True if all comparisons held and `then` ran; false if `otherwise` ran. */
-  readonly ok: boolean;
-  /** The revision that the call created, or the one that it read if it changed nothing. */
-  readonly revision: number;
-  /** One result for each operation that ran, in order; see {@link TxnOp}. */
-  readonly results: readonly (number | Entry | null)[];
-}
-
-export function conditionOf(comparison: Comparison): Condition {
-  return [comparison[0], Field[comparison[1]], comparison[2], ownOf(comparison[3])];
-}
-
-export function operationOf(op: TxnOp): TransactionOp {
-  switch (op[0]) {
-    case "put":
-      return putOf(op[1], op[2], op[3]?.lease);
-    case "append":
-      return [OpKind.append, op[1], op[2]];
-    case "delete":
-      return [OpKind.delete, op[1]];
-    case "deleteRange":
-      return [OpKind.deleteRange, op[1], "", ""];
-    case "get":
-      return [OpKind.get, op[1]];
-  }
-}
-
-/** Returns the keys and prefixes that these conditions and operations touch. */
-export function spanOf(conditions: readonly Condition[], ops: readonly TransactionOp[]): Span {
-  const keys = conditions.map(([key]) => key);
-  const prefixes: string[] = [];
-  for (const [kind, key] of ops) (kind === OpKind.deleteRange ? prefixes : keys).push(key);
-  return { keys, prefixes };
-}
-
-export function resultOf(result: number | KeyValue | null): number | Entry | null {
-  return typeof result === "number" ? result : entryOf(result);
 }

@@ -87,7 +87,7 @@ export class Watches {
     });
   }
 
-  /** Ends each watch with a ClosedError, after the items that it has received. */
+  /** Ends each watch quietly, after the items that it has received. */
   close(): void {
     this.isClosed = true;
     const error = new ClosedError();
@@ -117,6 +117,8 @@ class Watch implements StreamListener {
   #wake: (() => void) | undefined;
   readonly #removeAbortListener: (() => void) | undefined;
   #isRead = false;
+  /** Whether the clerk was closed before the watch began. That is an error, unlike a close that ends a running watch. */
+  readonly #isTooLate: boolean;
   /** Whether the consumer has left its `for await` loop, in which case ending the watch throws no error. */
   #hasReturned = false;
 
@@ -125,6 +127,7 @@ class Watch implements StreamListener {
     this.#prefix = prefix;
     this.#next = from === undefined ? 0 : Math.max(from, 1);
     this.wantsProgress = progress;
+    this.#isTooLate = owner.isClosed;
     if (signal?.aborted === true) this.#abort(signal);
     else if (owner.isClosed) this.onError(new ClosedError());
     else {
@@ -158,6 +161,7 @@ class Watch implements StreamListener {
       await new Promise<void>((resolve) => (this.#wake = resolve));
     }
     this.#removeAbortListener?.();
+    if (this.#error instanceof ClosedError && !this.#isTooLate) return;
     if (!this.#hasReturned) throw this.#error;
   }
 

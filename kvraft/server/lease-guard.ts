@@ -7,7 +7,7 @@
 
 import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
-import { OpKind, QueryKind, type Query, type TransactionOp, type WriteOp } from "../commands.js";
+import { leaseOfPut, OpKind, QueryKind, type Query, type TransactionOp, type WriteOp } from "../commands.js";
 import type { KvStore } from "../store/kv-store.js";
 import { prefixEnd } from "../store/ordered-map.js";
 
@@ -41,7 +41,8 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
     if (op[0] === OpKind.transaction) {
       return [...op[2], ...op[3]].map(ofAttachment).find((why) => why !== null) ?? null;
     }
-    const owner = op[0] === OpKind.put && op[3] !== undefined ? store.leases.get(op[3])?.owner : undefined;
+    const id = leaseOfPut(op);
+    const owner = id === undefined ? undefined : store.leases.get(id)?.owner;
     if (owner === undefined || guard.writablePrefix === undefined) return null;
     const key = op[1] as string;
     if (guard.writablePrefix(owner, key) !== undefined) return null;
@@ -69,7 +70,7 @@ export function withOwners(ops: readonly (WriteOp | null)[], caller: Caller): re
 
 function usesLease(op: WriteOp | TransactionOp | null): boolean {
   if (op?.[0] === OpKind.transaction) return op[2].some(usesLease) || op[3].some(usesLease);
-  return op?.[0] === OpKind.revoke || (op?.[0] === OpKind.put && op[3] !== undefined);
+  return op !== null && (op[0] === OpKind.revoke || leaseOfPut(op) !== undefined);
 }
 
 /** Returns the caller's user name. A node has all rights, so it gets "", like the operator who uses the nodes' secret. */

@@ -1,4 +1,4 @@
-import { type Clock, type TimerHandle } from "../../runtime/index.js";
+import { checkOptions, type Clock, type TimerHandle } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { NO_LIMITS, ReplicatedService, type ServiceOptions, type StateLimits } from "../../service/internal.js";
 import {
@@ -46,6 +46,14 @@ export type KVServerOptions = Omit<
   /** Maximum watches and lock waiters on this server, across all clients. Default: 250,000, or one per 4 KiB of a small heap. */
   readonly maxWatches?: number | undefined;
 };
+
+/** The type makes the compiler check that this list is complete. */
+const OPTION_NAMES = Object.keys({
+  ...{ servers: 0, me: 0, ids: 0, persister: 0, runtime: 0, engine: 0, config: 0, readMode: 0, guard: 0, watch: 0 },
+  ...{ maxRaftState: 0, growsWithState: 0, maxLogEntries: 0, maxPendingBytes: 0, limits: 0, maxWatches: 0 },
+  ...{ maxSessions: 0, sessionIdleMs: 0, maxClusterVersion: 0, clusterView: 0 },
+  ...{ onFailure: 0, onFollowerDataLoss: 0, onAmnesia: 0 },
+} satisfies Record<keyof KVServerOptions, 0>);
 
 /** Statistics of one server, for monitoring and tests. */
 export interface KVServerStatus {
@@ -237,5 +245,6 @@ function maxReplyBytesOf({ config }: KVServerOptions): number {
  * @throws StateMachineError if the stored snapshot cannot be restored.
  */
 export function startKVServer(options: KVServerOptions): KVServer {
+  checkOptions("startKVServer", options, OPTION_NAMES);
   return new KVServer(options);
 }

@@ -29,6 +29,12 @@ export class VisibleItems {
     return this.all.countIn(from, to) - this.hiddenIn(from, to);
   }
 
+  /** Whether any visible key in [from, to) was modified after `revision`. */
+  isModifiedAfter(revision: number, from: string, to: string): boolean {
+    for (const item of this.all.modifiedAfter(revision, from, to)) if (!this.isHidden(item)) return true;
+    return false;
+  }
+
   hiddenIn(from: string, to: string): number {
     let count = 0;
     for (const lists of this.#hidden.values()) for (const list of lists) count += list.countIn(from, to);

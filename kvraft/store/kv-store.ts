@@ -4,28 +4,31 @@
 
 import { utf8Length } from "../../runtime/index.js";
 import { SnapshotChunks, type StateMachine } from "../../service/internal.js";
-import { MAX_READ_BYTES, minClusterVersion, OpKind, QueryKind, Refused } from "../commands.js";
-import type { QueryResult, LeaderOp, Query, ReadResult, Refusal, KeyValue, SimpleOp, Span } from "../commands.js";
-import type { TransactionOp, TransactionResult, Value, WriteOp, WriteResult } from "../commands.js";
+import { leaseOfPut, minClusterVersion, OpKind, QueryKind, Refused, ttlOfPut } from "../commands.js";
+import type { QueryResult, LeaderOp, Query, ReadResult, Refusal, SimpleOp, Span } from "../commands.js";
+import type { TransactionResult, Value, WriteOp, WriteResult } from "../commands.js";
 import { Changeset, isRemoval, removalOf, type Step } from "./changeset.js";
-import { dryRunOf, withoutStoreLimits } from "./dry-run.js";
 import { Fanout } from "./fanout.js";
 import { History, pastOf } from "./history.js";
 import type { VisibleItems } from "./item-map.js";
-import { copyOf, flattenSometimes, holds, ITEM_BYTES, rowOf, sizeOf, Surcharge, unknownKind } from "./items.js";
+import { copyOf, flattenSometimes, ITEM_BYTES, sizeOf, Surcharge, unknownKind } from "./items.js";
 import type { Item } from "./items.js";
 import { Keyspace, MAX_EAGER_DELETES } from "./keyspace.js";
 import { LARGE_LEASE_KEYS, type Leases } from "./leases.js";
 import type { LockQueues } from "./lock-queues.js";
 import { boundsOf, changesFrom, DEFAULT_MAX_REPLY_BYTES, entryAt, isSlowToList, list } from "./reads.js";
 import type { StoreView } from "./reads.js";
-import { MAX_VALUE_BYTES, refusalOf, type WriteContext } from "./refusals.js";
+import { MAX_VALUE_BYTES, refusalOf, sumOf, type WriteContext } from "./refusals.js";
 import { publish, record, resultOf } from "./revisions.js";
 import { encodeChunks, FORMAT, RestoredState, type SnapshotHeader } from "./store-snapshot.js";
+import { applyTransaction, type TransactionWrite } from "./transactions.js";
 import { Watchers } from "./watchers.js";
 
 /** One slice of deferred work handles this many keys, which takes a few milliseconds. */
 const SLICE_KEYS = 2048;
+
+type Put = Extract<SimpleOp, { readonly 0: typeof OpKind.put | typeof OpKind.putIf }>;
+type NewLease = { readonly lease: number; readonly ttlMs: number; readonly isRenewed: boolean };
 
 /** The key-value state machine, with versioned keys, leases and a history of recent changes. */
 export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryResult> {
@@ -154,7 +157,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   /** @internal */
   get view(): StoreView {
     const [history, revision, maxReplyBytes] = [this.#history, this.#revision, this.#maxReplyBytes];
-    return { items: this.#keys.items, history, revision, unknown: this.#unknown, maxReplyBytes };
+    const { items, leases } = this.#keys;
+    const clusterVersion = this.#clusterVersion;
+    return { items, leases, history, revision, clusterVersion, unknown: this.#unknown, maxReplyBytes };
   }
 
   #changes(prefix: string, from: number): QueryResult | Promise<QueryResult> {
@@ -204,14 +209,16 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
         const [, key, value, lease, ttlMs, queue] = op;
         // Only lock keys get keep-alives. Snapshots of cluster version 1 cannot mark them, so there any key with a TTL may.
         const isRenewed = queue !== undefined || context.rules < 2;
-        if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
-        leases.grant(lease, ttlMs, true, isRenewed);
-        const result = this.#put(key, keys.items.get(key), value, context, lease);
-        if (typeof result !== "number") leases.take(lease);
+        const result = this.#putFor(key, value, { lease, ttlMs, isRenewed }, context);
         if (typeof result !== "number") return result;
-        // Attach explicitly: the put skips that if the key still has this lease id from a lease that a version 1 rollback lost.
-        if (context.rules >= 2) keys.attach(keys.items.get(key) as Item);
         return queue === undefined ? this.#revision : [this.#revision, keys.othersIn(queue, key)];
+      }
+      case OpKind.increment: {
+        const item = keys.items.get(op[1]);
+        const sum = sumOf(item?.value, op[2]);
+        if (typeof sum !== "number") return sum;
+        const result = this.#put(op[1], item, String(sum), context, item?.lease);
+        return typeof result === "number" ? [this.#revision, sum] : result;
       }
       default: {
         const result = this.#write(op, context);
@@ -225,13 +232,12 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     const item = this.#keys.items.get(op[1]);
     switch (op[0]) {
       case OpKind.put:
-        if (op[3] !== undefined && this.#keys.leaseOf(op[3]) === undefined) return [Refused.lease, 0, 0];
-        return this.#put(op[1], item, op[2], context, op[3]);
+        return this.#putWithLease(op, item, context);
       case OpKind.append:
         return item === undefined ? this.#put(op[1], item, op[2], context) : this.#append(item, op[2], context);
       case OpKind.putIf: {
         const stored = item?.version ?? 0;
-        return stored === op[3] ? this.#put(op[1], item, op[2], context) : 0 - stored;
+        return stored === op[3] ? this.#putWithLease(op, item, context) : 0 - stored;
       }
       case OpKind.delete:
         if (item === undefined) return 0;
@@ -243,54 +249,20 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   }
 
   /** Applies a transaction atomically, in one revision. */
-  #transact(
-    [, conditions, then, otherwise]: WriteOp & readonly [6, ...unknown[]],
-    context: WriteContext,
-  ): TransactionResult | Refusal {
-    const isTrue = conditions.every((condition) => holds(condition, this.#keys.items.get(condition[0]), this.#unknown));
-    const ops = isTrue ? then : otherwise;
-    const dryOps = context.rules < 2 ? null : dryRunOf(ops, this.#keys);
-    const dryResult = dryOps && this.#run(dryOps, withoutStoreLimits(context), isTrue, true);
-    return dryResult && typeof dryResult[0] === "number" ? dryResult : this.#run(ops, context, isTrue, false);
-  }
-
-  #run(
-    ops: readonly TransactionOp[],
-    context: WriteContext,
-    isTrue: boolean,
-    isDry: boolean,
-  ): TransactionResult | Refusal {
-    const { items, leases, deletedVersion } = this.#keys;
+  #transact(op: TransactionWrite, context: WriteContext): TransactionResult | Refusal {
+    const { deletedVersion } = this.#keys;
     const revision = this.#revision;
-    leases.beginTransaction();
-    const results: (number | KeyValue | null)[] = [];
-    let readBytes = 0;
-    let refusal: Refusal | undefined;
-    for (const op of ops) {
-      if (op[0] === OpKind.get) readBytes += items.get(op[1])?.bytes ?? 0;
-      const exceedsReadLimit = readBytes > MAX_READ_BYTES;
-      const result = exceedsReadLimit
-        ? ([Refused.readBytes, readBytes, MAX_READ_BYTES] as const)
-        : this.#step(op, context);
-      if (typeof result === "object" && result !== null && result.length === 3) {
-        refusal = result;
-        break;
-      }
-      results.push(result);
-    }
-    if (refusal !== undefined || isDry) {
-      this.#keys.rollBack(this.#steps.splice(0), context.rules);
-      this.#keys.deletedVersion = deletedVersion;
-      this.#revision = revision;
-    }
-    leases.endTransaction();
-    return refusal ?? [isTrue, this.#revision, results];
-  }
-
-  #step(op: TransactionOp, context: WriteContext): number | Refusal | KeyValue | null {
-    if (op[0] !== OpKind.get) return this.#write(op, context);
-    const item = this.#keys.items.get(op[1]);
-    return item === undefined ? null : rowOf(item, this.#unknown);
+    return applyTransaction(op, context, {
+      keys: this.#keys,
+      unknown: this.#unknown,
+      write: (step, stepContext) => this.#write(step, stepContext),
+      revision: () => this.#revision,
+      rollBack: () => {
+        this.#keys.rollBack(this.#steps.splice(0), context.rules);
+        this.#keys.deletedVersion = deletedVersion;
+        this.#revision = revision;
+      },
+    });
   }
 
   #deleteRange(span: Span, context: WriteContext): number {
@@ -338,6 +310,29 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     // In release 0.1, the version of a recreated key restarted at 1.
     if (context.rules > 0) keys.deletedVersion = Math.max(keys.deletedVersion, item.version);
     keys.delete(item);
+  }
+
+  #putWithLease(op: Put, item: Item | undefined, context: WriteContext): number | Refusal {
+    const lease = leaseOfPut(op);
+    if (lease === undefined) return this.#put(op[1], item, op[2], context);
+    const [key, value, ttlMs] = [op[1], op[2], ttlOfPut(op)];
+    if (ttlMs !== undefined) return this.#putFor(key, value, { lease, ttlMs, isRenewed: false }, context);
+    if (this.#keys.leaseOf(lease) === undefined) return [Refused.lease, 0, 0];
+    return this.#put(key, item, value, context, lease);
+  }
+
+  /** Grants a lease that is dedicated to one key, and puts that key. */
+  #putFor(key: string, value: Value, { lease, ttlMs, isRenewed }: NewLease, context: WriteContext): number | Refusal {
+    const keys = this.#keys;
+    const { leases } = keys;
+    if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
+    leases.grant(lease, ttlMs, true, isRenewed);
+    const result = this.#put(key, keys.items.get(key), value, context, lease);
+    if (typeof result !== "number") leases.take(lease);
+    if (typeof result !== "number") return result;
+    // Attach explicitly: the put skips that if the key still has this lease id from a lease that a version 1 rollback lost.
+    if (context.rules >= 2) keys.attach(keys.items.get(key) as Item);
+    return result;
   }
 
   #put(key: string, item: Item | undefined, value: Value, context: WriteContext, lease = 0): number | Refusal {

@@ -25,6 +25,8 @@ interface Block<T> {
   inOrder: number;
   /** The highest version of the items, so that deleting a range need not read them. */
   maxVersion: number;
+  /** A cached upper bound of the items' `modified`. A write resets it to Infinity, and `modifiedAfter` computes it again. */
+  maxModified: number;
 }
 
 /** Maximum items per block. Larger blocks mean fewer to search, but more to copy on the first write after a snapshot. */
@@ -68,6 +70,17 @@ export class SortedItems<T extends MapItem> {
     let count = end - start;
     for (let at = first; at < last; at++) count += (this.blocks[at] as Block<T>).items.length;
     return count;
+  }
+
+  /** Yields the items in [from, to) that were modified after `time`. It costs one step for each block that has none. */
+  *modifiedAfter(time: number, from: string, to: string): Generator<T, void, undefined> {
+    const last = to === "" ? this.blocks.length - 1 : this.blockOf(to);
+    for (let at = this.blockOf(from); at <= last; at++) {
+      const block = this.blocks[at] as Block<T>;
+      if (block.maxModified <= time) continue;
+      block.maxModified = block.items.reduce((max, { modified }) => Math.max(max, modified), 0);
+      yield* block.items.filter(({ key, modified }) => modified > time && key >= from && (to === "" || key < to));
+    }
   }
 
   /** Finds an item by binary search. */
@@ -124,7 +137,14 @@ export class SortedItems<T extends MapItem> {
 
 /** Creates a block from items that are already sorted. */
 function newBlock<T extends MapItem>(owner: object | null, first: string, items: T[]): Block<T> {
-  return { owner, first, items, inOrder: items.length, maxVersion: maxVersionOf(items, Infinity) };
+  return {
+    owner,
+    first,
+    items,
+    inOrder: items.length,
+    maxVersion: maxVersionOf(items, Infinity),
+    maxModified: Infinity,
+  };
 }
 
 /** Returns the highest version. `bound` is a known upper bound, so the scan stops at the first item that reaches it. */
@@ -182,6 +202,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
     const last = block.items.at(-1);
     if (block.inOrder === block.items.length && (last === undefined || last.key < key)) block.inOrder++;
     if (version > block.maxVersion) block.maxVersion = version;
+    block.maxModified = Infinity;
     if (block.items.push(item) > MAX_BLOCK) this.#split(at);
   }
 
@@ -189,6 +210,7 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   replace(item: T, next: T): void {
     const { key, version = 0 } = next;
     const block = this.#ownBlock(this.blockOf(key));
+    block.maxModified = Infinity;
     if (next !== item) block.items[block.items.indexOf(item)] = next;
     if (version > block.maxVersion) block.maxVersion = version;
   }
@@ -248,8 +270,15 @@ export class SortedList<T extends MapItem> extends SortedItems<T> {
   #ownBlock(at: number): Block<T> {
     const block = this.blocks[at] as Block<T>;
     if (block.owner === this.#owner) return block;
-    const { first, items, inOrder, maxVersion } = block;
-    return (this.#ownList()[at] = { owner: this.#owner, first, items: items.slice(), inOrder, maxVersion });
+    const { first, items, inOrder, maxVersion, maxModified } = block;
+    return (this.#ownList()[at] = {
+      owner: this.#owner,
+      first,
+      items: items.slice(),
+      inOrder,
+      maxVersion,
+      maxModified,
+    });
   }
 
   /** Splits a full block in half. The last block stays full instead, because keys are often inserted in ascending order. */

@@ -4,6 +4,7 @@ import type { QueryResult, ChangeRow, ChangesResult, Compacted, RevisionRow, Key
 import type { History, Lookup } from "./history.js";
 import type { ItemMap } from "./item-map.js";
 import { ITEM_BYTES, rowOf, sizeOf, type Item, type UnknownRevision } from "./items.js";
+import type { Leases } from "./leases.js";
 import { prefixEnd } from "./ordered-map.js";
 
 /** A page of a list or of changes ends at about this many bytes. */
@@ -24,7 +25,9 @@ const DELETE_ROW_BYTES = 6;
 /** A read-only view of a store and its history. */
 export interface StoreView {
   readonly items: ItemMap;
+  readonly leases: Leases;
   readonly history: History;
+  readonly clusterVersion: number;
   /** The store's latest revision. */
   readonly revision: number;
   readonly unknown: UnknownRevision;
@@ -53,7 +56,12 @@ export function entryAt(view: StoreView, key: string, at: number): QueryResult {
   const revision = Math.min(at || view.revision, view.revision);
   if (revision < view.history.oldest - 1) return [view.history.oldest];
   const item = itemAt(view, key, view.items.get(key), revision);
-  return [revision, item && rowOf(item, view.unknown)];
+  const row = item && rowOf(item, view.unknown);
+  const lease = item === null || item.lease === 0 || view.clusterVersion < 2 ? undefined : view.leases.get(item.lease);
+  if (lease === undefined) return [revision, row];
+  // A dedicated lease has no owner to protect it, so its id stays secret: a reader could attach a key that a lock's holder may not
+  // write, and so stop its keep-alives.
+  return lease.isOwn ? [revision, row, lease.ttlMs] : [revision, row, lease.ttlMs, lease.id];
 }
 
 function itemAt(view: StoreView, key: string, now: Item | undefined, revision: number): Item | null {
@@ -77,6 +85,8 @@ export function list(view: StoreView, span: Span, limit: number, keysOnly: boole
   for (const item of itemsAt(view, revision, ...boundsOf(span))) {
     const rowBytes = ITEM_BYTES + utf8Length(item.key) + (keysOnly ? 0 : item.bytes);
     const isFull = bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
+    if (isFull && revision === view.revision && view.clusterVersion >= 2)
+      return [revision, rows, true, view.items.countIn(...boundsOf(span))];
     if (isFull || (limit > 0 && rows.length === limit)) return [revision, rows, true];
     const row = rowOf(item, view.unknown);
     rows.push(keysOnly ? [row[0], null, row[2], row[3], row[4]] : row);

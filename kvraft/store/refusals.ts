@@ -1,5 +1,5 @@
 import type { ApplyContext } from "../../service/internal.js";
-import { Refused, type Refusal } from "../commands.js";
+import { Refused, type Refusal, type Value } from "../commands.js";
 import type { Item } from "./items.js";
 import { growthOf, type Keyspace } from "./keyspace.js";
 
@@ -30,4 +30,14 @@ export function refusalOf(
   if (growth <= 0 || keys.bytesIn(context.rules) + growth <= limits.stateBytes) return null;
   const wanted = (): number => keys.bytesIn(context.rules) + growth;
   return keys.hasCapacity(wanted, limits.stateBytes) ? null : [Refused.stateBytes, wanted(), limits.stateBytes];
+}
+
+/** Adds to the decimal integer in a value. An absent value counts as 0. Both the value and the sum must be safe integers. */
+export function sumOf(value: Value | undefined, by: number): number | Refusal {
+  const text = value ?? "0";
+  if (typeof text !== "string" || !/^-?\d{1,32}$/.test(text)) return [Refused.notInteger, 0, 0];
+  const sum = Number(text) + by;
+  if (!Number.isSafeInteger(Number(text)) || !Number.isSafeInteger(sum)) return [Refused.overflow, 0, 0];
+  // Adding 0 turns -0 into 0.
+  return sum + 0;
 }

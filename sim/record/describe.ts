@@ -58,6 +58,8 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
       return `put ${slot[1]} ${quote(textOf(slot[2]), LONGEST_VALUE)} if version ${slot[3]}`;
     case OpKind.putFor:
       return `put ${slot[1]} ${quote(textOf(slot[2]), LONGEST_VALUE)} for ${slot[4]} ms`;
+    case OpKind.increment:
+      return `increment ${slot[1]} by ${slot[2]}`;
     case OpKind.deleteRange:
       return `delete all of ${slot[1]}*`;
     case OpKind.transaction:

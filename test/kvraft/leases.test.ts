@@ -4,6 +4,7 @@ import { KvStore, makeClerk, OpKind, startKVServer, type Clerk, type KVServer } 
 import { LeaseExpiry } from "../../kvraft/server/lease-expiry.js";
 import { Leases } from "../../kvraft/store/leases.js";
 import { LockQueue, type LockStore } from "../../kvraft/client/lock.js";
+import { RenewedLeases } from "../../kvraft/client/renewed-leases.js";
 import { ServiceCluster } from "../../tools/labs/service-cluster.js";
 import { PAXOS, RAFT } from "../../tools/labs/subjects.js";
 import type { Clock } from "../../runtime/index.js";
@@ -53,12 +54,13 @@ test("a leader that restores its state after its election expires the leases in 
   }));
 
 test("a waiter that is admitted late confirms its lease before it takes the lock", () =>
-  simulate({ seed }, async ({ clock }) => {
+  simulate({ seed }, async (runtime) => {
+    const { clock } = runtime;
     const ttlMs = 1000;
     const keys: string[] = [];
     const store: LockStore = {
       clock,
-      leases: new Set(),
+      leases: new RenewedLeases(runtime),
       newLease: () => keys.length + 1,
       join: async (_, key) => {
         const created = keys.push(key);

@@ -29,7 +29,7 @@ describe("locks", () => {
       await runtime.clock.sleep(100);
       const begin = runtime.clock.now();
       await one.close();
-      expect([await waiting, await watched]).toEqual(["CLOSED", "CLOSED"]);
+      expect([await waiting, await watched]).toEqual(["CLOSED", { done: true, value: undefined }]);
       expect(held.signal.reason).toMatchObject({ code: "LOCK_LOST" });
       await other.lock("a");
       expect(runtime.clock.now() - begin).toBeLessThan(1000);
@@ -88,7 +88,7 @@ describe("locks", () => {
       const last = clerk.lock("job").then((lock) => (token = lock.token));
       await runtime.clock.sleep(1000);
       expect(token).toBe(0);
-      expect((await clerk.list("locks/job/", { keysOnly: true })).more).toBe(true);
+      expect((await clerk.list("locks/job/", { keysOnly: true })).entries).toHaveLength(8001);
       for (let i = 0; i < 8; i++) await clerk.deleteRange(`locks/job/-${i}`);
       expect(await last).toBe(9);
     }, 4e6),

@@ -152,7 +152,7 @@ test("the clerks of one connection share a stream, and each withdraws only its o
     expect(tap.calls.length).toBeLessThan(10);
     await Promise.all([...all.slice(100).map((clerk) => clerk.close()), watches[0]!.return!()]);
     await eventually(runtime, () => watchersIn(world) === 99, 100);
-    await expect(watches[100]!.next()).rejects.toMatchObject({ code: "CLOSED" });
+    expect(await watches[100]!.next()).toMatchObject({ done: true });
     await expect(open(all[100]!, "k", { from: 1 }).next()).rejects.toMatchObject({ code: "CLOSED" });
     await all[0]!.put("k", "v");
     expect(await revisionOf(watches[1]!)).toBe(1);
@@ -204,7 +204,7 @@ test("a watch gets its change although other watches of its client have filled t
   }));
 
 test("a running watch moves to the stream when the cluster version rises", () => {
-  const options = { size: 1, maxClusterVersion: 1 };
+  const options = { maxClusterVersion: 1 };
   return forSeeds(1, async (runtime) => {
     const cluster = new ServiceCluster(runtime, 1, (context) =>
       startKVServer({ ...context, ...options, maxRaftState: -1, runtime }),

@@ -136,7 +136,7 @@ const toldMutants: readonly Mutant[] = [
     "TRUSTED_MS = Infinity;",
   ]),
   told("compare-reads-without-end", "one request makes all servers keep gigabytes as its result", COORDINATION, [
-    STORE,
+    "kvraft/store/transactions.ts",
     "const exceedsReadLimit = readBytes > MAX_READ_BYTES;",
     "const exceedsReadLimit = false;",
   ]),
@@ -147,8 +147,8 @@ const toldMutants: readonly Mutant[] = [
   ]),
   told("reads-at-two-revisions", "reads of a transaction that overlap see different revisions", COORDINATION, [
     TRANSACTION,
-    "if (revision !== (this.#revision ??= revision)) [revision, row] = this.#unlessCompacted(await this.#read(key));\n    if (revision !== this.#revision)",
-    "this.#revision ??= revision;\n    if (this.#revision < 0)",
+    "if (found[0] !== (this.#revision ??= found[0])) found = this.#unlessCompacted<T>(await send());\n    if (found[0] !== this.#revision)",
+    "this.#revision ??= found[0];\n    if (this.#revision < 0)",
   ]),
   told("endless-body-has-no-limit", "a transaction whose function waits for something else never ends", COORDINATION, [
     TRANSACTION,
@@ -194,7 +194,7 @@ const transactionMutants: readonly Mutant[] = [
     "if (row !== null) this.#readSet.set(key, unchanged(key, row));",
   ]),
   seen("transaction-checks-nothing", "a transaction writes although others have changed what it read", 400, [
-    CLERK,
+    "kvraft/client/transactor.ts",
     "[OpKind.transaction, conditions, ops, []]",
     "[OpKind.transaction, [], ops, []]",
   ]),
@@ -209,9 +209,9 @@ const transactionMutants: readonly Mutant[] = [
     "this.#revision++;",
   ]),
   seen("pages-of-several-revisions", "each page of a list shows the newest revision", 1500, [
-    CLERK,
-    "[QueryKind.list, prefix, from, before, limit, keysOnly, at]",
-    "[QueryKind.list, prefix, from, before, limit, keysOnly, 0]",
+    "kvraft/client/ranges.ts",
+    "keysOnly, at] as const",
+    "keysOnly, this.#at === undefined ? at : 0] as const",
   ]),
   seen("past-without-what-is-gone", "a list of an earlier revision lacks keys that were deleted since", 1500, [
     READS,
@@ -348,7 +348,7 @@ export const coordinationMutants: readonly Mutant[] = [
     "this.#revision + 1 - this.#history.oldest]",
   ]),
   told("bytes-are-not-copied", "a put stores what its caller writes into the bytes later", EDGES, [
-    TRANSACTION,
+    "kvraft/client/values.ts",
     "return [OpKind.put, key, ownOf(value)];",
     "return [OpKind.put, key, value];",
   ]),

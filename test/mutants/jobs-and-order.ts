@@ -15,7 +15,7 @@ const ofJobs = caughtBy("test/kvraft/job-clocks.test.ts");
 
 export const orderMutants: readonly Mutant[] = [
   ofOrder("compare-overtakes", "compare overtakes an earlier write of its clerk", [
-    CLERK,
+    "kvraft/client/compare.ts",
     "callOf(name, options, undefined, span)",
     "callOf(name, options)",
   ]),

@@ -28,15 +28,15 @@ export const revisionMutants: readonly Mutant[] = [
   ]),
   told("read-names-the-last-change", "a read names the revision that last changed its key, not the one it saw", 40, [
     CLERK,
-    "const [revision, row] = result as EntryResult;\n    options?.onRevision?.(revision);",
-    "const [revision, row] = result as EntryResult;\n    options?.onRevision?.(row?.[4] ?? revision);",
+    "options?.onRevision?.(result[0]);",
+    "options?.onRevision?.(result[1]?.[4] ?? result[0]);",
   ]),
   told("list-of-two-revisions", "a list has its first key from one revision, and the others from a later one", 400, [
-    CLERK,
-    "const [revision, rows, more] = result;",
-    "const [revision, first, more] = result;\n" +
-      '    const next = (await this.#client.query(query, { ...callOptions, name: "list" })) as ListResult;\n' +
-      "    const rows = [...first.slice(0, 1), ...next[1].slice(1)];",
+    "kvraft/client/ranges.ts",
+    "const [revision, page, more, total] = result;",
+    "const [revision, first, more, total] = result;\n" +
+      "    const next = (await this.#client.query(query, call)) as ListResult;\n" +
+      "    const page = [...first.slice(0, 1), ...next[1].slice(1)];",
   ]),
   told("transaction-misses-a-delete", "a transaction does not see that a key it has read was deleted since", 400, [
     "kvraft/store/items.ts",
@@ -55,8 +55,8 @@ export const revisionMutants: readonly Mutant[] = [
   ]),
   told("refused-write-makes-a-revision", "a conditional put that is refused makes a revision all the same", 40, [
     STORE,
-    "return stored === op[3] ? this.#put(op[1], item, op[2], context) : 0 - stored;",
-    "return stored === op[3] ? this.#put(op[1], item, op[2], context) : (this.#next(), 0 - stored);",
+    "return stored === op[3] ? this.#putWithLease(op, item, context) : 0 - stored;",
+    "return stored === op[3] ? this.#putWithLease(op, item, context) : (this.#next(), 0 - stored);",
   ]),
   told("expiry-without-a-revision", "a key's expiry reuses the revision of the last write", 40, [
     STORE,

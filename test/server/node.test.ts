@@ -76,7 +76,7 @@ describe("a node", () => {
     const repeated = clerk.every("job", 60_000, () => {});
     await clerk.get("k");
     await started.close();
-    expect(await watched).toBe("CLOSED");
+    expect(await watched).toMatchObject({ done: true });
     await repeated.close();
     await expect.poll(() => open.size).toBe(0);
   });

@@ -1,10 +1,12 @@
 import type { ApplyContext, StateMachine } from "../../../service/internal.js";
 import { OpKind, Refused } from "../../../kvraft/internal.js";
 import type { Condition, Entry, Refusal, KeyValue, SimpleOp, TransactionOp } from "../../../kvraft/internal.js";
-import type { LeaderOp, Value, WriteOp, WriteResult } from "../../../kvraft/internal.js";
+import type { LeaderOp, RangeCondition, Value, WriteOp, WriteResult } from "../../../kvraft/internal.js";
+
+type Stored = Omit<Entry, "lease">;
 
 /** An immutable version of a key at one revision. */
-interface Known extends Entry {
+interface Known extends Stored {
   readonly lease: number;
 }
 
@@ -59,7 +61,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   }
 
   /** Returns all keys with this prefix as of `revision`, sorted. */
-  at(revision: number, prefix: string): Entry[] {
+  at(revision: number, prefix: string): Stored[] {
     const items = new Map<string, Known | null>(this.items);
     for (const { before } of this.revisions.slice(revision).toReversed()) {
       for (const [key, item] of before) items.set(key, item);
@@ -92,6 +94,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
       case OpKind.revoke:
         return effect;
       case OpKind.putIf:
+      case OpKind.increment:
       case OpKind.deleteRange:
         return [this.revision, effect];
       case OpKind.delete:
@@ -136,6 +139,14 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
       }
       case OpKind.putFor:
         return this.#grant(op[3], op[4], true) ? this.#put(op[1], op[2], op[3]) : [Refused.lease, 0, 0];
+      case OpKind.increment: {
+        const { value = "0", lease = 0 } = this.items.get(op[1]) ?? {};
+        if (typeof value !== "string" || !/^-?[0-9]{1,32}$/.test(value)) return [Refused.notInteger, 0, 0];
+        const sum = BigInt(value) + BigInt(op[2]);
+        if (![sum, BigInt(value)].map(Number).every(Number.isSafeInteger)) return [Refused.overflow, 0, 0];
+        this.#put(op[1], String(sum), lease);
+        return Number(sum);
+      }
       default:
         return this.#write(op);
     }
@@ -151,13 +162,13 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     const item = this.items.get(op[1]);
     switch (op[0]) {
       case OpKind.put:
-        return op[3] !== undefined && !this.leases.has(op[3]) ? [Refused.lease, 0, 0] : this.#put(op[1], op[2], op[3]);
+        return this.#putLeased(op[1], op[2], op[3], op[4]);
       case OpKind.append:
         if (item === undefined) return this.#put(op[1], op[2]);
         if (typeof item.value !== "string") return [Refused.notText, 0, 0];
         return this.#put(op[1], item.value + op[2], item.lease);
       case OpKind.putIf:
-        return (item?.version ?? 0) === op[3] ? this.#put(op[1], op[2]) : 0 - (item?.version ?? 0);
+        return (item?.version ?? 0) === op[3] ? this.#putLeased(op[1], op[2], op[4], op[5]) : 0 - (item?.version ?? 0);
       case OpKind.delete:
         if (item !== undefined) this.#set(op[1], null);
         return item?.version ?? 0;
@@ -169,6 +180,12 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
         return keys.length;
       }
     }
+  }
+
+  #putLeased(key: string, value: Value, lease?: number, ttlMs?: number): number | Refusal {
+    if (lease === undefined) return this.#put(key, value);
+    const isValid = ttlMs === undefined ? this.leases.has(lease) : this.#grant(lease, ttlMs, true);
+    return isValid ? this.#put(key, value, lease) : [Refused.lease, 0, 0];
   }
 
   #put(key: string, value: Value, lease = 0): number {
@@ -194,12 +211,14 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   }
 
   #transact(
-    conditions: readonly Condition[],
+    conditions: readonly (Condition | RangeCondition)[],
     then: readonly TransactionOp[],
     otherwise: readonly TransactionOp[],
   ): WriteResult {
     const copy = { items: [...this.items], leases: [...this.leases], deletedVersion: this.#deletedVersion };
-    const isTrue = conditions.every((condition) => this.#holds(condition));
+    const isTrue = conditions.every((condition) =>
+      condition.length === 4 ? this.#holds(condition) : this.#isUnchanged(condition),
+    );
     const results: (number | KeyValue | null)[] = [];
     for (const op of isTrue ? then : otherwise) {
       const result = op[0] === OpKind.get ? rowOf(this.items.get(op[1])) : this.#write(op);
@@ -221,6 +240,11 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     this.#draft = { before: new Map(), after: new Map() };
   }
 
+  #isUnchanged([prefix, , count, revision, from, to]: RangeCondition): boolean {
+    const found = this.at(this.revision, prefix).filter(({ key }) => key >= from && (to === "" || key < to));
+    return found.length === count && found.every(({ modified }) => modified <= revision);
+  }
+
   #holds([key, field, relation, operand]: Condition): boolean {
     const item = this.items.get(key);
     const found = [item?.version ?? 0, item?.created ?? 0, item?.modified ?? 0, item?.value ?? null][field] ?? null;
@@ -230,7 +254,10 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
 }
 
 /** Returns the changes of a revision that a watcher of this prefix receives. Null means that the key was deleted. */
-export function changesOf({ before, after }: Revision, prefix: string): (readonly [key: string, item: Entry | null])[] {
+export function changesOf(
+  { before, after }: Revision,
+  prefix: string,
+): (readonly [key: string, item: Stored | null])[] {
   return [...after].filter(([key, item]) => key.startsWith(prefix) && !(item === null && before.get(key) === null));
 }
 

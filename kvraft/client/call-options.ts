@@ -1,0 +1,32 @@
+import type { CallOptions } from "../../runtime/index.js";
+import type { Lifetime } from "./values.js";
+
+/** Options of a call that reads or writes keys. */
+export interface KvCallOptions extends CallOptions {
+  /**
+   * Called just before the call resolves, with the store revision that the write created or the read observed. A watch from
+   * `revision + 1` misses no later change. A scan calls it before its first entry.
+   */
+  readonly onRevision?: ((revision: number) => void) | undefined;
+}
+
+/** Options that narrow a read of the keys with a prefix. */
+export interface RangeOptions {
+  /** Maximum number of entries. Default: all. */
+  readonly limit?: number;
+  /** Returns only keys greater than this one. To get the next page, pass the last key of the previous page. */
+  readonly after?: string;
+  /** Returns only keys less than this one. */
+  readonly before?: string;
+  /** Omits the values: each entry's `value` is `""`. */
+  readonly keysOnly?: boolean;
+}
+
+/** Options of `Clerk.list` and `Clerk.scan`. */
+export interface ListOptions extends KvCallOptions, RangeOptions {
+  /** The revision to read at. Default: the latest. Pass the first page's `revision` to get consistent pages. */
+  readonly at?: number;
+}
+
+/** Options of `Clerk.put`, `Clerk.putJSON` and `Clerk.putIf`. */
+export interface PutOptions extends KvCallOptions, Lifetime {}

@@ -1,0 +1,120 @@
+// `Clerk.compare`, the primitive transaction: its arguments, their encoding, and its result.
+
+import { InvalidArgumentError } from "../../runtime/index.js";
+import type { Span } from "../../service/internal.js";
+import { Field, isWriteOp, OpKind } from "../commands.js";
+import type {
+  Condition,
+  KeyValue,
+  RangeCondition,
+  Refusal,
+  Relation,
+  TransactionOp,
+  TransactionResult,
+  Value,
+  WriteOp,
+} from "../commands.js";
+import { entryOf, type Entry } from "../entry.js";
+import { errorOfRefusal } from "../errors.js";
+import { checkArguments, checkBytes, checkSurplus, Known } from "./arguments.js";
+import type { KvCallOptions } from "./call-options.js";
+import { callOf, onlyKeyOf, type StoreClient } from "./calls.js";
+import { ownOf, putOf, type Lifetime } from "./values.js";
+
+/**
+ * A condition of `Clerk.compare`, such as `["stock", "version", "=", 3]`. For a key that does not exist, `version`, `created`
+ * and `modified` are 0, and `value` is `null`. Values can only be compared with `=` and `!=`.
+ */
+export type Comparison =
+  | readonly [key: string, field: "version" | "created" | "modified", relation: Relation, operand: number]
+  | readonly [key: string, field: "value", relation: "=" | "!=", operand: Value | null];
+
+/**
+ * An operation of `Clerk.compare`. The result of `put` and `append` is the key's new version, of `delete` the deleted version
+ * (0 if the key did not exist), of `deleteRange` the number of deleted keys, and of `get` the entry or `null`.
+ */
+export type TxnOp =
+  | readonly [kind: "put", key: string, value: Value, options?: Lifetime]
+  | readonly [kind: "append", key: string, text: string]
+  | readonly [kind: "delete", key: string]
+  | readonly [kind: "deleteRange", prefix: string, options?: { readonly from?: string; readonly before?: string }]
+  /** The `get` operations of one call may read 1 MiB in total. */
+  | readonly [kind: "get", key: string];
+
+/** The result of `Clerk.compare`. */
+export interface TxnResult {
+  /** True if all comparisons held and `then` ran; false if `otherwise` ran. */
+  readonly ok: boolean;
+  /** The revision that the call created, or the one that it read if it changed nothing. */
+  readonly revision: number;
+  /** One result for each operation that ran, in order; see {@link TxnOp}. */
+  readonly results: readonly (number | Entry | null)[];
+}
+
+export async function compare(
+  client: StoreClient,
+  newLease: () => number,
+  [comparisons, then, otherwise]: readonly [readonly Comparison[], readonly TxnOp[], readonly TxnOp[]],
+  options: KvCallOptions,
+): Promise<TxnResult> {
+  const name = "compare";
+  const areLists = [comparisons, then, otherwise].every((list) => Array.isArray(list) && list.every(Array.isArray));
+  const encode = (step: TxnOp): TransactionOp => operationOf(step, newLease);
+  const op: WriteOp | null = areLists
+    ? [OpKind.transaction, comparisons.map(conditionOf), then.map(encode), otherwise.map(encode)]
+    : null;
+  if (op === null || !isWriteOp(op)) {
+    throw new InvalidArgumentError(
+      'compare takes lists like [["key", "version", "=", 1]] and [["put", "key", "value"], ["delete", "key"]], of up to ' +
+        "1024 elements",
+    );
+  }
+  checkBytes(op);
+  const [, conditions, thenOps, otherwiseOps] = op as WriteOp & { 0: typeof OpKind.transaction };
+  const span = spanOf(conditions, [...thenOps, ...otherwiseOps]);
+  const result = (await client.submit(op, callOf(name, options, undefined, span))) as TransactionResult | Refusal;
+  if (typeof result[0] === "number") throw errorOfRefusal(name, onlyKeyOf([...then, ...otherwise]), result);
+  const [ok, revision, results] = result;
+  options.onRevision?.(revision);
+  return { ok, revision, results: results.map(resultOf) };
+}
+
+function conditionOf(comparison: Comparison): Condition {
+  checkSurplus("a comparison of compare", comparison.slice(4));
+  return [comparison[0], Field[comparison[1]], comparison[2], ownOf(comparison[3])];
+}
+
+function operationOf(op: TxnOp, newLease: () => number): TransactionOp {
+  const call = `the ${op[0]} step of compare`;
+  switch (op[0]) {
+    case "put":
+      checkArguments(call, op[3] ?? undefined, Known.putStep, op.slice(4));
+      return putOf(op[1], op[2], op[3] ?? undefined, newLease);
+    case "append":
+      checkSurplus(call, op.slice(3));
+      return [OpKind.append, op[1], op[2]];
+    case "delete":
+      checkSurplus(call, op.slice(2));
+      return [OpKind.delete, op[1]];
+    case "deleteRange": {
+      checkArguments(call, op[2], Known.deleteRangeStep, op.slice(3));
+      const { from = "", before = "" } = op[2] ?? {};
+      return [OpKind.deleteRange, op[1], from, before];
+    }
+    case "get":
+      checkSurplus(call, op.slice(2));
+      return [OpKind.get, op[1]];
+  }
+}
+
+/** Returns the keys and prefixes that these conditions and operations touch. */
+export function spanOf(conditions: readonly (Condition | RangeCondition)[], ops: readonly TransactionOp[]): Span {
+  const keys = conditions.map(([key]) => key);
+  const prefixes: string[] = [];
+  for (const [kind, key] of ops) (kind === OpKind.deleteRange ? prefixes : keys).push(key);
+  return { keys, prefixes };
+}
+
+function resultOf(result: number | KeyValue | null): number | Entry | null {
+  return typeof result === "number" ? result : entryOf(result);
+}

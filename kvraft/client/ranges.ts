@@ -1,0 +1,153 @@
+// Reads a range of any size at one revision, page by page, for `list` and `scan`.
+//
+// The first page fixes the revision. If that is compacted before the last page, the reader continues at the latest revision: a key
+// that was not modified since is still the same, and a key that was created since is skipped. The first page's count of the whole
+// range reveals a key that was deleted. So only a change to a key that has not been read yet fails the read.
+
+import { InvalidArgumentError, refusal, type CallOptions, type Clock } from "../../runtime/index.js";
+import type { ServiceCallOptions } from "../../service/internal.js";
+import { QueryKind, type Compacted, type KeyValue, type ListResult, type Span } from "../commands.js";
+import { entryOf, type Entry } from "../entry.js";
+import { CompactedError } from "../errors.js";
+import { checkCount, checkKey } from "./arguments.js";
+import type { ListOptions, RangeOptions } from "./call-options.js";
+import { callOf, remainingOf, type StoreClient } from "./calls.js";
+
+/** A list starts over this often at most, because steady writes to a large range could make it fail forever. */
+const MAX_RESTARTS = 3;
+
+/** A validated range. A `limit` of 0 means none. */
+export interface Range {
+  readonly span: Span;
+  readonly limit: number;
+  readonly keysOnly: boolean;
+}
+
+/** Returns the smallest string that is greater than `key`. */
+export function keyAfter(key: string): string {
+  return `${key}\0`;
+}
+
+/** @throws InvalidArgumentError */
+export function rangeOf(prefix: string, { limit = 0, after, before = "", keysOnly = false }: RangeOptions): Range {
+  for (const text of [prefix, after ?? "", before]) checkKey(text);
+  checkCount("limit", limit);
+  if (typeof keysOnly !== "boolean") throw new InvalidArgumentError("keysOnly must be true or false");
+  return { span: [prefix, after === undefined ? "" : keyAfter(after), before], limit, keysOnly };
+}
+
+class PageReader {
+  /** The revision that all pages show, or 0 before the first page of a read at the latest revision. */
+  revision: number;
+  /** Whether the range has keys beyond those that were read. */
+  more = true;
+  readonly #client: StoreClient;
+  readonly #name: string;
+  readonly #range: Range;
+  readonly #at: number | undefined;
+  #from: string;
+  #count = 0;
+  /** The number of keys in the range, if the first page had it. */
+  #total: number | undefined;
+  /** Set once the revision has been compacted, and thrown if a key turns out to have changed. */
+  #compacted: CompactedError | undefined;
+
+  constructor(client: StoreClient, name: string, prefix: string, options: ListOptions) {
+    this.#client = client;
+    this.#name = name;
+    this.#range = rangeOf(prefix, options);
+    this.#from = this.#range.span[1];
+    this.#at = options.at;
+    this.revision = options.at === undefined ? 0 : options.at;
+    checkCount("at", this.revision);
+  }
+
+  get isDone(): boolean {
+    return !this.more || (this.#range.limit > 0 && this.#count === this.#range.limit);
+  }
+
+  /** Reads the next page. It may be empty although more follow. */
+  async next(call: ServiceCallOptions): Promise<readonly KeyValue[]> {
+    const { span, limit, keysOnly } = this.#range;
+    const at = this.#compacted === undefined ? this.revision : 0;
+    const query = [QueryKind.list, span[0], this.#from, span[2], limit && limit - this.#count, keysOnly, at] as const;
+    const result = (await this.#client.query(query, call)) as ListResult | Compacted;
+    if (result.length === 1) {
+      this.#compacted = new CompactedError(this.#name, at, result[0]);
+      // A read with a limit may stop before the end of the range, so the count cannot reveal a deleted key.
+      if (this.#total === undefined || limit > 0) throw this.#compacted;
+      return [];
+    }
+    const [revision, page, more, total] = result;
+    if (revision < this.revision)
+      throw new InvalidArgumentError(
+        `${this.#name} cannot read at ${this.revision}: the store is at revision ${revision}`,
+      );
+    // In the query 0 means the latest revision, but the caller means revision 0: the empty store.
+    this.more = more && this.#at !== 0;
+    if (this.#at === 0) return [];
+    if (this.#count === 0) [this.revision, this.#total] = [revision, total];
+    if (more) this.#from = keyAfter((page.at(-1) as KeyValue)[0]);
+    if (this.#compacted !== undefined) return this.#unchanged(page, this.#compacted);
+    this.#count += page.length;
+    return page;
+  }
+
+  /** Returns the rows of a later revision that existed at the read's own, and throws if one has changed or is missing. */
+  #unchanged(page: readonly KeyValue[], error: CompactedError): readonly KeyValue[] {
+    const rows = page.filter(([, , , created]) => created <= this.revision);
+    this.#count += rows.length;
+    if (rows.some(([, , , , modified]) => modified > this.revision)) throw error;
+    if (!this.more && this.#count !== this.#total) throw error;
+    return rows;
+  }
+}
+
+/** Implements `Clerk.list`. `timeoutMs` limits all pages together. */
+export function list(
+  client: StoreClient,
+  clock: Clock,
+  prefix: string,
+  options: ListOptions,
+): Promise<{ entries: Entry[]; revision: number; more: boolean }> {
+  const beganAt = clock.now();
+  return client.track(async () => {
+    let limits: CallOptions = options;
+    for (let restarts = 0; ; restarts++) {
+      const reader = new PageReader(client, "list", prefix, options);
+      const entries: Entry[] = [];
+      try {
+        while (!reader.isDone) {
+          const rows = await reader
+            .next({ ...callOf("list", limits), isTracked: true })
+            .finally(() => (limits = remainingOf(clock, beganAt, options)));
+          for (const row of rows) entries.push(entryOf(row));
+        }
+      } catch (error) {
+        if (error instanceof CompactedError && options.at === undefined && restarts < MAX_RESTARTS) continue;
+        throw error;
+      }
+      options.onRevision?.(reader.revision);
+      return { entries, revision: reader.revision, more: reader.more };
+    }
+  });
+}
+
+/** Implements `Clerk.scan`. Each loop over the result reads the range anew. `timeoutMs` limits each page. */
+export function scan(client: StoreClient, prefix: string, options: ListOptions): AsyncIterable<Entry> {
+  rangeOf(prefix, options);
+  return {
+    async *[Symbol.asyncIterator](): AsyncGenerator<Entry, void> {
+      const reader = new PageReader(client, "scan", prefix, options);
+      for (let isFirst = true; !reader.isDone; isFirst = false) {
+        const rows = await reader.next(callOf("scan", options));
+        if (isFirst) options.onRevision?.(reader.revision);
+        for (const row of rows) {
+          const aborted = options.signal?.aborted === true ? refusal("scan", options) : undefined;
+          if (aborted !== undefined) throw aborted;
+          yield entryOf(row);
+        }
+      }
+    },
+  };
+}

@@ -1,0 +1,68 @@
+import type { Runtime, TimerHandle } from "../../runtime/index.js";
+
+/** No timer fires when a system resumes, so a clerk with leases checks for a suspend at this interval. */
+const SUSPEND_POLL_MS = 100;
+
+export interface RenewedLease {
+  close(): void;
+  /** Called after a system suspend, which has delayed the lease's timers. */
+  onResume(): void;
+}
+
+/**
+ * The leases that one clerk renews, and the time by which they expire. On Linux the monotonic clock and its timers stand still while
+ * the system is suspended, but the leader's clock does not, so this time includes suspends.
+ */
+export class RenewedLeases {
+  readonly #runtime: Runtime;
+  readonly #leases = new Set<RenewedLease>();
+  /** The leases that are not lost. Only they keep the poll running, because its timer keeps the process alive. */
+  readonly #live = new Set<RenewedLease>();
+  #suspendedMs = 0;
+  #hasWarned = false;
+  #timer: TimerHandle | undefined;
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime;
+  }
+
+  now(): number {
+    return this.#runtime.clock.now() + (this.#runtime.suspendedMs?.() ?? 0);
+  }
+
+  add(lease: RenewedLease): void {
+    this.#leases.add(lease);
+    this.#live.add(lease);
+    if (this.#timer === undefined && this.#runtime.suspendedMs !== undefined) this.#poll();
+  }
+
+  delete(lease: RenewedLease): void {
+    this.#leases.delete(lease);
+    this.forget(lease);
+  }
+
+  /** Stops reporting suspends to a lease that is lost. Closing the clerk still revokes it. */
+  forget(lease: RenewedLease): void {
+    this.#live.delete(lease);
+    if (this.#live.size > 0 || this.#timer === undefined) return;
+    this.#runtime.clock.clearTimeout(this.#timer);
+    this.#timer = undefined;
+  }
+
+  close(): void {
+    for (const lease of this.#leases) lease.close();
+  }
+
+  warnOfArgument(): void {
+    if (!this.#hasWarned) this.#runtime.warn?.("release ignores its arguments; it waits at most for the lease's ttlMs");
+    this.#hasWarned = true;
+  }
+
+  #poll(): void {
+    this.#timer = this.#runtime.clock.setTimeout(() => this.#poll(), SUSPEND_POLL_MS);
+    const suspendedMs = this.#runtime.suspendedMs?.() ?? 0;
+    if (suspendedMs === this.#suspendedMs) return;
+    this.#suspendedMs = suspendedMs;
+    for (const lease of this.#live) lease.onResume();
+  }
+}

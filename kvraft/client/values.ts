@@ -1,0 +1,77 @@
+// Encodes the value and the lifetime of a put, for every call that has one.
+
+import { InvalidArgumentError, isCount } from "../../runtime/index.js";
+import { OpKind, type SimpleOp, type Value } from "../commands.js";
+import { NotJsonError } from "../errors.js";
+import { checkTtl, type Lease } from "./lease.js";
+
+/** Identifies a lease: a {@link Lease}, or any object with its `id`. */
+export type LeaseId = Pick<Lease, "id">;
+
+/** When a key that is put ends. `ttlMs` and `lease` are mutually exclusive. A put with neither makes the key permanent. */
+export interface Lifetime {
+  /** The key expires after this many milliseconds, unless it is put again first. An append or increment does not extend the TTL. */
+  readonly ttlMs?: number | undefined;
+  /**
+   * Attaches the key to a lease: the key is deleted when the lease expires or is revoked. A later put without the lease
+   * detaches it. If the lease has already ended, the call writes nothing and rejects with `LeaseEndedError` (`LEASE_ENDED`).
+   */
+  readonly lease?: LeaseId | undefined;
+}
+
+/**
+ * Returns the last elements of a put or putIf: none, a lease's id, or the id and TTL of a new lease.
+ * @throws InvalidArgumentError
+ */
+export function lifetimeOf(
+  call: string,
+  { ttlMs, lease }: Lifetime,
+  newLease: () => number,
+): [lease?: number, ttlMs?: number] {
+  if (ttlMs !== undefined) {
+    checkTtl(ttlMs);
+    if (lease === undefined) return [newLease(), ttlMs];
+    throw new InvalidArgumentError(`${call} takes either ttlMs or a lease, not both; a lease has its own TTL`);
+  }
+  if (lease === undefined) return [];
+  const { id = 0 } = (lease as Partial<LeaseId> | null) ?? {};
+  if (isCount(id) && id > 0) return [id];
+  throw new InvalidArgumentError("`lease` must be a lease from clerk.lease(), or an object with its id");
+}
+
+export function putOf(
+  key: string,
+  value: Value,
+  lifetime: Lifetime | undefined,
+  newLease: () => number,
+): SimpleOp & { readonly 0: typeof OpKind.put } {
+  if (lifetime === undefined) return [OpKind.put, key, ownOf(value)];
+  return [OpKind.put, key, ownOf(value), ...lifetimeOf("put", lifetime, newLease)];
+}
+
+/** Makes a defensive copy of bytes, because the caller may modify them after the call. */
+export function ownOf<T>(value: T): T | Uint8Array {
+  return value instanceof Uint8Array ? new Uint8Array(value) : value;
+}
+
+/** @throws InvalidArgumentError if JSON cannot represent the value. */
+export function toJson(value: unknown): string {
+  let why = `it is ${value === undefined ? "undefined" : `a ${typeof value}`}`;
+  try {
+    const text = JSON.stringify(value) as string | undefined;
+    if (text !== undefined) return text;
+  } catch (error) {
+    why = error instanceof Error ? error.message : String(error);
+  }
+  throw new InvalidArgumentError(`putJSON cannot convert the value to JSON (${why}); pass plain data`);
+}
+
+/** @throws NotJsonError, which does not quote the value, because it may be a secret. */
+export function fromJson(key: string, value: Value): unknown {
+  try {
+    if (typeof value === "string") return JSON.parse(value);
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+  }
+  throw new NotJsonError("getJSON", key);
+}

@@ -1,0 +1,308 @@
+import { describe, expect, test } from "vitest";
+
+import { makeClerk, type Clerk, type Entry, type Transaction } from "../../kvraft/index.js";
+import { NO_LIMITS } from "../../service/index.js";
+import { clerkStory, type ClerkWorld } from "../harness/clerk-story.js";
+
+const another = ({ cluster, runtime }: ClerkWorld): Clerk => makeClerk(cluster.clientEnds(), { runtime });
+const story =
+  (tell: (world: ClerkWorld) => Promise<void>, options: Parameters<typeof clerkStory>[1] = {}) =>
+  (): Promise<void> =>
+    clerkStory(1, options, tell);
+const keysOf = (entries: readonly Entry[]): string[] => entries.map(({ key }) => key);
+const fails = (call: Promise<unknown>, code: string): Promise<void> => expect(call).rejects.toMatchObject({ code });
+
+/** With this reply limit, a page holds about ten of the keys that `fill` puts. */
+const SMALL_PAGES = { config: { maxEntryBytes: 20_000 }, limits: { ...NO_LIMITS, historyBytes: 2000 } };
+const KEYS = Array.from({ length: 40 }, (_, i) => `k/${10 + i}`);
+const VALUE = "v".repeat(900);
+async function fill(clerk: Clerk): Promise<void> {
+  for (const key of KEYS) await clerk.put(key, VALUE);
+}
+
+test(
+  "no argument is dropped",
+  story(async ({ clerk }) => {
+    await clerk.put("r/1", "v");
+    const loose = clerk as unknown as Record<string, (...args: unknown[]) => unknown>;
+    const work = (): void => {};
+    const calls: [string, ...unknown[]][] = [
+      ...["get", "getJSON", "read", "entry", "delete", "list", "scan", "deleteRange"].map((name): [string, string] => [
+        name,
+        "r/1",
+      ]),
+      ...["watch", "observe", "lock", "tryLock"].map((name): [string, string] => [name, "r/1"]),
+      ...["put", "putJSON", "append", "elect"].map((name): [string, ...string[]] => [name, "r/1", "w"]),
+      ["putIf", "r/1", "w", 1],
+      ["increment", "n", 1],
+      ["semaphore", "s", 2],
+      ["transaction", work],
+      ["compare", [], [], []],
+      ["every", "job", 1000, work],
+      ["lease"],
+      ["close"],
+    ];
+    for (const [name, ...args] of calls) {
+      for (const tail of [[{ timeout: 5 }], [50], [work], [{}, "surplus"]])
+        await fails((async () => loose[name]!(...args, ...tail))(), "INVALID_ARGUMENT");
+    }
+    await expect(clerk.deleteRange("r", { to: "r/0" } as never)).rejects.toThrow("did you mean before?");
+    await expect(clerk.lock("l", work as never)).rejects.toThrow("withLock");
+    await fails(clerk.withLock("l", work as never, {} as never), "INVALID_ARGUMENT");
+    for (const step of [
+      ["delete", "a", "b"],
+      ["put", "a", "v", { ttl: 1 }],
+      ["deleteRange", "r", { to: "r/0" }],
+    ])
+      await fails(clerk.compare([], [step as never]), "INVALID_ARGUMENT");
+    for (const [name, ...args] of [
+      ["put", "a", "v", 5],
+      ["delete", "a", "b"],
+      ["get", "a", {}],
+      ["list", "", { at: 1 }],
+    ])
+      await fails(
+        clerk.transaction((tx) => (tx as unknown as typeof loose)[name as string]!(...args)),
+        "INVALID_ARGUMENT",
+      );
+    expect(await clerk.list("")).toMatchObject({ revision: 1 });
+    expect(await Promise.all(["r/1", "none"].map(clerk.get.bind(clerk) as never))).toEqual(["v", ""]);
+    expect((await clerk.compare([], [["deleteRange", "r", { before: "r/0" }]])).results).toEqual([0]);
+    await loose["close"]!("SIGTERM", 15);
+  }),
+);
+
+test(
+  "JSON values",
+  story(async ({ clerk, runtime }) => {
+    await clerk.putJSON("user", { name: "Ada" }, { ttlMs: 500 });
+    expect(await clerk.getJSON("user")).toEqual({ name: "Ada" });
+    await runtime.clock.sleep(2000);
+    expect(await clerk.getJSON("user")).toBeNull();
+    for (const value of ["", "{", new Uint8Array([49])]) {
+      await clerk.put("other", value);
+      await fails(clerk.getJSON("other"), "NOT_JSON");
+    }
+    for (const value of [undefined, 1n, () => {}]) await fails(clerk.putJSON("other", value), "INVALID_ARGUMENT");
+  }),
+);
+
+describe.each([1, 2])("increment in cluster version %i", (maxClusterVersion) => {
+  test(
+    "returns each number once on a hot key, although messages are lost",
+    story(
+      async (world) => {
+        world.cluster.network.reliable(false);
+        const clerks = [world.clerk, another(world), another(world)];
+        const sums = await Promise.all(Array.from({ length: 30 }, (_, i) => clerks[i % 3]!.increment("n")));
+        expect(sums.toSorted((a, b) => a - b)).toEqual(Array.from({ length: 30 }, (_, i) => i + 1));
+        expect([await world.clerk.increment("n", -31), await world.clerk.get("n")]).toEqual([-1, "-1"]);
+      },
+      { maxClusterVersion },
+    ),
+  );
+
+  test(
+    "refuses what is no safe integer",
+    story(
+      async ({ clerk }) => {
+        for (const value of ["", "1.5", "0x1", " 1", new Uint8Array(1)]) {
+          await clerk.put("n", value);
+          await fails(clerk.increment("n"), "NOT_INTEGER");
+        }
+        await clerk.put("n", String(Number.MAX_SAFE_INTEGER));
+        await fails(clerk.increment("n"), "OVERFLOW");
+        await fails(clerk.increment("n", 0.5), "INVALID_ARGUMENT");
+      },
+      { maxClusterVersion },
+    ),
+  );
+});
+
+describe("the lifetime of a key", () => {
+  test(
+    "every put takes ttlMs and lease, increment keeps them, and entry shows them",
+    story(async ({ clerk, runtime }) => {
+      const lease = await clerk.lease();
+      for (const [prefix, options] of [
+        ["ttl/", { ttlMs: 1000 }],
+        ["lease/", { lease }],
+      ] as const) {
+        await clerk.putIf(`${prefix}a`, "1", 0, options);
+        expect(await clerk.putIf(`${prefix}a`, "5", 0, options)).toMatchObject({ ok: false });
+        await clerk.transaction((tx) => tx.put(`${prefix}b`, "v", options));
+        await clerk.compare([], [["put", `${prefix}c`, "v", options]]);
+        expect(await clerk.increment(`${prefix}a`)).toBe(2);
+      }
+      expect(await clerk.entry("lease/a")).toMatchObject({ lease: { id: lease.id }, ttlMs: 10_000 });
+      const expiring = await clerk.entry("ttl/a");
+      expect([expiring?.ttlMs, expiring?.lease]).toEqual([1000, undefined]);
+      await runtime.clock.sleep(3000);
+      expect(keysOf((await clerk.list("")).entries)).toEqual(["lease/a", "lease/b", "lease/c"]);
+      await lease.release();
+      await fails(clerk.putIf("late", "v", 0, { lease }), "LEASE_ENDED");
+      expect((await clerk.list("")).entries).toEqual([]);
+    }),
+  );
+
+  test(
+    "cluster version 1 refuses the writes that it lacks",
+    story(
+      async ({ clerk }) => {
+        await fails(clerk.putIf("a", "v", 0, { ttlMs: 50 }), "VERSION_TOO_LOW");
+        await fails(
+          clerk.transaction((tx) => tx.put("a", "v", { ttlMs: 50 })),
+          "VERSION_TOO_LOW",
+        );
+        await fails(
+          clerk.transaction(async (tx) => tx.put("a", String((await tx.list("")).more))),
+          "VERSION_TOO_LOW",
+        );
+      },
+      { maxClusterVersion: 1 },
+    ),
+  );
+});
+
+describe("tx.list", () => {
+  test(
+    "sees the transaction's own writes",
+    story(async ({ clerk }) => {
+      await fill(clerk);
+      await clerk.transaction(async (tx) => {
+        for (const key of ["k/10", "k/11"]) tx.delete(key);
+        for (const key of ["k/125", "k/99", "other"]) tx.put(key, "own");
+        const { entries, more } = await tx.list("k/", { limit: 3 });
+        expect([keysOf(entries), entries[1]?.value, more]).toEqual([["k/12", "k/125", "k/13"], "own", true]);
+        expect((await tx.list("k/")).entries).toHaveLength(40);
+      });
+    }, SMALL_PAGES),
+  );
+
+  test(
+    "conflicts with every change in the range that it read, and with no other",
+    story(async (world) => {
+      const other = another(world);
+      const attempts = async (change: () => Promise<unknown>, limit = 0): Promise<number> => {
+        let count = 0;
+        await world.clerk.transaction(async (tx: Transaction) => {
+          await tx.list("k/", { limit });
+          if (++count === 1) await change();
+          tx.put("result", "v");
+        });
+        return count;
+      };
+      expect(await attempts(() => other.put("k/1", "into the empty store"))).toBe(2);
+      expect(await attempts(() => other.put("k/2", "insert"))).toBe(2);
+      expect(await attempts(() => other.put("k/2", "update"))).toBe(2);
+      expect(
+        await attempts(() =>
+          other.compare(
+            [],
+            [
+              ["delete", "k/2"],
+              ["put", "k/3", "swap"],
+            ],
+          ),
+        ),
+      ).toBe(2);
+      expect(await attempts(() => other.put("l", "outside"))).toBe(1);
+      await other.put("k/4", "v");
+      expect(await attempts(() => other.put("k/9", "beyond the limit"), 1)).toBe(1);
+      expect(await attempts(() => other.delete("k/3"))).toBe(2);
+    }),
+  );
+});
+
+describe("ranges of many pages", () => {
+  test(
+    "list returns all keys, or exactly its limit",
+    story(async ({ clerk }) => {
+      await fill(clerk);
+      const [all, some] = [await clerk.list("k/"), await clerk.list("k/", { limit: 25 })];
+      expect([keysOf(all.entries), all.more]).toEqual([KEYS, false]);
+      expect([keysOf(some.entries), some.more]).toEqual([KEYS.slice(0, 25), true]);
+    }, SMALL_PAGES),
+  );
+
+  test(
+    "a scan outlasts the compaction that its own writes cause",
+    story(async ({ clerk }) => {
+      await fill(clerk);
+      const seen: Entry[] = [];
+      for await (const entry of clerk.scan("k/")) {
+        seen.push(entry);
+        await clerk.put(entry.key, "migrated");
+        await clerk.put(`k/9${entry.key}`, "new");
+      }
+      expect(seen.map(({ key, value }) => [key, value])).toEqual(KEYS.map((key) => [key, VALUE]));
+    }, SMALL_PAGES),
+  );
+
+  test.each(["put", "delete"] as const)(
+    "a scan fails if compaction hides a %s of a key that was still to come",
+    (kind) =>
+      clerkStory(1, SMALL_PAGES, async ({ clerk }) => {
+        await fill(clerk);
+        const scan = async (): Promise<void> => {
+          for await (const { key, value } of clerk.scan("k/")) {
+            expect(value).toBe(VALUE);
+            if (key === "k/10") await (kind === "put" ? clerk.put("k/45", "changed") : clerk.delete("k/45"));
+            await clerk.put(key, "migrated");
+          }
+        };
+        await fails(scan(), "COMPACTED");
+      }),
+  );
+});
+
+describe("locks and loops", () => {
+  test(
+    "withLock releases the lock whatever its function does",
+    story(async ({ clerk }) => {
+      const first = await clerk.withLock("l", async ({ token }) => {
+        expect(await clerk.tryLock("l")).toBeNull();
+        return token;
+      });
+      await expect(clerk.withLock("l", () => Promise.reject(new Error("failed")))).rejects.toThrow("failed");
+      const stop = new AbortController();
+      await clerk.withLock("l", { signal: stop.signal, timeoutMs: 500 }, ({ token, signal }) => {
+        stop.abort();
+        expect([token > first, signal.aborted]).toEqual([true, true]);
+      });
+      expect((await clerk.list("locks/")).entries).toEqual([]);
+    }),
+  );
+
+  test(
+    "a lock counts the time that the system was suspended",
+    story(async ({ cluster, runtime }) => {
+      let suspendedMs = 0;
+      const clerk = makeClerk(cluster.clientEnds(), { runtime: { ...runtime, suspendedMs: () => suspendedMs } });
+      const lock = await clerk.lock("l");
+      suspendedMs = 5000;
+      await runtime.clock.sleep(20_000);
+      expect(lock.signal.aborted).toBe(false);
+      suspendedMs += 9000;
+      await runtime.clock.sleep(100);
+      expect(lock.signal.reason).toMatchObject({ code: "LOCK_LOST" });
+    }),
+  );
+
+  test.each([1, 2])("closing ends running loops quietly in cluster version %i", (maxClusterVersion) =>
+    clerkStory(1, { maxClusterVersion }, async ({ clerk, runtime }) => {
+      const drain = async <T>(items: AsyncIterable<T>): Promise<T[]> => {
+        const all: T[] = [];
+        for await (const item of items) all.push(item);
+        return all;
+      };
+      const loops = Promise.all([drain(clerk.watch("k")), drain(clerk.observe("e"))]);
+      await clerk.put("k", "v");
+      await runtime.clock.sleep(1000);
+      await clerk.close();
+      expect(await loops).toMatchObject([[{ changes: [{ type: "put", key: "k" }] }], [null]]);
+      await fails(drain(clerk.watch("k")), "CLOSED");
+      await fails(drain(clerk.observe("e")), "CLOSED");
+    }),
+  );
+});
