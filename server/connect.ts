@@ -1,4 +1,5 @@
 import {
+  CALL_OPTIONS,
   checkOptions,
   errorOf,
   KvraftError,
@@ -9,20 +10,22 @@ import {
 } from "../runtime/index.js";
 import type { CallOptions, Runtime, Sockets } from "../runtime/index.js";
 import { Clerks, type Clerk } from "../kvraft/internal.js";
-import { WAITING_MS, type Waiting } from "../service/internal.js";
+import { StoppedError, WAITING_MS, type Waiting } from "../service/internal.js";
 import { NODE_SERVICE, type AdminReply } from "./admin.js";
 import { ClusterUsers } from "./cluster-users.js";
 import { ConfigError } from "./config-error.js";
 import { resolveCluster } from "./config.js";
+import { Discovery } from "./discovery.js";
 import { findCluster } from "./find-cluster.js";
-import { groupEnd } from "./group-routes.js";
-import { refusalOf, withFailFast, untilClosed } from "./local-end.js";
+import { refusalOf } from "./local-end.js";
+import { addressText } from "./peers.js";
 import { checkReadiness, stopVerdict, type StopVerdict } from "./readiness.js";
+import { Router } from "./router.js";
 import { resolveSeeds, type Seeds } from "./seeds.js";
 import { DEFAULT_GROUP, NODE_GROUP, type ClusterConfig, type NodeAddress } from "./settings.js";
 import type { Sample } from "./load.js";
 import type { NodeStatus } from "./status.js";
-import { connectTo, RefusedError, silentLogger } from "../transport/index.js";
+import { RefusedError, silentLogger } from "../transport/index.js";
 import type { Logger, TcpEnd, TransportLimits } from "../transport/index.js";
 
 /** The options of `connect`: the cluster's settings, plus those of this client. */
@@ -62,28 +65,28 @@ export class UnavailableError extends errorOf("UNAVAILABLE") {}
 const DEFAULT_TIMEOUT_MS = 5000;
 /** Stands in for the seeds while the other cluster settings are validated, because `resolveCluster` requires ids. */
 const ANY_NODE: NodeAddress = { id: 1, host: "localhost", port: 1 };
+const TIMEOUT_OPTION = ["timeoutMs"];
 const RETRY_MS = 50;
 /**
  * The connect timeout of admin RPCs. It is short, because a running node connects at once and a dead one is not worth the wait.
  */
 const CONNECT_MS = 1000;
 
-/** A client with connections to all nodes of a cluster. Close it, or the process does not exit. */
+/** A client of a cluster. Close it, or the process does not exit. */
 export class KvClient implements AsyncDisposable {
   readonly clerk: Clerk;
   /** User management, for operators. */
   readonly users: ClusterUsers;
   /** Owns all key/value clients (Clerks) on these connections: the default `clerk`, and those from `makeClerk`. */
   readonly #clerks: Clerks;
-  readonly #nodes: readonly NodeAddress[];
+  readonly #discovery: Discovery;
+  readonly #router: Router;
   readonly #group: string;
   readonly #runtime: Runtime;
-  /** One RPC endpoint per node, in the order of `#nodes`. */
-  readonly #ends: readonly TcpEnd[];
   readonly #onWaiting: (waiting: Waiting) => void;
   /** The time at which the cluster counts as unreachable. It is Infinity once any node has been reached. */
   #unreachableAt: number;
-  readonly #owner = { name: "the client", isClosed: false };
+  #isClosed = false;
 
   /** Use `connect`. */
   constructor(options: SeedOptions) {
@@ -91,8 +94,6 @@ export class KvClient implements AsyncDisposable {
     const { sockets, limits, connectTimeoutMs = DEFAULT_TIMEOUT_MS, onWaiting, ...settings } = others;
     const seeds = resolveSeeds(settings.nodes);
     const { clusterId, secret, tls } = resolveCluster({ ...settings, nodes: [ANY_NODE] });
-    const nodes = seeds.map(({ id, host, port }, i) => ({ id: id ?? i + 1, host, port }));
-    this.#nodes = nodes;
     this.#group = group;
     this.#runtime = runtime;
     this.#unreachableAt = runtime.clock.now() + number(0, Infinity)(connectTimeoutMs, "connectTimeoutMs");
@@ -100,14 +101,10 @@ export class KvClient implements AsyncDisposable {
       logger.warn({ ...waiting }, "calls have no reply yet; still retrying");
       onWaiting?.(waiting);
     };
-    this.#ends = seeds.map(({ id, host, port }) => {
-      const to = { host, port, as: "client", expectNodeId: String(id ?? "") } as const;
-      return connectTo({ ...to, runtime, sockets, clusterId, secret, tls, logger, limits });
-    });
-    const ends = this.#ends.map((end) =>
-      untilClosed(withFailFast(groupEnd(end, group), this.#fatalError), this.#owner),
-    );
-    this.#clerks = new Clerks(ends, { runtime, onWaiting: this.#onWaiting });
+    this.#discovery = new Discovery(seeds, { runtime, sockets, clusterId, secret, tls, logger, limits });
+    this.#router = new Router(this.#discovery, runtime.clock);
+    const servers = this.#router.servers(group, this.#fatalError);
+    this.#clerks = new Clerks(servers, { runtime, onWaiting: this.#onWaiting });
     this.clerk = this.#clerks.make();
     this.users = new ClusterUsers({
       runtime,
@@ -117,11 +114,18 @@ export class KvClient implements AsyncDisposable {
     });
   }
 
+  /** The connections that are known to lead to this cluster. */
+  get #ends(): TcpEnd[] {
+    return this.#discovery.links.flatMap(({ isTrusted, end }) => (isTrusted ? [end] : []));
+  }
+
   /**
-   * Waits until there is a connection to at least one node. Calling this before other methods is optional.
+   * Waits until there is a connection to at least one node, and the client has learned the members. Calling this before other
+   * methods is optional.
    * @throws RefusedError if most nodes refuse this client; UnavailableError with the reason for each node.
    */
-  async ready({ timeoutMs = DEFAULT_TIMEOUT_MS }: { timeoutMs?: number } = {}): Promise<void> {
+  async ready(options: { timeoutMs?: number } = {}): Promise<void> {
+    const timeoutMs = timeoutOf("ready", options);
     const refused = new AbortController();
     const attempts = this.#ends.map((end) =>
       end.ready({ timeoutMs, signal: refused.signal }).catch((error: unknown) => {
@@ -140,6 +144,11 @@ export class KvClient implements AsyncDisposable {
     } finally {
       clock.clearTimeout(timer);
     }
+    await this.#discovered(timeoutMs);
+  }
+
+  #discovered(timeoutMs: number): Promise<void> {
+    return this.#discovery.until(() => this.#discovery.isSettled, Math.min(timeoutMs, CONNECT_MS));
   }
 
   #unreachable(): UnavailableError {
@@ -148,6 +157,7 @@ export class KvClient implements AsyncDisposable {
 
   /** Returns the error with which calls should fail instead of retrying, or null. See `connectTimeoutMs`. */
   readonly #fatalError = (): Error | null => {
+    if (this.#isClosed) return new StoppedError("the client was closed before this call completed");
     if (this.#unreachableAt !== Infinity && this.#ends.some(wasReached)) {
       this.#unreachableAt = Infinity;
     }
@@ -159,13 +169,18 @@ export class KvClient implements AsyncDisposable {
     return this.#clerks.make();
   }
 
-  /** Returns the status of each node, sorted by id. A node that does not reply in time has an `error` instead. */
-  status({ timeoutMs = DEFAULT_TIMEOUT_MS }: { timeoutMs?: number } = {}): Promise<Sample[]> {
+  /**
+   * Returns the status of each node, sorted by id. A node that does not reply in time has an `error` instead.
+   * @throws RefusedError or UnavailableError if the client has no address with an id, and reaches no node.
+   */
+  async status(options: { timeoutMs?: number } = {}): Promise<Sample[]> {
+    const timeoutMs = timeoutOf("status", options);
+    await this.#members(timeoutMs);
     return Promise.all(
-      this.#nodes.map(async ({ id, host, port }, i): Promise<Sample> => {
+      this.#discovery.members.map(async ({ id, host, port }): Promise<Sample> => {
         const address = `${host}:${port}`;
         try {
-          const reply = await this.#call(this.#ends[i] as TcpEnd, "Status", [], timeoutMs);
+          const reply = await this.#call(id, "Status", [], timeoutMs);
           return { id, address, status: statusOf(reply), error: null };
         } catch (error) {
           return { id, address, status: null, error: (error as Error).message };
@@ -178,7 +193,9 @@ export class KvClient implements AsyncDisposable {
    * Says whether every group keeps a caught-up majority without this node. Ask before each step of a rolling restart.
    * @throws ConfigError if there is no such node; AbortError
    */
-  async canStop(node: number, { signal, timeoutMs = DEFAULT_TIMEOUT_MS }: CallOptions = {}): Promise<StopVerdict> {
+  async canStop(node: number, options: CallOptions = {}): Promise<StopVerdict> {
+    checkOptions("canStop", options, CALL_OPTIONS);
+    const { signal, timeoutMs = DEFAULT_TIMEOUT_MS } = options;
     const { clock } = this.#runtime;
     const readiness = checkReadiness(() => this.status({ timeoutMs }), clock);
     return stopVerdict(await withDeadline(clock, "canStop", signal ? { signal } : {}, readiness), node);
@@ -189,50 +206,47 @@ export class KvClient implements AsyncDisposable {
    * new leader.
    * @throws RequestRefusedError with the leader's code; UnavailableError; TimeoutError
    */
-  async transferLeadership(
-    target?: number,
-    { timeoutMs = DEFAULT_TIMEOUT_MS }: { timeoutMs?: number } = {},
-  ): Promise<number> {
+  async transferLeadership(target?: number, options: { timeoutMs?: number } = {}): Promise<number> {
+    const timeoutMs = timeoutOf("transferLeadership", options);
     const { clock } = this.#runtime;
     const deadline = clock.now() + timeoutMs;
     const before = await this.#leader(deadline, null);
     if (target === before) return before;
-    const reply = await this.#call(
-      this.#endOf(before),
-      "Transfer",
-      [this.#group, target ?? null],
-      deadline - clock.now(),
-    );
+    const reply = await this.#call(before, "Transfer", [this.#group, target ?? null], deadline - clock.now());
     statusOf(reply);
     return this.#leader(deadline, before);
   }
 
   /** Makes a node take a snapshot of the group immediately. @throws RequestRefusedError, UnavailableError */
-  async snapshot(node: number, { timeoutMs = DEFAULT_TIMEOUT_MS }: { timeoutMs?: number } = {}): Promise<NodeStatus> {
-    return statusOf(await this.#call(this.#endOf(node), "Snapshot", [this.#group], timeoutMs));
+  async snapshot(node: number, options: { timeoutMs?: number } = {}): Promise<NodeStatus> {
+    const timeoutMs = timeoutOf("snapshot", options);
+    await this.#members(timeoutMs);
+    if (!this.nodes.includes(node)) {
+      throw new ConfigError("node", `there is no node ${node}; known are ${this.nodes.join(", ")}`);
+    }
+    return statusOf(await this.#call(node, "Snapshot", [this.#group], timeoutMs));
   }
 
-  /** The ids of all nodes. */
+  /** The ids of all nodes, as far as the client has learned them. See `ready`. */
   get nodes(): readonly number[] {
-    return this.#nodes.map(({ id }) => id);
+    return this.#discovery.members.map(({ id }) => id);
   }
 
   /** Describes the connection error of each disconnected node. Returns "" if there is none. */
   whyNot(): string {
-    const reasons: string[] = [];
-    for (const [i, end] of this.#ends.entries()) {
+    const reasons = this.#discovery.links.flatMap(({ address, end }) => {
       const { error } = end.state();
-      const { id, host, port } = this.#nodes[i] as NodeAddress;
-      if (error !== null) reasons.push(`node ${id} (${host}:${port}): ${error.message}`);
-    }
+      const name = address.id === undefined ? addressText(address) : `node ${address.id} (${addressText(address)})`;
+      return error === null ? [] : [`${name}: ${error.message}`];
+    });
     return reasons.join("; ");
   }
 
   /** Ends this client's sessions and closes its connections. Calls still pending after a second fail with STOPPED. */
   async close(): Promise<void> {
     await this.#clerks[Symbol.asyncDispose]();
-    this.#owner.isClosed = true;
-    await Promise.all(this.#ends.map((end) => end.close()));
+    this.#isClosed = true;
+    await this.#discovery.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -261,10 +275,9 @@ export class KvClient implements AsyncDisposable {
     throw new ConfigError("group", `node ${id} has no group "${this.#group}"; it has ${known}`);
   }
 
-  #endOf(node: number): TcpEnd {
-    const i = this.#nodes.findIndex(({ id }) => id === node);
-    if (i < 0) throw new ConfigError("node", `there is no node ${node}; known are ${this.nodes.join(", ")}`);
-    return this.#ends[i] as TcpEnd;
+  /** Waits for the member list. If the seeds have ids, they stand in for it while no node answers. */
+  async #members(timeoutMs: number): Promise<void> {
+    await (this.nodes.length === 0 ? this.ready({ timeoutMs }) : this.#discovered(timeoutMs));
   }
 
   /** Sends an admin RPC that any node can serve to the first connected node. */
@@ -273,7 +286,7 @@ export class KvClient implements AsyncDisposable {
     const deadline = clock.now() + timeoutMs;
     await this.ready({ timeoutMs });
     for (;;) {
-      const ready = this.#ends.find((end) => end.state().status === "ready");
+      const ready = this.#discovery.links.find(({ isUsable }) => isUsable)?.nodeId;
       const left = deadline - clock.now();
       if (left <= 0) throw new UnavailableError(`no node has answered within ${timeoutMs} ms. ${this.whyNot()}`);
       if (ready !== undefined) return accepted(await this.#call(ready, method, args, left));
@@ -281,14 +294,36 @@ export class KvClient implements AsyncDisposable {
     }
   }
 
-  async #call(end: TcpEnd, method: string, args: unknown, timeoutMs: number): Promise<AdminReply> {
-    await end.ready({ timeoutMs: Math.min(timeoutMs, CONNECT_MS) });
-    const answer = groupEnd(end, NODE_GROUP).call<AdminReply>(`${NODE_SERVICE}.${method}`, args);
-    const late = (): Error => new TimeoutError(`no answer within ${timeoutMs} ms`, method !== "Status");
-    const reply = await withDeadline(this.#runtime.clock, method, { timeoutMs }, answer, late);
-    if (reply === null) throw new UnavailableError(end.state().error?.message ?? "the node did not reply");
+  /** Sends an admin RPC to node `id`, directly or through another node. */
+  async #call(id: number, method: string, args: unknown, timeoutMs: number): Promise<AdminReply> {
+    const router = this.#router;
+    const { clock } = this.#runtime;
+    const isRead = method === "Status";
+    const late = (): Error => new TimeoutError(`no answer within ${timeoutMs} ms`, !isRead);
+    const deadline = clock.now() + timeoutMs;
+    const left = (): number => Math.max(0, deadline - clock.now());
+    const send = (): Promise<AdminReply | null> => {
+      const reply = router.call<AdminReply>(id, `${NODE_GROUP}/${NODE_SERVICE}.${method}`, args);
+      return withDeadline(clock, method, { timeoutMs: left() }, reply, late);
+    };
+    // A read can be repeated, so each node that could forward it gets a try.
+    for (let tries = isRead ? router.gateways.length : 0; tries > 0 && !router.isDirect(id); tries--) {
+      const reply = await send();
+      if (reply !== null) return reply;
+    }
+    if (!router.isDirect(id) && (isRead || router.gateways.length === 0)) {
+      const own = this.#discovery.links.find(({ nodeId, isTrusted }) => nodeId === id && isTrusted);
+      await own?.end.ready({ timeoutMs: Math.min(Math.ceil(left()), CONNECT_MS) });
+    }
+    const reply = await send();
+    if (reply === null) throw new UnavailableError(router.about(id).trouble ?? "the node did not reply");
     return reply;
   }
+}
+
+function timeoutOf(call: string, options: { timeoutMs?: number }): number {
+  checkOptions(call, options, TIMEOUT_OPTION);
+  return options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
 }
 
 /** Whether the node was ever reached. A refusal as "busy" counts, because the node is up and the client should keep waiting. */

@@ -1,5 +1,6 @@
 import { withDeadline, type Clock } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
+import { randomToken } from "../service/internal.js";
 import type { ResolvedNode } from "./config.js";
 import { groupEnd } from "./group-routes.js";
 import { NODE_SERVICE, type AdminReply } from "./admin.js";
@@ -8,7 +9,13 @@ import { refusalOf } from "./local-end.js";
 import type { Membership } from "./members.js";
 import { NODE_GROUP, type NodeAddress } from "./settings.js";
 import type { PeerStatus } from "./status.js";
-import { connectTo, type ConnectOptions, type RefusedError, type TcpEnd } from "../transport/index.js";
+import {
+  connectTo,
+  type ConnectOptions,
+  type ListenOptions,
+  type NodeEnd,
+  type RefusedError,
+} from "../transport/index.js";
 
 /** The timeout of an admin RPC to a peer. */
 const ADMIN_TIMEOUT_MS = 1000;
@@ -17,7 +24,7 @@ const ADMIN_TIMEOUT_MS = 1000;
 const isBulk = (method: string): boolean => /\.(AppendEntries|InstallSnapshot|Accept|Learn)$/.test(method);
 
 interface Peer extends NodeAddress {
-  readonly end: TcpEnd;
+  readonly end: NodeEnd;
 }
 
 /** A node's outbound connections to its peers. */
@@ -25,8 +32,9 @@ export class Peers {
   readonly #peers: readonly Peer[];
   readonly #clock: Clock;
   readonly #nodes: readonly NodeAddress[];
-  /** What the node's listener needs from its peers. */
-  readonly listenOptions = {};
+  readonly #bootId: string;
+  /** The options with which the node's listener forwards the requests of clients to these peers. */
+  readonly listenOptions: Pick<ListenOptions, "forwarding">;
 
   /** Connects at once, and reconnects whenever a connection is lost. */
   constructor(
@@ -36,6 +44,9 @@ export class Peers {
     const { nodes, myid, clusterId, engine, secret, tls } = config;
     this.#clock = options.runtime.clock;
     this.#nodes = nodes;
+    this.#bootId = randomToken(options.runtime);
+    const peerOf = (nodeId: string): NodeEnd | undefined => this.#peers.find(({ id }) => String(id) === nodeId)?.end;
+    this.listenOptions = { forwarding: { bootId: this.#bootId, peerOf } };
     const others = nodes.filter(({ id }) => id !== myid);
     this.#peers = others.map((node) => {
       const { host, port, id } = node;
@@ -52,7 +63,11 @@ export class Peers {
 
   /** Returns the current members, this node included. Clients learn them from this function alone. */
   membership(): Membership {
-    return { generation: 0, members: this.#nodes.map((node) => ({ ...node, bootId: "" })) };
+    const bootIdOf = (id: number): string => this.#peers.find((peer) => peer.id === id)?.end.bootId ?? this.#bootId;
+    return {
+      generation: 0,
+      members: this.#nodes.map(({ id, host, port }) => ({ id, host, port, bootId: bootIdOf(id) })),
+    };
   }
 
   /** Returns an RPC endpoint for the group on each peer, by id. */

@@ -1,11 +1,12 @@
 // The entry point for other modules of this repository. Unlike index.ts, it is not published.
 
 export * from "./index.js";
-export { BatcherPool } from "./client/batcher-pool.js";
+export { BatcherPool, type ChangingServers } from "./client/batcher-pool.js";
 export { WAITING_MS } from "./client/batcher.js";
 export { type Call, type Claim, type Span, endEarly } from "./client/call.js";
 export { DISPOSE_TIMEOUT_MS } from "./client/client.js";
 export { batchesIn, randomToken } from "./entries.js";
+export { Method } from "./messages.js";
 export { DEFAULT_MAX_PENDING_BYTES, Rsm } from "./server/rsm.js";
 export { DEFAULT_MAX_SESSIONS } from "./server/server.js";
 export { Sessions } from "./server/sessions.js";

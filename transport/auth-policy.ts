@@ -4,7 +4,7 @@ import type { Caller } from "../labrpc/internal.js";
 import { credentialForUser, noCredential, secretOfClients, secretOfNodes, sharedSecret } from "./credentials.js";
 import type { Credential, Secret } from "./credentials.js";
 import { RefusedError } from "./errors.js";
-import type { Hello } from "./handshake.js";
+import type { ClaimedCaller, Hello } from "./handshake.js";
 
 export interface User {
   readonly role: "operator" | "client";
@@ -61,7 +61,10 @@ export function authMethodsFor(
       );
     }
     const credential = secret === undefined ? noCredential : sharedSecret(secretOfNodes(secret));
-    return [{ credential, caller: { role: "node", name } }];
+    const { onBehalfOf } = hello;
+    return [
+      { credential, caller: onBehalfOf === undefined ? { role: "node", name } : confirm(onBehalfOf, authPolicy) },
+    ];
   }
   if (proving === "user" && secret !== undefined) {
     if (authPolicy.users?.isCurrent?.() === false) throw notCurrent();
@@ -98,6 +101,21 @@ function identifyClient(
   return new RefusedError("auth", "this cluster accepts only named users; ask an operator for a user secret");
 }
 
+/** Returns the identity that a node claims when it forwards for a caller that it has just authenticated. */
+export function claimFor({ role, name, address = "" }: Caller, { users }: AuthPolicy): ClaimedCaller | null {
+  return role === "node" ? null : { role, name, address, verifier: users?.find(name)?.verifier ?? null };
+}
+
+/** Checks a forwarded identity against this node's users, because the forwarding node may have missed a change. */
+function confirm({ role, name, verifier }: ClaimedCaller, { users = DEFAULT_USERS }: AuthPolicy): AuthMethod["caller"] {
+  if (name === "") return { role, name };
+  if (users.isCurrent?.() === false) return notCurrent();
+  const user = users.find(name);
+  const none = new Uint8Array(0);
+  if (user?.role === role && Buffer.compare(user.verifier ?? none, verifier ?? none) === 0) return { role, name };
+  return new RefusedError("auth", `user "${name}" was changed or removed after the forwarding node authenticated it`);
+}
+
 function notCurrent(): RefusedError {
   return new RefusedError(
     "busy",
@@ -107,6 +125,11 @@ function notCurrent(): RefusedError {
 
 const namesNode = (certificate: X509Certificate, id: string): boolean =>
   certificate.checkHost(id, { wildcards: false }) !== undefined;
+
+/** Whether a certificate names a node id. A user's name is never all digits. */
+export function namesAnyNode(certificate: X509Certificate): boolean {
+  return namesIn(certificate).some((name) => /^\d+$/.test(name));
+}
 
 /** Returns the names in a certificate. As with host names, the common name counts only if there is no alternative name. */
 function namesIn({ subject, subjectAltName = "" }: X509Certificate): string[] {

@@ -58,6 +58,8 @@ export class Channel {
   #pingedAtMs = 0;
   /** The estimated round-trip time of a ping. It falls at once but rises slowly, because a busy process replies late. */
   roundTripMs = 0;
+  /** Whether nothing has arrived since the last ping but one. This is known seconds before the idle timeout. */
+  isSilent = false;
   readonly #slowFrames = new SlowFrameDetector();
   /** The memory charged for an incomplete incoming frame. `#queue` is the charge for outgoing bytes not yet sent. */
   #frame = new Held(UNCOUNTED);
@@ -125,6 +127,7 @@ export class Channel {
     this.#watch = this.#clock.setTimeout(() => {
       const nowMs = this.#clock.now();
       if (nowMs - dueMs > intervalMs) this.#discountStall(nowMs - dueMs);
+      else this.isSilent = !this.#received;
       if (this.#received) this.#receivedAtMs = nowMs;
       if (this.#drained || !this.#outbox.isBlocked) this.#drainedAtMs = nowMs;
       this.#received = this.#drained = false;
@@ -199,6 +202,7 @@ export class Channel {
   readonly #onData = (chunk: Uint8Array): void => {
     if (this.#isClosed) return;
     this.#received = true;
+    this.isSilent = false;
     try {
       this.#decoder.push(asBuffer(chunk), this.#onFrame);
     } catch (error) {

@@ -98,6 +98,11 @@ export class Connection implements DialOwner {
     return this.#channel?.roundTripMs ?? 0;
   }
 
+  /** Whether the connection is ready and the server answers its pings. */
+  get isResponsive(): boolean {
+    return this.#channel?.isSilent === false;
+  }
+
   get inFlight(): number {
     return this.#unsent.length + this.#calls.size;
   }
@@ -126,6 +131,11 @@ export class Connection implements DialOwner {
     } else {
       call.resolve(null);
     }
+  }
+
+  /** Drops the current connection, if there is one. The next one is made as after any other loss. */
+  drop(error: Error): void {
+    this.#channel?.destroy(error);
   }
 
   close(): void {
@@ -250,7 +260,7 @@ export class Connection implements DialOwner {
     // Decode the body even if the call has timed out, so that a server that sends garbage is disconnected.
     switch (kind) {
       case FrameKind.reply: {
-        const reply = decodeBody(body);
+        const reply = this.#target.onBehalfOf === undefined ? decodeBody(body) : Buffer.from(body);
         this.#take(id)?.resolve(reply);
         return;
       }

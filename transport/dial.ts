@@ -15,7 +15,7 @@ import {
   secretMismatch,
   transcript,
 } from "./handshake.js";
-import type { Role, Welcome } from "./handshake.js";
+import type { ClaimedCaller, Role, Welcome } from "./handshake.js";
 import { clientTls, type Endpoint } from "./settings.js";
 
 /** The server to call, and the identity with which to call it. */
@@ -28,6 +28,8 @@ export interface DialTarget extends Endpoint {
   readonly credential: Credential;
   /** The node id that the server must have, or "" to accept any. */
   readonly expectNodeId: string;
+  /** The client whose requests this connection forwards. Replies are then returned undecoded. */
+  readonly onBehalfOf?: ClaimedCaller;
 }
 
 /** Receives the events of one attempt: either `onLost` alone, or `onReady`, any number of frames, and then `onLost`. */
@@ -117,6 +119,7 @@ export class Dial implements ChannelOwner {
       maxFrameBytes: limits.maxFrameBytes,
       nonce: makeNonce(runtime),
       engine,
+      onBehalfOf: this.#target.onBehalfOf,
     });
     this.#channel.send(FrameKind.hello, 0, null, this.#helloBytes);
   }

@@ -5,8 +5,9 @@ import { noCredential, parseUserSecret, secretOfNodes, sharedSecret, userCredent
 import type { Credential, Secret, UserSecret } from "./credentials.js";
 import type { DialTarget } from "./dial.js";
 import { DisconnectedError, RefusedError } from "./errors.js";
-import type { Welcome } from "./handshake.js";
+import type { ClaimedCaller, Welcome } from "./handshake.js";
 import { SentRequest, Connection, type ConnectionStatus } from "./connection.js";
+import { silentLogger } from "./logger.js";
 import { LongPolls } from "./long-polls.js";
 import { checkName, resolveEndpoint, type EndpointOptions } from "./settings.js";
 import { hostAndPort } from "./text.js";
@@ -23,6 +24,8 @@ export interface ConnectOptions extends EndpointOptions {
    * make the caller resend a lot of data. By default, only a request's size selects the connection.
    */
   isBulk?: (method: string) => boolean;
+  /** Called when the main connection has become ready, and when it is lost or an attempt has failed. */
+  onChange?: () => void;
 }
 
 /** The current state of a `TcpEnd`'s connection to its server. */
@@ -56,6 +59,18 @@ export interface TcpEnd extends ClientEnd {
   /** Closes the connections. Pending and later calls resolve with null. */
   close(): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
+}
+
+/** A `TcpEnd` with what the routing between the nodes of a cluster needs. */
+export interface NodeEnd extends TcpEnd {
+  /** Whether the main connection is ready and the server answers its pings. */
+  readonly isResponsive: boolean;
+  /** The boot id in the last handshake of the main connection. It is "" before that, and for a node that cannot forward. */
+  readonly bootId: string;
+  /** Returns a new connection to the same peer, which treats its requests as those of `caller`. Only a node may use it. */
+  connectFor(caller: ClaimedCaller): Connection;
+  /** Replaces all connections, so that a load balancer picks a node again. Pending calls resolve with null. */
+  reconnect(): void;
 }
 
 /** The cached encoding and routing state of one method. */
@@ -93,7 +108,9 @@ const NO_OWNER = { onReady: (): void => {}, onLost: (): void => {} };
  * their share of the main connection, and urgent calls behind a backlog, each get a further connection. All connections but
  * the main one are opened on first use.
  */
-class MultiConnectionEnd implements TcpEnd {
+class MultiConnectionEnd implements NodeEnd {
+  bootId = "";
+  readonly #onChange: ConnectOptions["onChange"];
   readonly #target: DialTarget;
   readonly #main: Connection;
   readonly #bulk: Connection;
@@ -106,7 +123,8 @@ class MultiConnectionEnd implements TcpEnd {
   #error: Error | null = null;
   #node: EndState["node"] = null;
 
-  constructor(target: DialTarget, isBulk: ConnectOptions["isBulk"]) {
+  constructor(target: DialTarget, { isBulk, onChange }: ConnectOptions) {
+    this.#onChange = onChange;
     this.#target = target;
     this.#isBulk = isBulk ?? (() => false);
     const bulkTarget =
@@ -119,6 +137,22 @@ class MultiConnectionEnd implements TcpEnd {
     const polls = new Connection({ ...target, limits: pollLimits }, false, NO_OWNER);
     this.#longPolls = new LongPolls(runtime.clock, limits, this.#main, polls);
     this.#connections = [this.#main, this.#bulk, this.#urgent, polls];
+  }
+
+  get isResponsive(): boolean {
+    return this.#main.isResponsive;
+  }
+
+  connectFor(onBehalfOf: ClaimedCaller): Connection {
+    const own = this.#target.limits;
+    const limits = { ...own, maxInFlight: own.maxInFlight + own.maxLongPolls, connectWaitMs: own.handshakeMs };
+    // The main connection reports a peer's failure once. These would repeat it for every client.
+    return new Connection({ ...this.#target, limits, onBehalfOf, logger: silentLogger }, false, NO_OWNER);
+  }
+
+  reconnect(): void {
+    const error = new DisconnectedError("the node behind this address does not reach the leader");
+    for (const connection of this.#connections) connection.drop(error);
   }
 
   call<Reply = unknown>(method: string, args: unknown, hint?: CallHint): Promise<Reply | null> {
@@ -175,11 +209,14 @@ class MultiConnectionEnd implements TcpEnd {
   onReady(welcome: Welcome, nodeId: string): void {
     this.#error = null;
     this.#node = { nodeId, advertised: welcome.advertised };
+    this.bootId = welcome.bootId ?? "";
+    this.#onChange?.();
     for (const waiter of this.#waiters) waiter.resolve();
   }
 
   onLost(error: Error): void {
     this.#error = error;
+    this.#onChange?.();
     if (error instanceof RefusedError && error.reason !== "busy") this.#rejectWaiters(error);
   }
 
@@ -252,8 +289,8 @@ function closed(): DisconnectedError {
  * thrown: see `state()`, `ready()` and the logger.
  * @throws InvalidArgumentError for invalid options.
  */
-export function connectTo(options: ConnectOptions): TcpEnd {
-  const { host, port, as, expectNodeId = "", isBulk } = options;
+export function connectTo(options: ConnectOptions): NodeEnd {
+  const { host, port, as, expectNodeId = "" } = options;
   if (as !== "client") checkName("as.nodeId", as.nodeId);
   if (expectNodeId !== "") checkName("expectNodeId", expectNodeId);
   if (typeof host !== "string" || host === "") throw new InvalidArgumentError("host must be a name or an address");
@@ -265,7 +302,7 @@ export function connectTo(options: ConnectOptions): TcpEnd {
       ? ({ role: "client", name: user?.name ?? "" } as const)
       : ({ role: "peer", name: as.nodeId } as const);
   const credential = credentialOf(endpoint.secret, user);
-  return new MultiConnectionEnd({ ...endpoint, ...caller, credential, host, port, expectNodeId }, isBulk);
+  return new MultiConnectionEnd({ ...endpoint, ...caller, credential, host, port, expectNodeId }, options);
 }
 
 /** Picks the caller's credential. A caller that has both secrets uses the node secret, which grants every permission. */

@@ -1,5 +1,9 @@
 import { FrameError } from "./errors.js";
 
+/** The first four bytes of an HTTP response, "HTTP", read as the length of a frame. */
+const HTTP_PREFIX = 0x48_54_54_50;
+const HTTP_PORT = `this is an HTTP port, such as a node's httpPort; give the node's own port, the one in its "nodes" setting`;
+
 /**
  * A frame is a 4-byte big-endian length, a 1-byte kind, a 4-byte request id and the body. The length counts the bytes after
  * it. Bodies, apart from a request's method name, are MessagePack values written by `encode` of runtime/.
@@ -122,6 +126,7 @@ export class FrameDecoder {
   #lengthAt(bytes: Buffer, at: number): number {
     const length = bytes.readUInt32BE(at);
     if (length < HEAD_BYTES || length > this.maxBytes) {
+      if (length === HTTP_PREFIX) throw new FrameError(HTTP_PORT);
       throw new FrameError(`a frame claims ${length} bytes; ${HEAD_BYTES} to ${this.maxBytes} are allowed here`);
     }
     return length;

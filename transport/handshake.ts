@@ -18,6 +18,21 @@ const MAX_NAME_LENGTH = 256;
 const MAX_QUOTED_LENGTH = 60;
 
 export type Role = "peer" | "client";
+/**
+ * The role in the hello of a node that forwards a client's requests. Release 0.1.0 refuses it. That release would ignore a mere
+ * extra field, and grant the client the permissions of a node.
+ */
+const FORWARDER = "forwarder";
+
+/** The client for which a node forwards requests, as that node authenticated it. */
+export interface ClaimedCaller {
+  readonly role: "operator" | "client";
+  readonly name: string;
+  readonly address: string;
+  /** The user's verifier at the time of authentication. It shows whether the user's secret has been replaced since. */
+  readonly verifier: Uint8Array | null;
+}
+
 /** The first handshake message, from caller to server. */
 export interface Hello {
   readonly clusterId: string;
@@ -32,6 +47,8 @@ export interface Hello {
   readonly nonce: Uint8Array;
   /** A peer's consensus algorithm. A hello without this field means Raft, the only engine of the versions that omit it. */
   readonly engine: string;
+  /** Set by a peer that opens this connection for a client. */
+  readonly onBehalfOf?: ClaimedCaller | undefined;
   /** The protocol version of the connection. Set by `decodeHello`. */
   readonly protocol?: number;
 }
@@ -58,6 +75,8 @@ export interface Welcome {
   readonly maxFrameBytes: number;
   /** The server closes a connection that is silent for this long. */
   readonly idleMs: number;
+  /** A random name of this run of the node. Only a node that lists the members and forwards requests has one. */
+  readonly bootId?: string | undefined;
 }
 
 export function makeNonce(runtime: Runtime): Uint8Array {
@@ -70,9 +89,10 @@ export function transcript(hello: Uint8Array, challenge: Uint8Array): Uint8Array
 }
 
 export function encodeHello(hello: Hello): Uint8Array {
-  const { clusterId, role, name: own, expectNodeId, proving, maxFrameBytes, nonce, engine } = hello;
-  const names = [clusterId, role, own, expectNodeId, proving];
-  return encode([MAGIC, MIN_PROTOCOL_VERSION, ...names, maxFrameBytes, nonce, engine, PROTOCOL_VERSION]);
+  const { clusterId, role, name: own, expectNodeId, proving, maxFrameBytes, nonce, engine, onBehalfOf: client } = hello;
+  const names = [clusterId, client === undefined ? role : FORWARDER, own, expectNodeId, proving];
+  const claim = client === undefined ? [] : [client.role, client.name, client.address, client.verifier];
+  return encode([MAGIC, MIN_PROTOCOL_VERSION, ...names, maxFrameBytes, nonce, engine, PROTOCOL_VERSION, ...claim]);
 }
 
 /** @throws FrameError if the body is not a hello; RefusedError for an unsupported version or an unknown role. */
@@ -80,7 +100,8 @@ export function decodeHello(body: Uint8Array): Hello {
   const fields = tuple("hello", body);
   if (fields[0] !== MAGIC) throw new FrameError("the caller does not speak this protocol");
   const protocol = negotiate(fields[1], fields[10], "the caller");
-  const role = fields[3];
+  const isForwarder = fields[3] === FORWARDER;
+  const role = isForwarder ? "peer" : fields[3];
   if (role !== "peer" && role !== "client") {
     throw new RefusedError(
       "role",
@@ -97,7 +118,16 @@ export function decodeHello(body: Uint8Array): Hello {
     nonce: nonceAt(fields, 8),
     engine: fields.length > 9 ? name(fields, 9) : FIRST_ENGINE,
     protocol,
+    ...(isForwarder && { onBehalfOf: claimAt(fields, 11) }),
   };
+}
+
+function claimAt(fields: readonly unknown[], at: number): ClaimedCaller {
+  const [role, , , verifier] = fields.slice(at);
+  if ((role !== "operator" && role !== "client") || !(verifier === null || verifier instanceof Uint8Array)) {
+    throw new FrameError("a forwarding node must name an operator or a client");
+  }
+  return { role, name: name(fields, at + 1), address: name(fields, at + 2), verifier };
 }
 
 export function encodeChallenge({ clusterId, nodeId, proving, nonce }: Challenge): Uint8Array {
@@ -118,16 +148,17 @@ export function decodeChallenge(body: Uint8Array): Challenge {
 }
 
 export function encodeWelcome(welcome: Welcome): Uint8Array {
-  const { proof, advertised, maxFrameBytes, idleMs } = welcome;
+  const { proof, advertised, maxFrameBytes, idleMs, bootId } = welcome;
   // The empty list in the welcome message is unused, but callers of version 0.1 expect it.
-  return encode([proof, [], advertised, maxFrameBytes, idleMs]);
+  return encode([proof, [], advertised, maxFrameBytes, idleMs, ...(bootId === undefined ? [] : [bootId])]);
 }
 
 export function decodeWelcome(body: Uint8Array): Welcome {
   const fields = tuple("welcome", body);
   const [proof] = fields;
   if (!(proof instanceof Uint8Array)) throw new FrameError("a welcome has no proof");
-  return { proof, advertised: name(fields, 2), maxFrameBytes: size(fields, 3), idleMs: size(fields, 4) };
+  const welcome = { proof, advertised: name(fields, 2), maxFrameBytes: size(fields, 3), idleMs: size(fields, 4) };
+  return fields.length > 5 ? { ...welcome, bootId: name(fields, 5) } : welcome;
 }
 
 /** Returns the error message for when only one side has a secret. */

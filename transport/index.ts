@@ -1,4 +1,4 @@
-export { connectTo, type ConnectOptions, type EndState, type TcpEnd } from "./end.js";
+export { connectTo, type ConnectOptions, type EndState, type NodeEnd, type TcpEnd } from "./end.js";
 export {
   DisconnectedError,
   FrameError,
@@ -7,6 +7,7 @@ export {
   UnsafeBindError,
   type RefusalReason,
 } from "./errors.js";
+export { ADDRESS_MARK } from "./forwarder.js";
 export { DEFAULT_USER, type User, type Users } from "./auth-policy.js";
 export { randomUserSecret, parseUserSecret, type Secret } from "./credentials.js";
 export { MIN_PROTOCOL_VERSION, PROTOCOL_VERSION, type Role } from "./handshake.js";

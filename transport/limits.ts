@@ -8,23 +8,25 @@ import {
 } from "../runtime/index.js";
 
 const limit = (defaultValue: number): Setting<number, number> => setting(positive(2 ** 31 - 1), defaultValue);
+const duration = (ms: number): Setting<number, number> => setting(positive(2 ** 31 - 1), ms, "<ms>");
+const size = (bytes: number): Setting<number, number> => setting(positive(2 ** 31 - 1), bytes, "<bytes>");
 
 /** Limits on every resource that a remote machine could exhaust. Times are in milliseconds, sizes in bytes. */
 export const transportLimits = {
   /** The largest message between nodes, and the largest reply. An incomplete frame can take this much memory. */
-  maxFrameBytes: limit(17 << 20),
+  maxFrameBytes: size(17 << 20),
   /** The largest client request. It is below `maxFrameBytes` so that a client's write fits in a message between nodes. */
-  maxClientFrameBytes: limit(16 << 20),
+  maxClientFrameBytes: size(16 << 20),
   /**
    * Maximum bytes queued for sending on one connection. Beyond it, calls resolve with null, and a server applies
    * backpressure: it stops reading from a caller that does not read its replies.
    */
-  maxQueuedBytes: limit(32 << 20),
+  maxQueuedBytes: size(32 << 20),
   /**
    * Maximum bytes buffered by all connections of a node: incomplete frames, requests and outgoing data. Beyond it, the node
    * disconnects the client that has held the most for longest, and further client requests resolve with null.
    */
-  maxBufferedBytes: limit(256 << 20),
+  maxBufferedBytes: size(256 << 20),
   /** Maximum connections to a server, from nodes and clients together. */
   maxConnections: limit(1024),
   /**
@@ -39,21 +41,21 @@ export const transportLimits = {
   /** Maximum long polls of a client at one server, cancelled ones included. The client queues more; a server refuses them. */
   maxLongPolls: limit(8192),
   /** The timeout for TCP connect, TLS and handshake together. */
-  handshakeMs: limit(3000),
+  handshakeMs: duration(3000),
   /** How long a call waits for a connection attempt in progress before it resolves with null. */
-  connectWaitMs: limit(100),
+  connectWaitMs: duration(100),
   /** A call resolves to null if no reply arrives within this time. It exceeds the Clerk's longest attempt timeout (16 s). */
-  rpcTimeoutMs: setting(positive(2 ** 31 - 1), 20_000, "", "", "patienceMs"),
+  rpcTimeoutMs: setting(positive(2 ** 31 - 1), 20_000, "<ms>", "", "patienceMs"),
   /** The interval between keep-alive pings. */
-  pingMs: limit(1000),
+  pingMs: duration(1000),
   /** The idle timeout: a connection that receives nothing, or cannot send, for this long is closed and reopened. */
-  idleMs: limit(5000),
+  idleMs: duration(5000),
   /** The initial reconnect backoff. It doubles with each attempt, and jitter subtracts up to half of it. */
-  backoffMinMs: limit(50),
+  backoffMinMs: duration(50),
   /** The maximum reconnect backoff. */
-  backoffMaxMs: limit(1000),
+  backoffMaxMs: duration(1000),
   /** Requests larger than this use the bulk connection, so that small ones never wait behind them. */
-  bulkBytes: limit(32 << 10),
+  bulkBytes: size(32 << 10),
 };
 
 /** The size limits and timeouts of the TCP transport. */

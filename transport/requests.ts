@@ -2,6 +2,7 @@ import { decode, DecodeError, encode, valuesDecoded } from "../runtime/index.js"
 import { carryOut, RemoteError, type Caller, type Handler, type Services } from "../labrpc/internal.js";
 import type { Channel } from "./channel.js";
 import { FrameError } from "./errors.js";
+import { ADDRESS_MARK, type Forwarder } from "./forwarder.js";
 import { FrameKind, HEAD_BYTES } from "./frames.js";
 import { Held } from "./memory.js";
 import type { Endpoint } from "./settings.js";
@@ -43,6 +44,10 @@ export interface Sender {
   readonly services: Services;
   /** The largest reply that the sender accepts. */
   readonly maxFrameBytes: number;
+  /** Passes on the requests that are addressed to other nodes. It is null if this sender may not address any. */
+  readonly forwarder: Forwarder | null;
+  /** Whether another node forwards this sender's requests. */
+  readonly isForwarded: boolean;
 }
 
 /** A connection's limit on long polls, against which a request is counted once it begins to wait. */
@@ -65,6 +70,7 @@ class Request implements QueuedRequest, Caller {
   readonly role: Caller["role"];
   readonly name: string;
   readonly address: string;
+  readonly isForwarded: boolean;
   /** Whether the request is a parked long poll: its handler only waits for an event. */
   isParked = false;
   readonly #budget: LongPollBudget;
@@ -74,7 +80,7 @@ class Request implements QueuedRequest, Caller {
     route: string,
     handler: Handler,
     bytes: number,
-    { role, name, address = "" }: Caller,
+    { caller: { role, name, address = "" }, isForwarded }: Sender,
     budget: LongPollBudget,
   ) {
     this.id = id;
@@ -84,6 +90,7 @@ class Request implements QueuedRequest, Caller {
     this.role = role;
     this.name = name;
     this.address = address;
+    this.isForwarded = isForwarded;
     this.#budget = budget;
   }
 
@@ -125,13 +132,14 @@ export class Requests {
     this.#waiting = new Held(host.endpoint.memory);
   }
 
-  /** Returns the eviction score of the queued requests: their bytes multiplied by their age in milliseconds. */
+  /** Returns the eviction score of the queued and forwarded requests: their bytes times their age in milliseconds. */
   costAt(nowMs: number): number {
-    return this.#waiting.costAt(nowMs);
+    return this.#waiting.costAt(nowMs) + (this.#sender.forwarder?.held.costAt(nowMs) ?? 0);
   }
 
   /** Drops the queued requests of a closed connection, as if they had never arrived. Started requests run to completion. */
   close(): void {
+    this.#sender.forwarder?.close();
     if (this.#flow === null) return;
     for (const { bytes } of this.#flow.queue) {
       this.count--;
@@ -151,7 +159,14 @@ export class Requests {
       this.#channel.send(FrameKind.busy, id, null, null);
       return;
     }
-    const route = routeIn(body, routeEnd);
+    let route = routeIn(body, routeEnd);
+    const { forwarder } = this.#sender;
+    if (forwarder !== null && route.startsWith(ADDRESS_MARK)) {
+      const slash = route.indexOf("/");
+      const nodeId = route.slice(1, slash);
+      route = route.slice(slash + 1);
+      if (nodeId !== this.#host.nodeId) return this.#forward(forwarder, nodeId, id, route, body.subarray(routeEnd));
+    }
     // Look up the handler before decoding, so that a request for an unknown method costs nothing.
     const handler = this.#sender.services.accept(route);
     if (handler instanceof RemoteError) {
@@ -161,9 +176,17 @@ export class Requests {
     this.count++;
     this.bytes += bytes;
     const args = body.subarray(routeEnd);
-    const request = new Request(id, route, handler, bytes, this.#sender.caller, this.#budget);
+    const request = new Request(id, route, handler, bytes, this.#sender, this.#budget);
     if (this.#flow !== null && !this.#host.fairQueue.tryAdmit(this.#flow, request)) this.#wait(request, args);
     else this.#begin(request, args);
+  }
+
+  #forward(forwarder: Forwarder, nodeId: string, id: number, route: string, args: Uint8Array): void {
+    forwarder.send(nodeId, route, args, (reply) => {
+      if (this.#channel.isClosed) return;
+      if (reply === null) this.#channel.send(FrameKind.busy, id, null, null);
+      else this.#reply({ id, route }, reply);
+    });
   }
 
   #isOverLimit(bytes: number): boolean {
@@ -243,7 +266,7 @@ export class Requests {
     if (this.#flow !== null) fairQueue.end(this.#flow, request, replyBytes, request.values);
   }
 
-  #reply({ id, route }: Request, reply: Uint8Array | RemoteError): void {
+  #reply({ id, route }: Pick<Request, "id" | "route">, reply: Uint8Array | RemoteError): void {
     const maxBytes = this.#sender.maxFrameBytes - HEAD_BYTES;
     if (reply instanceof RemoteError) {
       this.#sendError(id, reply);

@@ -32,6 +32,11 @@ export interface ListenOptions extends EndpointOptions {
   allowUnauthenticated?: boolean;
   /** Returns the round-trip time to enough other nodes for a majority. Default 0. See `FairQueue`. */
   roundTripMs?: () => number;
+  /**
+   * @internal Lets clients address requests to other nodes; see forwarder.ts. `bootId` is a random name of this run of the node,
+   * by which a client tells it from a node of another cluster with the same names.
+   */
+  forwarding?: SessionHost["forwarding"];
 }
 
 export interface ConnectionInfo {
@@ -82,6 +87,7 @@ class TcpServer implements TransportServer, SessionHost {
   readonly authPolicy: AuthPolicy;
   readonly services: Readonly<Record<Role, Services>>;
   readonly fairQueue: FairQueue;
+  readonly forwarding: SessionHost["forwarding"];
   isClosing = false;
   address = { host: "", port: 0 };
   readonly #options: ListenOptions;
@@ -107,6 +113,7 @@ class TcpServer implements TransportServer, SessionHost {
     this.#logger = new RateLimitedLogger(logger, runtime.clock);
     this.#options = options;
     this.nodeId = nodeId;
+    this.forwarding = options.forwarding;
     this.authPolicy = { secret: this.endpoint.secret, members, users };
     this.services = servicesOf(server);
     this.#listener = this.#makeListener();

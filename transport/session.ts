@@ -2,9 +2,10 @@ import { TLSSocket } from "node:tls";
 
 import type { Socket, TimerHandle } from "../runtime/index.js";
 import type { Caller, Services } from "../labrpc/internal.js";
-import { authMethodsFor, type AuthMethod, type AuthPolicy } from "./auth-policy.js";
+import { authMethodsFor, claimFor, type AuthMethod, type AuthPolicy } from "./auth-policy.js";
 import { Channel, type ChannelOwner } from "./channel.js";
 import { DisconnectedError, FrameError, RefusedError } from "./errors.js";
+import { Forwarder, type PeerOf } from "./forwarder.js";
 import { FrameKind } from "./frames.js";
 import {
   decodeHello,
@@ -16,7 +17,7 @@ import {
   secretMismatch,
   transcript,
 } from "./handshake.js";
-import type { Hello, Role } from "./handshake.js";
+import type { ClaimedCaller, Hello, Role } from "./handshake.js";
 import { HANDSHAKE_FRAME_BYTES } from "./limits.js";
 import { MAX_QUOTED_LENGTH } from "./logger.js";
 import { Requests, type RequestHost } from "./requests.js";
@@ -27,6 +28,8 @@ export interface SessionHost extends RequestHost {
   readonly authPolicy: AuthPolicy;
   readonly services: Readonly<Record<Role, Services>>;
   readonly advertised: { readonly host: string; readonly port: number };
+  /** Set if this node forwards the requests of clients. See `ListenOptions`. */
+  readonly forwarding: { readonly bootId: string; readonly peerOf: PeerOf } | undefined;
   /** Admits an authenticated caller and returns null, or returns the reason why it cannot be served at the moment. */
   admit(session: Session): RefusedError | null;
   onClose(session: Session, error: Error): void;
@@ -43,6 +46,8 @@ export class Session implements ChannelOwner {
   isReady = false;
   /** The caller's identity, once authenticated. */
   caller: Caller | undefined;
+  /** The identity under which this caller's requests are forwarded, or null if they must not be. */
+  #claim: ClaimedCaller | null = null;
   /** Executes this connection's requests. It is created when the first one arrives. */
   #requests: Requests | null = null;
   /** The handshake bytes that both sides sign or HMAC to authenticate. */
@@ -121,8 +126,17 @@ export class Session implements ChannelOwner {
   }
 
   #makeRequests(): Requests {
-    const { role, maxFrameBytes } = this.hello as Hello;
-    const sender = { caller: this.caller as Caller, services: this.#host.services[role], maxFrameBytes };
+    const { role, maxFrameBytes, onBehalfOf } = this.hello as Hello;
+    const { endpoint, services, forwarding } = this.#host;
+    const forwarder = forwarding && this.#claim ? new Forwarder(endpoint, forwarding.peerOf, this.#claim) : null;
+    const caller = this.caller as Caller;
+    const sender = {
+      caller,
+      services: services[role],
+      maxFrameBytes,
+      forwarder,
+      isForwarded: onBehalfOf !== undefined,
+    };
     return new Requests(this.#host, this.#channel, sender);
   }
 
@@ -195,12 +209,17 @@ export class Session implements ChannelOwner {
       );
     }
     if (method.caller instanceof RefusedError) throw method.caller;
-    this.caller = { ...method.caller, address: this.remoteAddress };
+    const { onBehalfOf } = hello;
+    const via = onBehalfOf && `${onBehalfOf.address} via node ${hello.name}`;
+    this.caller = { ...method.caller, address: via ?? this.remoteAddress };
+    // From here on, a forwarding node's connection is that of its client, with a client's services and limits.
+    if (onBehalfOf === undefined) this.#claim = claimFor(this.caller, this.#host.authPolicy);
+    else this.hello = { ...hello, role: "client" };
     const refusal = this.#host.admit(this);
     if (refusal !== null) throw refusal;
     this.isReady = true;
     this.#host.endpoint.runtime.clock.clearTimeout(this.#handshakeTimer as TimerHandle);
-    const maxFrameBytes = hello.role === "peer" ? limits.maxFrameBytes : limits.maxClientFrameBytes;
+    const maxFrameBytes = this.role === "peer" ? limits.maxFrameBytes : limits.maxClientFrameBytes;
     this.#channel.acceptFrames(maxFrameBytes, limits.maxQueuedBytes);
     this.#channel.watch(limits.idleMs, null);
     const welcome = encodeWelcome({
@@ -208,6 +227,7 @@ export class Session implements ChannelOwner {
       advertised: hostAndPort(advertised.host, advertised.port),
       maxFrameBytes,
       idleMs: limits.idleMs,
+      bootId: this.#host.forwarding?.bootId,
     });
     this.#channel.send(FrameKind.welcome, 0, null, welcome);
   }

@@ -1,6 +1,8 @@
-import type { ConnectionOptions, TlsOptions } from "node:tls";
+import { X509Certificate } from "node:crypto";
+import { checkServerIdentity, type ConnectionOptions, type TlsOptions } from "node:tls";
 
 import { InvalidArgumentError, type Runtime, type Sockets } from "../runtime/index.js";
+import { namesAnyNode } from "./auth-policy.js";
 import { UnsafeBindError } from "./errors.js";
 import type { Secret } from "./credentials.js";
 import { FIRST_ENGINE } from "./handshake.js";
@@ -13,7 +15,7 @@ type Pem = string | Buffer | (string | Buffer)[];
 
 /**
  * Mutual TLS: each side presents a certificate and trusts only those signed by `ca`. A peer's certificate must name its node
- * id. A server's must name the node id that the caller expects, or else the host that it calls. The name is a DNS or IP
+ * id. A server's must name the node id that the caller expects, or else any node id or the host that it calls. The name is a DNS or IP
  * subject alternative name, or the common name if there is none.
  */
 export interface TransportTls {
@@ -90,6 +92,11 @@ export function clientTls(tls: TransportTls, expectNodeId: string): ConnectionOp
   const { ca, cert, key } = tls;
   const options: ConnectionOptions = { ca, cert, key, rejectUnauthorized: true, minVersion: "TLSv1.2" };
   if (expectNodeId !== "") options.servername = expectNodeId;
+  else {
+    // Any node may answer behind a load balancer or a tunnel, and its certificate need not name that address.
+    options.checkServerIdentity = (host, certificate) =>
+      namesAnyNode(new X509Certificate(certificate.raw)) ? undefined : checkServerIdentity(host, certificate);
+  }
   return options;
 }
 

@@ -19,6 +19,14 @@ import { RetryPacer } from "./retry-pacer.js";
 import { Route } from "./route.js";
 import { FIRST_RULES } from "../versions.js";
 
+/** The endpoints of a cluster whose members may change. A client follows the changes. */
+export interface ChangingServers extends ReadonlyArray<ClientEnd> {
+  /** The id of the server behind each endpoint. It is empty while the members are unknown. */
+  readonly ids: readonly number[];
+  /** Registers the function that receives each later list. */
+  readonly onChange: (listener: (servers: ChangingServers) => void) => void;
+}
+
 export interface BatcherPoolOptions {
   /** The name of the RPC service. It must match the name that the servers use. */
   readonly name: string;
@@ -85,6 +93,7 @@ export class BatcherPool {
       onWaiting,
       gate,
     };
+    (servers as Partial<ChangingServers>).onChange?.((changed) => (this.servers = changed));
   }
 
   /** Replaces the list of servers. The client starts its search for the leader at the first one. */
@@ -225,7 +234,7 @@ function methodsOf(service: string): BatcherOptions["methods"] {
 }
 
 function serversOf(ends: readonly ClientEnd[], options: FailoverOptions): Servers {
-  const route = new Route(ends.length);
+  const route = new Route(ends.length, (ends as Partial<ChangingServers>).ids);
   const failover = new Failover(options, ends, route);
   return { ends, route, failover, lastReplies: new LastReplies(ends), fastestRttMs: 0, rules: FIRST_RULES };
 }

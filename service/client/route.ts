@@ -15,8 +15,8 @@ export class Route {
   /** The last round of the leader search in which a server was tried twice. Each round allows that only once. */
   #returned = 0;
 
-  constructor(ends: number) {
-    this.#serverAt = new Array<undefined>(ends).fill(undefined);
+  constructor(ends: number, ids: readonly number[] = []) {
+    this.#serverAt = Array.from({ length: ends }, (_, end) => ids[end]);
     this.#triedInRound = new Array<number>(ends).fill(0);
     this.#undecided = new Array<number>(ends).fill(0);
   }

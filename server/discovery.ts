@@ -1,0 +1,165 @@
+// Member discovery: a client connects to its seeds, asks them for the members, and then connects to those too.
+//
+// An advertised address may mean another machine to the client: behind a tunnel, "127.0.0.1:7002" can be a local cluster with
+// the same name, ids and secret. So a learned address carries no request until its handshake shows the boot id that a trusted
+// node has reported for that member. From then on it is trusted like a seed.
+
+import type { Clock, TimerHandle } from "../runtime/index.js";
+import { Link, type LinkOptions } from "./link.js";
+import { MEMBERS_SERVICE, type Member, type Membership } from "./members.js";
+import type { SeedAddress } from "./seeds.js";
+import { NODE_GROUP, type NodeAddress } from "./settings.js";
+
+const LIST = `${NODE_GROUP}/${MEMBERS_SERVICE}.List`;
+/** The least time between two refreshes of the member list. */
+const REFRESH_MS = 250;
+/** While a connected address stays unproven, the time between refreshes doubles up to this. */
+const MAX_RECHECK_MS = 30_000;
+
+/** The members of a cluster as a client knows them, and its links to them. */
+export class Discovery {
+  /** The members, sorted by id. Until a node has listed them, these are the seeds whose ids are known. */
+  members: readonly NodeAddress[] = [];
+  /** The links that lead to one certain node come first. */
+  links: readonly Link[];
+  readonly seeds: readonly Link[];
+  readonly #options: LinkOptions;
+  readonly #clock: Clock;
+  readonly #listeners = new Set<() => void>();
+  readonly #learned = new Map<number, Link>();
+  readonly #asking = new Set<Link>();
+  #listed: Membership | null = null;
+  #refreshedAtMs = -Infinity;
+  #recheckMs = REFRESH_MS;
+  #recheckTimer: TimerHandle | undefined;
+  #isClosed = false;
+
+  constructor(seeds: readonly SeedAddress[], options: LinkOptions) {
+    this.#options = options;
+    this.#clock = options.runtime.clock;
+    this.links = this.seeds = seeds.map((seed) => new Link(seed, true, options, this.#onLinkChange));
+    this.#update();
+  }
+
+  /** Whether no better member list is to be expected soon. */
+  get isSettled(): boolean {
+    const isPending = ({ address, wasTried }: Link): boolean => address.id === undefined && !wasTried;
+    if (this.#listed !== null) return true;
+    if (this.#asking.size > 0 || this.seeds.some(isPending)) return false;
+    return this.seeds.some(({ isUsable }) => isUsable) || this.seeds.every(({ wasTried }) => wasTried);
+  }
+
+  /** Calls `listener` after each change of the members or of a link. Returns the function that unsubscribes it. */
+  onChange(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  /** Resolves once `condition` holds after a change, the time is up, or the client is closed. */
+  until(condition: () => boolean, timeoutMs: number): Promise<void> {
+    if (this.#isClosed || condition()) return Promise.resolve();
+    return new Promise((resolve) => {
+      const end = (): void => {
+        this.#clock.clearTimeout(timer);
+        unsubscribe();
+        resolve();
+      };
+      const timer = this.#clock.setTimeout(end, timeoutMs);
+      const unsubscribe = this.onChange(() => {
+        if (this.#isClosed || condition()) end();
+      });
+    });
+  }
+
+  /** Asks the reachable nodes for the members again, unless that was done a moment ago. */
+  refresh(): void {
+    const nowMs = this.#clock.now();
+    if (nowMs - this.#refreshedAtMs < REFRESH_MS) return;
+    this.#refreshedAtMs = nowMs;
+    for (const link of this.links) this.#ask(link);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    if (this.#recheckTimer !== undefined) this.#clock.clearTimeout(this.#recheckTimer);
+    for (const listener of this.#listeners) listener();
+    await Promise.all(this.links.map(({ end }) => end.close()));
+  }
+
+  readonly #onLinkChange = (link: Link): void => {
+    this.#ask(link);
+    this.#update();
+  };
+
+  #ask(link: Link): void {
+    if (!link.isUsable || !link.canForward || this.#asking.has(link)) return;
+    this.#asking.add(link);
+    const onReply = (reply: Membership | null): void => {
+      this.#asking.delete(link);
+      if (reply !== null && reply.generation >= (this.#listed?.generation ?? 0)) this.#listed = reply;
+      this.#update();
+    };
+    link.end.call<Membership>(LIST, [], "urgent").then(onReply, () => onReply(null));
+  }
+
+  #update(): void {
+    if (this.#isClosed) return;
+    const listed = this.#listed?.members;
+    if (listed !== undefined) this.#relink(listed);
+    const all = [...this.seeds, ...this.#learned.values()];
+    const isCertain = ({ address }: Link): boolean => address.id !== undefined;
+    this.links = [...all.filter(isCertain), ...all.filter((link) => !isCertain(link))];
+    const members = new Map<number, NodeAddress>();
+    for (const { id, host, port } of listed ?? []) members.set(id, { id, host, port });
+    for (const { nodeId: id, address } of this.seeds) {
+      if (id === undefined) continue;
+      // A member is shown at the address that the program gave for it, while the client uses that one.
+      const isOwn = address.id === id && members.has(id) && !this.#learned.has(id);
+      if (listed === undefined || isOwn || members.get(id)?.port === 0) members.set(id, { ...address, id });
+    }
+    this.members = [...members.values()].sort((a, b) => a.id - b.id);
+    this.#recheckLater();
+    for (const listener of this.#listeners) listener();
+  }
+
+  /** Closes the links to addresses that are no longer listed, opens the missing ones, and checks their boot ids. */
+  #relink(listed: readonly Member[]): void {
+    for (const [id, link] of this.#learned) {
+      if (listed.some((member) => member.id === id && link.isAt(member))) continue;
+      this.#learned.delete(id);
+      void link.end.close();
+    }
+    for (const { id, host, port, bootId } of listed) {
+      const link = this.#learned.get(id);
+      if (link !== undefined) link.isTrusted ||= bootId !== "" && link.end.bootId === bootId;
+      else if (port !== 0 && !this.#hasSeedFor({ id, host, port })) {
+        this.#learned.set(id, new Link({ id, host, port }, false, this.#options, this.#onLinkChange));
+      }
+    }
+  }
+
+  #hasSeedFor(member: NodeAddress): boolean {
+    return this.seeds.some((seed) =>
+      seed.isAt(member)
+        ? (seed.address.id ?? member.id) === member.id
+        : seed.address.id === member.id && seed.end.state().error === null,
+    );
+  }
+
+  /** Schedules a refresh while a link lacks proof or no node has listed the members: the nodes may still have been starting. */
+  #recheckLater(): void {
+    const isOpen = (link: Link): boolean =>
+      link.end.isResponsive && link.canForward && (!link.isTrusted || this.#listed === null);
+    if (!this.links.some(isOpen)) {
+      if (this.#recheckTimer !== undefined) this.#clock.clearTimeout(this.#recheckTimer);
+      this.#recheckTimer = undefined;
+      this.#recheckMs = REFRESH_MS;
+      return;
+    }
+    this.#recheckTimer ??= this.#clock.setTimeout(() => {
+      this.#recheckTimer = undefined;
+      this.#recheckMs = Math.min(2 * this.#recheckMs, MAX_RECHECK_MS);
+      for (const link of this.links) this.#ask(link);
+    }, this.#recheckMs);
+  }
+}

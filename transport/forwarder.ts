@@ -1,0 +1,102 @@
+// Forwarding: a node passes a client's request on to another node, and relays the reply.
+//
+// A client asks for it by prefixing the method with "@<node id>/". Each client connection gets its own upstream connection to
+// that node, whose handshake names the client. The other node therefore treats it as the client's connection: permissions, fair
+// queuing and limits apply as usual, and heartbeats never wait behind it. Requests are passed on undecoded and are never
+// repeated here. A node ignores the prefix on such a connection, so a request takes at most one hop.
+
+import type { TimerHandle } from "../runtime/index.js";
+import { RemoteError } from "../labrpc/internal.js";
+import { SentRequest, type Connection } from "./connection.js";
+import type { NodeEnd } from "./end.js";
+import type { ClaimedCaller } from "./handshake.js";
+import { Held } from "./memory.js";
+import type { Endpoint } from "./settings.js";
+
+/** The first character of a method that is addressed to a node. */
+export const ADDRESS_MARK = "@";
+/** An unused upstream connection closes after one to two times this long, because it counts against the other node's limits. */
+const IDLE_MS = 5000;
+
+/** Returns this node's connections to a peer, or undefined if it has no such peer. */
+export type PeerOf = (nodeId: string) => NodeEnd | undefined;
+
+/** Receives the encoded reply, an error, or null if the other node cannot be reached or is busy. */
+type OnReply = (reply: Uint8Array | RemoteError | null) => void;
+
+interface Upstream {
+  readonly connection: Connection;
+  wasUsed: boolean;
+}
+
+/** Forwards the requests of one client connection. */
+export class Forwarder {
+  /** The requests in flight, charged to the node's memory budget. */
+  readonly held: Held;
+  readonly #endpoint: Endpoint;
+  readonly #peerOf: PeerOf;
+  readonly #caller: ClaimedCaller;
+  readonly #upstreams = new Map<NodeEnd, Upstream>();
+  #timer: TimerHandle | undefined;
+
+  constructor(endpoint: Endpoint, peerOf: PeerOf, caller: ClaimedCaller) {
+    this.#endpoint = endpoint;
+    this.#peerOf = peerOf;
+    this.#caller = caller;
+    this.held = new Held(endpoint.memory);
+  }
+
+  /** Sends a request to node `nodeId`. `args` is valid only during the call. */
+  send(nodeId: string, method: string, args: Uint8Array, onReply: OnReply): void {
+    const { limits, memory, runtime } = this.#endpoint;
+    const { held } = this;
+    const peer = this.#peerOf(nodeId);
+    const length = Buffer.byteLength(method);
+    const bytes = 2 + length + args.length;
+    const isFull = held.bytes + bytes > limits.maxQueuedBytes || memory.bytes + bytes > memory.maxBytes;
+    // Fail at once if the peer is down or of an older release, so that the client can try another node.
+    if (peer === undefined || !peer.isResponsive || peer.bootId === "" || isFull || length > 0xff_ff)
+      return onReply(null);
+    const copy = Buffer.allocUnsafe(bytes);
+    copy.writeUInt16BE(length, 0);
+    copy.write(method, 2);
+    copy.set(args, 2 + length);
+    const onError = (error: Error): void =>
+      onReply(error instanceof RemoteError ? error : new RemoteError("HANDLER_FAILED", error.message));
+    const release = (): void => held.set(held.bytes - bytes);
+    held.set(held.bytes + bytes, held.bytes === 0 ? runtime.clock.now() : undefined);
+    const [route, payload] = [copy.subarray(0, 2 + length), copy.subarray(2 + length)];
+    this.#connectionTo(peer).send(
+      new SentRequest(route, payload, onReply as (reply: unknown) => void, onError, release),
+    );
+  }
+
+  close(): void {
+    if (this.#timer !== undefined) this.#endpoint.runtime.clock.clearTimeout(this.#timer);
+    for (const { connection } of this.#upstreams.values()) connection.close();
+    this.#upstreams.clear();
+  }
+
+  #connectionTo(peer: NodeEnd): Connection {
+    let upstream = this.#upstreams.get(peer);
+    if (upstream === undefined) {
+      upstream = { connection: peer.connectFor(this.#caller), wasUsed: true };
+      this.#upstreams.set(peer, upstream);
+    }
+    upstream.wasUsed = true;
+    this.#timer ??= this.#endpoint.runtime.clock.setTimeout(this.#closeIdle, IDLE_MS);
+    return upstream.connection;
+  }
+
+  readonly #closeIdle = (): void => {
+    for (const [peer, upstream] of this.#upstreams) {
+      if (!upstream.wasUsed && upstream.connection.inFlight === 0) {
+        upstream.connection.close();
+        this.#upstreams.delete(peer);
+      }
+      upstream.wasUsed = false;
+    }
+    const { clock } = this.#endpoint.runtime;
+    this.#timer = this.#upstreams.size === 0 ? undefined : clock.setTimeout(this.#closeIdle, IDLE_MS);
+  };
+}
