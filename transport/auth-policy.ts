@@ -1,7 +1,14 @@
 import type { X509Certificate } from "node:crypto";
 
 import type { Caller } from "../labrpc/internal.js";
-import { credentialForUser, noCredential, secretOfClients, secretOfNodes, sharedSecret } from "./credentials.js";
+import {
+  credentialForUser,
+  noCredential,
+  secretOfClients,
+  secretOfNodes,
+  sharedSecret,
+  spellingsOf,
+} from "./credentials.js";
 import type { Credential, Secret } from "./credentials.js";
 import { RefusedError } from "./errors.js";
 import type { ClaimedCaller, Hello } from "./handshake.js";
@@ -60,17 +67,18 @@ export function authMethodsFor(
         `the caller's certificate does not name node "${name}"; issue a certificate with that name`,
       );
     }
-    const credential = secret === undefined ? noCredential : sharedSecret(secretOfNodes(secret));
+    const credentials = secret === undefined ? [noCredential] : nodeSpellings(secret).map(sharedSecret);
     const { onBehalfOf } = hello;
-    return [
-      { credential, caller: onBehalfOf === undefined ? { role: "node", name } : confirm(onBehalfOf, authPolicy) },
-    ];
+    const caller = onBehalfOf === undefined ? ({ role: "node", name } as const) : confirm(onBehalfOf, authPolicy);
+    return credentials.map((credential) => ({ credential, caller }));
   }
   if (proving === "user" && secret !== undefined) {
     if (authPolicy.users?.isCurrent?.() === false) throw notCurrent();
     const user = authPolicy.users?.find(name);
     if (user?.verifier) {
-      return [{ credential: credentialForUser(secret, user.verifier), caller: { role: user.role, name } }];
+      return [
+        { credential: credentialForUser(secret, user.verifier, hello.nodesKey), caller: { role: user.role, name } },
+      ];
     }
     throw new RefusedError("auth", `there is no user "${name}" with a secret; an operator can add it: kvraft user add`);
   }
@@ -78,14 +86,19 @@ export function authMethodsFor(
     const isOwner = certificate === undefined || members?.some((id) => namesNode(certificate, id)) === true;
     return [{ credential: noCredential, caller: isOwner ? OWNER : identifyClient(authPolicy, certificate) }];
   }
-  const methods: AuthMethod[] = [{ credential: sharedSecret(secretOfNodes(secret)), caller: OWNER }];
+  const methods = nodeSpellings(secret).map((each): AuthMethod => ({ credential: sharedSecret(each), caller: OWNER }));
   if (secretOfClients(secret) !== secretOfNodes(secret)) {
-    methods.push({
-      credential: sharedSecret(secretOfClients(secret)),
-      caller: identifyClient(authPolicy, certificate),
-    });
+    const caller = identifyClient(authPolicy, certificate);
+    for (const each of spellingsOf(secretOfClients(secret))) methods.push({ credential: sharedSecret(each), caller });
   }
   return methods;
+}
+
+/** Returns the spellings of the node secret. If the client secret is one of them, only the exact one grants a node's rights. */
+function nodeSpellings(secret: Secret): (string | Uint8Array)[] {
+  const [own, ofClients] = [secretOfNodes(secret), secretOfClients(secret)];
+  const all = spellingsOf(own);
+  return own !== ofClients && spellingsOf(ofClients).some((each) => all.includes(each)) ? [own] : all;
 }
 
 /** Identifies a caller without a user secret: the user named in its certificate, or else the default user. */

@@ -26,6 +26,8 @@ export type Side = "caller" | "called";
  */
 export interface Credential {
   readonly proving: Proving;
+  /** The public key with which a user verifies the nodes. */
+  readonly nodesKey?: Uint8Array;
   prove(side: Side, text: Uint8Array): Uint8Array;
   check(side: Side, text: Uint8Array, proof: Uint8Array): boolean;
 }
@@ -54,11 +56,11 @@ export function sharedSecret(secret: string | Uint8Array): Credential {
 }
 
 /** Authenticates with Ed25519 signatures: each side has its own private key and the other's public key. */
-function keyPair(own: KeyObject, theirs: KeyObject): Credential {
+function keyPair(own: () => KeyObject, theirs: KeyObject): Credential {
   const signed = (side: Side, text: Uint8Array): Buffer => Buffer.concat([Buffer.from(`${side}\n`), text]);
   return {
     proving: "user",
-    prove: (side, text) => sign(null, signed(side, text), own),
+    prove: (side, text) => sign(null, signed(side, text), own()),
     check: (side, text, proof) => verify(null, signed(side, text), theirs, proof),
   };
 }
@@ -86,6 +88,16 @@ export const secretOfNodes = (secret: Secret): string | Uint8Array =>
 
 export const secretOfClients = (secret: Secret): string | Uint8Array =>
   typeof secret === "string" || secret instanceof Uint8Array ? secret : secret.client;
+
+/**
+ * Returns the spellings of a secret that a node accepts: as given, and with or without a line end. A variable keeps the line end
+ * that a file loses. Callers use their secret unchanged, because older nodes accept only that and users' secrets derive from it.
+ */
+export function spellingsOf(secret: string | Uint8Array): (string | Uint8Array)[] {
+  if (typeof secret !== "string") return [secret];
+  const line = secret.replace(/[\r\n]+$/, "");
+  return [...new Set([secret, line, `${line}\n`, `${line}\r\n`, `${line}\r`])];
+}
 
 /**
  * A user's secret: the name, the seed of the user's private key, and the nodes' public key, with which the user verifies
@@ -119,8 +131,20 @@ export function randomUserSecret(runtime: Runtime, name: string, by: Secret): { 
 }
 
 /** Returns the credential with which a user authenticates to the nodes. */
-export const userCredential = ({ seed, nodes }: UserSecret): Credential => keyPair(privateKey(seed), publicKey(nodes));
+export const userCredential = ({ seed, nodes }: UserSecret): Credential => ({
+  ...keyPair(() => privateKey(seed), publicKey(nodes)),
+  nodesKey: nodes,
+});
 
-/** Returns the credential with which a node verifies a user and authenticates to that user. */
-export const credentialForUser = (secret: Secret, verifier: Uint8Array): Credential =>
-  keyPair(nodesKey(secret), publicKey(verifier));
+/**
+ * Returns the credential with which a node verifies a user and authenticates to that user. `expected` is the nodes' public key in
+ * the user's secret, which depends on how the operator who added the user spelled the node secret.
+ */
+export function credentialForUser(secret: Secret, verifier: Uint8Array, expected?: Uint8Array): Credential {
+  const signingKey = (): KeyObject => {
+    const isExpected = (each: Secret): boolean => Buffer.compare(publicBytes(nodesKey(each)), expected!) === 0;
+    return nodesKey((expected && spellingsOf(secretOfNodes(secret)).find(isExpected)) ?? secret);
+  };
+  // The key is derived only for a caller that has proved its identity, so that others cannot make the node do this work.
+  return keyPair(signingKey, publicKey(verifier));
+}

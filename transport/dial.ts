@@ -116,6 +116,7 @@ export class Dial implements ChannelOwner {
       name,
       expectNodeId,
       proving: credential.proving,
+      nodesKey: credential.nodesKey,
       maxFrameBytes: limits.maxFrameBytes,
       nonce: makeNonce(runtime),
       engine,

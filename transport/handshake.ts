@@ -49,6 +49,8 @@ export interface Hello {
   readonly engine: string;
   /** Set by a peer that opens this connection for a client. */
   readonly onBehalfOf?: ClaimedCaller | undefined;
+  /** The public key with which a user will verify the node. Older callers omit it, and older nodes ignore it. */
+  readonly nodesKey?: Uint8Array | undefined;
   /** The protocol version of the connection. Set by `decodeHello`. */
   readonly protocol?: number;
 }
@@ -91,8 +93,10 @@ export function transcript(hello: Uint8Array, challenge: Uint8Array): Uint8Array
 export function encodeHello(hello: Hello): Uint8Array {
   const { clusterId, role, name: own, expectNodeId, proving, maxFrameBytes, nonce, engine, onBehalfOf: client } = hello;
   const names = [clusterId, client === undefined ? role : FORWARDER, own, expectNodeId, proving];
-  const claim = client === undefined ? [] : [client.role, client.name, client.address, client.verifier];
-  return encode([MAGIC, MIN_PROTOCOL_VERSION, ...names, maxFrameBytes, nonce, engine, PROTOCOL_VERSION, ...claim]);
+  // Only a user sends a key, and only a node sends a claim, so the two share a position.
+  const key = hello.nodesKey === undefined ? [] : [hello.nodesKey];
+  const rest = client === undefined ? key : [client.role, client.name, client.address, client.verifier];
+  return encode([MAGIC, MIN_PROTOCOL_VERSION, ...names, maxFrameBytes, nonce, engine, PROTOCOL_VERSION, ...rest]);
 }
 
 /** @throws FrameError if the body is not a hello; RefusedError for an unsupported version or an unknown role. */
@@ -117,6 +121,7 @@ export function decodeHello(body: Uint8Array): Hello {
     maxFrameBytes: size(fields, 7),
     nonce: nonceAt(fields, 8),
     engine: fields.length > 9 ? name(fields, 9) : FIRST_ENGINE,
+    ...(fields[11] instanceof Uint8Array && { nodesKey: fields[11] }),
     protocol,
     ...(isForwarder && { onBehalfOf: claimAt(fields, 11) }),
   };
