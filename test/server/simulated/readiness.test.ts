@@ -78,12 +78,14 @@ describe.each(ENGINE_NAMES)("%s", (engine) => {
     ));
 });
 
-test("a client that knows only some nodes does not count the others as caught up", () =>
+test("a client that knows only some nodes asks the others too", () =>
   withNodes(async (cluster) => {
     await cluster.startAll();
     await cluster.connect().clerk.put("k", "v");
-    const { reasons } = await cluster.connect({ nodes: cluster.addresses.slice(0, 2) }).canStop(1);
-    expect(reasons).toContain("node 3: it is not in the list of nodes given");
+    cluster.crash(3);
+    const { canStop, reasons } = await cluster.connect({ nodes: cluster.addresses.slice(0, 2) }).canStop(1);
+    expect(canStop).toBe(false);
+    expect(reasons).toContainEqual(expect.stringMatching(/^node 3: .*ECONNREFUSED/));
   }));
 
 test("a closing node replies to its pending watches at once", () =>
