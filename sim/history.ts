@@ -90,6 +90,8 @@ export interface HistoryEvent {
   readonly key: string;
   readonly value?: HistoryValue | undefined;
   readonly revision?: number | undefined;
+  /** The reason for a "fail". A cas that fails with an error did not happen, and says nothing about the key's value. */
+  readonly error?: unknown;
   /** Nanoseconds since an arbitrary origin. Events with equal times keep their order. */
   readonly time: number;
 }
