@@ -7,6 +7,7 @@ export type { ClusterUsers, UserSettings } from "./cluster-users.js";
 export type { UserRecord } from "./users.js";
 export { ConfigError } from "./config-error.js";
 export type { ClusterConfig, LogLevel, NodeAddress, NodeConfig, TlsConfig } from "./settings.js";
+export type { Duration, Size, WithUnits } from "./settings.js";
 export { connect, KvClient, RequestRefusedError, UnavailableError, type ClientOptions } from "./connect.js";
 export type { ClientSettings, SeedOptions } from "./connect.js";
 export type { SeedAddress, Seeds } from "./seeds.js";

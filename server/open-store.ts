@@ -8,7 +8,7 @@ import type { Group } from "./group.js";
 import { untilClosed } from "./local-end.js";
 import type { KvNode } from "./node.js";
 import type { NodeOptions } from "./node-options.js";
-import { DEFAULT_GROUP, nodeSettings } from "./settings.js";
+import { DEFAULT_GROUP, nodeSettings, type WithUnits } from "./settings.js";
 import { makeNode } from "./start.js";
 import { resolveLimits } from "../transport/index.js";
 
@@ -50,7 +50,7 @@ export interface StoreOptions
  * @throws ConfigError (CONFIG) naming the option; DirectoryLockedError (DIRECTORY_LOCKED) if the directory is already open; the
  * other errors of `startNode` about a data directory.
  */
-export async function openStore(options: StoreOptions = {}): Promise<Clerk> {
+export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<Clerk> {
   checkStoreOptions(options);
   const { runtime = realRuntime(), dataDir } = options;
   const given = Object.fromEntries(OPTIONS.map((name) => [name, options[name]]));
@@ -64,7 +64,7 @@ export async function openStore(options: StoreOptions = {}): Promise<Clerk> {
   return owningClerk(node, runtime);
 }
 
-function checkStoreOptions(options: StoreOptions): void {
+function checkStoreOptions(options: WithUnits<StoreOptions>): void {
   if (typeof options === "string") {
     throw new ConfigError("dataDir", "openStore takes an object of options; write openStore({ dataDir })");
   }

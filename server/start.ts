@@ -1,11 +1,11 @@
-import { checkOptions, mustBe } from "../runtime/index.js";
+import { checkOptions, checkSettingNames, mustBe, withDeprecatedNames } from "../runtime/index.js";
 import { ConfigError, configured } from "./config-error.js";
 import { resolveNode } from "./config.js";
 import type { AnyOnePieceMachine } from "./deprecated-options.js";
 import type { GroupSettings } from "./group.js";
 import { KvNode } from "./node.js";
 import type { NodeOptions } from "./node-options.js";
-import { checkGroupName, nameCheck } from "./settings.js";
+import { checkGroupName, nameCheck, nodeSettings, type WithUnits } from "./settings.js";
 
 /** The options of the deprecated `startNode` overload, which types inline state machines whose snapshot is a single array. */
 interface OnePieceNodeOptions extends Omit<NodeOptions, "stateMachines"> {
@@ -21,10 +21,16 @@ export function startNode(options: OnePieceNodeOptions): Promise<KvNode>;
  * (DIRECTORY_LOCKED); WrongDirectoryError (WRONG_DIRECTORY); CorruptLogError (CORRUPT_LOG), FormatTooNewError (FORMAT_TOO_NEW),
  * DiskFullError (DISK_FULL), DiskFailedError (DISK_FAILED).
  */
-export function startNode(options: NodeOptions): Promise<KvNode>;
-export async function startNode(options: NodeOptions): Promise<KvNode> {
-  return makeNode(options).start();
+export function startNode(options: WithUnits<NodeOptions>): Promise<KvNode>;
+export async function startNode(options: WithUnits<NodeOptions>): Promise<KvNode> {
+  return makeNode(options as NodeOptions).start();
 }
+
+const NODE_OPTIONS = [
+  ...Object.keys(withDeprecatedNames(nodeSettings)),
+  ...["stateMachines", "groupSettings", "services", "maxRaftStates"],
+  ...["measure", "logger", "runtime", "disk", "sockets", "limits", "watch"],
+];
 
 /** Creates a node without starting it, so that the caller can attach listeners before the first event. @throws ConfigError */
 export function makeNode(options: NodeOptions): KvNode {
@@ -35,6 +41,7 @@ export function makeNode(options: NodeOptions): KvNode {
       `startNode needs an object of options, such as ${example}; for a store in this process alone, call openStore()`,
     );
   }
+  configured(() => checkSettingNames("startNode", options, NODE_OPTIONS));
   const { stateMachines = {}, groupSettings = {}, services: _v, maxRaftStates: _x, ...others } = options;
   const { measure: _m, logger: _l, runtime: _r, disk: _d, sockets: _s, limits: _t, watch: _w, ...settings } = others;
   const config = resolveNode(settings);
@@ -52,7 +59,16 @@ export function makeNode(options: NodeOptions): KvNode {
       `every user of this machine can read the file that ${field} names; run chmod 600 on it`,
     );
   }
-  return new KvNode(config, options);
+  const inBytes = Object.entries(groupSettings).map(([group, each]) => [group, withBytes(group, each)] as const);
+  return new KvNode(config, { ...options, groupSettings: Object.fromEntries(inBytes) });
+}
+
+/** Converts a group's `maxRaftState` to bytes if it has a unit. */
+function withBytes(group: string, settings: GroupSettings): GroupSettings {
+  const size: unknown = settings?.maxRaftState;
+  if (typeof size !== "string") return settings;
+  const field = `groupSettings.${group}.maxRaftState`;
+  return { ...settings, maxRaftState: configured(() => nodeSettings.maxRaftState(size, field)) };
 }
 
 const GROUP_SETTINGS: readonly (keyof GroupSettings)[] = [

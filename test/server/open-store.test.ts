@@ -5,6 +5,7 @@ import * as kvraft from "../../kvraft/index.js";
 import { KvraftError } from "../../runtime/index.js";
 import * as server from "../../server/index.js";
 import { ENGINE_NAMES } from "../../server/settings.js";
+import { makeNode } from "../../server/start.js";
 import { SimDisk, simulate } from "../../sim/internal.js";
 import { scratch } from "../harness/nodes.js";
 import { withNodes } from "../harness/node-story.js";
@@ -147,6 +148,22 @@ test("a node and its log refuse a misspelt option, and keep running", () =>
     },
     { nodes: 1 },
   ));
+
+test("sizes take units", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    await using kv = await openStore({ runtime, maxValueBytes: "1KiB" });
+    await kv.put("k", "v".repeat(1024));
+    await expect(kv.put("k", "v".repeat(1025))).rejects.toBeInstanceOf(server.ValueTooLargeError);
+
+    const node = makeNode({
+      ...{ nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, enableDataPersistence: false, runtime },
+      stateMachines: { own: new kvraft.KvStore() },
+      groupSettings: { own: { maxRaftState: "1KiB" as never } },
+    });
+    await using started = await node.start({ hasPort: false });
+    for (let i = 0; i < 3; i++) await started.rsm("own").submit([kvraft.OpKind.put, "k", "v".repeat(1024)]);
+    expect(started.groupOf("own").status().snapshotIndex).toBeGreaterThan(0);
+  }));
 
 test("kvraft/server exports every error of the Clerk", () => {
   const errors = Object.entries(kvraft).filter(
