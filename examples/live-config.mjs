@@ -13,20 +13,21 @@ const PREFIX = "config/";
 class LiveConfig extends EventEmitter {
   values = {};
 
-  /** Follows the configuration until the signal is aborted. */
-  async follow(clerk, signal) {
+  /** Follows the configuration until the clerk is closed. */
+  async follow(clerk) {
     for (;;) {
-      const { entries, revision } = await clerk.list(PREFIX, { signal });
+      const { entries, revision } = await clerk.list(PREFIX);
       this.values = Object.fromEntries(entries.map(({ key, value }) => [key.slice(PREFIX.length), value]));
       this.emit("change", this.values);
       try {
-        for await (const { changes } of clerk.watch(PREFIX, { from: revision + 1, signal })) {
+        for await (const { changes } of clerk.watch(PREFIX, { from: revision + 1 })) {
           for (const { type, key, entry } of changes) {
-            if (type === "put") this.values[entry.key.slice(PREFIX.length)] = entry.value;
+            if (type === "put") this.values[key.slice(PREFIX.length)] = entry.value;
             else delete this.values[key.slice(PREFIX.length)];
           }
           this.emit("change", this.values);
         }
+        return;
       } catch (error) {
         // So much has changed while this process was cut off that the store has forgotten some of it: read everything again.
         if (error.code !== "COMPACTED") throw error;
@@ -38,12 +39,11 @@ class LiveConfig extends EventEmitter {
 const dataDir = await mkdtemp(join(tmpdir(), "kvraft-config-"));
 const nodes = [1, 2, 3].map((id) => ({ id, host: "127.0.0.1", port: 7230 + id }));
 const running = await Promise.all(nodes.map(({ id }) => startNode({ nodes, myid: id, dataDir })));
-const client = connect({ nodes }); // from a process without a node
+const client = connect("127.0.0.1:7231"); // from a process without a node; one address is enough
 
 const config = new LiveConfig();
 config.on("change", (values) => console.log(values));
-const stop = new AbortController();
-const following = config.follow(client.clerk, stop.signal);
+const following = config.follow(client.clerk);
 await once(config, "change");
 
 // Two people change something at the same moment, through different nodes. One of them changes two values as one.
@@ -61,8 +61,7 @@ while (Object.keys(config.values).length < 3) {
 }
 assert.deepEqual(config.values, { logLevel: "debug", database: "db2.example.com", databasePort: "5433" });
 
-stop.abort();
-await assert.rejects(following, { code: "ABORTED" });
 await client.close();
+await following;
 await Promise.all(running.map((node) => node.close()));
 await rm(dataDir, { recursive: true });

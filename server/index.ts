@@ -72,13 +72,17 @@ export type {
   LockOptions,
 } from "../kvraft/internal.js";
 export type { PutOptions, Transaction, TxnOp, TxnResult, Value, WatchOptions } from "../kvraft/internal.js";
+export type { HeldLock, Lifetime, RangeOptions } from "../kvraft/internal.js";
 export {
   ClockSkewError,
   ClosedError,
   CompactedError,
   LeaseEndedError,
   LockLostError,
+  NotIntegerError,
+  NotJsonError,
   NotTextError,
+  OverflowError,
   ReadTooLargeError,
   SessionExpiredError,
   StateMachineError,

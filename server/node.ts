@@ -225,6 +225,8 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
    */
   close(options: CloseOptions = {}): Promise<void> {
     try {
+      // As a handler of a process's signal, this method gets the signal's name.
+      if (typeof options === "string" && /^SIG[A-Z0-9]+$/.test(options)) return this.close();
       checkOptions("close", options, ["timeoutMs", "diskTimeoutMs"]);
     } catch (error) {
       return Promise.reject(error as Error);

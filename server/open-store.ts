@@ -1,8 +1,8 @@
 // `openStore` runs a cluster of one node without a port, and returns a Clerk that owns the node.
 
-import { CALL_OPTIONS, checkOptions, realRuntime, type CallOptions, type Runtime } from "../runtime/index.js";
+import { checkOptions, realRuntime, type CallOptions, type Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
-import { makeClerk, StoppedError, type Clerk } from "../kvraft/internal.js";
+import { closeOptionsOf, makeClerk, StoppedError, type Clerk } from "../kvraft/internal.js";
 import { ConfigError, configured } from "./config-error.js";
 import type { Group } from "./group.js";
 import { untilClosed } from "./local-end.js";
@@ -88,9 +88,8 @@ function owningClerk(node: KvNode, runtime: Runtime): Clerk {
     owner.isClosed = true;
     return node.close();
   };
-  clerk.close = async (options?: CallOptions) => {
-    checkOptions("close", options, CALL_OPTIONS);
-    await close(options).catch(ignoreStopped).finally(stop);
+  clerk.close = async (options?: CallOptions, ...surplus: unknown[]) => {
+    await close(closeOptionsOf(options, surplus)).catch(ignoreStopped).finally(stop);
   };
   clerk[Symbol.asyncDispose] = () => Promise.resolve(dispose()).finally(stop);
   return clerk;

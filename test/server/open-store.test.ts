@@ -129,7 +129,7 @@ test.each([undefined, null, "127.0.0.1:7001", 7001])("startNode(%j) says what it
   await expect(startNode(options as never)).rejects.toMatchObject({ code: "CONFIG", message });
 });
 
-test("a node and its log refuse a misspelt option, and keep running", () =>
+test("a node and its log refuse a misspelt option, but close can be a signal handler", () =>
   withNodes(
     async (cluster) => {
       const misspelt = cluster.start(1, {
@@ -145,6 +145,7 @@ test("a node and its log refuse a misspelt option, and keep running", () =>
       await expect(node.transferLeadership("kv", 1, wrong)).rejects.toMatchObject(refused);
       await expect(node.groupOf("kv").raft.readBarrier(wrong)).rejects.toMatchObject(refused);
       await node.clerk.put("k", "v");
+      await node.close("SIGTERM" as never);
     },
     { nodes: 1 },
   ));
