@@ -1,4 +1,5 @@
-import { forkRandom, InvalidArgumentError, KvraftError, realRuntime, resolveSettings } from "../runtime/index.js";
+import { checkSettingNames, forkRandom, InvalidArgumentError, KvraftError } from "../runtime/index.js";
+import { realRuntime, resolveSettings } from "../runtime/index.js";
 import type { Disk, DiskFile, Runtime } from "../runtime/index.js";
 import { DiskFailedError, DiskFullError, isDiskFull, MissingLogError } from "./errors.js";
 import { Directory, writeAll } from "./files.js";
@@ -41,6 +42,7 @@ export interface LogWitness {
   note(newest: number): Promise<void>;
 }
 
+const OPTION_NAMES = ["dir", "disk", "runtime", "upgrade", "witness", "onHealth", ...Object.keys(storageLimits)];
 const NO_WITNESS: LogWitness = { newest: 0, note: () => Promise.resolve() };
 
 /**
@@ -55,6 +57,7 @@ export function openStorage(options: StorageOptions): Promise<DurableStorage> {
 
 /** Like `openStorage`, but with a custom checksum function. */
 export async function openWith(options: StorageOptions, check: Checksum): Promise<DurableStorage> {
+  checkSettingNames("openStorage", options, OPTION_NAMES);
   const {
     dir,
     disk = nodeDisk,
@@ -63,7 +66,7 @@ export async function openWith(options: StorageOptions, check: Checksum): Promis
     witness = NO_WITNESS,
     onHealth,
     ...given
-  } = options;
+  } = options ?? ({} as StorageOptions);
   if (typeof dir !== "string" || dir === "") throw new InvalidArgumentError("dir must be the path of a directory");
   const limits = resolveSettings(storageLimits, given);
   const random = forkRandom(runtime.random, "storage");
