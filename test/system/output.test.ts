@@ -7,9 +7,9 @@ import { Writable } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
 
 import { connect } from "../../server/index.js";
-import { lossy, MAX_BACKLOG } from "../../tools/cli/output.js";
+import { lossy, MAX_BACKLOG, nonBlocking } from "../../tools/cli/output.js";
 import { addresses, scratch } from "../harness/nodes.js";
-import { needs } from "../harness/platform.js";
+import { needs, pretendPlatform } from "../harness/platform.js";
 import { PROGRAM } from "../harness/processes.js";
 
 test("a stalled reader costs bounded memory, and learns how many lines it missed", () => {
@@ -28,6 +28,16 @@ test("a stalled reader costs bounded memory, and learns how many lines it missed
   write("next\n");
   write("last\n");
   expect(read.slice(1025)).toEqual([`dropped ${100_000 - 1025}\nnext\n`, "last\n"]);
+});
+
+test("on Windows a node writes to a pipe through the thread pool, and ignores its errors", async () => {
+  needs("linux");
+  const stream = Object.assign(new Writable(), { fd: openSync("/dev/full", "w") });
+  onTestFinished(() => closeSync(stream.fd));
+  expect(nonBlocking(stream)).toBe(stream);
+  pretendPlatform("win32");
+  const own = nonBlocking(stream);
+  expect(await new Promise((resolve) => own.write("line", resolve))).toMatchObject({ code: "ENOSPC" });
 });
 
 test("a node serves and stops cleanly with a full standard output and a closed standard error", async () => {

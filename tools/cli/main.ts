@@ -67,10 +67,11 @@ async function runProgram(argv: readonly string[]): Promise<void> {
     process.exitCode ??= Exit.bug;
     if (isOutputLost && process.exitCode === Exit.ok) process.exitCode = Exit.output;
   });
-  await main(argv, isNode ? nodeOutside() : processOutside);
+  if (!isNode) return main(argv);
+  const outside = nodeOutside();
+  await main(argv, outside);
   // Pending writes would keep the process alive for as long as the reader stalls.
-  if (isNode && process.stdout.writableLength + process.stderr.writableLength > 0)
-    setTimeout(() => process.exit(), FLUSH_MS).unref();
+  if (outside.hasBacklog()) setTimeout(() => process.exit(), FLUSH_MS).unref();
 }
 
 if (process.argv[1] !== undefined && realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {

@@ -1,7 +1,8 @@
 // Standard output and standard error can fail at any time: the reader exits or stalls, or the disk fills up. An unhandled
 // stream error would end the process with code 1, which scripts take for "no such key".
 
-import { fstatSync, writeFileSync } from "node:fs";
+import { createWriteStream, fstatSync, writeFileSync } from "node:fs";
+import type { Writable } from "node:stream";
 
 /** The part of `process.stdout` that this file uses. */
 export type Stream = Pick<NodeJS.WriteStream, "write" | "writableLength" | "emit"> & { readonly fd: number };
@@ -27,6 +28,12 @@ function isFile(fd: number): boolean {
   } catch {
     return false;
   }
+}
+
+/** Returns a stream that does not block on a full pipe. On Windows, Node's own streams do, which would freeze a node. */
+export function nonBlocking(stream: Writable & { readonly fd: number; readonly isTTY?: boolean }): Writable {
+  if (process.platform !== "win32" || stream.isTTY === true || isFile(stream.fd)) return stream;
+  return createWriteStream("", { fd: stream.fd, autoClose: false }).on("error", () => {});
 }
 
 /**

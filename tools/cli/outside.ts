@@ -2,7 +2,7 @@ import { buffer } from "node:stream/consumers";
 
 import { KvraftError } from "../../runtime/index.js";
 import type { Environment } from "../../server/config-sources.js";
-import { lossy, writeFully } from "./output.js";
+import { lossy, nonBlocking, writeFully } from "./output.js";
 import { jsonLogger } from "./json-logger.js";
 import { visible } from "./visible.js";
 
@@ -35,13 +35,19 @@ export const processOutside: Outside = {
 };
 
 /** Returns the process as a node sees it. A node must outlive the reader of its log, so it drops lines that are not read. */
-export function nodeOutside(): Outside {
+export function nodeOutside(): Outside & { readonly hasBacklog: () => boolean } {
+  const [out, err] = [nonBlocking(process.stdout), nonBlocking(process.stderr)];
   const notice = (dropped: number): string => {
     let line = "";
     jsonLogger("warn", {}, (text) => (line = text)).warn({ dropped }, "lines were dropped because the reader stalled");
     return line;
   };
-  return { ...processOutside, out: lossy(process.stdout, notice), err: lossy(process.stderr, notice) };
+  return {
+    ...processOutside,
+    out: lossy(out, notice),
+    err: lossy(err, notice),
+    hasBacklog: () => out.writableLength + err.writableLength > 0,
+  };
 }
 
 /** The exit codes of the commands. */
