@@ -2,6 +2,9 @@ import { onTestFinished, TestRunner } from "vitest";
 
 export const isWindows = process.platform === "win32";
 
+/** A directory that not even root or an administrator can create. Windows allows no "<" in a name. */
+export const UNCREATABLE = isWindows ? "/</proc/kvraft" : "/proc/kvraft";
+
 const LACKS = {
   signals: isWindows && "Windows can neither pause a process nor send it a signal that it could handle",
   shell: isWindows && "Windows has no POSIX shell",

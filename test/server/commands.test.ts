@@ -11,6 +11,7 @@ import { kvraft } from "../harness/command-line.js";
 import { addresses, freePorts, scratch, TestNodes } from "../harness/nodes.js";
 import { Authority } from "../transport/certificates.js";
 import { repeatIfStalled } from "../harness/stalls.js";
+import { UNCREATABLE } from "../harness/platform.js";
 
 const lists = (nodes: TestNodes): string =>
   nodes.addresses.map(({ id, host, port }) => `${id}=${host}:${port}`).join(",");
@@ -244,8 +245,8 @@ describe("errors", () => {
     [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", "LICENSE"], 2, /dataDir: .* cannot be used/],
     [["cluster", "--data-dir", "LICENSE"], 2, /LICENSE cannot be created/],
     // Not even root can create a directory there.
-    [["cluster", "--data-dir", "/proc/kvraft"], 2, /\/proc\/kvraft cannot be created/],
-    [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", "/proc/kvraft"], 2, /dataDir: .* cannot be used/],
+    [["cluster", "--data-dir", UNCREATABLE], 2, /\/proc\/kvraft cannot be created/],
+    [["serve", "--nodes", "127.0.0.1:1", "--myid", "1", "--data-dir", UNCREATABLE], 2, /dataDir: .* cannot be used/],
     [["get"], 2, /missing required argument 'key'/],
     [["cluster", "--size", "0"], 2, /--size must be an integer from 1 to 9, not 0/],
     [["cluster", "--engine", "zab"], 2, /--engine must be one of "raft", "paxos", not "zab"/],

@@ -7,6 +7,7 @@ import { afterAll, beforeEach, describe, expect, test } from "vitest";
 import { generatePlan, runPlan, type Plan } from "../../../tools/sweep/index.js";
 import { keepResults, readPlan } from "../../../tools/cli/sweep-files.js";
 import { kvraft, type Outcome } from "../../harness/command-line.js";
+import { isWindows, UNCREATABLE } from "../../harness/platform.js";
 
 const root = mkdtempSync(join(tmpdir(), "kvraft-sweep-command-"));
 afterAll(() => rmSync(root, { recursive: true, force: true }));
@@ -39,12 +40,18 @@ describe("unwritable output paths are detected before the first run", () => {
       `--dir ${inFolder("file")} cannot be written: EEXIST`,
     );
     const below = inFolder("file", "below");
-    expectRefusal(await command(...small, "--dir", below), `--dir ${below} cannot be written: ENOTDIR`);
+    expectRefusal(
+      await command(...small, "--dir", below),
+      `--dir ${below} cannot be written: ${isWindows ? "E" : "ENOTDIR"}`,
+    );
     // No folder can be made there, by nobody.
-    expectRefusal(await command(...small, "--dir", "/proc/kvraft"), "--dir /proc/kvraft cannot be written: E");
+    expectRefusal(await command(...small, "--dir", UNCREATABLE), `--dir ${UNCREATABLE} cannot be written: E`);
     mkdirSync(inFolder("taken", "summary.json"), { recursive: true });
     const taken = inFolder("taken", "summary.json");
-    expectRefusal(await command(...small, "--dir", inFolder("taken")), `--dir ${taken} cannot be written: EISDIR`);
+    expectRefusal(
+      await command(...small, "--dir", inFolder("taken")),
+      `--dir ${taken} cannot be written: ${isWindows ? "E" : "EISDIR"}`,
+    );
     const { out } = await command(...small, "--json", "--dir", inFolder("file"));
     expect(JSON.parse(out)).toMatchObject({ error: { code: "INVALID_ARGUMENT" } });
   });
