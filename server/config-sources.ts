@@ -11,6 +11,12 @@ import { parse, printParseErrorCode, visit, type ParseError } from "./vendor/jso
 /** Settings as the user wrote them, before validation. */
 export type RawConfig = Readonly<Record<string, unknown>>;
 
+/** The usual causes of the parser's errors. The message cannot quote the file, which may hold a secret. */
+const HINTS: Readonly<Record<string, string>> = {
+  InvalidSymbol: '; put names, text and values with a unit in double quotes, as in "closeTimeout": "10s"',
+  InvalidEscapeCharacter: "; write a Windows path with / or with doubled backslashes",
+};
+
 /** Reads a configuration file, which is JSON with optional comments and trailing commas. @throws ConfigError */
 export function readConfigFile(given: string): RawConfig {
   const path = expandHome(given);
@@ -23,15 +29,15 @@ export function readConfigFile(given: string): RawConfig {
       `the configuration file ${path} cannot be read (${(cause as NodeJS.ErrnoException).code})`,
     );
   }
+  if (content.trim() === "") throw new ConfigError("config", `the configuration file ${path} is empty`);
   const errors: ParseError[] = [];
   const value: unknown = parse(content, errors, { allowTrailingComma: true });
   const [first] = errors;
   if (first !== undefined) {
     const at = positionOf(first.offset, content);
-    throw new ConfigError(
-      "config",
-      `${path} is not JSON (with comments) at ${at}: ${printParseErrorCode(first.error)}`,
-    );
+    const problem = printParseErrorCode(first.error);
+    const words = problem.replace(/(?<=.)[A-Z]/g, " $&").toLowerCase();
+    throw new ConfigError("config", `${path} is not JSON (with comments) at ${at}: ${words}${HINTS[problem] ?? ""}`);
   }
   rejectDuplicateKeys(path, content);
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
@@ -120,8 +126,8 @@ export function unknownVariables(environment: Environment): UnknownVariable[] {
     const isSame = (each: string): boolean => each.replaceAll("_", "") === name.toUpperCase().replace(/[-_]/g, "");
     const near = names.find(isSame) ?? nearest(name, names);
     const meant = near && PREFIX + near;
-    const client = name === "GROUP" ? " A client chooses its group with --group." : "";
-    const hint = meant === undefined ? "" : `; did you mean ${meant}?${client}`;
+    const suggestion = meant === undefined ? "" : `; did you mean ${meant}?`;
+    const hint = name === "GROUP" ? "; give a client --group, and a node KVRAFT_GROUPS" : suggestion;
     return [{ variable, meant, message: `${variable} is in the environment, but there is no such setting${hint}` }];
   });
 }

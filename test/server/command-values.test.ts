@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 
 import { cellOf } from "../../tools/cli/cells.js";
+import { parseTransaction } from "../../tools/cli/txn.js";
 import { kvraft } from "../harness/command-line.js";
 import { TestNodes } from "../harness/nodes.js";
 
@@ -38,6 +39,8 @@ test("the commands read and write bytes", async () => {
     [["list"], 0, "a\t\\xff0001\nb\t\\x00\nc\t\\x6869\nd\t\\\\x6869\n"],
     [["txn", "IF value a = hex ff0001", "then put e base64 AQ==", "get e", "get f"], 0, /\ne\t\\x01\nf\t\(absent\)\n$/],
     [["txn", "--json"], 0, /"base64":"\/wAB"/, Buffer.from("\ufeff# a comment\r\nget a\r\n", "utf16le")],
+    [["txn", "put t v ttl 1h"], 0, /^ok/],
+    [["--json", "list", "t"], 0, /"key":"t"/],
     [["put", "k", "f", "--hex"], 2, ""],
     [["put", "k", "a!", "--base64"], 2, ""],
     [["append", "a", "-"], 2, "", BYTES],
@@ -46,6 +49,7 @@ test("the commands read and write bytes", async () => {
     const expected = { code, out: typeof out === "string" ? out : expect.stringMatching(out) };
     expect(await kvraft(args, addressOf(nodes), { input, isTerminal: false }), args.join(" ")).toMatchObject(expected);
   }
+  expect((await nodes.node(1).clerk.entry("t"))?.lease).toBeDefined();
   expect(await kvraft(["get", "a"], addressOf(nodes))).toMatchObject({ out: "\\xff0001\n" });
 });
 
@@ -54,6 +58,17 @@ test("list prints every key, however many replies that takes", async () => {
   await Promise.all([..."abcde"].map((key) => nodes.node(1).clerk.put(key, "v".repeat(600_000))));
   const { out } = await kvraft(["list"], addressOf(nodes), { isTerminal: false });
   expect(out.match(/^./gm)).toEqual([..."abcde"]);
+});
+
+test("a put in a transaction takes a ttl with a unit, and its words stay usable as text", () => {
+  const { steps } = parseTransaction(["put k v ttl 10s", "put k hex ttl 1m", "put k ttl", "put k \\xff"]);
+  expect(steps).toEqual([
+    ["put", "k", "v", { ttlMs: 10_000 }],
+    ["put", "k", "hex", { ttlMs: 60_000 }],
+    ["put", "k", "ttl"],
+    ["put", "k", "\\xff"],
+  ]);
+  expect(() => parseTransaction(["put k v ttl 60"])).toThrow(/give the ttl a unit, as in 60s/);
 });
 
 test("every command ends at --timeout if there is no majority", async () => {

@@ -22,6 +22,8 @@ test("bash completes commands, flags and the words that a flag takes", async () 
   expect(await offered("rm", "--time")).toEqual(["--timeout"]);
   expect(await offered("cluster", "--engine", "")).toEqual(["raft", "paxos"]);
   expect(await offered("completion", "z")).toEqual(["zsh"]);
+  expect(await offered("--json", "--timeout", "5s", "ge")).toEqual(["get"]);
+  expect(await offered("--json", "put", "--he")).toEqual(["--hex"]);
   expect(await offered("put", "")).toEqual([]);
 });
 

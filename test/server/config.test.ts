@@ -157,8 +157,11 @@ describe("sources of settings", () => {
   });
 
   test.each([
-    ["{", /is not JSON \(with comments\) at line 1, column \d+: CloseBraceExpected/],
-    ['{\n  "myid" 1}', /line 2, column 10: ColonExpected/],
+    ["{", /is not JSON \(with comments\) at line 1, column \d+: close brace expected/],
+    ["\n", /is empty/],
+    ['{"closeTimeout": 10s}', /in double quotes/],
+    ['{"dataDir": "C:\\data"}', /a Windows path/],
+    ['{\n  "myid" 1}', /line 2, column 10: colon expected/],
     ["[1]", /must be an object, not \[1\]/],
     [
       '{"nodes": [{"id": 1}, {"id": 2}],\n "myid": 1, "myid": 2}',

@@ -52,7 +52,10 @@ describe("docs/reference", () => {
       const wanted = command.options
         .filter(({ hidden }) => !hidden)
         .map(({ long }) => long as string)
-        .filter((flag) => !(clients.has(name) && shared.has(flag)) && (name === "cluster" || !settings.has(flag)));
+        .filter(
+          (flag) =>
+            !(clients.has(name) && shared.has(flag)) && (name === "cluster" || name === "check" || !settings.has(flag)),
+        );
       expect(flagsIn(rows.get(name) as string).sort(), name).toEqual(wanted.sort());
     }
   });

@@ -5,7 +5,7 @@ import type { Change, Entry } from "../../kvraft/internal.js";
 import { decodeText } from "../../server/typed-files.js";
 import { cellOf, fieldOf, rowsOf } from "./cells.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
-import { addActions, clientFlags, withClient, type CommandResult, type ClientContext } from "./options.js";
+import { addActions, blame, clientFlags, withClient, type CommandResult, type ClientContext } from "./options.js";
 import { Exit, type Outside } from "./outside.js";
 import { onLeave } from "./signals.js";
 import { parseTransaction, type Parsed } from "./txn.js";
@@ -27,7 +27,7 @@ const watchFlags = {
 const TXN_FOOTER = `
 Each line is a comparison or an operation. Put strings with spaces in double quotes, as in JSON.
   if      value KEY =|!= VALUE, version|created|modified KEY =|!=|<|> NUMBER, exists KEY, missing KEY
-  then    put KEY VALUE, append KEY TEXT, delete KEY, delete-range PREFIX, get KEY
+  then    put KEY VALUE [ttl DURATION], append KEY TEXT, delete KEY, delete-range PREFIX, get KEY
   else    the same operations as "then"; they run if any comparison fails
 A VALUE is TEXT, or bytes: hex ff0001, base64 /wAB. A line that begins with # is a comment.
 
@@ -133,9 +133,10 @@ async function watch(
   const leave = onLeave(() => stop.abort());
   // A watch waits through outages without limit, so a read beside it finds out whether the cluster serves at all.
   let failure: unknown;
-  client.clerk.list(prefix, { ...limits, signal: stop.signal, limit: 1, keysOnly: true }).catch((error: unknown) => {
+  const probe = client.clerk.list(prefix, { ...limits, signal: stop.signal, limit: 1, keysOnly: true });
+  probe.catch(blame("watch")).catch((error: unknown) => {
     if (!(error instanceof TimeoutError)) return;
-    failure = new TimeoutError(error.message.replace(/^list/, "watch"), false);
+    failure = error;
     stop.abort();
   });
   try {

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 
-import { nonEmpty, setting, integer, type Check, type Settings } from "../../runtime/index.js";
+import { nonEmpty, setting, integer, TimeoutError, type Check, type Settings } from "../../runtime/index.js";
 import { connect, type KvClient } from "../../server/connect.js";
 import { CLUSTER_FILE, findCluster } from "../../server/find-cluster.js";
 import { clusterSettings, DEFAULT_DATA_DIR, DEFAULT_GROUP } from "../../server/settings.js";
@@ -68,6 +68,14 @@ export async function withClient(
   } finally {
     await client[Symbol.asyncDispose]();
   }
+}
+
+/** Returns a rejection handler that makes a timeout name the command that was typed, not the call behind it. */
+export function blame(command: string): (error: unknown) => never {
+  return (error) => {
+    if (error instanceof TimeoutError) error.message = error.message.replace(/^\w+(?= did not finish)/, command);
+    throw error;
+  };
 }
 
 /** A command's output as JSON and as text. `isNo` marks a negative result, which exits with 1. */

@@ -5,7 +5,7 @@ import { MAX_TTL_MS } from "../../kvraft/commands.js";
 import type { Value } from "../../kvraft/internal.js";
 import { cellOf, fieldOf } from "./cells.js";
 import { readFlags, type Texts } from "./command.js";
-import { addActions, type CommandResult, type ClientContext } from "./options.js";
+import { addActions, blame, type CommandResult, type ClientContext } from "./options.js";
 import type { Outside } from "./outside.js";
 import { checkArguments, readValue, textFlags, valueFlags, valueOf } from "./value.js";
 
@@ -62,7 +62,7 @@ export function storeCommands(program: Command, outside: Outside): void {
     [key = ""]: readonly string[],
     texts: Texts,
   ): Promise<CommandResult> => {
-    const found = await client.clerk.entry(key, limits);
+    const found = await client.clerk.entry(key, limits).catch(blame("get"));
     if (found === null) return { json: { key, value: null, version: 0 }, text: `no key "${key}"`, isNo: true };
     const { value, version } = found;
     const json = { key, ...fieldOf(value), version };
@@ -112,7 +112,7 @@ async function compareAndSet(
   }
   const deadline = performance.now() + limits.timeoutMs;
   do {
-    const found = await clerk.entry(key, limits);
+    const found = await clerk.entry(key, limits).catch(blame("cas"));
     if (found === null) {
       return { json: { key, ok: false, value: null, version: 0 }, text: `no: there is no key "${key}"`, isNo: true };
     }

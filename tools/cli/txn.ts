@@ -1,5 +1,7 @@
 import { InvalidArgumentError, nearest } from "../../runtime/index.js";
 import type { Comparison, TxnOp, Value } from "../../kvraft/internal.js";
+import { MAX_TTL_MS } from "../../kvraft/commands.js";
+import { duration } from "./options.js";
 import { decodeBytes } from "./value.js";
 
 /** A transaction, parsed from the input of `kvraft txn`. */
@@ -62,9 +64,14 @@ function valueIn(words: readonly string[], line: string): Value | undefined {
 }
 
 function putOf([, key = "", ...rest]: readonly string[], line: string): TxnOp {
-  const value = valueIn(rest, line);
+  const hasTtl = rest.length > 2 && rest.at(-2)?.toLowerCase() === "ttl";
+  const value = valueIn(hasTtl ? rest.slice(0, -2) : rest, line);
   if (value === undefined) throw new InvalidArgumentError(`${line}: write put KEY TEXT; ${QUOTES}`);
-  return ["put", key, value];
+  if (!hasTtl) return ["put", key, value];
+  // No script depends on a bare number here, so it is refused and cannot be mistaken for seconds.
+  const ttl = rest.at(-1) as string;
+  if (/^[\d.]+$/.test(ttl)) throw new InvalidArgumentError(`${line}: give the ttl a unit, as in ${ttl}s or ${ttl}ms`);
+  return ["put", key, value, { ttlMs: duration(1, MAX_TTL_MS)(ttl, `${line}: ttl`) }];
 }
 
 function comparisonOf(words: readonly string[], line: string): Comparison {
