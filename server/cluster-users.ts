@@ -1,4 +1,4 @@
-import { InvalidArgumentError, type Runtime } from "../runtime/index.js";
+import { checkOptions, InvalidArgumentError, type Runtime } from "../runtime/index.js";
 import type { AdminReply } from "./admin.js";
 import { USERS_GROUP } from "./settings.js";
 import type { NodeStatus } from "./status.js";
@@ -30,6 +30,7 @@ interface Cluster {
 }
 
 const DEFAULT_TIMEOUT_MS = 5000;
+const USER_SETTINGS = ["role", "read", "write", "newSecret"];
 const POLL_INTERVAL_MS = 10;
 /** A change waits at most this long for all nodes to apply it. A slower node applies it after the call has returned. */
 const PROPAGATION_TIMEOUT_MS = 1000;
@@ -46,7 +47,8 @@ export class ClusterUsers {
   }
 
   /** Lists the users, sorted by name. */
-  async list({ timeoutMs = DEFAULT_TIMEOUT_MS }: Limit = {}): Promise<readonly UserRecord[]> {
+  async list(options: Limit = {}): Promise<readonly UserRecord[]> {
+    const timeoutMs = timeoutOf("users.list", options);
     return (await this.#cluster.ask("Users", [], timeoutMs)).users ?? [];
   }
 
@@ -54,11 +56,9 @@ export class ClusterUsers {
    * Adds a user, or updates the given fields of an existing one. Resolves to the user's new secret, which cannot be retrieved
    * later. Resolves to null if the user keeps its secret, or if the cluster authenticates users by certificate.
    */
-  async set(
-    name: string,
-    settings: UserSettings = {},
-    { timeoutMs = DEFAULT_TIMEOUT_MS }: Limit = {},
-  ): Promise<string | null> {
+  async set(name: string, settings: UserSettings = {}, options: Limit = {}): Promise<string | null> {
+    checkOptions("users.set", settings, USER_SETTINGS);
+    const timeoutMs = timeoutOf("users.set", options);
     const { runtime, secret: own } = this.#cluster;
     const known = (await this.list({ timeoutMs })).find((user) => user.name === name);
     const { role = known?.role ?? "client", read = known?.read ?? [], write = known?.write ?? [] } = settings;
@@ -76,8 +76,8 @@ export class ClusterUsers {
   }
 
   /** Removes a user and closes its connections. */
-  async remove(name: string, { timeoutMs = DEFAULT_TIMEOUT_MS }: Limit = {}): Promise<void> {
-    await this.#change(removeUser(name), timeoutMs);
+  async remove(name: string, options: Limit = {}): Promise<void> {
+    await this.#change(removeUser(name), timeoutOf("users.remove", options));
   }
 
   /** Submits a change, and waits until all reachable nodes have applied it. */
@@ -92,4 +92,10 @@ export class ClusterUsers {
       if (groups.every(({ appliedIndex }) => appliedIndex >= index)) return;
     }
   }
+}
+
+/** Checks the options of an admin call, and returns its timeout. @throws InvalidArgumentError */
+export function timeoutOf(call: string, options: Limit): number {
+  checkOptions(call, options, ["timeoutMs"]);
+  return options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
 }

@@ -1,4 +1,6 @@
 import {
+  checkIsOptions,
+  checkSettingNames,
   CALL_OPTIONS,
   checkOptions,
   errorOf,
@@ -12,8 +14,8 @@ import type { CallOptions, Runtime, Sockets } from "../runtime/index.js";
 import { Clerks, type Clerk } from "../kvraft/internal.js";
 import { StoppedError, WAITING_MS, type Waiting } from "../service/internal.js";
 import { NODE_SERVICE, type AdminReply } from "./admin.js";
-import { ClusterUsers } from "./cluster-users.js";
-import { ConfigError } from "./config-error.js";
+import { ClusterUsers, timeoutOf } from "./cluster-users.js";
+import { ConfigError, configured } from "./config-error.js";
 import { resolveCluster } from "./config.js";
 import { Discovery } from "./discovery.js";
 import { findCluster } from "./find-cluster.js";
@@ -22,7 +24,7 @@ import { addressText } from "./peers.js";
 import { checkReadiness, stopVerdict, type StopVerdict } from "./readiness.js";
 import { Router } from "./router.js";
 import { resolveSeeds, type Seeds } from "./seeds.js";
-import { DEFAULT_GROUP, NODE_GROUP, type ClusterConfig, type NodeAddress } from "./settings.js";
+import { clusterSettings, DEFAULT_GROUP, NODE_GROUP, type ClusterConfig, type NodeAddress } from "./settings.js";
 import type { Sample } from "./load.js";
 import type { NodeStatus } from "./status.js";
 import { RefusedError, silentLogger } from "../transport/index.js";
@@ -65,7 +67,10 @@ export class UnavailableError extends errorOf("UNAVAILABLE") {}
 const DEFAULT_TIMEOUT_MS = 5000;
 /** Stands in for the seeds while the other cluster settings are validated, because `resolveCluster` requires ids. */
 const ANY_NODE: NodeAddress = { id: 1, host: "localhost", port: 1 };
-const TIMEOUT_OPTION = ["timeoutMs"];
+const OPTIONS = [
+  ...Object.keys(clusterSettings),
+  ..."group connectTimeoutMs onWaiting logger runtime sockets limits".split(" "),
+];
 const RETRY_MS = 50;
 /**
  * The connect timeout of admin RPCs. It is short, because a running node connects at once and a dead one is not worth the wait.
@@ -90,6 +95,7 @@ export class KvClient implements AsyncDisposable {
 
   /** Use `connect`. */
   constructor(options: SeedOptions) {
+    configured(() => checkSettingNames("connect", options, OPTIONS));
     const { group = DEFAULT_GROUP, logger = silentLogger, runtime = realRuntime(), ...others } = options;
     const { sockets, limits, connectTimeoutMs = DEFAULT_TIMEOUT_MS, onWaiting, ...settings } = others;
     const seeds = resolveSeeds(settings.nodes);
@@ -321,11 +327,6 @@ export class KvClient implements AsyncDisposable {
   }
 }
 
-function timeoutOf(call: string, options: { timeoutMs?: number }): number {
-  checkOptions(call, options, TIMEOUT_OPTION);
-  return options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
-}
-
 /** Whether the node was ever reached. A refusal as "busy" counts, because the node is up and the client should keep waiting. */
 function wasReached(end: TcpEnd): boolean {
   const { node, error } = end.state();
@@ -355,10 +356,7 @@ export function connect(nodes?: Seeds, options?: ClientSettings): KvClient;
 export function connect(options: SeedOptions): KvClient;
 export function connect(options: ClientOptions): KvClient;
 export function connect(target?: Seeds | SeedOptions, options?: ClientSettings): KvClient {
-  // Only the type is checked here, because the settings refuse every unknown name.
-  for (const each of [isSeeds(target) ? undefined : target, options]) {
-    checkOptions("connect", each, Object.keys(each ?? {}));
-  }
+  configured(() => checkIsOptions("connect", options ?? {}, OPTIONS));
   if (target === undefined) return new KvClient(withFoundCluster(options ?? {}));
   if (!isSeeds(target)) {
     if (options === undefined) return new KvClient(target);

@@ -1,10 +1,20 @@
 // `listen` and `connectTo` as "kvraft/server" exports them: those of transport/, plus the group options of 0.1.0 (39510c9).
 // A group is a prefix of the method name, as on a node (see group-routes.ts).
 
-import { InvalidArgumentError, type CallOptions } from "../runtime/index.js";
+import { CALL_OPTIONS, checkOptions, InvalidArgumentError, type CallOptions } from "../runtime/index.js";
+import { invalidOptions } from "../service/internal.js";
 import type { CallHint, Server } from "../labrpc/internal.js";
 import * as transport from "../transport/index.js";
 import { groupServices, type Offering } from "./group-routes.js";
+
+const ENDPOINT_OPTIONS = "runtime sockets clusterId engine tls secret limits logger memory coalesce host port".split(
+  " ",
+);
+const LISTEN_OPTIONS = [
+  ...ENDPOINT_OPTIONS,
+  ..."advertise nodeId server groups members users allowUnauthenticated roundTripMs forwarding".split(" "),
+];
+const CONNECT_OPTIONS = [...ENDPOINT_OPTIONS, "as", "expectNodeId", "isBulk", "onChange", "group"];
 
 /** The options of `listen`, which serves RPCs over TCP. */
 export interface ListenOptions extends Omit<transport.ListenOptions, "server"> {
@@ -45,7 +55,9 @@ export interface TransportServer extends transport.TransportServer {
  * @throws InvalidArgumentError for wrong options; UnsafeBindError (UNSAFE_BIND) for an address that other machines can reach
  * without tls, secret or `allowUnauthenticated`; ListenError (LISTEN_FAILED) if the address cannot be bound.
  */
-export async function listen({ groups, server, ...options }: ListenOptions): Promise<TransportServer> {
+export async function listen(given: ListenOptions): Promise<TransportServer> {
+  checkOptions("listen", given, LISTEN_OPTIONS);
+  const { groups, server, ...options } = given;
   if (groups !== undefined && server !== undefined) {
     throw new InvalidArgumentError("both server and groups are given; leave groups out");
   }
@@ -94,6 +106,8 @@ class SharedEnd implements TcpEnd {
   }
 
   ready(options?: CallOptions): Promise<void> {
+    const invalid = invalidOptions("ready", options, CALL_OPTIONS);
+    if (invalid) return Promise.reject(invalid);
     if (this.#open.has(this)) return this.#inner.ready(options);
     return Promise.reject(new transport.DisconnectedError("this end was closed"));
   }
@@ -122,7 +136,9 @@ class SharedEnd implements TcpEnd {
  * `ready()` and the logger report on that.
  * @throws InvalidArgumentError for wrong options.
  */
-export function connectTo({ group, ...options }: ConnectOptions): TcpEnd {
+export function connectTo(given: ConnectOptions): TcpEnd {
+  checkOptions("connectTo", given, CONNECT_OPTIONS);
+  const { group, ...options } = given;
   if (group !== undefined) transport.checkName("group", group);
   return new SharedEnd(transport.connectTo(options), new Set(), group);
 }

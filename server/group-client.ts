@@ -1,6 +1,12 @@
-import { refusal, withDeadline, type CallOptions, type Clock } from "../runtime/index.js";
+import { CALL_OPTIONS, refusal, withDeadline, type CallOptions, type Clock } from "../runtime/index.js";
 import { NotLeaderError } from "../raft/internal.js";
-import { Client, StoppedError, type ClientOptions, type ReplicatedService } from "../service/internal.js";
+import {
+  Client,
+  invalidOptions,
+  StoppedError,
+  type ClientOptions,
+  type ReplicatedService,
+} from "../service/internal.js";
 import type { Group } from "./group.js";
 
 /** A client of a group with a custom state machine. It runs on a node that is a member of the group. */
@@ -29,7 +35,7 @@ export class GroupClient<C, R, Q = never, A = unknown> extends Client<C, R, Q, A
    * @throws NotLeaderError if another node is the leader. Its `leader` is that node's id.
    */
   read<T>(query: () => T, options: CallOptions = {}): Promise<T> {
-    const refused = refusal("read", options);
+    const refused = invalidOptions("read", options, CALL_OPTIONS) ?? refusal("read", options);
     if (refused !== undefined) return Promise.reject(refused);
     const over = new AbortController();
     return withDeadline(this.#clock, "read", options, this.#readAfterElection(query, over.signal), (limit) => {

@@ -4,7 +4,7 @@ export * from "./index.js";
 export { BatcherPool, type ChangingServers } from "./client/batcher-pool.js";
 export { WAITING_MS } from "./client/batcher.js";
 export { type Call, type Claim, type Span, endEarly } from "./client/call.js";
-export { DISPOSE_TIMEOUT_MS } from "./client/client.js";
+export { DISPOSE_TIMEOUT_MS, invalidOptions } from "./client/client.js";
 export { batchesIn, randomToken } from "./entries.js";
 export { Method } from "./messages.js";
 export { DEFAULT_MAX_PENDING_BYTES, Rsm } from "./server/rsm.js";

@@ -2,7 +2,7 @@ import type { AddressInfo } from "node:net";
 import { createServer as createTlsServer, type TLSSocket } from "node:tls";
 
 import type { Caller, Services } from "../labrpc/internal.js";
-import { InvalidArgumentError, portNumber } from "../runtime/index.js";
+import { CALL_OPTIONS, checkOptions, InvalidArgumentError, portNumber } from "../runtime/index.js";
 import type { CallOptions, Listener, Socket } from "../runtime/index.js";
 import type { AuthPolicy, Users } from "./auth-policy.js";
 import { parseUserSecret } from "./credentials.js";
@@ -66,6 +66,7 @@ export interface TransportServer {
   /**
    * Shuts down gracefully: refuses new connections and requests, waits for requests in progress until `timeoutMs` (default
    * 1000) or `signal`, then destroys the remaining sockets. It never rejects, and repeated calls share one promise.
+   * @throws InvalidArgumentError for invalid options.
    */
   close(options?: CallOptions): Promise<void>;
   [Symbol.asyncDispose](): Promise<void>;
@@ -163,6 +164,7 @@ class TcpServer implements TransportServer, SessionHost {
   }
 
   close(options: CallOptions = {}): Promise<void> {
+    checkOptions("close", options, CALL_OPTIONS);
     const { signal, timeoutMs = CLOSE_TIMEOUT_MS } = options;
     this.#closed ??= this.#close(timeoutMs);
     if (signal?.aborted) this.#destroySockets();

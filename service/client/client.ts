@@ -1,5 +1,13 @@
 import { closeWithin, decode, encode, EncodeError, InvalidArgumentError, refusal } from "../../runtime/index.js";
-import { withDeadline, watchDeadline, type CallOptions, type Clock, type LastReply } from "../../runtime/index.js";
+import {
+  CALL_OPTIONS,
+  checkOptions,
+  withDeadline,
+  watchDeadline,
+  type CallOptions,
+  type Clock,
+  type LastReply,
+} from "../../runtime/index.js";
 import { endEarly, type Call, type CallOwner, type CallQueue, type Claim, type Span } from "./call.js";
 import type { CommandBatcher } from "./command-batcher.js";
 import { ClosedError } from "../errors.js";
@@ -51,6 +59,33 @@ export interface ServiceCallOptions extends CallOptions {
 }
 
 export const DISPOSE_TIMEOUT_MS = 1000;
+
+const CLIENT_OPTIONS = [
+  "name",
+  "servers",
+  "runtime",
+  "maxBytes",
+  "isBatching",
+  "onWaiting",
+  "gate",
+  "sizeOf",
+  "onClosed",
+];
+/** The most frequent names come first, because every call is checked. */
+const SERVICE_CALL_OPTIONS = [
+  ...["name", "key", "span", "signal", "timeoutMs", "claim", "isTracked", "longPoll", "onBegin"],
+  ...["isUrgent", "goesFirst", "waits", "isPart"],
+];
+
+/** Returns the error for options that a call does not take, so that the call can reject with it. */
+export function invalidOptions(call: string, options: unknown, known: readonly string[]): Error | undefined {
+  try {
+    checkOptions(call, options, known);
+    return undefined;
+  } catch (error) {
+    return error as Error;
+  }
+}
 
 function send(calls: readonly Call[]): void {
   for (const call of calls) call.carrier.add(call);
@@ -104,6 +139,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   /** `pool` is a batcher pool shared with other clients. Its creator must close it. */
   constructor(options: ClientOptions, pool?: BatcherPool) {
+    // A subclass may have options of its own.
+    if (new.target === Client) checkOptions("Client", options, CLIENT_OPTIONS);
     this.#clock = options.runtime.clock;
     this.#maxBytes = options.maxBytes ?? Infinity;
     this.#sizeOf = options.sizeOf;
@@ -169,7 +206,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
    * servers miss that message, the sessions expire eventually.
    */
   close(options: CallOptions = {}): Promise<void> {
-    const refused = refusal("close", options);
+    const refused = invalidOptions("close", options, CALL_OPTIONS) ?? refusal("close", options);
     if (refused) return Promise.reject(refused);
     this.#closing ??= this.#end();
     return withDeadline(this.#clock, "close", options, this.#closing);
@@ -188,6 +225,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
   }
 
   #call<T>(isCommand: boolean, what: unknown, options: ServiceCallOptions): Promise<T> {
+    const invalid = invalidOptions(isCommand ? "submit" : "query", options, SERVICE_CALL_OPTIONS);
+    if (invalid) return Promise.reject(invalid);
     const { name = "the call", isTracked = options.isPart === true } = options;
     const isOpen = this.#closing === undefined || (isTracked && this.#pending > 0);
     const refused = isOpen ? refusal(name, options) : new ClosedError();

@@ -1,4 +1,4 @@
-import { integer } from "../../runtime/index.js";
+import { checkOptions, InvalidArgumentError, isCount, integer } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import type { Check, Entry } from "../entries.js";
 import type { ServerOptions } from "./rsm.js";
@@ -67,3 +67,22 @@ export function maxVersionsOf(options: Pick<ServiceOptions<never, never, never, 
 }
 
 type VersionOption = "rules" | "maxRules" | "maxClusterVersion";
+
+const SERVICE_OPTIONS = [
+  ...["servers", "me", "ids", "persister", "maxRaftState", "growsWithState", "maxLogEntries", "runtime", "config"],
+  ...["maxPendingBytes", "onFailure", "onFollowerDataLoss", "onAmnesia", "engine", "name", "stateMachine", "readMode"],
+  ...["maxSessions", "sessionIdleMs", "limits", "isCommand", "isQuery", "isQuestion", "guard", "rules", "maxRules"],
+  ...["maxClusterVersion", "clusterView", "old", "watch"],
+];
+
+/** Validates the options of a service. Those of a subclass may have further names. @throws InvalidArgumentError */
+export function checkServiceOptions<C, R, Q, A>(options: ServiceOptions<C, R, Q, A>, isSubclass: boolean): void {
+  if (!isSubclass) checkOptions("startService", options, SERVICE_OPTIONS);
+  const { readMode = "barrier", maxSessions = 1 } = options;
+  if (readMode !== "barrier" && readMode !== "log") {
+    throw new InvalidArgumentError(`readMode must be "barrier" or "log", not ${String(readMode)}`);
+  }
+  if (!(isCount(maxSessions) && maxSessions > 0)) {
+    throw new InvalidArgumentError(`maxSessions must be a positive integer, not ${String(maxSessions)}`);
+  }
+}

@@ -5,6 +5,8 @@
 // taking snapshots, and applies backpressure when too many proposed bytes are pending.
 
 import {
+  CALL_OPTIONS,
+  checkOptions,
   assert,
   SnapshotBlob,
   InvalidArgumentError,
@@ -188,6 +190,7 @@ export class Rsm<E, R> {
    * @throws NotLeaderError, StateMachineError, TimeoutError, AbortError
    */
   async read<T>(query: () => T, options?: CallOptions): Promise<T> {
+    checkOptions("read", options, CALL_OPTIONS);
     await this.log.readBarrier(options);
     if (this.#restoring !== null) await this.#restoring;
     if (this.#failure) throw this.#failure;

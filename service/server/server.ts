@@ -5,7 +5,7 @@
 // local state (queries.ts). The leader also writes versions, its clock and its size limits into the log, so that all replicas
 // agree.
 
-import { InvalidArgumentError, isCount, RingMap, type CallOptions, type Clock } from "../../runtime/index.js";
+import { RingMap, type CallOptions, type Clock } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
 import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.js";
 import { firstResults } from "../results.js";
@@ -16,7 +16,7 @@ import { parseFields, parseList, parseRequest } from "../entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "../entries.js";
 import { OverloadedError } from "../errors.js";
 import { LEAVE, Method, Status, type Reply } from "../messages.js";
-import { maxVersionsOf, type Guard, type ServiceOptions } from "./options.js";
+import { checkServiceOptions, maxVersionsOf, type Guard, type ServiceOptions } from "./options.js";
 import { QueryHandler } from "./queries.js";
 import { authorize, refuseTooNew, replyToError } from "./refusals.js";
 import { Rsm } from "./rsm.js";
@@ -80,6 +80,7 @@ export class ReplicatedService<C, R, Q, A> {
   readonly isBatching: boolean;
 
   constructor(options: ServiceOptions<C, R, Q, A>) {
+    checkServiceOptions(options, new.target !== ReplicatedService);
     const { name, servers, me, stateMachine, readMode = "barrier", maxSessions = DEFAULT_MAX_SESSIONS } = options;
     const {
       isCommand = ANYTHING,
@@ -90,12 +91,6 @@ export class ReplicatedService<C, R, Q, A> {
       watch,
     } = options;
     const { sessionIdleMs: idleMs = SESSION_IDLE_MS, limits = NO_LIMITS, runtime } = options;
-    if (readMode !== "barrier" && readMode !== "log") {
-      throw new InvalidArgumentError(`readMode must be "barrier" or "log", not ${String(readMode)}`);
-    }
-    if (!(isCount(maxSessions) && maxSessions > 0)) {
-      throw new InvalidArgumentError(`maxSessions must be a positive integer, not ${String(maxSessions)}`);
-    }
     const max = maxVersionsOf(options);
     this.#machine = stateMachine;
     this.#guard = guard;

@@ -22,7 +22,7 @@ export interface Way extends ClientSettings {
 export function connectThrough(cluster: NodeCluster, { pick, advertised, ...settings }: Way): KvClient {
   const host = cluster.cluster.client(machines++);
   const hole = cluster.cluster.client(BLACK_HOLE);
-  cluster.cluster.network.link(host, hole).cut();
+  host.linkTo(hole).cut();
   const real = socketsOf(host);
   const sockets: Sockets = {
     makeListener: () => real.makeListener(),

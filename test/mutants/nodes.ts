@@ -54,6 +54,26 @@ export const nodeMutants: readonly Mutant[] = [
     note,
   },
   {
+    name: "learned-address-trusted",
+    bug: "a client calls an advertised address without proof that it leads to the same cluster",
+    edits: [["server/link.ts", "this.isTrusted = isSeed;", "this.isTrusted = isSeed || true;"]],
+    scripts: ["test/server/simulated/one-address.test.ts"],
+    note,
+  },
+  {
+    name: "forwarded-user-unchecked",
+    bug: "a node accepts a forwarded user whose role or secret has changed",
+    edits: [
+      [
+        "transport/auth-policy.ts",
+        'if (name === "") return { role, name };',
+        'if (name !== "-") return { role, name };',
+      ],
+    ],
+    scripts: ["test/security/forwarding.test.ts"],
+    note,
+  },
+  {
     name: "hanging-disk-leads",
     bug: "a leader whose disk hangs goes on leading",
     edits: [["server/disk-watch.ts", "if (idlePolls * POLL_INTERVAL_MS > ", "if (idlePolls < -"]],

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 
+import { connect } from "../../server/index.js";
 import { ENGINE_NAMES, type EngineName } from "../../server/settings.js";
 import { current, latest, OTHER_PROTOCOL, type Build } from "./build.js";
 import {
@@ -49,4 +50,20 @@ test.each(ENGINE_NAMES)("the current client works with the latest release's node
 
 test("the check fails if the nodes refuse the release's protocol", async () => {
   await expect(checkClient(latest, current.damaged(OTHER_PROTOCOL), "raft")).rejects.toThrow("protocol version");
+});
+
+test("a client without ids works with a mixed cluster, whichever node leads", async () => {
+  const cluster = await MixedCluster.create({ engine: "raft", secret: SECRET });
+  await cluster.startWith(latest);
+  const nodes = cluster.nodes.map(({ host, port }) => `${host}:${port}`);
+  await using client = connect(nodes, { secret: SECRET });
+  await client.clerk.put("k", "", LIMIT);
+  await cluster.running(1).stop();
+  cluster.scripts.set(1, current.script);
+  await cluster.start(1);
+  for (const id of cluster.ids) {
+    await makeLeader(client, id);
+    await client.clerk.append("k", String(id), LIMIT);
+  }
+  expect(await client.clerk.get("k", LIMIT)).toBe(cluster.ids.join(""));
 });

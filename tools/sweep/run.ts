@@ -14,6 +14,7 @@ import { Coordination } from "./workload/coordination.js";
 import type { Coverage } from "./coverage/coverage.js";
 import { generatePlan } from "./plan/generate.js";
 import { engineOf } from "./cluster/engine.js";
+import { hideLeader } from "./cluster/hidden-leader.js";
 import { Load } from "./workload/load.js";
 import { Nemesis } from "./cluster/nemesis.js";
 import type { ClusterObserver } from "./cluster/observer.js";
@@ -165,6 +166,7 @@ class Run {
     hub.emit("phase", { phase: "liveness" });
     await sim.gather();
     sim.settle(plan.core);
+    if (plan.hidesLeader === true) hideLeader(sim);
     const bound = clock.setTimeout(() => this.#tooLate(sim, load), plan.limits.livenessMs);
     await working;
     for (const done of load.byHand) await done;

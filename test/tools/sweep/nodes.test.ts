@@ -37,6 +37,11 @@ test.each(ENGINE_NAMES)("two of five nodes of %s lose files at the same time, an
   }
 });
 
+test("half of the plans cut the clients off from the leader", () => {
+  const plans = [2, 4, 6, 8].map((seed) => planOf(seed, { engine: "raft", nodes: true }));
+  expect(plans.some(({ hidesLeader }) => hidesLeader)).toBe(true);
+});
+
 test("a plan for full nodes does not run without them", async () => {
   await expect(runPlan(planOf(1, { engine: "raft", nodes: true }))).rejects.toThrow("needs `program`");
 });

@@ -1,5 +1,5 @@
 import { connect, startNode, type KvNode, type NodeOptions } from "../../../server/internal.js";
-import { socketsOf } from "../../../sim/internal.js";
+import { socketsOf, type Host } from "../../../sim/internal.js";
 import type { Plan, Program } from "../index.js";
 import { addressesOf, SECRET } from "./addresses.js";
 
@@ -11,13 +11,17 @@ const LEAST_STATE_BYTES = 1000;
 type Limits = NonNullable<Plan["kv"]["limits"]>[number];
 
 /** Runs the sweep's plans on whole nodes, over simulated TCP. Nodes have the numbers of their machines as ids. */
-export function nodeProgram({ servers, kv, raft, engine = "raft" }: Plan): Program {
+export function nodeProgram({ servers, kv, raft, engine = "raft", hidesLeader }: Plan): Program {
   const nodes = addressesOf(servers, 0);
   const { electionTimeoutMinMs: timeout = 500, heartbeatMs: learningInterval = timeout / 5 } = raft;
   const maxRaftState = kv.maxRaftState < 0 ? -1 : Math.max(kv.maxRaftState, LEAST_STATE_BYTES);
   const settings = { nodes, secret: SECRET, dataDir: DATA_DIR, groups: [GROUP], engine, timeout, learningInterval };
   const running = new Map<number, KvNode>();
+  const clientHosts = new Set<Host>();
+  // Without ids, the clients also have to learn the members.
+  const seeds = hidesLeader === true ? nodes.map(({ host, port }) => ({ host, port })) : nodes;
   return {
+    clientHosts,
     start: async (process, watch, replaceLostData, maxClusterVersion) => {
       const { me: myid, disk, sockets } = process;
       running.delete(myid);
@@ -38,7 +42,8 @@ export function nodeProgram({ servers, kv, raft, engine = "raft" }: Plan): Progr
     },
     isLetIn: (server) => running.get(server)?.status().isAdmitted === true,
     makeClerks: (host, runtime) => {
-      const client = connect({ nodes, secret: SECRET, group: GROUP, runtime, sockets: socketsOf(host) });
+      clientHosts.add(host);
+      const client = connect({ nodes: seeds, secret: SECRET, group: GROUP, runtime, sockets: socketsOf(host) });
       return { make: () => client.makeClerk(), close: () => client.close() };
     },
   };

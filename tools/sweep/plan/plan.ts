@@ -154,6 +154,8 @@ const plan = allOf(
     engine: oneOf(ENGINE_NAMES),
     /** If true, servers are full nodes on TCP. Default: bare key/value servers on a lossy message network. */
     nodes: boolean,
+    /** If true, no client reaches the leader after the chaos phase, so the other nodes must forward. It needs `nodes`. */
+    hidesLeader: boolean,
     /** If true, results include revisions, and the history is checked in revision order. */
     hasRevisions: boolean,
     /** Additional clients that use locks, leases and transactions. With them, the store has no limits. */

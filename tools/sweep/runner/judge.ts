@@ -10,13 +10,25 @@ export interface Drawing {
 /** Minimum disk bandwidth. A node considers its disk hung if one write takes longer than an election timeout. */
 const LEAST_BYTES_PER_MS = 4 << 10;
 
+/** A client notices a cut link after two pings, and may just have begun an attempt that waits as long. */
+const NOTICE_CUT_MS = 4000;
+
 export function planOf(seed: number, { engine, nodes }: Drawing): Plan {
   const plan = generatePlan(seed, engine);
   if (!nodes) return plan;
   const { bytesPerMs = Infinity } = plan.disk;
   const disk = { ...plan.disk, bytesPerMs: Math.max(bytesPerMs, LEAST_BYTES_PER_MS) };
   // Nodes rely on TCP, which never loses data silently.
-  return { ...plan, nodes, disk, raft: { ...plan.raft, lossyNetwork: false } };
+  const onNodes = { ...plan, nodes, disk, raft: { ...plan.raft, lossyNetwork: false } };
+  return seed % 2 === 0 ? withHiddenLeader(onNodes) : onNodes;
+}
+
+/** Cuts the clients off from the leader, unless the plan measures latency or load, or has no other node to forward. */
+function withHiddenLeader(plan: Plan): Plan {
+  const { livenessMs, eventsPerSecond, firstAnswerMs, ...measured } = plan.limits;
+  if (Object.keys(measured).length > 0 || plan.core.servers.length < 2) return plan;
+  const first = firstAnswerMs === undefined ? {} : { firstAnswerMs: firstAnswerMs + NOTICE_CUT_MS };
+  return { ...plan, hidesLeader: true, limits: { livenessMs, eventsPerSecond, ...first } };
 }
 
 /** What `runPlan` needs for this plan. Whole nodes are loaded only where they run. */

@@ -1,0 +1,64 @@
+import { expect, onTestFinished, test, vi } from "vitest";
+
+import { connect, type TlsConfig } from "../../server/index.js";
+import { resolveSeeds } from "../../server/seeds.js";
+import { Authority } from "../transport/certificates.js";
+import { TestNodes } from "../harness/nodes.js";
+import { stallFreeRuntime } from "../harness/stalls.js";
+
+test("addresses may be one string, several strings or objects, with or without ids", () => {
+  const expected = [
+    { host: "a", port: 1 },
+    { host: "::1", port: 2 },
+    { id: 7, host: "c", port: 3 },
+  ];
+  for (const given of ["7=c:3, a:1,[::1]:2,", ["a:1", "[::1]:2", "7=c:3"], expected]) {
+    expect(resolveSeeds(given)).toEqual(expected);
+  }
+});
+
+test.each<[unknown, RegExp]>([
+  ["", /at least one address/],
+  [undefined, /an address or a list/],
+  ["localhost", /nodes\[0\] must be host:port/],
+  ["https://ada:hunter2@a:1", /^(?!.*hunter2).*without a scheme/],
+  ["a:1,b:70000", /nodes\[1\].port/],
+  ["a:1,a:1", /same address/],
+  ["1=a:1,1=b:1", /same id/],
+  [[{ host: "a", prot: 1 }], /port/],
+])("the addresses %j are refused", (given, message) => {
+  expect(() => resolveSeeds(given)).toThrow(message);
+});
+
+test("connect takes an address, or finds one as the command line does, and names an HTTP port", async () => {
+  const node = await (await TestNodes.prepare(1, { httpPort: 0 })).start(1);
+  const address = `127.0.0.1:${node.address.port}`;
+  const options = { runtime: stallFreeRuntime() };
+  vi.stubEnv("KVRAFT_CONFIG", "");
+  vi.stubEnv("KVRAFT_NODES", address);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  for (const make of [() => connect(address, options), () => connect(undefined, options)]) {
+    await using client = make();
+    expect(await client.status()).toMatchObject([{ id: 1, address, error: null }]);
+  }
+  expect(() => connect(address, { nodes: address } as object)).toThrow("given twice");
+
+  await using lost = connect(`127.0.0.1:${node.httpAddress?.port}`, { ...options, connectTimeoutMs: 0 });
+  await vi.waitUntil(() => lost.whyNot().includes("this is an HTTP port"), { timeout: 30_000, interval: 5 });
+  await expect(lost.clerk.get("k")).rejects.toMatchObject({ code: "UNAVAILABLE" });
+});
+
+test("with TLS, an address without an id accepts a node's certificate, and no user's", async () => {
+  const authority = new Authority("the cluster's");
+  const [ofNode, ofUser] = ["1", "ada"].map((name) => {
+    const { ca, cert, key } = authority.issue(name);
+    return { ca, cert, key } as TlsConfig;
+  }) as [TlsConfig, TlsConfig];
+  const outcomes: unknown[] = [];
+  for (const tls of [ofNode, ofUser]) {
+    const node = await (await TestNodes.prepare(1, { tls, electionTimeout: 50 })).start(1);
+    await using client = connect(`127.0.0.1:${node.address.port}`, { tls: ofUser, runtime: stallFreeRuntime() });
+    outcomes.push(await client.ready({ timeoutMs: 30_000 }).catch((error: { code: string }) => error.code));
+  }
+  expect(outcomes).toEqual([undefined, "REFUSED"]);
+});

@@ -1,0 +1,20 @@
+import type { Link } from "../../../sim/internal.js";
+import type { SimulatedCluster } from "./simulated-cluster.js";
+
+/** How often the cuts follow a new leader or a new client. */
+const POLL_MS = 20;
+
+/** Keeps the links between all clients and the current leader cut for the rest of the run. The liveness checks still apply. */
+export function hideLeader(sim: SimulatedCluster): void {
+  const { clock, program } = sim;
+  let cut: Link[] = [];
+  const follow = (): void => {
+    for (const link of cut) link.heal();
+    const leader = sim.leader()?.host;
+    const clients = [...(program?.clientHosts ?? [])];
+    cut = leader === undefined ? [] : clients.flatMap((host) => [host.linkTo(leader), leader.linkTo(host)]);
+    for (const link of cut) link.cut();
+    clock.setTimeout(follow, POLL_MS);
+  };
+  follow();
+}
