@@ -7,6 +7,8 @@ import {
   KvraftError,
   number,
   realRuntime,
+  resolveSettings,
+  setting,
   TimeoutError,
   withDeadline,
 } from "../runtime/index.js";
@@ -24,7 +26,14 @@ import { addressText } from "./peers.js";
 import { checkReadiness, stopVerdict, type StopVerdict } from "./readiness.js";
 import { Router } from "./router.js";
 import { resolveSeeds, type Seeds } from "./seeds.js";
-import { clusterSettings, DEFAULT_GROUP, NODE_GROUP, type ClusterConfig, type NodeAddress } from "./settings.js";
+import {
+  clusterSettings,
+  DEFAULT_GROUP,
+  NODE_GROUP,
+  type ClusterConfig,
+  type NodeAddress,
+  type WithUnits,
+} from "./settings.js";
 import type { Sample } from "./load.js";
 import type { NodeStatus } from "./status.js";
 import { RefusedError, silentLogger } from "../transport/index.js";
@@ -71,6 +80,7 @@ const OPTIONS = [
   ...Object.keys(clusterSettings),
   ..."group connectTimeoutMs onWaiting logger runtime sockets limits".split(" "),
 ];
+const OWN_SETTINGS = { connectTimeoutMs: setting(number(0, Infinity), DEFAULT_TIMEOUT_MS, "<ms>") };
 const RETRY_MS = 50;
 /**
  * The connect timeout of admin RPCs. It is short, because a running node connects at once and a dead one is not worth the wait.
@@ -97,12 +107,12 @@ export class KvClient implements AsyncDisposable {
   constructor(options: SeedOptions) {
     configured(() => checkSettingNames("connect", options, OPTIONS));
     const { group = DEFAULT_GROUP, logger = silentLogger, runtime = realRuntime(), ...others } = options;
-    const { sockets, limits, connectTimeoutMs = DEFAULT_TIMEOUT_MS, onWaiting, ...settings } = others;
+    const { sockets, limits, connectTimeoutMs, onWaiting, ...settings } = others;
     const seeds = resolveSeeds(settings.nodes);
     const { clusterId, secret, tls } = resolveCluster({ ...settings, nodes: [ANY_NODE] });
     this.#group = group;
     this.#runtime = runtime;
-    this.#unreachableAt = runtime.clock.now() + number(0, Infinity)(connectTimeoutMs, "connectTimeoutMs");
+    this.#unreachableAt = runtime.clock.now() + resolveSettings(OWN_SETTINGS, { connectTimeoutMs }).connectTimeoutMs;
     this.#onWaiting = (waiting) => {
       logger.warn({ ...waiting }, "calls have no reply yet; still retrying");
       onWaiting?.(waiting);
@@ -352,10 +362,12 @@ const statusOf = (reply: AdminReply): NodeStatus => accepted(reply).status;
  * @example
  * await using client = connect("127.0.0.1:7001");
  */
-export function connect(nodes?: Seeds, options?: ClientSettings): KvClient;
-export function connect(options: SeedOptions): KvClient;
+export function connect(nodes?: Seeds, options?: WithUnits<ClientSettings>): KvClient;
+export function connect(options: WithUnits<SeedOptions>): KvClient;
 export function connect(options: ClientOptions): KvClient;
-export function connect(target?: Seeds | SeedOptions, options?: ClientSettings): KvClient {
+export function connect(first?: Seeds | WithUnits<SeedOptions>, second?: WithUnits<ClientSettings>): KvClient {
+  // The settings convert the values that have units.
+  const [target, options] = [first as Seeds | SeedOptions | undefined, second as ClientSettings | undefined];
   configured(() => checkIsOptions("connect", options ?? {}, OPTIONS));
   if (target === undefined) return new KvClient(withFoundCluster(options ?? {}));
   if (!isSeeds(target)) {

@@ -58,7 +58,7 @@ export class Channel {
   #pingedAtMs = 0;
   /** The estimated round-trip time of a ping. It falls at once but rises slowly, because a busy process replies late. */
   roundTripMs = 0;
-  /** Whether nothing has arrived since the last ping but one. This is known seconds before the idle timeout. */
+  /** Whether a whole ping interval has passed without data, and without a stall of this process. This is known seconds before the idle timeout. */
   isSilent = false;
   readonly #slowFrames = new SlowFrameDetector();
   /** The memory charged for an incomplete incoming frame. `#queue` is the charge for outgoing bytes not yet sent. */
@@ -127,7 +127,7 @@ export class Channel {
     this.#watch = this.#clock.setTimeout(() => {
       const nowMs = this.#clock.now();
       if (nowMs - dueMs > intervalMs) this.#discountStall(nowMs - dueMs);
-      else this.isSilent = !this.#received;
+      this.isSilent = !this.#received && nowMs - dueMs <= intervalMs;
       if (this.#received) this.#receivedAtMs = nowMs;
       if (this.#drained || !this.#outbox.isBlocked) this.#drainedAtMs = nowMs;
       this.#received = this.#drained = false;

@@ -58,7 +58,7 @@ test("a client without ids works with a mixed cluster, whichever node leads", as
   const nodes = cluster.nodes.map(({ host, port }) => `${host}:${port}`);
   await using client = connect(nodes, { secret: SECRET });
   await client.clerk.put("k", "", LIMIT);
-  await cluster.running(1).stop();
+  await cluster.terminate(1);
   cluster.scripts.set(1, current.script);
   await cluster.start(1);
   for (const id of cluster.ids) {

@@ -33,7 +33,7 @@ test.each<[unknown, RegExp]>([
 test("connect takes an address, or finds one as the command line does, and names an HTTP port", async () => {
   const node = await (await TestNodes.prepare(1, { httpPort: 0 })).start(1);
   const address = `127.0.0.1:${node.address.port}`;
-  const options = { runtime: stallFreeRuntime() };
+  const options = { runtime: stallFreeRuntime(), connectTimeoutMs: "30s", limits: { idleMs: "1m" } } as const;
   vi.stubEnv("KVRAFT_CONFIG", "");
   vi.stubEnv("KVRAFT_NODES", address);
   onTestFinished(() => void vi.unstubAllEnvs());
@@ -56,7 +56,7 @@ test("with TLS, an address without an id accepts a node's certificate, and no us
   }) as [TlsConfig, TlsConfig];
   const outcomes: unknown[] = [];
   for (const tls of [ofNode, ofUser]) {
-    const node = await (await TestNodes.prepare(1, { tls, electionTimeout: 50 })).start(1);
+    const node = await (await TestNodes.prepare(1, { tls, timeout: 50 })).start(1);
     await using client = connect(`127.0.0.1:${node.address.port}`, { tls: ofUser, runtime: stallFreeRuntime() });
     outcomes.push(await client.ready({ timeoutMs: 30_000 }).catch((error: { code: string }) => error.code));
   }
