@@ -229,7 +229,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
       if (typeof options === "string" && /^SIG[A-Z0-9]+$/.test(options)) return this.close();
       checkOptions("close", options, ["timeoutMs", "diskTimeoutMs"]);
     } catch (error) {
-      return Promise.reject(error as Error);
+      return Promise.reject(error);
     }
     const { timeoutMs = this.#config.closeTimeout, diskTimeoutMs = DISK_CLOSE_MS } = options;
     this.#closing ??= this.#close(timeoutMs, diskTimeoutMs);

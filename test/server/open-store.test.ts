@@ -62,15 +62,11 @@ test.each(["close", Symbol.asyncDispose] as const)("%s leaves no timer, and late
     await kv.put("k", "v", { ttlMs: 60_000 });
     await kv.lock("held");
     const waiter = kv.lock("held").catch((error: KvraftError) => error.code);
-    const watching = kv
-      .watch("")
-      [Symbol.asyncIterator]()
-      .next()
-      .catch(() => {});
+    const watching = kv.watch("")[Symbol.asyncIterator]().next();
     await clock.sleep(100);
     await kv[end]();
     await kv[end]();
-    await watching;
+    expect(await watching).toMatchObject({ done: true });
     expect(await waiter).toBe("CLOSED");
     await clock.sleep(0); // The node still emits its last event.
     fired = 0;
