@@ -1,6 +1,5 @@
 import type { Edit, Mutant } from "./mutant.js";
 
-const CLERK = "kvraft/client/clerk.ts";
 const HISTORY = "kvraft/store/history.ts";
 const KEEPER = "kvraft/server/lease-expiry.ts";
 const LEASE = "kvraft/client/lease.ts";
