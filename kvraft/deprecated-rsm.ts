@@ -6,6 +6,8 @@ import {
   InvalidArgumentError,
   refusal,
   withDeadline,
+  CALL_OPTIONS,
+  checkOptions,
   type CallOptions,
   type Runtime,
 } from "../runtime/index.js";
@@ -64,6 +66,23 @@ type Writable<T> = { -readonly [K in keyof T]: T[K] };
 /** A snapshot is due when the log reaches this fraction of `maxRaftState`, and has grown by half of that since the last one. */
 const SNAPSHOT_FRACTION = 0.75;
 
+const COMMON_OPTIONS = ["stateMachine", "maxRaftState", "runtime", "maxPendingBytes", "onFailure"];
+const MAKE_OPTIONS = [...COMMON_OPTIONS, "log", "snapshot"];
+const START_OPTIONS = [
+  ...COMMON_OPTIONS,
+  ...["servers", "me", "ids", "persister", "maxLogEntries", "config", "onFollowerDataLoss", "onAmnesia", "engine"],
+];
+
+/** Returns the error for a call's options instead of throwing it, because the call must reject. */
+function misuseOf(call: string, options: unknown): Error | undefined {
+  try {
+    checkOptions(call, options, CALL_OPTIONS);
+    return undefined;
+  } catch (error) {
+    return error as Error;
+  }
+}
+
 class OnePieceRsm<C, R> implements Rsm<C, R> {
   readonly #core: RsmCore<C, R>;
   readonly #machine: OnePieceStateMachine<C, R>;
@@ -101,13 +120,14 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
 
   submit(command: C, options?: CallOptions): Promise<R> {
     if (options === undefined) return this.#core.submit(command);
-    const refused = this.#core.failure ?? refusal("submit", options);
+    const refused = misuseOf("submit", options) ?? this.#core.failure ?? refusal("submit", options);
     if (refused !== undefined) return Promise.reject(refused);
     return withDeadline(this.#runtime.clock, "submit", options, this.#core.submit(command));
   }
 
   read<T>(query: () => T, options?: CallOptions): Promise<T> {
-    return this.#core.read(query, options);
+    const misuse = misuseOf("read", options);
+    return misuse === undefined ? this.#core.read(query, options) : Promise.reject(misuse);
   }
 
   snapshot(): void {
@@ -147,6 +167,7 @@ class OnePieceRsm<C, R> implements Rsm<C, R> {
  * @deprecated Use `startService` of "kvraft/service", which adds sessions and retries, and reads the same stored data.
  */
 export function startRsm<C, R>(options: StartRsmOptions<C, R>): { rsm: Rsm<C, R>; raft: FullLog } {
+  checkOptions("startRsm", options, START_OPTIONS);
   const rsm = new OnePieceRsm(options);
   return { rsm, raft: rsm.log };
 }
@@ -156,7 +177,9 @@ export function startRsm<C, R>(options: StartRsmOptions<C, R>): { rsm: Rsm<C, R>
  * @throws StateMachineError if `snapshot` cannot be restored. The log is stopped then.
  * @deprecated Use `startService` of "kvraft/service" with the option `engine`.
  */
-export function makeRsm<C, R>({ log, snapshot, ...options }: RsmOptions<C, R>): Rsm<C, R> {
+export function makeRsm<C, R>(passed: RsmOptions<C, R>): Rsm<C, R> {
+  checkOptions("makeRsm", passed, MAKE_OPTIONS);
+  const { log, snapshot, ...options } = passed;
   // The caller's log is already running, so `Rsm` gets no peers, and a stub storage that returns only the snapshot.
   const stored = snapshot && { index: 0, about: [], data: new SnapshotBlob([snapshot]) };
   const persister: Pick<Storage, "load"> = { load: () => ({ head: null, rows: [], snapshot: stored }) };

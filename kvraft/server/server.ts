@@ -11,6 +11,7 @@ import {
   type WriteOp,
   type WriteResult,
 } from "../commands.js";
+import { checkSurplus } from "../client/arguments.js";
 import { KvStore } from "../store/kv-store.js";
 import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
 import { LeaseExpiry } from "./lease-expiry.js";
@@ -244,7 +245,9 @@ function maxReplyBytesOf({ config }: KVServerOptions): number {
  * @throws InvalidArgumentError if a setting is invalid.
  * @throws StateMachineError if the stored snapshot cannot be restored.
  */
-export function startKVServer(options: KVServerOptions): KVServer {
+export function startKVServer(options: KVServerOptions): KVServer;
+export function startKVServer(options: KVServerOptions, ...surplus: unknown[]): KVServer {
+  checkSurplus("startKVServer", surplus);
   checkOptions("startKVServer", options, OPTION_NAMES);
   return new KVServer(options);
 }

@@ -39,6 +39,7 @@ test("the owner of a lease survives a renewal and a snapshot, and no client can 
   store.apply([OpKind.checkpoint, 1, 0, [7]] as never, BY);
   await store.restore(Array.from(store.snapshot(), (chunk) => new Uint8Array(chunk)));
   expect(guard.command(B, [OpKind.put, "b/1", "", 7])).toContain("opened this lease");
+  expect(guard.command(B, [OpKind.putIf, "b/1", "", 0, 7])).toContain("opened this lease");
   expect(guard.command(A, [OpKind.put, "a/1", "", 7])).toBeNull();
   expect(isWriteOp([OpKind.grant, 8, 1000, "a"])).toBe(false);
 });

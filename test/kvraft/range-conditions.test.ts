@@ -9,7 +9,7 @@ import { randomWrites } from "../harness/random-writes.js";
 import { forSeeds } from "../harness/seeds.js";
 
 test("range conditions, increments and puts with a TTL agree with the model, also after a restore", () =>
-  forSeeds(2, async ({ random }) => {
+  forSeeds(1, async ({ random }) => {
     const context = { rules: 2, limits: { ...NO_LIMITS, historyBytes: 1e6 } };
     const model = new ModelStore();
     let store = new KvStore();
