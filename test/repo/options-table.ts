@@ -99,9 +99,14 @@ export const TABLE: Record<string, Row> = {
     ...{ get: ["k"], getJSON: ["k"], read: ["k"], entry: ["k"], list: ["k"], scan: ["k"], watch: ["k"] },
     ...{ put: ["k", "v"], putJSON: ["k", 1], putIf: ["k", "v", 0], append: ["k", "v"], increment: ["k", 1] },
     ...{ delete: ["k"], deleteRange: ["k"], transaction: [nothing], compare: [[], [], []], lease: [], close: [] },
-    ...{ lock: ["l"], tryLock: ["l"], withLock: ["l", nothing], semaphore: ["l", 2], elect: ["l", "v"] },
+    ...{ lock: ["l"], tryLock: ["l"], semaphore: ["l", 2], elect: ["l", "v"] },
     ...{ observe: ["l"], every: ["j", 60_000, nothing] },
   }),
+  "Clerk.withLock": async (runtime) => {
+    const clerk = await store(runtime);
+    return (options) => clerk.withLock("l", options, nothing);
+  },
+  "Transaction.list": inTransaction((tx, options) => tx.list("k", options)),
   "Transaction.put": inTransaction((tx, options) => tx.put("k", "v", options)),
   ...methods("Job", async (runtime) => (await store(runtime)).every("j", 60_000, nothing), { close: [] }),
   startKVServer: withRequired(ofServer, kv.startKVServer),
