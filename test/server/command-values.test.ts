@@ -39,7 +39,7 @@ test("the commands read and write bytes", async () => {
     [["list"], 0, "a\t\\xff0001\nb\t\\x00\nc\t\\x6869\nd\t\\\\x6869\n"],
     [["txn", "IF value a = hex ff0001", "then put e base64 AQ==", "get e", "get f"], 0, /\ne\t\\x01\nf\t\(absent\)\n$/],
     [["txn", "--json"], 0, /"base64":"\/wAB"/, Buffer.from("\ufeff# a comment\r\nget a\r\n", "utf16le")],
-    [["txn", "put t v ttl 1h"], 0, /^ok/],
+    [["txn", "put t v ttl 1h", "put gone v ttl 1ms"], 0, /^ok/],
     [["--json", "list", "t"], 0, /"key":"t"/],
     [["put", "k", "f", "--hex"], 2, ""],
     [["put", "k", "a!", "--base64"], 2, ""],
@@ -49,15 +49,16 @@ test("the commands read and write bytes", async () => {
     const expected = { code, out: typeof out === "string" ? out : expect.stringMatching(out) };
     expect(await kvraft(args, addressOf(nodes), { input, isTerminal: false }), args.join(" ")).toMatchObject(expected);
   }
-  expect((await nodes.node(1).clerk.entry("t"))?.lease).toBeDefined();
+  await expect.poll(() => nodes.node(1).clerk.entry("gone"), { timeout: 20_000 }).toBeNull();
   expect(await kvraft(["get", "a"], addressOf(nodes))).toMatchObject({ out: "\\xff0001\n" });
 });
 
 test("list prints every key, however many replies that takes", async () => {
   const nodes = await TestNodes.start(1);
-  await Promise.all([..."abcde"].map((key) => nodes.node(1).clerk.put(key, "v".repeat(600_000))));
+  const keys = ["a", "b", "c", "d", "e"];
+  await Promise.all(keys.map((key) => nodes.node(1).clerk.put(key, "v".repeat(600_000))));
   const { out } = await kvraft(["list"], addressOf(nodes), { isTerminal: false });
-  expect(out.match(/^./gm)).toEqual([..."abcde"]);
+  expect(out.match(/^./gm)).toEqual(keys);
 });
 
 test("a put in a transaction takes a ttl with a unit, and its words stay usable as text", () => {

@@ -8,7 +8,7 @@ import { isFlag, sourcesOf, withDeprecatedNames } from "../../runtime/index.js";
 import { startNode } from "../../server/index.js";
 import { nodeSettings } from "../../server/settings.js";
 import { transportLimits } from "../../transport/index.js";
-import { bare, documented, flagsIn, readText, ROOT, tableOf, withTable } from "../harness/documents.js";
+import { bare, documented, readText, ROOT, tableOf, withTable } from "../harness/documents.js";
 import { scratch } from "../harness/nodes.js";
 
 const reference = (name: string): string => readText(`docs/reference/${name}.md`);
@@ -56,7 +56,8 @@ describe("docs/reference", () => {
           (flag) =>
             !(clients.has(name) && shared.has(flag)) && (name === "cluster" || name === "check" || !settings.has(flag)),
         );
-      expect(flagsIn(rows.get(name) as string).sort(), name).toEqual(wanted.sort());
+      const listed = new Set(rows.get(name)?.match(/--[a-z][a-z\d-]*/g));
+      expect([...listed].sort(), name).toEqual(wanted.sort());
     }
   });
 
