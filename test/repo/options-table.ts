@@ -109,7 +109,7 @@ export const TABLE: Record<string, Row> = {
   "Transaction.list": inTransaction((tx, options) => tx.list("k", options)),
   "Transaction.put": inTransaction((tx, options) => tx.put("k", "v", options)),
   ...methods("Job", async (runtime) => (await store(runtime)).every("j", 60_000, nothing), { close: [] }),
-  startKVServer: withRequired(ofServer, kv.startKVServer),
+  startKVServer: withRequired(ofServer, (options) => kv.startKVServer(options)),
   startRsm: withRequired(ofRsm, kv.startRsm),
   makeRsm: withRequired(
     (runtime) => ({
