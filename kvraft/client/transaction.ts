@@ -174,7 +174,7 @@ class Attempt implements Transaction {
   async #readRange([prefix, from, to]: Span, limit: number, keysOnly: boolean): Promise<KeyValue[]> {
     const rows: KeyValue[] = [];
     let [next, more] = [from, true];
-    while (more && (limit === 0 || rows.length < limit)) {
+    while (more && rows.length < (limit || Infinity)) {
       const span: Span = [prefix, next, to];
       const page = await this.#read(prefix, (at) => this.#host.list(span, limit && limit - rows.length, keysOnly, at));
       for (const row of page[1]) rows.push(row);
@@ -209,7 +209,7 @@ class Attempt implements Transaction {
 
   #unlessCompacted<T extends EntryResult | ListResult>(found: T | Compacted): T {
     if (found.length === 1) throw this.#conflict("the revision of this transaction has been compacted");
-    return found as T;
+    return found;
   }
 
   #conflict(why: string): Error {
