@@ -168,7 +168,9 @@ export class KvClient implements AsyncDisposable {
   }
 
   #unreachable(): UnavailableError {
-    return new UnavailableError(`no node can be reached. ${this.whyNot()}`);
+    const silent = this.#discovery.seeds.filter(({ wasTried }) => !wasTried);
+    const reasons = [this.whyNot(), ...silent.map(({ address }) => `${addressText(address)} has not answered yet`)];
+    return new UnavailableError(`no node can be reached. ${reasons.filter((reason) => reason !== "").join("; ")}`);
   }
 
   /** Returns the error with which calls should fail instead of retrying, or null. See `connectTimeoutMs`. */
@@ -314,8 +316,8 @@ export class KvClient implements AsyncDisposable {
   async #call(id: number, method: string, args: unknown, timeoutMs: number): Promise<AdminReply> {
     const router = this.#router;
     const { clock } = this.#runtime;
-    const isRead = method === "Status";
-    const late = (): Error => new TimeoutError(`no answer within ${timeoutMs} ms`, !isRead);
+    const isRead = method === "Status" || method === "Users";
+    const late = (): Error => new TimeoutError(`no answer within ${Math.round(timeoutMs)} ms`, !isRead);
     const deadline = clock.now() + timeoutMs;
     const left = (): number => Math.max(0, deadline - clock.now());
     const send = (): Promise<AdminReply | null> => {
@@ -374,7 +376,7 @@ export function connect(first?: Seeds | WithUnits<SeedOptions>, second?: WithUni
     if (options === undefined) return new KvClient(target);
     throw new ConfigError("options", "connect takes one object of options, or addresses and then options");
   }
-  if ((options as Partial<SeedOptions> | undefined)?.nodes !== undefined) {
+  if (options && "nodes" in options && options.nodes !== undefined) {
     throw new ConfigError("nodes", "the addresses are given twice; remove nodes from the options");
   }
   return new KvClient({ ...options, nodes: target });
@@ -389,5 +391,5 @@ function withFoundCluster(options: ClientSettings): SeedOptions {
   const { secret, secretFile, ...found } = findCluster();
   const given = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
   const hasSecret = "secret" in given || "secretFile" in given;
-  return { ...found, ...(!hasSecret && { secret, secretFile }), ...given } as SeedOptions;
+  return { ...found, ...(!hasSecret && { secret, secretFile }), ...given };
 }

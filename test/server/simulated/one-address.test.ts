@@ -63,6 +63,15 @@ test.each([
 );
 
 test(
+  "the error names an address that stays silent",
+  story(async (cluster) => {
+    for (const link of cluster.cluster.clientLinks(0, 0)) link.cut();
+    const ready = cluster.connect({ nodes: cluster.addresses.slice(0, 1) }).ready(SOON);
+    await expect(ready).rejects.toThrow(/:7000 has not answered yet/);
+  }),
+);
+
+test(
   "forwarded writes are applied once, although the leader and the forwarding node crash",
   story(async (cluster, leader) => {
     let front = leader;
