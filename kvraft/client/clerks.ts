@@ -1,8 +1,15 @@
-import { closeWithin, refusal, withDeadline, type CallOptions } from "../../runtime/index.js";
+import {
+  CALL_OPTIONS,
+  checkOptions,
+  closeWithin,
+  refusal,
+  withDeadline,
+  type CallOptions,
+} from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { Client, ClosedError, DISPOSE_TIMEOUT_MS, BatcherPool, type ClientOptions } from "../../service/internal.js";
 import { KVClerk, type ClerkOptions } from "./clerk.js";
-import { sizeOf } from "./arguments.js";
+import { Known, sizeOf } from "./arguments.js";
 import { ClientStream } from "./client-stream.js";
 import { VERSION_GATE } from "../commands.js";
 import type { Clerk } from "./contract.js";
@@ -23,6 +30,7 @@ export class Clerks implements AsyncDisposable {
   #closing: Promise<void> | undefined;
 
   constructor(servers: readonly ClientEnd[], options: ClerkOptions) {
+    checkOptions("Clerks", options, Known.clerk);
     this.#options = { ...options, name: KV_SERVICE, servers, gate: VERSION_GATE };
     this.#batchers = new BatcherPool(this.#options, BATCHERS);
     this.#streamClient = new Client({ ...this.#options, sizeOf }, this.#batchers);
@@ -42,11 +50,12 @@ export class Clerks implements AsyncDisposable {
   }
 
   /** Closes all clerks, and then their sessions. */
-  close(options: CallOptions = {}): Promise<void> {
+  async close(options: CallOptions = {}): Promise<void> {
+    checkOptions("close", options, CALL_OPTIONS);
     const refused = refusal("close", options);
-    if (refused) return Promise.reject(refused);
+    if (refused) throw refused;
     this.#closing ??= this.#end();
-    return withDeadline(this.#options.runtime.clock, "close", options, this.#closing);
+    await withDeadline(this.#options.runtime.clock, "close", options, this.#closing);
   }
 
   async #end(): Promise<void> {

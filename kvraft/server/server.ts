@@ -11,7 +11,7 @@ import {
   type WriteOp,
   type WriteResult,
 } from "../commands.js";
-import { checkSurplus } from "../client/arguments.js";
+import { checkSurplus, isArrayCallback } from "../client/arguments.js";
 import { KvStore } from "../store/kv-store.js";
 import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
 import { LeaseExpiry } from "./lease-expiry.js";
@@ -247,7 +247,7 @@ function maxReplyBytesOf({ config }: KVServerOptions): number {
  */
 export function startKVServer(options: KVServerOptions): KVServer;
 export function startKVServer(options: KVServerOptions, ...surplus: unknown[]): KVServer {
-  checkSurplus("startKVServer", surplus);
+  if (!isArrayCallback(options, surplus[0], surplus[1])) checkSurplus("startKVServer", surplus);
   checkOptions("startKVServer", options, OPTION_NAMES);
   return new KVServer(options);
 }
