@@ -87,14 +87,8 @@ test("elect: others see the leader, --wait 0 exits with 1, and signals reach the
 test("without a majority it exits with 3, not as if the lock were held", async () => {
   const lock = await nodes.node(1).clerk.lock("x", { ttlMs: 60_000 });
   const waiting = kvraft(["lock", "x", "--wait", "1s", "--timeout", "300ms", "--", "true"], environment);
-  await Promise.race([
-    nodes
-      .node(1)
-      .clerk.watch("locks/x/", { from: lock.token + 1 })
-      [Symbol.asyncIterator]()
-      .next(),
-    waiting,
-  ]);
+  const joins = nodes.node(1).clerk.watch("locks/x/", { from: lock.token + 1 });
+  await Promise.race([joins[Symbol.asyncIterator]().next(), waiting]);
   await Promise.all([2, 3].map((id) => nodes.node(id).close({ timeoutMs: 0 })));
   const later = [[], ["--wait", "0"], ["--wait", "100"]].map((wait) =>
     kvraft(["lock", "y", ...wait, "--timeout", "300ms", "--", "true"], environment),
