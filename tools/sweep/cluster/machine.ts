@@ -147,7 +147,7 @@ export class KvMachine extends Machine {
   #serve(process: Process, storage: DurableStorage): void {
     const { plan } = this.#context;
     const { boot } = process;
-    const { limits = [], historyBytes = 0, maxReplyBytes, ...settings } = plan.kv;
+    const { limits = [], historyBytes = 0, maxReplyBytes, snapshotPartMs: _, ...settings } = plan.kv;
     const own = limits[this.number] ?? NO_LIMITS;
     const kv = startKVServer({
       servers: process.servers,
