@@ -10,7 +10,7 @@ export const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 
 /** A text by its path from the top of the project. */
 export function readText(path: string): string {
-  return readFileSync(`${ROOT}${path}`, "utf8");
+  return readFileSync(`${ROOT}${path}`, "utf8").replaceAll("\r\n", "\n");
 }
 
 /** Returns the rows of the first Markdown table whose first column has this title. */
