@@ -110,12 +110,18 @@ function httpOf(
 }
 
 function secretOf(value: ClusterConfig["secret"], file: string | undefined): ResolvedCluster["secret"] {
-  const found = textOf("secret", value, file);
+  const found = textOf("secret", value, file, decodeSecret);
   if (typeof found !== "string") return found;
   // A shared secret keeps its bytes, because running nodes and the secrets of their users depend on them.
   if (file === undefined) return parseUserSecret(found.trim()) === null ? found : found.trim();
   if (found.trim() !== "") return found.trim();
   throw new ConfigError("secretFile", "secretFile names an empty file; fill it with: openssl rand -hex 32");
+}
+
+/** Decodes a secret file. A shared secret in UTF-16 stays undecoded, as older nodes expect it; newer ones accept both forms. */
+function decodeSecret(bytes: Buffer): string {
+  const text = decodeText(bytes).trim();
+  return text === "" || parseUserSecret(text) !== null ? text : bytes.toString();
 }
 
 /** Returns `[field]` if the file is world-readable. Windows has no such mode bits, so it is not checked. */
@@ -154,12 +160,17 @@ function checkPem(part: "ca" | "cert" | "key", pem: { ca?: string; cert?: string
 }
 
 /** Returns the inline value of a setting, or the contents of the file that is given instead. */
-function textOf<T>(name: string, value: T | undefined, path: string | undefined): T | string | undefined {
+function textOf<T>(
+  name: string,
+  value: T | undefined,
+  path: string | undefined,
+  decode: (bytes: Buffer) => string = decodeText,
+): T | string | undefined {
   if (path === undefined) return value;
   const field = `${name}File`;
   if (value !== undefined) throw new ConfigError(field, `${name} and ${field} are both given; remove one`);
   try {
-    return decodeText(readFileSync(expandHome(path)));
+    return decode(readFileSync(expandHome(path)));
   } catch (cause) {
     const code = (cause as NodeJS.ErrnoException).code ?? String(cause);
     // The message omits the path, because a user who confuses `secretFile` with `secret` has put the secret there.

@@ -89,14 +89,26 @@ export const secretOfNodes = (secret: Secret): string | Uint8Array =>
 export const secretOfClients = (secret: Secret): string | Uint8Array =>
   typeof secret === "string" || secret instanceof Uint8Array ? secret : secret.client;
 
+/** Matches ASCII text that was saved as UTF-16 and read as UTF-8: a garbled byte order mark, and a zero beside each character. */
+const MISREAD_UTF16 = /^\ufffd{0,2}\0?([\t-~]\0)+[\t-~]?$/;
+
 /**
- * Returns the spellings of a secret that a node accepts: as given, and with or without a line end. A variable keeps the line end
- * that a file loses. Callers use their secret unchanged, because older nodes accept only that and users' secrets derive from it.
+ * Returns the spellings of a secret that a node accepts: as given, with or without a line end, and from a UTF-16 file. A variable
+ * keeps the line end that a file loses, and secret files are read as UTF-8. Callers use their secret unchanged, because older nodes
+ * accept only that and users' secrets derive from it.
  */
 export function spellingsOf(secret: string | Uint8Array): (string | Uint8Array)[] {
   if (typeof secret !== "string") return [secret];
-  const line = secret.replace(/[\r\n]+$/, "");
-  return [...new Set([secret, line, `${line}\n`, `${line}\r\n`, `${line}\r`])];
+  const text = MISREAD_UTF16.test(secret) ? secret.replace(/[\ufffd\0]/g, "") : secret;
+  const line = text.replace(/[\r\n]+$/, "");
+  const lines = [line, `${line}\n`, `${line}\r\n`];
+  return [...new Set([secret, ...lines, `${line}\r`, ...(/^[\t-~]+$/.test(line) ? lines.flatMap(misreadings) : [])])];
+}
+
+/** Returns what a secret file yields if it holds `text` in UTF-16: in either byte order, with or without a byte order mark. */
+function misreadings(text: string): string[] {
+  const files = [text, `\ufeff${text}`].map((each) => Buffer.from(each, "utf16le"));
+  return files.flatMap((bytes) => [bytes.toString().trim(), bytes.swap16().toString().trim()]);
 }
 
 /**

@@ -12,6 +12,7 @@ import { nodeSettings, type NodeConfig, type WithUnits } from "../../server/sett
 import { commandFirst } from "../../tools/cli/index.js";
 import { duration, size } from "../../tools/cli/options.js";
 import { parseOptions } from "../../tools/demo/options.js";
+import { spellingsOf } from "../../transport/credentials.js";
 import { randomUserSecret } from "../../transport/index.js";
 import { kvraft } from "../harness/command-line.js";
 import { scratch } from "../harness/nodes.js";
@@ -121,7 +122,15 @@ describe("files", () => {
 
   test("secrets and configurations may be UTF-16, and have a byte order mark or $schema", () => {
     for (const bytes of encodings(`${SECRET}\r\n`)) {
-      expect(resolveNode({ ...base, secretFile: fileWith(bytes) }).secret).toBe(SECRET);
+      const { secret } = resolveNode({ ...base, secretFile: fileWith(bytes) });
+      // Nodes of the last release use the undecoded bytes, and accept nothing else.
+      expect(secret).toBe(bytes.toString().trim());
+      expect(spellingsOf(SECRET)).toContain(secret);
+      expect(spellingsOf(secret as string)).toContain(SECRET);
+    }
+    const ofUser = randomUserSecret(realRuntime(), "web", SECRET).secret;
+    for (const bytes of encodings(`${ofUser}\r\n`)) {
+      expect(resolveCluster({ nodes: base.nodes, secretFile: fileWith(bytes) }).secret).toBe(ofUser);
     }
     for (const bytes of encodings('{ "$schema": "x", "myid": 1 }\r\n')) {
       expect(readConfigFile(fileWith(bytes))).toEqual({ myid: 1 });

@@ -8,6 +8,10 @@ import { decodeHello, encodeHello, type Role } from "../../transport/handshake.j
 
 const SECRET = "0123456789abcdef";
 const SPELLINGS = [SECRET, `${SECRET}\n`, `${SECRET}\r\n`];
+const FROM_UTF16_FILES = [
+  Buffer.from(`\ufeff${SECRET}\r\n`, "utf16le"),
+  Buffer.from(`${SECRET}\n`, "utf16le").swap16(),
+].map((bytes) => bytes.toString().trim());
 
 /** Runs both proofs of a handshake. Returns the role that the node grants, or null if either side refuses the other. */
 function roleOf(own: Credential, role: Role, secret: Secret, users?: AuthPolicy["users"]): unknown {
@@ -19,9 +23,9 @@ function roleOf(own: Credential, role: Role, secret: Secret, users?: AuthPolicy[
   return (found.caller as { role: string }).role;
 }
 
-test("a line end after the secret matters to no node, client or user", () => {
-  for (const ofNode of SPELLINGS) {
-    for (const ofCaller of SPELLINGS) {
+test("neither a line end nor the encoding of the secret's file matters to a node, client or user", () => {
+  for (const ofNode of [...SPELLINGS, ...FROM_UTF16_FILES]) {
+    for (const ofCaller of [...SPELLINGS, ...FROM_UTF16_FILES]) {
       expect(roleOf(sharedSecret(ofCaller), "peer", ofNode)).toBe("node");
       expect(roleOf(sharedSecret(ofCaller), "client", ofNode)).toBe("operator");
       expect(roleOf(sharedSecret(ofCaller), "client", { peer: `${SECRET}x`, client: ofNode })).toBe("client");
