@@ -46,6 +46,9 @@ describe("kvraft check: the syntax of Jepsen's files", () => {
     "tagged records over several lines": (read) =>
       lines(read).replaceAll("{:process", "#jepsen.history.Op{:process").replaceAll(", ", ",\n "),
     "Java objects": (read) => lines(read) + edn(':nemesis info stop [#object[Foo 0x1f "x"] #"\\d"]'),
+    "Clojure's infinities and regular expressions in a client's event": (read) =>
+      lines(read).replaceAll(":f :read", ':rate ##NaN :min ##-Inf :error [##Inf #"\\d\\"" "##Inf;"] :f :read'),
+    "a comment that touches a value": (read) => lines(read).replaceAll(", :f", ";why\n:f"),
     "JSON lines": (read) => jsonLines(events(read)),
     "a JSON array": (read) => JSON.stringify(events(read)),
     "an indented JSON array": (read) => JSON.stringify(events(read), null, 2),

@@ -7,13 +7,27 @@ const OPTIONS = { mapAs: "map", setAs: "set", listAs: "array", keywordAs: "strin
 /** Parses one EDN map into the data that its JSON form would have. Throws if it is malformed. */
 export function parseEdn(text: string): unknown {
   // The parser drops a key without a value. A last pair that arrives intact shows that all keys have one.
-  const map = parseEDNString(`${text.slice(0, -1)} ${END} true}`, OPTIONS) as Map<unknown, unknown>;
+  const map = parseEDNString(`${simplify(text).slice(0, -1)} ${END} true}`, OPTIONS) as Map<unknown, unknown>;
   if (map.get(END.slice(1)) !== true) throw new SyntaxError("a key has no value");
   map.delete(END.slice(1));
   return toJson(map);
 }
 
 const END = ":_";
+
+/** Matches a string or regular expression, a character, a comment, or one of Clojure's special numbers. */
+const TOKEN = /#?"[^"\\]*(?:\\.[^"\\]*)*"|\\.|;[^\n]*|##(?:NaN|-?Inf)/gs;
+
+/**
+ * Rewrites what Clojure prints and the parser misreads. It takes `##NaN` for a tag, refuses the escapes of a regular expression,
+ * and joins the words on both sides of a comment.
+ */
+function simplify(text: string): string {
+  return text.replace(TOKEN, (token) => {
+    if (token.startsWith(";")) return " ";
+    return token.startsWith("#") ? JSON.stringify(token) : token;
+  });
+}
 
 /** Converts collections to arrays and objects, and drops tags. A set is sorted, so that equal sets have the same form. */
 function toJson(value: unknown): unknown {
