@@ -61,7 +61,7 @@ export interface Clerk {
    */
   getJSON<T = unknown>(key: string, options?: KvCallOptions): Promise<T | null>;
   /**
-   * Sets the key to `JSON.stringify(value)`.
+   * Sets the key to `JSON.stringify(value)`. It refuses a Promise, Map or Set anywhere in the value, which would become `{}`.
    *
    * @example
    * ```ts

@@ -59,11 +59,20 @@ export function toJson(value: unknown): string {
   let why = `it is ${value === undefined ? "undefined" : `a ${typeof value}`}`;
   try {
     const text = JSON.stringify(value) as string | undefined;
-    if (text !== undefined) return text;
+    // A replacer is slow, so it runs only if something may have lost its contents.
+    if (text !== undefined) return text.includes("{}") ? JSON.stringify(value, refuseOpaque) : text;
   } catch (error) {
     why = error instanceof Error ? error.message : String(error);
   }
   throw new InvalidArgumentError(`putJSON cannot convert the value to JSON (${why}); pass plain data`);
+}
+
+/** A replacer for `JSON.stringify` that refuses the objects that it would turn into `{}`, whatever they hold. */
+function refuseOpaque(_key: string, value: unknown): unknown {
+  if (value instanceof Promise) throw new TypeError("a Promise would become {}, so await it");
+  if (value instanceof Map) throw new TypeError("a Map would become {}, so use Object.fromEntries(map)");
+  if (value instanceof Set) throw new TypeError("a Set would become {}, so use [...set]");
+  return value;
 }
 
 /** @throws NotJsonError, which does not quote the value, because it may be a secret. */

@@ -84,6 +84,11 @@ test(
       await fails(clerk.getJSON("other"), "NOT_JSON");
     }
     for (const value of [undefined, 1n, () => {}]) await fails(clerk.putJSON("other", value), "INVALID_ARGUMENT");
+    for (const value of [Promise.resolve(1), new Map([[1, 2]]), { tags: [new Set(["a"])] }])
+      await fails(clerk.putJSON("other", value), "INVALID_ARGUMENT");
+    const convertible = Object.assign(new Set([1]), { toJSON: () => [1] });
+    await clerk.putJSON("other", [{}, "{}", convertible]);
+    expect(await clerk.getJSON("other")).toEqual([{}, "{}", [1]]);
   }),
 );
 
