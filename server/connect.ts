@@ -373,6 +373,8 @@ export function connect(first?: Seeds | WithUnits<SeedOptions>, second?: WithUni
   configured(() => checkIsOptions("connect", options ?? {}, OPTIONS));
   if (target === undefined) return new KvClient(withFoundCluster(options ?? {}));
   if (!isSeeds(target)) {
+    const part = ["host", "port"].find((name) => Object.hasOwn(target ?? {}, name));
+    if (part !== undefined) throw new ConfigError(part, `connect has no option ${part}; write connect("host:port")`);
     if (options === undefined) return new KvClient(target);
     throw new ConfigError("options", "connect takes one object of options, or addresses and then options");
   }

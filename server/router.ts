@@ -54,7 +54,14 @@ export class Router {
     const member = members.find((each) => each.id === id);
     const link = this.#directLink(id) ?? links.find(({ nodeId }) => nodeId === id);
     const name = member === undefined ? `node ${id}` : `node ${id} (${addressText(member)})`;
-    return { name, trouble: link?.end.about().trouble ?? null };
+    const own = link?.end.about().trouble ?? null;
+    // The advertised addresses may never have worked for this client. Then the cause is at the address that it was given.
+    const down = this.#discovery.seeds.filter(
+      (seed) => seed !== link && seed.address.id === undefined && !seed.isUsable,
+    );
+    if (link?.isUsable === true || this.gateways.length > 0 || down.length === 0) return { name, trouble: own };
+    const reasons = down.map(({ end }) => end.about()).map((seed) => `${seed.name}: ${seed.trouble ?? "no answer"}`);
+    return { name, trouble: `${own ?? "no answer"}, and no node can forward the call (${reasons.join(", ")})` };
   }
 
   /**

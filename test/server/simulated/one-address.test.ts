@@ -72,6 +72,19 @@ test(
 );
 
 test(
+  "the error names the client's only address once that is down",
+  story(async (cluster, leader) => {
+    const client = connectThrough(cluster, { pick: () => after(leader) });
+    await client.clerk.put("k", "b");
+    await cluster.runtime.clock.sleep(1000);
+    cluster.crash(after(leader));
+    await expect(client.clerk.get("k", { timeoutMs: 10_000 })).rejects.toThrow(
+      /no node can forward the call \(\S+:\d+: /,
+    );
+  }),
+);
+
+test(
   "forwarded writes are applied once, although the leader and the forwarding node crash",
   story(async (cluster, leader) => {
     let front = leader;
