@@ -84,7 +84,7 @@ test("elect: others see the leader, --wait 0 exits with 1, and signals reach the
   expect(await second.ended).toEqual([0, null]);
 });
 
-test("without a majority it exits with 3, not as if the lock were held", async () => {
+test("without a majority it exits with 3 and says why, not as if the lock were held", async () => {
   const lock = await nodes.node(1).clerk.lock("x", { ttlMs: 60_000 });
   const waiting = kvraft(["lock", "x", "--wait", "1s", "--timeout", "300ms", "--", "true"], environment);
   const joins = nodes.node(1).clerk.watch("locks/x/", { from: lock.token + 1 });
@@ -94,7 +94,7 @@ test("without a majority it exits with 3, not as if the lock were held", async (
     kvraft(["lock", "y", ...wait, "--timeout", "300ms", "--", "true"], environment),
   );
   for (const { code, err } of await Promise.all([waiting, ...later]))
-    expect([code, err]).toEqual([3, expect.stringMatching(/\[(TIMEOUT|UNAVAILABLE)\]/)]);
+    expect([code, err]).toEqual([3, expect.stringMatching(/\. \w.*\[(TIMEOUT|UNAVAILABLE)\]/)]);
 });
 
 test("a lost lock kills a command that ignores SIGTERM", async () => {

@@ -77,6 +77,10 @@ export function lockCommands(program: Command, outside: Outside): void {
   add("elect", "run a command while this process is the elected leader, which others can observe", electFlags);
 }
 
+/** Says why the cluster does not reply. All nodes may be connected and still have no leader. */
+const reasonOf = (client: ClientContext["client"]): string =>
+  client.whyNot() || 'no leader replied; see "kvraft status"';
+
 /** Returns the lock's holder. @throws TimeoutError if the cluster does not reply within --timeout. */
 async function holderOf({ client, limits }: ClientContext, name: string, signal?: AbortSignal): Promise<Holder | null> {
   const over = AbortSignal.timeout(limits.timeoutMs);
@@ -86,7 +90,7 @@ async function holderOf({ client, limits }: ClientContext, name: string, signal?
   } catch (error) {
     if (!over.aborted) throw error;
   }
-  throw new TimeoutError(`no answer within ${limits.timeoutMs} ms. ${client.whyNot()}`, false);
+  throw new TimeoutError(`no answer within ${limits.timeoutMs} ms. ${reasonOf(client)}`, false);
 }
 
 async function show(context: ClientContext, name: string, texts: Texts, outside: Outside): Promise<number> {
@@ -140,7 +144,11 @@ async function acquire(
   const { clerk } = context.client;
   const deadline = performance.now() + waitMs;
   // A waiting call cannot tell a held lock from a cluster that is down, so the first attempt does not wait.
-  const lock = await clerk.tryLock(name, { ...options, value, ...context.limits });
+  const lock = await clerk.tryLock(name, { ...options, value, ...context.limits }).catch((error: unknown) => {
+    // A lock takes several calls, so its timeout has no replies that would explain it.
+    if (!(error instanceof TimeoutError) || error.lastReplies.length > 0) throw error;
+    throw new TimeoutError(`${error.message}. ${reasonOf(context.client)}`, error.maybeApplied);
+  });
   const timeoutMs = Math.ceil(deadline - performance.now());
   if (lock !== null || timeoutMs <= 0) return lock;
   const timer = setTimeout(() => say(`waiting for the lock "${name}" ...`), WAIT_NOTICE_MS);
