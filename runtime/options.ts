@@ -19,7 +19,7 @@ const KVRAFT_OPTIONS = words(
 );
 
 /** Options with which other libraries make a write conditional. */
-const CONDITIONS = "NX XX ifAbsent ifNotExists ifMatch ifVersion";
+const CONDITIONS = "NX XX ifAbsent ifNotExists ifMatch ifVersion version";
 
 /** Names that other libraries use, and the options that may be meant by them, the most likely first. */
 const FOREIGN_OPTIONS: readonly (readonly [names: string, meant: string])[] = [
@@ -48,6 +48,9 @@ const REFUSED = new Map<string, readonly string[]>([
   ...FOREIGN_OPTIONS.flatMap(([names, meant]) => words(names).map((name) => [plain(name), words(meant)] as const)),
 ]);
 
+/** The members of a simulated process. Programs spread one into a server's options, to pass its `me` and `servers`. */
+const OF_A_PROCESS = words("clock atTurnEnd random me boot life disk sockets servers serve");
+
 /** Bounds the memory and the output if a program passes objects with ever new keys. */
 const MAX_WARNINGS = 100;
 /** The names that each call has warned of. */
@@ -68,7 +71,7 @@ export function checkOptions(call: string, options: unknown, known: readonly str
   }
   for (const name in options as object) {
     if (!known.includes(name) && (options as Record<string, unknown>)[name] !== undefined) {
-      reportUnknown(call, name, known);
+      if (!("serve" in (options as object) && OF_A_PROCESS.includes(name))) reportUnknown(call, name, known);
     }
   }
 }

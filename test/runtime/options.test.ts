@@ -1,6 +1,8 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 
+import { startKVServer } from "../../kvraft/index.js";
 import { Network } from "../../labrpc/index.js";
+import { Persister } from "../../raft/index.js";
 import { CALL_OPTIONS, checkOptions, checkSettingNames, InvalidArgumentError, refusal } from "../../runtime/index.js";
 import { PaxosNode } from "../../server/index.js";
 import { LinkNetwork, simulate, startCluster } from "../../sim/index.js";
@@ -114,4 +116,23 @@ test("an RPC refuses a timeout, which it would ignore", async () => {
 
 test("a controller in place of its signal is refused", () => {
   expect(refusal("put", { signal: new AbortController() as never })?.message).toContain("must be an AbortSignal");
+});
+
+test("a simulated process can be spread into the options of a server", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    const started: unknown[] = [];
+    startCluster(runtime, {
+      servers: 1,
+      run: (process) => {
+        const options = { ...process, persister: new Persister(), maxRaftState: -1, runtime: process };
+        started.push(startKVServer(options));
+      },
+    });
+    await runtime.clock.sleep(1);
+    expect(started).toHaveLength(1);
+    expect(warnings).toEqual([]);
+  }));
+
+test("a version is refused where the write would ignore it", () => {
+  expect(() => checkOptions("delete", { version: 3 }, ["signal"])).toThrow(/conditional write/);
 });
