@@ -126,7 +126,7 @@ export class KvClient implements AsyncDisposable {
       runtime,
       secret,
       ask: (method, args, timeoutMs) => this.#callAny(method, args, timeoutMs),
-      statuses: async () => (await this.status()).flatMap(({ status }) => status ?? []),
+      statuses: async () => (await this.statusOfAll(DEFAULT_TIMEOUT_MS)).flatMap(({ status }) => status ?? []),
     });
   }
 
@@ -188,14 +188,25 @@ export class KvClient implements AsyncDisposable {
   }
 
   /**
-   * Returns the status of each node, sorted by id. A node that does not reply in time has an `error` instead.
+   * Returns the status of each node, sorted by id. A node that does not reply in time has an `error` instead. If all of `nodes`
+   * have ids and the members have never changed, only those nodes are reported.
    * @throws RefusedError or UnavailableError if the client has no address with an id, and reaches no node.
    */
   async status(options: { timeoutMs?: number } = {}): Promise<Sample[]> {
     const timeoutMs = timeoutOf("status", options);
     await this.#members(timeoutMs);
+    return this.#statusOf(this.#discovery.reported, timeoutMs);
+  }
+
+  /** @internal Returns the status of every member, also of those that the program has not named. */
+  async statusOfAll(timeoutMs: number): Promise<Sample[]> {
+    await this.#members(timeoutMs);
+    return this.#statusOf(this.#discovery.members, timeoutMs);
+  }
+
+  #statusOf(nodes: readonly NodeAddress[], timeoutMs: number): Promise<Sample[]> {
     return Promise.all(
-      this.#discovery.members.map(async ({ id, host, port }): Promise<Sample> => {
+      nodes.map(async ({ id, host, port }): Promise<Sample> => {
         const address = `${host}:${port}`;
         try {
           const reply = await this.#call(id, "Status", [], timeoutMs);
@@ -215,7 +226,7 @@ export class KvClient implements AsyncDisposable {
     checkOptions("canStop", options, CALL_OPTIONS);
     const { signal, timeoutMs = DEFAULT_TIMEOUT_MS } = options;
     const { clock } = this.#runtime;
-    const readiness = checkReadiness(() => this.status({ timeoutMs }), clock);
+    const readiness = checkReadiness(() => this.statusOfAll(timeoutMs), clock);
     return stopVerdict(await withDeadline(clock, "canStop", signal ? { signal } : {}, readiness), node);
   }
 
@@ -239,15 +250,14 @@ export class KvClient implements AsyncDisposable {
   async snapshot(node: number, options: { timeoutMs?: number } = {}): Promise<NodeStatus> {
     const timeoutMs = timeoutOf("snapshot", options);
     await this.#members(timeoutMs);
-    if (!this.nodes.includes(node)) {
-      throw new ConfigError("node", `there is no node ${node}; known are ${this.nodes.join(", ")}`);
-    }
+    const ids = this.#discovery.members.map(({ id }) => id);
+    if (!ids.includes(node)) throw new ConfigError("node", `there is no node ${node}; known are ${ids.join(", ")}`);
     return statusOf(await this.#call(node, "Snapshot", [this.#group], timeoutMs));
   }
 
-  /** The ids of all nodes, as far as the client has learned them. See `ready`. */
+  /** The ids of the nodes that `status` reports, as far as the client has learned them. See `ready`. */
   get nodes(): readonly number[] {
-    return this.#discovery.members.map(({ id }) => id);
+    return this.#discovery.reported.map(({ id }) => id);
   }
 
   /** Describes the connection error of each disconnected node. Returns "" if there is none. */
@@ -278,7 +288,7 @@ export class KvClient implements AsyncDisposable {
       const left = deadline - clock.now();
       if (left <= 0)
         throw new UnavailableError(`no ${not === null ? "" : "new "}leader was found in time. ${this.whyNot()}`);
-      const answers = await this.status({ timeoutMs: Math.min(left, DEFAULT_TIMEOUT_MS / 5) });
+      const answers = await this.statusOfAll(Math.min(left, DEFAULT_TIMEOUT_MS / 5));
       for (const { id, status } of answers) {
         const group = status?.groups[this.#group];
         if (status !== null && group === undefined) this.#unknownGroup(id, status);

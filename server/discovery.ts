@@ -34,6 +34,18 @@ export class Discovery {
   #recheckTimer: TimerHandle | undefined;
   #isClosed = false;
 
+  /**
+   * The members that `status` reports. A program that names its nodes by id gets only those, so that it can examine a single
+   * node. Once the members have changed, such a list is out of date, and counts only as seeds.
+   */
+  get reported(): readonly NodeAddress[] {
+    const given = this.seeds.flatMap(({ address }) =>
+      address.id === undefined ? [] : [{ ...address, id: address.id }],
+    );
+    const isSelection = given.length === this.seeds.length && (this.#listed?.generation ?? 0) === 0;
+    return isSelection ? given.sort((a, b) => a.id - b.id) : this.members;
+  }
+
   constructor(seeds: readonly SeedAddress[], options: LinkOptions) {
     this.#options = options;
     this.#clock = options.runtime.clock;

@@ -102,3 +102,12 @@ test("a closing node replies to its pending watches at once", () =>
     expect((await next).value).toMatchObject({ revision: 2 });
     expect(clock.now() - begun).toBeLessThan(500);
   }));
+
+test("a client that names one node by id gets the status of that node alone", () =>
+  withNodes(async (cluster) => {
+    await cluster.startAll();
+    const client = cluster.connect({ nodes: cluster.addresses.slice(1, 2) });
+    await client.clerk.put("k", "v");
+    expect((await client.status()).map(({ status }) => status?.id)).toEqual([2]);
+    expect(client.nodes).toEqual([2]);
+  }));
