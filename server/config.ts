@@ -71,6 +71,9 @@ export function resolveNode(values: object): ResolvedNode {
         heartbeatInterval,
       );
     }
+    if (config.join && cluster.nodes.length === 1) {
+      throw new ConfigError("nodes", "join: nodes names only this node; add the address of a member of the cluster");
+    }
     if (config.replaceLostData && cluster.nodes.length === 1) {
       const or = `restore ${join(resolve(dataDir), `node-${myid}`)} from a copy, or remove it and start empty`;
       throw new ConfigError("replaceLostData", `replaceLostData: there is no other node to copy from; ${or}`);

@@ -189,6 +189,11 @@ export const nodeSettings = {
   ...clusterSettings,
   /** The `id` of this node. */
   myid: setting(nodeId, undefined, "<id>", "id of this node"),
+  /**
+   * Makes a node without data wait until it is added to a running cluster, instead of starting a new one. `nodes` then needs only
+   * this node and one member. It has no effect once the node is a member.
+   */
+  join: setting(boolean, false, "", "wait to be added to a running cluster; never start a new one"),
   /** The address to listen on, if it differs from the advertised one in `nodes`. */
   bind: setting(
     someOf({
