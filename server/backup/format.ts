@@ -1,0 +1,296 @@
+// The backup file, format 1: a preamble, then numbered parts. docs/backup.md specifies the bytes.
+//
+//   preamble   magic 8 | version 4 | crc 4
+//   part       type 1 | number 4 | length 4 | crc 4 | payload | crc 4
+//   order      header, then for each group: group, snapshot..., entries...; then the end mark
+//
+// A payload's CRC continues that of the previous one, so a part from another backup does not fit in either.
+
+import { crc32 } from "node:zlib";
+
+import { concatBytes, decode, encode, InvalidArgumentError, isCount, SnapshotBlob } from "../../runtime/index.js";
+import { BackupFileError } from "./errors.js";
+
+export const BACKUP_FORMAT = 1;
+
+/** What a backup says about itself. */
+export interface BackupHeader {
+  /** The time of day at which the backup began, in milliseconds since 1970. */
+  readonly createdAtMs: number;
+  /** A backup from a stopped node's directory may lack acknowledged writes, and may hold unacknowledged ones. */
+  readonly source: "online" | "directory";
+  /** The release that wrote the file. */
+  readonly release: string;
+  readonly clusterId: string;
+  readonly engine: string;
+  /** The names of the groups, in the order in which they follow. */
+  readonly groups: readonly string[];
+}
+
+/** A key/value store, the system group with the users, or a program's own state machine. */
+export type GroupKind = "kv" | "system" | "custom";
+
+export interface GroupHeader {
+  readonly name: string;
+  readonly kind: GroupKind;
+  /** The last log index that the snapshot covers, or 0 if it covers none. The entries begin at `index + 1`. */
+  readonly index: number;
+  /** A term or ballot that is at least that of the entry at `index`. */
+  readonly term: number;
+}
+
+/** A log entry of either engine. `type` is an `EntryType`. */
+export type BackupEntry = readonly [term: number, type: number, data: Uint8Array];
+
+/** The snapshot parts of a group, joined, are the bytes that storage would hold. Their boundaries have no meaning. */
+export type BackupPart =
+  | { readonly type: "header"; readonly header: BackupHeader }
+  | { readonly type: "group"; readonly group: GroupHeader }
+  | { readonly type: "snapshot"; readonly bytes: Uint8Array }
+  | { readonly type: "entries"; readonly entries: readonly BackupEntry[] };
+
+/** The bytes of a backup, split at any boundaries: a file's read stream, or what `backup()` returns. */
+export type BackupBytes = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+
+const MAGIC = Uint8Array.from("KVRAFTBK", (letter) => letter.charCodeAt(0));
+const PREAMBLE_BYTES = 16;
+const HEAD_BYTES = 13;
+const CRC_BYTES = 4;
+const TYPES = { header: 1, group: 2, snapshot: 3, entries: 4, end: 5 } as const;
+const KINDS: readonly unknown[] = ["kv", "system", "custom"] satisfies GroupKind[];
+
+const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+
+/**
+ * Serializes parts, the header first, and adds the end mark. If `parts` throws, the output has no end mark, so no reader takes it
+ * for a whole backup. Each yielded buffer is new, and the caller may keep it.
+ */
+export async function* writeBackup(
+  parts: AsyncIterable<BackupPart> | Iterable<BackupPart>,
+): AsyncGenerator<Uint8Array> {
+  let [number, crc] = [0, 0];
+  const frame = (type: number, payload: Uint8Array): Uint8Array => {
+    const bytes = new Uint8Array(HEAD_BYTES + payload.length + CRC_BYTES);
+    const view = viewOf(bytes);
+    view.setUint8(0, type);
+    view.setUint32(1, number++);
+    view.setUint32(5, payload.length);
+    view.setUint32(9, crc32(bytes.subarray(0, 9)));
+    bytes.set(payload, HEAD_BYTES);
+    crc = continueCrc(crc, payload);
+    view.setUint32(HEAD_BYTES + payload.length, crc);
+    return bytes;
+  };
+  for await (const part of parts) {
+    // The preamble waits for the header, so that a backup that cannot begin writes nothing.
+    if (number === 0) yield preamble();
+    yield frame(TYPES[part.type], payloadOf(part));
+  }
+  yield frame(TYPES.end, new Uint8Array(0));
+}
+
+/** zlib resets the CRC if an empty buffer has no memory behind it. */
+const continueCrc = (crc: number, payload: Uint8Array): number => (payload.length === 0 ? crc : crc32(payload, crc));
+
+function preamble(): Uint8Array {
+  const bytes = new Uint8Array(PREAMBLE_BYTES);
+  bytes.set(MAGIC);
+  viewOf(bytes).setUint32(8, BACKUP_FORMAT);
+  viewOf(bytes).setUint32(12, crc32(bytes.subarray(0, 12)));
+  return bytes;
+}
+
+function payloadOf(part: BackupPart): Uint8Array {
+  if (part.type === "snapshot") return part.bytes;
+  if (part.type === "entries") return encode(part.entries);
+  return encode(part.type === "header" ? part.header : part.group);
+}
+
+/**
+ * Yields the parts of a backup, each after its checksums have passed, and holds one part in memory. The backup is known to be
+ * whole only when the iteration has ended without an error.
+ * @throws BackupFileError
+ */
+export async function* readParts(source: BackupBytes): AsyncGenerator<BackupPart> {
+  const input = new Input(source);
+  try {
+    checkPreamble(await input.take(PREAMBLE_BYTES));
+    const order = new Order();
+    for (let [number, crc] = [0, 0]; ; number++) {
+      const { offset } = input;
+      const damaged = (why: string): Error => damage(`part ${number} at byte ${offset} ${why}`);
+      const head = await input.takeAll(HEAD_BYTES);
+      const view = viewOf(head);
+      if (view.getUint32(9) !== crc32(head.subarray(0, 9))) throw damaged("has a wrong checksum");
+      if (view.getUint32(1) !== number) throw damaged(`is out of order: part ${view.getUint32(1)} stands in its place`);
+      const payload = await input.takeAll(view.getUint32(5));
+      crc = continueCrc(crc, payload);
+      if (viewOf(await input.takeAll(CRC_BYTES)).getUint32(0) !== crc) throw damaged("has a wrong checksum");
+      if (head[0] === TYPES.end) {
+        if (!order.isComplete) throw damaged("ends the backup before its last group");
+        break;
+      }
+      const part = parsePart(view.getUint8(0), payload);
+      if (part === null) throw damaged("is malformed");
+      if (!order.accepts(part)) throw damaged("is out of order");
+      yield part;
+    }
+    const { offset } = input;
+    if ((await input.take(1)).length > 0) throw damage(`bytes follow its end mark, from byte ${offset}`);
+  } finally {
+    await input.close();
+  }
+}
+
+function damage(why: string): BackupFileError {
+  return new BackupFileError("BACKUP_DAMAGED", `the backup is damaged: ${why}; use another copy or another backup`);
+}
+
+function truncation(length: number): BackupFileError {
+  const advice = "it was not written or copied completely; use another copy or another backup";
+  return new BackupFileError(
+    "BACKUP_TRUNCATED",
+    `the backup ends after ${length} bytes, before its end mark: ${advice}`,
+  );
+}
+
+function checkPreamble(bytes: Uint8Array): void {
+  if (bytes.subarray(0, MAGIC.length).some((byte, i) => byte !== MAGIC[i])) {
+    const advice = "name a file that `kvraft backup` wrote, and decompress or decrypt it first if needed";
+    throw new BackupFileError("NOT_A_BACKUP", `this is not a kvraft backup; ${advice}`);
+  }
+  if (bytes.length < PREAMBLE_BYTES) throw truncation(bytes.length);
+  const version = viewOf(bytes).getUint32(8);
+  if (viewOf(bytes).getUint32(12) !== crc32(bytes.subarray(0, 12))) throw damage("its preamble has a wrong checksum");
+  if (version <= BACKUP_FORMAT) return;
+  const what = `the backup has format ${version}, and this release reads up to ${BACKUP_FORMAT}`;
+  throw new BackupFileError("BACKUP_TOO_NEW", `${what}; use the release that wrote it, or a later one`);
+}
+
+/** Returns null if the payload is not what its type requires. Unknown fields of a header or group are ignored. */
+function parsePart(type: number, payload: Uint8Array): BackupPart | null {
+  if (type === TYPES.snapshot) return { type: "snapshot", bytes: payload };
+  let value: unknown;
+  try {
+    value = decode(payload);
+  } catch {
+    return null;
+  }
+  if (type === TYPES.header && isHeader(value)) return { type: "header", header: value };
+  if (type === TYPES.group && isGroup(value)) return { type: "group", group: value };
+  if (type === TYPES.entries && Array.isArray(value) && value.every(isEntry))
+    return { type: "entries", entries: value };
+  return null;
+}
+
+/** A restore makes a directory of each group's name, so a name must not be a path. */
+const isName = (name: unknown): boolean => typeof name === "string" && /^(?!\.\.?$)[^/\\\0]+$/.test(name);
+
+function isHeader(value: unknown): value is BackupHeader {
+  const { createdAtMs, source, release, clusterId, engine, groups } = (value ?? {}) as Record<string, unknown>;
+  const areNames = Array.isArray(groups) && groups.every(isName) && new Set(groups).size === groups.length;
+  const areStrings = [release, clusterId, engine].every((field) => typeof field === "string");
+  return isCount(createdAtMs) && (source === "online" || source === "directory") && areStrings && areNames;
+}
+
+function isGroup(value: unknown): value is GroupHeader {
+  const { name, kind, index, term } = (value ?? {}) as Record<string, unknown>;
+  return isName(name) && KINDS.includes(kind) && isCount(index) && isCount(term);
+}
+
+function isEntry(value: unknown): value is BackupEntry {
+  return Array.isArray(value) && isCount(value[0]) && isCount(value[1]) && value[2] instanceof Uint8Array;
+}
+
+/** Checks that the parts follow the grammar, and that the groups are those of the header. */
+class Order {
+  #names: readonly string[] = [];
+  #groups = 0;
+  #last: BackupPart["type"] | null = null;
+
+  get isComplete(): boolean {
+    return this.#last !== null && this.#groups === this.#names.length;
+  }
+
+  accepts(part: BackupPart): boolean {
+    const last = this.#last;
+    this.#last = part.type;
+    if (part.type === "header") this.#names = part.header.groups;
+    if (part.type === "header" || last === null) return part.type === "header" && last === null;
+    if (part.type === "group") return part.group.name === this.#names[this.#groups++];
+    return last !== "header" && (part.type === "entries" || last !== "entries");
+  }
+}
+
+/** Reads exact numbers of bytes from a stream. It copies them, because a source may reuse its buffer. */
+class Input {
+  offset = 0;
+  readonly #chunks: AsyncIterator<unknown> | Iterator<unknown>;
+  #rest: Uint8Array = new Uint8Array(0);
+
+  constructor(source: BackupBytes) {
+    const given = Object(source) as Partial<AsyncIterable<unknown> & Iterable<unknown>>;
+    const chunks = source instanceof Uint8Array ? [source].values() : given[Symbol.asyncIterator]?.();
+    this.#chunks = chunks ?? given[Symbol.iterator]?.() ?? [source].values();
+  }
+
+  /** Returns `length` bytes, or fewer at the end of the stream. */
+  async take(length: number): Promise<Uint8Array> {
+    const pieces: Uint8Array[] = [];
+    for (let missing = length; missing > 0;) {
+      if (this.#rest.length === 0) {
+        const { done, value } = await this.#chunks.next();
+        if (done) break;
+        if (!(value instanceof Uint8Array)) {
+          throw new InvalidArgumentError("a backup must be a stream of bytes, such as createReadStream(file)");
+        }
+        this.#rest = value;
+      }
+      const piece = new Uint8Array(this.#rest.subarray(0, missing));
+      this.#rest = this.#rest.subarray(piece.length);
+      pieces.push(piece);
+      missing -= piece.length;
+      this.offset += piece.length;
+    }
+    return pieces.length === 1 ? (pieces[0] as Uint8Array) : concatBytes(pieces);
+  }
+
+  async takeAll(length: number): Promise<Uint8Array> {
+    const bytes = await this.take(length);
+    if (bytes.length < length) throw truncation(this.offset);
+    return bytes;
+  }
+
+  async close(): Promise<void> {
+    await this.#chunks.return?.();
+  }
+}
+
+export interface BackupGroup extends GroupHeader {
+  /** Null if the group had no snapshot, so that its entries begin at index 1. */
+  readonly snapshot: SnapshotBlob | null;
+  readonly entries: readonly BackupEntry[];
+}
+
+export interface Backup {
+  readonly header: BackupHeader;
+  readonly groups: readonly BackupGroup[];
+}
+
+/** Reads a backup into memory. It resolves only if the backup is whole. @throws BackupFileError */
+export async function readBackup(source: BackupBytes): Promise<Backup> {
+  let header: BackupHeader | undefined;
+  const found: { group: GroupHeader; chunks: Uint8Array[]; entries: BackupEntry[] }[] = [];
+  for await (const part of readParts(source)) {
+    if (part.type === "header") header = part.header;
+    else if (part.type === "group") found.push({ group: part.group, chunks: [], entries: [] });
+    else if (part.type === "snapshot") found.at(-1)?.chunks.push(part.bytes);
+    else for (const entry of part.entries) found.at(-1)?.entries.push(entry);
+  }
+  const groups = found.map(({ group, chunks, entries }) => ({
+    ...group,
+    snapshot: chunks.length === 0 ? null : new SnapshotBlob(chunks),
+    entries,
+  }));
+  return { header: header as BackupHeader, groups };
+}
