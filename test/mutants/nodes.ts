@@ -83,7 +83,7 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: "full-disk-leads",
     bug: "a leader whose disk is full goes on leading until its writes have waited for too long",
-    edits: [[GROUP, '        if (health.state === "full") group?.giveWay();\n', ""]],
+    edits: [[GROUP, '        if (health.state === "full") group?.resignation.giveWay();\n', ""]],
     scripts: ["test/stories/disk.test.ts"],
     note,
   },

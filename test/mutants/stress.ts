@@ -5,6 +5,7 @@ const COMMANDS = "service/client/command-batcher.ts";
 const CORE = "consensus/core/server-core.ts";
 const DRIVER = "consensus/driver.ts";
 const GROUP = "server/group.ts";
+const RESIGNATION = "server/resignation.ts";
 const SERVER = "service/server/server.ts";
 const WATCH = "server/disk-watch.ts";
 const WRITES = "consensus/core/disk-writes.ts";
@@ -129,11 +130,11 @@ export const stressMutants: readonly Mutant[] = [
     name: "leads-no-more-though-nobody-else-can",
     bug: "a leader with a bad disk steps down although the others have no majority",
     edits: [
-      [GROUP, "this.#isResigning || !this.#isReplaceable()) return;", "this.#isResigning) return;"],
+      [RESIGNATION, "this.#isResigning || !this.#isReplaceable()) return;", "this.#isResigning) return;"],
       [
-        GROUP,
-        "if (this.#isReplaceable(this.raft.status().durableIndex)) this.raft.stepDown();",
-        "this.raft.stepDown();",
+        RESIGNATION,
+        "if (this.#isReplaceable(this.#log.status().durableIndex)) this.#log.stepDown();",
+        "this.#log.stepDown();",
       ],
     ],
     scripts: watch,

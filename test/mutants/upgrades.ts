@@ -52,8 +52,8 @@ export const upgradeMutants: readonly Mutant[] = [
     "if (term !== state.term) return { index: 0, at: state.now };",
   ]),
   tested("users-judged-by-old-state", "a node authorizes callers before it has replayed the users", RESTARTS, [
-    "server/node.ts",
-    "this.#groups.get(USERS_GROUP)?.service.isCurrent === true",
+    "server/assembly.ts",
+    "this.groups.get(USERS_GROUP)?.service.isCurrent === true",
     "true",
   ]),
   tested("watch-checked-once", "a waiting watch is not checked again when it is answered", RESTARTS, [

@@ -1,0 +1,270 @@
+// An `Assembly` owns the parts of one node. It starts the identity, peer connections, groups, listener and HTTP server, then seeks
+// admission. It stops them in the opposite order.
+
+import type { EventEmitter } from "node:events";
+
+import { InvalidArgumentError, KvraftError, realRuntime, withDeadline } from "../runtime/index.js";
+import type { Disk, Runtime, Sockets } from "../runtime/index.js";
+import { Members } from "../consensus/index.js";
+import type { NodeActions } from "./admin.js";
+import { AdmissionFilter } from "./admission.js";
+import { Access } from "./access.js";
+import { clientFlagsOf } from "./client-flags.js";
+import { clusterViewOf } from "./cluster-view.js";
+import type { ResolvedNode } from "./config.js";
+import { addServices } from "./deprecated-options.js";
+import { CloseTimeoutError, Group, type AnyStateMachine } from "./group.js";
+import type { GroupClient } from "./group-client.js";
+import { groupConfigOf } from "./group-config.js";
+import { serveHttp, type HttpServer } from "./http.js";
+import { Identity } from "./identity.js";
+import { Joining } from "./joining.js";
+import { NodeMetrics } from "./metrics.js";
+import { EventRelay } from "./node-events.js";
+import { listenFor } from "./node-listener.js";
+import type { NodeEvents, NodeOptions } from "./node-options.js";
+import type { NodeParts } from "./node-parts.js";
+import { clusterStatus } from "./node-status.js";
+import type { Sample } from "./load.js";
+import { OwnClients } from "./own-clients.js";
+import { addressText, Peers } from "./peers.js";
+import { USERS_GROUP } from "./settings.js";
+import type { NodeStatus } from "./status.js";
+import { UserStore } from "./users.js";
+import { nodeDisk } from "../storage/index.js";
+import { Memory, resolveLimits, silentLogger } from "../transport/index.js";
+import type { Logger, TransportLimits, TransportServer } from "../transport/index.js";
+
+const DRAIN_FRACTION = 0.3;
+const CLERK_CLOSE_MS = 500;
+const DISK_CLOSE_MS = 5000;
+
+/** What the parts need from the `KvNode` in front of them. */
+interface Facade extends NodeActions, EventEmitter<NodeEvents> {
+  rsm<C, R, Q = never, A = unknown>(group: string): GroupClient<C, R, Q, A>;
+}
+
+export class Assembly implements NodeParts {
+  readonly id: number;
+  readonly #node: Facade;
+  readonly config: ResolvedNode;
+  readonly options: NodeOptions;
+  /** The state machines of the groups that are not key/value stores. */
+  readonly #stateMachines: Readonly<Record<string, AnyStateMachine>>;
+  /** The replicated users, or null if the cluster has no authentication. */
+  readonly users: UserStore | null;
+  readonly access: Access;
+  readonly runtime: Runtime;
+  readonly #sockets: Sockets | undefined;
+  readonly logger: Logger;
+  readonly #limits: Partial<TransportLimits> | undefined;
+  /** The memory budget that all connections share, inbound and outbound. */
+  readonly #memory: Memory;
+  readonly #disk: Disk;
+  readonly startedAt: number;
+  readonly groups = new Map<string, Group>();
+  readonly #clusterView = clusterViewOf(this.groups, () => this.#transport?.connections() ?? []);
+  #peers: Peers | undefined;
+  #ownClients: OwnClients | undefined;
+  readonly metrics: NodeMetrics | undefined;
+  #identity: Identity | undefined;
+  /** Aborted by close(). */
+  readonly #shutdown = new AbortController();
+  readonly events: EventRelay;
+  #transport: TransportServer | undefined;
+  http: HttpServer | undefined;
+  #closing: Promise<void> | undefined;
+
+  constructor(node: Facade, config: ResolvedNode, options: NodeOptions) {
+    this.id = config.myid;
+    this.#node = node;
+    this.config = config;
+    this.options = options;
+    this.runtime = options.runtime ?? realRuntime();
+    this.#sockets = options.sockets;
+    this.logger = options.logger ?? silentLogger;
+    this.#limits = options.limits;
+    this.#memory = new Memory(resolveLimits(options.limits).maxBufferedBytes);
+    this.#disk = options.disk ?? nodeDisk;
+    this.startedAt = this.runtime.clock.now();
+    const isCurrent = (): boolean => this.groups.get(USERS_GROUP)?.service.isCurrent === true;
+    const users = new UserStore((name) => this.#onUserChange(name), isCurrent);
+    this.users = config.secret === undefined && config.tls === undefined ? null : users;
+    this.#stateMachines = { ...(options.stateMachines as object), ...(this.users && { [USERS_GROUP]: users }) };
+    this.access = new Access(users, this.runtime.clock, this.logger);
+    if (options.measure ?? config.http !== undefined) this.metrics = new NodeMetrics(() => node.status());
+    this.events = new EventRelay(node, this.runtime.clock, this.logger, this.metrics);
+  }
+
+  get peers(): Peers {
+    return this.#peers as Peers;
+  }
+
+  get identity(): Identity {
+    return this.#identity as Identity;
+  }
+
+  get isClosing(): boolean {
+    return this.#closing !== undefined;
+  }
+
+  get clients(): OwnClients {
+    this.#ownClients ??= new OwnClients({
+      peers: this.peers,
+      runtime: this.runtime,
+      maxBytes: resolveLimits(this.#limits).maxClientFrameBytes,
+      onWaiting: (group, waiting) => {
+        this.logger.warn({ group, ...waiting }, "calls have no reply yet; still retrying");
+        this.events.emit("waiting", { group, ...waiting });
+      },
+    });
+    return this.#ownClients;
+  }
+
+  async start(hasPort: boolean): Promise<void> {
+    const config = this.config;
+    try {
+      if (hasPort && !config.enableDataPersistence) this.#warnOfLoss();
+      const identity = await Identity.open(config, this.runtime, this.#disk);
+      this.#identity = identity;
+      this.#peers = new Peers(config, this.transportOptions);
+      const names = [...config.groups, ...Object.keys(this.#stateMachines)];
+      // If `replaceLostData` is set but nothing is lost, throw only after the groups open: a corrupt-log error is more useful.
+      const nothingLost = config.replaceLostData ? await identity.replaceLost(names, this.runtime) : null;
+      const admission = new AdmissionFilter(identity);
+      // Wait for all groups even if one fails, so that those that did open can be closed.
+      const opened = await Promise.allSettled(names.map((group) => this.#open(group, admission)));
+      for (const each of opened) if (each.status === "fulfilled") this.groups.set(each.value.name, each.value);
+      throwFirst(opened);
+      if (nothingLost !== null) throw nothingLost;
+      addServices(this.options, this.groups, (group) => this.#node.rsm(group));
+      const { clock } = this.runtime;
+      const joining = new Joining({ identity, myid: this.id, peers: this.#peers, clock, logger: this.logger });
+      if (hasPort) this.#transport = await listenFor(this, this.#node, joining);
+      if (config.http !== undefined) {
+        const metrics = this.metrics ?? new NodeMetrics(() => this.#node.status());
+        const status = (): NodeStatus => this.#node.status();
+        const hosts = [config.http.host, ...config.nodes.map(({ host }) => host)];
+        const cluster = (): Promise<Sample[]> => clusterStatus(this);
+        const clientFlags = clientFlagsOf(this.options);
+        this.http = await serveHttp({ ...config.http, names: hosts, status, cluster, clientFlags, metrics });
+      }
+      // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
+      if (config.enableDataPersistence && config.nodes.length > 1) {
+        joining.join(config.replaceLostData, this.#shutdown.signal).catch((error: unknown) => {
+          for (const group of this.groups.values()) group.fail(error as Error);
+        });
+      }
+    } catch (error) {
+      await this.#stop(0);
+      throw error;
+    }
+    this.events.release();
+    const address = hasPort ? addressText(this.transport.address) : null;
+    this.logger.info({ node: this.id, address, groups: [...this.groups.keys()] }, "the node has started");
+  }
+
+  #warnOfLoss(): void {
+    this.logger.warn(
+      { node: this.id },
+      "enableDataPersistence is off: this node keeps everything in memory. Whenever it stops, it loses its " +
+        "data and its vote, so a cluster in which such nodes restart can lose acknowledged writes",
+    );
+  }
+
+  get transportOptions() {
+    const [runtime, sockets, logger] = [this.runtime, this.#sockets, this.logger];
+    return { runtime, sockets, logger, limits: this.#limits, memory: this.#memory };
+  }
+
+  #open(group: string, admission: AdmissionFilter): Promise<Group> {
+    return Group.open({
+      ...groupConfigOf(group, this.config, this.runtime),
+      ends: this.peers.endsOf(group),
+      runtime: this.runtime,
+      maxRaftState: this.options.maxRaftStates?.[group] ?? this.config.maxRaftState,
+      maxFrameBytes: resolveLimits(this.#limits).maxFrameBytes,
+      clusterView: this.#clusterView,
+      witness: this.identity.witnessOf(group),
+      disk: this.#disk,
+      stateMachine: this.#stateMachines[group],
+      guard: this.users === null ? undefined : this.access.guard,
+      settings: this.options.groupSettings?.[group],
+      observer: this.metrics?.observerOf(group),
+      watcher: this.options.watch?.(group),
+      admission,
+      logger: this.logger,
+      listener: this.events,
+    });
+  }
+
+  /** Closes a changed user's connections. It waits for a timer, because it is called while a log entry is being applied. */
+  #onUserChange(name: string): void {
+    const dismiss = (): void => this.#transport?.dismiss(({ role, name: own }) => role !== "node" && own === name);
+    this.runtime.clock.setTimeout(dismiss, 0);
+  }
+
+  group(name: string): Group {
+    const group = this.groups.get(name);
+    if (group !== undefined) return group;
+    const known = [...this.groups.keys()].map((each) => `"${each}"`).join(", ");
+    throw new InvalidArgumentError(`there is no group "${name}"; known are ${known}`);
+  }
+
+  /** @throws KvraftError (NOT_STARTED) */
+  get transport(): TransportServer {
+    if (this.#transport === undefined) throw new KvraftError("NOT_STARTED", "the node has not started");
+    return this.#transport;
+  }
+
+  close(timeoutMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {
+    this.#closing ??= this.#close(timeoutMs, diskTimeoutMs);
+    return this.#closing;
+  }
+
+  async #close(timeoutMs: number, diskTimeoutMs: number): Promise<void> {
+    this.logger.info({ node: this.id }, "the node is closing");
+    this.#shutdown.abort();
+    const { clock } = this.runtime;
+    const end = clock.now() + timeoutMs;
+    await this.clients.close(Math.min(timeoutMs, CLERK_CLOSE_MS));
+    const left = (): number => Math.max(0, end - clock.now());
+    const transferMs = Math.min(left() * (1 - DRAIN_FRACTION), 2 * this.config.electionTimeout);
+    const hasTransferTarget = (): boolean => this.#hasTransferTarget();
+    await Promise.all(
+      [...this.groups.values()].map((group) => group.resignation.handOver(transferMs, hasTransferTarget)),
+    );
+    await this.#stop(left(), diskTimeoutMs);
+    this.logger.info({ node: this.id }, "the node has closed");
+  }
+
+  /** Whether a majority is connected, so that another node could take over. It is not when the whole cluster is shutting down. */
+  #hasTransferTarget(): boolean {
+    const connected = this.peers.status().filter(({ connection }) => connection === "ready").length;
+    const ids = this.config.nodes.map(({ id }) => id);
+    return connected > 0 && new Members(ids, this.id).isMajority(1 + connected);
+  }
+
+  async #stop(drainMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {
+    // Drain: requests that wait for other nodes still get their replies. Those that cannot finish in time are dropped.
+    const drained = this.#transport?.close({ timeoutMs: drainMs });
+    for (const group of this.groups.values()) group.kv?.releaseWatches();
+    await drained;
+    await this.http?.close();
+    this.access.close();
+    const closing = [...this.groups.values()].map((group) => group.close(diskTimeoutMs));
+    if (this.#identity !== undefined) closing.push(this.#closeIdentity(this.#identity, diskTimeoutMs));
+    const results = await Promise.allSettled(closing);
+    await this.#peers?.close();
+    throwFirst(results);
+  }
+
+  #closeIdentity(identity: Identity, timeoutMs: number): Promise<void> {
+    const late = (): Error => new CloseTimeoutError(identity.directory, timeoutMs);
+    return withDeadline(this.runtime.clock, "close", { timeoutMs }, identity.close(), late);
+  }
+}
+
+function throwFirst(results: readonly PromiseSettledResult<unknown>[]): void {
+  for (const result of results) if (result.status === "rejected") throw result.reason as Error;
+}

@@ -1,0 +1,32 @@
+import { Server } from "../labrpc/internal.js";
+import { makeNodeService, makePeerService, type NodeActions } from "./admin.js";
+import { groupServices } from "./group-routes.js";
+import type { Joining } from "./joining.js";
+import { makeMembersService } from "./members.js";
+import type { NodeParts } from "./node-parts.js";
+import { NODE_GROUP } from "./settings.js";
+import { listen, type TransportServer } from "../transport/index.js";
+
+/** Opens a node's port, with the services of its groups and those of the node itself. */
+export function listenFor(parts: NodeParts, actions: NodeActions, joining: Joining): Promise<TransportServer> {
+  const { address, bind, nodes, myid, clusterId, engine, secret, tls, allowUnauthenticated } = parts.config;
+  const node = { peer: new Server(), client: new Server() };
+  for (const server of [node.peer, node.client]) server.addService(makeNodeService(actions, parts.access));
+  node.peer.addService(makePeerService((...who) => joining.meet(...who)));
+  node.client.addService(makeMembersService(parts.peers));
+  const groups = {
+    get: (name: string) => (name === NODE_GROUP ? { servers: node } : parts.groups.get(name)),
+    keys: () => [NODE_GROUP, ...parts.groups.keys()],
+  };
+  const { host, port } = address;
+  return listen({
+    ...{ ...bind, advertise: port === 0 ? { host } : { host, port } },
+    ...{ clusterId, nodeId: String(myid), engine, secret, tls, allowUnauthenticated },
+    ...parts.transportOptions,
+    ...parts.peers.listenOptions,
+    members: nodes.filter(({ id }) => id !== myid).map(({ id }) => String(id)),
+    users: parts.users ?? undefined,
+    server: { peer: groupServices(groups, "peer"), client: groupServices(groups, "client") },
+    roundTripMs: () => parts.peers.roundTripMs(),
+  });
+}

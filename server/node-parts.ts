@@ -1,0 +1,33 @@
+import type { Runtime } from "../runtime/index.js";
+import type { Access } from "./access.js";
+import type { ResolvedNode } from "./config.js";
+import type { Group } from "./group.js";
+import type { HttpServer } from "./http.js";
+import type { Identity } from "./identity.js";
+import type { EventRelay } from "./node-events.js";
+import type { OwnClients } from "./own-clients.js";
+import type { Peers } from "./peers.js";
+import type { UserStore } from "./users.js";
+import type { ConnectOptions, Logger, TransportServer } from "../transport/index.js";
+
+/** The parts of a started node, for the code that works with several of them. `Assembly` owns them. */
+export interface NodeParts {
+  readonly id: number;
+  readonly config: ResolvedNode;
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+  readonly startedAt: number;
+  readonly isClosing: boolean;
+  readonly identity: Identity;
+  readonly peers: Peers;
+  readonly groups: ReadonlyMap<string, Group>;
+  readonly clients: OwnClients;
+  readonly users: UserStore | null;
+  readonly access: Access;
+  readonly events: EventRelay;
+  readonly transport: TransportServer;
+  readonly transportOptions: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory">;
+  readonly http: HttpServer | undefined;
+  /** @throws InvalidArgumentError if there is no such group. */
+  group(name: string): Group;
+}
