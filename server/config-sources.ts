@@ -105,6 +105,15 @@ export type Environment = Readonly<Record<string, string | undefined>>;
 
 const PREFIX = "KVRAFT_";
 
+/**
+ * Recognizes the variables that Kubernetes sets for each Service. Those of a Service named `kvraft` look like misspelt settings, and
+ * one named `kvraft-http` even sets KVRAFT_HTTP_PORT, to "tcp://10.0.0.1:80".
+ */
+function isServiceLink(variable: string, environment: Environment): boolean {
+  if (variable.endsWith("_PORT") && /^(tcp|udp|sctp):\/\//.test(environment[variable] ?? "")) return true;
+  return /_SERVICE_(HOST|PORT(_\w+)?)$|_PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?$/.test(variable);
+}
+
 /** A `KVRAFT_` variable that has no effect. `meant` is the variable with a similar name, if there is one. */
 export interface UnknownVariable {
   readonly variable: string;
@@ -119,7 +128,7 @@ export function unknownVariables(environment: Environment): UnknownVariable[] {
   return Object.keys(environment).flatMap((variable) => {
     const [, name] = /^KV_?RAFT_(.*)/i.exec(variable) ?? [];
     // `kvraft lock` passes KVRAFT_TOKEN to its command.
-    if (name === undefined || variable === "KVRAFT_TOKEN") return [];
+    if (name === undefined || variable === "KVRAFT_TOKEN" || isServiceLink(variable, environment)) return [];
     // Windows ignores the letter case of variables, so there a name in lower case has its effect.
     const isRead = variable.toUpperCase() === PREFIX + name.toUpperCase() && variable.toUpperCase() in environment;
     if (isRead && names.includes(name.toUpperCase())) return [];
@@ -151,6 +160,7 @@ export function combine(
     for (const { path, setting, ...names } of all) {
       const text = source === "flag" ? flags[path] : environment[names.variable] || undefined;
       if (text === undefined || setting.help === "") continue;
+      if (source === "variable" && isServiceLink(names.variable, environment)) continue;
       given[path] = configured(() => readText(setting, text, path), `${names[source]}: `);
     }
     const spell = (name: string): string => all.find(({ path }) => path === name)?.[source] ?? name;

@@ -34,7 +34,7 @@ export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, 
   readonly address: NodeAddress;
   readonly bind: { readonly host: string; readonly port: number };
   readonly heartbeatInterval: number;
-  readonly http: { readonly host: string; readonly port: number } | undefined;
+  readonly http: { readonly host: string; readonly port: number; readonly isStatusLocal?: boolean } | undefined;
 }
 
 /** @throws ConfigError naming the field. */
@@ -74,6 +74,12 @@ export function resolveNode(values: object): ResolvedNode {
     if (config.join && cluster.nodes.length === 1) {
       throw new ConfigError("nodes", "join: nodes names only this node; add the address of a member of the cluster");
     }
+    if (config.join && !config.enableDataPersistence) {
+      throw new ConfigError(
+        "join",
+        "join needs enableDataPersistence: a member must keep its identity when it restarts",
+      );
+    }
     if (config.replaceLostData && cluster.nodes.length === 1) {
       const or = `restore ${join(resolve(dataDir), `node-${myid}`)} from a copy, or remove it and start empty`;
       throw new ConfigError("replaceLostData", `replaceLostData: there is no other node to copy from; ${or}`);
@@ -89,7 +95,7 @@ export function resolveNode(values: object): ResolvedNode {
       learningInterval: heartbeatInterval,
       followerRest: config.followerBatchMs,
       dataDir: resolve(dataDir),
-      http: httpOf(httpHost, httpPort, config.allowUnauthenticated),
+      http: httpOf(httpHost, httpPort, config),
     };
   });
 }
@@ -97,16 +103,18 @@ export function resolveNode(values: object): ResolvedNode {
 function httpOf(
   host: string | undefined,
   port: number | undefined,
-  allowUnauthenticated: boolean,
+  { allowUnauthenticated, exposeMetrics }: Pick<GivenNode, "allowUnauthenticated" | "exposeMetrics">,
 ): ResolvedNode["http"] {
   if (port === undefined) {
     if (host !== undefined) throw mustBe("httpPort", "a port number, because httpHost is given", undefined);
+    if (exposeMetrics) throw mustBe("httpPort", "a port number, because exposeMetrics is set", undefined);
     return undefined;
   }
+  if (exposeMetrics) return { host: host ?? "0.0.0.0", port, isStatusLocal: !allowUnauthenticated };
   if (host !== undefined && !LOOPBACK.test(host) && !allowUnauthenticated) {
     throw new ConfigError(
       "httpHost",
-      `httpHost "${host}" would expose status and metrics to the network; use 127.0.0.1, or set allowUnauthenticated`,
+      `httpHost "${host}" would expose status and metrics to the network; use 127.0.0.1, or set exposeMetrics to serve only probes and metrics there`,
     );
   }
   return { host: host ?? "127.0.0.1", port };

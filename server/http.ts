@@ -12,6 +12,8 @@ export interface HttpOptions {
   readonly port: number;
   /** The host names that browsers may use for this server, besides IP addresses and localhost. */
   readonly names: readonly string[];
+  /** Whether other machines get only the probes and the metrics. */
+  readonly isStatusLocal?: boolean;
   readonly status: () => NodeStatus;
   /** Returns the status of every node. */
   readonly cluster: () => Promise<readonly Sample[]>;
@@ -71,7 +73,10 @@ export async function serveHttp(options: HttpOptions): Promise<HttpServer> {
 
 /** The maximum number of open HTTP connections. At the limit, a new connection evicts the oldest one. */
 const MAX_CONNECTIONS = 64;
-/** Paths that skip the DNS rebinding check, except on loopback, because probes use host names that the node does not know. */
+/**
+ * The paths for probes and scrapers. They skip the DNS rebinding check, except on loopback, because probes use host names that
+ * the node does not know.
+ */
 const PROBE_PATHS = ["/healthz", "/readyz", "/metrics"];
 
 async function handle(options: HttpOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -81,10 +86,8 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
   }
   const [path = "/"] = (request.url ?? "/").split("?");
   const isLocal = isLoopback(request.socket.localAddress ?? "");
-  if (isUnknownHost(request.headers.host, options.names) && (isLocal || !PROBE_PATHS.includes(path))) {
-    const port = request.socket.localPort;
-    return send(response, 403, "text/plain", `unknown host name; use this node's IP address, with port ${port}\n`);
-  }
+  const refusal = refusalOf({ path, host: request.headers.host, port: request.socket.localPort, isLocal }, options);
+  if (refusal !== null) return send(response, 403, "text/plain", `${refusal}\n`);
   switch (path) {
     case "/":
       return sendPage(response);
@@ -108,6 +111,18 @@ async function handle(options: HttpOptions, request: IncomingMessage, response: 
         "not found; the paths are /, /cluster, /healthz, /readyz, /status and /metrics\n",
       );
   }
+}
+
+/** Returns why a request is forbidden, or null. `host` is its Host header, and `isLocal` says that it arrived on loopback. */
+export function refusalOf(
+  { path, host, port, isLocal }: { path: string; host: string | undefined; port: number | undefined; isLocal: boolean },
+  { names, isStatusLocal }: Pick<HttpOptions, "names" | "isStatusLocal">,
+): string | null {
+  if (!isLocal && PROBE_PATHS.includes(path)) return null;
+  if (!isLocal && isStatusLocal) {
+    return `other machines get only ${PROBE_PATHS.join(", ")}; for the rest, forward a port to 127.0.0.1:${port}`;
+  }
+  return isUnknownHost(host, names) ? `unknown host name; use this node's IP address, with port ${port}` : null;
 }
 
 /**

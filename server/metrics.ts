@@ -1,6 +1,10 @@
+import { getHeapStatistics } from "node:v8";
+
+import type { Services } from "../labrpc/internal.js";
 import type { GroupObserver } from "./observer.js";
 import { RELEASE } from "./release.js";
-import { fullness, NEARLY_FULL, type GroupStatus, type NodeStatus, type PeerStatus } from "./status.js";
+import { ERROR_REASONS, reportingErrors } from "./request-errors.js";
+import { fullness, NEARLY_FULL, notReady, type GroupStatus, type NodeStatus, type PeerStatus } from "./status.js";
 import { Counter, Gauge, Histogram, Registry, type LabelValues } from "./vendor/prom-client.js";
 
 /** Histogram buckets from 0.1 ms, one fsync on a fast disk, up to latencies that only occur in an outage. */
@@ -53,6 +57,14 @@ const PEER_GAUGES: Gauges<PeerStatus> = {
 
 const NODE_GAUGES: Gauges<NodeStatus> = {
   kvraft_cluster_version: ["active cluster version on the node", (node) => node.clusterVersion ?? null],
+  kvraft_ready: ["1 while /readyz answers 200", (node) => (notReady(node).length === 0 ? 1 : 0)],
+  kvraft_uptime_seconds: ["time since the node started", (node) => node.uptimeMs / 1000],
+  kvraft_memory_resident_bytes: ["resident memory of the process", () => process.memoryUsage.rss()],
+  kvraft_memory_heap_bytes: ["used JavaScript heap of the process", () => getHeapStatistics().used_heap_size],
+  kvraft_memory_heap_limit_bytes: [
+    "heap size at which the process runs out of memory",
+    () => getHeapStatistics().heap_size_limit,
+  ],
   kvraft_client_connections: ["open client connections", (node) => node.clients],
   kvraft_queue_bytes: [
     "bytes buffered by all connections: requests, partial frames and send queues",
@@ -66,14 +78,22 @@ export class NodeMetrics {
   readonly #elections = this.#counter("kvraft_elections_total", "elections started by the node");
   readonly #leaders = this.#counter("kvraft_leader_changes_total", "leader changes seen by the node");
   readonly #snapshots = this.#counter("kvraft_snapshots_total", "snapshots taken or installed", "origin");
+  readonly #errors = this.#counter("kvraft_request_errors_total", "client requests that were not served", "reason");
   readonly #sync = this.#histogram("kvraft_sync_seconds", "duration of one fsync");
   readonly #append = this.#histogram("kvraft_append_seconds", "time from a log write until it is durable on this node");
   readonly #commit = this.#histogram("kvraft_commit_seconds", "time from a log write until it is committed");
   readonly #apply = this.#histogram("kvraft_apply_seconds", "time to apply one command", SHORT_SECONDS);
   readonly #request = this.#histogram("kvraft_request_seconds", "latency of client requests", SECONDS, "kind");
   readonly #snapshot = this.#histogram("kvraft_snapshot_seconds", "time to take a snapshot");
+  /** The groups that have counters. Clients choose the names in their requests, and must not create series. */
+  readonly #groups = new Set<string>();
+  readonly #readStatus: () => NodeStatus;
+  /** The status that all gauges of the current scrape share. */
+  #status: NodeStatus | undefined;
 
-  constructor(status: () => NodeStatus) {
+  constructor(readStatus: () => NodeStatus) {
+    this.#readStatus = readStatus;
+    const status = (): NodeStatus => this.#status as NodeStatus;
     for (const [name, [help, read]] of Object.entries(GROUP_GAUGES)) {
       this.#gauge(name, help, ["group"], () =>
         Object.entries(status().groups).map(([group, each]) => [{ group }, read(each)]),
@@ -94,7 +114,8 @@ export class NodeMetrics {
     return this.#registry.contentType;
   }
 
-  text(): Promise<string> {
+  async text(): Promise<string> {
+    this.#status = this.#readStatus();
     return this.#registry.metrics();
   }
 
@@ -110,9 +131,23 @@ export class NodeMetrics {
     this.#snapshots.inc({ group, origin: isInstalled ? "leader" : "own" });
   }
 
+  /** Wraps the services for clients, to count the requests that fail. */
+  countingErrors(services: Services): Services {
+    return reportingErrors(services, (group, reason) => {
+      if (this.#groups.has(group)) this.#errors.inc({ group, reason });
+    });
+  }
+
+  /** Starts the series of a group at zero, because Prometheus misses the first increase of a series that had no sample. */
   observerOf(group: string): GroupObserver {
-    const into = (histogram: Histogram, ...kind: string[]): ((ms: number) => void) => {
-      const own = histogram.labels(group, ...kind);
+    this.#groups.add(group);
+    for (const counter of [this.#elections, this.#leaders]) counter.inc({ group }, 0);
+    for (const origin of ["own", "leader"]) this.#snapshots.inc({ group, origin }, 0);
+    for (const reason of ERROR_REASONS) this.#errors.inc({ group, reason }, 0);
+    const into = (histogram: Histogram, kind?: string): ((ms: number) => void) => {
+      const labels = kind === undefined ? { group } : { group, kind };
+      histogram.zero(labels);
+      const own = histogram.labels(labels);
       return (ms) => own.observe(ms / 1000);
     };
     const answered = { read: into(this.#request, "read"), write: into(this.#request, "write") };
@@ -143,6 +178,8 @@ export class NodeMetrics {
       labelNames,
       registers: [this.#registry],
       collect: () => {
+        // Without the reset, a removed peer would keep its last value forever.
+        if (labelNames.length > 0) gauge.reset();
         for (const [labels, value] of read()) if (value !== null) gauge.set(labels, value);
       },
     });

@@ -62,6 +62,11 @@ export interface NodeAddress {
 }
 
 export const nodeId = integer(0, MAX_SERVER_ID);
+/** As text, a node's own id may also be the host name of a StatefulSet's pod, which ends in the pod's ordinal. */
+const ownId: Check<number> = Object.assign((value: unknown, field: string): number => nodeId(value, field), nodeId, {
+  fromText: (text: string): unknown =>
+    nodeId.fromText!(/^[a-z][a-z0-9-]*-(\d+)(?:\.[a-z][a-z0-9.-]*)?$/i.exec(text.trim())?.[1] ?? text),
+});
 const address: Check<NodeAddress> = allOf({ id: nodeId, host: nonEmpty, port: portNumber });
 const addressList = listOf(address, "{id, host, port}");
 
@@ -141,8 +146,9 @@ export function checkGroupName(group: string, field: string, others: readonly st
 /** The settings that both nodes and clients need in order to talk to a cluster. */
 export const clusterSettings = {
   /**
-   * All members of the cluster, 1 to 9, in any order and the same on each node: `[{id, host, port}]`, or
-   * `1=host:port,2=host:port`. These are the advertised addresses, to which other nodes and clients connect.
+   * The first members of the cluster, 1 to 9, in any order and the same on each node: `[{id, host, port}]`, or
+   * `1=host:port,2=host:port`. These are the advertised addresses, to which other nodes and clients connect. Once the cluster
+   * exists, the list only gives a node its own address and says where to ask for the members.
    */
   nodes: setting(
     Object.assign(checkNodes, { fromText: nodesFrom }),
@@ -187,8 +193,11 @@ export const clusterSettings = {
 /** The settings of one node. Times are in milliseconds, sizes in bytes. */
 export const nodeSettings = {
   ...clusterSettings,
-  /** The `id` of this node. */
-  myid: setting(nodeId, undefined, "<id>", "id of this node"),
+  /**
+   * The `id` of this node. The flag and the variable also take a host name that ends in the id, as those of a StatefulSet do:
+   * `kvraft-2` is node 2.
+   */
+  myid: setting(ownId, undefined, "<id>", "id of this node, or a host name that ends in it (kvraft-2)"),
   /**
    * Makes a node without data wait until it is added to a running cluster, instead of starting a new one. `nodes` then needs only
    * this node and one member. It has no effect once the node is a member.
@@ -209,6 +218,11 @@ export const nodeSettings = {
     }),
     undefined,
   ),
+  /**
+   * How long a starting node waits for the host name that it listens on to resolve to this machine. 0 fails at once. The names of
+   * peers are retried without limit.
+   */
+  resolveTimeout: setting(integer(0, 3_600_000, "milliseconds"), 60_000, "<ms>", "wait for this node's host name"),
   /**
    * Allows listening on a non-loopback address without a secret or TLS, which is otherwise an error. Anyone who can connect can
    * then read, write and act as a node.
@@ -256,10 +270,10 @@ export const nodeSettings = {
    */
   enableDataPersistence: setting(boolean, true, "<yes|no>", "store data on disk; no keeps everything in memory"),
   /**
-   * Makes a node that has lost its data copy everything from the others. Set it for one start, after removing what is left of the
-   * data. It is an error if nothing is missing.
+   * If this node has lost its data, it asks the cluster to take it back with a fresh copy. Remove what is left of the data
+   * first.
    */
-  replaceLostData: setting(boolean, false, "", "copy everything from the other nodes after a data loss"),
+  replaceLostData: setting(boolean, false, "", "after a data loss, ask the cluster for a fresh copy"),
   /**
    * The consensus algorithm of all groups, `raft` or `paxos` (Multi-Paxos). Nodes with different engines refuse each other, and
    * the engine of existing data cannot be changed.
@@ -329,10 +343,15 @@ export const nodeSettings = {
   /** The port of the HTTP server for health, status and metrics; 0 picks a free one. Default: no HTTP server. */
   httpPort: setting(portNumber, undefined, "<port>", "HTTP port for health, status and metrics (default: none)"),
   /**
-   * The host that the HTTP server listens on. It has no authentication, so a non-loopback host requires `allowUnauthenticated`.
-   * Default: `127.0.0.1`.
+   * The host that the HTTP server listens on. It has no authentication, so a non-loopback host requires `exposeMetrics`, or
+   * `allowUnauthenticated` for the status page too. Default: `127.0.0.1`, or `0.0.0.0` with `exposeMetrics`.
    */
   httpHost: setting(nonEmpty, undefined, "<host>", "host of the HTTP server (default: 127.0.0.1)"),
+  /**
+   * Serves `/healthz`, `/readyz` and `/metrics` to other machines. The other paths answer only on loopback, and the node's own port
+   * still needs a secret or TLS.
+   */
+  exposeMetrics: setting(boolean, false, "", "serve probes and metrics to other machines"),
   /**
    * The graceful shutdown timeout: how long a closing node may take to transfer leadership and finish requests in flight. 0 to
    * 60000.
