@@ -21,8 +21,11 @@ export interface KnownPeer {
 }
 
 interface Content {
-  readonly format: 1;
+  /** A restored cluster has format 2, because release 0.1.0 would ignore its instance. */
+  readonly format: 1 | 2;
   readonly clusterId: string;
+  /** The random id that a restore gave the cluster; see transport/instance.ts. */
+  readonly instanceId?: string;
   readonly myid: number;
   /** The ids of all nodes, in ascending order. Data of version 0.1 refer to a node by its index in this list. */
   readonly nodes: readonly number[];
@@ -121,6 +124,11 @@ export class Identity {
 
   get incarnation(): string {
     return this.#content.incarnation;
+  }
+
+  /** The id of the cluster's instance, or null if the cluster was never restored. */
+  get instanceId(): string | null {
+    return this.#content.instanceId ?? null;
   }
 
   get isAdmitted(): boolean {
@@ -227,16 +235,49 @@ export class Identity {
   /** Writes node.json. The new content takes effect only once it is durable, because a reply to a peer may depend on it. */
   async #save(content: Content): Promise<void> {
     if (this.isPersistent) {
-      const text = `${JSON.stringify(content, null, 2)}\n`;
-      try {
-        const file = await new Directory(this.directory, this.#disk).create(FILE, [Buffer.from(text)]);
-        await file.close();
-      } catch (error) {
-        throw error instanceof DiskFullError ? error : new DiskFailedError(this.directory, error);
-      }
+      await write(this.directory, content, this.#disk);
     }
     this.#content = content;
   }
+}
+
+async function write(directory: string, content: Content, disk: Disk): Promise<void> {
+  const text = `${JSON.stringify(content, null, 2)}\n`;
+  try {
+    const file = await new Directory(directory, disk).create(FILE, [Buffer.from(text)]);
+    await file.close();
+  } catch (error) {
+    throw error instanceof DiskFullError ? error : new DiskFailedError(directory, error);
+  }
+}
+
+/** One node of a cluster that a restore creates. */
+export interface RestoredNode {
+  readonly clusterId: string;
+  /** The same for all nodes, and new for each restore. Make it with `randomIncarnation`. */
+  readonly instanceId: string;
+  readonly engine: string;
+  readonly myid: number;
+  /** All nodes, this one included. */
+  readonly members: readonly { readonly id: number; readonly incarnation: string }[];
+}
+
+/**
+ * Writes the node.json of a restored node, which may vote and knows its peers. Call it after the groups' logs are written to
+ * `directory`: it records them, and a directory with logs but without the file does not start.
+ * @throws DiskFullError, DiskFailedError
+ */
+export async function writeRestoredIdentity(directory: string, node: RestoredNode, disk: Disk): Promise<void> {
+  const { clusterId, instanceId, engine, myid, members } = node;
+  const peers: Record<string, KnownPeer> = {};
+  for (const { id, incarnation } of members) peers[id] = { incarnation, metFresh: false };
+  const { incarnation } = peers[myid] as KnownPeer;
+  delete peers[myid];
+  const nodes = members.map(({ id }) => id).sort((a, b) => a - b);
+  await makeDirectory(directory, disk);
+  const groups = await oldestLogs(directory, disk);
+  const own = { myid, nodes, engine, incarnation, admitted: true, peers, groups };
+  await write(directory, { format: 2, clusterId, instanceId, ...own }, disk);
 }
 
 function repair(directory: string): string {
@@ -246,7 +287,7 @@ function repair(directory: string): string {
   );
 }
 
-function randomIncarnation(runtime: Runtime): string {
+export function randomIncarnation(runtime: Runtime): string {
   return Buffer.from(randomBytes(runtime, INCARNATION_BYTES)).toString("hex");
 }
 
@@ -260,7 +301,7 @@ function check(
       `${directory} belongs to ${what} ${JSON.stringify(theirs)}, but the configuration says ` +
         `${JSON.stringify(ours)}; use the right directory or the right configuration`,
     );
-  if (found.format !== 1) throw differs("format", found.format, 1);
+  if (found.format !== (found.instanceId === undefined ? 1 : 2)) throw differs("format", found.format, 1);
   if (found.clusterId !== expected.clusterId) throw differs("cluster", found.clusterId, expected.clusterId);
   if (found.myid !== expected.myid) throw differs("node", found.myid, expected.myid);
   const engine = engineIn(found);

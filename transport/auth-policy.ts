@@ -37,6 +37,8 @@ export interface AuthPolicy {
   readonly secret: Secret | undefined;
   /** The ids of the other nodes. If undefined, any node id is accepted. */
   readonly members?: readonly string[] | undefined;
+  /** Whether every numeric id is a node's. Other names are not, or a user's certificate would pass for a node's. */
+  readonly anyNodeId?: boolean | undefined;
   /** The known users. By default, every authenticated caller is a client. */
   readonly users?: Users | undefined;
 }
@@ -48,6 +50,8 @@ export interface AuthMethod {
   readonly caller: Omit<Caller, "address"> | RefusedError;
 }
 
+const NODE_ID = /^\d+$/;
+
 /** The identity of a caller that holds the node secret or a node's certificate. It has every permission. */
 const OWNER = { role: "operator", name: "" } as const;
 
@@ -57,10 +61,11 @@ export function authMethodsFor(
   authPolicy: AuthPolicy,
   certificate: X509Certificate | undefined,
 ): AuthMethod[] {
-  const { secret, members } = authPolicy;
+  const { secret, members, anyNodeId = false } = authPolicy;
   const { role, name, proving } = hello;
   if (role === "peer") {
-    if (members?.includes(name) === false) throw new RefusedError("node", `there is no node "${name}" in this cluster`);
+    const isNode = anyNodeId ? NODE_ID.test(name) : members?.includes(name) !== false;
+    if (!isNode) throw new RefusedError("node", `there is no node "${name}" in this cluster`);
     if (certificate !== undefined && !namesNode(certificate, name)) {
       throw new RefusedError(
         "auth",
@@ -83,7 +88,9 @@ export function authMethodsFor(
     throw new RefusedError("auth", `there is no user "${name}" with a secret; an operator can add it: kvraft user add`);
   }
   if (secret === undefined) {
-    const isOwner = certificate === undefined || members?.some((id) => namesNode(certificate, id)) === true;
+    const isOwner =
+      certificate === undefined ||
+      (anyNodeId ? namesAnyNode(certificate) : members?.some((id) => namesNode(certificate, id)) === true);
     return [{ credential: noCredential, caller: isOwner ? OWNER : identifyClient(authPolicy, certificate) }];
   }
   const methods = nodeSpellings(secret).map((each): AuthMethod => ({ credential: sharedSecret(each), caller: OWNER }));
@@ -141,7 +148,7 @@ const namesNode = (certificate: X509Certificate, id: string): boolean =>
 
 /** Whether a certificate names a node id. A user's name is never all digits. */
 export function namesAnyNode(certificate: X509Certificate): boolean {
-  return namesIn(certificate).some((name) => /^\d+$/.test(name));
+  return namesIn(certificate).some((name) => NODE_ID.test(name));
 }
 
 /** Returns the names in a certificate. As with host names, the common name counts only if there is no alternative name. */

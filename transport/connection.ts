@@ -1,13 +1,15 @@
 import { Backoff, EncodeError, forkRandom, RingMap, type Clock, type TimerHandle } from "../runtime/index.js";
 import { RemoteError, type RemoteErrorCode } from "../labrpc/internal.js";
 import type { Channel } from "./channel.js";
-import { Dial, type DialOwner, type DialTarget } from "./dial.js";
+import { Dial, type CalledNode, type DialOwner, type DialTarget } from "./dial.js";
 import { decodeSent, DisconnectedError, FrameError, RefusedError } from "./errors.js";
 import { FrameKind, HEAD_BYTES } from "./frames.js";
 import type { Welcome } from "./handshake.js";
 
 /** "idle": not connected, and no call needs a connection. "waiting": backing off after a failed attempt. */
 export type ConnectionStatus = "idle" | "connecting" | "ready" | "waiting" | "closed";
+
+const UNRESOLVED = new Set<string | undefined>(["ENOTFOUND", "EAI_AGAIN"]);
 
 /** A request in flight. */
 export class SentRequest {
@@ -50,7 +52,7 @@ export class SentRequest {
 
 /** The listener that is notified when a connection becomes ready or is lost. */
 export interface ConnectionOwner {
-  onReady(welcome: Welcome, nodeId: string): void;
+  onReady(welcome: Welcome, called: CalledNode): void;
   onLost(error: Error): void;
 }
 
@@ -162,7 +164,7 @@ export class Connection implements DialOwner {
     this.#dial = new Dial(this.#target, this);
   }
 
-  onReady(channel: Channel, welcome: Welcome, nodeId: string): void {
+  onReady(channel: Channel, welcome: Welcome, called: CalledNode): void {
     this.status = "ready";
     this.#channel = channel;
     channel.countIn(this.#target.memory);
@@ -174,7 +176,7 @@ export class Connection implements DialOwner {
       if (call.bytes > this.#maxRequestBytes) call.reject(this.#tooLarge(call));
       else this.#transmit(channel, call);
     }
-    this.#owner.onReady(welcome, nodeId);
+    this.#owner.onReady(welcome, called);
   }
 
   onLost(error: Error): void {
@@ -200,10 +202,14 @@ export class Connection implements DialOwner {
 
   /** Logs a connection failure, but not the same error again for each further attempt. */
   #report(error: Error, wasReady: boolean): void {
-    if (!wasReady && this.#reported === error.message) return;
-    this.#reported = error.message;
+    // A name often appears only once its machine has started, and resolvers alternate between two errors until then.
+    const isUnresolved = UNRESOLVED.has((error.cause as NodeJS.ErrnoException | undefined)?.code);
+    const kind = isUnresolved ? "unresolved" : error.message;
+    if (!wasReady && this.#reported === kind) return;
+    this.#reported = kind;
     const { host, port, logger } = this.#target;
-    if (error instanceof RefusedError) logger.error({ err: error, host, port }, "the connection was refused");
+    if (isUnresolved) logger.info({ host, port }, `the name ${host} does not resolve yet; retrying`);
+    else if (error instanceof RefusedError) logger.error({ err: error, host, port }, "the connection was refused");
     else logger.warn({ err: error, host, port }, wasReady ? "the connection was lost" : "no connection");
   }
 

@@ -16,6 +16,7 @@ import {
   transcript,
 } from "./handshake.js";
 import type { ClaimedCaller, Role, Welcome } from "./handshake.js";
+import { instanceRefusal, type InstanceId } from "./instance.js";
 import { clientTls, type Endpoint } from "./settings.js";
 
 /** The server to call, and the identity with which to call it. */
@@ -30,12 +31,20 @@ export interface DialTarget extends Endpoint {
   readonly expectNodeId: string;
   /** The client whose requests this connection forwards. Replies are then returned undecoded. */
   readonly onBehalfOf?: ClaimedCaller;
+  /** A calling node's own address. */
+  readonly advertised?: string | undefined;
+}
+
+/** The server, as its challenge describes it. */
+export interface CalledNode {
+  readonly nodeId: string;
+  readonly instanceId: InstanceId;
 }
 
 /** Receives the events of one attempt: either `onLost` alone, or `onReady`, any number of frames, and then `onLost`. */
 export interface DialOwner {
-  /** Called when the handshake has succeeded. `nodeId` is the server's id. */
-  onReady(channel: Channel, welcome: Welcome, nodeId: string): void;
+  /** Called when the handshake has succeeded. */
+  onReady(channel: Channel, welcome: Welcome, called: CalledNode): void;
   onFrame(kind: number, id: number, body: Buffer): void;
   onLost(error: Error): void;
 }
@@ -60,7 +69,7 @@ export class Dial implements ChannelOwner {
   #helloBytes: Uint8Array = new Uint8Array(0);
   /** The handshake bytes that both sides sign or HMAC, or null until the server's challenge arrives. */
   #transcript: Uint8Array | null = null;
-  #calledNodeId = "";
+  #called: CalledNode = { nodeId: "", instanceId: null };
   #isReady = false;
   #isOver = false;
   readonly #timer;
@@ -121,13 +130,18 @@ export class Dial implements ChannelOwner {
       nonce: makeNonce(runtime),
       engine,
       onBehalfOf: this.#target.onBehalfOf,
+      instanceId: this.#target.instanceId(),
+      advertised: this.#target.advertised,
     });
     this.#channel.send(FrameKind.hello, 0, null, this.#helloBytes);
   }
 
   onFrame(kind: number, id: number, body: Buffer): void {
     if (this.#isReady) {
-      this.#owner.onFrame(kind, id, body);
+      // An empty node may have joined another instance since the handshake.
+      const refusal = this.#instanceRefusal();
+      if (refusal === null) this.#owner.onFrame(kind, id, body);
+      else this.close(refusal);
       return;
     }
     const channel = this.#channel as Channel;
@@ -160,9 +174,16 @@ export class Dial implements ChannelOwner {
     // Both sides must agree on using a secret. Otherwise an impostor server could simply not ask for one.
     const hasSecret = credential.proving !== "none";
     if ((challenge.proving === "secret") !== hasSecret) throw new RefusedError("auth", secretMismatch(!hasSecret));
-    this.#calledNodeId = challenge.nodeId;
+    this.#called = { nodeId: challenge.nodeId, instanceId: challenge.instanceId ?? null };
+    const refusal = this.#instanceRefusal();
+    if (refusal !== null) throw refusal;
     this.#transcript = transcript(this.#helloBytes, body);
     channel.send(FrameKind.proof, 0, null, credential.prove("caller", this.#transcript));
+  }
+
+  #instanceRefusal(): RefusedError | null {
+    const { role, instanceId } = this.#target;
+    return role === "peer" ? instanceRefusal(this.#called.instanceId, instanceId()) : null;
   }
 
   #onWelcome(channel: Channel, body: Buffer): void {
@@ -175,6 +196,6 @@ export class Dial implements ChannelOwner {
     runtime.clock.clearTimeout(this.#timer);
     channel.acceptFrames(limits.maxFrameBytes, Infinity);
     channel.watch(limits.idleMs, Math.min(limits.pingMs, welcome.idleMs / 3));
-    this.#owner.onReady(channel, welcome, this.#calledNodeId);
+    this.#owner.onReady(channel, welcome, this.#called);
   }
 }

@@ -3,10 +3,11 @@ import type { CallOptions } from "../runtime/index.js";
 import { checkMethod, RemoteError, type CallHint, type ClientEnd } from "../labrpc/internal.js";
 import { noCredential, parseUserSecret, secretOfNodes, sharedSecret, userCredential } from "./credentials.js";
 import type { Credential, Secret, UserSecret } from "./credentials.js";
-import type { DialTarget } from "./dial.js";
+import type { CalledNode, DialTarget } from "./dial.js";
 import { DisconnectedError, RefusedError } from "./errors.js";
 import type { ClaimedCaller, Welcome } from "./handshake.js";
 import { SentRequest, Connection, type ConnectionStatus } from "./connection.js";
+import { ANY_INSTANCE, type InstanceId } from "./instance.js";
 import { silentLogger } from "./logger.js";
 import { LongPolls } from "./long-polls.js";
 import { checkName, resolveEndpoint, type EndpointOptions } from "./settings.js";
@@ -17,6 +18,8 @@ export interface ConnectOptions extends EndpointOptions {
   port: number;
   /** The caller's identity: a node of the cluster, or a client. */
   as: { readonly nodeId: string } | "client";
+  /** @internal A calling node's own "host:port", at which the server can call back. */
+  advertised?: string | undefined;
   /** The id that the server must have. Any other node is refused, so that a wrong address cannot mix up two nodes. */
   expectNodeId?: string;
   /**
@@ -67,6 +70,8 @@ export interface NodeEnd extends TcpEnd {
   readonly isResponsive: boolean;
   /** The boot id in the last handshake of the main connection. It is "" before that, and for a node that cannot forward. */
   readonly bootId: string;
+  /** The server's instance in the last handshake of the main connection. It is undefined before that, and for an empty node. */
+  readonly instanceId: InstanceId | undefined;
   /** Returns a new connection to the same peer, which treats its requests as those of `caller`. Only a node may use it. */
   connectFor(caller: ClaimedCaller): Connection;
   /** Replaces all connections, so that a load balancer picks a node again. Pending calls resolve with null. */
@@ -110,6 +115,7 @@ const NO_OWNER = { onReady: (): void => {}, onLost: (): void => {} };
  */
 class MultiConnectionEnd implements NodeEnd {
   bootId = "";
+  instanceId: InstanceId | undefined;
   readonly #onChange: ConnectOptions["onChange"];
   readonly #target: DialTarget;
   readonly #main: Connection;
@@ -206,7 +212,8 @@ class MultiConnectionEnd implements NodeEnd {
     return route;
   }
 
-  onReady(welcome: Welcome, nodeId: string): void {
+  onReady(welcome: Welcome, { nodeId, instanceId }: CalledNode): void {
+    this.instanceId = instanceId === ANY_INSTANCE ? undefined : instanceId;
     this.#error = null;
     this.#node = { nodeId, advertised: welcome.advertised };
     this.bootId = welcome.bootId ?? "";
@@ -300,7 +307,7 @@ export function connectTo(options: ConnectOptions): NodeEnd {
   const caller =
     as === "client"
       ? ({ role: "client", name: user?.name ?? "" } as const)
-      : ({ role: "peer", name: as.nodeId } as const);
+      : ({ role: "peer", name: as.nodeId, advertised: options.advertised } as const);
   const credential = credentialOf(endpoint.secret, user);
   return new MultiConnectionEnd({ ...endpoint, ...caller, credential, host, port, expectNodeId }, options);
 }

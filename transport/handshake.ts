@@ -1,6 +1,7 @@
 import { encode, isCount, randomBytes, type Runtime } from "../runtime/index.js";
 import { PROVINGS, type Proving } from "./credentials.js";
 import { decodeSent, FrameError, RefusedError, type RefusalReason } from "./errors.js";
+import type { InstanceId } from "./instance.js";
 import { clip, describeValue } from "./text.js";
 
 /**
@@ -51,6 +52,10 @@ export interface Hello {
   readonly onBehalfOf?: ClaimedCaller | undefined;
   /** The public key with which a user will verify the node. Older callers omit it, and older nodes ignore it. */
   readonly nodesKey?: Uint8Array | undefined;
+  /** A peer's instance. */
+  readonly instanceId?: InstanceId | undefined;
+  /** The "host:port" of a peer, so that a node that does not know it yet can call back. */
+  readonly advertised?: string | undefined;
   /** The protocol version of the connection. Set by `decodeHello`. */
   readonly protocol?: number;
 }
@@ -64,6 +69,7 @@ export interface Challenge {
   /** "secret" if the server requires a secret, shared or per-user; otherwise "none". */
   readonly proving: Proving;
   readonly nonce: Uint8Array;
+  readonly instanceId?: InstanceId | undefined;
   /** The protocol version of the connection. Set by `decodeChallenge`. */
   readonly protocol?: number;
 }
@@ -95,7 +101,9 @@ export function encodeHello(hello: Hello): Uint8Array {
   const names = [clusterId, client === undefined ? role : FORWARDER, own, expectNodeId, proving];
   // Only a user sends a key, and only a node sends a claim, so the two share a position.
   const key = hello.nodesKey === undefined ? [] : [hello.nodesKey];
-  const rest = client === undefined ? key : [client.role, client.name, client.address, client.verifier];
+  const rest: unknown[] = client === undefined ? key : [client.role, client.name, client.address, client.verifier];
+  const { instanceId = null, advertised = "" } = hello;
+  if (role === "peer" && (instanceId !== null || advertised !== "")) rest.push(instanceId, advertised);
   return encode([MAGIC, MIN_PROTOCOL_VERSION, ...names, maxFrameBytes, nonce, engine, PROTOCOL_VERSION, ...rest]);
 }
 
@@ -124,7 +132,13 @@ export function decodeHello(body: Uint8Array): Hello {
     ...(fields[11] instanceof Uint8Array && { nodesKey: fields[11] }),
     protocol,
     ...(isForwarder && { onBehalfOf: claimAt(fields, 11) }),
+    ...(role === "peer" && peerAt(fields, isForwarder ? 15 : 11)),
   };
+}
+
+function peerAt(fields: readonly unknown[], at: number): Pick<Hello, "instanceId" | "advertised"> {
+  if (fields.length <= at) return {};
+  return { instanceId: fields[at] === null ? null : name(fields, at), advertised: name(fields, at + 1) };
 }
 
 function claimAt(fields: readonly unknown[], at: number): ClaimedCaller {
@@ -135,8 +149,9 @@ function claimAt(fields: readonly unknown[], at: number): ClaimedCaller {
   return { role, name: name(fields, at + 1), address: name(fields, at + 2), verifier };
 }
 
-export function encodeChallenge({ clusterId, nodeId, proving, nonce }: Challenge): Uint8Array {
-  return encode([MAGIC, MIN_PROTOCOL_VERSION, clusterId, nodeId, proving, nonce, PROTOCOL_VERSION]);
+export function encodeChallenge({ clusterId, nodeId, proving, nonce, instanceId = null }: Challenge): Uint8Array {
+  const instance = instanceId === null ? [] : [instanceId];
+  return encode([MAGIC, MIN_PROTOCOL_VERSION, clusterId, nodeId, proving, nonce, PROTOCOL_VERSION, ...instance]);
 }
 
 /** @throws FrameError if the body is not a challenge; RefusedError for an unsupported version. */
@@ -149,6 +164,7 @@ export function decodeChallenge(body: Uint8Array): Challenge {
     nodeId: name(fields, 3),
     proving: provingAt(fields, 4),
     nonce: nonceAt(fields, 5),
+    ...(fields.length > 7 && { instanceId: name(fields, 7) }),
   };
 }
 

@@ -26,6 +26,10 @@ export interface ListenOptions extends EndpointOptions {
   server: Services | Readonly<Record<Role, Services>>;
   /** The ids of the other nodes. By default, any caller that authenticates as a node is accepted. */
   members?: readonly string[];
+  /** @internal Accepts every numeric node id and no other name, for a cluster whose members change. */
+  anyNodeId?: boolean;
+  /** @internal Called with the id and the address of each peer that has authenticated. */
+  onPeer?: (nodeId: string, advertised: string) => void;
   /** The cluster's users. By default, all clients are the same user. */
   users?: Users | undefined;
   /** Allows binding to a non-loopback address without `tls` or `secret`. */
@@ -115,7 +119,7 @@ class TcpServer implements TransportServer, SessionHost {
     this.#options = options;
     this.nodeId = nodeId;
     this.forwarding = options.forwarding;
-    this.authPolicy = { secret: this.endpoint.secret, members, users };
+    this.authPolicy = { secret: this.endpoint.secret, members, anyNodeId: options.anyNodeId, users };
     this.services = servicesOf(server);
     this.#listener = this.#makeListener();
   }
@@ -277,7 +281,8 @@ class TcpServer implements TransportServer, SessionHost {
   admit(session: Session): RefusedError | null {
     const { maxClientConnections } = this.endpoint.limits;
     if (this.isClosing) return new RefusedError("busy", "this node is closing");
-    const { role } = session.hello as Hello;
+    const { role, name, advertised = "" } = session.hello as Hello;
+    if (role === "peer" && advertised !== "") this.#options.onPeer?.(name, advertised);
     if (role === "client") {
       let clients = 0;
       for (const other of this.#sessions) if (other.role === "client") clients++;

@@ -18,6 +18,7 @@ import {
   transcript,
 } from "./handshake.js";
 import type { ClaimedCaller, Hello, Role } from "./handshake.js";
+import { instanceRefusal } from "./instance.js";
 import { HANDSHAKE_FRAME_BYTES } from "./limits.js";
 import { MAX_QUOTED_LENGTH } from "./logger.js";
 import { Requests, type RequestHost } from "./requests.js";
@@ -112,6 +113,9 @@ export class Session implements ChannelOwner {
 
   onFrame(kind: number, id: number, body: Buffer): void {
     if (this.isReady && kind === FrameKind.request) {
+      // An empty node may have joined another instance since the handshake.
+      const refusal = this.#instanceRefusal(this.hello as Hello);
+      if (refusal !== null) return this.destroy(refusal);
       this.#requests ??= this.#makeRequests();
       this.#requests.take(id, body);
       return;
@@ -176,6 +180,8 @@ export class Session implements ChannelOwner {
       const message = `this node runs the engine "${engine}", the caller "${hello.engine}"; all nodes must run the same engine`;
       throw new RefusedError("engine", message);
     }
+    const refusal = this.#instanceRefusal(hello);
+    if (refusal !== null) throw refusal;
     const wantsSecret = endpoint.secret !== undefined;
     if ((hello.proving !== "none") !== wantsSecret) throw new RefusedError("auth", secretMismatch(wantsSecret));
     // Refuse early if no authentication method fits. `#onProof` looks them up again, because users may change meanwhile.
@@ -186,9 +192,15 @@ export class Session implements ChannelOwner {
       nodeId,
       proving: wantsSecret ? "secret" : "none",
       nonce: makeNonce(endpoint.runtime),
+      instanceId: endpoint.instanceId(),
     });
     this.#transcript = transcript(body, challenge);
     this.#channel.send(FrameKind.challenge, 0, null, challenge);
+  }
+
+  #instanceRefusal({ role, onBehalfOf, instanceId = null }: Hello): RefusedError | null {
+    const isNode = role === "peer" || onBehalfOf !== undefined;
+    return isNode ? instanceRefusal(this.#host.endpoint.instanceId(), instanceId) : null;
   }
 
   #authMethods(hello: Hello): readonly AuthMethod[] {

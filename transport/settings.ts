@@ -6,6 +6,7 @@ import { namesAnyNode } from "./auth-policy.js";
 import { UnsafeBindError } from "./errors.js";
 import type { Secret } from "./credentials.js";
 import { FIRST_ENGINE } from "./handshake.js";
+import type { InstanceId } from "./instance.js";
 import { resolveLimits, type TransportLimits } from "./limits.js";
 import { silentLogger, type Logger } from "./logger.js";
 import { Memory } from "./memory.js";
@@ -33,6 +34,8 @@ export interface EndpointOptions {
   clusterId: string;
   /** A node's consensus algorithm, by default "raft". Nodes with different ones refuse each other. Clients can omit it. */
   engine?: string | undefined;
+  /** @internal Returns a node's instance; see instance.ts. It changes at most once, from `ANY_INSTANCE`. */
+  instanceId?: (() => InstanceId) | undefined;
   tls?: TransportTls | undefined;
   /** One secret for nodes and clients, or one for each; a client needs only its own. A secret has at least 16 bytes. */
   secret?: Secret | undefined;
@@ -51,6 +54,7 @@ export interface Endpoint {
   readonly sockets: Sockets;
   readonly clusterId: string;
   readonly engine: string;
+  readonly instanceId: () => InstanceId;
   readonly tls: TransportTls | undefined;
   readonly secret: Secret | undefined;
   readonly limits: TransportLimits;
@@ -61,14 +65,14 @@ export interface Endpoint {
 
 /** Validates the options and applies the defaults. @throws InvalidArgumentError naming the option. */
 export function resolveEndpoint(options: EndpointOptions): Endpoint {
-  const { runtime, clusterId, engine = FIRST_ENGINE, tls, secret } = options;
+  const { runtime, clusterId, engine = FIRST_ENGINE, tls, secret, instanceId = () => null } = options;
   const { logger = silentLogger, coalesce = true, sockets = nodeSockets } = options;
   const limits = resolveLimits(options.limits);
   const { memory = new Memory(limits.maxBufferedBytes) } = options;
   checkName("clusterId", clusterId);
   checkTls(tls);
   checkSecret(secret);
-  return { runtime, sockets, clusterId, engine, tls, secret, limits, logger, memory, coalesce };
+  return { runtime, sockets, clusterId, engine, instanceId, tls, secret, limits, logger, memory, coalesce };
 }
 
 const MIN_SECRET_BYTES = 16;
