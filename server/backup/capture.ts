@@ -1,0 +1,64 @@
+import { concatBytes, type Clock } from "../../runtime/index.js";
+import { joinChunks } from "../../service/internal.js";
+import type { Piece } from "./protocol.js";
+
+/** The most bytes in one reply. */
+export const PIECE_BYTES = 1 << 20;
+/** A piece ends early after this much work, so that encoding delays neither heartbeats nor other clients. */
+const PIECE_MS = 5;
+
+/** The replicated state of a group, as a backup needs it. */
+export interface Capturable {
+  readonly hasStableSnapshots: boolean;
+  snapshot(): Iterable<Uint8Array>;
+}
+
+/**
+ * A group's state at one moment, which is encoded a piece at a time. The store's snapshot is copy-on-write, so a capture costs
+ * only what later writes replace. A state machine without `hasStableSnapshots` is copied at once.
+ */
+export class Capture {
+  readonly #buffers: Iterator<Uint8Array, undefined>;
+  readonly #clock: Clock;
+  readonly #pieceBytes: number;
+  #rest: Uint8Array = new Uint8Array(0);
+
+  constructor(state: Capturable, clock: Clock, pieceBytes: number) {
+    const chunks = state.snapshot();
+    this.#buffers = state.hasStableSnapshots ? joinLazily(chunks) : joinChunks(chunks).values();
+    this.#clock = clock;
+    this.#pieceBytes = pieceBytes;
+  }
+
+  /** @throws whatever the state machine throws. */
+  next(): Piece {
+    const end = this.#clock.now() + PIECE_MS;
+    const taken: Uint8Array[] = [];
+    let room = this.#pieceBytes;
+    do {
+      if (this.#rest.length === 0) {
+        const { value } = this.#buffers.next();
+        if (value === undefined) return { bytes: concatBytes(taken), isLast: true };
+        this.#rest = value;
+      }
+      const slice = this.#rest.subarray(0, room);
+      this.#rest = this.#rest.subarray(slice.length);
+      taken.push(slice);
+      room -= slice.length;
+    } while (room > 0 && (this.#rest.length > 0 || this.#clock.now() < end));
+    return { bytes: concatBytes(taken), isLast: false };
+  }
+
+  /** Lets a state machine's generator run its `finally` blocks. */
+  close(): void {
+    this.#buffers.return?.();
+  }
+}
+
+/** Yields the buffers of `joinChunks(chunks)`, but takes each chunk only when it is needed. */
+function* joinLazily(chunks: Iterable<Uint8Array>): Generator<Uint8Array, undefined> {
+  const [start, end] = joinChunks([]) as [Uint8Array, Uint8Array];
+  yield start;
+  for (const chunk of chunks) yield* joinChunks([chunk]).slice(1, -1);
+  yield end;
+}

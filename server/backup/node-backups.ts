@@ -1,0 +1,53 @@
+import type { Runtime } from "../../runtime/index.js";
+import { Server, type ClientEnd } from "../../labrpc/internal.js";
+import { StoppedError } from "../../service/internal.js";
+import { resolveLimits, type TransportLimits } from "../../transport/index.js";
+import { localEnd } from "../local-end.js";
+import { NODE_GROUP } from "../settings.js";
+import { onlineBackup } from "./online.js";
+import type { BackupOptions } from "./options.js";
+import { BackupSender, type SenderOptions } from "./sender.js";
+
+export interface NodeBackupsOptions extends Pick<SenderOptions, "config" | "groups" | "access"> {
+  readonly runtime: Runtime;
+  readonly limits: Partial<TransportLimits> | undefined;
+  /** Returns the node's peers, which exist once it has started. */
+  readonly peers: () => { endsOf(group: string): ReadonlyMap<number, ClientEnd> } | undefined;
+}
+
+/** A node's part in backups: it sends the groups that it leads, and takes backups for the program that embeds it. */
+export class NodeBackups extends BackupSender {
+  readonly #options: NodeBackupsOptions;
+  readonly #local: ClientEnd;
+  #isStopped = false;
+
+  constructor(options: NodeBackupsOptions) {
+    const { maxClientFrameBytes } = resolveLimits(options.limits);
+    super({ ...options, clock: options.runtime.clock, maxFrameBytes: maxClientFrameBytes });
+    this.#options = options;
+    const server = new Server();
+    server.addService(this.service);
+    this.#local = localEnd(server);
+  }
+
+  backup(options?: BackupOptions): AsyncIterable<Uint8Array> {
+    const { runtime, config, peers } = this.#options;
+    const ends = (): Map<number, ClientEnd> =>
+      new Map([[config.myid, this.#local], ...(peers()?.endsOf(NODE_GROUP) ?? [])]);
+    return onlineBackup(
+      {
+        runtime,
+        ids: () => [...ends().keys()],
+        call: (id, method, args) => ends().get(id)?.call(method, args) ?? Promise.resolve(null),
+        fatalError: () =>
+          this.#isStopped ? new StoppedError("the node was closed before the backup completed") : null,
+      },
+      options,
+    );
+  }
+
+  override close(): void {
+    this.#isStopped = true;
+    super.close();
+  }
+}

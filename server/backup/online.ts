@@ -1,0 +1,191 @@
+// The receiving side of an online backup (protocol.ts). It finds each group's leader, pulls one piece whenever the reader of the
+// stream asks for more, and writes the file format. Remote clients and nodes differ only in their `BackupRoute`.
+
+import { checkOptions, KvraftError, number, refusal, watchDeadline, withDeadline } from "../../runtime/index.js";
+import type { CallOptions, Runtime } from "../../runtime/index.js";
+import { randomToken } from "../../service/internal.js";
+import { RELEASE } from "../release.js";
+import { BackupError } from "./errors.js";
+import { writeBackup, type BackupPart } from "./format.js";
+import { COMMON_OPTIONS, progressOf, type BackupOptions } from "./options.js";
+import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan } from "./protocol.js";
+
+/** The way to the nodes of a cluster. */
+export interface BackupRoute {
+  readonly runtime: Runtime;
+  /** Returns the ids of the members that are known now. */
+  ids(): readonly number[];
+  /** Calls `"Service.Method"` in the group "node" of member `id`, as `ClientEnd.call` does. */
+  call<R>(id: number, method: string, args: unknown): Promise<R | null>;
+  /** Returns an error if retrying cannot help, for example because the client is closed. */
+  fatalError(): Error | null;
+}
+
+const REQUEST_TIMEOUT_MS = 30_000;
+const RETRY_MS = 100;
+/** The search for a leader moves on from a silent node after this time. It is longer than a read barrier may take. */
+const ATTEMPT_MS = 3000;
+const CLOSE_MS = 1000;
+/** Old nodes alone must have answered this many rounds before the backup is refused, because new ones may still be connecting. */
+const OLD_ROUNDS = 5;
+/** The refusals after which another node, or the same one later, may accept the request. */
+const TRANSIENT = ["NOT_LEADER", "TIMEOUT", "BUSY", "STOPPED"];
+
+/**
+ * Returns a backup of all groups. Nothing is sent before the first read of the stream.
+ * @throws InvalidArgumentError at once. All other errors come from the stream.
+ */
+export function onlineBackup(route: BackupRoute, options: BackupOptions = {}): AsyncIterable<Uint8Array> {
+  checkOptions("backup", options, [...COMMON_OPTIONS, "requestTimeoutMs"]);
+  return writeBackup(new Download(route, options).parts());
+}
+
+class Download {
+  readonly #route: BackupRoute;
+  readonly #options: CallOptions;
+  readonly #requestTimeoutMs: number;
+  readonly #progress: ReturnType<typeof progressOf>;
+  /** Aborted when the caller's deadline passes or its signal fires. The reason is the error to throw. */
+  readonly #cancelled = new AbortController();
+  /** The token of the current capture, and the nodes that may hold one under it. */
+  #token = "";
+  readonly #holders = new Set<number>();
+
+  constructor(route: BackupRoute, options: BackupOptions) {
+    const { requestTimeoutMs = REQUEST_TIMEOUT_MS } = options;
+    this.#route = route;
+    this.#options = options;
+    this.#requestTimeoutMs = number(1, Infinity)(requestTimeoutMs, "requestTimeoutMs");
+    this.#progress = progressOf(options);
+  }
+
+  async *parts(): AsyncGenerator<BackupPart> {
+    const { runtime } = this.#route;
+    const refused = refusal("backup", this.#options);
+    if (refused !== undefined) throw refused;
+    const stopWatching = watchDeadline(runtime.clock, "backup", this.#options, (limit) => {
+      this.#cancelled.abort(limit(false));
+      // The reader may never ask for another part, so the generator's cleanup may never run.
+      void this.#release();
+    });
+    try {
+      const createdAtMs = Math.floor(runtime.timeOfDay?.() ?? runtime.clock.now());
+      const [, { clusterId, engine, groups }] = await this.#find<Plan>("Plan", [], "no node has answered");
+      const about = { createdAtMs, source: "online", release: RELEASE, clusterId, engine } as const;
+      yield { type: "header", header: { ...about, groups: groups.map(({ name }) => name) } };
+      const totalBytes = groups.reduce((sum, { bytes }) => sum + bytes, 0);
+      for (const group of groups) yield* this.#group(group, totalBytes);
+    } finally {
+      stopWatching?.();
+      await this.#release();
+    }
+  }
+
+  async *#group({ name, kind }: Plan["groups"][number], totalBytes: number): AsyncGenerator<BackupPart> {
+    this.#token = randomToken(this.#route.runtime);
+    const [id, { index, term }] = await this.#find<Opened>(
+      "Open",
+      [this.#token, name],
+      `group "${name}" has no leader`,
+    );
+    yield { type: "group", group: { name, kind, index, term } };
+    for (let next = 0, isLast = false; !isLast; next++) {
+      const piece = await this.#pull(id, next);
+      isLast = piece.isLast;
+      if (isLast) await this.#release();
+      this.#progress(name, piece.bytes.length, totalBytes);
+      yield { type: "snapshot", bytes: piece.bytes };
+    }
+  }
+
+  /** Tries the nodes in turn, a hinted leader first, until one accepts the request. Returns that node and its result. */
+  async #find<T>(method: "Plan" | "Open", args: readonly unknown[], problem: string): Promise<[id: number, value: T]> {
+    const { clock } = this.#route.runtime;
+    const deadline = clock.now() + this.#requestTimeoutMs;
+    let leader: number | null = null;
+    let busy: KvraftError | null = null;
+    for (let oldRounds = 0; clock.now() < deadline; await this.#backOff()) {
+      const untried = new Set(this.#route.ids());
+      let [old, hasNew]: [number | null, boolean] = [null, false];
+      while (untried.size > 0 && clock.now() < deadline) {
+        const id: number = leader !== null && untried.has(leader) ? leader : ([...untried][0] as number);
+        untried.delete(id);
+        const reply: BackupReply<T> | "old" | null = await this.#call<T>(id, method, args, ATTEMPT_MS);
+        if (reply === "old") {
+          if (id === leader) throw unsupported(id);
+          old = id;
+          continue;
+        }
+        if (method === "Open" && (reply === null || reply.ok)) this.#holders.add(id);
+        if (reply === null) continue;
+        if (reply.ok) return [id, reply.value];
+        const error = new BackupError(reply.code, reply.message);
+        if (!TRANSIENT.includes(reply.code)) throw error;
+        if (reply.code === "BUSY") busy = error;
+        hasNew = true;
+        leader = reply.leader ?? leader;
+      }
+      if (old !== null && !hasNew && ++oldRounds === OLD_ROUNDS) throw unsupported(old);
+    }
+    const advice = "check `kvraft status`; if the majority is lost for good, use `kvraft backup --from-dir`";
+    throw busy ?? new BackupError("UNAVAILABLE", `${problem} within ${this.#requestTimeoutMs} ms; ${advice}`);
+  }
+
+  async #pull(id: number, piece: number): Promise<Piece> {
+    const { clock } = this.#route.runtime;
+    for (const deadline = clock.now() + this.#requestTimeoutMs; clock.now() < deadline; await this.#backOff()) {
+      const reply = await this.#call<Piece>(id, "Pull", [this.#token, piece], Math.max(deadline - clock.now(), 0));
+      if (reply === "old") throw unsupported(id);
+      if (reply?.ok) return reply.value;
+      if (reply !== null && !TRANSIENT.includes(reply.code)) throw new BackupError(reply.code, reply.message);
+    }
+    const what = `node ${id}, which was sending the backup, has not answered for ${this.#requestTimeoutMs} ms`;
+    throw new BackupError("BACKUP_INTERRUPTED", `${what}; take the backup again`);
+  }
+
+  /** Resolves to null if there is no reply in time, and to "old" if the node's release has no online backup. */
+  async #call<T>(id: number, method: string, args: unknown, timeoutMs: number): Promise<BackupReply<T> | "old" | null> {
+    this.#check();
+    const limits = { timeoutMs, signal: this.#cancelled.signal };
+    const reply = this.#route.call<BackupReply<T>>(id, `${BACKUP_SERVICE}.${method}`, args);
+    try {
+      return await withDeadline(this.#route.runtime.clock, method, limits, reply);
+    } catch (error) {
+      // A request that was cancelled in flight may still open a capture.
+      if (method === "Open") this.#holders.add(id);
+      this.#check();
+      const { code } = error as KvraftError;
+      if (code === "TIMEOUT") return null;
+      if (code !== "UNKNOWN_SERVICE") throw error;
+      this.#holders.delete(id);
+      return "old";
+    }
+  }
+
+  async #backOff(): Promise<void> {
+    this.#check();
+    await this.#route.runtime.clock.sleep(RETRY_MS, this.#cancelled.signal);
+  }
+
+  #check(): void {
+    this.#cancelled.signal.throwIfAborted();
+    const error = this.#route.fatalError();
+    if (error !== null) throw error;
+  }
+
+  /** Releases the current capture. If a request is lost, the node's idle timeout does it. */
+  async #release(): Promise<void> {
+    const [holders, token] = [[...this.#holders], this.#token];
+    this.#holders.clear();
+    const close = async (id: number): Promise<unknown> => {
+      const reply = this.#route.call(id, `${BACKUP_SERVICE}.Close`, [token]);
+      return withDeadline(this.#route.runtime.clock, "Close", { timeoutMs: CLOSE_MS }, reply);
+    };
+    await Promise.allSettled(holders.map(close));
+  }
+}
+
+function unsupported(id: number): BackupError {
+  const advice = "upgrade it, or stop one node and use `kvraft backup --from-dir`";
+  return new BackupError("BACKUP_UNSUPPORTED", `node ${id} runs a release without online backup; ${advice}`);
+}

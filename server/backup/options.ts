@@ -1,0 +1,37 @@
+import { CALL_OPTIONS, InvalidArgumentError, type CallOptions } from "../../runtime/index.js";
+
+/** How far a backup has come. */
+export interface BackupProgress {
+  /** The group that is being read. */
+  readonly group: string;
+  /** The bytes of state that have been read so far, of all groups. */
+  readonly bytes: number;
+  /** An estimate of the final `bytes`. It is never less than `bytes`. */
+  readonly totalBytes: number;
+}
+
+/** The options of every kind of backup. `timeoutMs` limits the whole backup, from the first read of the stream. */
+export interface CommonBackupOptions extends CallOptions {
+  /** Called for each part, about once per MiB. */
+  readonly onProgress?: (progress: BackupProgress) => void;
+}
+
+/** The options of an online backup. */
+export interface BackupOptions extends CommonBackupOptions {
+  /** The backup fails if a group has no leader, or the sending node does not reply, for this long. Default: 30,000. */
+  readonly requestTimeoutMs?: number;
+}
+
+export const COMMON_OPTIONS: readonly string[] = [...CALL_OPTIONS, "onProgress"];
+
+/** Returns a function that adds up the bytes of each part and calls `onProgress`. @throws InvalidArgumentError */
+export function progressOf({ onProgress }: CommonBackupOptions): (group: string, more: number, total: number) => void {
+  if (onProgress !== undefined && typeof onProgress !== "function") {
+    throw new InvalidArgumentError("onProgress must be a function", "onProgress");
+  }
+  let bytes = 0;
+  return (group, more, total) => {
+    bytes += more;
+    onProgress?.({ group, bytes, totalBytes: Math.max(total, bytes) });
+  };
+}

@@ -1,0 +1,209 @@
+// The sending side of an online backup (protocol.ts).
+//
+// Only `Open` needs the leader. A capture is independent of the log and of the snapshot files, so it outlives a leader change
+// and compaction. It is encoded only as the client pulls, which is the backpressure. Captures pin old values in memory, so their
+// number and their idle time are bounded.
+
+import { InvalidArgumentError, isCount, KvraftError } from "../../runtime/index.js";
+import type { CallOptions, Clock, TimerHandle } from "../../runtime/index.js";
+import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
+import { StateMachineError } from "../../service/internal.js";
+import { BusyError, type Access } from "../access.js";
+import { USERS_GROUP } from "../settings.js";
+import type { GroupStatus } from "../status.js";
+import { Capture, PIECE_BYTES, type Capturable } from "./capture.js";
+import { BackupError } from "./errors.js";
+import { BACKUP_SERVICE, type BackupReply, type Opened, type Piece, type Plan } from "./protocol.js";
+
+export const MAX_CAPTURES = 4;
+/** A capture that is not pulled for this long is released, because its client may be gone. */
+export const IDLE_MS = 120_000;
+/** A capture that has been idle for this long gives its place to a new one, so that dead clients cannot block backups. */
+export const EVICTABLE_MS = 15_000;
+const BARRIER_TIMEOUT_MS = 2000;
+const MAX_TOKEN_LENGTH = 64;
+const WHAT = "take a backup";
+
+/** What a backup needs of a `Group`. */
+export interface SendingGroup {
+  readonly leader: number | null;
+  readonly raft: { getState(): { readonly term: number } };
+  readonly service: {
+    readonly state: Capturable;
+    readonly lastApplied: number;
+    read<T>(query: () => T, options?: CallOptions): Promise<T>;
+  };
+  status(): GroupStatus;
+}
+
+export interface SenderOptions {
+  readonly config: { readonly myid: number; readonly clusterId: string; readonly engine: string };
+  readonly groups: ReadonlyMap<string, SendingGroup>;
+  readonly access: Pick<Access, "checkOperator" | "operate">;
+  readonly clock: Clock;
+  /** The size limit of a message to a client. */
+  readonly maxFrameBytes: number;
+}
+
+interface Transfer {
+  readonly group: string;
+  readonly opened: Opened;
+  readonly capture: Capture;
+  /** The last piece and its number, for a client that did not get the reply. */
+  piece: Piece | null;
+  number: number;
+  usedAtMs: number;
+  timer: TimerHandle | null;
+}
+
+export class BackupSender {
+  readonly service: Service;
+  readonly #options: SenderOptions;
+  /** The open captures, by caller and token, so that no caller can pull or close another's. */
+  readonly #transfers = new Map<string, Transfer>();
+  #isClosed = false;
+
+  constructor(options: SenderOptions) {
+    this.#options = options;
+    const { access } = options;
+    const handler =
+      <T>(act: (args: readonly unknown[], caller: Caller | undefined) => T | Promise<T>) =>
+      async (args: unknown, caller?: Caller): Promise<BackupReply<T>> => {
+        const list: readonly unknown[] = Array.isArray(args) ? args : [];
+        try {
+          await access.checkOperator(caller, WHAT);
+          return { ok: true, value: await act(list, caller) };
+        } catch (error) {
+          if (!(error instanceof KvraftError)) throw error;
+          const leader = options.groups.get(list[1] as string)?.leader ?? null;
+          return { ok: false, code: error.code, message: error.message, leader };
+        }
+      };
+    this.service = makeService(BACKUP_SERVICE, {
+      Plan: handler(() => this.#plan()),
+      Open: handler(([token, group], caller) => this.#open(keyOf(token, caller), group, caller)),
+      Pull: handler(([token, number], caller) => this.#pull(keyOf(token, caller), number)),
+      Close: handler(([token], caller) => this.#release(keyOf(token, caller))),
+    });
+  }
+
+  /** The number of open captures. */
+  get size(): number {
+    return this.#transfers.size;
+  }
+
+  /** Releases a group's captures when it installs a leader's snapshot, because the heap may not hold two whole states. */
+  releaseGroup(name: string): void {
+    for (const [key, { group }] of this.#transfers) if (group === name) this.#release(key);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const key of this.#transfers.keys()) this.#release(key);
+  }
+
+  #plan(): Plan {
+    const { config, groups } = this.#options;
+    const list = Array.from(groups, ([name, group]): Plan["groups"][number] => {
+      const { store, snapshotBytes } = group.status();
+      if (store !== null) return { name, kind: "kv", bytes: store.bytes };
+      return { name, kind: name === USERS_GROUP ? "system" : "custom", bytes: snapshotBytes };
+    });
+    return { clusterId: config.clusterId, engine: config.engine, groups: list };
+  }
+
+  async #open(key: string, name: unknown, caller: Caller | undefined): Promise<Opened> {
+    const { groups, access, config } = this.#options;
+    const group = groups.get(name as string);
+    if (group === undefined) {
+      throw new InvalidArgumentError(`node ${config.myid} lacks a group of the backup; give all nodes the same groups`);
+    }
+    // A follower's refusal needs neither an audit line nor a place in the queue of operator commands.
+    if (group.leader !== config.myid) throw new KvraftError("NOT_LEADER", `node ${config.myid} is not the leader`);
+    const capture = (): Opened => (this.#transfers.get(key) ?? this.#capture(key, name as string, group)).opened;
+    return access.operate(caller, `${WHAT} of group ${name as string}`, () =>
+      group.service.read(capture, { timeoutMs: BARRIER_TIMEOUT_MS }),
+    );
+  }
+
+  #capture(key: string, name: string, { service, raft }: SendingGroup): Transfer {
+    const { clock, config, maxFrameBytes } = this.#options;
+    if (this.#isClosed) throw new KvraftError("STOPPED", `node ${config.myid} is closing`);
+    this.#makeRoom();
+    const pieceBytes = Math.min(PIECE_BYTES, maxFrameBytes >> 1);
+    const capture = ofMachine(name, () => new Capture(service.state, clock, pieceBytes));
+    const opened = { index: service.lastApplied, term: raft.getState().term };
+    const transfer: Transfer = { group: name, opened, capture, piece: null, number: -1, usedAtMs: 0, timer: null };
+    this.#transfers.set(key, transfer);
+    this.#touch(key, transfer);
+    return transfer;
+  }
+
+  #makeRoom(): void {
+    if (this.#transfers.size < MAX_CAPTURES) return;
+    const [key, oldest] = [...this.#transfers].reduce((a, b) => (b[1].usedAtMs < a[1].usedAtMs ? b : a));
+    if (this.#options.clock.now() - oldest.usedAtMs < EVICTABLE_MS) {
+      throw new BusyError(`this node is already sending ${MAX_CAPTURES} backups; try again when one has finished`);
+    }
+    this.#release(key);
+  }
+
+  #pull(key: string, number: unknown): Piece {
+    const transfer = this.#transfers.get(key);
+    if (transfer === undefined) {
+      const why = "it restarted, it replaced its state with a leader's snapshot, or the reader stalled for too long";
+      const what = `node ${this.#options.config.myid} has dropped this backup: ${why}; take the backup again`;
+      throw new BackupError("BACKUP_INTERRUPTED", what);
+    }
+    if (!isCount(number) || (number !== transfer.number && number !== transfer.number + 1)) {
+      throw new InvalidArgumentError(`malformed request: expected piece ${transfer.number + 1} of the backup`);
+    }
+    this.#touch(key, transfer);
+    if (number === transfer.number) return transfer.piece as Piece;
+    try {
+      transfer.piece = ofMachine(transfer.group, () => transfer.capture.next());
+    } catch (error) {
+      // A generator that has thrown is finished, so a repeated request would take the partial state for the whole.
+      this.#release(key);
+      throw error;
+    }
+    transfer.number++;
+    return transfer.piece;
+  }
+
+  #touch(key: string, transfer: Transfer): void {
+    const { clock } = this.#options;
+    if (transfer.timer !== null) clock.clearTimeout(transfer.timer);
+    transfer.usedAtMs = clock.now();
+    transfer.timer = clock.setTimeout(() => this.#release(key), IDLE_MS);
+  }
+
+  #release(key: string): null {
+    const transfer = this.#transfers.get(key);
+    this.#transfers.delete(key);
+    if (transfer?.timer) this.#options.clock.clearTimeout(transfer.timer);
+    try {
+      transfer?.capture.close();
+    } catch {
+      // The state machine's cleanup has failed. No caller waits for it, and the replicated state is unchanged.
+    }
+    return null;
+  }
+}
+
+function keyOf(token: unknown, caller: Caller | undefined): string {
+  if (typeof token !== "string" || token.length > MAX_TOKEN_LENGTH) {
+    throw new InvalidArgumentError("malformed request: expected the token of a backup");
+  }
+  return `${caller?.name ?? ""}/${token}`;
+}
+
+/** Runs code of a state machine. Its failure ends the backup, and leaves the group running. */
+function ofMachine<T>(group: string, act: () => T): T {
+  try {
+    return act();
+  } catch (cause) {
+    const why = cause instanceof Error ? cause.message : String(cause);
+    throw new StateMachineError(`the state machine of group "${group}" failed to take a snapshot: ${why}`, cause);
+  }
+}
