@@ -10,6 +10,8 @@ const LOOK_MS = 5;
 export interface NodeClusterOptions extends Pick<ClusterOptions, "conditions" | "disk" | "processor"> {
   /** The number of nodes, whose ids start at 1. Default: 3. */
   readonly nodes?: number;
+  /** The number of further machines, whose ids follow those of the nodes. They stay off until `join`. Default: 0. */
+  readonly spares?: number;
   /** The settings that all nodes share. */
   readonly settings?: NodeSettings;
 }
@@ -21,23 +23,27 @@ export interface NodeClusterOptions extends Pick<ClusterOptions, "conditions" | 
 export class NodeCluster {
   readonly runtime: Runtime;
   readonly cluster: Cluster<NodeMachine>;
+  /** The nodes that begin the cluster. */
   readonly addresses: readonly NodeAddress[];
   /** The errors that stopped groups. */
   readonly failures: NodeFailure[] = [];
   readonly secret = SECRET;
+  readonly #machineAddresses: readonly NodeAddress[];
   readonly #settings: NodeSettings;
   #clients = 0;
 
   /** Starts no node yet. */
   constructor(runtime: Runtime, options: NodeClusterOptions = {}) {
-    const { nodes: count = 3, settings = {}, conditions = {}, disk = {}, processor } = options;
+    const { nodes: count = 3, spares = 0, settings = {}, conditions = {}, disk = {}, processor } = options;
     this.runtime = runtime;
     this.#settings = settings;
-    this.addresses = addressesOf(count, 1);
+    const addresses = addressesOf(count + spares, 1);
+    this.#machineAddresses = addresses;
+    this.addresses = addresses.slice(0, count);
     const network = new LinkNetwork(runtime, { conditions });
-    const { addresses, failures } = this;
-    const context = { runtime, network, disk, processor, addresses, failures };
-    this.cluster = new Cluster(network, count, (server) => new NodeMachine(server, context, this.#settings));
+    const { addresses: founders, failures } = this;
+    const context = { runtime, network, disk, processor, addresses, founders, failures };
+    this.cluster = new Cluster(network, count + spares, (server) => new NodeMachine(server, context, this.#settings));
   }
 
   /** Starts all nodes at once. */
@@ -70,6 +76,21 @@ export class NodeCluster {
     const machine = this.machine(id);
     machine.settings = { ...this.#settings, ...settings };
     return machine.startNode();
+  }
+
+  /** Returns the address of a machine, spare or not. */
+  addressOf(id: number): NodeAddress {
+    return this.#machineAddresses[id - 1] as NodeAddress;
+  }
+
+  /**
+   * Starts or restarts the node of machine `id` with `join`. It asks the nodes `seeds`, by default the founders, and waits to be
+   * added. With `myid` in `settings`, the machine takes over another node's id.
+   */
+  join(id: number, settings: NodeSettings = {}, seeds: readonly number[] = this.ids): Promise<KvNode> {
+    const { myid = id } = settings;
+    const others = seeds.filter((seed) => seed !== id && seed !== myid).map((seed) => this.addressOf(seed));
+    return this.start(id, { join: true, nodes: [{ ...this.addressOf(id), id: myid }, ...others], ...settings });
   }
 
   async startAll(): Promise<void> {

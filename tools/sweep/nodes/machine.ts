@@ -2,8 +2,8 @@ import { startNode, type KvNode, type NodeAddress, type NodeOptions } from "../.
 import { Machine, type Process } from "../../../sim/internal.js";
 import { SECRET } from "./addresses.js";
 
-/** The node options other than those that the machine provides. */
-export type NodeSettings = Partial<Omit<NodeOptions, "nodes" | "myid" | "secret" | "runtime" | "disk" | "sockets">>;
+/** The node options other than those that the machine provides. By default `nodes` are the founders, and `myid` is the machine's. */
+export type NodeSettings = Partial<Omit<NodeOptions, "secret" | "runtime" | "disk" | "sockets">>;
 
 /** A group that stopped because of an error. */
 export interface NodeFailure {
@@ -14,7 +14,10 @@ export interface NodeFailure {
 
 /** The parts of a cluster that its machines share. */
 export interface NodeContext extends Omit<ConstructorParameters<typeof Machine>[1], "servers"> {
+  /** The addresses of all machines. */
   readonly addresses: readonly NodeAddress[];
+  /** The nodes that begin the cluster. */
+  readonly founders: readonly NodeAddress[];
   readonly failures: NodeFailure[];
 }
 
@@ -52,10 +55,10 @@ export class NodeMachine extends Machine {
   }
 
   async #run(process: Process): Promise<KvNode> {
-    const { addresses: nodes, failures } = this.#context;
+    const { founders: nodes, failures } = this.#context;
     const { disk, sockets } = process;
-    const own = { nodes, myid: this.id, secret: SECRET, runtime: process, disk, sockets };
-    const node = await startNode({ dataDir: "/data", ...this.settings, ...own });
+    const own = { secret: SECRET, runtime: process, disk, sockets };
+    const node = await startNode({ dataDir: "/data", nodes, myid: this.id, ...this.settings, ...own });
     node.on("error", (error, group) => void failures.push({ id: this.id, group, error }));
     this.node = node;
     return node;
