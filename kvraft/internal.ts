@@ -8,3 +8,6 @@ export { DEFAULT_HISTORY_BYTES } from "./server/server.js";
 export { STREAM_TIMEOUT_MS } from "./server/stream-hub.js";
 export { ITEM_BYTES } from "./store/items.js";
 export { closeOptionsOf } from "./client/arguments.js";
+export { JOBS } from "./commands.js";
+export { oldFormat } from "./store/old-format.js";
+export { highestNumberOf, rebasedSnapshot } from "./store/rebase.js";

@@ -24,6 +24,8 @@ export class Keyspace {
   readonly queues = new LockQueues();
   /** The highest version of any deleted key. New keys start above it, so a version that a client remembers is never reused. */
   deletedVersion = 0;
+  /** The revision at which a restored cluster began, or 0. A read at a lower revision may have seen writes that are lost. */
+  floor = 0;
   /** The estimated memory of all keys and values: their size as UTF-8, and `ITEM_BYTES` for each key. */
   #bytes = 0;
   /** The further memory that counts toward the store's limit from cluster version 2 on. */

@@ -406,10 +406,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** Returns a copy-on-write snapshot of the current state. Chunks are encoded lazily, and writes may be applied in between. */
   snapshot(): Iterable<Uint8Array> {
-    const { deletedVersion, items, leases } = this.#keys;
+    const { deletedVersion, floor, items, leases } = this.#keys;
     const { oldest, changes } = this.#history.newest(this.#savedHistoryBytes);
     const common = [FORMAT, this.#revision, deletedVersion, this.#revision + 1 - oldest] as const;
-    const header: SnapshotHeader = this.#clusterVersion < 2 ? common : [...common, leases.clockMs, leases.term];
+    const timed = [...common, leases.clockMs, leases.term] as const;
+    const header: SnapshotHeader = this.#clusterVersion < 2 ? common : floor === 0 ? timed : [...timed, floor];
     return encodeChunks(header, leases.snapshot(), items.copy(this.#revision).scan(), changes);
   }
 

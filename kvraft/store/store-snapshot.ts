@@ -10,7 +10,7 @@ import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
 
 /**
  * The first chunk of a snapshot. `historyRevisions` counts the revisions in the history. Cluster version 2 adds the lease
- * clock.
+ * clock and, in a cluster that was restored from a backup, the revision at which it began.
  */
 export type SnapshotHeader = readonly [
   format: number,
@@ -19,6 +19,7 @@ export type SnapshotHeader = readonly [
   historyRevisions: number,
   leaseClockMs?: number,
   leaseTerm?: number,
+  floor?: number,
 ];
 export const FORMAT = 3;
 
@@ -119,10 +120,11 @@ export class RestoredState {
   add(chunk: Uint8Array): void {
     const { history, keyspace } = this;
     readChunk(chunk, {
-      header: ([, revision, deletedVersion, historyRevisions, clockMs, term = 0]) => {
+      header: ([, revision, deletedVersion, historyRevisions, clockMs, term = 0, floor = 0]) => {
         if (clockMs !== undefined) this.clusterVersion = 2;
         this.revision = revision;
         keyspace.deletedVersion = deletedVersion;
+        keyspace.floor = floor;
         history.oldest = revision + 1 - historyRevisions;
         Object.assign(keyspace.leases, { clockMs: clockMs ?? 0, term });
       },

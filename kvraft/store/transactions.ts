@@ -34,9 +34,11 @@ export function applyTransaction(
   return dryResult && typeof dryResult[0] === "number" ? dryResult : run(store, ops, context, isTrue, false);
 }
 
-function isMet(condition: Condition | RangeCondition, { keys: { items }, unknown }: TransactionTarget): boolean {
+function isMet(condition: Condition | RangeCondition, { keys, unknown }: TransactionTarget): boolean {
+  const { items } = keys;
   if (!isRange(condition)) return holds(condition, items.get(condition[0]), unknown);
   const [prefix, , count, revision] = condition;
+  if (revision < keys.floor) return false;
   const [from, to] = boundsOf([prefix, condition[4], condition[5]]);
   return items.countIn(from, to) === count && !items.isModifiedAfter(revision, from, to);
 }

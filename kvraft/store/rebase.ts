@@ -1,0 +1,32 @@
+// Rebases a store that comes from a backup. The cluster that the backup was taken from went on, and gave out revisions, versions
+// and fencing tokens that the backup does not know. So the new cluster begins at a floor above all of them.
+
+import { decode } from "../../runtime/index.js";
+import type { Item } from "./items.js";
+import type { KvStore } from "./kv-store.js";
+import { encodeChunks, FORMAT, type SnapshotHeader } from "./store-snapshot.js";
+
+function headerOf(store: KvStore): SnapshotHeader {
+  const [first] = store.snapshot();
+  return decode(first as Uint8Array) as SnapshotHeader;
+}
+
+/** Returns the highest revision or version that the store has given out. One transaction can raise a version many times. */
+export function highestNumberOf(store: KvStore): number {
+  const [, revision, deletedVersion] = headerOf(store);
+  let highest = Math.max(revision, deletedVersion);
+  for (const { version } of store.entries()) highest = Math.max(highest, version);
+  return highest;
+}
+
+/** Returns a snapshot in which `floor` is the revision and every version. It has no history, and lacks the keys in `dropped`. */
+export function rebasedSnapshot(store: KvStore, floor: number, dropped: ReadonlySet<string>): Iterable<Uint8Array> {
+  const [, , , , leaseClockMs] = headerOf(store);
+  const common = [FORMAT, floor, floor, 0] as const;
+  // The new cluster counts its terms anew. With the old lease term, it would ignore its own expiries and checkpoints.
+  const header: SnapshotHeader = leaseClockMs === undefined ? common : [...common, leaseClockMs, 0, floor];
+  function* items(): Generator<Item> {
+    for (const item of store.entries()) if (!dropped.has(item.key)) yield { ...item, version: floor };
+  }
+  return encodeChunks(header, store.leases.snapshot(), items(), []);
+}
