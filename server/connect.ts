@@ -12,60 +12,29 @@ import {
   TimeoutError,
   withDeadline,
 } from "../runtime/index.js";
-import type { CallOptions, Runtime, Sockets } from "../runtime/index.js";
+import type { CallOptions, Runtime } from "../runtime/index.js";
 import { Clerks, type Clerk } from "../kvraft/internal.js";
 import { StoppedError, WAITING_MS, type Waiting } from "../service/internal.js";
 import { NODE_SERVICE, type AdminReply } from "./admin.js";
+import { CLIENT_OPTIONS, withFoundCluster } from "./client-options.js";
+import type { ClientOptions, ClientSettings, SeedOptions } from "./client-options.js";
 import { ClusterUsers, timeoutOf } from "./cluster-users.js";
 import { ConfigError, configured } from "./config-error.js";
 import { resolveCluster } from "./config.js";
 import { Discovery } from "./discovery.js";
-import { findCluster } from "./find-cluster.js";
+import { OUTDATED } from "./link.js";
 import { refusalOf } from "./local-end.js";
 import { addressText } from "./peers.js";
 import { checkReadiness, stopVerdict, type StopVerdict } from "./readiness.js";
 import { Router } from "./router.js";
 import { resolveSeeds, type Seeds } from "./seeds.js";
-import {
-  clusterSettings,
-  DEFAULT_GROUP,
-  NODE_GROUP,
-  type ClusterConfig,
-  type NodeAddress,
-  type WithUnits,
-} from "./settings.js";
+import { DEFAULT_GROUP, NODE_GROUP, type NodeAddress, type WithUnits } from "./settings.js";
 import type { Sample } from "./load.js";
 import type { NodeStatus } from "./status.js";
 import { RefusedError, silentLogger } from "../transport/index.js";
-import type { Logger, TcpEnd, TransportLimits } from "../transport/index.js";
+import type { TcpEnd } from "../transport/index.js";
 
-/** The options of `connect`: the cluster's settings, plus those of this client. */
-export interface ClientOptions extends ClientSettings, Pick<ClusterConfig, "nodes"> {}
-
-/** Like `ClientOptions`, but the addresses may be strings, and need no ids. */
-export interface SeedOptions extends ClientSettings {
-  readonly nodes: Seeds;
-}
-
-/** The options of `connect` other than the addresses. */
-export interface ClientSettings extends Omit<ClusterConfig, "nodes"> {
-  /** The key/value group to talk to. Default "kv". */
-  readonly group?: string;
-  /**
-   * If no node has been reached this many milliseconds after `connect`, calls fail with UNAVAILABLE. The default is 5000; with
-   * Infinity they wait for a node. Once a node has been reached, only a call's own options limit how long it waits.
-   */
-  readonly connectTimeoutMs?: number;
-  /**
-   * Called with the reason when calls have had no reply for three seconds. They are still retried. `logger` gets a warning too.
-   */
-  readonly onWaiting?: (waiting: Waiting) => void;
-  readonly logger?: Logger;
-  readonly runtime?: Runtime;
-  /** The socket implementation. The default is real TCP. */
-  readonly sockets?: Sockets;
-  readonly limits?: Partial<TransportLimits>;
-}
+export type { ClientOptions, ClientSettings, SeedOptions };
 
 /** A node refused a request. `code` is the error code from that node. */
 export class RequestRefusedError extends KvraftError {}
@@ -76,10 +45,6 @@ export class UnavailableError extends errorOf("UNAVAILABLE") {}
 const DEFAULT_TIMEOUT_MS = 5000;
 /** Stands in for the seeds while the other cluster settings are validated, because `resolveCluster` requires ids. */
 const ANY_NODE: NodeAddress = { id: 1, host: "localhost", port: 1 };
-const OPTIONS = [
-  ...Object.keys(clusterSettings),
-  ..."group connectTimeoutMs onWaiting logger runtime sockets limits".split(" "),
-];
 const OWN_SETTINGS = { connectTimeoutMs: setting(number(0, Infinity), DEFAULT_TIMEOUT_MS, "<ms>") };
 const RETRY_MS = 50;
 /**
@@ -105,7 +70,7 @@ export class KvClient implements AsyncDisposable {
 
   /** Use `connect`. */
   constructor(options: SeedOptions) {
-    configured(() => checkSettingNames("connect", options, OPTIONS));
+    configured(() => checkSettingNames("connect", options, CLIENT_OPTIONS));
     const { group = DEFAULT_GROUP, logger = silentLogger, runtime = realRuntime(), ...others } = options;
     const { sockets, limits, connectTimeoutMs, onWaiting, ...settings } = others;
     const seeds = resolveSeeds(settings.nodes);
@@ -122,6 +87,13 @@ export class KvClient implements AsyncDisposable {
     const servers = this.#router.servers(group, this.#fatalError);
     this.#clerks = new Clerks(servers, { runtime, onWaiting: this.#onWaiting });
     this.clerk = this.#clerks.make();
+    let restores = 0;
+    this.#discovery.onChange(() => {
+      if (restores === this.#discovery.restores) return;
+      restores = this.#discovery.restores;
+      logger.warn({}, "the cluster was restored from a backup; all locks and leases of this client are lost");
+      this.#clerks.onRestored();
+    });
     this.users = new ClusterUsers({
       runtime,
       secret,
@@ -132,7 +104,7 @@ export class KvClient implements AsyncDisposable {
 
   /** The connections that are known to lead to this cluster. */
   get #ends(): TcpEnd[] {
-    return this.#discovery.links.flatMap(({ isTrusted, end }) => (isTrusted ? [end] : []));
+    return this.#discovery.links.flatMap(({ isTrusted, isRemoved, end }) => (isTrusted && !isRemoved ? [end] : []));
   }
 
   /**
@@ -262,8 +234,9 @@ export class KvClient implements AsyncDisposable {
 
   /** Describes the connection error of each disconnected node. Returns "" if there is none. */
   whyNot(): string {
-    const reasons = this.#discovery.links.flatMap(({ address, end }) => {
-      const { error } = end.state();
+    const reasons = this.#discovery.links.flatMap(({ address, end, isOutdated, isRemoved }) => {
+      if (isRemoved) return [];
+      const error = end.state().error ?? (isOutdated ? { message: OUTDATED } : null);
       const name = address.id === undefined ? addressText(address) : `node ${address.id} (${addressText(address)})`;
       return error === null ? [] : [`${name}: ${error.message}`];
     });
@@ -314,7 +287,7 @@ export class KvClient implements AsyncDisposable {
     const deadline = clock.now() + timeoutMs;
     await this.ready({ timeoutMs });
     for (;;) {
-      const ready = this.#discovery.links.find(({ isUsable }) => isUsable)?.nodeId;
+      const ready = this.#discovery.links.find(({ isUsable, isRemoved }) => isUsable && !isRemoved)?.nodeId;
       const left = deadline - clock.now();
       if (left <= 0) throw new UnavailableError(`no node has answered within ${timeoutMs} ms. ${this.whyNot()}`);
       if (ready !== undefined) return accepted(await this.#call(ready, method, args, left));
@@ -380,7 +353,7 @@ export function connect(options: ClientOptions): KvClient;
 export function connect(first?: Seeds | WithUnits<SeedOptions>, second?: WithUnits<ClientSettings>): KvClient {
   // The settings convert the values that have units.
   const [target, options] = [first as Seeds | SeedOptions | undefined, second as ClientSettings | undefined];
-  configured(() => checkIsOptions("connect", options ?? {}, OPTIONS));
+  configured(() => checkIsOptions("connect", options ?? {}, CLIENT_OPTIONS));
   if (target === undefined) return new KvClient(withFoundCluster(options ?? {}));
   if (!isSeeds(target)) {
     const part = ["host", "port"].find((name) => Object.hasOwn(target ?? {}, name));
@@ -396,12 +369,4 @@ export function connect(first?: Seeds | WithUnits<SeedOptions>, second?: WithUni
 
 function isSeeds(value: unknown): value is Seeds {
   return typeof value === "string" || Array.isArray(value);
-}
-
-/** Adds the settings that the command line would find. A secret in `options` replaces one found in either form. */
-function withFoundCluster(options: ClientSettings): SeedOptions {
-  const { secret, secretFile, ...found } = findCluster();
-  const given = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
-  const hasSecret = "secret" in given || "secretFile" in given;
-  return { ...found, ...(!hasSecret && { secret, secretFile }), ...given };
 }

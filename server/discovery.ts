@@ -3,14 +3,21 @@
 // An advertised address may mean another machine to the client: behind a tunnel, "127.0.0.1:7002" can be a local cluster with
 // the same name, ids and secret. So a learned address carries no request until its handshake shows the boot id that a trusted
 // node has reported for that member. From then on it is trusted like a seed.
+//
+// The client follows the members with one long poll, and asks again whenever it loses a connection. If a trusted address leads to
+// a later instance of the cluster, which a restore has made, the client moves there for good.
 
 import type { Clock, TimerHandle } from "../runtime/index.js";
+import { RemoteError, type LongPoll } from "../labrpc/internal.js";
+import { CurrentInstance } from "./instance.js";
 import { Link, type LinkOptions } from "./link.js";
 import { MEMBERS_SERVICE, type Member, type Membership } from "./members.js";
 import type { SeedAddress } from "./seeds.js";
 import { NODE_GROUP, type NodeAddress } from "./settings.js";
 
 const LIST = `${NODE_GROUP}/${MEMBERS_SERVICE}.List`;
+const POLL = `${NODE_GROUP}/${MEMBERS_SERVICE}.Poll`;
+const LONG_POLL: LongPoll = { isCancelled: false, setQueued: () => {} };
 /** The least time between two refreshes of the member list. */
 const REFRESH_MS = 250;
 /** While a connected address stays unproven, the time between refreshes doubles up to this. */
@@ -23,6 +30,15 @@ export class Discovery {
   /** The links that lead to one certain node come first. */
   links: readonly Link[];
   readonly seeds: readonly Link[];
+  /** How often the client has moved to a restored cluster. */
+  restores = 0;
+  readonly #instance = new CurrentInstance();
+  /** The boot ids of the nodes whose release has no long poll for the members. */
+  readonly #withoutPoll = new Set<string>();
+  readonly #connected = new WeakSet<Link>();
+  #polls = 0;
+  #polled: Link | undefined;
+  #pollTimer: TimerHandle | undefined;
   readonly #options: LinkOptions;
   readonly #clock: Clock;
   readonly #listeners = new Set<() => void>();
@@ -93,22 +109,79 @@ export class Discovery {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    if (this.#recheckTimer !== undefined) this.#clock.clearTimeout(this.#recheckTimer);
+    for (const timer of [this.#recheckTimer, this.#pollTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
     for (const listener of this.#listeners) listener();
     await Promise.all(this.links.map(({ end }) => end.close()));
   }
 
   readonly #onLinkChange = (link: Link): void => {
-    this.#ask(link);
+    this.#checkInstances();
+    if (link.end.isResponsive) this.#ask(link);
+    else if (this.#connected.has(link)) this.refresh();
+    if (link.end.isResponsive) this.#connected.add(link);
+    else this.#connected.delete(link);
     this.#update();
   };
+
+  /** Moves to the latest instance that a trusted link leads to, and shuts out the links to other instances. */
+  #checkInstances(): void {
+    const met = this.links.filter(({ end }) => end.state().status === "ready");
+    for (const { isTrusted, end } of met) {
+      // A node without data belongs to no instance yet.
+      if (!isTrusted || end.instanceId === undefined || !this.#instance.meet(end.instanceId)) continue;
+      // A restored cluster counts its generations anew.
+      this.#listed = null;
+      this.restores++;
+    }
+    const { id } = this.#instance;
+    for (const link of met) {
+      const { instanceId = id } = link.end;
+      link.isOutdated = link.isTrusted && instanceId !== id;
+    }
+  }
+
+  #onList(link: Link, reply: Membership | null): void {
+    if (reply === null || link.isOutdated) return;
+    if (reply.generation >= (this.#listed?.generation ?? 0)) this.#listed = reply;
+  }
+
+  /** Keeps one long poll for the members in flight. */
+  #poll(): void {
+    if (this.#isClosed || this.#polled?.isUsable === true || this.#pollTimer !== undefined) return;
+    const able = this.links.filter(
+      (each) => each.isUsable && each.canForward && !this.#withoutPoll.has(each.end.bootId),
+    );
+    // The nodes take turns, because one that is cut off from the others never hears of a change.
+    const link = (this.#polled = able[this.#polls++ % able.length]);
+    if (link === undefined) return;
+    const { bootId } = link.end;
+    const sentAtMs = this.#clock.now();
+    const onReply = (reply: Membership | null): void => {
+      if (this.#isClosed) return;
+      this.#onList(link, reply);
+      if (this.#polled === link) this.#polled = undefined;
+      // A node that is closing answers at once, so the next poll may have to wait.
+      this.#pollTimer ??= this.#clock.setTimeout(
+        () => {
+          this.#pollTimer = undefined;
+          this.#poll();
+        },
+        Math.max(0, sentAtMs + REFRESH_MS - this.#clock.now()),
+      );
+      this.#update();
+    };
+    link.end.call<Membership>(POLL, [], LONG_POLL).then(onReply, (error: unknown) => {
+      if (error instanceof RemoteError) this.#withoutPoll.add(bootId);
+      onReply(null);
+    });
+  }
 
   #ask(link: Link): void {
     if (!link.isUsable || !link.canForward || this.#asking.has(link)) return;
     this.#asking.add(link);
     const onReply = (reply: Membership | null): void => {
       this.#asking.delete(link);
-      if (reply !== null && reply.generation >= (this.#listed?.generation ?? 0)) this.#listed = reply;
+      this.#onList(link, reply);
       this.#update();
     };
     link.end.call<Membership>(LIST, [], "urgent").then(onReply, () => onReply(null));
@@ -130,7 +203,10 @@ export class Discovery {
       if (listed === undefined || isOwn || members.get(id)?.port === 0) members.set(id, { ...address, id });
     }
     this.members = [...members.values()].sort((a, b) => a.id - b.id);
+    this.#checkInstances();
+    this.#markRemoved();
     this.#recheckLater();
+    this.#poll();
     for (const listener of this.#listeners) listener();
   }
 
@@ -150,11 +226,25 @@ export class Discovery {
     }
   }
 
+  /**
+   * Drops a seed's connection to a removed node. The seed keeps dialling: a load balancer then picks another node, and the
+   * address may come to serve a new member or a restored cluster.
+   */
+  #markRemoved(): void {
+    const listed = this.#listed;
+    for (const seed of this.seeds) {
+      const { isRemoved: wasRemoved, nodeId } = seed;
+      const hasChanged = listed !== null && listed.generation > 0 && nodeId !== undefined;
+      seed.isRemoved = hasChanged && !listed.members.some(({ id }) => id === nodeId);
+      if (seed.isRemoved && !wasRemoved && seed.end.isResponsive && seed.address.id === undefined) seed.end.reconnect();
+    }
+  }
+
   #hasSeedFor(member: NodeAddress): boolean {
     return this.seeds.some((seed) =>
       seed.isAt(member)
         ? (seed.address.id ?? member.id) === member.id
-        : seed.address.id === member.id && seed.end.state().error === null,
+        : seed.address.id === member.id && seed.end.state().error === null && !seed.isOutdated,
     );
   }
 

@@ -10,6 +10,8 @@ export type LinkOptions = Omit<ConnectOptions, "host" | "port" | "as" | "expectN
 const REDIAL_FAILURES = 5;
 const REDIAL_MS = 2000;
 
+export const OUTDATED = "it belongs to the cluster as it was before a restore; stop that node, or restart this client";
+
 /** A client's connections to one address. */
 export class Link {
   readonly address: SeedAddress;
@@ -21,6 +23,10 @@ export class Link {
   nodeId: number | undefined;
   /** Whether the first connection attempt has ended. */
   wasTried = false;
+  /** Whether the node behind the address belongs to the cluster as it was before a restore. It then gets no request. */
+  isOutdated = false;
+  /** Whether the members have changed, and the node behind the address is not among them. */
+  isRemoved = false;
   readonly #clock: Clock;
   readonly #addressed = new Map<number, ClientEnd>();
   #failures = { count: 0, firstAtMs: 0, lastAtMs: -Infinity };
@@ -42,7 +48,7 @@ export class Link {
   }
 
   get isUsable(): boolean {
-    return this.isTrusted && this.end.isResponsive;
+    return this.isTrusted && !this.isOutdated && this.end.isResponsive;
   }
 
   /** Whether the node lists the members and forwards requests. A node of release 0.1.0 does neither. */
@@ -56,6 +62,7 @@ export class Link {
 
   /** Calls node `id`. Behind an address without an id, each connection may reach another node, so such calls name their target. */
   call<R>(id: number, method: string, args: unknown, hint?: CallHint): Promise<R | null> {
+    if (this.isOutdated) return Promise.resolve(null);
     if (this.address.id === id || (!this.canForward && this.nodeId === id)) return this.end.call(method, args, hint);
     const end = getOrMake(this.#addressed, id, () => groupEnd(this.end, `${ADDRESS_MARK}${id}`));
     return end.call<R>(method, args, hint).catch(ignoreOldNode);

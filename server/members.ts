@@ -1,6 +1,7 @@
 // The RPC with which a client learns the members of a cluster from any node.
 
-import { makeService, type Service } from "../labrpc/internal.js";
+import { onAbort, type Clock } from "../runtime/index.js";
+import { makeService, type Caller, type Service } from "../labrpc/internal.js";
 import type { NodeAddress } from "./settings.js";
 
 /** The service's name in the reserved group "node". */
@@ -18,6 +19,32 @@ export interface Membership {
   readonly members: readonly Member[];
 }
 
-export function makeMembersService(source: { membership(): Membership }): Service {
-  return makeService(MEMBERS_SERVICE, { List: (): Membership => source.membership() });
+/** A node holds a `Poll` this long. */
+const POLL_MS = 2000;
+
+/**
+ * `List` answers at once. `Poll` is a long poll for the same list, which `signal` ends early when the node begins to close. So
+ * even an idle client that knows only a removed node learns the others from it.
+ */
+export function makeMembersService(
+  source: { membership(): Membership },
+  node?: { readonly clock: Clock; readonly signal: AbortSignal },
+): Service {
+  const List = (): Membership => source.membership();
+  if (node === undefined) return makeService(MEMBERS_SERVICE, { List });
+  const { clock, signal } = node;
+  const Poll = (_: unknown, caller?: Caller): Membership | Promise<Membership> => {
+    if (signal.aborted || caller?.canLongPoll?.() === false) return List();
+    caller?.onParked?.();
+    return new Promise((resolve) => {
+      const answer = (): void => {
+        clock.clearTimeout(timer);
+        removeListener();
+        resolve(List());
+      };
+      const timer = clock.setTimeout(answer, POLL_MS);
+      const removeListener = onAbort(signal, answer);
+    });
+  };
+  return makeService(MEMBERS_SERVICE, { List, Poll });
 }

@@ -5,7 +5,7 @@ import { getOrMake, type Clock } from "../runtime/index.js";
 import type { CallHint, ClientEnd } from "../labrpc/internal.js";
 import { Method, Status, type ChangingServers, type Reply } from "../service/internal.js";
 import type { Discovery } from "./discovery.js";
-import type { Link } from "./link.js";
+import { OUTDATED, type Link } from "./link.js";
 import { addressText } from "./peers.js";
 import { NODE_GROUP } from "./settings.js";
 
@@ -43,9 +43,11 @@ export class Router {
     return this.#directLink(id) !== undefined;
   }
 
-  /** The usable links whose nodes can forward. */
+  /** The usable links whose nodes can forward. A removed node is the last resort. */
   get gateways(): Link[] {
-    return this.#discovery.links.filter((link) => link.isUsable && link.canForward);
+    const usable = this.#discovery.links.filter((link) => link.isUsable && link.canForward);
+    const members = usable.filter(({ isRemoved }) => !isRemoved);
+    return members.length > 0 ? members : usable;
   }
 
   /** Returns a member's name, and the problem of the client's own link to it, for error messages. */
@@ -54,7 +56,7 @@ export class Router {
     const member = members.find((each) => each.id === id);
     const link = this.#directLink(id) ?? links.find(({ nodeId }) => nodeId === id);
     const name = member === undefined ? `node ${id}` : `node ${id} (${addressText(member)})`;
-    const own = link?.end.about().trouble ?? null;
+    const own = link?.isOutdated === true ? OUTDATED : (link?.end.about().trouble ?? null);
     // The advertised addresses may never have worked for this client. Then the cause is at the address that it was given.
     const down = this.#discovery.seeds.filter(
       (seed) => seed !== link && seed.address.id === undefined && !seed.isUsable,
@@ -101,11 +103,15 @@ export class Router {
       return Object.assign(ids.length === 0 ? [anyNode] : ids.map(endOf), { ids, onChange });
     };
     let current = list();
+    let { restores } = discovery;
     discovery.onChange(() => {
       const { members } = discovery;
       // Calls that are in flight keep their old list. If that had one node, they could not fail over, so wait for the whole list.
       if (current.ids.length === 0 && !discovery.isSettled && this.gateways.length > 0) return;
-      if (members.length === current.ids.length && members.every(({ id }) => current.ids.includes(id))) return;
+      const isSame = members.length === current.ids.length && members.every(({ id }) => current.ids.includes(id));
+      // A new list also makes the client forget the cluster version, which a restore may have lowered.
+      if (isSame && restores === discovery.restores) return;
+      restores = discovery.restores;
       current = list();
       for (const listener of listeners) listener(current);
     });

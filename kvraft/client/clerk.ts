@@ -56,6 +56,11 @@ export class KVClerk implements Clerk {
     this.#watches = new Watches(this.#client, stream ?? new ClientStream(this.#client as never, this.#runtime));
   }
 
+  /** Aborts a clerk's locks and leases. It is static, so that it is no method of the clerks that programs hold. */
+  static loseLeases(clerk: KVClerk): void {
+    clerk.#leases.loseAll();
+  }
+
   async get(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<string> {
     const item = await this.#read("get", key, optionsAfter("get", key, options, Known.key, surplus));
     return item === null ? "" : textOf("get", key, item[0]);

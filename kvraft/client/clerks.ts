@@ -26,7 +26,7 @@ export class Clerks implements AsyncDisposable {
   /** Sends the queries of the watch stream, which all clerks share. */
   readonly #streamClient: Client<never, unknown, StreamQuery>;
   readonly #stream: ClientStream;
-  readonly #open = new Set<Clerk>();
+  readonly #open = new Set<KVClerk>();
   #closing: Promise<void> | undefined;
 
   constructor(servers: readonly ClientEnd[], options: ClerkOptions) {
@@ -44,9 +44,19 @@ export class Clerks implements AsyncDisposable {
   make(): Clerk {
     if (this.#closing !== undefined) throw new ClosedError();
     const onClosed = (): void => void this.#open.delete(clerk);
-    const clerk: Clerk = new KVClerk({ ...this.#options, onClosed }, this.#batchers, this.#stream);
+    const clerk: KVClerk = new KVClerk({ ...this.#options, onClosed }, this.#batchers, this.#stream);
     this.#open.add(clerk);
     return clerk;
+  }
+
+  /**
+   * @internal Handles a cluster that was restored from a backup. It has no sessions, may not know the locks and leases of these
+   * clerks, and may have a lower cluster version.
+   */
+  onRestored(): void {
+    this.#batchers.retireSessions();
+    this.#stream.forgetSupport();
+    for (const clerk of this.#open) KVClerk.loseLeases(clerk);
   }
 
   /** Closes all clerks, and then their sessions. */

@@ -56,7 +56,7 @@ const CLOSE_TIMEOUT_MS = 250;
 const PROBE_INTERVAL_MS = 5000;
 
 export class ClientStream {
-  /** Whether the cluster version allows watch streams. Once true, it stays true. */
+  /** Whether the cluster version allows watch streams. Only a restore of the cluster can take that back. */
   isSupported = false;
   /** Each synced (caught-up) watch has received all its changes before this revision. */
   next = 0;
@@ -94,6 +94,11 @@ export class ClientStream {
   onProbe(isSupported: boolean): void {
     this.isSupported ||= isSupported;
     this.#probedAt = this.#clock.now();
+  }
+
+  forgetSupport(): void {
+    this.isSupported = false;
+    this.#probedAt = -Infinity;
   }
 
   /** Adds a subscription, and returns its id for `unsubscribe`. */

@@ -197,6 +197,10 @@ export class LeaseKeepAlive implements Lease {
     this.#scheduleRenewal(this.#store.leases.now());
   }
 
+  lose(): void {
+    this.#lose();
+  }
+
   #lose(): void {
     this.#store.leases.forget(this);
     this.#stop();

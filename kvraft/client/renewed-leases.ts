@@ -7,6 +7,8 @@ export interface RenewedLease {
   close(): void;
   /** Called after a system suspend, which has delayed the lease's timers. */
   onResume(): void;
+  /** Stops the keep-alives and tells the owner. The lease stays on the servers until it is released or expires. */
+  lose(): void;
 }
 
 /**
@@ -51,6 +53,11 @@ export class RenewedLeases {
 
   close(): void {
     for (const lease of this.#leases) lease.close();
+  }
+
+  /** Gives up all leases. One that an owner takes in response is kept. */
+  loseAll(): void {
+    for (const lease of Array.from(this.#live)) lease.lose();
   }
 
   warnOfArgument(): void {

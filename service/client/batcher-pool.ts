@@ -150,6 +150,11 @@ export class BatcherPool {
     for (const batcher of this.#commands) batcher.abort(errorOf);
   }
 
+  /** @internal Replaces each session before its next request, because the servers are known to have lost it. */
+  retireSessions(): void {
+    for (const batcher of this.#commands) batcher.retireSession();
+  }
+
   /** Ends the sessions and clears all timers. No call may be in flight. */
   async close(): Promise<void> {
     try {

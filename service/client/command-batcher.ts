@@ -40,6 +40,11 @@ export class CommandBatcher extends Batcher {
     return this.#session === 0;
   }
 
+  /** Makes the next request open a new session. The request in flight keeps its own, because it may have been applied. */
+  retireSession(): void {
+    this.#sessionUsedAt = -Infinity;
+  }
+
   protected attempt(request: Request): Promise<boolean> {
     return this.#request(request);
   }
