@@ -11,5 +11,6 @@ export { DEFAULT_MAX_PENDING_BYTES, Rsm } from "./server/rsm.js";
 export { DEFAULT_MAX_SESSIONS } from "./server/server.js";
 export { Sessions } from "./server/sessions.js";
 export { SnapshotChunks, joinChunks, splitChunks } from "./snapshot-chunks.js";
+export { splitSessions } from "./snapshot-sessions.js";
 export { NO_LIMITS } from "./state-machine.js";
 export { CLUSTER_VERSION, type ClusterView } from "./versions.js";

@@ -136,7 +136,7 @@ export async function writeAll(file: Pick<DiskFile, "write">, bytes: Uint8Array,
 }
 
 /** Coalesces small chunks, because each write to a new file may cost a sync. */
-function* coalesce(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
+export function* coalesce(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
   let waiting: Uint8Array[] = [];
   let bytes = 0;
   for (const chunk of chunks) {

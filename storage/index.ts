@@ -6,7 +6,7 @@ export {
   isDiskFull,
   StorageClosedError,
 } from "./errors.js";
-export { Directory } from "./files.js";
+export { coalesce, Directory } from "./files.js";
 export { formatInspection, inspect, type Describer, type Inspection } from "./inspect.js";
 export { sizeOf, sizeOfRow } from "./contents.js";
 export { storageLimits } from "./limits.js";

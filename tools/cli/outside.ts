@@ -15,6 +15,8 @@ export interface Outside {
   readonly err: (text: string) => void;
   /** Reads all of standard input. */
   readonly input: () => Promise<Uint8Array>;
+  /** Streams standard input, for inputs that are too large for one buffer. */
+  readonly inputStream?: () => AsyncIterable<Uint8Array>;
   /** Whether `out` writes to a terminal. */
   readonly isTerminal: boolean;
   readonly setExitCode: (code: number) => void;
@@ -28,6 +30,7 @@ export const processOutside: Outside = {
   outBytes: (bytes) => writeFully(process.stdout, bytes),
   err: (text) => void process.stderr.write(text),
   input: () => buffer(process.stdin),
+  inputStream: () => process.stdin,
   isTerminal: process.stdout.isTTY,
   setExitCode: (code) => {
     process.exitCode = code;

@@ -1,0 +1,169 @@
+// Writes the data directories of a restored cluster.
+//
+// A node must never start on half of a restore, nor on an empty directory beside full ones. So each directory first gets a
+// node.json that no release accepts. Then all logs are written, and only then the real node.json files. A restore that fails
+// removes what it wrote, and one that finds the remains of a crashed restore replaces them.
+
+import { basename, dirname, join } from "node:path";
+
+import { KvraftError, type Disk, type DiskLock, type Runtime } from "../../runtime/index.js";
+import {
+  coalesce,
+  Directory,
+  DiskFailedError,
+  DiskFullError,
+  isDiskFull,
+  NO_CHANGE,
+  openStorage,
+} from "../../storage/index.js";
+import type { Row, StorageWrite } from "../../storage/index.js";
+import { ConfigError } from "../config-error.js";
+import { randomIncarnation, writeRestoredIdentity, WrongDirectoryError } from "../identity.js";
+import type { EngineName } from "../settings.js";
+import type { FirstState } from "./restore-groups.js";
+
+export interface NewCluster {
+  readonly dataDir: string;
+  readonly ids: readonly number[];
+  readonly clusterId: string;
+  readonly engine: EngineName;
+  readonly instanceId: string;
+  readonly runtime: Runtime;
+  readonly disk: Disk;
+  /** Throws if the restore has been cancelled. */
+  readonly checkCancelled: () => void;
+}
+
+const IDENTITY = "node.json";
+const UNFINISHED = `${JSON.stringify({ format: "of an unfinished restore; run kvraft restore again" })}\n`;
+
+export const nodeDirectory = (dataDir: string, id: number): string => join(dataDir, `node-${id}`);
+
+const codeOf = (error: unknown): string | undefined => (error as NodeJS.ErrnoException).code;
+
+/** Returns the files of a node's directory and of its groups, but for locks. node.json comes last. */
+async function filesIn(directory: string, disk: Disk): Promise<string[]> {
+  const list = async (path: string): Promise<string[]> =>
+    (await disk.list(path)).filter((name) => !/^lock-.*\.sock/.test(name));
+  const names = await list(directory).catch((error: unknown) => {
+    if (codeOf(error) === "ENOENT") return [];
+    const advice = "choose a directory that this process may write to";
+    throw new ConfigError("dataDir", `dataDir: ${directory} cannot be used (${codeOf(error)}); ${advice}`);
+  });
+  const files: string[] = [];
+  // The root of a mounted volume has lost+found.
+  for (const name of names.filter((each) => each !== "lost+found")) {
+    const inner = await list(join(directory, name)).catch(() => null);
+    files.push(...(inner?.map((file) => join(name, file)) ?? [name]));
+  }
+  return files.sort((a, b) => Number(a === IDENTITY) - Number(b === IDENTITY));
+}
+
+/** @throws WrongDirectoryError if a node's directory holds anything but the remains of an unfinished restore. */
+export async function checkEmpty(dataDir: string, ids: readonly number[], disk: Disk): Promise<void> {
+  for (const directory of ids.map((id) => nodeDirectory(dataDir, id))) {
+    const files = await filesIn(directory, disk);
+    if (files.every((file) => file === `${IDENTITY}.tmp`)) continue;
+    const identity = await disk.read(join(directory, IDENTITY)).catch(() => new Uint8Array(0));
+    if (Buffer.from(identity).toString() === UNFINISHED) continue;
+    const advice =
+      "a restore never overwrites data; stop that node and move its directory away, or choose another dataDir";
+    throw new WrongDirectoryError(`${directory} is not empty; ${advice}`);
+  }
+}
+
+/** Writes the directory of every node. @throws WrongDirectoryError, DirectoryLockedError, DiskFullError, DiskFailedError */
+export async function writeCluster(cluster: NewCluster, groups: readonly FirstState[]): Promise<void> {
+  const { dataDir, ids, disk } = cluster;
+  const directories = ids.map((id) => new Directory(nodeDirectory(dataDir, id), disk));
+  const locks: DiskLock[] = [];
+  try {
+    for (const { path } of directories) {
+      await disk.makeDirectory(path, true);
+      locks.push(await disk.lock(path));
+    }
+    // Reading the backup may have taken minutes since the first check.
+    await checkEmpty(dataDir, ids, disk);
+    await fill(cluster, directories, groups).catch(async (error: unknown) => {
+      // If this fails too, what is left cannot be started, and the next restore removes it.
+      await undo(directories).catch(() => {});
+      throw error;
+    });
+  } catch (error) {
+    if (error instanceof KvraftError) throw error;
+    throw isDiskFull(error) ? new DiskFullError(dataDir, error) : new DiskFailedError(dataDir, error);
+  } finally {
+    for (const lock of locks) await lock.release();
+  }
+}
+
+async function fill(
+  cluster: NewCluster,
+  directories: readonly Directory[],
+  groups: readonly FirstState[],
+): Promise<void> {
+  for (const directory of directories) await (await directory.create(IDENTITY, [Buffer.from(UNFINISHED)])).close();
+  for (const directory of directories) await removeFiles(directory, (file) => file !== IDENTITY);
+  for (const { path } of directories) {
+    for (const group of groups) await writeGroup(cluster, join(path, group.name), group);
+  }
+  cluster.checkCancelled();
+  const { dataDir, ids, clusterId, instanceId, engine, runtime, disk } = cluster;
+  const members = ids.map((id) => ({ id, incarnation: randomIncarnation(runtime) }));
+  for (const myid of ids) {
+    await writeRestoredIdentity(nodeDirectory(dataDir, myid), { clusterId, instanceId, engine, myid, members }, disk);
+  }
+}
+
+/** Removes the logs before any node.json: a node whose node.json names a missing log does not start. */
+async function undo(directories: readonly Directory[]): Promise<void> {
+  for (const directory of directories) await removeFiles(directory, (file) => file !== IDENTITY);
+  for (const directory of directories) await removeFiles(directory, () => true);
+}
+
+async function removeFiles({ path, disk }: Directory, isUnwanted: (file: string) => boolean): Promise<void> {
+  for (const file of (await filesIn(path, disk)).filter(isUnwanted)) {
+    await new Directory(dirname(join(path, file)), disk).remove([basename(file)]);
+  }
+}
+
+async function writeGroup(cluster: NewCluster, dir: string, group: FirstState): Promise<void> {
+  const { engine, ids, disk, runtime, checkCancelled } = cluster;
+  const { index, entries } = group;
+  // A storage waits for free space, but a restore should fail instead.
+  let fail!: (error: Error) => void;
+  const failed = new Promise<never>((_, reject) => (fail = reject));
+  failed.catch(() => {});
+  const storage = await openStorage({
+    dir,
+    disk,
+    runtime,
+    onHealth: (health) => void (health.state !== "ok" && fail(health.error)),
+  });
+  async function* pieces(): AsyncGenerator<Uint8Array> {
+    for (const piece of coalesce(group.snapshot())) {
+      checkCancelled();
+      yield piece;
+    }
+  }
+  const write = (change: Partial<StorageWrite>): Promise<void> => {
+    const written = new Promise<void>((resolve, reject) =>
+      storage.write({ ...NO_CHANGE, ...change }, (error) => (error === null ? resolve() : reject(error))),
+    );
+    return Promise.race([failed, written]);
+  };
+  try {
+    storage.load();
+    const term = entries.at(-1)?.[0] ?? group.term;
+    const head: Row = [term, null];
+    if (index > 0) {
+      const data = await (storage as Required<typeof storage>).take(index, pieces());
+      await write({ head, snapshot: { index, about: [group.term, ids], data }, isForeign: true, cutFrom: index + 1 });
+    }
+    // All nodes get the same entries, so their first leader commits them. For Paxos each is a vote in the promised ballot.
+    const rows = entries.map((entry): Row => (engine === "paxos" ? [term, ...entry] : entry));
+    if (rows.length > 0) await write({ head, firstIndex: index + 1, rows });
+  } finally {
+    await storage.close();
+  }
+}

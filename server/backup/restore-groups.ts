@@ -1,0 +1,132 @@
+// Turns the groups of a backup into the first state of a new cluster. kvraft's own state machines are replayed and snapshotted
+// anew. A program's state machine is unknown here, so its group keeps its snapshot and its log.
+
+import { decode, encode, InvariantError, SnapshotBlob } from "../../runtime/index.js";
+import { EntryType } from "../../consensus/index.js";
+import { highestNumberOf, JOBS, KvStore, oldFormat, rebasedSnapshot } from "../../kvraft/internal.js";
+import { EntryKind, joinChunks, Sessions, SnapshotChunks, splitSessions } from "../../service/internal.js";
+import type { Entry, StateMachine } from "../../service/internal.js";
+import { UserStore } from "../users.js";
+import { BackupFileError } from "./errors.js";
+import type { BackupEntry, BackupGroup } from "./format.js";
+
+/** The state with which each node of the new cluster begins a group. */
+export interface FirstState {
+  readonly name: string;
+  /** The last index in the snapshot, or 0 if there is none, and its term. */
+  readonly index: number;
+  readonly term: number;
+  /** Returns the snapshot's bytes. It is called once for each node. */
+  readonly snapshot: () => Iterable<Uint8Array>;
+  /** The entries behind the snapshot. Their terms never fall. */
+  readonly entries: readonly BackupEntry[];
+}
+
+const FIRST_TERM = 1;
+const PROGRESS_KEY = "/.last";
+const PIECE_BYTES = 1 << 20;
+const NO_DATA = new Uint8Array(0);
+
+/** Applies a group's snapshot and log. @throws BackupFileError if this release cannot. */
+async function replay<C, R>(group: BackupGroup, sessions: Sessions<C, R>): Promise<Sessions<C, R>> {
+  try {
+    if (group.snapshot !== null) await sessions.restore(new SnapshotChunks(group.snapshot));
+    for (const [i, [term, type, data]] of group.entries.entries()) {
+      if (type === EntryType.command) sessions.apply(decode(data) as Entry<C>, { index: group.index + 1 + i, term });
+    }
+    return sessions;
+  } catch (error) {
+    const why = `group "${group.name}" of the backup cannot be read: ${(error as Error).message}`;
+    // The checksums have passed, so a broken invariant means a format that this release does not know.
+    if (error instanceof InvariantError) throw new BackupFileError("BACKUP_TOO_NEW", why);
+    throw new BackupFileError("BACKUP_DAMAGED", `${why}; use another backup`);
+  }
+}
+
+/** Returns a state that is one snapshot without sessions, so that a request of the old cluster is never applied in the new one. */
+function compacted(group: BackupGroup, snapshot: Iterable<Uint8Array>, state: () => Iterable<Uint8Array>): FirstState {
+  const { header } = splitSessions(snapshot);
+  function* chunks(): Generator<Uint8Array> {
+    yield header;
+    yield* state();
+  }
+  const index = Math.max(1, group.index + group.entries.length);
+  return { name: group.name, index, term: FIRST_TERM, snapshot: () => framed(chunks()), entries: [] };
+}
+
+/** Like `joinChunks`, but holds only one chunk at a time. */
+function* framed(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
+  const [magic, end] = joinChunks([]) as [Uint8Array, Uint8Array];
+  yield magic;
+  for (const chunk of chunks) yield* joinChunks([chunk]).slice(1, -1);
+  yield end;
+}
+
+/** A key/value group of a backup. */
+export interface ReplayedStore {
+  readonly name: string;
+  readonly keys: number;
+  readonly leases: number;
+  readonly revision: number;
+  /** The highest revision or version in the backup. */
+  readonly highest: number;
+  /** The progress of each job of `every`. */
+  readonly jobs: readonly { readonly name: string; readonly lastRunMs: number }[];
+  rebase(floor: number, skipsMissedJobs: boolean): FirstState;
+}
+
+export async function replayStore(group: BackupGroup): Promise<ReplayedStore> {
+  const store = new KvStore(0);
+  const sessions = await replay(group, new Sessions(store, { old: oldFormat }));
+  const jobs: ReplayedStore["jobs"][number][] = [];
+  for (const { key, value } of store.entries()) {
+    const isProgress = key.startsWith(JOBS) && key.endsWith(PROGRESS_KEY) && typeof value === "string";
+    if (!isProgress || !/^-?\d+$/.test(value)) continue;
+    jobs.push({ name: key.slice(JOBS.length, -PROGRESS_KEY.length), lastRunMs: Number(value) });
+  }
+  const rebase = (floor: number, skipsMissedJobs: boolean): FirstState => {
+    const dropped = new Set(skipsMissedJobs ? jobs.map(({ name }) => JOBS + name + PROGRESS_KEY) : []);
+    return compacted(group, sessions.snapshot(), () => rebasedSnapshot(store, floor, dropped));
+  };
+  const { size: keys, leases, revision } = store;
+  return { name: group.name, keys, leases: leases.size, revision, highest: highestNumberOf(store), jobs, rebase };
+}
+
+/** Keeps the users of the system group, and forgets the members that it wants, which are those of the old cluster. */
+export async function replaySystem(group: BackupGroup): Promise<{ state: FirstState; users: string[] }> {
+  const system = new UserStore();
+  const sessions = await replay(group, new Sessions(system));
+  const users = system.list().map(({ name }) => name);
+  return { state: compacted(group, sessions.snapshot(), () => system.snapshot()), users };
+}
+
+/** Stands in for a program's state machine while the sessions of its group are replayed. */
+const NO_MACHINE: StateMachine<unknown, null> = {
+  apply: () => null,
+  query: () => null,
+  snapshot: () => [],
+  restore: () => {},
+};
+
+/** Keeps the snapshot and the commands of a program's group at their indexes, and adds entries that end its sessions. */
+export async function keepCustom(group: BackupGroup): Promise<FirstState> {
+  const { name, index, snapshot } = group;
+  const sessions = await replay(group, new Sessions(NO_MACHINE, { newestRules: Infinity }));
+  const firstTerm = Math.max(FIRST_TERM, group.term);
+  let term = firstTerm;
+  const entries = group.entries.map(([written, type, data]): BackupEntry => {
+    // Paxos can choose an earlier leader's entry behind a later one's, but Raft needs terms that never fall.
+    term = Math.max(term, written);
+    return type === EntryType.members ? [term, EntryType.noop, NO_DATA] : [term, type, data];
+  });
+  for (const id of splitSessions(sessions.snapshot()).ids) {
+    entries.push([term, EntryType.command, encode([EntryKind.end, id, null])]);
+  }
+  return { name, index, term: firstTerm, snapshot: () => piecesOf(snapshot ?? new SnapshotBlob([])), entries };
+}
+
+function* piecesOf(blob: SnapshotBlob): Generator<Uint8Array> {
+  for (let at = 0; at < blob.length; at += PIECE_BYTES) {
+    yield blob.at(at, Math.min(PIECE_BYTES, blob.length - at)) as Uint8Array;
+  }
+}
