@@ -2,24 +2,23 @@ import {
   BytePool,
   CALL_OPTIONS,
   checkOptions,
-  concatBytes,
   encodeBriefly,
   EncodeError,
   forkRandom,
-  InvalidArgumentError,
   InvariantError,
-  isCount,
   MICROTASK,
-  SnapshotBlob,
   type CallOptions,
+  type SnapshotBlob,
   type Runtime,
   type TimerHandle,
 } from "../runtime/index.js";
-import type { ClientEnd, Service } from "../labrpc/internal.js";
+import type { Service } from "../labrpc/internal.js";
 import { ApplyChannel } from "./apply-channel.js";
 import {
   resolveReplicaConfig,
   type LeaderCommit,
+  type MemberList,
+  type MembersView,
   type Message,
   type ReplicaCore,
   type ReplicaEffect,
@@ -30,10 +29,14 @@ import {
 import type { Engine, ReplicaOptions } from "./engine.js";
 import { KilledError, NotLeaderError, StorageFailedError } from "./errors.js";
 import { LagTracker } from "./lag.js";
+import { MemberCalls } from "./member-calls.js";
+import { idsOf, MemberEnds } from "./member-ends.js";
 import { Messenger } from "./messenger.js";
 import { ObservedCore, type ReplicaObserver } from "./observer.js";
 import { checkLogOptions } from "./options.js";
 import { ReadCalls } from "./read-calls.js";
+import { RemovalPoll } from "./removal.js";
+import { blobOf, checkSnapshotIndex, collect } from "./snapshot-input.js";
 import { TransferCalls } from "./transfer-calls.js";
 import type { Storage } from "../storage/index.js";
 import type { ApplyMessages, Lag, ReplicatedLog, ReplicaStatus } from "./types.js";
@@ -82,19 +85,16 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   readonly #lag = new LagTracker();
   readonly #reads: ReadCalls;
   readonly #transfers: TransferCalls;
+  readonly #members: MemberCalls;
+  readonly #removalPoll: RemovalPoll;
   readonly #removeReporter: (() => void) | undefined;
   readonly #onFailure: ((error: Error) => void) | undefined;
   readonly #onFollowerDataLoss: ReplicaOptions<Q, A, S>["onFollowerDataLoss"];
   readonly #observer: ReplicaObserver<Q, A, S> | undefined;
 
   constructor(engine: Engine<Q, A, S>, options: ReplicaOptions<Q, A, S>) {
-    const { peers, ids = peers.map((_, i) => i), runtime } = options;
-    const me = ids[options.me];
-    if (me === undefined || ids.length !== peers.length) {
-      throw new InvalidArgumentError(
-        `me must be an index into the ${peers.length} peers, and each peer needs an id; got me ${options.me} and ${ids.length} ids`,
-      );
-    }
+    const { incarnation, isJoining, runtime } = options;
+    const { me, ids } = idsOf(options);
     this.id = me;
     this.#runtime = runtime;
     this.#storage = options.persister;
@@ -104,6 +104,8 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     const coreOptions = {
       me,
       members: ids,
+      incarnation,
+      isJoining,
       config: resolveReplicaConfig(options.config),
       random: forkRandom(runtime.random, `${engine.name.toLowerCase()} ${me}`),
       stored: this.#storage.load(),
@@ -118,8 +120,16 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.applyCh = this.#channel;
     this.#reads = new ReadCalls(runtime.clock, this.#channel);
     this.#transfers = new TransferCalls(runtime.clock);
-    const ends = new Map(ids.map((id, i) => [id, peers[i] as ClientEnd]));
-    this.#messenger = new Messenger(engine, me, ends, (event) => this.#step(event));
+    this.#members = new MemberCalls(state, runtime.clock, () => this.#notLeader());
+    const ends = new MemberEnds(options, state);
+    this.#removalPoll = new RemovalPoll(
+      state,
+      ends,
+      engine.name,
+      coreOptions.config.electionTimeoutMaxMs,
+      this.#members,
+    );
+    this.#messenger = new Messenger(engine, state, ends, (event) => this.#step(event));
     this.service = this.#messenger.service;
     this.#removeReporter = runtime.describeWaiting?.(() =>
       this.#channel.isWaiting
@@ -183,30 +193,15 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
 
   snapshot(index: number, snapshot: Uint8Array | readonly Uint8Array[]): void {
     if (this.#isKilled) return;
-    this.#checkSnapshotIndex(index);
-    const buffers = snapshot instanceof Uint8Array ? [concatBytes([snapshot])] : snapshot;
-    if (!Array.isArray(buffers) || !buffers.every((buffer) => buffer instanceof Uint8Array)) {
-      throw new InvalidArgumentError("a snapshot must be a Uint8Array or an array of them");
-    }
-    this.#compact(index, new SnapshotBlob(buffers));
+    checkSnapshotIndex(index, this.#channel.takenIndex);
+    this.#compact(index, blobOf(snapshot));
   }
 
   async saveSnapshot(index: number, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     if (this.#isKilled) return;
-    this.#checkSnapshotIndex(index);
+    checkSnapshotIndex(index, this.#channel.takenIndex);
     const data = await (this.#storage.take?.(index, chunks) ?? collect(chunks));
     if (!this.#isKilled) this.#compact(index, data);
-  }
-
-  #checkSnapshotIndex(index: number): void {
-    if (!isCount(index)) {
-      throw new InvalidArgumentError(`snapshot index must be a non-negative integer, got ${String(index)}`);
-    }
-    if (index > this.#channel.takenIndex) {
-      throw new InvalidArgumentError(
-        `snapshot at ${index} is ahead of applyCh, which has delivered up to ${this.#channel.takenIndex}`,
-      );
-    }
   }
 
   #compact(index: number, data: SnapshotBlob): void {
@@ -250,6 +245,19 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#run();
   }
 
+  members(): MembersView {
+    return this.#members.view();
+  }
+
+  changeMembers(next: MemberList, options: CallOptions = {}): Promise<void> {
+    const begin = (): boolean => !this.#isKilled && this.#core.changeMembers(this.#now(), next);
+    return this.#members.change(next, options, begin, this.#flush);
+  }
+
+  onMembers(listener: () => void): () => void {
+    return this.#members.subscribe(listener);
+  }
+
   kill(): void {
     if (this.#isKilled) return;
     this.#isKilled = true;
@@ -261,6 +269,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#channel.close();
     this.#reads.calls.rejectAll(() => this.#notLeader());
     this.#transfers.calls.rejectAll(() => new KilledError(this.id));
+    this.#members.close();
     this.#notifyListeners();
     this.#listeners.clear();
   }
@@ -311,6 +320,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     }
     if (this.#isKilled) return;
     this.#arm();
+    this.#members.update();
     if (this.#stateChanged) {
       this.#stateChanged = false;
       this.#notifyListeners();
@@ -418,6 +428,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     if (this.#isKilled) return;
     if (this.#now() >= this.#core.deadline()) this.#step({ type: "tick" });
     else this.#arm();
+    if (!this.#isKilled) this.#removalPoll.tick(this.#now());
   };
 
   #notLeader(): NotLeaderError {
@@ -427,10 +438,4 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   #notifyListeners(): void {
     for (const listener of [...this.#listeners]) listener();
   }
-}
-
-async function collect(chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
-  const buffers: Uint8Array[] = [];
-  for await (const chunk of chunks) buffers.push(concatBytes([chunk]));
-  return new SnapshotBlob(buffers);
 }

@@ -2,6 +2,7 @@ import type { Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import type {
   CoreOptions,
+  Member,
   Message,
   ReplicaConfig,
   ReplicaCore,
@@ -23,12 +24,30 @@ export interface Engine<Q extends RequestMessage, A extends Message, S extends R
   filled<M extends Q | A>(message: M, data: Uint8Array): M;
 }
 
-export interface LogOptions {
-  /** The endpoints of all servers, including this one. `peers[me]` is never called. */
+/** The options that let the members of a log change. */
+export interface MemberOptions {
+  /**
+   * Returns the endpoint of a member, or undefined if there is none yet. It replaces the endpoints in `peers`, and makes this
+   * server answer servers that it does not know. The endpoint must reach only the given incarnation, because a server that has
+   * lost its storage must not vote in its former place. The address is "" for the first members and for unknown servers.
+   */
+  readonly endOf?: ((member: Member) => ClientEnd | undefined) | undefined;
+  /** Names this server's storage. The server campaigns only if its log names it with this incarnation. Default "": any. */
+  readonly incarnation?: string | undefined;
+  /**
+   * True for a server that is not one of the first members. It starts with no members, and waits until a leader adds it with
+   * its `incarnation`. Give the same value at every start from the same storage. An owner that decides only after the
+   * start gives a function: the server then starts with `peers` as its members, and asks whenever it might campaign.
+   */
+  readonly isJoining?: boolean | (() => boolean) | undefined;
+}
+
+export interface LogOptions extends MemberOptions {
+  /** The endpoints of the first members, including this one. `peers[me]` is never called. */
   readonly peers: readonly ClientEnd[];
   /** This server's index in `peers`. */
   readonly me: number;
-  /** `ids[i]` is the id of the server at `peers[i]`: a non-negative integer that is never reused. Defaults to `i`. */
+  /** `ids[i]` is the id of the server at `peers[i]`: a non-negative integer. Defaults to `i`. */
   readonly ids?: readonly number[];
   /** The storage of this server: the labs' `Persister`, or a durable one. */
   readonly persister: Storage;

@@ -1,5 +1,5 @@
 export { ApplyChannel } from "./apply-channel.js";
-export type { Engine, LogOptions, ReplicaOptions } from "./engine.js";
+export type { Engine, LogOptions, MemberOptions, ReplicaOptions } from "./engine.js";
 export { KilledError, NotLeaderError, StorageFailedError, TransferError } from "./errors.js";
 export type { ReplicaInput, ReplicaObserver } from "./observer.js";
 export { makeReplicatedLog } from "./driver.js";

@@ -1,8 +1,10 @@
-import { assert, InvalidArgumentError, RingMap } from "../runtime/index.js";
-import { makeService, type Caller, type ClientEnd, type Service } from "../labrpc/internal.js";
+import { assert, InvalidArgumentError, MICROTASK, RingMap } from "../runtime/index.js";
+import { makeService, type Caller, type Service } from "../labrpc/internal.js";
 import type { Message, ReplicaEvent, ReplicaState, RequestMessage, Slice } from "./core/index.js";
 import type { Engine } from "./engine.js";
 import { KilledError } from "./errors.js";
+import type { MemberEnds } from "./member-ends.js";
+import { MEMBERS_METHOD, reportMembers } from "./removal.js";
 
 /** An incoming request whose reply is waiting for a disk write. */
 interface OpenRequest {
@@ -15,7 +17,7 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   readonly service: Service;
   readonly #engine: Engine<Q, A, S>;
   readonly #id: number;
-  readonly #peers: ReadonlyMap<number, ClientEnd>;
+  readonly #peers: MemberEnds;
   readonly #step: (event: ReplicaEvent<Q, A>) => void;
   /** Incoming RPCs whose reply is still pending, by request number. An RPC that is answered synchronously is never added. */
   readonly #open = new RingMap<OpenRequest>();
@@ -27,28 +29,26 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
   #isClosed = false;
 
   /** `peers` maps server ids to endpoints, and `step` passes an event to the core. */
-  constructor(
-    engine: Engine<Q, A, S>,
-    id: number,
-    peers: ReadonlyMap<number, ClientEnd>,
-    step: (event: ReplicaEvent<Q, A>) => void,
-  ) {
+  constructor(engine: Engine<Q, A, S>, state: S, peers: MemberEnds, step: (event: ReplicaEvent<Q, A>) => void) {
     this.#engine = engine;
-    this.#id = id;
+    this.#id = state.me;
     this.#peers = peers;
     this.#step = step;
     this.#fullNames = new Map(Array.from(engine.wire.methods.keys(), (method) => [method, `${engine.name}.${method}`]));
     const handlers = [...engine.wire.methods].map(
       ([method, type]) => [method, (args: unknown, caller?: Caller) => this.#handle(type, args, caller)] as const,
     );
-    this.service = makeService(engine.name, Object.fromEntries(handlers));
+    this.service = makeService(engine.name, {
+      ...Object.fromEntries(handlers),
+      [MEMBERS_METHOD]: () => reportMembers(state),
+    });
   }
 
   #handle(type: Q["type"], args: unknown, caller: Caller | undefined): unknown {
     if (this.#isClosed) throw new KilledError(this.#id);
     const message = this.#engine.wire.decodeRequest(type, args);
     const sender = this.#engine.senderOf(message);
-    if (sender === this.#id || !this.#peers.has(sender)) {
+    if (sender === this.#id || !this.#peers.accepts(sender)) {
       throw new InvalidArgumentError(
         `received a message from server ${sender}, which is not a peer of server ${this.#id}`,
       );
@@ -82,9 +82,9 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
 
   send(to: number, message: Q, slice?: Slice): void {
     const peer = this.#peers.get(to);
-    // The log may name a member for which this server has no endpoint.
-    if (peer === undefined) return;
+    // The log may name a member for which this server has no endpoint yet.
     const { type, seq } = message;
+    if (peer === undefined) return this.#reportLost(to, seq);
     const { wire, filled } = this.#engine;
     const call = (sent: Q): Promise<unknown> =>
       peer.call(this.#fullNames.get(wire.methodOf(sent)) as string, wire.encode(sent));
@@ -98,6 +98,11 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
         if (!this.#isClosed) this.#step({ type: "unanswered", to, seq });
       },
     );
+  }
+
+  /** Reports a request as lost after the current step, so that the core sends it again later. */
+  #reportLost(to: number, seq: number): void {
+    void MICROTASK.then(() => this.#isClosed || this.#step({ type: "unanswered", to, seq }));
   }
 
   #eventOf(to: number, type: Q["type"], seq: number, reply: unknown): ReplicaEvent<Q, A> {

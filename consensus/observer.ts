@@ -1,6 +1,7 @@
 import type { SnapshotBlob } from "../runtime/index.js";
 import type {
   LeaderCommit,
+  MemberList,
   Message,
   ReplicaCore,
   ReplicaEffect,
@@ -13,7 +14,8 @@ import type {
 /** An input to a core: an event, or a call from the service. */
 export type ReplicaInput<Q extends RequestMessage, A extends Message> =
   | ReplicaEvent<Q, A>
-  | { readonly type: "propose"; readonly commands: readonly Uint8Array[] }
+  /** A change of members is a proposal with `members` and without commands. */
+  | { readonly type: "propose"; readonly commands: readonly Uint8Array[]; readonly members?: MemberList }
   | { readonly type: "read"; readonly read: number }
   | { readonly type: "flush" }
   | { readonly type: "compact"; readonly index: number }
@@ -86,6 +88,10 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
 
   propose(now: number, commands: readonly Uint8Array[]): number {
     return this.#observe({ type: "propose", commands }, () => this.#core.propose(now, commands));
+  }
+
+  changeMembers(now: number, next: MemberList): boolean {
+    return this.#observe({ type: "propose", commands: [], members: next }, () => this.#core.changeMembers(now, next));
   }
 
   read(now: number, read: number): boolean {

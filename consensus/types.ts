@@ -1,6 +1,6 @@
 import type { SnapshotBlob, CallOptions } from "../runtime/index.js";
 import type { Service } from "../labrpc/internal.js";
-import type { ServerStatus } from "./core/index.js";
+import type { MemberList, MembersView, ServerStatus } from "./core/index.js";
 
 /** A message from a replicated log to its service. Messages arrive in index order. */
 export type ApplyMsg =
@@ -76,11 +76,23 @@ export interface ReplicatedLog {
    */
   lag?(): Lag;
   /**
-   * Transfers leadership to `target` (dissertation §3.10), by default the follower with the longest log. Resolves when this
+   * Transfers leadership to `target` (dissertation §3.10), by default the voter with the longest log. Resolves when this
    * server has stepped down for it.
    * @throws NotLeaderError; TransferError if the target did not take over within an election timeout.
    */
   transferLeadership(target?: number, options?: CallOptions): Promise<void>;
   /** Steps down immediately and does not campaign for an election timeout. Does nothing on a follower. */
   stepDown(): void;
+
+  /** The members as this server knows them. */
+  members(): MembersView;
+  /**
+   * Replaces the member list, and resolves once that is committed. Learners and addresses may change freely, but only one voter
+   * may come or go, and not the leader. Add a server as a learner, and promote it when it has caught up.
+   * @throws NotLeaderError, TimeoutError or AbortError, after which the change may still commit; MembersBusyError until the
+   * leader has committed an entry of its term and the last change; InvalidArgumentError if `next` is not a safe step.
+   */
+  changeMembers(next: MemberList, options?: CallOptions): Promise<void>;
+  /** Calls `listener` whenever the result of `members()` has changed. Returns a function that unsubscribes. */
+  onMembers(listener: () => void): () => void;
 }

@@ -1,12 +1,12 @@
 // Versions of a replicated state, and how they rise.
 //
 // Replicas of different releases apply the same log during a rolling upgrade. So a change to entries, snapshots or `apply` never
-// takes effect with a release, but with a version entry in the log. The leader polls all servers, and proposes that entry once
+// takes effect with a release, but with a version entry in the log. The leader polls all members, and proposes that entry once
 // each of them supports the version. A new cluster has nothing to stay compatible with, and does not wait for absent servers.
 
 import { isCount, KvraftError, withDeadline, type Clock, type TimerHandle } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
-import type { ReplicatedLog } from "../consensus/index.js";
+import { isSameList, type ReplicatedLog } from "../consensus/index.js";
 import { Status, type Reply } from "./messages.js";
 
 /** The cluster version of a log that has no version entry. */
@@ -37,7 +37,8 @@ export type VersionReport = readonly [maxRules: number, maxCluster?: number, isN
 export interface UpgraderOptions {
   readonly clock: Clock;
   readonly log: ReplicatedLog;
-  readonly peers: readonly ClientEnd[];
+  /** The endpoints of the other members, learners included, because they apply the log too. */
+  readonly peers: () => readonly (ClientEnd | undefined)[];
   /** The RPC method that answers with a `VersionReport`. */
   readonly method: string;
   readonly pollTimeoutMs: number;
@@ -108,26 +109,31 @@ export class Upgrader {
   }
 
   async #runRound(): Promise<void> {
-    const { inForce, peers, propose, readBarrier } = this.#options;
+    const { inForce, log, propose, readBarrier } = this.#options;
     // After a restart, a version entry may be in the log but not applied yet. Once caught up, skip the read barrier.
-    if (this.#options.log.lag?.().isCurrent !== true) await readBarrier();
+    if (log.lag?.().isCurrent !== true) await readBarrier();
+    const [peers, members] = [this.#options.peers(), log.members?.().latest];
     const reports = this.#canRise() ? await Promise.all(peers.map((peer) => this.#requestReport(peer))) : [];
-    const [now, next] = [inForce(), this.#agreed(reports.filter((report) => report !== null))];
+    // A server that was added during the poll has not been asked, so the next poll decides.
+    if (members !== undefined && !isSameList(members, log.members().latest)) return;
+    const answers = reports.filter((report) => report !== null);
+    const [now, next] = [inForce(), this.#agreed(answers, peers.length)];
     if (next.cluster > now.cluster || next.rules > now.rules) await propose(next);
   }
 
-  async #requestReport(peer: ClientEnd): Promise<VersionReport | null> {
+  async #requestReport(peer: ClientEnd | undefined): Promise<VersionReport | null> {
+    if (peer === undefined) return null;
     const { clock, method, pollTimeoutMs: timeoutMs } = this.#options;
     const reply = await withDeadline(clock, method, { timeoutMs }, peer.call<Reply>(method, [])).catch(() => null);
     return reply?.[0] === Status.ok && isCount(reply[2][0]) ? (reply[2] as VersionReport) : null;
   }
 
   /** Returns the highest versions that the cluster may use, given the reports of the other servers that answered. */
-  #agreed(others: readonly VersionReport[]): Versions {
-    const { inForce, isEmpty, peers, view } = this.#options;
+  #agreed(others: readonly VersionReport[], asked: number): Versions {
+    const { inForce, isEmpty, view } = this.#options;
     const reports = [this.report(), ...others];
-    const isNewCluster = isEmpty() && 2 * reports.length > peers.length + 1 && reports.every(([, , isNew]) => isNew);
-    const mayRise = others.length === peers.length || isNewCluster;
+    const isNewCluster = isEmpty() && 2 * reports.length > asked + 1 && reports.every(([, , isNew]) => isNew);
+    const mayRise = others.length === asked || isNewCluster;
     const cluster = mayRise ? Math.min(...reports.map(([, max = FIRST_CLUSTER_VERSION]) => max)) : 0;
     const rules = mayRise ? Math.min(...reports.map(([max]) => max)) : 0;
     const now = inForce();

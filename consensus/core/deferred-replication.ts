@@ -18,7 +18,7 @@ const NEAR_FRACTION = 1 / 4;
 
 type Leader = Pick<
   ServerState<RequestMessage, Message, Progress>,
-  "config" | "durableIndex" | "followers" | "log" | "members" | "now" | "reads" | "transferTarget" | "nextBatchAt"
+  "config" | "durableIndex" | "voters" | "log" | "members" | "now" | "reads" | "transferTarget" | "nextBatchAt"
 >;
 
 /**
@@ -26,9 +26,9 @@ type Leader = Pick<
  * entries and confirmed as many ReadIndex rounds.
  */
 export function isOutsideQuorum(leader: Leader, follower: Progress): boolean {
-  const { followers, members } = leader;
+  const { members, voters } = leader;
   const without = (own: number, field: "matchIndex" | "readContext"): number =>
-    members.majority(own, followers, (other) => (other === follower || other.deferred !== null ? -1 : other[field]));
+    members.majority(own, voters, (other) => (other === follower || other.deferred !== null ? -1 : other[field]));
   return (
     without(leader.durableIndex, "matchIndex") >= follower.matchIndex &&
     without(leader.reads.context, "readContext") >= follower.readContext

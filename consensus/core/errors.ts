@@ -13,3 +13,10 @@ export class BadMessageError extends KvraftError {
     super("BAD_MESSAGE", message);
   }
 }
+
+/** The leader cannot change the members at this moment, and nothing was changed. Code `MEMBERS_BUSY`. Try again. */
+export class MembersBusyError extends KvraftError {
+  constructor(reason: string) {
+    super("MEMBERS_BUSY", `the members cannot change yet, because ${reason}; try again`);
+  }
+}

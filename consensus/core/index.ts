@@ -1,7 +1,18 @@
 export { concatBytes } from "../../runtime/index.js";
 export { defaultReplicaConfig, resolveReplicaConfig, type ReplicaConfig } from "./config.js";
-export { checkMembers, decodeMembers, encodeMembers, MAX_SERVER_ID, Members } from "./members.js";
-export { BadMessageError, RefusedMessageError } from "./errors.js";
+export { MemberHistory } from "./member-history.js";
+export {
+  checkMembers,
+  decodeMembers,
+  encodeMembers,
+  firstMemberList,
+  isSameList,
+  isSameServer,
+} from "./member-list.js";
+export { MAX_SERVER_ID, packMembers, unpackMembers, voterIds } from "./member-list.js";
+export type { Member, MemberList, MembersView } from "./member-list.js";
+export { Members } from "./members.js";
+export { BadMessageError, MembersBusyError, RefusedMessageError } from "./errors.js";
 export * from "./messages.js";
 export { committedIndex, jointCommittedIndex, jointVoteResult, voteResult, type VoteResult } from "./quorum.js";
 export { Progress } from "./progress.js";

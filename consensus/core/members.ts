@@ -1,30 +1,28 @@
-import { decode, encode, InvalidArgumentError } from "../../runtime/index.js";
-import { BadMessageError } from "./errors.js";
-import { EntryType, type Entry, type ServerLog } from "./types.js";
+import { InvalidArgumentError } from "../../runtime/index.js";
+import { canBeMembers, firstMemberList, MAX_MEMBERS, MAX_SERVER_ID, voterIds, type MemberList } from "./member-list.js";
 import { majorityValue, voteResult, type VoteResult } from "./quorum.js";
 
-/** The highest server id. A Paxos ballot reserves five decimal digits for it. */
-export const MAX_SERVER_ID = 99_999;
-/** The cluster size is limited because votes are collected in a 32-bit mask. */
-const MAX_MEMBERS = 31;
-
-/**
- * The cluster configuration: the ids of the voting servers. An id is never reused. All quorum calculations go through this
- * class, so that membership changes (§6) affect one place.
- */
+/** The member list in effect, as one server sees it. All quorum calculations go through this class, and count only voters. */
 export class Members {
+  readonly list: MemberList;
+  /** The ids of the voters. */
   readonly ids: readonly number[];
-  /** The ids of all members except this server. */
+  /** The ids of all voters except this server. */
   readonly others: readonly number[];
+  /** The ids of the learners, which may include this server. */
+  readonly learners: readonly number[];
   readonly #scratch: number[] = [];
 
-  /** @throws InvalidArgumentError if `ids` is empty or too long, or has a duplicate or invalid id. */
-  constructor(ids: readonly number[], me: number) {
-    if (!canBeMembers(ids)) {
+  /** @throws InvalidArgumentError if plain ids are given, and they are none or too many, or one is repeated or invalid. */
+  constructor(members: MemberList | readonly number[], me: number) {
+    const ids = "generation" in members ? voterIds(members) : members;
+    if (ids === members && !canBeMembers(ids)) {
       throw new InvalidArgumentError(
         `a cluster needs 1 to ${MAX_MEMBERS} servers with distinct ids from 0 to ${MAX_SERVER_ID}, got [${ids.join(", ")}]`,
       );
     }
+    this.list = "generation" in members ? members : firstMemberList(ids);
+    this.learners = this.list.members.filter(({ isVoter }) => !isVoter).map(({ id }) => id);
     this.ids = ids;
     this.others = ids.filter((id) => id !== me);
   }
@@ -33,7 +31,7 @@ export class Members {
     return count * 2 > this.ids.length;
   }
 
-  /** The server's bit in a vote mask, or 0 if it is not a member. */
+  /** The server's bit in a vote mask, or 0 if it is not a voter. */
   bitOf(id: number): number {
     const position = this.ids.indexOf(id);
     return position < 0 ? 0 : 1 << position;
@@ -50,8 +48,8 @@ export class Members {
   }
 
   /**
-   * The largest value, such as a match index, that a majority of the members has reached. This server's value is `own`, which
-   * counts only if it is a member, and `of` returns the value of each other server.
+   * The largest value, such as a match index, that a majority of the voters has reached. This server's value is `own`, which
+   * counts only if it is a voter, and `of` returns the value of each other voter.
    */
   majority<T>(own: number, others: readonly T[], of: (item: T) => number): number {
     const values = this.#scratch;
@@ -62,58 +60,4 @@ export class Members {
     if (values.length > count) values.length = count;
     return majorityValue(values);
   }
-}
-
-function canBeMembers(ids: readonly unknown[]): boolean {
-  const isId = (id: unknown): boolean => Number.isInteger(id) && (id as number) >= 0 && (id as number) <= MAX_SERVER_ID;
-  return ids.length > 0 && ids.length <= MAX_MEMBERS && new Set(ids).size === ids.length && ids.every(isId);
-}
-
-/** Tracks the configuration entries in a log. */
-export class MembersInLog {
-  readonly #log: ServerLog;
-  /** The indexes of the configuration entries, in ascending order. */
-  #entries: number[] = [];
-
-  constructor(log: ServerLog) {
-    this.#log = log;
-    for (let at = log.lastIncludedIndex + 1; at <= log.lastIndex; at++) {
-      if (log.typeAt(at) === EntryType.members) this.#entries.push(at);
-    }
-  }
-
-  /**
-   * Notes the configuration entries among `entries`, which the log holds from `firstIndex` on, possibly with holes. Returns
-   * whether the members may have changed.
-   */
-  note(firstIndex: number, entries: readonly (Entry | undefined)[]): boolean {
-    for (let i = 0; i < entries.length; i++) {
-      if (entries[i]?.type === EntryType.members) this.#entries.push(firstIndex + i);
-    }
-    return this.#entries.length > 0;
-  }
-
-  /** The members in the last configuration entry at or before `index`, or undefined if there is none. */
-  at(index: number): readonly number[] | undefined {
-    // Drop the entries that have been overwritten or compacted.
-    this.#entries = this.#entries.filter((at) => this.#log.typeAt(at) === EntryType.members);
-    const last = this.#entries.findLast((at) => at <= index);
-    return last === undefined ? undefined : decodeMembers(this.#log.entryAt(last).data);
-  }
-}
-
-/** Encodes the payload of a configuration entry. */
-export function encodeMembers(ids: readonly number[]): Uint8Array {
-  return encode(ids);
-}
-
-/** @throws BadMessageError if `data` is not a valid member list. */
-export function decodeMembers(data: Uint8Array): readonly number[] {
-  return checkMembers(decode(data));
-}
-
-/** @throws BadMessageError if `value` is not a valid member list. */
-export function checkMembers(value: unknown): readonly number[] {
-  if (Array.isArray(value) && canBeMembers(value)) return value as number[];
-  throw new BadMessageError(`members must be 1 to ${MAX_MEMBERS} distinct ids from 0 to ${MAX_SERVER_ID}`);
 }

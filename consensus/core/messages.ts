@@ -1,5 +1,5 @@
 import { BadMessageError } from "./errors.js";
-import { checkMembers, decodeMembers } from "./members.js";
+import { checkMembers, decodeMembers, packMembers, unpackMembers, type MemberList } from "./member-list.js";
 import { makeEntry, type Entry, EntryType, type Message, type RequestMessage } from "./types.js";
 
 /**
@@ -14,7 +14,11 @@ export interface Field<T> {
 }
 
 type Fields = Readonly<Record<string, Field<unknown>>>;
-type ValuesOf<P extends Fields> = { readonly [Name in keyof P]: P[Name] extends Field<infer T> ? T : never };
+type ValueOf<F> = F extends Field<infer T> ? T : never;
+type OptionalIn<P extends Fields> = { [Name in keyof P]: undefined extends ValueOf<P[Name]> ? Name : never }[keyof P];
+type ValuesOf<P extends Fields> = { readonly [Name in Exclude<keyof P, OptionalIn<P>>]: ValueOf<P[Name]> } & {
+  readonly [Name in OptionalIn<P>]?: ValueOf<P[Name]>;
+};
 
 /** The codec of one message type, which is sent as a tuple. */
 export interface MessageKind<M> {
@@ -89,17 +93,23 @@ export function message<const Type extends string, P extends Fields>(
   };
 }
 
-/** Combines named fields into one field, which is sent as an array. */
+/** Combines named fields into one field, which is sent as an array. Fields at the end that are undefined are left out. */
 export function tuple<P extends Fields>(fields: P): Field<ValuesOf<P>> {
   const named = Object.entries(fields);
   const read: Field<ValuesOf<P>> = (value, name) => {
     const wire = list(value, name);
     const values: Record<string, unknown> = {};
-    for (const [i, [key, field]] of named.entries()) values[key] = field(wire[i], key, values);
+    for (const [i, [key, field]] of named.entries()) {
+      const decoded = field(wire[i], key, values);
+      if (decoded !== undefined) values[key] = decoded;
+    }
     return values as ValuesOf<P>;
   };
-  read.write = (values) =>
-    named.map(([key, field]) => (field.write === undefined ? values[key] : field.write(values[key])));
+  read.write = (values: Readonly<Record<string, unknown>>) => {
+    const wire = named.map(([key, field]) => (field.write === undefined ? values[key] : field.write(values[key])));
+    while (wire.length > 0 && wire.at(-1) === undefined) wire.pop();
+    return wire;
+  };
   return read;
 }
 
@@ -154,7 +164,14 @@ export function list(value: unknown, name: string): readonly unknown[] {
   throw new BadMessageError(`${name} must be a list`);
 }
 
-export const members: Field<readonly number[]> = (value) => checkMembers(value);
+/** The voters of a snapshot. There are none if a joining server took it before it had received a list. */
+export const members: Field<readonly number[]> = (value) =>
+  Array.isArray(value) && value.length === 0 ? [] : checkMembers(value);
+
+/** The whole list of a snapshot. It must be the last field: at generation 0 it is left out, as in cluster version 1. */
+export const memberList: Field<MemberList | undefined> = (value) =>
+  value === undefined ? value : unpackMembers(value);
+memberList.write = (value) => value && packMembers(value);
 
 /** Formats a received value for an error. `String()` alone can throw on an untrusted object. */
 function formatValue(value: unknown): string {

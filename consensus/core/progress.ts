@@ -22,6 +22,10 @@ export abstract class Progress extends Window {
   nextIndex: number;
   /** The time of the follower's last reply, for check-quorum (dissertation §6.2). */
   lastReplyAt: number;
+  /** Whether the follower has answered this leader at all. Until then `lastReplyAt` is when the leader began to track it. */
+  hasReplied = false;
+  /** Requests with a `seq` up to this one were sent before this leadership, or during an earlier membership of the server. */
+  seqBeforeTracking = 0;
   /** The latest ReadIndex round that the follower has confirmed. */
   readContext = 0;
   /** Requests lost since the last reply. Only the first is retried immediately, which prevents a retry storm. */

@@ -1,7 +1,10 @@
 import { assert, InvalidArgumentError, type SnapshotBlob } from "../../runtime/index.js";
 import type { Progress } from "./progress.js";
 import { isOutsideQuorum, defer } from "./deferred-replication.js";
+import { checkChange } from "./member-changes.js";
+import { encodeMembers, isSameList, type MemberList } from "./member-list.js";
 import type { ServerState } from "./server-state.js";
+import { statusOf } from "./status.js";
 import {
   EntryType,
   type LeaderCommit,
@@ -35,6 +38,8 @@ export interface Protocol<Q extends RequestMessage, A extends Message, P extends
 
   /** Appends an entry for each of `data` to the leader's log; returns the index of the first. */
   append(state: S, type: EntryType, data: readonly Uint8Array[]): number;
+  /** Proposes a configuration entry that has passed the shared checks. By default it is appended like any other entry. */
+  proposeMembers?(state: S, data: Uint8Array): void;
   /** Sends a follower the entries it lacks, up to the in-flight limits. Returns whether anything was sent. */
   replicate(state: S, follower: P): boolean;
   /** Sends a follower an empty message, regardless of the in-flight limits. */
@@ -83,33 +88,7 @@ export class ServerCore<
   }
 
   describe(): ServerStatus {
-    const { state } = this;
-    const { me: id, role, term, votedFor, leader, commitIndex, durableIndex, snapshot, log } = state;
-    return {
-      id,
-      role,
-      term,
-      votedFor,
-      leader,
-      commitIndex,
-      durableIndex,
-      lastIncludedIndex: state.snapshotIndex,
-      lastIncludedTerm: snapshot?.term ?? 0,
-      lastIndex: log.lastIndex,
-      lastTerm: log.lastTerm,
-      members: state.members.ids,
-      isSettled: state.isLeader() && state.hasCommittedInTerm(),
-      followers: state.followers.map((progress) => ({
-        id: progress.id,
-        state: progress.state,
-        matchIndex: progress.matchIndex,
-        hasStored: progress.hasStored,
-        nextIndex: progress.nextIndex,
-        inflightMessages: progress.inflightMessages,
-        inflightBytes: progress.inflightBytes,
-        active: state.isActive(progress),
-      })),
-    };
+    return statusOf(this.state);
   }
 
   leaderCommit(): LeaderCommit | null {
@@ -179,7 +158,9 @@ export class ServerCore<
       this.#heartbeat();
       this.#continueTransfer();
     } else if (state.now >= state.electionDeadline) {
-      this.#protocol.handleElectionTimeout(state);
+      if (state.isVoter) return this.#protocol.handleElectionTimeout(state);
+      state.becomeFollower(state.term, null);
+      state.resetElectionTimer();
     } else if (state.now >= state.voteRetryAt) {
       this.#requestVotes();
     }
@@ -221,6 +202,17 @@ export class ServerCore<
   propose(now: number, commands: readonly Uint8Array[]): number {
     const state = this.#at(now);
     return state.isLeader() && state.transferTarget === null ? this.#append(EntryType.command, commands) : 0;
+  }
+
+  changeMembers(now: number, next: MemberList): boolean {
+    const state = this.#at(now);
+    if (!state.isLeader()) return false;
+    checkChange(state, next);
+    if (isSameList(next, state.members.list)) return true;
+    state.needsFlush = true;
+    if (this.#protocol.proposeMembers === undefined) this.#append(EntryType.members, [encodeMembers(next)]);
+    else this.#protocol.proposeMembers(state, encodeMembers(next));
+    return true;
   }
 
   #append(type: EntryType, data: readonly Uint8Array[]): number {
@@ -305,8 +297,8 @@ export class ServerCore<
 
   /** Check-quorum (dissertation §6.2). A leader without a majority must not keep clients waiting or block elections. */
   #hasQuorumContact(): boolean {
-    const { config, followers, members, now } = this.state;
-    return now - members.majority(now, followers, lastReplyAt) < config.electionTimeoutMaxMs;
+    const { config, members, now, voters } = this.state;
+    return now - members.majority(now, voters, lastReplyAt) < config.electionTimeoutMaxMs;
   }
 
   /** Log compaction (§7): persists the service's snapshot and drops the entries that it covers. */
@@ -319,7 +311,7 @@ export class ServerCore<
     // Send the entries that are batched for a follower before compacting them, or it would need a snapshot.
     this.#sendBatches();
     const { term } = state.log.entryAt(index);
-    state.persistSnapshot({ index, term, data, members: state.membersAt(index) }, false, false);
+    state.persistSnapshot({ index, term, data, ...state.memberHistory.forSnapshot(index) }, false, false);
     this.#protocol.compactLog(state, state.droppable());
     return true;
   }
@@ -355,7 +347,7 @@ export class ServerCore<
     const { state } = this;
     const { reads } = state;
     if (reads.hasRounds) {
-      const context = state.members.majority(reads.context, state.followers, readContext);
+      const context = state.members.majority(reads.context, state.voters, readContext);
       for (const round of reads.confirm(context)) {
         if (round.reads.length > 0) state.effects.push({ type: "readReady", reads: round.reads, index: round.index });
       }
@@ -377,7 +369,7 @@ export class ServerCore<
 
   /**
    * Stops accepting proposals, waits until the target is ready, and tells it to take over. The transfer is aborted after an
-   * election timeout. The default target is the first active follower with the longest log.
+   * election timeout. The default target is the first active voter with the longest log.
    */
   transfer(now: number, target?: number): boolean {
     const state = this.#at(now);
@@ -387,6 +379,7 @@ export class ServerCore<
     if (state.progressOf(to) === undefined) {
       throw new InvalidArgumentError(`server ${to} is not a follower of server ${state.me}`);
     }
+    if (!state.members.others.includes(to)) throw new InvalidArgumentError(`server ${to} is a learner and cannot lead`);
     state.endTransfer(false);
     state.transferTarget = to;
     state.transferDeadline = now + state.config.electionTimeoutMaxMs;
@@ -397,7 +390,7 @@ export class ServerCore<
 
   #longestLog(): P | undefined {
     let best: P | undefined;
-    for (const follower of this.state.followers) {
+    for (const follower of this.state.voters) {
       if (!this.state.isActive(follower)) continue;
       if (best === undefined || follower.matchIndex > best.matchIndex) best = follower;
     }

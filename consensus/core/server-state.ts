@@ -1,10 +1,9 @@
 import { assert, type Random } from "../../runtime/index.js";
 import type { Row, StorageWrite, StoredSnapshot } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
-import { DeprecatedStateNames } from "./deprecated.js";
 import { RefusedMessageError } from "./errors.js";
 import { DiskWrites } from "./disk-writes.js";
-import { Members, MembersInLog } from "./members.js";
+import { MemberState } from "./member-state.js";
 import type { Progress } from "./progress.js";
 import type { VoteResult } from "./quorum.js";
 import { ReadRounds } from "./reads.js";
@@ -27,19 +26,13 @@ export abstract class ServerState<
   P extends Progress,
   L extends ServerLog = ServerLog,
 >
-  extends DeprecatedStateNames<P>
+  extends MemberState<P>
   implements ReplicaState
 {
   readonly me: number;
   readonly config: Readonly<ReplicaConfig>;
   readonly random: Random;
   readonly log: L;
-
-  /** The latest configuration in the log, whether committed or not (§6). */
-  members: Members;
-  readonly #membersInLog: MembersInLog;
-  /** The initial configuration, which applies until the log or a snapshot has one. */
-  readonly #firstMembers: readonly number[];
 
   now: number;
   effects: ReplicaEffect<Q, A>[] = [];
@@ -74,8 +67,6 @@ export abstract class ServerState<
   votersToRequest = new Set<number>();
 
   // Volatile state on leaders.
-  /** The progress of every other member. It is empty unless this server is the leader. */
-  followers: readonly P[] = [];
   heartbeatAt = Infinity;
   /** The time at which the followers that the quorum does not need get their next batch of messages. */
   nextBatchAt = Infinity;
@@ -111,15 +102,12 @@ export abstract class ServerState<
     this.log = makeLog(this.snapshot, this.term);
     this.commitIndex = this.log.lastIncludedIndex;
     this.#writes = new DiskWrites(this.log.lastIndex);
-    this.#firstMembers = options.members;
-    this.members = new Members(options.members, options.me);
-    this.#membersInLog = new MembersInLog(this.log);
-    this.#updateMembers();
+    this.loadMembers(options, this.log, this.snapshot);
     // A restarted server may have granted a lease just before it stopped, so it refuses votes for one lease period.
     if (this.config.leaseReads && this.term > 0) this.lastLeaderContact = this.now;
     this.resetElectionTimer();
-    // The only member has no leader to wait for and no rival, so it starts its election at once.
-    if (this.members.others.length === 0) this.electionDeadline = this.now;
+    // The only voter has no leader to wait for and no rival, so it starts its election at once.
+    if (this.isVoter && this.members.others.length === 0) this.electionDeadline = this.now;
   }
 
   /** Whether this leader has committed all that earlier leaders may have committed. Until then it cannot serve reads. */
@@ -130,9 +118,6 @@ export abstract class ServerState<
 
   /** The term that this server's next election would use. */
   abstract nextTerm(): number;
-
-  /** Creates the initial progress of a follower. */
-  protected abstract newProgress(id: number): P;
 
   /** The last index in the snapshot. The log may still hold earlier entries: see `droppable`. */
   get snapshotIndex(): number {
@@ -168,11 +153,6 @@ export abstract class ServerState<
 
   isLeader(): boolean {
     return this.role === "leader";
-  }
-
-  progressOf(id: number): P | undefined {
-    for (const progress of this.followers) if (progress.id === id) return progress;
-    return undefined;
   }
 
   // ---- terms and roles --------------------------------------------------------------------------------------------
@@ -277,14 +257,9 @@ export abstract class ServerState<
     this.resetProgress();
   }
 
-  /** Resets the progress of all followers. A membership change does so too: only replies to the new configuration count. */
-  protected resetProgress(): void {
-    this.followers = this.members.others.map((id) => this.newProgress(id));
-  }
-
   #endLeadership(isNewTerm: boolean): void {
     this.resetElectionTimer();
-    this.followers = [];
+    this.followers = this.voters = [];
     this.heartbeatAt = this.nextBatchAt = Infinity;
     this.needsFlush = false;
     const lost = this.reads.reset();
@@ -315,7 +290,9 @@ export abstract class ServerState<
     // A reply carries the follower's term, so the term alone cannot show that the request predates this leadership.
     if (seq <= this.seqBeforeLeading) return undefined;
     const progress = this.progressOf(from);
-    if (progress === undefined) return undefined;
+    // A server that was removed and added again may have lost what it acknowledged before.
+    if (progress === undefined || seq <= progress.seqBeforeTracking) return undefined;
+    progress.hasReplied = true;
     progress.lastReplyAt = this.now;
     progress.failures = 0;
     return progress;
@@ -345,18 +322,7 @@ export abstract class ServerState<
     if (index <= this.commitIndex) return;
     this.commitIndex = index;
     this.effects.push({ type: "commit", index });
-  }
-
-  /** The ids of the voting servers in the configuration as of entry `index`. */
-  membersAt(index: number): readonly number[] {
-    return this.#membersInLog.at(index) ?? this.snapshot?.members ?? this.#firstMembers;
-  }
-
-  #updateMembers(): void {
-    const ids = this.membersAt(Infinity);
-    if (String(ids) === String(this.members.ids)) return;
-    this.members = new Members(ids, this.me);
-    if (this.isLeader()) this.resetProgress();
+    if (index >= this.nextMembersAt) this.updateMembers();
   }
 
   // ---- effects ------------------------------------------------------------------------------------------------------
@@ -401,7 +367,8 @@ export abstract class ServerState<
     this.snapshot = snapshot;
     this.persist(storedOf(snapshot), isInstalled, truncates ? snapshot.index + 1 : 0, 0, NO_ENTRIES);
     this.#awaitLog(isInstalled ? 1 : Infinity);
-    this.#updateMembers();
+    this.memberHistory.noteSnapshot(snapshot);
+    this.updateMembers();
   }
 
   /** The hard state for the next write, starting with term and vote, or null if the write can omit it. */
@@ -426,7 +393,7 @@ export abstract class ServerState<
   /** Records that the latest write stores `entries`, possibly with holes, from `firstIndex` on. */
   protected logChanged(firstIndex: number, entries: readonly (Entry | undefined)[]): void {
     this.#awaitLog(firstIndex);
-    if (this.#membersInLog.note(firstIndex, entries)) this.#updateMembers();
+    if (this.memberHistory.note(firstIndex, entries)) this.updateMembers();
   }
 
   /** Records that the latest write stores the current log from `firstIndex` on. */

@@ -1,5 +1,6 @@
 import { assert } from "../../runtime/index.js";
 import type { Packed, Row, StoredSnapshot } from "../../storage/index.js";
+import { packMembers, unpackMembers } from "./member-list.js";
 import { makeEntry, type Entry, type EntryType, type Snapshot } from "./types.js";
 
 // Converts entries and snapshots to and from their stored form, which is opaque to storage.
@@ -13,12 +14,24 @@ export function entryOf(row: Row | Packed | undefined): Entry {
   return makeEntry(term as number, type as EntryType, data);
 }
 
-export function storedOf({ index, term, data, members }: Snapshot): StoredSnapshot {
-  return { index, about: [term, members], data };
+export function storedOf({ index, term, data, members, memberList, membersIndex = index }: Snapshot): StoredSnapshot {
+  const changed = memberList === undefined ? [] : [packMembers(memberList), membersIndex];
+  return { index, about: [term, members, ...changed], data };
 }
 
 /** Decodes a stored snapshot. Those of version 0.1 have no member list, and get `firstMembers`. */
 export function snapshotOf({ index, about, data }: StoredSnapshot, firstMembers: readonly number[] = []): Snapshot {
-  const [term, members = firstMembers] = about as [number, (readonly number[])?];
-  return { index, term, members, data };
+  const [term, members = firstMembers, packed, membersIndex] = about as [
+    number,
+    (readonly number[])?,
+    unknown?,
+    number?,
+  ];
+  return {
+    index,
+    term,
+    members,
+    data,
+    ...(packed !== undefined && { memberList: unpackMembers(packed), membersIndex }),
+  };
 }

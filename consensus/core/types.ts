@@ -1,6 +1,8 @@
 import type { SnapshotBlob, Random } from "../../runtime/index.js";
 import { sizeOf, type Packed, type Row, type StorageWrite, type StoredState } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
+import type { MemberList } from "./member-list.js";
+import type { Members } from "./members.js";
 
 /** The kinds of log entry. A command's bytes are opaque to the engine, and only the service interprets them. */
 export const EntryType = { command: 0, noop: 1, members: 2 } as const;
@@ -27,14 +29,22 @@ export interface Snapshot {
   readonly index: number;
   readonly term: number;
   readonly data: SnapshotBlob;
-  /** The configuration as of `index`. A later configuration entry overrides it. */
+  /** The ids of the voters as of `index`. It is empty if a joining server took the snapshot before it had received a list. */
   readonly members: readonly number[];
+  /** The whole member list as of `index`, unless it is of generation 0. A later configuration entry overrides it. */
+  readonly memberList?: MemberList | undefined;
+  /** The index of the entry that held `memberList`. Raft does not send it, and then `index` stands in for it. */
+  readonly membersIndex?: number | undefined;
 }
 
 export interface CoreOptions {
   readonly me: number;
   /** The initial configuration. One in the stored log overrides it. */
   readonly members: readonly number[];
+  /** See `LogOptions.incarnation`. */
+  readonly incarnation?: string | undefined;
+  /** If true, `members` is ignored. See `LogOptions.isJoining`. */
+  readonly isJoining?: boolean | (() => boolean) | undefined;
   readonly config: Readonly<ReplicaConfig>;
   readonly random: Random;
   readonly stored: StoredState;
@@ -131,6 +141,8 @@ export interface ServerStatus {
   readonly lastTerm: number;
   /** The ids of the voting servers in this server's latest configuration. */
   readonly members: readonly number[];
+  /** The ids of the learners in that configuration, if it has any. */
+  readonly learners?: readonly number[];
   /** Whether this server can serve reads: it is the leader and has committed all that earlier leaders may have committed. */
   readonly isSettled: boolean;
   /** The progress of each follower. It is empty unless this server is the leader. */
@@ -150,6 +162,10 @@ export interface FollowerStatus {
   readonly inflightBytes: number;
   /** Whether the follower replied within the last election timeout. */
   readonly active: boolean;
+  /** Whether it has replied to this leader at all. A silent follower is `active` for the first election timeout. */
+  readonly hasReplied?: boolean;
+  /** False for a learner. */
+  readonly isVoter?: boolean;
 }
 
 // ---- the core of an engine ------------------------------------------------------------------------------------------------
@@ -178,6 +194,12 @@ export interface LeaderCommit {
   readonly at: number;
 }
 
+/** Read access to the member lists in a server's snapshot and log. See `MemberHistory`. */
+export interface MemberLists {
+  at(index: number): MemberList;
+  provesRemoval(list: MemberList, index: number, ownCommitIndex: number): boolean;
+}
+
 /** The part of a core's state that the driver reads. */
 export interface ReplicaState {
   readonly me: number;
@@ -189,7 +211,13 @@ export interface ReplicaState {
   /** The number of the latest disk write that is durable. All earlier writes are durable too. */
   readonly durableWrite: number;
   readonly log: CommittedEntries;
+  /** The members in effect. */
+  readonly members: Members;
+  readonly memberHistory: MemberLists;
+  /** A counter that rises whenever a member list may have been added, dropped or committed. */
+  readonly membersVersion: number;
   isLeader(): boolean;
+  isChangingMembers(): boolean;
 }
 
 /**
@@ -215,6 +243,12 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
    * transferring leadership. The effects persist them. Call `flush` once per event-loop tick to send them as a batch.
    */
   propose(now: number, commands: readonly Uint8Array[]): number;
+  /**
+   * Begins to change the members, unless `next` is in effect already. Returns false if this server is not the leader. Call
+   * `flush` afterwards.
+   * @throws MembersBusyError; InvalidArgumentError if `next` is not a safe step.
+   */
+  changeMembers(now: number, next: MemberList): boolean;
   /** Registers a read under the caller's id, or returns false if this server is not the leader. Call `flush` afterwards. */
   read(now: number, read: number): boolean;
   /** Sends the messages for the proposals and reads since the last flush. */

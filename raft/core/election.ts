@@ -18,7 +18,7 @@ export function handleElectionTimeout(state: RaftState): void {
 export function handleTimeoutNow(state: RaftState, request: number, message: TimeoutNow): void {
   const isCurrent = state.followLeader(message.term, message.leader);
   state.reply(request, { type: "timeoutNowReply", term: state.term });
-  if (isCurrent) campaign(state, true);
+  if (isCurrent && state.isVoter) campaign(state, true);
 }
 
 /** Figure 2, candidates: increment the term, vote for itself, reset the election timer, and request votes from all others. */

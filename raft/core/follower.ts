@@ -95,14 +95,15 @@ export function handleInstallSnapshot(state: RaftState, request: number, message
     state.incomingSnapshot = null;
     return replySnapshot(state, request, message, 0, true);
   }
-  const { lastIncludedTerm, members, offset, data, size, term } = message;
+  const { lastIncludedTerm, members, memberList, offset, data, size, term } = message;
   // The term identifies the sender, so chunks from two leaders are never mixed.
   const incoming = state.incomingFrom(term, lastIncludedIndex, size);
   incoming.add(offset, data, state.config.maxInflightBytes);
   const { isWhole, parts, received } = incoming;
   if (isWhole) {
     state.incomingSnapshot = null;
-    install(state, { index: lastIncludedIndex, term: lastIncludedTerm, data: new SnapshotBlob(parts), members });
+    const about = { members, ...(memberList && { memberList }) };
+    install(state, { index: lastIncludedIndex, term: lastIncludedTerm, data: new SnapshotBlob(parts), ...about });
   }
   replySnapshot(state, request, message, received, isWhole);
 }

@@ -144,7 +144,7 @@ function onMismatch(state: RaftState, progress: FollowerProgress, message: Appen
 
 /** Commits the highest index that a majority has stored, if that entry is from the current term (§5.4.2, Figure 8). */
 export function maybeCommit(state: RaftState): void {
-  const index = state.members.majority(state.durableIndex, state.followers, matchIndex);
+  const index = state.members.majority(state.durableIndex, state.voters, matchIndex);
   if (index <= state.commitIndex || state.log.termAt(index) !== state.term) return;
   state.advanceCommit(index);
 }
@@ -158,12 +158,12 @@ function sendSnapshotChunk(state: RaftState, progress: FollowerProgress): boolea
   }
   const { nextOffset: offset, snapshot } = progress;
   assert(snapshot !== null, "a follower in state snapshot has no snapshot to send");
-  const { index: lastIncludedIndex, term: lastIncludedTerm, members } = snapshot;
+  const { index: lastIncludedIndex, term: lastIncludedTerm, members, memberList } = snapshot;
   const size = snapshot.data.length;
   if (offset === size && progress.inflightMessages > 0) return false;
   const { data, slice, length } = chunkAt(snapshot.data, offset, state.config.snapshotChunkBytes);
   const seq = state.nextSeq();
-  const chunk = { lastIncludedIndex, lastIncludedTerm, members, size, offset, data };
+  const chunk = { lastIncludedIndex, lastIncludedTerm, members, size, offset, data, ...(memberList && { memberList }) };
   state.send(progress.id, { type: "installSnapshot", term, leader: me, seq, ...chunk }, 0, slice);
   progress.sentChunk(seq, length, now);
   return true;

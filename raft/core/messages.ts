@@ -6,6 +6,7 @@ import {
   flag,
   flatten,
   list,
+  memberList,
   members,
   message,
   upTo,
@@ -137,6 +138,7 @@ const installSnapshot = message("installSnapshot", {
   size: count,
   offset: upTo("size"),
   data: bytes,
+  memberList,
 });
 
 const installSnapshotReply = message("installSnapshotReply", {

@@ -72,7 +72,7 @@ const SERVICE_OPTIONS = [
   ...["servers", "me", "ids", "persister", "maxRaftState", "growsWithState", "maxLogEntries", "runtime", "config"],
   ...["maxPendingBytes", "onFailure", "onFollowerDataLoss", "onAmnesia", "engine", "name", "stateMachine", "readMode"],
   ...["maxSessions", "sessionIdleMs", "limits", "isCommand", "isQuery", "isQuestion", "guard", "rules", "maxRules"],
-  ...["maxClusterVersion", "clusterView", "old", "watch"],
+  ...["maxClusterVersion", "clusterView", "old", "watch", "endOf", "incarnation", "isJoining"],
 ];
 
 /** Validates the options of a service. Those of a subclass may have further names. @throws InvalidArgumentError */

@@ -7,7 +7,7 @@
 
 import { RingMap, type CallOptions, type Clock } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.js";
+import { resolveReplicaConfig, type MemberOptions, type ReplicatedLog } from "../../consensus/index.js";
 import { firstResults } from "../results.js";
 import { ProposalBatcher } from "./proposal-batcher.js";
 import { needsUniqueIndexes } from "../deprecated-machine.js";
@@ -16,13 +16,13 @@ import { parseFields, parseList, parseRequest } from "../entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "../entries.js";
 import { OverloadedError } from "../errors.js";
 import { LEAVE, Method, Status, type Reply } from "../messages.js";
+import { otherEnds } from "./member-ends.js";
 import { checkServiceOptions, maxVersionsOf, type Guard, type ServiceOptions } from "./options.js";
 import { QueryHandler } from "./queries.js";
 import { authorize, refuseTooNew, replyToError } from "./refusals.js";
 import { Rsm } from "./rsm.js";
 import { SessionQueue } from "./session-queue.js";
-import { SESSION_IDLE_MS, Sessions } from "./sessions.js";
-import type { Results } from "./sessions.js";
+import { SESSION_IDLE_MS, Sessions, type Results } from "./sessions.js";
 import { NO_LIMITS, writtenLimits } from "../state-machine.js";
 import type { StateLimits, StateMachine } from "../state-machine.js";
 import { CLUSTER_VERSION, FIRST_CLUSTER_VERSION, FIRST_RULES, Upgrader } from "../versions.js";
@@ -81,7 +81,7 @@ export class ReplicatedService<C, R, Q, A> {
 
   constructor(options: ServiceOptions<C, R, Q, A>) {
     checkServiceOptions(options, new.target !== ReplicatedService);
-    const { name, servers, me, stateMachine, readMode = "barrier", maxSessions = DEFAULT_MAX_SESSIONS } = options;
+    const { name, stateMachine, readMode = "barrier", maxSessions = DEFAULT_MAX_SESSIONS } = options;
     const {
       isCommand = ANYTHING,
       isQuery = options.isQuestion ?? ANYTHING,
@@ -110,7 +110,7 @@ export class ReplicatedService<C, R, Q, A> {
     this.#upgrader = new Upgrader({
       clock: runtime.clock,
       log: this.raft,
-      peers: servers.filter((_, i) => i !== me),
+      peers: () => otherEnds(options, this.raft),
       method: `${name}.${Method.rules}`,
       pollTimeoutMs: Math.max(electionTimeoutMaxMs, MIN_POLL_TIMEOUT_MS),
       max,
@@ -212,6 +212,11 @@ export class ReplicatedService<C, R, Q, A> {
   /** Entries that were submitted here and are not applied yet, and their bytes. */
   get pending(): { readonly entries: number; readonly bytes: number } {
     return this.#rsm.pending;
+  }
+
+  /** @internal The replicated state. A backup takes its snapshot inside `read`, without writing it to disk. */
+  get state(): Pick<Sessions<C, R>, "snapshot" | "hasStableSnapshots"> {
+    return this.#state;
   }
 
   /** See `Rsm.read`. */
@@ -440,6 +445,8 @@ export class ReplicatedService<C, R, Q, A> {
  * Starts one server of a replicated service from the state in its persister.
  * @throws InvalidArgumentError if a setting is invalid; StateMachineError if the stored snapshot cannot be restored.
  */
-export function startService<C, R, Q, A>(options: ServiceOptions<C, R, Q, A>): ReplicatedService<C, R, Q, A> {
+export function startService<C, R, Q, A>(
+  options: ServiceOptions<C, R, Q, A> & MemberOptions,
+): ReplicatedService<C, R, Q, A> {
   return new ReplicatedService(options);
 }

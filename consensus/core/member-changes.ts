@@ -1,0 +1,71 @@
+// Single-server membership changes (dissertation §4.1). Any majority of one list overlaps any majority of the next, so the two
+// cannot decide apart. That holds only while the voters differ by one at most, and only between neighboring lists.
+import { InvalidArgumentError } from "../../runtime/index.js";
+import { MembersBusyError } from "./errors.js";
+import { faultOf, isSameServer, type Member, type MemberList } from "./member-list.js";
+import type { Members } from "./members.js";
+import type { Progress } from "./progress.js";
+
+interface Leader {
+  readonly me: number;
+  readonly members: Members;
+  readonly transferTarget: number | null;
+  hasCommittedInTerm(): boolean;
+  isChangingMembers(): boolean;
+}
+
+/** @throws MembersBusyError if the leader may not change the members yet; InvalidArgumentError if `next` is not a safe step. */
+export function checkChange(leader: Leader, next: MemberList): void {
+  const fault = faultOf(next);
+  if (fault !== null) throw new InvalidArgumentError(fault);
+  // An earlier leader's change may be on a few servers. An entry of this term ensures that it can never win an election again.
+  if (!leader.hasCommittedInTerm()) throw new MembersBusyError("the leader has not committed an entry of its term");
+  if (leader.isChangingMembers()) throw new MembersBusyError("the last change is not committed");
+  if (leader.transferTarget !== null) throw new MembersBusyError("leadership is being transferred");
+  const refusal = refusalOf(leader.members.list, next, leader.me);
+  if (refusal !== null) throw new InvalidArgumentError(refusal);
+}
+
+function refusalOf(current: MemberList, next: MemberList, leader: number): string | null {
+  if (next.generation < current.generation) {
+    return `generation ${next.generation} is older than the members' generation ${current.generation}`;
+  }
+  const left = votersOnlyIn(current, next);
+  const changed = [...left, ...votersOnlyIn(next, current)];
+  if (changed.length > 1) {
+    return `the voters may differ by one server at most, but [${changed.map(({ id }) => id).join(", ")}] come or go; take one step at a time`;
+  }
+  const [gone] = left;
+  if (gone === undefined) return null;
+  if (gone.id === leader) return `server ${leader} leads and cannot remove itself; transfer leadership first`;
+  // A demoted voter could hold the longest log. It would then refuse its vote to all others, and never campaign itself.
+  const learner = next.members.find(({ id }) => id === gone.id);
+  if (learner !== undefined && !isNewStay(gone, learner)) {
+    return `voter ${gone.id} cannot become a learner; remove it, and then add it as a learner`;
+  }
+  return null;
+}
+
+function votersOnlyIn(list: MemberList, other: MemberList): readonly Member[] {
+  const votesInOther = (member: Member): boolean =>
+    other.members.some((each) => each.isVoter && isSameServer(each, member));
+  return list.members.filter((member) => member.isVoter && !votesInOther(member));
+}
+
+/** Whether `after` has the id of `before` but other storage. A voter of unknown incarnation is demoted only for that reason. */
+function isNewStay(before: Member, after: Member): boolean {
+  const isDemoted = before.isVoter && !after.isVoter;
+  return !isSameServer(before, after) || (isDemoted && before.incarnation === "" && after.incarnation !== "");
+}
+
+/** Returns the followers that stay members. Replacing their progress would restart snapshots and refresh check-quorum. */
+export function stayers<P extends Progress>(
+  followers: readonly P[],
+  before: MemberList,
+  after: MemberList,
+): readonly P[] {
+  return followers.filter(({ id }) => {
+    const [was, is] = [before, after].map(({ members }) => members.find((member) => member.id === id));
+    return was !== undefined && is !== undefined && !isNewStay(was, is);
+  });
+}

@@ -1,0 +1,90 @@
+import { DeprecatedStateNames } from "./deprecated.js";
+import { stayers } from "./member-changes.js";
+import { MemberHistory } from "./member-history.js";
+import { isSameList } from "./member-list.js";
+import { Members } from "./members.js";
+import type { Progress } from "./progress.js";
+import type { CoreOptions, ServerLog, Snapshot } from "./types.js";
+
+/** The part of `ServerState` that follows the members (dissertation §4): the list in effect, and a leader's followers. */
+export abstract class MemberState<P extends Progress> extends DeprecatedStateNames<P> {
+  abstract readonly me: number;
+  abstract commitIndex: number;
+  abstract seq: number;
+
+  /** The members in effect: see `membersUpTo`. */
+  members!: Members;
+  memberHistory!: MemberHistory;
+  membersVersion = 0;
+  /** The index of the first configuration entry that is not committed, or Infinity. */
+  protected nextMembersAt = Infinity;
+
+  /** The progress of every other member. It is empty unless this server is the leader. */
+  followers: readonly P[] = [];
+  /** The followers that count for a quorum, which are all but the learners. */
+  voters: readonly P[] = [];
+
+  abstract isLeader(): boolean;
+
+  /** Creates the initial progress of a follower. */
+  protected abstract newProgress(id: number): P;
+
+  protected loadMembers(options: CoreOptions, log: ServerLog, snapshot: Snapshot | null): void {
+    this.members = new Members(options.members, options.me);
+    this.memberHistory = new MemberHistory(options, log, snapshot);
+    this.updateMembers();
+  }
+
+  /** Whether the members in effect name this server, with its present incarnation, as a voter. Only then may it campaign. */
+  get isVoter(): boolean {
+    return this.memberHistory.namesMe(this.members.list) && this.members.ids.includes(this.me);
+  }
+
+  /** The index of the entry whose list is in effect, or 0 for the first list. */
+  get membersIndex(): number {
+    return this.memberHistory.indexAt(this.membersUpTo());
+  }
+
+  progressOf(id: number): P | undefined {
+    for (const progress of this.followers) if (progress.id === id) return progress;
+    return undefined;
+  }
+
+  /** The ids of the voting servers in the configuration as of entry `index`. */
+  membersAt(index: number): readonly number[] {
+    return this.memberHistory.forSnapshot(index).members;
+  }
+
+  /** Whether a change of members has begun and is not known to be committed. */
+  isChangingMembers(): boolean {
+    return this.nextMembersAt < Infinity;
+  }
+
+  /** The last list up to this index is in effect. By default that is any list in the log, committed or not, as in Raft. */
+  protected membersUpTo(): number {
+    return Infinity;
+  }
+
+  /** Runs when another list has taken effect, except in `loadMembers`. */
+  protected membersChanged(before: Members): void {
+    if (this.isLeader()) this.resetProgress(stayers(this.followers, before.list, this.members.list));
+  }
+
+  /** Puts the list at `membersUpTo` into effect. It runs whenever a list is stored, dropped or committed. */
+  protected updateMembers(): void {
+    const { members: before, memberHistory: history } = this;
+    const list = history.at(this.membersUpTo());
+    const isFirst = this.membersVersion++ === 0;
+    this.nextMembersAt = history.nextAfter(this.commitIndex);
+    if (!isSameList(list, before.list)) this.members = new Members(list, this.me);
+    if (this.members !== before && !isFirst) this.membersChanged(before);
+  }
+
+  /** Starts tracking the progress of all other members, except for those in `kept`. */
+  protected resetProgress(kept: readonly P[] = []): void {
+    const track = (id: number): P => Object.assign(this.newProgress(id), { seqBeforeTracking: this.seq });
+    const progressOf = (id: number): P => kept.find((progress) => progress.id === id) ?? track(id);
+    this.voters = this.members.others.map(progressOf);
+    this.followers = [...this.voters, ...this.members.learners.map(progressOf)];
+  }
+}

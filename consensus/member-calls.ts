@@ -1,0 +1,98 @@
+import { CALL_OPTIONS, checkOptions, type CallOptions, type Clock } from "../runtime/index.js";
+import { isSameList, type MemberList, type MembersView, type ReplicaState } from "./core/index.js";
+import { Pending } from "./pending.js";
+
+/** The calls of a replicated log that read, change and follow its members. */
+export class MemberCalls {
+  readonly #state: ReplicaState;
+  readonly #notLeader: () => Error;
+  readonly #calls: Pending<void>;
+  readonly #listeners = new Set<() => void>();
+  /** The change in progress, and the term in which it began. */
+  #change: { readonly id: number; readonly next: MemberList; readonly term: number } | null = null;
+  /** The latest report of another server that proved this one's removal. */
+  #removal: { readonly list: MemberList; readonly index: number } | null = null;
+  #version: number;
+  #view: MembersView;
+
+  constructor(state: ReplicaState, clock: Clock, notLeader: () => Error) {
+    this.#state = state;
+    this.#notLeader = notLeader;
+    this.#calls = new Pending(clock, "change of members", true);
+    this.#version = state.membersVersion;
+    this.#view = this.view();
+  }
+
+  view(): MembersView {
+    const { commitIndex, memberHistory: history } = this.#state;
+    const removal = this.#removal;
+    return {
+      latest: history.at(Infinity),
+      committed: history.at(commitIndex),
+      isChanging: this.#state.isChangingMembers(),
+      isRemoved: removal !== null && history.provesRemoval(removal.list, removal.index, commitIndex),
+    };
+  }
+
+  subscribe(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  /** `begin` hands the change to the core and returns false if this server does not lead. `run` runs the core's effects. */
+  async change(next: MemberList, options: CallOptions, begin: () => boolean, run: () => void): Promise<void> {
+    checkOptions("changeMembers", options, CALL_OPTIONS);
+    const { id, promise } = this.#calls.open(options);
+    if (!this.#calls.has(id)) return promise;
+    try {
+      const { term } = this.#state;
+      if (!begin()) throw this.#notLeader();
+      const copy = { generation: next.generation, members: next.members.map((member) => ({ ...member })) };
+      // The previous change is committed, or the core would have refused this one.
+      if (this.#change !== null) this.#calls.resolve(this.#change.id, undefined);
+      this.#change = { id, next: copy, term };
+      run();
+    } catch (error) {
+      this.#calls.reject(id, error as Error);
+    }
+    return promise;
+  }
+
+  /** Takes another server's word that `list` holds at its commit index `index`. */
+  hear(list: MemberList, index: number): void {
+    const { commitIndex, memberHistory } = this.#state;
+    if (!memberHistory.provesRemoval(list, index, commitIndex)) return;
+    this.#removal = { list, index };
+    this.#publish();
+  }
+
+  /** Settles the change in progress and calls the listeners, if the core's last steps give reason to. */
+  update(): void {
+    if (this.#change !== null) this.#settle(this.#change);
+    if (this.#version === this.#state.membersVersion) return;
+    this.#version = this.#state.membersVersion;
+    this.#publish();
+  }
+
+  #settle({ id, next, term }: { readonly id: number; readonly next: MemberList; readonly term: number }): void {
+    const state = this.#state;
+    if (isSameList(state.memberHistory.at(state.commitIndex), next)) this.#calls.resolve(id, undefined);
+    else if (state.isLeader() && state.term === term) return;
+    else this.#calls.reject(id, this.#notLeader());
+    this.#change = null;
+  }
+
+  #publish(): void {
+    const [before, now] = [this.#view, this.view()];
+    this.#view = now;
+    const hasSameLists = isSameList(before.latest, now.latest) && isSameList(before.committed, now.committed);
+    if (hasSameLists && before.isChanging === now.isChanging && before.isRemoved === now.isRemoved) return;
+    for (const listener of [...this.#listeners]) listener();
+  }
+
+  close(): void {
+    this.#change = null;
+    this.#calls.rejectAll(this.#notLeader);
+    this.#listeners.clear();
+  }
+}

@@ -1,0 +1,55 @@
+import { InvalidArgumentError } from "../runtime/index.js";
+import type { ClientEnd } from "../labrpc/internal.js";
+import type { Member, ReplicaState } from "./core/index.js";
+import type { LogOptions } from "./engine.js";
+
+/** Returns this server's id and those of all `peers`. @throws InvalidArgumentError */
+export function idsOf({ peers, me, ids = peers.map((_, i) => i) }: LogOptions): { me: number; ids: readonly number[] } {
+  const id = ids[me];
+  if (id === undefined || ids.length !== peers.length) {
+    throw new InvalidArgumentError(
+      `me must be an index into the ${peers.length} peers, and each peer needs an id; got me ${me} and ${ids.length} ids`,
+    );
+  }
+  return { me: id, ids };
+}
+
+/** The endpoints of the other servers. They come from `endOf` and follow the members, or else they are the fixed `peers`. */
+export class MemberEnds {
+  readonly #state: ReplicaState;
+  readonly #endOf: LogOptions["endOf"];
+  readonly #ends = new Map<number, ClientEnd>();
+  #version = -1;
+
+  constructor(options: LogOptions, state: ReplicaState) {
+    this.#state = state;
+    this.#endOf = options.endOf;
+    if (this.#endOf === undefined)
+      idsOf(options).ids.forEach((id, i) => this.#ends.set(id, options.peers[i] as ClientEnd));
+  }
+
+  /** Whether servers other than `peers` may exist. */
+  get isOpen(): boolean {
+    return this.#endOf !== undefined;
+  }
+
+  /** Whether to handle a request from server `id`. A lagging server must follow a leader that its log does not name yet. */
+  accepts(id: number): boolean {
+    return this.isOpen || this.#ends.has(id);
+  }
+
+  get(id: number): ClientEnd | undefined {
+    if (this.#endOf === undefined) return this.#ends.get(id);
+    if (this.#version !== this.#state.membersVersion) {
+      this.#version = this.#state.membersVersion;
+      this.#ends.clear();
+    }
+    const known = this.#ends.get(id);
+    if (known !== undefined) return known;
+    const named = this.#state.members.list.members.find((member) => member.id === id);
+    const stranger: Member = { id, incarnation: "", address: "", isVoter: false };
+    const end = this.#endOf(named ?? stranger);
+    if (end !== undefined && named !== undefined) this.#ends.set(id, end);
+    return end;
+  }
+}

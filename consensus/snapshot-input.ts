@@ -1,0 +1,27 @@
+// Checks and collects the snapshots that a service hands to its log.
+import { concatBytes, InvalidArgumentError, isCount, SnapshotBlob } from "../runtime/index.js";
+
+/** `takenIndex` is the highest index that applyCh has delivered. @throws InvalidArgumentError */
+export function checkSnapshotIndex(index: number, takenIndex: number): void {
+  if (!isCount(index)) {
+    throw new InvalidArgumentError(`snapshot index must be a non-negative integer, got ${String(index)}`);
+  }
+  if (index > takenIndex) {
+    throw new InvalidArgumentError(`snapshot at ${index} is ahead of applyCh, which has delivered up to ${takenIndex}`);
+  }
+}
+
+/** @throws InvalidArgumentError */
+export function blobOf(snapshot: Uint8Array | readonly Uint8Array[]): SnapshotBlob {
+  const buffers = snapshot instanceof Uint8Array ? [concatBytes([snapshot])] : snapshot;
+  if (!Array.isArray(buffers) || !buffers.every((buffer) => buffer instanceof Uint8Array)) {
+    throw new InvalidArgumentError("a snapshot must be a Uint8Array or an array of them");
+  }
+  return new SnapshotBlob(buffers);
+}
+
+export async function collect(chunks: AsyncIterable<Uint8Array>): Promise<SnapshotBlob> {
+  const buffers: Uint8Array[] = [];
+  for await (const chunk of chunks) buffers.push(concatBytes([chunk]));
+  return new SnapshotBlob(buffers);
+}
