@@ -1,0 +1,129 @@
+import { checkOptions, type Clock, type TimerHandle } from "../runtime/index.js";
+import { defaultReplicaConfig, MembersBusyError } from "./core/index.js";
+import { KilledError, NotLeaderError, TransferError } from "./errors.js";
+import { hasReached, nextStep, type DesiredMembers, type LeaderView, type MemberStep } from "./next-step.js";
+import type { ReplicatedLog, ReplicaStatus } from "./types.js";
+
+export { hasReached, nextStep } from "./next-step.js";
+export type { DesiredMember, DesiredMembers, LeaderView, MemberStep } from "./next-step.js";
+
+/** A reconciler with work to do checks the followers this many times per election timeout. */
+const POLLS_PER_TIMEOUT = 10;
+
+const TRANSIENT_ERRORS = [NotLeaderError, TransferError, MembersBusyError, KilledError];
+
+export interface ReconcilerOptions {
+  readonly log: ReplicatedLog;
+  readonly clock: Clock;
+  /** Returns the members that the group should have, or null to leave them as they are. Call `wake` when the result changes. */
+  readonly desired: () => DesiredMembers | null;
+  /** The log's `electionTimeoutMinMs`. A learner is promoted once it lags by less. */
+  readonly electionTimeoutMs?: number;
+  /** Called before each change and each leadership transfer. */
+  readonly onStep?: (step: MemberStep) => void;
+  /** Called if a step fails for another reason than a change of leader. The step is retried after an election timeout. */
+  readonly onError?: (error: Error) => void;
+}
+
+/**
+ * A control loop that moves a group's members to the desired ones, one `nextStep` at a time, while its server leads. It
+ * keeps nothing that a new leader would need. It has no timer unless its server leads a group that differs from the target.
+ */
+export class Reconciler {
+  readonly #options: ReconcilerOptions;
+  readonly #timeoutMs: number;
+  readonly #unsubscribe: readonly (() => void)[];
+  #timer: TimerHandle | null = null;
+  #isStepping = false;
+  #isStopped = false;
+  /** The commit index at the first poll after the last change of members or of leader. */
+  #lastChangeIndex: number | null = null;
+  /** Samples of the commit index since then, oldest first. Only the first can be older than an election timeout. */
+  #samples: { readonly at: number; readonly index: number }[] = [];
+
+  constructor(options: ReconcilerOptions) {
+    checkOptions("Reconciler", options, ["log", "clock", "desired", "electionTimeoutMs", "onStep", "onError"]);
+    this.#options = options;
+    this.#timeoutMs = options.electionTimeoutMs ?? defaultReplicaConfig.electionTimeoutMinMs;
+    const restart = (): void => {
+      this.#lastChangeIndex = null;
+      this.#samples = [];
+      this.wake();
+    };
+    this.#unsubscribe = [options.log.onStateChange(restart), options.log.onMembers(restart)];
+    this.wake();
+  }
+
+  /** Tells the reconciler that the desired members may have changed. */
+  wake(): void {
+    this.#schedule(0);
+  }
+
+  /** Takes no further steps. A change that is in the log already may still commit. */
+  stop(): void {
+    this.#isStopped = true;
+    for (const unsubscribe of this.#unsubscribe) unsubscribe();
+    this.wake();
+  }
+
+  /** Returns the desired members if this server has to work towards them. */
+  #target(): DesiredMembers | null {
+    const { desired, log } = this.#options;
+    const target = this.#isStopped || !log.getState().isLeader ? null : desired();
+    if (target === null) return null;
+    const { committed } = log.members();
+    return target.generation < committed.generation || hasReached(committed, target) ? null : target;
+  }
+
+  #schedule(delayMs: number): void {
+    const { clock } = this.#options;
+    if (this.#target() === null) {
+      if (this.#timer !== null) clock.clearTimeout(this.#timer);
+      this.#timer = null;
+      // An old sample would let a learner pass that lacks everything committed since.
+      this.#samples = [];
+    } else if (this.#timer === null && !this.#isStepping) {
+      this.#timer = clock.setTimeout(() => void this.#poll(), delayMs);
+    }
+  }
+
+  async #poll(): Promise<void> {
+    this.#timer = null;
+    let delayMs = this.#timeoutMs / POLLS_PER_TIMEOUT;
+    const step = this.#nextStep();
+    if (step?.type === "change" || step?.type === "transfer") {
+      const { log, onError, onStep } = this.#options;
+      this.#isStepping = true;
+      try {
+        onStep?.(step);
+        await (step.type === "change" ? log.changeMembers(step.members) : log.transferLeadership(step.to));
+      } catch (error) {
+        // A leader accepts no writes during a transfer, so failed transfers must not follow each other closely.
+        if (!(error instanceof NotLeaderError)) delayMs = this.#timeoutMs;
+        if (!TRANSIENT_ERRORS.some((kind) => error instanceof kind)) onError?.(error as Error);
+      }
+      this.#isStepping = false;
+      this.#samples = [];
+    }
+    this.#schedule(delayMs);
+  }
+
+  #nextStep(): MemberStep | null {
+    const { log } = this.#options;
+    const target = this.#target();
+    const status = log.status();
+    const { committed, isChanging } = log.members();
+    if (target === null || isChanging || !status.isSettled) return null;
+    return nextStep(committed, target, this.#view(status));
+  }
+
+  #view({ commitIndex, followers, id }: ReplicaStatus): LeaderView {
+    const now = this.#options.clock.now();
+    const samples = this.#samples;
+    samples.push({ at: now, index: commitIndex });
+    while (now - (samples[1]?.at ?? now) >= this.#timeoutMs) samples.shift();
+    this.#lastChangeIndex ??= commitIndex;
+    const caughtUpIndex = samples[0]?.index ?? commitIndex;
+    return { leader: id, followers, lastChangeIndex: this.#lastChangeIndex, caughtUpIndex };
+  }
+}
