@@ -62,6 +62,16 @@ export const INVARIANTS = {
   votesTold: "a promise tells of all votes",
   chosenProposed: "a chosen value is proposed again, and no other",
   committedChosen: "what is committed is chosen",
+  // For changes of the members.
+  membersReached: "the members reach their target",
+  oneVoterChange: "one voter changes at a time",
+  changeInTurn: "a change waits for the last one, and for a commit in its term",
+  votersStay: "no leader removes itself, or demotes a voter",
+  learnerFirst: "a new voter was a learner",
+  generationGrows: "the generation of the members only grows",
+  votersCampaign: "only voters campaign",
+  membersKnown: "a server uses the members in its log",
+  readQuorum: "a majority of the voters confirms a read",
   // White box, for both.
   saidDurable: "nothing is said before it is durable",
   commitGrows: "the commit index only grows",

@@ -6,7 +6,7 @@ type Listener = (event: never) => void;
 const TYPES: readonly ClusterEventType[] = [
   ...(["sent", "delivered", "dropped", "duplicated", "started", "crashed", "paused", "resumed"] as const),
   ...(["clockChanged", "failed", "diskHealth", "stepped", "released", "writing", "durable", "applied"] as const),
-  ...(["paxosStepped", "paxosReleased"] as const),
+  ...(["paxosStepped", "paxosReleased", "wiped", "changeRequested", "membersChanged"] as const),
   ...(["snapshotTaken", "snapshotRestored", "stateHash", "invoked", "returned"] as const),
   ...(["faultBegan", "faultEnded", "intervened", "reached", "phase", "violation"] as const),
 ];

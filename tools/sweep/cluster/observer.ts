@@ -1,11 +1,12 @@
 import type { PaxosEffect, PaxosInput, PaxosState } from "../../../paxos/internal.js";
 import type { RaftEffect, RaftInput, RaftState, StorageWrite, StoredState } from "../../../raft/internal.js";
-import type { ReplicaStatus } from "../../../consensus/index.js";
+import type { MemberList, ReplicaStatus } from "../../../consensus/index.js";
 import type { KVServerStatus } from "../../../kvraft/internal.js";
 import type { Results } from "../../../service/internal.js";
 import type { HistoryEvent, KvEntry, NetMessage, NetLoss } from "../../../sim/internal.js";
 import type { ClusterIntervention } from "./actions.js";
 import type { Fault } from "../plan/faults.js";
+import type { MemberChange } from "../plan/members.js";
 import type { Violation } from "../outcome.js";
 import type { Mark } from "../marks.js";
 import type { Operation } from "../plan/load.js";
@@ -28,6 +29,8 @@ export interface ClusterEvents {
   started: { readonly server: number; readonly boot: number; readonly stored: StoredState; readonly tornBytes: number };
   /** The process is gone, with all it had in memory. `power`: the machine lost its power. */
   crashed: { readonly server: number; readonly boot: number; readonly power: boolean; readonly why: string };
+  /** The server is down and has lost its disk, which ends `incarnation`. It starts again as a new, empty server. */
+  wiped: { readonly server: number; readonly incarnation: string };
   paused: { readonly server: number };
   resumed: { readonly server: number };
   clockChanged: { readonly server: number; readonly rate: number; readonly jumpMs: number };
@@ -83,6 +86,10 @@ export interface ClusterEvents {
   /** `number` is the fault's index in `plan.faults`. `servers` are its targets, if the plan left them open. */
   faultBegan: { readonly number: number; readonly fault: Fault; readonly servers: readonly number[] };
   faultEnded: { readonly number: number; readonly fault: Fault };
+  /** The operator has made a change. Its `server` is never null. */
+  changeRequested: { readonly change: MemberChange };
+  /** A server has started, or its members have changed. It is emitted only if the plan has `members`. */
+  membersChanged: { readonly server: number; readonly latest: MemberList; readonly committed: MemberList };
   /** A user's action has been applied. */
   intervened: { readonly intervention: ClusterIntervention };
   /** A client that coordinates with others has come to a rare state. */

@@ -3,6 +3,7 @@ import type { Results } from "../../../service/internal.js";
 import { EntryType, snapshotOf, type Snapshot } from "../../../consensus/index.js";
 import type { StoredState } from "../../../storage/index.js";
 import { DurableState } from "./durable.js";
+import { MemberOracle } from "./members.js";
 import { hashBytes } from "../hash.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
 import type { Invariant } from "../invariant-list.js";
@@ -24,8 +25,10 @@ export abstract class LogOracle implements ClusterObserver {
   /** The highest index that any server has committed. */
   maxCommitted = 0;
   protected readonly fail: (rule: Invariant, message: string) => void;
-  protected readonly disks: readonly DurableState[];
+  /** The disk of each incarnation, by its slot. A wiped disk stays here, because its replies may still be in flight. */
+  protected readonly disks: DurableState[];
   protected readonly majority: number;
+  protected readonly members: MemberOracle;
   /** The hashes of the snapshots that services took at each index. A correct run has one per index. */
   protected readonly snapshots = new Map<number, Set<number>>();
   /** The last index that each server has applied in its current boot. */
@@ -33,8 +36,10 @@ export abstract class LogOracle implements ClusterObserver {
   readonly #results: (number | undefined)[] = [];
   readonly #stateHashes = new Map<number, number>();
 
-  constructor(servers: number, fail: (rule: Invariant, message: string) => void) {
+  /** The first `first` of the servers are the bootstrapped members. */
+  constructor(servers: number, fail: (rule: Invariant, message: string) => void, first = servers) {
     this.fail = fail;
+    this.members = new MemberOracle(servers, first, fail);
     this.majority = (servers >>> 1) + 1;
     this.disks = Array.from({ length: servers }, () => new DurableState());
     this.#applied = this.disks.map(() => 0);
@@ -44,7 +49,12 @@ export abstract class LogOracle implements ClusterObserver {
   protected abstract committedAt(index: number): CommittedEntry | undefined;
 
   protected disk(server: number): DurableState {
-    return this.disks[server] as DurableState;
+    return this.disks[this.members.slot(server)] as DurableState;
+  }
+
+  wiped({ server, incarnation }: ClusterEventOf<"wiped">): void {
+    this.members.wipe(server, incarnation);
+    this.disks.push(new DurableState());
   }
 
   /** Checks a boot's recovered state, and returns its snapshot. `grows` is the invariant that terms never decrease. */

@@ -1,7 +1,9 @@
-import { entryOf, EntryType, type Entry } from "../../../consensus/index.js";
+import { decodeMembers, entryOf, EntryType, type Entry, type MemberList } from "../../../consensus/index.js";
 import type { RaftEffect, RaftReply, RaftRequest, RaftState } from "../../../raft/internal.js";
-import { equalBytes } from "../hash.js";
+import { bits, equalBytes } from "../hash.js";
+import type { DurableState } from "./durable.js";
 import { LogOracle, type CommittedEntry } from "./log-oracle.js";
+import { describeMembers, isSameMembers } from "./members.js";
 import type { ClusterEventOf } from "../cluster/observer.js";
 import type { Invariant } from "../invariant-list.js";
 
@@ -25,10 +27,21 @@ interface Boot {
   /** The term in which it leads; 0 while it does not. */
   leads: number;
   lastIndex: number;
+  role: string;
   state: RaftState | null;
 }
 
-const newBoot = (): Boot => ({ term: 0, commitIndex: 0, leads: 0, lastIndex: 0, state: null });
+/** An entry of members that some leader has appended. */
+interface Change {
+  readonly index: number;
+  readonly term: number;
+  readonly list: MemberList;
+}
+
+/** More than the number of incarnations in a run. */
+const SLOTS = 64;
+
+const newBoot = (): Boot => ({ term: 0, commitIndex: 0, leads: 0, lastIndex: 0, role: "follower", state: null });
 
 /**
  * Checks Raft's safety properties after each event: figure 3 of the paper, and that votes, acknowledgements and commits are
@@ -38,15 +51,17 @@ const newBoot = (): Boot => ({ term: 0, commitIndex: 0, leads: 0, lastIndex: 0, 
 export class Oracle extends LogOracle {
   readonly #boots: Boot[];
   readonly #leaders = new Map<number, number>();
-  /** The candidate to which each vote was sent, keyed by term * 16 + voter. */
+  /** The candidate to which each vote was sent, keyed by term * SLOTS + the voter's slot. */
   readonly #votes = new Map<number, number>();
   /** For each server, the candidates of the votes that it has granted but not yet sent. */
   readonly #askers: readonly Map<number, number>[];
   readonly #entries: KnownEntry[][] = [];
+  /** In index order. */
+  readonly #changes: Change[] = [];
   protected readonly committed: Committed[] = [];
 
-  constructor(servers: number, fail: (rule: Invariant, message: string) => void) {
-    super(servers, fail);
+  constructor(servers: number, fail: (rule: Invariant, message: string) => void, first = servers) {
+    super(servers, fail, first);
     this.#boots = this.disks.map(newBoot);
     this.#askers = this.disks.map(() => new Map());
   }
@@ -152,7 +167,7 @@ export class Oracle extends LogOracle {
 
   // ---- steps --------------------------------------------------------------------------------------------------------------
 
-  stepped({ server, input, effects, state }: ClusterEventOf<"stepped">): void {
+  stepped({ server, seq, input, effects, state }: ClusterEventOf<"stepped">): void {
     const boot = this.#boot(server);
     boot.state = state;
     const { term, commitIndex, log } = state;
@@ -161,6 +176,11 @@ export class Oracle extends LogOracle {
     if (input.type === "request" && input.message.type === "requestVote" && !input.message.preVote) {
       this.#noteAsker(server, input.request, input.message.candidate, effects);
     }
+    if (input.type === "propose" && input.members !== undefined) this.#noteChange(server, boot, state);
+    this.#checkMembers(server, boot, state, input.type);
+    if (state.role === "leader" && state.config?.leaseReads === false) {
+      this.members.checkReads(server, seq, input, effects, this.#membersOf(server, state));
+    }
     if (state.role === "leader") this.#checkLeader(server, boot, state, input.type === "reply" ? input.from : -1);
     else boot.leads = 0;
     this.checkAlarms(server, effects);
@@ -168,6 +188,41 @@ export class Oracle extends LogOracle {
     boot.lastIndex = lastIndex;
     if (input.type === "persisted") this.#checkDurableIndex(server, state);
     if (commitIndex !== boot.commitIndex) this.#checkCommit(server, boot, state, effects);
+  }
+
+  /** Returns the last entry of members in a server's log. Raft uses it whether it is committed or not (dissertation §4.1). */
+  #lastChange({ log }: RaftState): Change | undefined {
+    return this.#changes.findLast(
+      ({ index, term }) =>
+        term === (index > log.lastIncludedIndex ? log.termAt(index) : this.committed[index - 1]?.term),
+    );
+  }
+
+  #membersOf(server: number, state: RaftState): MemberList {
+    return (this.#changes.length === 0 ? undefined : this.#lastChange(state)?.list) ?? this.members.firstOf(server);
+  }
+
+  #noteChange(server: number, { commitIndex, lastIndex }: Boot, state: RaftState): void {
+    const { log, term } = state;
+    if (log.lastIndex === lastIndex) return;
+    const last = this.#lastChange(state);
+    const list = decodeMembers(log.entryAt(log.lastIndex).data);
+    const isSettled = this.committed[commitIndex - 1]?.term === term && (last?.index ?? 0) <= commitIndex;
+    this.members.checkChange(server, last?.list ?? this.members.first, list, isSettled);
+    this.#changes.push({ index: log.lastIndex, term, list });
+    this.#changes.sort((a, b) => a.index - b.index);
+  }
+
+  #checkMembers(server: number, boot: Boot, state: RaftState, input: string): void {
+    const { role } = state;
+    if (role !== boot.role && role !== "follower") this.members.checkCampaign(server, this.#membersOf(server, state));
+    boot.role = role;
+    // Only a leader's message, a proposal or a restart changes a log.
+    if (this.#changes.length === 0 || input === "reply" || input === "persisted") return;
+    const [own, used] = [this.#lastChange(state)?.list, state.members.list];
+    if (own === undefined ? used.generation === 0 : isSameMembers(own, used)) return;
+    const expected = describeMembers(own ?? this.members.first);
+    this.fail("membersKnown", `server ${server} uses ${describeMembers(used)}, but its log has ${expected}`);
   }
 
   #noteAsker(server: number, request: number, candidate: number, effects: readonly RaftEffect[]): void {
@@ -190,8 +245,10 @@ export class Oracle extends LogOracle {
       this.fail("matchDurable", `leader ${server} sends from ${nextIndex} on what server ${from} has to ${matchIndex}`);
     }
     // This holds only until the follower learns of a later leader, which may truncate its log.
-    if (matchIndex === 0 || matchIndex < log.lastIncludedIndex || this.disk(from).term > term) return;
-    if (!this.disk(from).holds(matchIndex, log.termAt(matchIndex) ?? -1)) {
+    const member = this.#membersOf(server, state).members.find(({ id }) => id === from);
+    const disk = this.disks[member === undefined ? from : this.members.slotOf(member)] as DurableState;
+    if (matchIndex === 0 || matchIndex < log.lastIncludedIndex || disk.term > term) return;
+    if (!disk.holds(matchIndex, log.termAt(matchIndex) ?? -1)) {
       this.fail("matchDurable", `leader ${server} of term ${term} counts on server ${from} up to ${matchIndex}`);
     }
   }
@@ -202,12 +259,14 @@ export class Oracle extends LogOracle {
     if (other !== server) this.fail("electionSafety", `servers ${other} and ${server} both lead term ${term}`);
     this.#leaders.set(term, server);
     let votes = 0;
-    for (const [voter, { head }] of this.disks.entries()) {
-      const isOwn = voter === server && head?.[0] === term && head[1] === server;
-      if (isOwn || this.#votes.get(term * 16 + voter) === server) votes++;
+    for (const [slot, { head }] of this.disks.entries()) {
+      const isOwn = slot === this.members.slot(server) && head?.[0] === term && head[1] === server;
+      if (isOwn || this.#votes.get(term * SLOTS + slot) === server) votes |= 1 << slot;
     }
-    if (votes < this.majority) {
-      this.fail("electorate", `server ${server} leads term ${term} with ${votes} durable votes`);
+    const members = this.#membersOf(server, state);
+    if (!this.members.isQuorum(members, votes)) {
+      const among = describeMembers(members);
+      this.fail("electorate", `server ${server} leads term ${term} with ${bits(votes)} durable votes, among ${among}`);
     }
     let index = this.maxCommitted;
     while (index > 0 && (this.committed[index - 1] as Committed).inTerm >= term) index--;
@@ -240,7 +299,7 @@ export class Oracle extends LogOracle {
       if (own !== term) {
         this.fail("currentTermCommit", `leader ${server} of term ${term} commits (${commitIndex}, term ${own})`);
       }
-      this.#checkQuorum(server, commitIndex, own ?? -1);
+      this.#checkQuorum(server, commitIndex, own ?? -1, this.#membersOf(server, state));
     }
     for (let index = Math.max(before + 1, log.lastIncludedIndex); index <= commitIndex; index++) {
       const own = log.termAt(index);
@@ -256,12 +315,12 @@ export class Oracle extends LogOracle {
     this.maxCommitted = Math.max(this.maxCommitted, commitIndex);
   }
 
-  #checkQuorum(server: number, index: number, term: number): void {
+  #checkQuorum(server: number, index: number, term: number, members: MemberList): void {
     let holders = 0;
-    for (const durable of this.disks) if (durable.holds(index, term)) holders++;
-    if (holders < this.majority) {
-      this.fail("committedDurable", `leader ${server} commits (${index}, term ${term}), durable on ${holders} servers`);
-    }
+    for (const [slot, durable] of this.disks.entries()) if (durable.holds(index, term)) holders |= 1 << slot;
+    if (this.members.isQuorum(members, holders)) return;
+    const where = `durable on ${bits(holders)} servers, which is no majority of ${describeMembers(members)}`;
+    this.fail("committedDurable", `leader ${server} commits (${index}, term ${term}), ${where}`);
   }
 
   // ---- outgoing messages --------------------------------------------------------------------------------------------------
@@ -292,7 +351,7 @@ export class Oracle extends LogOracle {
   }
 
   #vote(voter: number, term: number, candidate: number): void {
-    const key = term * 16 + voter;
+    const key = term * SLOTS + this.members.slot(voter);
     const earlier = this.#votes.get(key) ?? candidate;
     this.#votes.set(key, candidate);
     if (earlier !== candidate) {

@@ -1,8 +1,20 @@
 import { forkRandom, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
-import type { Check, Checked, Checks, Random } from "../../../runtime/index.js";
+import type { Checked, Checks, Random } from "../../../runtime/index.js";
 import { chance, pick, shuffled } from "./random.js";
 import { MOST_CLIENTS } from "./load.js";
-import { kinds, links, MOST_MS, ms, range, rate, server, type Link, type Of, type Range } from "./shape.js";
+import {
+  kinds,
+  links,
+  MOST_MS,
+  ms,
+  range,
+  rate,
+  server,
+  serverOrAny,
+  type Link,
+  type Of,
+  type Range,
+} from "./shape.js";
 
 /** The facts about a run that fault generation needs. */
 export interface FaultContext {
@@ -150,8 +162,6 @@ const LOST_WORDS: Readonly<Record<LostPart, string>> = {
   identity: "the file with its identity",
   everything: "all its files",
 };
-
-const serverOrAny: Check<number | null> = (value, field) => (value === null ? null : server(value, field));
 
 /** All kinds of faults. */
 export const FAULTS = {

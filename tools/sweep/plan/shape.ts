@@ -51,6 +51,9 @@ export const MOST_SERVERS = 31;
 /** A server's number. It is checked against the plan's server count after the rest of the plan is validated. */
 export const server = integer(0, MOST_SERVERS - 1);
 
+/** A server's number, or null if the run chooses the server. */
+export const serverOrAny: Check<number | null> = (value, field) => (value === null ? null : server(value, field));
+
 /** One direction between two servers. */
 export type Link = readonly [from: number, to: number];
 
