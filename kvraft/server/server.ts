@@ -1,4 +1,5 @@
 import { checkOptions, type Clock, type TimerHandle } from "../../runtime/index.js";
+import type { MemberOptions } from "../../consensus/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { NO_LIMITS, ReplicatedService, type ServiceOptions, type StateLimits } from "../../service/internal.js";
 import {
@@ -39,21 +40,22 @@ const SAVED_PER_LOG_BYTE = 5;
 
 type Settings = ServiceOptions<WriteOp, WriteResult, Query, QueryResult>;
 /** The options of a `KVServer`: those of a replicated service, except the ones that the key/value store sets itself. */
-export type KVServerOptions = Omit<
-  Settings,
-  "name" | "stateMachine" | "isCommand" | "isQuery" | "isQuestion" | "old" | "rules" | "maxRules" | "guard"
-> & {
-  readonly guard?: KvGuard | undefined;
-  /** Maximum watches and lock waiters on this server, across all clients. Default: 250,000, or one per 4 KiB of a small heap. */
-  readonly maxWatches?: number | undefined;
-};
+export type KVServerOptions = MemberOptions &
+  Omit<
+    Settings,
+    "name" | "stateMachine" | "isCommand" | "isQuery" | "isQuestion" | "old" | "rules" | "maxRules" | "guard"
+  > & {
+    readonly guard?: KvGuard | undefined;
+    /** Maximum watches and lock waiters on this server, across all clients. Default: 250,000, or one per 4 KiB of a small heap. */
+    readonly maxWatches?: number | undefined;
+  };
 
 /** The type makes the compiler check that this list is complete. */
 const OPTION_NAMES = Object.keys({
   ...{ servers: 0, me: 0, ids: 0, persister: 0, runtime: 0, engine: 0, config: 0, readMode: 0, guard: 0, watch: 0 },
   ...{ maxRaftState: 0, growsWithState: 0, maxLogEntries: 0, maxPendingBytes: 0, limits: 0, maxWatches: 0 },
   ...{ maxSessions: 0, sessionIdleMs: 0, maxClusterVersion: 0, clusterView: 0 },
-  ...{ onFailure: 0, onFollowerDataLoss: 0, onAmnesia: 0 },
+  ...{ onFailure: 0, onFollowerDataLoss: 0, onAmnesia: 0, endOf: 0, incarnation: 0, isJoining: 0 },
 } satisfies Record<keyof KVServerOptions, 0>);
 
 /** Statistics of one server, for monitoring and tests. */
