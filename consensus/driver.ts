@@ -382,7 +382,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     this.#observer?.released(effect, this.#core.state);
     switch (effect.type) {
       case "send":
-        this.#messenger.send(effect.to, effect.message, effect.slice);
+        this.#messenger.send(effect.to, effect.message, effect.slice, effect.member);
         break;
       case "reply":
         this.#messenger.reply(effect.request, effect.message, effect.slice);

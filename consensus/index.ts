@@ -3,6 +3,8 @@ export type { Engine, LogOptions, MemberOptions, ReplicaOptions } from "./engine
 export { KilledError, NotLeaderError, StorageFailedError, TransferError } from "./errors.js";
 export type { ReplicaInput, ReplicaObserver } from "./observer.js";
 export { makeReplicatedLog } from "./driver.js";
-export type { ApplyMsg, ReplicatedLog, ReplicaStatus } from "./types.js";
+export type { ApplyMsg, BasicLog, ReplicatedLog, ReplicaStatus } from "./types.js";
+export { hasReached, nextStep, Reconciler } from "./reconciler.js";
+export type { DesiredMember, DesiredMembers, LeaderView, MemberStep, ReconcilerOptions } from "./reconciler.js";
 export * from "./core/index.js";
 export { Persister, type Storage, type StorageWrite, type StoredState } from "../storage/index.js";

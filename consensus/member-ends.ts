@@ -38,15 +38,17 @@ export class MemberEnds {
     return this.isOpen || this.#ends.has(id);
   }
 
-  get(id: number): ClientEnd | undefined {
+  /** `member` takes the place of what the list in effect says about server `id`. */
+  get(id: number, member?: Member): ClientEnd | undefined {
     if (this.#endOf === undefined) return this.#ends.get(id);
+    if (member !== undefined) return this.#endOf(member);
     if (this.#version !== this.#state.membersVersion) {
       this.#version = this.#state.membersVersion;
       this.#ends.clear();
     }
     const known = this.#ends.get(id);
     if (known !== undefined) return known;
-    const named = this.#state.members.list.members.find((member) => member.id === id);
+    const named = this.#state.members.list.members.find((each) => each.id === id);
     const stranger: Member = { id, incarnation: "", address: "", isVoter: false };
     const end = this.#endOf(named ?? stranger);
     if (end !== undefined && named !== undefined) this.#ends.set(id, end);

@@ -1,6 +1,6 @@
 import { assert, InvalidArgumentError, MICROTASK, RingMap } from "../runtime/index.js";
 import { makeService, type Caller, type Service } from "../labrpc/internal.js";
-import type { Message, ReplicaEvent, ReplicaState, RequestMessage, Slice } from "./core/index.js";
+import type { Member, Message, ReplicaEvent, ReplicaState, RequestMessage, Slice } from "./core/index.js";
 import type { Engine } from "./engine.js";
 import { KilledError } from "./errors.js";
 import type { MemberEnds } from "./member-ends.js";
@@ -80,8 +80,8 @@ export class Messenger<Q extends RequestMessage, A extends Message, S extends Re
     open.resolve(reply);
   }
 
-  send(to: number, message: Q, slice?: Slice): void {
-    const peer = this.#peers.get(to);
+  send(to: number, message: Q, slice?: Slice, member?: Member): void {
+    const peer = this.#peers.get(to, member);
     // The log may name a member for which this server has no endpoint yet.
     const { type, seq } = message;
     if (peer === undefined) return this.#reportLost(to, seq);

@@ -96,3 +96,8 @@ export interface ReplicatedLog {
   /** Calls `listener` whenever the result of `members()` has changed. Returns a function that unsubscribes. */
   onMembers(listener: () => void): () => void;
 }
+
+type MemberMethod = "members" | "changeMembers" | "onMembers";
+
+/** A replicated log whose members may be fixed. An engine that a program writes itself need not implement more. */
+export interface BasicLog extends Omit<ReplicatedLog, MemberMethod>, Partial<Pick<ReplicatedLog, MemberMethod>> {}

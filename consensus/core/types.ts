@@ -1,7 +1,7 @@
 import type { SnapshotBlob, Random } from "../../runtime/index.js";
 import { sizeOf, type Packed, type Row, type StorageWrite, type StoredState } from "../../storage/index.js";
 import type { ReplicaConfig } from "./config.js";
-import type { MemberList } from "./member-list.js";
+import type { Member, MemberList } from "./member-list.js";
 import type { Members } from "./members.js";
 
 /** The kinds of log entry. A command's bytes are opaque to the engine, and only the service interprets them. */
@@ -95,7 +95,15 @@ export interface Slice {
 export type ReplicaEffect<Q extends RequestMessage, A extends Message> =
   | PersistEffect
   /** Sends a request once write `after` is durable. */
-  | { readonly type: "send"; readonly after: number; readonly to: number; readonly message: Q; readonly slice?: Slice }
+  | {
+      readonly type: "send";
+      readonly after: number;
+      readonly to: number;
+      readonly message: Q;
+      readonly slice?: Slice;
+      /** Where to reach the recipient, if the core knows that better than its member list does. */
+      readonly member?: Member;
+    }
   /** Sends a reply once write `after` is durable, because the peer relies on what the reply acknowledges. */
   | {
       readonly type: "reply";

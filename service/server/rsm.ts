@@ -17,14 +17,14 @@ import {
 } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { NotLeaderError } from "../../consensus/index.js";
-import type { ApplyMsg, LogOptions, ReplicatedLog, ReplicaConfig, Storage } from "../../consensus/index.js";
+import type { ApplyMsg, BasicLog, LogOptions, ReplicatedLog, ReplicaConfig, Storage } from "../../consensus/index.js";
 import { makeRaft } from "../../raft/internal.js";
 import { LeadershipLostError, OverloadedError, StateMachineError, StoppedError } from "../errors.js";
 import { joinChunks, SnapshotChunks, streamChunks } from "../snapshot-chunks.js";
 import type { Replicated } from "../state-machine.js";
 
 /** Creates one server of a replicated log, as `makeRaft` and `makePaxos` do. */
-export type MakeLog = (options: LogOptions) => ReplicatedLog;
+export type MakeLog = (options: LogOptions) => BasicLog;
 
 /** The options that every server of a replicated service takes. */
 export interface ServerOptions {
@@ -133,7 +133,8 @@ export class Rsm<E, R> {
       // Avoid an unhandled rejection: the apply loop and pending reads await this promise and get its error.
       this.#restoring?.catch(() => {});
     }
-    this.log = engine({ ...options, peers });
+    // The service itself also works with an engine that cannot change its members.
+    this.log = engine({ ...options, peers }) as ReplicatedLog;
     this.#stopListening = this.log.onStateChange(() => this.#onStateChange());
     void this.#consume();
   }

@@ -226,7 +226,7 @@ const learning: readonly Mutant[] = [
   {
     name: "paxos-snapshot-drops-votes",
     bug: "a snapshot also discards the votes after its index",
-    edits: [[CORE, "state.membersAt(index) }, false, false);", "state.membersAt(index) }, false, true);"]],
+    edits: [[CORE, "forSnapshot(index) }, false, false);", "forSnapshot(index) }, false, true);"]],
     scripts: acceptor,
     sweep: 200,
     quick: true,

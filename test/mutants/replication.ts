@@ -205,8 +205,8 @@ export const logMutants: readonly Mutant[] = [
       ],
       [
         STATE,
-        "    this.followers = [];",
-        "    for (const { id, matchIndex } of this.followers) this.formerMatch.set(id, matchIndex);\n    this.followers = [];",
+        "    this.followers = this.voters = [];",
+        "    for (const { id, matchIndex } of this.followers) this.formerMatch.set(id, matchIndex);\n    this.followers = this.voters = [];",
       ],
       [
         STATE,
@@ -294,7 +294,7 @@ export const logMutants: readonly Mutant[] = [
     edits: [
       [
         LEADER,
-        "const index = state.members.majority(state.durableIndex, state.followers, matchIndex);",
+        "const index = state.members.majority(state.durableIndex, state.voters, matchIndex);",
         "const index = state.durableIndex;",
       ],
     ],

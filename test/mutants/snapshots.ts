@@ -225,7 +225,7 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "snapshot-is-a-view",
     bug: "a snapshot is kept as a view of its caller's buffer, which is used again",
-    edits: [["consensus/driver.ts", "[concatBytes([snapshot])]", "[snapshot.slice()]"]],
+    edits: [["consensus/snapshot-input.ts", "[concatBytes([snapshot])]", "[snapshot.slice()]"]],
     scripts: ["test/consensus/driver.test.ts"],
     note: "the sweep's services make a new buffer for each snapshot",
   },
@@ -239,7 +239,7 @@ export const snapshotMutants: readonly Mutant[] = [
   {
     name: "snapshot-pieces-are-views",
     bug: "a snapshot in memory is kept as views of the one buffer in which all its chunks arrive",
-    edits: [["consensus/driver.ts", "buffers.push(concatBytes([chunk]))", "buffers.push(chunk)"]],
+    edits: [["consensus/snapshot-input.ts", "buffers.push(concatBytes([chunk]))", "buffers.push(chunk)"]],
     scripts: ["test/consensus/driver.test.ts"],
     note: "the servers of the sweep keep their snapshots on disks",
   },

@@ -14,7 +14,7 @@ export const upgradeMutants: readonly Mutant[] = [
   {
     name: "version-rises-without-all",
     bug: "the cluster version rises although a server has not answered",
-    edits: [[VERSIONS, "others.length === peers.length || isNewCluster", "true"]],
+    edits: [[VERSIONS, "others.length === asked || isNewCluster", "true"]],
     scripts: [UPGRADES],
     sweep: 400,
   },

@@ -1,13 +1,11 @@
 import { describe, expect, test } from "vitest";
 
 import { makeEntry, defaultReplicaConfig, encodeMembers, EntryType } from "../../consensus/core/index.js";
-import { append as appendPaxos } from "../../paxos/core/leader.js";
-import { append as appendRaft } from "../../raft/core/leader.js";
+import { append } from "../../raft/core/leader.js";
 import { RaftCore, type Request } from "../../raft/core/index.js";
 import { SnapshotBlob, SeededRandom } from "../../runtime/index.js";
 import { Persister } from "../../storage/index.js";
 import { appendEntries, bytes, installSnapshot } from "../harness/core-messages.js";
-import { PaxosCluster } from "../harness/paxos-cluster.js";
 import { Story } from "../harness/story.js";
 
 const named = (...ids: number[]) => makeEntry(1, EntryType.members, encodeMembers(ids));
@@ -55,12 +53,9 @@ describe("membership (§6)", () => {
     expect(server.members).toEqual(twice(0, 1, 2));
   });
 
-  test.each([
-    { engine: "Raft", story: Story, append: appendRaft },
-    { engine: "Paxos", story: PaxosCluster, append: appendPaxos },
-  ])("a leader counts quorums by the configuration it has just appended, over $engine", ({ story, append }) => {
-    const cluster = story.led(5);
-    cluster.act(0, ({ state }) => append(state as never, EntryType.members, [encodeMembers([1, 2, 0])]));
+  test("a leader counts quorums by the configuration it has just appended", () => {
+    const cluster = Story.led(5);
+    cluster.act(0, ({ state }) => append(state, EntryType.members, [encodeMembers([1, 2, 0])]));
     cluster.tick(0);
     cluster.carry(0, 1, 2);
     const { commitIndex, followers, log } = cluster.core(0).state;

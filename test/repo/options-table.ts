@@ -82,7 +82,11 @@ const inTransaction =
 export const TABLE: Record<string, Row> = {
   makeRaft: withRequired(ofLog, makeRaft),
   makePaxos: withRequired(ofLog, paxos.makePaxos),
-  ...methods("ReplicatedLog", (runtime) => makeRaft(ofLog(runtime)), { readBarrier: [], transferLeadership: [0] }),
+  ...methods("ReplicatedLog", (runtime) => makeRaft(ofLog(runtime)), {
+    readBarrier: [],
+    transferLeadership: [0],
+    changeMembers: [{ generation: 1, members: [] }],
+  }),
 
   makePaxosKV: withRequired(onlyRuntime, (options, runtime) => paxos.makePaxosKV(ends(runtime), options)),
   ...methods("PaxosKV", (runtime) => paxos.makePaxosKV(ends(runtime), { runtime }), {
