@@ -5,7 +5,7 @@ import type { EventEmitter } from "node:events";
 
 import { InvalidArgumentError, KvraftError, realRuntime, withDeadline } from "../runtime/index.js";
 import type { Disk, Runtime, Sockets } from "../runtime/index.js";
-import { Members } from "../consensus/index.js";
+import { Members, type ReplicatedLog } from "../consensus/index.js";
 import type { NodeActions } from "./admin.js";
 import { AdmissionFilter } from "./admission.js";
 import { Access } from "./access.js";
@@ -18,7 +18,7 @@ import type { GroupClient } from "./group-client.js";
 import { groupConfigOf } from "./group-config.js";
 import { serveHttp, type HttpServer } from "./http.js";
 import { Identity } from "./identity.js";
-import { Joining } from "./joining.js";
+import { Joining, type JoiningCluster } from "./joining.js";
 import { NodeMetrics } from "./metrics.js";
 import { EventRelay } from "./node-events.js";
 import { listenFor } from "./node-listener.js";
@@ -127,7 +127,7 @@ export class Assembly implements NodeParts {
       if (hasPort && !config.enableDataPersistence) this.#warnOfLoss();
       const identity = await Identity.open(config, this.runtime, this.#disk);
       this.#identity = identity;
-      this.#peers = new Peers(config, this.transportOptions);
+      this.#peers = new Peers(config, this.transportOptions, identity);
       const names = [...config.groups, ...Object.keys(this.#stateMachines)];
       // If `replaceLostData` is set but nothing is lost, throw only after the groups open: a corrupt-log error is more useful.
       const nothingLost = config.replaceLostData ? await identity.replaceLost(names, this.runtime) : null;
@@ -139,7 +139,17 @@ export class Assembly implements NodeParts {
       if (nothingLost !== null) throw nothingLost;
       addServices(this.options, this.groups, (group) => this.#node.rsm(group));
       const { clock } = this.runtime;
-      const joining = new Joining({ identity, myid: this.id, peers: this.#peers, clock, logger: this.logger });
+      const cluster = this.#joiningCluster();
+      this.#peers.follow(cluster.logs);
+      const joining = new Joining({
+        identity,
+        config,
+        peers: this.#peers,
+        admission,
+        cluster,
+        clock,
+        logger: this.logger,
+      });
       if (hasPort) this.#transport = await listenFor(this, this.#node, joining);
       if (config.http !== undefined) {
         const metrics = this.metrics ?? new NodeMetrics(() => this.#node.status());
@@ -150,8 +160,8 @@ export class Assembly implements NodeParts {
         this.http = await serveHttp({ ...config.http, names: hosts, status, cluster, clientFlags, metrics });
       }
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
-      if (config.enableDataPersistence && config.nodes.length > 1) {
-        joining.join(config.replaceLostData, this.#shutdown.signal).catch((error: unknown) => {
+      if (hasPort) {
+        joining.join(this.#shutdown.signal).catch((error: unknown) => {
           for (const group of this.groups.values()) group.fail(error as Error);
         });
       }
@@ -162,6 +172,17 @@ export class Assembly implements NodeParts {
     this.events.release();
     const address = hasPort ? addressText(this.transport.address) : null;
     this.logger.info({ node: this.id, address, groups: [...this.groups.keys()] }, "the node has started");
+  }
+
+  #joiningCluster(): JoiningCluster {
+    const groups = [...this.groups.values()];
+    return {
+      // A node runs only the built-in engines, whose members can change.
+      logs: groups.map(({ raft }) => raft as ReplicatedLog),
+      version: () => Math.min(...groups.map(({ service }) => service.versions.cluster)),
+      desired: () => null,
+      replace: () => Promise.resolve(),
+    };
   }
 
   #warnOfLoss(): void {
@@ -178,14 +199,22 @@ export class Assembly implements NodeParts {
   }
 
   #open(group: string, admission: AdmissionFilter): Promise<Group> {
+    const { identity, peers } = this;
     return Group.open({
       ...groupConfigOf(group, this.config, this.runtime),
-      ends: this.peers.endsOf(group),
+      ids: identity.founders,
+      members: {
+        endOf: (member) => admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group)),
+        incarnation: identity.memberIncarnation,
+        // A node that replaces its lost data learns only from its peers whether it will be added again.
+        isJoining: identity.isJoining || (() => identity.isJoining),
+      },
+      ends: peers.endsOf(group),
       runtime: this.runtime,
       maxRaftState: this.options.maxRaftStates?.[group] ?? this.config.maxRaftState,
       maxFrameBytes: resolveLimits(this.#limits).maxFrameBytes,
       clusterView: this.#clusterView,
-      witness: this.identity.witnessOf(group),
+      witness: identity.witnessOf(group),
       disk: this.#disk,
       stateMachine: this.#stateMachines[group],
       guard: this.users === null ? undefined : this.access.guard,

@@ -6,7 +6,7 @@ import { Status, type Reply } from "../service/internal.js";
  * once and relays the reply. `ends` has an endpoint for each peer, by id. The callers of such a service have no
  * permissions. Key/value clients do, so the transport forwards their requests with their identity: see transport/forwarder.ts.
  */
-export function forwarding({ name, handlers }: Service, ends: ReadonlyMap<number, ClientEnd>): Service {
+export function forwarding({ name, handlers }: Service, ends: Pick<ReadonlyMap<number, ClientEnd>, "get">): Service {
   const forward = ([method, handler]: [string, Handler]): [string, Handler] => [
     method,
     async (args: unknown, caller): Promise<Reply> => {

@@ -5,7 +5,7 @@ import { groupDirectory, type GroupOptions } from "./group.js";
 import { logLimitsOf, stateLimitsOf } from "./state-limits.js";
 
 type Copied = "myid" | "maxPendingBytes" | "maxSessions" | "maxWatches" | "maxClusterVersion";
-type GroupConfig = Pick<GroupOptions, Copied | "name" | "ids" | "engine" | "config" | "limits" | "logLimits" | "dir">;
+type GroupConfig = Pick<GroupOptions, Copied | "name" | "engine" | "config" | "limits" | "logLimits" | "dir">;
 
 /** Returns the options of a group that follow from the node's settings. */
 export function groupConfigOf(name: string, config: ResolvedNode, runtime: Runtime): GroupConfig {
@@ -13,7 +13,6 @@ export function groupConfigOf(name: string, config: ResolvedNode, runtime: Runti
   const { electionTimeout, heartbeatInterval } = config;
   return {
     name,
-    ids: config.nodes.map(({ id }) => id),
     myid,
     engine: engines[config.engine],
     config: {

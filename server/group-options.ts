@@ -3,6 +3,7 @@ import type { ClientEnd } from "../labrpc/internal.js";
 import type { RaftConfig } from "../raft/internal.js";
 import type { Query, WriteOp } from "../kvraft/internal.js";
 import type { ClusterView, Guard, ServiceOptions, StateLimits, StateMachine } from "../service/internal.js";
+import type { MemberOptions } from "../consensus/index.js";
 import type { AdmissionFilter } from "./admission.js";
 import type { Engine } from "./engines.js";
 import type { GroupObserver, GroupWatcher } from "./observer.js";
@@ -30,11 +31,12 @@ export interface GroupSettings extends Pick<
 
 export interface GroupOptions {
   readonly name: string;
-  /** The ids of all nodes, in ascending order. */
+  /** The ids of the first members, in ascending order. */
   readonly ids: readonly number[];
   readonly myid: number;
   /** The RPC endpoint of each peer, by id. */
-  readonly ends: ReadonlyMap<number, ClientEnd>;
+  readonly ends: Pick<ReadonlyMap<number, ClientEnd>, "get">;
+  readonly members: MemberOptions;
   readonly runtime: Runtime;
   readonly engine: Engine;
   readonly config: Partial<RaftConfig> & { readonly electionTimeoutMaxMs: number };

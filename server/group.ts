@@ -116,7 +116,9 @@ export class Group {
     const makeLog = options.engine.make;
     const storage = this.#withEvents(durable ?? (this.#memory as Persister));
     const common = {
-      servers: ids.map((id) => (id === myid ? this.localEnd : admission.end(ends.get(id) as ClientEnd, id))),
+      // The log takes its endpoints from `endOf`.
+      servers: ids.map(() => this.localEnd),
+      ...options.members,
       me: ids.indexOf(myid),
       ids,
       persister: watch?.storage(storage, durable) ?? storage,

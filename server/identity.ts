@@ -1,13 +1,15 @@
-// The file node.json identifies a data directory: its cluster, node id, members and engine, and a random id, the incarnation.
+// The file node.json identifies a data directory: its cluster, node id, founders and engine, and a random id, the incarnation.
 // It also records the incarnations of the peers and the newest log file of each group. With these a node detects that it was
 // started on the wrong directory, that log files are missing, or that a peer has lost its data. See admission.ts.
 
 import { join } from "node:path";
 
 import { errorOf, KvraftError, randomBytes, type Disk, type Runtime } from "../runtime/index.js";
+import { CLUSTER_VERSION } from "../service/internal.js";
 import { ConfigError } from "./config-error.js";
 import type { ResolvedNode } from "./config.js";
 import { Directory, DiskFailedError, DiskFullError, isDiskFull, type LogWitness } from "../storage/index.js";
+import { ANY_INSTANCE } from "../transport/index.js";
 
 /** The directory holds the data of another node, or of another cluster. Nothing was changed. Code `WRONG_DIRECTORY`. */
 export class WrongDirectoryError extends errorOf("WRONG_DIRECTORY") {}
@@ -27,7 +29,7 @@ interface Content {
   /** The random id that a restore gave the cluster; see transport/instance.ts. */
   readonly instanceId?: string;
   readonly myid: number;
-  /** The ids of all nodes, in ascending order. Data of version 0.1 refer to a node by its index in this list. */
+  /** The ids of the nodes that began the cluster, in ascending order. Data of version 0.1 refer to a node by its index in this list. */
   readonly nodes: readonly number[];
   /** The engine that wrote the logs. If it is absent, the engine is Raft. */
   readonly engine?: string;
@@ -38,6 +40,14 @@ interface Content {
   readonly peers: Readonly<Record<string, KnownPeer>>;
   /** The id of the peer that refused this node's admission because it knew another incarnation. */
   readonly witness?: number;
+  /** Whether the refusal came because the peer's cluster has no node with this id. */
+  readonly outsider?: boolean;
+  /** Set from the creation of the directory until its first admission. */
+  readonly blank?: boolean;
+  /** The generation of the members that added this node. A node that took part in bootstrapping has none. */
+  readonly joinedAt?: number;
+  /** The cluster version, as far as this node knew it. It only relaxes the checks at startup. If it is absent, it is 1. */
+  readonly clusterVersion?: number;
   /** The number of the newest log file of each group that has one. If a listed file is missing, data were lost. */
   readonly groups?: Readonly<Record<string, number>>;
 }
@@ -47,6 +57,16 @@ type StoredContent = Omit<Content, Added> & Partial<Pick<Content, Added>>;
 
 const INCARNATION_BYTES = 12;
 const FILE = "node.json";
+/** From this cluster version on the members can change, so `nodes` may change too, and `replaceLostData` may stay set. */
+export const MEMBERS_VERSION = 2;
+
+/** How a node became a member. */
+interface Admission {
+  readonly instanceId?: string | null;
+  readonly joinedAt?: number;
+  /** Whether it has replaced its lost data in the way of cluster version 1. */
+  readonly isReplaced?: boolean;
+}
 
 /** The identity of a data directory, stored in its file node.json. A node without persistence keeps it in memory. */
 export class Identity {
@@ -54,6 +74,8 @@ export class Identity {
   /** Whether the node has a data directory. Without one it gets a new incarnation at each start, and peers do not check it. */
   readonly isPersistent: boolean;
   readonly #disk: Disk;
+  /** Whether the node was started with `join`. */
+  readonly #wantsToJoin: boolean;
   #content: Content;
   /** The newest log file of each group, including those that node.json does not record yet. */
   #newest: Record<string, number> = {};
@@ -61,16 +83,17 @@ export class Identity {
   /** Serializes the changes, so that each builds on what the previous one made durable. */
   #lastChange: Promise<unknown> = Promise.resolve();
 
-  private constructor(directory: string, disk: Disk, isPersistent: boolean, content: Content) {
+  private constructor(directory: string, disk: Disk, config: ResolvedNode, content: Content) {
     this.directory = directory;
-    this.isPersistent = isPersistent;
+    this.isPersistent = config.enableDataPersistence;
+    this.#wantsToJoin = config.join;
     this.#disk = disk;
     this.#content = content;
   }
 
   /**
-   * Reads node.json, or creates it at the first start. It must match the configuration, because data of another cluster, node or
-   * member list would be misinterpreted.
+   * Reads node.json, or creates it at the first start. It must match the configuration, because data of another cluster or node
+   * would be misinterpreted.
    * @throws WrongDirectoryError; ConfigError if the path is not a writable directory; DiskFullError
    */
   static async open(config: ResolvedNode, runtime: Runtime, disk: Disk): Promise<Identity> {
@@ -80,21 +103,28 @@ export class Identity {
     const incarnation = randomIncarnation(runtime);
     const found = isPersistent ? await read(directory, disk) : null;
     if (found !== null) {
-      check(directory, found, { clusterId, myid, nodes: ids, engine });
+      // A directory that belongs to no cluster yet takes the new list. In a running cluster, the list only says where to ask.
+      const isBlank = found.blank === true && found.admitted === false;
+      const isFree = isBlank && (config.join || config.replaceLostData || Object.keys(found.peers ?? {}).length === 0);
+      const mayDiffer = isFree || (!isBlank && (found.clusterVersion ?? 1) >= MEMBERS_VERSION);
+      check(directory, found, { clusterId, myid, nodes: mayDiffer ? found.nodes : ids, engine });
+      const isRelisted = isFree && String(found.nodes) !== String(ids);
       // Restrict the permissions, because earlier versions left the directory readable by other users.
       await makeDirectory(directory, disk);
       // A file from an earlier version may lack these fields. A node that has data was admitted before.
       const admitted = found.admitted ?? (await holdsData(directory, disk));
       const groups = found.groups ?? (await oldestLogs(directory, disk));
-      const identity = new Identity(directory, disk, isPersistent, {
+      const identity = new Identity(directory, disk, config, {
         incarnation,
         peers: {},
         ...found,
         admitted,
         groups,
+        ...(isRelisted && { nodes: ids, admitted: ids.length === 1 && found.witness === undefined }),
       });
       // Record in node.json which logs exist before opening them, so that the next start notices if a corrupt one was removed.
-      if (found.incarnation === undefined || found.groups === undefined) await identity.#save(identity.#content);
+      if (isRelisted || found.incarnation === undefined || found.groups === undefined)
+        await identity.#save(identity.#content);
       return identity;
     }
     if (isPersistent && (await holdsData(directory, disk))) {
@@ -115,9 +145,11 @@ export class Identity {
       admitted,
       peers: {},
       groups: {},
+      ...(!admitted && { blank: true }),
+      clusterVersion: Math.min(config.maxClusterVersion ?? CLUSTER_VERSION, CLUSTER_VERSION),
     };
     if (isPersistent) await makeDirectory(directory, disk);
-    const identity = new Identity(directory, disk, isPersistent, content);
+    const identity = new Identity(directory, disk, config, content);
     await identity.#save(content);
     return identity;
   }
@@ -131,6 +163,45 @@ export class Identity {
     return this.#content.instanceId ?? null;
   }
 
+  /** The instance that this node names in handshakes. */
+  get announcedInstance(): string | null {
+    return this.#isBlank ? ANY_INSTANCE : this.instanceId;
+  }
+
+  get #isBlank(): boolean {
+    return this.#content.blank === true && !this.isAdmitted;
+  }
+
+  /** The incarnation by which member lists name this node. Without a data directory it has no lasting one. */
+  get memberIncarnation(): string {
+    return this.isPersistent ? this.incarnation : "";
+  }
+
+  /** The ids of the bootstrapped member list. They keep their meaning when `nodes` changes. */
+  get founders(): readonly number[] {
+    return this.#content.nodes;
+  }
+
+  /** The generation of the members that added this node, or null if none did. */
+  get joinedAt(): number | null {
+    return this.#content.joinedAt ?? null;
+  }
+
+  /** Whether this node is a member only where a list names its incarnation. So is a sole founder that has lost a log. */
+  get isJoining(): boolean {
+    if (this.joinedAt !== null || this.isAdmitted) return this.joinedAt !== null;
+    return this.#isBlank ? this.#wantsToJoin || this.founders.length === 1 : this.founders.length === 1;
+  }
+
+  get clusterVersion(): number {
+    return this.#content.clusterVersion ?? 1;
+  }
+
+  /** Whether `witness` refused this node because it is not a member. */
+  get isOutsider(): boolean {
+    return this.#content.outsider === true;
+  }
+
   get isAdmitted(): boolean {
     return this.#content.admitted;
   }
@@ -141,11 +212,22 @@ export class Identity {
   }
 
   /** Persists that this node may vote. @throws DiskFullError, which can be retried; DiskFailedError. Nothing has changed then. */
-  admit(): Promise<void> {
+  admit({ instanceId = null, joinedAt, isReplaced = false }: Admission = {}): Promise<void> {
     return this.#change(() => {
-      const { witness: _, ...rest } = this.#content;
-      return this.#save({ ...rest, admitted: true });
+      const { witness: _, outsider: _o, blank: _b, ...rest } = this.#content;
+      return this.#save({
+        ...rest,
+        admitted: true,
+        ...(instanceId !== null && { format: 2, instanceId }),
+        ...(joinedAt !== undefined && { joinedAt, clusterVersion: Math.max(this.clusterVersion, MEMBERS_VERSION) }),
+        ...(isReplaced && { clusterVersion: 1 }),
+      });
     });
+  }
+
+  /** Persists that the cluster has reached a version. @throws as `admit` */
+  recordVersion(clusterVersion: number): Promise<void> {
+    return this.#change(() => this.#save({ ...this.#content, clusterVersion }));
   }
 
   /**
@@ -153,8 +235,8 @@ export class Identity {
    * down.
    * @throws as `admit`
    */
-  refuse(witness: number): Promise<void> {
-    return this.#change(() => this.#save({ ...this.#content, witness }));
+  refuse(witness: number, outsider = false): Promise<void> {
+    return this.#change(() => this.#save({ ...this.#content, witness, outsider }));
   }
 
   /** Returns the hook with which a group's storage records its newest log file, so that the loss of that file is detected. */
@@ -177,8 +259,8 @@ export class Identity {
 
   /**
    * Handles `replaceLostData`. If the whole log of one of these groups is missing, the node takes a new incarnation and keeps its
-   * other data. It must then seek admission again, and the peers forget what it had acknowledged. Returns an error if nothing is
-   * missing: the option is meant for one start, and if left on it could one day replace data that are only temporarily
+   * other data. It must then seek admission again, and the peers forget what it had acknowledged. At cluster version 1, it returns an
+   * error if nothing is missing: the option is then meant for one start, and if left on it could one day replace data that are only temporarily
    * unavailable.
    * @throws as `admit`
    */
@@ -189,7 +271,7 @@ export class Identity {
     const lost = begun.filter((_, i) => !present[i]);
     if (lost.length === 0) {
       // A node that may not vote yet still lacks all of the cluster's data, so `replaceLostData` is not a mistake.
-      if (!this.isAdmitted) return null;
+      if (!this.isAdmitted || this.clusterVersion >= MEMBERS_VERSION) return null;
       const what = `nothing is missing in ${this.directory}; start this node without this setting`;
       return new ConfigError("replaceLostData", `replaceLostData: ${what}`);
     }
@@ -276,13 +358,13 @@ export async function writeRestoredIdentity(directory: string, node: RestoredNod
   const nodes = members.map(({ id }) => id).sort((a, b) => a - b);
   await makeDirectory(directory, disk);
   const groups = await oldestLogs(directory, disk);
-  const own = { myid, nodes, engine, incarnation, admitted: true, peers, groups };
+  const own = { myid, nodes, engine, incarnation, admitted: true, peers, groups, clusterVersion: MEMBERS_VERSION };
   await write(directory, { format: 2, clusterId, instanceId, ...own }, disk);
 }
 
 function repair(directory: string): string {
   return (
-    `restore that file from a copy. Or, while all other nodes are running, remove ${directory} and start this node once ` +
+    `restore that file from a copy. Or remove ${directory} and start this node ` +
     `with --replace-lost-data: it gets a copy of everything`
   );
 }

@@ -1,44 +1,91 @@
-import { InvalidArgumentError, type Clock } from "../runtime/index.js";
-import { NODE_SERVICE, PEER_SERVICE, type AdminReply, type MeetReply } from "./admin.js";
-import { introduce, seekAdmission, type AdmissionOptions } from "./admission.js";
-import type { Identity } from "./identity.js";
-import type { Peers } from "./peers.js";
+// `Joining` finds out whether a node is a member, and keeps checking. An empty node asks its peers for their standing first. If
+// their members have never changed and it was not started with `join`, it seeks admission (admission.ts). Otherwise it waits until
+// a list names its incarnation, and with `replaceLostData` it requests that change itself. A member asks again whenever no leader
+// calls it, because it may have been removed.
+
+import { InvalidArgumentError, KvraftError, type Clock } from "../runtime/index.js";
+import { Members, type MemberList } from "../consensus/index.js";
+import { makeService, type Caller, type Service } from "../labrpc/internal.js";
+import { NODE_SERVICE, PEER_SERVICE, type AdminReply } from "./admin.js";
+import { DataLostError, diskFullGuard, introduce, LACKS_MAJORITY, NotAMemberError, RemovedError } from "./admission.js";
+import { seekAdmission, type AdmissionFilter, type AdmissionOptions } from "./admission.js";
+import type { AdmissionPeer, Meeting } from "./admission.js";
+import type { ResolvedNode } from "./config.js";
+import { MEMBERS_VERSION, type Identity } from "./identity.js";
+import { addressText, type MemberSource, type Peers } from "./peers.js";
+import type { NodeAddress } from "./settings.js";
+import { JOINING_SERVICE, mayBe, namesExactly, newestOf, provesRemoval, type Self, type Standing } from "./standing.js";
 import type { Logger } from "../transport/index.js";
+
+/** How often a member checks whether it is still called, and a node repeats its request to be replaced. */
+const CHECK_MS = 1000;
+
+/** The replicated state that `Joining` reads and changes. */
+export interface JoiningCluster {
+  readonly logs: readonly (MemberSource & { getState(): { readonly isLeader: boolean } })[];
+  /** Returns the lowest cluster version among the groups. */
+  version(): number;
+  desired(): MemberList | null;
+  /** Makes the present incarnation of `node` a desired member, in place of the one with the same id. */
+  replace(node: NodeAddress): Promise<unknown>;
+}
 
 interface JoiningOptions {
   readonly identity: Identity;
-  readonly myid: number;
+  readonly config: ResolvedNode;
   readonly peers: Peers;
+  readonly admission: AdmissionFilter;
+  readonly cluster: JoiningCluster;
   readonly clock: Clock;
   readonly logger: Logger;
 }
 
-/** Connects the admission protocol of admission.ts to a node's RPCs, as both caller and handler. */
+/** An admitted node's answer. */
+interface Report extends Standing {
+  readonly node: NodeAddress;
+}
+
 export class Joining {
+  /** The RPCs with which peers ask this node for its standing, or to be replaced. */
+  readonly service: Service;
   readonly #options: JoiningOptions;
   /** The peers that were logged for returning with a different data directory, each with that directory's incarnation. */
   readonly #reported = new Map<number, string>();
+  readonly #logged = new Set<string>();
+  #requestedAtMs = -Infinity;
 
   constructor(options: JoiningOptions) {
     this.#options = options;
+    this.service = makeService(JOINING_SERVICE, {
+      Standing: (_args: unknown, caller?: Caller) => this.#standing(Number(caller?.name)),
+      Replace: (address: unknown, caller?: Caller) => this.#replace(Number(caller?.name), address),
+    });
+  }
+
+  get #self(): Self {
+    return { id: this.#options.config.myid, incarnation: this.#options.identity.memberIncarnation };
+  }
+
+  get #lists(): MemberList[] {
+    return this.#options.cluster.logs
+      .map((log) => log.members())
+      .flatMap(({ committed, latest }) => [committed, latest]);
   }
 
   /**
-   * Seeks admission if this node is not admitted yet, and then introduces it to its peers. Resolves when all peers know it, or
-   * when `signal` is aborted.
-   * @throws DataLostError
+   * Makes this node a member if it is none yet, and then watches that it stays one. Resolves when `signal` is aborted.
+   * @throws DataLostError, NotAMemberError, RemovedError
    */
-  async join(replace: boolean, signal: AbortSignal): Promise<void> {
-    const { identity, myid, peers, clock, logger } = this.#options;
+  async join(signal: AbortSignal): Promise<void> {
+    const { identity, config, peers, clock, logger } = this.#options;
+    const tryPersist = diskFullGuard({ logger, signal });
     const options: AdmissionOptions = {
       identity,
-      myid,
-      replace,
-      peers: peers.ids.map((id) => ({
-        id,
-        meet: (isReplacing) => peers.call(id, `${PEER_SERVICE}.Meet`, [myid, identity.incarnation, isReplacing]),
-        isConnected: () => peers.isConnected(id),
-      })),
+      myid: config.myid,
+      replace: config.replaceLostData,
+      peers: identity.founders.flatMap((id) => (id === config.myid ? [] : this.#peer({ id, address: "" }))),
+      consult: () => this.#consult(options, tryPersist),
+      isMember: (id) => peers.ids.includes(id) || newestOf(this.#lists).generation === 0,
       statusOf: async (id) => {
         const reply = await peers.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
         return reply?.ok ? reply.status : null;
@@ -48,24 +95,245 @@ export class Joining {
       logger,
       signal,
     };
+    if (identity.isOutsider && identity.witness !== null && !identity.isJoining && !config.replaceLostData) {
+      throw new NotAMemberError(config.address, identity.witness);
+    }
     if (!identity.isAdmitted) await seekAdmission(options);
+    if (!identity.isAdmitted) return;
+    const isFounder = identity.isPersistent && identity.joinedAt === null;
+    if (isFounder) this.#warnOfOtherNodes();
     // Peers that were down during admission must also record this node, and may know it with another data directory.
-    if (identity.isAdmitted) await introduce(options);
+    await Promise.all([isFounder && introduce(options), this.#watch(signal, tryPersist)]);
+  }
+
+  #warnOfOtherNodes(): void {
+    const { identity, config, logger } = this.#options;
+    const ids = config.nodes.map(({ id }) => id);
+    if (newestOf(this.#lists).generation > 0 || String(ids) === String(identity.founders)) return;
+    const what = "nodes differs from the members that this node knows, and does not change them; use kvraft member";
+    logger.warn({ nodes: ids, members: identity.founders }, what);
+  }
+
+  #peer(member: { readonly id: number; readonly address: string }): AdmissionPeer {
+    const { identity, config, peers } = this.#options;
+    return {
+      id: member.id,
+      meet: (isReplacing) => {
+        const node = peers.addressOf(member);
+        const args = [config.myid, identity.incarnation, isReplacing];
+        return node === undefined ? Promise.resolve(null) : peers.callAt(node, `${PEER_SERVICE}.Meet`, args);
+      },
+      isConnected: () => peers.isConnected(member.id),
+    };
+  }
+
+  /** Asks all nodes that this one knows of, and returns the answers of those that are admitted. */
+  async #ask(): Promise<{ reports: Report[]; silent: number }> {
+    const { peers } = this.#options;
+    const answers = await Promise.all(
+      peers.contacts().map(async (node) => {
+        const standing = await peers.standingOf(node);
+        return typeof standing === "string" ? [] : [{ ...standing, node }];
+      }),
+    );
+    const reports = answers.flat().filter(({ isAdmitted }) => isAdmitted);
+    return { reports, silent: answers.filter(({ length }) => length === 0).length };
+  }
+
+  // ---- becoming a member --------------------------------------------------------------------------------------------------
+
+  /** Takes one step for a node that is not admitted; see `AdmissionOptions.consult`. */
+  async #consult(options: AdmissionOptions, tryPersist: Persist): ReturnType<NonNullable<AdmissionOptions["consult"]>> {
+    const { identity, config, peers, logger } = this.#options;
+    const self = this.#self;
+    const { reports, silent } = await this.#ask();
+    const newest = newestOf(reports.flatMap(({ lists }) => lists));
+    const source = reports.find(({ lists }) => lists.includes(newest));
+    if (source === undefined) {
+      if (!identity.isJoining) return { peers: options.peers, instanceId: null };
+      this.#logOnce("info", "waiting for a member of the cluster to answer");
+      return null;
+    }
+    for (const member of newest.members) peers.hint(member);
+    const { instanceId } = source;
+    const listed = newest.members.find(({ id }) => id === self.id);
+    const isChanged = newest.generation > 0;
+    const isOutsider = listed === undefined || !mayBe(listed, self);
+    if (isOutsider && !identity.isJoining && !config.replaceLostData) {
+      await tryPersist(() => identity.refuse(source.node.id, listed === undefined));
+      if (listed === undefined) throw new NotAMemberError(config.address, source.node.id);
+      throw new DataLostError(identity.directory, source.node.id);
+    }
+    const isWaiting = identity.isJoining || config.replaceLostData;
+    if (isWaiting && isChanged && namesExactly(newest, self)) {
+      const isAdded = await tryPersist(() => identity.admit({ instanceId, joinedAt: newest.generation }));
+      if (isAdded) logger.info({ generation: newest.generation }, "this node was added to the cluster");
+      return null;
+    }
+    const canChange = isChanged || reports.some(({ clusterVersion }) => clusterVersion >= MEMBERS_VERSION);
+    const hasLost = isOutsider || reports.some(({ known }) => known !== null && known !== self.incarnation);
+    if (!identity.isJoining && !isOutsider && !(config.replaceLostData && canChange && hasLost)) {
+      const others = newest.members.filter(({ id }) => id !== self.id).map((member) => this.#peer(member));
+      return { peers: isChanged ? others : options.peers, instanceId };
+    }
+    if (listed !== undefined && config.replaceLostData && canChange) {
+      const voters = newest.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
+      const intact = voters.filter((id) => reports.some(({ node }) => node.id === id));
+      if (silent === 0 && !new Members(voters, self.id).isMajority(intact.length))
+        this.#logOnce("error", LACKS_MAJORITY);
+      await this.#requestReplacement(reports);
+      return null;
+    }
+    const node = `${self.id}=${addressText(config.address)}`;
+    const command = listed === undefined ? `add ${node}` : `replace ${self.id} ${node}`;
+    const at = addressText(source.node);
+    this.#logOnce("info", `this node waits to be added; run: kvraft member ${command} --nodes ${at}`, command);
+    return null;
+  }
+
+  async #requestReplacement(reports: readonly Report[]): Promise<void> {
+    const { config, peers, clock } = this.#options;
+    const nowMs = clock.now();
+    if (nowMs < this.#requestedAtMs + CHECK_MS || reports.some(({ desired }) => namesExactly(desired, this.#self)))
+      return;
+    this.#requestedAtMs = nowMs;
+    this.#logOnce("info", "asking the cluster to replace this node's lost data");
+    // The peers take turns, because one of them may be cut off from the leader.
+    const { node } = reports[Math.floor(nowMs / CHECK_MS) % reports.length] as Report;
+    const refusal = await peers.callAt<string>(node, `${JOINING_SERVICE}.Replace`, addressText(config.address));
+    if (refusal) this.#logOnce("warn", `the cluster cannot replace this node's lost data yet: ${refusal}`);
+  }
+
+  #logOnce(level: "info" | "warn" | "error", text: string, key = text): void {
+    if (!this.#logged.has(key)) this.#options.logger[level]({ node: this.#self.id }, text);
+    this.#logged.add(key);
+  }
+
+  // ---- staying a member ---------------------------------------------------------------------------------------------------
+
+  async #watch(signal: AbortSignal, tryPersist: Persist): Promise<void> {
+    const { identity, admission, cluster, clock } = this.#options;
+    while (!signal.aborted) {
+      const { fromLeaders, rejected } = admission;
+      await pause(clock, CHECK_MS, signal);
+      if (signal.aborted) return;
+      const version = cluster.version();
+      if (version > identity.clusterVersion) await tryPersist(() => identity.recordVersion(version));
+      const isIdle = admission.fromLeaders === fromLeaders && !cluster.logs.some((log) => log.getState().isLeader);
+      const unmet = this.#unmet();
+      if (!isIdle && admission.rejected === rejected && unmet.length === 0) continue;
+      for (const report of (await this.#ask()).reports) {
+        if (signal.aborted) return;
+        this.#checkRemoval(report);
+        const { node, hasJoined, incarnation } = report;
+        if (unmet.includes(node.id) && !hasJoined) await tryPersist(() => identity.meet(node.id, incarnation, false));
+      }
+    }
+  }
+
+  /** Returns the founders that started only after the members had changed. No list has their incarnation. */
+  #unmet(): number[] {
+    const { identity } = this.#options;
+    if (identity.joinedAt === null) return [];
+    const unknown = newestOf(this.#lists).members.filter(({ incarnation }) => incarnation === "");
+    return unknown.map(({ id }) => id).filter((id) => id !== this.#self.id && identity.incarnationOf(id) === null);
+  }
+
+  /** @throws RemovedError; DataLostError if the cluster knows another data directory at this node's address. */
+  #checkRemoval(report: Report): void {
+    const { identity, config } = this.#options;
+    const [self, lists, { id }] = [this.#self, this.#lists, report.node];
+    const seen = newestOf(lists).generation;
+    if (!provesRemoval(report, self, identity.joinedAt ?? 0, seen)) return;
+    const successor = newestOf(report.lists).members.find((member) => member.id === self.id);
+    const isHere = successor?.address === addressText(config.address);
+    // An unrelated cluster with the same name and secret proves nothing. But a node that has bootstrapped alone after losing its
+    // data knows none of the members that call it.
+    const isRelated =
+      config.nodes.some((node) => node.id === id) ||
+      identity.incarnationOf(id) === report.incarnation ||
+      lists.some((list) => namesExactly(list, { id, incarnation: report.incarnation }));
+    if (isHere && (isRelated || seen === 0)) throw new DataLostError(identity.directory, id, true);
+    if (isRelated) throw new RemovedError(identity.directory, self.id, id);
+  }
+
+  // ---- answering peers ----------------------------------------------------------------------------------------------------
+
+  #standing(caller: number): Standing {
+    const { identity, config, cluster } = this.#options;
+    const { memberIncarnation: incarnation, instanceId, isAdmitted, joinedAt } = identity;
+    const lists = this.#lists;
+    return {
+      incarnation,
+      instanceId,
+      isAdmitted,
+      isWaiting: !isAdmitted && (identity.isJoining || config.replaceLostData),
+      hasJoined: joinedAt !== null,
+      clusterVersion: cluster.version(),
+      known: identity.incarnationOf(caller),
+      // Until its logs have the entries that added it, a node's lists may come from its own configuration.
+      lists: lists.every(({ generation }) => generation >= (joinedAt ?? 0)) ? lists : [],
+      desired: cluster.desired(),
+    };
+  }
+
+  /** Handles a peer's request to replace its lost data. Resolves to the reason for a refusal, or to "". */
+  async #replace(id: number, address: unknown): Promise<string> {
+    const { peers, cluster } = this.#options;
+    const node = typeof address === "string" && address !== "" ? peers.addressOf({ id, address }) : undefined;
+    if (node === undefined) throw new InvalidArgumentError("malformed request: expected an address");
+    // A second machine with a copy of the service file must not push out a member that is running.
+    const member = peers.nodes.find((each) => each.id === id);
+    const standing = member && (await peers.standingOf(member));
+    if (member !== undefined && typeof standing === "object" && standing.isAdmitted) {
+      return `node ${id} is running with its data at ${addressText(member)}; stop it, or give this node another id`;
+    }
+    try {
+      await cluster.replace(node);
+      return "";
+    } catch (error) {
+      if (error instanceof KvraftError) return error.message;
+      throw error;
+    }
   }
 
   /**
    * Handles the RPC in which a peer announces the id of its data directory.
    * @throws InvalidArgumentError if `id` is not a peer.
    */
-  async meet(id: number, incarnation: string, replace: boolean): Promise<MeetReply> {
-    const { identity, myid, peers, logger } = this.#options;
-    if (!peers.ids.includes(id)) throw new InvalidArgumentError(`node ${id} is not a peer of node ${myid}`);
-    const known = await identity.meet(id, incarnation, replace);
+  async meet(id: number, incarnation: string, replace: boolean): Promise<Meeting> {
+    const { identity, config, peers, logger } = this.#options;
+    const own = { incarnation: identity.incarnation, isRefused: identity.witness !== null };
+    const reply = identity.isJoining ? { ...own, isJoining: true } : own;
+    // A node that waits to be added knows nothing, and must not help to begin a cluster.
+    if (identity.isJoining && !identity.isAdmitted) return { ...reply, known: { incarnation, metFresh: false } };
+    if (!peers.ids.includes(id)) throw new InvalidArgumentError(`node ${id} is not a peer of node ${config.myid}`);
+    const { generation, members } = newestOf(this.#lists);
+    const listed = generation > 0 ? members.find((member) => member.id === id)?.incarnation : undefined;
+    const known =
+      listed && listed !== incarnation
+        ? { incarnation: listed, metFresh: false }
+        : await identity.meet(id, incarnation, replace);
     // A peer with a changed data directory keeps retrying, so log the error only once per directory.
     if (known.incarnation !== incarnation && this.#reported.get(id) !== incarnation) {
       this.#reported.set(id, incarnation);
       logger.error({ id }, `node ${id} has returned with a different data directory, so it must not vote`);
     }
-    return { incarnation: identity.incarnation, known, isRefused: identity.witness !== null };
+    return { ...reply, known };
   }
+}
+
+type Persist = ReturnType<typeof diskFullGuard>;
+
+/** Sleeps, but not beyond `signal`, so that no timer outlives the node. */
+function pause(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve) => {
+    const end = (): void => {
+      clock.clearTimeout(timer);
+      signal.removeEventListener("abort", end);
+      resolve();
+    };
+    const timer = clock.setTimeout(end, ms);
+    signal.addEventListener("abort", end);
+  });
 }

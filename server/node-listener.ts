@@ -9,9 +9,10 @@ import { listen, type TransportServer } from "../transport/index.js";
 
 /** Opens a node's port, with the services of its groups and those of the node itself. */
 export function listenFor(parts: NodeParts, actions: NodeActions, joining: Joining): Promise<TransportServer> {
-  const { address, bind, nodes, myid, clusterId, engine, secret, tls, allowUnauthenticated } = parts.config;
+  const { address, bind, myid, clusterId, engine, secret, tls, allowUnauthenticated } = parts.config;
   const node = { peer: new Server(), client: new Server() };
   for (const server of [node.peer, node.client]) server.addService(makeNodeService(actions, parts.access));
+  node.peer.addService(joining.service);
   node.peer.addService(makePeerService((...who) => joining.meet(...who)));
   node.client.addService(makeMembersService(parts.peers));
   const groups = {
@@ -24,7 +25,6 @@ export function listenFor(parts: NodeParts, actions: NodeActions, joining: Joini
     ...{ clusterId, nodeId: String(myid), engine, secret, tls, allowUnauthenticated },
     ...parts.transportOptions,
     ...parts.peers.listenOptions,
-    members: nodes.filter(({ id }) => id !== myid).map(({ id }) => String(id)),
     users: parts.users ?? undefined,
     server: { peer: groupServices(groups, "peer"), client: groupServices(groups, "client") },
     roundTripMs: () => parts.peers.roundTripMs(),

@@ -1,7 +1,7 @@
 import { closeWithin, getOrMake, InvalidArgumentError, type Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { makeClerk, type Clerk } from "../kvraft/internal.js";
-import { ClosedError, type ClientOptions, type Waiting } from "../service/internal.js";
+import { ClosedError, type ChangingServers, type ClientOptions, type Waiting } from "../service/internal.js";
 import { GROUP_SERVICE, type Group } from "./group.js";
 import { GroupClient } from "./group-client.js";
 import { withFailFast, untilClosed } from "./local-end.js";
@@ -64,10 +64,22 @@ export class OwnClients {
     return { runtime, maxBytes, onWaiting: (waiting) => onWaiting(name, waiting) };
   }
 
-  #ends(group: Group): ClientEnd[] {
+  /** Returns the endpoints of this node and its peers, as a list that follows the members. */
+  #ends(group: Group): ChangingServers {
     if (this.#isClosing) throw new ClosedError();
     const { peers } = this.#options;
-    const others = Array.from(peers.endsOf(group.name).values(), (end) => withFailFast(end, () => peers.refusal()));
-    return [group.localEnd, ...others].map((end) => untilClosed(end, this.#owner));
+    const ends = peers.endsOf(group.name);
+    // Calls in flight keep their list, in which a node may have moved or left since.
+    const endOf = (id: number): ClientEnd => ({
+      call: (method, args, hint) => ends.get(id)?.call(method, args, hint) ?? Promise.resolve(null),
+      about: () => ends.get(id)?.about?.() ?? { name: `node ${id}`, trouble: "it is no longer a member" },
+    });
+    const list = (): ChangingServers => {
+      const others = peers.ids.map((id) => withFailFast(endOf(id), () => peers.refusal()));
+      const servers = [group.localEnd, ...others].map((end) => untilClosed(end, this.#owner));
+      const onChange: ChangingServers["onChange"] = (listener) => peers.onChange(() => listener(list()));
+      return Object.assign(servers, { ids: [peers.myid, ...peers.ids], onChange });
+    };
+    return list();
   }
 }

@@ -38,8 +38,8 @@ export const callerMutants: readonly Mutant[] = [
     "any-name-for-a-node",
     "a caller with the nodes' secret can claim a node id that is not in the cluster",
     CALLERS,
-    "members?.includes(name) === false",
-    "false",
+    "anyNodeId ? NODE_ID.test(name) : members?.includes(name) !== false",
+    "true",
   ),
   mutant(
     "certificate-of-another-node",

@@ -11,7 +11,13 @@ export const nodeMutants: readonly Mutant[] = [
   {
     name: "gate-lets-strangers-in",
     bug: "a node accepts Raft messages from a peer whose incarnation has changed",
-    edits: [[ADMISSION, "if (!isAdmitted || !incarnationsMatch) {", "if (!isAdmitted) {"]],
+    edits: [
+      [
+        ADMISSION,
+        "if (!isAdmitted || !(isProven || (incarnationsMatch && joinedAt === null))) {",
+        "if (!isAdmitted) {",
+      ],
+    ],
     scripts: admission,
     note,
   },
@@ -26,7 +32,11 @@ export const nodeMutants: readonly Mutant[] = [
     name: "refusal-not-stored",
     bug: "a node that was refused for lost data forgets that at its next start",
     edits: [
-      [IDENTITY, "return this.#change(() => this.#save({ ...this.#content, witness }));", "return Promise.resolve();"],
+      [
+        IDENTITY,
+        "return this.#change(() => this.#save({ ...this.#content, witness, outsider }));",
+        "return Promise.resolve();",
+      ],
     ],
     scripts: ["test/server/simulated/admission.test.ts"],
     note,

@@ -19,7 +19,7 @@ const open = (config: ResolvedNode): Promise<Identity> => Identity.open(config, 
 
 test("a data directory records which node it belongs to", async () => {
   const dataDir = scratch();
-  const one = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, dataDir, timeout: 50 };
+  const one = { nodes: [{ id: 1, host: "127.0.0.1", port: 0 }], myid: 1, dataDir, timeout: 50, maxClusterVersion: 1 };
   await (await startNode(one)).close();
   const refused = (options: typeof one & { clusterId?: string }, message: RegExp): Promise<void> =>
     expect(startNode(options)).rejects.toMatchObject({
@@ -27,6 +27,7 @@ test("a data directory records which node it belongs to", async () => {
       message: expect.stringMatching(message) as string,
     });
   await refused({ ...one, clusterId: "other" }, /belongs to cluster "kvraft", but the configuration says "other"/);
+  // At cluster version 1 the members cannot change.
   const two = [
     { id: 1, host: "127.0.0.1", port: 1 },
     { id: 2, host: "127.0.0.1", port: 2 },
