@@ -18,6 +18,9 @@ import { StoppedError, WAITING_MS, type Waiting } from "../service/internal.js";
 import { NODE_SERVICE, type AdminReply } from "./admin.js";
 import { CLIENT_OPTIONS, withFoundCluster } from "./client-options.js";
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client-options.js";
+import { clientRoute } from "./backup/client-route.js";
+import { onlineBackup } from "./backup/online.js";
+import type { BackupOptions } from "./backup/options.js";
 import { ClusterUsers, timeoutOf } from "./cluster-users.js";
 import { ConfigError, configured } from "./config-error.js";
 import { resolveCluster } from "./config.js";
@@ -225,6 +228,16 @@ export class KvClient implements AsyncDisposable {
     const ids = this.#discovery.members.map(({ id }) => id);
     if (!ids.includes(node)) throw new ConfigError("node", `there is no node ${node}; known are ${ids.join(", ")}`);
     return statusOf(await this.#call(node, "Snapshot", [this.#group], timeoutMs));
+  }
+
+  /**
+   * Streams a backup of all groups while the cluster runs. Only operators may. If the stream throws, discard its bytes.
+   * @throws BackupError from the stream, with a code such as NOT_PERMITTED, UNAVAILABLE or BACKUP_INTERRUPTED.
+   * @example
+   * await pipeline(client.backup(), createWriteStream("kv.backup", { mode: 0o600 }));
+   */
+  backup(options?: BackupOptions): AsyncIterable<Uint8Array> {
+    return onlineBackup(clientRoute(this.#runtime, this.#discovery, this.#router, this.#fatalError), options);
   }
 
   /** The ids of the nodes that `status` reports, as far as the client has learned them. See `ready`. */

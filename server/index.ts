@@ -3,6 +3,12 @@
  * @module kvraft/server
  */
 export { DataLostError } from "./admission.js";
+export { backupFromDirectory, type DirectoryBackupOptions } from "./backup/directory.js";
+export { BackupError, BackupFileError } from "./backup/errors.js";
+export type { BackupBytes, BackupHeader, GroupKind } from "./backup/format.js";
+export { inspectBackup, type BackupInspection, type InspectedGroup } from "./backup/inspect.js";
+export type { BackupOptions, BackupProgress, CommonBackupOptions } from "./backup/options.js";
+export { restore, type RestoreOptions, type RestoreReport } from "./backup/restore.js";
 export type { ClusterUsers, UserSettings } from "./cluster-users.js";
 export type { UserRecord } from "./users.js";
 export { ConfigError } from "./config-error.js";

@@ -124,3 +124,20 @@ function isAlive(path: string, isPipe: boolean): Promise<boolean> {
     });
   });
 }
+
+/** Probes the lock without taking it, and so without writing. @throws DirectoryLockedError if a running process holds it. */
+export async function checkUnlocked(directory: string): Promise<void> {
+  const path = absolute(directory);
+  const isPipe = process.platform === "win32";
+  const { prefix, close } = isPipe ? PIPES : await shortPathTo(path);
+  try {
+    for (const name of await fs.readdir(path)) {
+      const pid = NAME.exec(name)?.[1];
+      if (pid !== undefined && (await isAlive(prefix + name, isPipe))) {
+        throw new DirectoryLockedError(directory, Number(pid));
+      }
+    }
+  } finally {
+    await close();
+  }
+}

@@ -16,3 +16,4 @@ export { Persister } from "./persister.js";
 export type { LogWitness } from "./open.js";
 export type { DurableStorage, RecoveryReport, StorageHealth, StorageStats } from "./storage.js";
 export * from "./types.js";
+export { readStored } from "./read.js";

@@ -222,16 +222,23 @@ class Order {
   }
 }
 
+/** Yields the chunks of a stream, or a buffer that holds the whole backup. @throws InvalidArgumentError for anything else. */
+export async function* chunksOf(source: BackupBytes): AsyncGenerator<Uint8Array, void> {
+  const isStream = Symbol.asyncIterator in Object(source) || Symbol.iterator in Object(source);
+  for await (const chunk of isStream && !(source instanceof Uint8Array) ? source : [source]) {
+    if (chunk instanceof Uint8Array) yield chunk;
+    else throw new InvalidArgumentError("a backup must be a stream of bytes, such as createReadStream(file)");
+  }
+}
+
 /** Reads exact numbers of bytes from a stream. It copies them, because a source may reuse its buffer. */
 class Input {
   offset = 0;
-  readonly #chunks: AsyncIterator<unknown> | Iterator<unknown>;
+  readonly #chunks: AsyncGenerator<Uint8Array, void>;
   #rest: Uint8Array = new Uint8Array(0);
 
   constructor(source: BackupBytes) {
-    const given = Object(source) as Partial<AsyncIterable<unknown> & Iterable<unknown>>;
-    const chunks = source instanceof Uint8Array ? [source].values() : given[Symbol.asyncIterator]?.();
-    this.#chunks = chunks ?? given[Symbol.iterator]?.() ?? [source].values();
+    this.#chunks = chunksOf(source);
   }
 
   /** Returns `length` bytes, or fewer at the end of the stream. */
@@ -241,9 +248,6 @@ class Input {
       if (this.#rest.length === 0) {
         const { done, value } = await this.#chunks.next();
         if (done) break;
-        if (!(value instanceof Uint8Array)) {
-          throw new InvalidArgumentError("a backup must be a stream of bytes, such as createReadStream(file)");
-        }
         this.#rest = value;
       }
       const piece = new Uint8Array(this.#rest.subarray(0, missing));
@@ -262,7 +266,7 @@ class Input {
   }
 
   async close(): Promise<void> {
-    await this.#chunks.return?.();
+    await this.#chunks.return();
   }
 }
 

@@ -1,24 +1,40 @@
-import { readdirSync } from "node:fs";
+import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 
 import type { Command } from "commander";
 
+import { inspectBackup } from "../../server/backup/inspect.js";
 import { ConfigError } from "../../server/config-error.js";
 import { inspect } from "../../server/inspect.js";
 import { formatInspection } from "../../storage/index.js";
+import { describeBackup, fileBytes } from "./backup-files.js";
 import { addCommand } from "./command.js";
 import { Exit, type Outside } from "./outside.js";
 import { visible } from "./visible.js";
 
-/** Adds `kvraft inspect`, which reads a data directory without modifying it. */
+/** Adds `kvraft inspect`, which reads a backup or a data directory without modifying it. */
 export function inspectCommand(program: Command, outside: Outside): void {
-  const description = "show the contents of a data, node or group directory, and any corruption";
-  addCommand(program, outside, { usage: "inspect <dir>", description, flags: {} }, async (texts, [dir = ""]) => {
-    const found = await Promise.all(logDirectories(dir).map((each) => inspect(each)));
+  const description = "show the contents of a backup, or of a data, node or group directory, and any corruption";
+  addCommand(program, outside, { usage: "inspect <path>", description, flags: {} }, async (texts, [path = ""]) => {
+    if (isFile(path)) {
+      const backup = await inspectBackup(fileBytes(path, outside));
+      outside.out(visible(`${texts["json"] ? JSON.stringify(backup) : describeBackup(backup, Date.now())}\n`));
+      return Exit.ok;
+    }
+    const found = await Promise.all(logDirectories(path).map((each) => inspect(each)));
     const text = texts["json"] ? JSON.stringify(found, errorsAsData) : found.map(formatInspection).join("\n\n");
     outside.out(visible(`${text}\n`));
     return found.every((each) => each.problem === null) ? Exit.ok : Exit.node;
   });
+}
+
+/** Whether the path is "-", a file or a pipe. If it cannot be read, the error is that of a directory. */
+function isFile(path: string): boolean {
+  try {
+    return path === "-" || !statSync(path).isDirectory();
+  } catch {
+    return false;
+  }
 }
 
 /** Returns `dir` if it is a group's directory, and otherwise the group directories below it. */

@@ -1,0 +1,187 @@
+// A backup from the directory of one stopped node: the way out of a lost majority.
+//
+// A node does not know which of its last entries were committed, so all of them are taken. That keeps every acknowledged write
+// that reached this node, and possibly writes whose clients got no reply.
+
+import { readdir, readFile } from "node:fs/promises";
+import { join } from "node:path";
+
+import { checkOptions, listOf, nonEmpty, realRuntime, refusal, watchDeadline } from "../../runtime/index.js";
+import { readStored, type Row, type StoredState } from "../../storage/index.js";
+import { ConfigError } from "../config-error.js";
+import { engines } from "../engines.js";
+import { WrongDirectoryError } from "../identity.js";
+import { RELEASE } from "../release.js";
+import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../settings.js";
+import { PIECE_BYTES } from "./capture.js";
+import { writeBackup, type BackupEntry, type BackupPart, type GroupKind } from "./format.js";
+import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "./options.js";
+
+/**
+ * The options of `backupFromDirectory`. A directory does not record which state machine a group has, and a store that was taken
+ * for something else would be restored with its old revisions. So every group must be named in one of the two lists.
+ */
+export interface DirectoryBackupOptions extends CommonBackupOptions {
+  /** The key/value groups, as in the node's settings. Default: `["kv"]`. */
+  readonly groups?: readonly string[] | undefined;
+  /** The groups with a program's own state machine. Default: none. */
+  readonly customGroups?: readonly string[] | undefined;
+}
+
+/** The fields of node.json that a backup needs. */
+interface NodeFile {
+  readonly format: number;
+  readonly clusterId: string;
+  readonly nodes?: readonly number[];
+  readonly engine?: string;
+  readonly groups?: Readonly<Record<string, number>>;
+}
+
+const NODE_FILE = "node.json";
+const ENTRY_OVERHEAD_BYTES = 16;
+const names = listOf(nonEmpty, "group names");
+
+/**
+ * Streams a backup from a stopped node's directory, `DATA_DIR/node-ID`, and changes nothing there. **Acknowledged writes may be
+ * missing**, because a majority may have stored them without this node. If the cluster still has a leader, use `backup()`.
+ * @throws InvalidArgumentError at once. From the stream: DirectoryLockedError if the node is running; WrongDirectoryError;
+ * ConfigError if the options do not name every group; CorruptLogError; FormatTooNewError.
+ * @example
+ * await restore(backupFromDirectory("data/node-2"), { dataDir: "new", nodes });
+ */
+export function backupFromDirectory(dir: string, options: DirectoryBackupOptions = {}): AsyncIterable<Uint8Array> {
+  checkOptions("backupFromDirectory", options, [...COMMON_OPTIONS, "groups", "customGroups"]);
+  const kinds = new Map<string, GroupKind>();
+  for (const name of names(options.groups ?? [DEFAULT_GROUP], "groups")) kinds.set(name, "kv");
+  for (const name of names(options.customGroups ?? [], "customGroups")) kinds.set(name, "custom");
+  kinds.set(USERS_GROUP, "system");
+  return writeBackup(partsOf(nonEmpty(dir, "dir"), kinds, options, progressOf(options)));
+}
+
+async function* partsOf(
+  given: string,
+  kinds: ReadonlyMap<string, GroupKind>,
+  options: DirectoryBackupOptions,
+  progress: ReturnType<typeof progressOf>,
+): AsyncGenerator<BackupPart> {
+  let cancelled = refusal("backup", options);
+  const check = (): void => {
+    if (cancelled !== undefined) throw cancelled;
+  };
+  check();
+  const stopWatching = watchDeadline(realRuntime().clock, "backup", options, (limit) => (cancelled = limit(false)));
+  try {
+    const dir = await nodeDirectory(given);
+    const node = await readNodeFile(dir);
+    const engine = (node.engine ?? "raft") as EngineName;
+    const groups = [];
+    // All groups are read first, so that a damaged one is reported before any byte is written.
+    for (const name of await groupsIn(dir, node, kinds)) {
+      check();
+      const state = await readStored(join(dir, name), (old) => engines[engine].upgrade(old, node.nodes ?? []));
+      groups.push({ name, snapshot: state.snapshot, entries: entriesOf(state) });
+    }
+    const about = {
+      createdAtMs: Date.now(),
+      source: "directory",
+      release: RELEASE,
+      clusterId: node.clusterId,
+    } as const;
+    yield { type: "header", header: { ...about, engine, groups: groups.map(({ name }) => name) } };
+    const total = groups.reduce((sum, each) => sum + (each.snapshot?.data.length ?? 0) + bytesOf(each.entries), 0);
+    for (const { name, snapshot, entries } of groups) {
+      const [index, term] = [snapshot?.index ?? 0, (snapshot?.about[0] as number | undefined) ?? 0];
+      yield { type: "group", group: { name, kind: kinds.get(name) as GroupKind, index, term } };
+      for (let at = 0; snapshot !== null && at < snapshot.data.length; at += PIECE_BYTES) {
+        check();
+        const bytes = await snapshot.data.read(at, PIECE_BYTES);
+        progress(name, bytes.length, total);
+        yield { type: "snapshot", bytes };
+      }
+      for (const batch of batchesOf(entries)) {
+        check();
+        progress(name, bytesOf(batch), total);
+        yield { type: "entries", entries: batch };
+      }
+    }
+  } finally {
+    stopWatching?.();
+  }
+}
+
+/** Returns the log up to its first hole. Only Paxos has holes, and an entry behind one may depend on the missing entry. */
+function entriesOf({ rows }: StoredState): BackupEntry[] {
+  const hole = rows.findIndex((row) => row === undefined);
+  // Paxos stores the ballot of the vote before the entry's three fields.
+  return (hole < 0 ? rows : rows.slice(0, hole)).map((row) => (row as Row).slice(-3) as unknown as BackupEntry);
+}
+
+const bytesOf = (entries: readonly BackupEntry[]): number =>
+  entries.reduce((sum, [, , data]) => sum + data.length + ENTRY_OVERHEAD_BYTES, 0);
+
+function* batchesOf(entries: readonly BackupEntry[]): Generator<readonly BackupEntry[]> {
+  let [first, bytes] = [0, 0];
+  for (const [i, entry] of entries.entries()) {
+    bytes += bytesOf([entry]);
+    if (bytes < PIECE_BYTES && i < entries.length - 1) continue;
+    yield entries.slice(first, i + 1);
+    [first, bytes] = [i + 1, 0];
+  }
+}
+
+async function list(dir: string): Promise<string[]> {
+  try {
+    return (await readdir(dir)).sort();
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    throw new ConfigError("dir", `${dir} cannot be read (${code}); name the directory of a stopped node`);
+  }
+}
+
+/** Returns `dir` if it is a node's directory, and otherwise the only node's directory in it. */
+async function nodeDirectory(dir: string): Promise<string> {
+  const found = await list(dir);
+  if (found.includes(NODE_FILE)) return dir;
+  const nodes = found.filter((name) => /^node-\d+$/.test(name)).map((name) => join(dir, name));
+  if (nodes.length === 1) return nodes[0] as string;
+  if (nodes.length === 0) {
+    throw new ConfigError(
+      "dir",
+      `${dir} has no ${NODE_FILE}; name the directory of a stopped node, such as data/node-1`,
+    );
+  }
+  const advice = "name the one with the newest entries, which `kvraft inspect` shows";
+  throw new ConfigError("dir", `${dir} holds several nodes (${nodes.join(", ")}); ${advice}`);
+}
+
+async function readNodeFile(dir: string): Promise<NodeFile> {
+  const file = join(dir, NODE_FILE);
+  const node = await readFile(file, "utf8")
+    .then((text) => JSON.parse(text) as NodeFile | null)
+    .catch(() => null);
+  if (typeof node?.clusterId !== "string" || !Object.hasOwn(engines, node.engine ?? "raft")) {
+    throw new WrongDirectoryError(`${file} is missing or damaged; use another node, or copy that file from one`);
+  }
+  if (node.format === 1) return node;
+  throw new WrongDirectoryError(`${file} has format ${JSON.stringify(node.format)}; use the release that wrote it`);
+}
+
+/** Returns the groups that have data. @throws if one is of an unknown kind, or if its log is lost. */
+async function groupsIn(dir: string, node: NodeFile, kinds: ReadonlyMap<string, GroupKind>): Promise<string[]> {
+  const groups: string[] = [];
+  for (const name of await list(dir)) {
+    const isKnown = kinds.has(name) || Object.hasOwn(node.groups ?? {}, name);
+    // Other names need not be readable directories: node.json itself, or a volume's lost+found.
+    const files = await list(join(dir, name)).catch((error: unknown) => (isKnown ? Promise.reject(error) : []));
+    if (files.some((file) => /^(wal|snapshot)-\d/.test(file))) groups.push(name);
+  }
+  const lost = Object.keys(node.groups ?? {}).find((name) => !groups.includes(name));
+  if (lost !== undefined || groups.length === 0) {
+    const what = lost === undefined ? "holds no log" : `has lost the log of group "${lost}"`;
+    throw new WrongDirectoryError(`${dir} ${what}; use the directory of another node`);
+  }
+  const unknown = groups.filter((name) => !kinds.has(name));
+  if (unknown.length === 0) return groups;
+  const advice = "name key/value groups in groups (--groups), and the others in customGroups (--custom-groups)";
+  throw new ConfigError("groups", `${dir} has groups of unknown kind: ${unknown.join(", ")}; ${advice}`);
+}
