@@ -15,6 +15,7 @@ export class LinkCall implements Handled {
   private readonly bytes: Uint8Array;
   private readonly resolve: (reply: unknown) => void;
   private readonly reject: (error: Error) => void;
+  private readonly isMeant: (() => boolean) | undefined;
   private request: NetMessage | null = null;
   private isSettled = false;
 
@@ -25,7 +26,9 @@ export class LinkCall implements Handled {
     bytes: Uint8Array,
     resolve: (reply: unknown) => void,
     reject: (error: Error) => void,
+    isMeant?: () => boolean,
   ) {
+    this.isMeant = isMeant;
     this.link = link;
     this.from = link.from;
     this.to = link.to;
@@ -145,7 +148,7 @@ export class LinkCall implements Handled {
   private arriveThere(message: NetMessage): void {
     const { to } = this;
     if (this.boot <= this.from.recalledLife) return this.network.observer.dropped?.(message, "loss");
-    if (to.server === null) return this.nobodyThere(message);
+    if (to.server === null || this.isMeant?.() === false) return this.nobodyThere(message);
     if (to.gate === null) return this.handle(message, to.server);
     const { boot, server } = to;
     to.handling.add(this);

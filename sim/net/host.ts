@@ -11,7 +11,14 @@ export interface Fabric {
   readonly observer: NetObserver;
   readonly conditions: LinkConditions;
   host(name: string): Host;
-  call(link: Link, boot: number, method: string, args: unknown, hint?: unknown): Promise<unknown>;
+  call(
+    link: Link,
+    boot: number,
+    method: string,
+    args: unknown,
+    hint?: unknown,
+    isMeant?: () => boolean,
+  ): Promise<unknown>;
   draw(link: Link): Delivery;
   nextId(): number;
   note(value: number): void;
@@ -162,11 +169,14 @@ export class Host {
     this.recalledLife = this.boot;
   }
 
-  /** Returns an RPC endpoint for the host `to`. It works until the current boot ends. */
-  end(to: string): ClientEnd {
+  /**
+   * Returns an RPC endpoint for the host `to`. It works until the current boot ends. If `isMeant` returns false when a request
+   * arrives, the host counts as down, as it does after a handshake with the wrong node.
+   */
+  end(to: string, isMeant?: () => boolean): ClientEnd {
     const { network, boot } = this;
     const link = this.linkTo(network.host(to));
-    return { call: (method, args, hint) => network.call(link, boot, method, args, hint) as Promise<never> };
+    return { call: (method, args, hint) => network.call(link, boot, method, args, hint, isMeant) as Promise<never> };
   }
 
   /** Heals all outgoing links. */

@@ -70,7 +70,14 @@ export class LinkNetwork implements Fabric {
     this.#runtime.note?.(value);
   }
 
-  call(link: Link, boot: number, method: string, args: unknown, hint?: unknown): Promise<unknown> {
+  call(
+    link: Link,
+    boot: number,
+    method: string,
+    args: unknown,
+    hint?: unknown,
+    isMeant?: () => boolean,
+  ): Promise<unknown> {
     let bytes: Uint8Array;
     try {
       checkHint(hint);
@@ -80,7 +87,7 @@ export class LinkNetwork implements Fabric {
     }
     return new Promise((resolve, reject) => {
       // A crashed caller neither sends the request nor receives a reply.
-      if (link.from.boot === boot) new LinkCall(link, boot, method, bytes, resolve, reject).send();
+      if (link.from.boot === boot) new LinkCall(link, boot, method, bytes, resolve, reject, isMeant).send();
     });
   }
 

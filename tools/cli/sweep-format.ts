@@ -1,9 +1,16 @@
-import { describeScaleLoads, describeViolation, type FaultKind, type Outcome, type Plan } from "../sweep/index.js";
+import {
+  describeChange,
+  describeScaleLoads,
+  describeViolation,
+  type FaultKind,
+  type Outcome,
+  type Plan,
+} from "../sweep/index.js";
 import type { Shrunk, Tally, Unreached } from "../sweep/runner/index.js";
 
 /** Summarizes a plan in one line. */
 export function describePlan(plan: Plan): string {
-  const { engine = "raft", servers, clients, faults, raft, kv, core } = plan;
+  const { engine = "raft", servers, clients, faults, raft, kv, core, members } = plan;
   const operations = clients.reduce((sum, client) => sum + client.operations.length, 0);
   const flags = (["preVote", "checkQuorum", "leaseReads"] as const).filter((name) => raft[name]).join(" ");
   const snapshots = kv.maxRaftState < 0 ? "no snapshots" : `snapshots from ${kv.maxRaftState} bytes`;
@@ -16,6 +23,7 @@ export function describePlan(plan: Plan): string {
     ...(flags === "" ? [] : [flags]),
     snapshots,
     `faults: ${describeFaults(faults.map(({ kind }) => kind))}`,
+    ...(members === undefined ? [] : [`${members.first} members at first`, ...members.changes.map(describeChange)]),
     `then ${core.servers.map((i) => `S${i}`).join(" ")} healed${core.others.map(({ server, fate }) => `, S${server} ${fate}`).join("")}`,
   ].join("; ");
 }

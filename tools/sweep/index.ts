@@ -6,6 +6,8 @@ export type { EngineName, Plan } from "./plan/plan.js";
 export { describeAction, isClusterAction } from "./cluster/actions.js";
 export type { Action, Intervention, ClusterAction, ClusterIntervention } from "./cluster/actions.js";
 export { describeFault, FAULT_KINDS, PASSING_FAULTS, type Fault, type FaultKind } from "./plan/faults.js";
+export { describeChange, type MemberChange } from "./plan/members.js";
+export { describeMembers } from "./invariants/members.js";
 export { HISTORY_NAMES, type Operation } from "./plan/load.js";
 export { describeScaleLoads, scaleClientCount } from "./plan/scale.js";
 export type { Link } from "./plan/shape.js";

@@ -58,6 +58,14 @@ export const MARKS = {
   waiterCancelled: "a waiter left a long lock queue before it was served",
   watchCancelled: "one of many watches on a clerk was cancelled",
   wrongClockRead: "a job read a wall clock that was wrong",
+  // Changes of the members.
+  voterAdded: "a learner was promoted",
+  voterRemoved: "a voter was removed",
+  leaderRemoved: "the leader was to be removed or replaced",
+  diskReplaced: "a server returned under its id with a new disk",
+  targetReplaced: "a new target replaced an unfinished one",
+  changeUndone: "an uncommitted change of the members was overwritten",
+  changeInherited: "a server became leader during a change of the members",
   // Disks and processes.
   tornTail: "recovery truncated a torn tail of the log",
   lostUnsynced: "recovery found less than was in flight",
@@ -86,6 +94,7 @@ const SHARED = [
   ...(["diskFailed", "allDown", "noMajorityUp"] as const),
   ...(["watchResumed", "watchCompacted", "lockTaken", "lockLost", "lockRefused", "transactionRetried"] as const),
   ...(["ttlOutlivedLeader", "waiterCancelled", "watchCancelled", "wrongClockRead"] as const),
+  ...(["voterAdded", "voterRemoved", "leaderRemoved", "diskReplaced", "targetReplaced"] as const),
 ] satisfies readonly Mark[];
 
 const PAXOS_OWN = {

@@ -25,7 +25,7 @@ import { hashBytes } from "./hash.js";
 import type { HistoryEvent } from "../../sim/internal.js";
 import type { Outcome, Violation } from "./outcome.js";
 import type { MakeProgram, Program } from "./cluster/program.js";
-import { INVARIANTS } from "./invariant-list.js";
+import { INVARIANTS, type Invariant } from "./invariant-list.js";
 import { Upgrades } from "./cluster/upgrades.js";
 import { SimulatedCluster } from "./cluster/simulated-cluster.js";
 
@@ -86,7 +86,7 @@ export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Out
       {
         seed: plan.seed,
         ...(pace && { pace: { everyMs: pace.everyMs, pause } }),
-        limitMs: plan.chaosMs + 3 * plan.limits.livenessMs,
+        limitMs: plan.chaosMs + (plan.members === undefined ? 3 : 4) * plan.limits.livenessMs,
         onEnd: (end) => {
           report = end;
         },
@@ -126,11 +126,13 @@ class Run {
   async main(runtime: SimRuntime): Promise<void> {
     const { observers = [], oracles = true } = this.#options;
     const engine = engineOf(this.#plan);
-    const oracle = engine.makeOracle(this.#plan.servers, (rule, message) => {
+    const { servers, members } = this.#plan;
+    const fail = (rule: Invariant, message: string): void => {
       // The oracle relies on each disk's full history. If a node was replaced, only the clients' view is checked.
       const isReplaced = this.#plan.nodes === true && this.#sim?.cluster.machines.some((one) => one.hasLostFiles);
       if (!isReplaced) this.#sim?.fail(rule, message);
-    });
+    };
+    const oracle = engine.makeOracle(servers, fail, members?.first ?? servers);
     const watching = [...(oracles ? [oracle] : []), ...[...this.#budget.observers, this.#coverage, ...observers]];
     const sim = new SimulatedCluster(this.#plan, runtime, watching, this.#program());
     this.#sim = sim;
@@ -158,14 +160,16 @@ class Run {
     hub.emit("phase", { phase: "chaos" });
     for (const machine of sim.cluster.machines) machine.start();
     nemesis.start();
+    sim.operator?.start();
     const working = Promise.all([load.run(), this.#coordination?.run()]);
     await this.#chaos(sim);
     nemesis.stop();
+    if (sim.operator !== null) sim.core = await sim.operator.finish();
     // The remaining operations only prove liveness, so the pauses between them are skipped.
     load.hurry();
     hub.emit("phase", { phase: "liveness" });
     await sim.gather();
-    sim.settle(plan.core);
+    sim.settle(sim.core);
     if (plan.hidesLeader === true) hideLeader(sim);
     const bound = clock.setTimeout(() => this.#tooLate(sim, load), plan.limits.livenessMs);
     await working;
@@ -196,7 +200,7 @@ class Run {
 
   async #checkLeftOver(sim: SimulatedCluster): Promise<void> {
     const { clock, cluster, plan } = sim;
-    const machines = plan.core.servers.map((server) => cluster.machine(server));
+    const machines = sim.core.servers.map((server) => cluster.machine(server));
     // The leader learns only by a timeout that a client with a watch stream has crashed.
     const streamsEndAt = clock.now() + STREAM_TIMEOUT_MS;
     while (clock.now() < streamsEndAt && machines.some(({ kv }) => kv?.status().watchers)) await clock.sleep(LOOK_MS);
@@ -227,7 +231,7 @@ class Run {
       );
     }
     if (waiting === undefined) {
-      const core = this.#plan.core.servers.map((i) => sim.cluster.machine(i).kv?.raft.status());
+      const core = sim.core.servers.map((i) => sim.cluster.machine(i).kv?.raft.status());
       const figures = core.map((status) => `${status?.id}: ${status?.appliedIndex} of ${status?.commitIndex}`);
       return sim.fail("convergence", `${livenessMs} ms after healing, applied and committed are ${figures.join(", ")}`);
     }
@@ -238,7 +242,7 @@ class Run {
 
   /** Whether all healed servers are running, and have applied everything that any of them has committed. */
   #isSettled(sim: SimulatedCluster): boolean {
-    const servers = this.#plan.core.servers.map((i) => sim.cluster.machine(i).kv);
+    const servers = sim.core.servers.map((i) => sim.cluster.machine(i).kv);
     if (servers.some((kv) => kv?.isRestoring) || this.#upgrades?.isDone === false) return false;
     const statuses = servers.map((kv) => kv?.raft.status());
     const commitIndex = statuses[0]?.commitIndex;
@@ -248,7 +252,7 @@ class Run {
   #judge(sim: SimulatedCluster, load: Load): void {
     this.#budget.judge(sim.clock.now());
     if (sim.violation !== null) return;
-    const hashes = this.#plan.core.servers.map((i) => hashBytes(sim.cluster.machine(i).stateBytes()));
+    const hashes = sim.core.servers.map((i) => hashBytes(sim.cluster.machine(i).stateBytes()));
     if (new Set(hashes).size > 1) return sim.fail("stateEqual", "healed servers end in different states");
     // One history in a hundred thousand takes a minute.
     const { verdict, explanation } = checkLinearizable(load.history.events, {

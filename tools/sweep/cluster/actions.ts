@@ -32,6 +32,9 @@ const action = kinds(
     /** Adds latency to every message to or from this server, including those of clients. */
     slow: { server, byMs: ms },
     slowLinks: { links, byMs: ms },
+    /** Edits the desired members of a plan that has `members`. The leader then takes the steps. */
+    addServer: { server },
+    removeServer: { server },
     /** One of the plan's clients runs an operation in addition to its planned ones. */
     operation: { client: integer(), kind: handKind, key: text },
   },
@@ -40,6 +43,7 @@ const action = kinds(
     cut: { forMs: ms },
     slow: { forMs: ms },
     slowLinks: { forMs: ms },
+    addServer: { isLearner: boolean },
     operation: { value: someText },
   },
 );
@@ -84,6 +88,10 @@ export function describeAction(one: ClusterAction): string {
       return one.byMs === 0 ? `S${one.server} at its usual speed` : `S${one.server} slow by ${one.byMs} ms`;
     case "slowLinks":
       return one.byMs === 0 ? `${arrows(one.links)} at usual speed` : `${arrows(one.links)} slow by ${one.byMs} ms`;
+    case "addServer":
+      return `add S${one.server}${one.isLearner === true ? " as a learner" : ""}`;
+    case "removeServer":
+      return `remove S${one.server}`;
     case "operation":
       return `client ${one.client}: ${one.kind} ${one.key}${one.value === undefined ? "" : ` ${one.value}`}`;
   }

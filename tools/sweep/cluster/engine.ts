@@ -27,7 +27,7 @@ export type Watch = <Q extends RequestMessage, A extends Message, S extends Repl
 /** The engine-specific part of a sweep. Everything else is shared by the engines. */
 export interface SweepEngine {
   makeLog(options: LogOptions, watch: Watch): ReplicatedLog;
-  makeOracle(servers: number, fail: (rule: Invariant, message: string) => void): ClusterObserver;
+  makeOracle(servers: number, fail: (rule: Invariant, message: string) => void, first: number): ClusterObserver;
   /** Creates the counter of rare states, both engine-specific and shared ones. */
   makeCoverage(plan: Plan): Coverage;
   /** The descriptions of all coverage marks that this engine can reach. */
@@ -37,7 +37,7 @@ export interface SweepEngine {
 export const ENGINES: Readonly<Record<EngineName, SweepEngine>> = {
   raft: {
     makeLog: (options, watch) => makeRaft({ ...options, observer: watch("stepped", "released") }),
-    makeOracle: (servers, fail) => new Oracle(servers, fail),
+    makeOracle: (servers, fail, first) => new Oracle(servers, fail, first),
     makeCoverage: (plan) => new RaftCoverage(plan),
     marks: MARKS,
   },

@@ -4,6 +4,7 @@ import { isClusterAction, type Action, type ClusterAction, type ClusterIntervent
 import type { Hub } from "./hub.js";
 import type { KvMachine } from "./machine.js";
 import type { Operation } from "../plan/load.js";
+import type { MemberChange } from "../plan/members.js";
 import type { Plan } from "../plan/plan.js";
 import type { Link } from "../plan/shape.js";
 
@@ -25,6 +26,8 @@ export class Interventions {
   readonly diversions = new Map<number, Diversion>();
   /** The workload sets this callback to receive manual operations. */
   onOperation: (client: number, operation: Operation) => void = () => {};
+  /** The operator sets this callback to receive changes of the members. */
+  onChange: (change: MemberChange) => void = () => {};
   readonly #sim: Reach;
   /** The latest action that cut or slowed each link. The expiry of an earlier action has no effect. */
   readonly #cuts = new Map<NetLink, object>();
@@ -81,6 +84,10 @@ export class Interventions {
         return this.#slowDown(this.#linksAt(action.server), action);
       case "slowLinks":
         return this.#slowDown(this.#linksOf(action.links), action);
+      case "addServer":
+        return this.onChange({ type: "add", atMs: 0, server: action.server, isVoter: action.isLearner !== true });
+      case "removeServer":
+        return this.onChange({ type: "remove", atMs: 0, server: action.server });
       case "operation": {
         const { client, kind, key, value = "" } = action;
         const defaults = { thinkMs: 0, timeoutMs: 0, byAbort: false, pipelined: true };

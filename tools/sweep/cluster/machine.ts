@@ -7,9 +7,9 @@ import { Machine, type KvEntry, type LinkNetwork, type Process, type SimRuntime 
 import { engineOf, type Watch } from "./engine.js";
 import { hashBytes } from "../hash.js";
 import type { Hub } from "./hub.js";
+import { memberOptions, reconcile, type MembersContext } from "./changing-members.js";
 import type { CoreState } from "./observer.js";
 import type { LostPart } from "../plan/faults.js";
-import type { Plan } from "../plan/plan.js";
 import type { Program, ProgramWatch } from "./program.js";
 import { slowly, SlowChunks, Taking } from "./slow-chunks.js";
 import { maxClusterVersionAt } from "../plan/upgrades.js";
@@ -25,15 +25,12 @@ const CURE = /(?:remove (\S+) and )?start this node once with --replace-lost-dat
 /** Matches the message with which a node reports that no files are missing any more. */
 const CURED = /start this node without it/;
 
-export interface MachineContext {
+export interface MachineContext extends MembersContext {
   readonly runtime: SimRuntime;
-  readonly plan: Plan;
   readonly hub: Hub;
   readonly network: LinkNetwork;
   /** The program to run, or null for the bare key/value server. */
   readonly program: Program | null;
-  /** Called when the product throws an unexpected error. */
-  readonly onError: (server: number, error: Error) => void;
   /** Called when a server has created its consensus core. */
   readonly onCore: (server: number, state: CoreState) => void;
 }
@@ -53,6 +50,8 @@ export class KvMachine extends Machine {
   #isStruck = false;
   /** Whether the next start replaces the lost files with a copy. */
   #replacesLost = false;
+  /** How often the disk has been replaced. */
+  wipes = 0;
   /** The highest cluster version that the running server supports. */
   maxClusterVersion = 1;
   kv: KVServer | null = null;
@@ -69,6 +68,16 @@ export class KvMachine extends Machine {
   /** Whether the server is admitted and still has all that it acknowledged, on disk if it is down. */
   get isWhole(): boolean {
     return !this.isRetired && !this.#isStruck && this.#context.program?.isLetIn(this.number) !== false;
+  }
+
+  /** Names the present disk of a bare server. */
+  get incarnation(): string {
+    return `disk-${this.wipes}`;
+  }
+
+  /** Whether the server waits to be added, instead of beginning a cluster. */
+  get isJoining(): boolean {
+    return this.wipes > 0 || this.number >= (this.#context.plan.members?.first ?? Infinity);
   }
 
   /** Returns the service's full state, serialized. */
@@ -108,7 +117,9 @@ export class KvMachine extends Machine {
           return engineOf(plan).makeLog({ ...options, config }, this.#watchLog(boot));
         },
         begun: (kv) => {
-          if (this.boot === boot) this.kv = kv;
+          if (this.boot !== boot) return;
+          this.kv = kv;
+          if (kv !== null) this.#reportMembers(boot, kv);
         },
       };
       const replacesLost = this.#replacesLost;
@@ -150,8 +161,9 @@ export class KvMachine extends Machine {
     const { limits = [], historyBytes = 0, maxReplyBytes, snapshotPartMs: _, ...settings } = plan.kv;
     const own = limits[this.number] ?? NO_LIMITS;
     const kv = startKVServer({
-      servers: process.servers,
+      servers: process.servers.slice(0, this.isJoining ? undefined : plan.members?.first),
       me: this.number,
+      ...(plan.members !== undefined && memberOptions(this.number, this.#context)),
       persister: this.#watchStorage(process, storage),
       runtime: process,
       // The server derives its bound on replies from this setting. The log must not get it, or it would refuse bursts of writes.
@@ -173,6 +185,19 @@ export class KvMachine extends Machine {
     });
     this.kv = kv;
     process.serve(kv.service, kv.raft.service);
+    this.#reportMembers(boot, kv);
+    if (plan.members !== undefined) reconcile(process, kv, this.#context);
+  }
+
+  #reportMembers(boot: number, { raft }: KVServer): void {
+    const { hub, plan } = this.#context;
+    if (plan.members === undefined) return;
+    const report = (): void => {
+      const { latest, committed } = raft.members();
+      if (this.boot === boot) hub.emit("membersChanged", { server: this.number, latest, committed });
+    };
+    raft.onMembers(report);
+    report();
   }
 
   override crash(power: boolean, why = "fault"): void {
@@ -250,6 +275,17 @@ export class KvMachine extends Machine {
     const paths = this.#pathsOf(what);
     for (const path of paths) this.disk.lose(path);
     if (paths.length > 0) this.hasLostFiles = this.#isStruck = true;
+  }
+
+  /** Gives the machine an empty disk, and starts it as a new incarnation. */
+  wipe(): void {
+    this.crash(true, "lost disk");
+    for (const path of this.#pathsOf("everything")) this.disk.lose(path);
+    this.#context.hub.emit("wiped", { server: this.number, incarnation: this.incarnation });
+    this.wipes++;
+    this.#witness.newest = 0;
+    this.isRetired = this.hasLostFiles = false;
+    this.start();
   }
 
   #pathsOf(what: LostPart): string[] {

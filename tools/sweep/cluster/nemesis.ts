@@ -15,6 +15,8 @@ interface ActiveFault {
   readonly end: () => void;
 }
 
+const NOTICE_LOSS_MS = 100;
+
 const nothing = (): void => {};
 
 /** The error codes with which a leadership transfer may legitimately fail. */
@@ -232,12 +234,14 @@ export class Nemesis {
     return { servers: [server], end };
   }
 
-  #lose({ server, what }: Of<"lost">): ActiveFault {
-    const { cluster, program } = this.#sim;
+  #lose({ server, what, forMs }: Of<"lost">): ActiveFault {
+    const { cluster, operator, program } = this.#sim;
     const machine = cluster.machine(server);
     // Whole nodes can recover while a majority has all its files, regardless of which other nodes are being replaced.
     const others = cluster.machines.filter((other) => other !== machine && other.isWhole);
     if (program !== null && others.length <= cluster.machines.length / 2) return { servers: [], end: nothing };
+    // The server has time to notice its loss before it gets a new disk.
+    if (operator?.permitLoss(machine, forMs + NOTICE_LOSS_MS) === false) return { servers: [], end: nothing };
     const injected = this.#crash([machine], false, "fault");
     machine.loseFiles(what);
     return injected;
@@ -247,7 +251,8 @@ export class Nemesis {
     const leader = this.#sim.leader();
     const raft = leader?.kv?.raft;
     if (leader === null || raft === undefined) return { servers: [], end: nothing };
-    const { term } = raft.getState();
+    const { term, members } = raft.status();
+    if (server !== null && !members.includes(server)) return { servers: [], end: nothing };
     const { boot } = leader;
     // The transfer may succeed or fail, but it must report its outcome truthfully.
     raft.transferLeadership(server ?? undefined, forMs > 0 ? { timeoutMs: forMs } : {}).then(

@@ -7,6 +7,7 @@ import { INVARIANTS, type Invariant } from "../invariant-list.js";
 import type { Violation } from "../outcome.js";
 import { Interventions } from "./interventions.js";
 import type { CorePlan, Plan } from "../plan/plan.js";
+import { Operator } from "./operator.js";
 import type { Program } from "./program.js";
 
 const SECOND_MS = 1000;
@@ -22,6 +23,10 @@ export class SimulatedCluster implements ClusterState {
   readonly interventions: Interventions;
   /** The program that the machines run, or null for the bare key/value server. */
   readonly program: Program | null;
+  /** Changes the members, or null if the plan has fixed ones. */
+  readonly operator: Operator | null;
+  /** The final states of the servers. If the members change, they are known only after the chaos phase. */
+  core: CorePlan;
   violation: Violation | null = null;
   /** Resolves when an invariant is violated, which ends the run. */
   readonly broken: Promise<void>;
@@ -32,6 +37,7 @@ export class SimulatedCluster implements ClusterState {
   constructor(plan: Plan, runtime: SimRuntime, observers: readonly ClusterObserver[], program: Program | null = null) {
     this.program = program;
     this.plan = plan;
+    this.core = plan.core;
     this.runtime = runtime;
     this.broken = new Promise((resolve) => {
       this.#break = resolve;
@@ -41,6 +47,8 @@ export class SimulatedCluster implements ClusterState {
     const network = this.#makeNetwork();
     const context = {
       ...{ runtime, plan, hub: this.hub, network, program },
+      desiredAt: (server: number) => this.operator?.desiredAt(server) ?? null,
+      machineOf: (server: number) => this.cluster.machine(server),
       onError: (server: number, error: Error) => this.failBy(`server ${server}`, error),
       onCore: (server: number, state: CoreState) => {
         for (const observer of observers) observer.coreBegins?.(server, state, this.clock.now());
@@ -49,6 +57,7 @@ export class SimulatedCluster implements ClusterState {
     this.cluster = new Cluster(network, plan.servers, (server) => new KvMachine(server, context));
     this.#placeFarServers();
     this.interventions = new Interventions(this);
+    this.operator = plan.members === undefined ? null : new Operator(this, plan.members);
     for (const observer of observers) observer.begins?.(this);
   }
 

@@ -16,7 +16,7 @@ export class Upgrades implements ClusterObserver {
   constructor(sim: SimulatedCluster) {
     const { clock, cluster, hub, plan } = sim;
     this.#sim = sim;
-    this.#pinned = new Set(cluster.machines.map(({ number }) => number));
+    this.#pinned = new Set(cluster.machines.slice(0, plan.members?.first).map(({ number }) => number));
     hub.add(this);
     for (const { server, atMs } of plan.upgrades ?? []) {
       const machine = cluster.machine(server);
@@ -30,14 +30,15 @@ export class Upgrades implements ClusterObserver {
 
   /** False while every server is healed and upgraded, but the cluster version has not risen yet. */
   get isDone(): boolean {
-    const { cluster, plan } = this.#sim;
-    if (plan.core.others.length > 0 || this.#pinned.size > 0) return true;
-    return cluster.machines.every(({ kv }) => kv?.versions.cluster === CLUSTER_VERSION);
+    const { cluster, core } = this.#sim;
+    if (core.others.length > 0 || this.#pinned.size > 0) return true;
+    return core.servers.every((server) => cluster.machine(server).kv?.versions.cluster === CLUSTER_VERSION);
   }
 
   started({ server, stored }: ClusterEventOf<"started">): void {
     if (this.#sim.cluster.machine(server).maxClusterVersion < CLUSTER_VERSION) return;
     this.#pinned.delete(server);
+    if (this.#sim.cluster.machine(server).isJoining) return;
     this.#mayBeNew ||= stored.snapshot === null && stored.rows.length === 0;
   }
 

@@ -1,6 +1,7 @@
 import { EntryKind, type Results, type Batch } from "../../../service/internal.js";
 import type { Mark, PaxosMark } from "../marks.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
+import { isSameMembers } from "../invariants/members.js";
 import type { Plan } from "../plan/plan.js";
 
 const LARGE = 64 << 10;
@@ -15,10 +16,15 @@ interface Seen {
   writesInFlight: number;
   entriesInFlight: number;
   snapshotIndex: number;
+  /** The number of committed voters, the generation of the latest members, and whether those are uncommitted. */
+  voters: number;
+  generation: number;
+  isChanging: boolean;
 }
 
 const newSeen = (): Seen => ({
   ...{ isOn: false, role: "follower", term: 0, led: 0, writesInFlight: 0, entriesInFlight: 0, snapshotIndex: 0 },
+  ...{ voters: 0, generation: 0, isChanging: false },
 });
 
 type Input = { readonly type: string };
@@ -124,6 +130,27 @@ export class Coverage implements ClusterObserver {
     this.mark(mark);
   }
 
+  // ---- members ------------------------------------------------------------------------------------------------------------
+
+  changeRequested({ change }: ClusterEventOf<"changeRequested">): void {
+    const kind = `change.${change.type}`;
+    this.#counts.set(kind, (this.#counts.get(kind) ?? 0) + 1);
+    if (change.type !== "add" && this.#at(change.server as number).role === "leader") this.mark("leaderRemoved");
+  }
+
+  wiped(): void {
+    this.mark("diskReplaced");
+  }
+
+  membersChanged({ server, latest, committed }: ClusterEventOf<"membersChanged">): void {
+    const seen = this.#at(server);
+    const voters = committed.members.filter(({ isVoter }) => isVoter).length;
+    if (seen.role === "leader" && voters !== seen.voters)
+      this.mark(voters > seen.voters ? "voterAdded" : "voterRemoved");
+    if (latest.generation < seen.generation) this.mark("changeUndone");
+    Object.assign(seen, { voters, generation: latest.generation, isChanging: !isSameMembers(latest, committed) });
+  }
+
   // ---- the service --------------------------------------------------------------------------------------------------------
 
   applied({ index, entry, answers }: ClusterEventOf<"applied">): void {
@@ -178,6 +205,7 @@ export class Coverage implements ClusterObserver {
     const before = { ...seen };
     if (role === "leader" && before.role !== "leader") {
       this.elections++;
+      if (seen.isChanging) this.mark("changeInherited");
       if (seen.led > 0) this.mark("reelected");
       if (this.hasOther(server, "leader")) this.mark("twoLeaders");
       seen.led = term;

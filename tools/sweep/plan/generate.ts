@@ -2,6 +2,7 @@ import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js
 import { chance, pick, shuffled } from "./random.js";
 import { generateFaults } from "./faults.js";
 import { generateClients, MOST_CLIENTS, withRevisedKinds } from "./load.js";
+import { generateMembers, LEAST_POOL } from "./members.js";
 import type { CorePlan, DiskPlan, EngineName, MessageOutcome, Plan } from "./plan.js";
 import { isScaleScenario, withScaleLoad } from "./scale-scenarios.js";
 import type { Range } from "./shape.js";
@@ -23,10 +24,7 @@ const CLOSE_MS = 100;
  */
 export function generatePlan(seed: number, name: EngineName = "raft", scenario?: ScenarioName | "general"): Plan {
   const root = new SeededRandom(seed);
-  const revised = generateRevisions(
-    forkRandom(root, "revisions"),
-    generateKind(root, generateOrdinary(root, seed), scenario),
-  );
+  const revised = generateRevisions(forkRandom(root, "revisions"), generateWithMembers(root, seed, scenario));
   const plan = withUpgrades(root, revised);
   if (name === "raft") return plan;
   const { limits, raft } = plan;
@@ -35,7 +33,43 @@ export function generatePlan(seed: number, name: EngineName = "raft", scenario?:
   return { ...plan, engine: name, limits: { ...limits, firstAnswerMs: limits.firstAnswerMs + LEARN_MS } };
 }
 
-function generateKind(root: Random, ordinary: Plan, scenario: ScenarioName | "general" | undefined): Plan {
+/** In a third of the ordinary, long and coordinated plans, the servers become a pool in which the members change. */
+function generateWithMembers(root: Random, seed: number, scenario: ScenarioName | "general" | undefined): Plan {
+  const random = forkRandom(root, "members");
+  const ordinary = generateOrdinary(root, seed);
+  const plan = scenario === "changing" ? ordinary : generateKind(root, ordinary, scenario);
+  const isOpen = scenario === undefined || scenario === "general";
+  const isLong = plan.chaosMs >= 4 * ordinary.chaosMs && plan.core === ordinary.core;
+  const isSuited = plan === ordinary || isLong || plan.workers !== undefined;
+  if (scenario !== "changing" && !(isOpen && isSuited && chance(random, 1 / 3))) return plan;
+  const servers = Math.max(plan.servers, LEAST_POOL);
+  const { chaosMs, limits, raft } = plan;
+  const core = generateCore(forkRandom(random, "core"), servers, raft.checkQuorum === true && raft.preVote === true);
+  const context = { ...faultContextOf({ ...ordinary, servers }), spare: [...Array(servers).keys()] };
+  const faults = Array.from({ length: Math.round(chaosMs / ordinary.chaosMs) }, (_, round) =>
+    generateFaults(forkRandom(random, `faults ${round}`), context).map((fault) => ({
+      ...fault,
+      atMs: fault.atMs + round * ordinary.chaosMs,
+    })),
+  ).flat();
+  return {
+    ...plan,
+    ...{ servers, core, faults },
+    members: generateMembers(forkRandom(random, "changes"), servers, chaosMs),
+    limits: {
+      ...limits,
+      eventsPerSecond: 20_000 + 5000 * servers,
+      // The final members may be so few that every vote is needed.
+      ...(limits.firstAnswerMs !== undefined && { firstAnswerMs: firstAnswerMs(raft as Settings, core, true) }),
+    },
+  };
+}
+
+function generateKind(
+  root: Random,
+  ordinary: Plan,
+  scenario: Exclude<ScenarioName, "changing"> | "general" | undefined,
+): Plan {
   if (isScaleScenario(scenario)) return withScaleLoad(root, ordinary, scenario);
   const plan = generateScenario(forkRandom(root, "world"), ordinary, scenario === "general" ? undefined : scenario);
   return plan === ordinary && scenario === undefined ? withScaleLoad(root, plan) : plan;
@@ -88,16 +122,18 @@ function generateOrdinary(root: Random, seed: number): Plan {
  * If every vote is needed, two simultaneous candidates split the vote, which recurs when timeouts are close together.
  */
 function firstAnswerMs(
-  { electionTimeoutMinMs, electionTimeoutMaxMs, checkQuorum }: ReturnType<typeof generateRaft>,
+  { electionTimeoutMinMs, electionTimeoutMaxMs, checkQuorum }: Settings,
   { servers, others }: CorePlan,
+  isEachNeeded = servers.length === others.length + 1,
 ): number {
-  const isEachNeeded = servers.length === others.length + 1;
   const collisionsMs = isEachNeeded && electionTimeoutMaxMs - electionTimeoutMinMs < CLOSE_MS ? FIRST_ANSWER_MS : 0;
   // Some elections fail, and the next one comes an election timeout later.
   const enough = Math.max(FIRST_ANSWER_MS, 4 * electionTimeoutMaxMs) + collisionsMs;
   if (!checkQuorum) return enough + (others.some(({ fate }) => fate !== "dead") ? CLIENT_TIMEOUT_MS : 0);
   return enough + (others.some(({ fate }) => fate === "deaf") ? 2 * electionTimeoutMaxMs : 0);
 }
+
+type Settings = ReturnType<typeof generateRaft>;
 
 function generateRaft(random: Random) {
   const heartbeatMs = random.int(70, 150);

@@ -4,6 +4,7 @@ import { resolveReplicaConfig, type ReplicaConfig } from "../../../consensus/ind
 import { checkOperation, intervention } from "../cluster/actions.js";
 import { fault } from "./faults.js";
 import { clientPlan, REVISED_KINDS, type OperationKind } from "./load.js";
+import { membersPlan } from "./members.js";
 import { hasCoordination, scaleLoads } from "./scale.js";
 import { watcher, worker } from "./workers.js";
 import { MOST_SERVERS, ms, range, rate, server, type Of } from "./shape.js";
@@ -167,6 +168,8 @@ const plan = allOf(
     electionTimeouts: listOf(electionTimeout, "election timeouts"),
     /** Servers that are not listed support the newest cluster version from the start. Default: all stay at version 1. */
     upgrades: listOf(upgrade, "upgrades"),
+    /** If set, `servers` is a pool of machines, and the members change. `core` then applies to the final members. */
+    members: membersPlan,
     /** The CPU speed. Default: computation takes no time. */
     processor,
   },
@@ -184,10 +187,15 @@ export type Plan = Of<typeof plan>;
 export function checkPlan(value: unknown): Plan {
   if (typeof value !== "object" || value === null) throw new InvalidArgumentError("it is not an object");
   const checked = plan(value, "");
-  const { core: healed, electionTimeouts, far, faults, interventions, servers, upgrades } = checked;
-  checkServers({ core: healed, electionTimeouts, far, faults, interventions, upgrades }, "", integer(0, servers - 1));
+  const { core: healed, electionTimeouts, far, faults, interventions, members, servers, upgrades } = checked;
+  const parts = { core: healed, electionTimeouts, far, faults, interventions, members, upgrades };
+  checkServers(parts, "", integer(0, servers - 1));
+  if (members !== undefined) integer(1, servers)(members.first, "members.first");
   for (const [i, { action }] of interventions.entries()) {
     if (action.type === "operation") checkOperation(action, `interventions[${i}].action`, checked.clients.length);
+    if ((action.type === "addServer" || action.type === "removeServer") && members === undefined) {
+      throw new InvalidArgumentError(`interventions[${i}] changes the members; give the plan a field \`members\``);
+    }
   }
   if (checked.kv.limits !== undefined && hasCoordination(checked)) {
     throw new InvalidArgumentError(
@@ -212,7 +220,7 @@ export function checkPlan(value: unknown): Plan {
 }
 
 const NEED_REVISIONS: readonly OperationKind[] = REVISED_KINDS;
-const HOLDS_SERVERS = /^(server|servers|groups|links)$/;
+const HOLDS_SERVERS = /^(server|servers|groups|links|by)$/;
 
 /** Checks the number of each server that a part of the plan names. */
 function checkServers(part: unknown, field: string, known: Check<number>, isServer = false): void {

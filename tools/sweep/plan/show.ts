@@ -16,6 +16,8 @@ export interface ShowOptions {
   readonly chaosMs: number;
   /** Default: all kinds. */
   readonly faults?: readonly FaultKind[];
+  /** The number of further machines that wait to be added. If it is set, a user can add and remove servers. */
+  readonly spares?: number;
 }
 
 /** The initial fault-free period, which shows normal operation. */
@@ -37,9 +39,10 @@ const OTHERS = PASSING_FAULTS.filter((kind) => ![...NETWORK_FAULTS, ...LINKS, ..
  * in between. All servers are healed in the end.
  */
 export function generateShow(options: ShowOptions): Plan {
-  const { seed, servers, chaosMs, faults = PASSING_FAULTS, engine = "raft" } = options;
+  const { seed, spares, chaosMs, faults = PASSING_FAULTS, engine = "raft" } = options;
+  const servers = options.servers + (spares ?? 0);
   const root = new SeededRandom(seed);
-  const context = { servers, chaosMs, leaseReads: false, spare: [] };
+  const context = { servers: options.servers, chaosMs, leaseReads: false, spare: [] };
   const random = forkRandom(root, "faults");
   const queue = (kinds: readonly FaultKind[]): FaultKind[] => {
     const wanted = kinds.filter((kind) => faults.includes(kind));
@@ -47,7 +50,7 @@ export function generateShow(options: ShowOptions): Plan {
   };
   const networkFaults = queue(NETWORK_FAULTS);
   // One server alone has no links.
-  const links = queue(servers === 1 ? [] : LINKS);
+  const links = queue(options.servers === 1 ? [] : LINKS);
   const processes = queue(PROCESSES);
   const load = forkRandom(root, "load");
   const each = Math.ceil((chaosMs * LOAD) / 1000 / options.clients);
@@ -77,6 +80,7 @@ export function generateShow(options: ShowOptions): Plan {
     core: { servers: Array.from({ length: servers }, (_, i) => i), others: [] },
     limits: { livenessMs: 15_000, eventsPerSecond: 20_000 + 5000 * servers },
     interventions: [],
+    ...(spares !== undefined && { members: { first: options.servers, changes: [] }, upgrades: [] }),
   };
 }
 

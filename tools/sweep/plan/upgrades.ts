@@ -14,7 +14,10 @@ export function withUpgrades(root: Random, plan: Plan): Plan {
   const lastMs = Math.floor(plan.chaosMs * 0.8);
   return {
     ...plan,
-    upgrades: Array.from({ length: plan.servers }, (_, server) => ({ server, atMs: random.int(0, lastMs) })),
+    upgrades: Array.from({ length: plan.members?.first ?? plan.servers }, (_, server) => ({
+      server,
+      atMs: random.int(0, lastMs),
+    })),
   };
 }
 

@@ -1,4 +1,4 @@
-import { runPlan, type Outcome, type Plan } from "../index.js";
+import { runPlan, type MemberChange, type Outcome, type Plan } from "../index.js";
 import { programOf } from "./judge.js";
 import { SCALE_LISTS, scaleSizeOf, SMALLER_LOADS } from "./shrink-scale.js";
 
@@ -60,6 +60,7 @@ class Shrinker {
       before = sizeOf(this.#plan);
       await this.#shorten();
       await this.#reduce(this.#plan.faults, (faults) => ({ ...this.#plan, faults }));
+      await this.#reduce(changesOf(this.#plan), (changes) => withChanges(this.#plan, changes));
       await this.#reduce(operationsOf(this.#plan), (operations) => withOperations(this.#plan, operations));
       for (const list of SCALE_LISTS) {
         const found = list(this.#plan);
@@ -136,8 +137,16 @@ function withOperations(plan: Plan, places: readonly Place[]): Plan {
   return { ...plan, clients };
 }
 
+const changesOf = ({ members }: Plan): readonly MemberChange[] => members?.changes ?? [];
+
+function withChanges(plan: Plan, changes: readonly MemberChange[]): Plan {
+  return plan.members === undefined ? plan : { ...plan, members: { ...plan.members, changes } };
+}
+
 function sizeOf(plan: Plan): number {
-  return plan.faults.length + operationsOf(plan).length + scaleSizeOf(plan) + plan.chaosMs / 1e6;
+  return (
+    plan.faults.length + changesOf(plan).length + operationsOf(plan).length + scaleSizeOf(plan) + plan.chaosMs / 1e6
+  );
 }
 
 /** Each function returns a simpler plan, or null if its simplification does not apply. */
@@ -146,6 +155,12 @@ const PLAINER: readonly ((plan: Plan) => Plan | null)[] = [
     const { network } = plan;
     if (network.loss + network.slow + network.duplicate === 0) return null;
     return { ...plan, network: { ...network, loss: 0, slow: 0, duplicate: 0 } };
+  },
+  (plan) => {
+    const { members } = plan;
+    return members?.lagMs === undefined
+      ? null
+      : { ...plan, members: { first: members.first, changes: members.changes } };
   },
   (plan) => (plan.disk.slowRate === 0 ? null : { ...plan, disk: { ...plan.disk, slowRate: 0 } }),
   (plan) => (plan.kv.maxRaftState < 0 ? null : { ...plan, kv: { ...plan.kv, maxRaftState: -1 } }),

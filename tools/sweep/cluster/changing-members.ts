@@ -1,0 +1,60 @@
+import type { KVServer } from "../../../kvraft/internal.js";
+import { Reconciler, resolveReplicaConfig, type MemberOptions } from "../../../consensus/index.js";
+import { CLUSTER_VERSION } from "../../../service/internal.js";
+import { serverName, type Host, type Process } from "../../../sim/internal.js";
+import type { DesiredMembers } from "../../../consensus/index.js";
+import type { Plan } from "../plan/plan.js";
+
+// What a bare server needs if the members change. A whole node gets the same from its transport and its system group.
+
+/** How often a bare server looks for new desired members. */
+const WAKE_MS = 50;
+
+/** The parts of a machine that identify its server. */
+export interface Identified {
+  readonly host: Host;
+  readonly incarnation: string;
+  readonly wipes: number;
+  readonly isJoining: boolean;
+}
+
+export interface MembersContext {
+  readonly plan: Plan;
+  /** Returns the desired members as a server knows them. */
+  readonly desiredAt: (server: number) => DesiredMembers | null;
+  readonly machineOf: (server: number) => Identified;
+  /** Called when the product throws an unexpected error. */
+  readonly onError: (server: number, error: Error) => void;
+}
+
+/** Returns the log options of a server. Its endpoints reach only the incarnation that they were made for. */
+export function memberOptions(me: number, { machineOf }: MembersContext): MemberOptions {
+  const { host, incarnation, isJoining } = machineOf(me);
+  return {
+    incarnation,
+    isJoining,
+    endOf: (member) => {
+      const other = machineOf(member.id);
+      const isMeant = (): boolean =>
+        member.incarnation === "" ? other.wipes === 0 : other.incarnation === member.incarnation;
+      return host.end(serverName(member.id), isMeant);
+    },
+  };
+}
+
+/** Runs the production reconciler for the rest of a boot. */
+export function reconcile({ clock, me }: Process, kv: KVServer, { desiredAt, onError, plan }: MembersContext): void {
+  const reconciler = new Reconciler({
+    log: kv.raft,
+    clock,
+    // A node's system group accepts desired members only at this version.
+    desired: () => (kv.versions.cluster >= CLUSTER_VERSION ? desiredAt(me) : null),
+    electionTimeoutMs: resolveReplicaConfig(plan.raft).electionTimeoutMinMs,
+    onError: (error) => onError(me, error),
+  });
+  const wake = (): void => {
+    reconciler.wake();
+    clock.setTimeout(wake, WAKE_MS);
+  };
+  wake();
+}
