@@ -4,6 +4,8 @@ import { Progress } from "../../consensus/core/index.js";
 export class AcceptorProgress extends Progress {
   /** The bit that represents this acceptor in `acks`. */
   readonly bit: number;
+  /** Whether the acceptor has durably learned that the leader's members are chosen. */
+  knowsMembers = false;
   #hasVoted = false;
 
   constructor(id: number, bit: number, nextIndex: number, now: number) {
@@ -28,6 +30,8 @@ export class AcceptorProgress extends Progress {
   /** Records votes for this leader in instances `first` to `last`. `seq` is the number of the latest request sent. */
   voted(first: number, last: number, seq: number): void {
     this.#hasVoted = true;
+    // The next change waits for `matchIndex`. An acceptor that has only voted would still campaign among earlier members.
+    if (!this.knowsMembers) return;
     if (first <= this.matchIndex + 1) this.learned(last, seq);
   }
 

@@ -9,10 +9,10 @@ export function countVotes(state: PaxosState, bit: number, first: number, last: 
 
 /** Advances the commit index, in order, over the instances that are chosen and whose values this server has. */
 export function maybeCommit(state: PaxosState): void {
-  const { acks, chosenBefore, durableIndex, log, members } = state;
+  const { acks, chosenBefore, durableIndex, lastProposed, members } = state;
   const ownBit = members.bitOf(state.me);
   let index = state.commitIndex;
-  while (index < log.lastIndex && index >= chosenBefore) {
+  while (index < lastProposed && index >= chosenBefore) {
     const votes = acks.get(index + 1) ?? 0;
     // The leader's own vote, like any other, counts only once it is durable.
     if (!members.hasMajority(index < durableIndex ? votes | ownBit : votes)) break;

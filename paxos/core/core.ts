@@ -6,14 +6,21 @@ import { append, becomeLeader, handleAcceptReply, handOver, heartbeat, sendAccep
 import { handleLearn, handleLearnReply, handleLearnUnanswered } from "./learner.js";
 import { handlePrepareReply, handleTakeOver, prepare, requestPromise } from "./prepare.js";
 import { PaxosState } from "./state.js";
+import { continueChange, proposeMembers } from "./stop-sign.js";
 import type { Reply, Request } from "./messages.js";
 
 const PAXOS: Protocol<Request, Reply, AcceptorProgress, PaxosState> = {
   requests: { prepare: handlePrepare, accept: handleAccept, learn: handleLearn, takeOver: handleTakeOver },
   replies: {
     prepareReply: handlePrepareReply,
-    acceptReply: handleAcceptReply,
-    learnReply: handleLearnReply,
+    acceptReply(state, from, message) {
+      handleAcceptReply(state, from, message);
+      continueChange(state);
+    },
+    learnReply(state, from, message) {
+      handleLearnReply(state, from, message);
+      continueChange(state);
+    },
     takeOverReply: (state, _, { ballot }) => state.observeTerm(ballot),
   },
   handleUnanswered: handleLearnUnanswered,
@@ -25,10 +32,14 @@ const PAXOS: Protocol<Request, Reply, AcceptorProgress, PaxosState> = {
     else if (result === "won") (state.role === "precandidate" ? prepare : becomeLeader)(state);
   },
   append,
+  proposeMembers,
   replicate: sendAccepts,
   sendHeartbeat,
   heartbeat,
-  maybeCommit,
+  maybeCommit(state) {
+    maybeCommit(state);
+    continueChange(state);
+  },
   compactLog: (state, index) => state.log.compactTo(index, state.log.termAt(index), state.term),
   transferRequest: handOver,
 };

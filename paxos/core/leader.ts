@@ -5,7 +5,7 @@ import { VOTE_OVERHEAD_BYTES } from "./instances.js";
 import { requestChosen, isLearningStuck, noteChosen } from "./learner.js";
 import { prepare } from "./prepare.js";
 import type { PaxosState } from "./state.js";
-import type { AcceptReply, InstanceVote, Request } from "./messages.js";
+import type { Accept, AcceptReply, InstanceVote, Request } from "./messages.js";
 
 const NO_ENTRIES: readonly Entry[] = [];
 const NO_DATA = new Uint8Array(0);
@@ -13,7 +13,7 @@ const NO_DATA = new Uint8Array(0);
 /**
  * Completes phase 1 for all instances, so that each new value needs only phase 2. The leader proposes again every value that
  * the promises reported. It fills the gaps with no-ops: nothing can have been chosen there, and a gap would block all later
- * instances from being applied.
+ * instances from being applied. It stops at the first entry of members, because later instances may belong to those.
  */
 export function becomeLeader(state: PaxosState): void {
   state.preparedAt = -Infinity;
@@ -25,10 +25,13 @@ export function becomeLeader(state: PaxosState): void {
   let last = Math.max(chosenBefore, log.lastIndex);
   for (const instance of adopted.keys()) if (instance > last) last = instance;
   log.extendTo(last);
-  state.recoveredTo = last;
   const noop = makeEntry(ballot, EntryType.noop, NO_DATA);
   const entries: Entry[] = [];
-  for (let i = chosenBefore + 1; i <= last; i++) entries.push(adopted.get(i)?.entry ?? noop);
+  for (let i = chosenBefore + 1; i <= last && i <= state.stopAt; i++) {
+    entries.push(adopted.get(i)?.entry ?? noop);
+    if (entries.at(-1)?.type === EntryType.members) state.stopAt = i;
+  }
+  state.recoveredTo = state.lastProposed;
   adopted.clear();
   voteAsLeader(state, chosenBefore + 1, entries);
   if (state.learnFrom !== null) noteChosen(state, chosenBefore, state.learnFrom);
@@ -41,8 +44,13 @@ function voteAsLeader(state: PaxosState, first: number, entries: readonly Entry[
   state.persistVotes(votes);
 }
 
-/** Proposes new values in the next unused instances. Returns the first of those instances. */
+/** Proposes new values and returns the instance of the first, or returns 0 while the members are changing. */
 export function append(state: PaxosState, type: EntryType, data: readonly Uint8Array[]): number {
+  return state.stopAt === Infinity ? propose(state, type, data) : 0;
+}
+
+/** Proposes new values in the next unused instances. Returns the first of those instances. */
+export function propose(state: PaxosState, type: EntryType, data: readonly Uint8Array[]): number {
   const first = state.log.lastIndex + 1;
   const { term } = state;
   voteAsLeader(
@@ -65,20 +73,20 @@ export function heartbeat(state: PaxosState): void {
 
 /** Phase 2a: sends Accepts for unchosen instances while the in-flight window has capacity. Returns whether it sent any. */
 export function sendAccepts(state: PaxosState, acceptor: AcceptorProgress): boolean {
-  const { config, log } = state;
+  const { config, lastProposed, log } = state;
   let sent = false;
   while (acceptor.canSend(config.maxInflightMessages, config.maxInflightBytes)) {
     const first = firstToSend(state, acceptor);
-    if (first > log.lastIndex) break;
+    if (first > lastProposed) break;
     const entries: Entry[] = [];
     let bytes = 0;
-    for (let i = first; i <= log.lastIndex && !hasVoted(state, acceptor, i); i++) {
+    for (let i = first; i <= lastProposed && !hasVoted(state, acceptor, i); i++) {
       const entry = log.entryAt(i);
       bytes += entry.data.length + VOTE_OVERHEAD_BYTES;
       if (bytes > config.maxAppendBytes && entries.length > 0) break;
       entries.push(entry);
     }
-    const seq = send(state, acceptor.id, first, entries);
+    const seq = send(state, acceptor, first, entries);
     acceptor.nextIndex = first + entries.length;
     acceptor.sent({ seq, firstIndex: first, lastIndex: acceptor.nextIndex - 1, bytes, sentAt: state.now });
     sent = true;
@@ -98,12 +106,12 @@ function hasVoted({ acks }: PaxosState, { bit }: AcceptorProgress, instance: num
 }
 
 export function sendHeartbeat(state: PaxosState, acceptor: AcceptorProgress): void {
-  send(state, acceptor.id, state.commitIndex + 1, NO_ENTRIES);
+  send(state, acceptor, state.commitIndex + 1, NO_ENTRIES);
 }
 
-function send(state: PaxosState, to: number, first: number, entries: readonly Entry[]): number {
+function send(state: PaxosState, acceptor: AcceptorProgress, first: number, entries: readonly Entry[]): number {
   const seq = state.nextSeq();
-  state.send(to, {
+  const accept: Accept = {
     type: "accept",
     ballot: state.term,
     sender: state.me,
@@ -112,8 +120,15 @@ function send(state: PaxosState, to: number, first: number, entries: readonly En
     entries,
     commitIndex: state.commitIndex,
     readContext: state.reads.context,
-  });
+  };
+  state.send(acceptor.id, acceptor.knowsMembers || entries.length > 0 ? accept : withAddress(state, accept));
   return seq;
+}
+
+/** Adds the leader's address to a heartbeat. A server that joins or lags needs it to request the chosen values. */
+function withAddress({ me, members: { list } }: PaxosState, accept: Accept): Accept {
+  const leader = list.members.find(({ id }) => id === me);
+  return list.generation === 0 || leader === undefined ? accept : { ...accept, leader };
 }
 
 export function handleAcceptReply(state: PaxosState, from: number, message: AcceptReply): void {
@@ -121,6 +136,7 @@ export function handleAcceptReply(state: PaxosState, from: number, message: Acce
   const acceptor = state.acceptReply(from, message.ballot, message.seq);
   if (acceptor === undefined) return;
   acceptor.answered(message.seq);
+  acceptor.knowsMembers = message.commitIndex >= state.campaignMembersIndex;
   if (message.readContext > acceptor.readContext) acceptor.readContext = message.readContext;
   // An acceptor drops votes only when a snapshot covers them, so a shorter log suggests data loss.
   const isShort = message.wholeTo < acceptor.matchIndex;

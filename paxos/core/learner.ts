@@ -18,13 +18,15 @@ const LEARN_TIMEOUT_FRACTION = 0.5;
  * Advances the commit index from the leader's, which every Accept carries. A vote in the leader's ballot is for the chosen
  * value, because a ballot has one value per instance. An older vote may be for a value that was never chosen.
  */
-export function learnFromLeader(state: PaxosState, { ballot, commitIndex, entries, sender }: Accept): void {
+export function learnFromLeader(state: PaxosState, { ballot, commitIndex, entries, leader, sender }: Accept): void {
   let index = state.commitIndex;
   while (index < commitIndex && state.log.voteAt(index + 1)?.ballot === ballot) index++;
   if (index > state.commitIndex) state.advanceCommit(index);
   noteChosen(state, commitIndex, sender);
   // Request missing values only on a heartbeat. While entries are arriving, the missing ones may be in flight.
-  if (entries.length === 0) requestChosen(state);
+  if (entries.length > 0) return;
+  state.leaderMember = leader;
+  requestChosen(state);
 }
 
 /** Records that server `from` knows the chosen values up to `index`. */
@@ -61,7 +63,10 @@ function sendLearn(state: PaxosState, learnFrom: number, incoming: IncomingSnaps
   const { commitIndex, learnScale: scale, me: sender, learnRequests } = state;
   const seq = state.nextSeq();
   const [snapshotIndex, offset] = [incoming?.index ?? 0, learnRequests.nextOffset];
-  state.send(learnFrom, { type: "learn", sender, seq, from: commitIndex + 1, snapshotIndex, offset, scale });
+  const message: Learn = { type: "learn", sender, seq, from: commitIndex + 1, snapshotIndex, offset, scale };
+  // The members that this server has learned so far may lack the leader, or name an address that it has left.
+  const member = learnFrom === state.leader && state.leaderMember?.id === learnFrom ? state.leaderMember : undefined;
+  state.effects.push({ type: "send", after: 0, to: learnFrom, message, ...(member && { member }) });
   // All chunks but the last have the size of the first.
   learnRequests.sentChunk(seq, incoming?.parts[0]?.length ?? 0, state.now);
 }
@@ -79,7 +84,7 @@ function tryNextSource(state: PaxosState): void {
   if (state.incomingSnapshot?.source === state.learnFrom && state.learnFailures % 2 === 1) return;
   const { others } = state.members;
   const at = others.indexOf(state.learnFrom as number);
-  state.learnFrom = others[(at + 1) % others.length] as number;
+  state.learnFrom = others[(at + 1) % others.length] ?? state.learnFrom;
 }
 
 /**
@@ -113,12 +118,13 @@ function chunkFor(
   const found = isInProgress ? served : state.snapshot;
   assert(found !== null, "values were compacted but there is no snapshot");
   state.served.set(sender, { snapshot: found, at: state.now });
-  const { index, members, term } = found;
+  const { index, memberList, members, membersIndex, term } = found;
   const size = found.data.length;
   const start = snapshotIndex === index ? Math.min(offset, size) : 0;
   const { data, slice } = chunkAt(found.data, start, state.config.snapshotChunkBytes);
   const ballot = state.log.lastIncludedBallot;
-  return { snapshot: { index, term, members, ballot, size, offset: start, data }, slice };
+  const changed = memberList && { memberList, membersIndex };
+  return { snapshot: { index, term, members, ballot, size, offset: start, data, ...changed }, slice };
 }
 
 export function handleLearnReply(state: PaxosState, from: number, message: LearnReply): void {
@@ -169,7 +175,7 @@ function takeChosen(state: PaxosState, chosen: readonly InstanceVote[]): void {
 
 /** Stores the snapshot chunk that request `seq` returned, and installs a complete snapshot. Returns false if it is useless. */
 function receiveChunk(state: PaxosState, from: number, seq: number, chunk: SnapshotChunk): boolean {
-  const { ballot, data, index, members, offset, size, term } = chunk;
+  const { ballot, data, index, memberList, members, membersIndex, offset, size, term } = chunk;
   const { incomingSnapshot: before, learnRequests } = state;
   if (index <= state.commitIndex) {
     state.incomingSnapshot = null;
@@ -185,7 +191,8 @@ function receiveChunk(state: PaxosState, from: number, seq: number, chunk: Snaps
   state.incomingSnapshot = null;
   learnRequests.restartAt(0);
   state.observeTerm(ballot);
-  install(state, { index, term, data: new SnapshotBlob(incoming.parts), members }, ballot);
+  const changed = memberList && { memberList, membersIndex };
+  install(state, { index, term, data: new SnapshotBlob(incoming.parts), members, ...changed }, ballot);
   return true;
 }
 

@@ -6,13 +6,17 @@ import {
   flag,
   flatten,
   list,
+  memberList,
   members,
   message,
   orNull,
+  packMembers,
   positive,
   tuple,
+  unpackMembers,
   Wire,
   type Entry,
+  type Member,
   type MessageKind,
   type MessageOf,
   type Field,
@@ -52,6 +56,12 @@ const votes: Field<readonly InstanceVote[]> = (value, name) => {
 votes.write = (sent) =>
   sent.flatMap(({ ballot, entry, instance }) => [instance, ballot, entry.term, entry.type, entry.data]);
 
+/**
+ * The instance of the sender's newest chosen entry of members. It is the last field, and is left out until the members have
+ * changed, so that the message stays that of cluster version 1.
+ */
+const membersIndex: Field<number | undefined> = (value, name) => (value === undefined ? value : count(value, name));
+
 /** Phase 2a for consecutive instances, with the leader's commit index. Without entries it is a heartbeat. */
 export interface Accept {
   readonly type: "accept";
@@ -64,12 +74,19 @@ export interface Accept {
   readonly commitIndex: number;
   /** The newest read round at the time of sending; the acceptor returns it. */
   readonly readContext: number;
+  /** The sender, in a heartbeat to a server that may not have learned the members. */
+  readonly leader?: Member;
 }
 
 /** Accept messages are most of the traffic, so their codec is specialized for speed. */
 const accept: MessageKind<Accept> = {
   type: "accept",
-  encode: (m) => [m.ballot, m.sender, m.seq, m.first, m.commitIndex, m.readContext, flatten(m.entries)],
+  encode(m) {
+    const wire: unknown[] = [m.ballot, m.sender, m.seq, m.first, m.commitIndex, m.readContext, flatten(m.entries)];
+    // The leader is sent as a list of one member, which has a codec and its checks already.
+    if (m.leader !== undefined) wire.push(packMembers({ generation: 1, members: [m.leader] }));
+    return wire;
+  },
   decode(wire) {
     const w = list(wire, "accept");
     const ballot = positive(w[0], "ballot");
@@ -77,7 +94,7 @@ const accept: MessageKind<Accept> = {
     const entries: Entry[] = [];
     // A value's author ballot is never higher than the ballot in which it is proposed.
     for (let i = 0; i < flat.length; i += 3) entries.push(entryAt(flat, i, 1, ballot));
-    return {
+    const decoded: Accept = {
       type: "accept",
       ballot,
       sender: count(w[1], "sender"),
@@ -87,6 +104,7 @@ const accept: MessageKind<Accept> = {
       readContext: count(w[5], "readContext"),
       entries,
     };
+    return w[7] === undefined ? decoded : { ...decoded, leader: unpackMembers(w[7]).members[0] as Member };
   },
 };
 
@@ -137,6 +155,7 @@ const prepare = message("prepare", {
   probe: flag,
   /** The ballot of the leader that requested a leadership transfer, or 0. Acceptors do not protect that leader. */
   handover: count,
+  membersIndex,
 });
 
 /** Phase 1b. */
@@ -151,6 +170,7 @@ const prepareReply = message("prepareReply", {
   /** If not 0, there are more votes, and the proposer must request them starting at this instance. */
   next: count,
   votes,
+  membersIndex,
 });
 
 /** A lagging learner's request for the chosen values starting at instance `from`. */
@@ -175,6 +195,8 @@ const chunk = tuple({
   offset: count,
   data: bytes,
   members,
+  memberList,
+  membersIndex,
 });
 
 const learnReply = message("learnReply", {

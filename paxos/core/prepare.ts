@@ -1,3 +1,4 @@
+import { noteChosen, requestChosen } from "./learner.js";
 import { checkProposer } from "./promises.js";
 import { MAX_PREPARE_TIMEOUTS, type PaxosState } from "./state.js";
 import type { InstanceVote, PrepareReply, TakeOver } from "./messages.js";
@@ -35,12 +36,18 @@ export function requestPromise(state: PaxosState, id: number): void {
       from: probe ? next : (state.missingFrom.get(id) ?? next),
       probe,
       handover: probe ? 0 : state.handover,
+      ...(state.membersIndex > 0 && { membersIndex: state.membersIndex }),
     },
     probe ? 0 : state.ownVoteWrite,
   );
 }
 
 export function handlePrepareReply(state: PaxosState, from: number, message: PrepareReply): void {
+  if ((message.membersIndex ?? 0) > state.membersIndex) {
+    // The acceptor has refused, and will do so until this server has learned the newer members.
+    noteChosen(state, message.commitIndex, from);
+    requestChosen(state);
+  }
   if (message.ballot > state.term) {
     // Adopt the higher ballot, so that the next attempt exceeds it.
     state.unheardBallots = 0;
@@ -79,10 +86,10 @@ function adopt(state: PaxosState, votes: readonly InstanceVote[]): void {
   }
 }
 
-/** Handles a leadership transfer. Any acceptor can take over at once, because phase 1 brings what it lacks. */
+/** Handles a leadership transfer. Any voter can take over at once, because phase 1 brings what it lacks. */
 export function handleTakeOver(state: PaxosState, request: number, message: TakeOver): void {
   checkProposer(message.ballot, message.sender);
   const isCurrent = state.followLeader(message.ballot, message.sender);
   state.reply(request, { type: "takeOverReply", ballot: state.term });
-  if (isCurrent) prepare(state, message.ballot);
+  if (isCurrent && state.isVoter) prepare(state, message.ballot);
 }

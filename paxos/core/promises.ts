@@ -38,12 +38,18 @@ function makePrepareReply(
   votes: readonly InstanceVote[],
   next: number,
 ): PrepareReply {
-  const { term: ballot, commitIndex } = state;
-  return { type: "prepareReply", ballot, requestBallot, probe, granted, commitIndex, votes, next };
+  const { term: ballot, commitIndex, membersIndex } = state;
+  const reply = { type: "prepareReply", ballot, requestBallot, probe, granted, commitIndex, votes, next } as const;
+  return membersIndex === 0 ? reply : { ...reply, membersIndex };
 }
 
-function decidePromise(state: PaxosState, { ballot, from, handover, probe, sender }: Prepare): boolean {
+function decidePromise(
+  state: PaxosState,
+  { ballot, from, handover, membersIndex = 0, probe, sender }: Prepare,
+): boolean {
   if (ballot < state.term) return false;
+  // A promise omits the chosen instances. The proposer would miss the stop sign there, and go on with a majority of the past.
+  if (membersIndex < state.membersIndex) return false;
   // Refusing is always safe. An acceptor with a live leader refuses higher ballots, unless they come from that leader or from
   // its leadership transfer. A delayed transfer from an earlier ballot does not count.
   const isLeaderApproved = sender === state.leader || (handover !== 0 && handover === state.term);
@@ -75,7 +81,8 @@ export function handleAccept(state: PaxosState, request: number, message: Accept
     commitIndex: isHeartbeat ? Math.min(state.commitIndex, state.durableIndex) : state.commitIndex,
     wholeTo: state.log.wholeTo,
   };
-  if (isHeartbeat) state.replyToHeartbeat(request, reply);
+  // The leader takes the commit index as proof that this server will still know the members after a restart.
+  if (isHeartbeat && state.durableWrite >= state.membersWrite) state.replyToHeartbeat(request, reply);
   else state.reply(request, reply);
 }
 

@@ -1,5 +1,12 @@
 import { assert } from "../../runtime/index.js";
-import { ServerState, Window, type CoreOptions, type Entry, type Snapshot } from "../../consensus/core/index.js";
+import {
+  ServerState,
+  Window,
+  type CoreOptions,
+  type Entry,
+  type Member,
+  type Snapshot,
+} from "../../consensus/core/index.js";
 import type { Row } from "../../storage/index.js";
 import { AcceptorProgress } from "./acceptor-progress.js";
 import { nextBallot, proposerOf } from "./ballots.js";
@@ -32,7 +39,12 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   /** For each learner, the snapshot being sent to it, which may not be the newest, and the time of its last request. */
   readonly served = new Map<number, { readonly snapshot: Snapshot; readonly at: number }>();
 
+  /** The leader's address, while this server has not learned the members that name it. */
+  leaderMember: Member | undefined;
+
   // Proposers in phase 1.
+  /** The index of the members with which the current campaign, and the leadership that follows it, began. */
+  campaignMembersIndex = 0;
   /** For each instance, the vote with the highest ballot that the promises reported. */
   readonly adopted = new Map<number, Vote>();
   /** For each acceptor, the first instance of the next page of its promise. */
@@ -51,6 +63,14 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
   chosenBefore = 0;
   /** The highest instance that phase 1 found to be in use. */
   recoveredTo = 0;
+  /** The instance of the entry of members that ends this ballot, or Infinity. */
+  stopAt = Infinity;
+  /** The entry for `stopAt`, while it waits for the instances before it to be chosen. */
+  heldMembers: Uint8Array | null = null;
+
+  /** The write that records that the members in effect are chosen. */
+  membersWrite = 0;
+  #storedMembersIndex: number;
 
   /** The commit index in the last hard state written. */
   #storedCommit = 0;
@@ -76,6 +96,28 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     const chosen = (head?.[2] as number | undefined) ?? 0;
     for (let instance = this.commitIndex + 1; instance <= chosen; instance++) this.log.entryAt(instance);
     if (chosen > this.commitIndex) this.commitIndex = chosen;
+    this.updateMembers();
+    this.#storedMembersIndex = this.membersIndex;
+    if (this.isVoter && this.members.others.length === 0) this.electionDeadline = this.now;
+  }
+
+  /** Members take effect when they are chosen. A vote for them means nothing yet. */
+  protected override membersUpTo(): number {
+    return this.commitIndex;
+  }
+
+  override isChangingMembers(): boolean {
+    return this.heldMembers !== null || super.isChangingMembers();
+  }
+
+  /** The last instance that this leader has proposed. Its log may hold votes of earlier ballots behind a stop sign. */
+  get lastProposed(): number {
+    return Math.min(this.log.lastIndex, this.stopAt);
+  }
+
+  override startElection(role: "precandidate" | "candidate"): void {
+    this.campaignMembersIndex = this.membersIndex;
+    super.startElection(role);
   }
 
   /**
@@ -106,7 +148,7 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     );
   }
 
-  /** Their bits are others now. They vote in a ballot again when they are asked again. */
+  /** An acceptor's bit depends on the members, so no progress is kept. A new list ends the ballot anyway. */
   protected override resetProgress(): void {
     this.acks.clear();
     super.resetProgress();
@@ -126,6 +168,8 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     if (this.role !== "follower") {
       this.acks.clear();
       this.adopted.clear();
+      this.stopAt = Infinity;
+      this.heldMembers = null;
     }
     super.becomeFollower(ballot, leader);
   }
@@ -135,6 +179,14 @@ export class PaxosState extends ServerState<Request, Reply, AcceptorProgress, In
     super.advanceCommit(index);
     this.learnFailures = 0;
     if (this.incomingSnapshot !== null && this.incomingSnapshot.index <= index) this.incomingSnapshot = null;
+    if (this.membersIndex !== this.#storedMembersIndex) this.#persistMembers();
+  }
+
+  /** Writes the commit index at once. After a restart with earlier members, this server might wait for servers that are gone. */
+  #persistMembers(): void {
+    this.#storedMembersIndex = this.membersIndex;
+    this.persist(null, false, 0, 0, []);
+    this.membersWrite = this.lastWrite;
   }
 
   persistVotes(votes: readonly InstanceVote[]): void {

@@ -17,6 +17,8 @@ export type PaxosMatch = Match<Request | Reply>;
 
 export interface PaxosClusterOptions extends EngineClusterOptions<Request, Reply> {
   readonly config?: Partial<ReplicaConfig>;
+  /** How many of the servers are members from the start. The others wait to be added. By default all are members. */
+  readonly founders?: number;
 }
 
 /** A cluster of Paxos cores, with additional steps and assertions for Multi-Paxos stories. */
@@ -24,12 +26,14 @@ export class PaxosCluster extends EngineStory<Request, Reply, PaxosCore> {
   declare readonly oracle: PaxosOracle;
 
   constructor(size: number, options: PaxosClusterOptions = {}) {
+    const { founders = size } = options;
     super(
       size,
       {
         config: resolveReplicaConfig(options.config),
-        makeCore: (coreOptions) => new PaxosCore(coreOptions),
-        makeOracle: (servers, fail) => new PaxosOracle(servers, fail),
+        makeCore: (given) =>
+          new PaxosCore({ ...given, members: given.members.slice(0, founders), isJoining: given.me >= founders }),
+        makeOracle: (servers, fail) => new PaxosOracle(servers, fail, founders),
         events: ["paxosStepped", "paxosReleased"],
         senderOf: (message) => message.sender,
       },

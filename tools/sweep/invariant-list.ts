@@ -62,6 +62,8 @@ export const INVARIANTS = {
   votesTold: "a promise tells of all votes",
   chosenProposed: "a chosen value is proposed again, and no other",
   committedChosen: "what is committed is chosen",
+  stopSign: "members are proposed when all before them is chosen, and nothing behind them",
+  ballotMembers: "a ballot serves one list of members",
   // For changes of the members.
   membersReached: "the members reach their target",
   oneVoterChange: "one voter changes at a time",

@@ -8,7 +8,6 @@ import {
 } from "../../../paxos/internal.js";
 import { EntryType, type StorageWrite } from "../../../consensus/index.js";
 import { Coverage } from "./coverage.js";
-import { bits } from "../hash.js";
 import type { ClusterEventOf } from "../cluster/observer.js";
 import type { Plan } from "../plan/plan.js";
 
@@ -188,7 +187,7 @@ export class PaxosCoverage extends Coverage {
     } else if (message.type === "acceptReply" && state.isLeader()) {
       const { inflightMessages = 0 } = state.progressOf(from) ?? {};
       if (inflightMessages >= state.config.maxInflightMessages) this.mark("windowFull");
-      if (bits(state.acks.get(state.commitIndex + 2) ?? 0) >= this.majority) this.mark("chosenOutOfOrder");
+      if (state.members.hasMajority(state.acks.get(state.commitIndex + 2) ?? 0)) this.mark("chosenOutOfOrder");
     }
   }
 

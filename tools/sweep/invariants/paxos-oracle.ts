@@ -1,8 +1,9 @@
-import type { Entry } from "../../../consensus/index.js";
+import { decodeMembers, EntryType, isSameList, type Entry, type MemberList } from "../../../consensus/index.js";
 import { proposerOf, votesIn, type InstanceVote, type PaxosEffect, type PaxosReply } from "../../../paxos/internal.js";
 import type { PaxosRequest, PaxosState, Vote } from "../../../paxos/internal.js";
-import { bits, equalBytes } from "../hash.js";
+import { equalBytes } from "../hash.js";
 import { LogOracle } from "./log-oracle.js";
+import { describeMembers } from "./members.js";
 import type { ClusterEventOf } from "../cluster/observer.js";
 import type { Invariant } from "../invariant-list.js";
 
@@ -10,6 +11,16 @@ import type { Invariant } from "../invariant-list.js";
 interface Proposal {
   readonly entry: Entry;
   voters: number;
+}
+
+/** A ballot in which a server has led. It serves the instances from one chosen entry of members to the next. */
+interface Ballot {
+  /** The commit index of its leader when phase 1 ended, and the members as of that index. */
+  readonly from: number;
+  readonly members: MemberList;
+  /** The lowest instance for which it has proposed members, and the highest for which it has proposed anything. */
+  stopAt: number;
+  last: number;
 }
 
 /** What is remembered of one server's current boot. */
@@ -24,8 +35,8 @@ interface Boot {
 /**
  * Checks Paxos's safety properties after each event: "Paxos Made Simple" §2, and that promises, votes and learned values are
  * backed by durable state. It judges by what is on each disk, including those of acceptors that are down. A value is chosen
- * once a majority has ever had durable votes for it in one ballot, whatever they voted later. Each check is incremental: it
- * examines only what the event changed.
+ * once a majority of the instance's members has ever had durable votes for it in one ballot of those members, whatever they
+ * voted later. Each check is incremental: it examines only what the event changed.
  */
 export class PaxosOracle extends LogOracle {
   readonly #boots: Boot[];
@@ -35,13 +46,16 @@ export class PaxosOracle extends LogOracle {
   readonly chosen: (Vote | undefined)[] = [];
   /** For each ballot, a bit mask of the acceptors that ever durably promised it. */
   readonly #promises = new Map<number, number>();
+  readonly #ballots = new Map<number, Ballot>();
+  /** The instances in which members are chosen, in ascending order. */
+  readonly #stops: number[] = [];
   /** For each ballot, the server boot that proposed in it. */
   readonly #users = new Map<number, string>();
   /** For each server, the requests for which it has voted but not yet sent a reply. */
   readonly #accepted: readonly Set<number>[];
 
-  constructor(servers: number, fail: (rule: Invariant, message: string) => void) {
-    super(servers, fail);
+  constructor(servers: number, fail: (rule: Invariant, message: string) => void, first = servers) {
+    super(servers, fail, first);
     this.#boots = this.disks.map(() => ({ number: 0, term: 0, commitIndex: 0, leads: 0 }));
     this.#accepted = this.disks.map(() => new Set());
   }
@@ -66,6 +80,14 @@ export class PaxosOracle extends LogOracle {
       this.#checkChosen(server, i, votes.find(({ instance }) => instance === i)?.entry, "restarts with");
     }
     this.beginService(server, snapshot);
+  }
+
+  /** A new incarnation cannot know the ballots that the old one tried in vain, and may try them again. */
+  override wiped(event: ClusterEventOf<"wiped">): void {
+    super.wiped(event);
+    for (const ballot of this.#users.keys()) {
+      if (proposerOf(ballot) === event.server && !this.#ballots.has(ballot)) this.#users.delete(ballot);
+    }
   }
 
   writing({ server, write }: ClusterEventOf<"writing">): void {
@@ -104,7 +126,7 @@ export class PaxosOracle extends LogOracle {
   }
 
   #promise(server: number, ballot: number): void {
-    this.#promises.set(ballot, (this.#promises.get(ballot) ?? 0) | (1 << server));
+    this.#promises.set(ballot, (this.#promises.get(ballot) ?? 0) | this.members.bit(server));
   }
 
   /** P2c: below a chosen value's ballot anything may have been proposed; above it, nothing else. */
@@ -114,6 +136,7 @@ export class PaxosOracle extends LogOracle {
     if (proposal === undefined) {
       proposal = { entry, voters: 0 };
       proposals.set(ballot, proposal);
+      this.#checkStopSign({ ballot, entry, instance });
     } else if (!isSame(proposal.entry, entry)) {
       this.fail("oneProposal", `${who} another value in ballot ${ballot} of instance ${instance} than others know`);
     }
@@ -127,11 +150,35 @@ export class PaxosOracle extends LogOracle {
     return proposal;
   }
 
+  /** Checks the first proposal of a ballot in an instance. */
+  #checkStopSign({ ballot, entry, instance }: InstanceVote): void {
+    const led = this.#ballots.get(ballot);
+    if (led === undefined) return;
+    led.last = Math.max(led.last, instance);
+    if (entry.type === EntryType.members) led.stopAt = Math.min(led.stopAt, instance);
+    if (led.last > led.stopAt) {
+      this.fail("stopSign", `ballot ${ballot} proposes members in instance ${led.stopAt}, and a value in ${led.last}`);
+    }
+    if (entry.type !== EntryType.members) return;
+    for (let i = led.from + 1; i < instance; i++) {
+      if (this.chosen[i] !== undefined) continue;
+      this.fail("stopSign", `ballot ${ballot} proposes members in instance ${instance} before ${i} is chosen`);
+    }
+    if (entry.term === ballot)
+      this.members.checkChange(proposerOf(ballot), led.members, decodeMembers(entry.data), true);
+  }
+
+  /** Whether members are chosen in an instance after `from` and before `to`. */
+  #hasStopBetween(from: number, to: number): boolean {
+    return (this.#stops.findLast((stop) => stop < to) ?? 0) > from;
+  }
+
   #vote(server: number, vote: InstanceVote): void {
     const { ballot, entry, instance } = vote;
     const proposal = this.#propose(vote, `server ${server} has voted for`);
-    proposal.voters |= 1 << server;
-    if (bits(proposal.voters) < this.majority) return;
+    proposal.voters |= this.members.bit(server);
+    if (!this.members.isQuorum(this.members.committedAt(instance - 1), proposal.voters)) return;
+    if (this.#hasStopBetween(this.#ballots.get(ballot)?.from ?? instance, instance)) return;
     const known = this.chosen[instance];
     if (known !== undefined && !isSame(known.entry, entry)) {
       return this.fail(
@@ -142,6 +189,12 @@ export class PaxosOracle extends LogOracle {
     }
     if (known !== undefined && known.ballot <= ballot) return;
     this.chosen[instance] = { ballot, entry };
+    if (known === undefined && entry.type === EntryType.members) {
+      this.#stops.push(instance);
+      this.members.commit(instance, decodeMembers(entry.data));
+      // Later instances belong to the new members. No server has learned what the old ones voted for there, behind a hole.
+      this.chosen.length = instance + 1;
+    }
     for (const [other, { entry: value }] of this.#proposals[instance] as Map<number, Proposal>) {
       if (other > ballot && !isSame(value, entry)) {
         this.fail(
@@ -154,12 +207,12 @@ export class PaxosOracle extends LogOracle {
 
   #hasVoted(server: number, instance: number, ballot: number): boolean {
     const voters = this.#proposals[instance]?.get(ballot)?.voters ?? 0;
-    return (voters & (1 << server)) !== 0;
+    return (voters & this.members.bit(server)) !== 0;
   }
 
   // ---- steps --------------------------------------------------------------------------------------------------------------
 
-  paxosStepped({ server, input, effects, state }: ClusterEventOf<"paxosStepped">): void {
+  paxosStepped({ seq, server, input, effects, state }: ClusterEventOf<"paxosStepped">): void {
     const boot = this.#boot(server);
     const { term, commitIndex, role } = state;
     if (term < boot.term) this.fail("promisesGrow", `server ${server} goes from promise ${boot.term} to ${term}`);
@@ -172,6 +225,14 @@ export class PaxosOracle extends LogOracle {
       this.#checkNewLeader(server, state);
     }
     if (commitIndex !== boot.commitIndex) this.#checkCommit(server, boot, state, effects);
+    if (role === "follower") return;
+    const own = this.members.committedAt(commitIndex, this.members.firstOf(server));
+    this.members.checkCampaign(server, own);
+    if (role !== "leader") return;
+    if (this.#hasStopBetween((this.#ballots.get(term) as Ballot).from, commitIndex + 1)) {
+      this.fail("ballotMembers", `leader ${server} keeps ballot ${term} after it has learned new members`);
+    }
+    if (!state.config.leaseReads) this.members.checkReads(server, seq, input, effects, own);
   }
 
   #checkAnswers(server: number, request: number, message: PaxosRequest, effects: readonly PaxosEffect[]): void {
@@ -211,9 +272,17 @@ export class PaxosOracle extends LogOracle {
   #checkNewLeader(server: number, state: PaxosState): void {
     const { chosenBefore, commitIndex, log, term } = state;
     this.#use(server, term);
-    const promises = bits(this.#promises.get(term) ?? 0);
-    if (promises < this.majority) {
-      this.fail("promisedQuorum", `server ${server} leads in ballot ${term} with ${promises} durable promises`);
+    const members = this.members.committedAt(commitIndex);
+    this.#ballots.set(term, { from: commitIndex, members, stopAt: Infinity, last: 0 });
+    if (!this.members.isQuorum(members, this.#promises.get(term) ?? 0)) {
+      const majority = `a majority of ${describeMembers(members)}`;
+      this.fail("promisedQuorum", `server ${server} leads in ballot ${term} without durable promises of ${majority}`);
+    }
+    if (!isSameList(members, state.members.list)) {
+      this.fail("membersKnown", `leader ${server} uses ${describeMembers(state.members.list)}, which are not chosen`);
+    }
+    if (this.#hasStopBetween(commitIndex, chosenBefore + 1)) {
+      this.fail("ballotMembers", `leader ${server} of ballot ${term} skips chosen members that it has not learned`);
     }
     for (let i = commitIndex + 1; i <= chosenBefore; i++) {
       if (this.chosen[i] === undefined) {
@@ -222,8 +291,10 @@ export class PaxosOracle extends LogOracle {
     }
     for (let i = Math.max(commitIndex, chosenBefore) + 1; i < this.chosen.length; i++) {
       const chosen = this.chosen[i];
-      if (chosen === undefined || chosen.ballot >= term || isSame(log.voteAt(i)?.entry, chosen.entry)) continue;
-      this.fail("chosenProposed", `leader ${server} of ballot ${term} lacks the value chosen in instance ${i}`);
+      if (chosen !== undefined && chosen.ballot < term && !isSame(log.voteAt(i)?.entry, chosen.entry)) {
+        this.fail("chosenProposed", `leader ${server} of ballot ${term} lacks the value chosen in instance ${i}`);
+      }
+      if (log.typeAt(i) === EntryType.members) break;
     }
   }
 
