@@ -43,7 +43,7 @@ export const ENGINES: Readonly<Record<EngineName, SweepEngine>> = {
   },
   paxos: {
     makeLog: (options, watch) => makePaxos({ ...options, observer: watch("paxosStepped", "paxosReleased") }),
-    makeOracle: (servers, fail) => new PaxosOracle(servers, fail),
+    makeOracle: (servers, fail, first) => new PaxosOracle(servers, fail, first),
     makeCoverage: (plan) => new PaxosCoverage(plan),
     marks: PAXOS_MARKS,
   },

@@ -27,7 +27,6 @@ export abstract class LogOracle implements ClusterObserver {
   protected readonly fail: (rule: Invariant, message: string) => void;
   /** The disk of each incarnation, by its slot. A wiped disk stays here, because its replies may still be in flight. */
   protected readonly disks: DurableState[];
-  protected readonly majority: number;
   protected readonly members: MemberOracle;
   /** The hashes of the snapshots that services took at each index. A correct run has one per index. */
   protected readonly snapshots = new Map<number, Set<number>>();
@@ -40,7 +39,6 @@ export abstract class LogOracle implements ClusterObserver {
   constructor(servers: number, fail: (rule: Invariant, message: string) => void, first = servers) {
     this.fail = fail;
     this.members = new MemberOracle(servers, first, fail);
-    this.majority = (servers >>> 1) + 1;
     this.disks = Array.from({ length: servers }, () => new DurableState());
     this.#applied = this.disks.map(() => 0);
   }
