@@ -28,7 +28,7 @@ export class DataLostError extends KvraftError {
       "DATA_LOST",
       `node ${witness} knows this node with different data than ${directory} holds: the data were lost or replaced, ` +
         `including votes and acknowledged writes, so this node must not vote. Restore the right directory. Or ` +
-        `${remove}start this node with --replace-lost-data: it gets a copy of everything`,
+        `${remove}start this node once with --replace-lost-data: it gets a copy of everything`,
     );
   }
 }

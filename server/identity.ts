@@ -364,7 +364,7 @@ export async function writeRestoredIdentity(directory: string, node: RestoredNod
 
 function repair(directory: string): string {
   return (
-    `restore that file from a copy. Or remove ${directory} and start this node ` +
+    `restore that file from a copy. Or remove ${directory} and start this node once ` +
     `with --replace-lost-data: it gets a copy of everything`
   );
 }

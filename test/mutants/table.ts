@@ -7,6 +7,7 @@ import { jobMutants, orderMutants } from "./jobs-and-order.js";
 import { largeLeaseMutants } from "./large-leases.js";
 import type { Mutant } from "./mutant.js";
 import { nodeMutants } from "./nodes.js";
+import { joiningMutants } from "./joining.js";
 import { paxosMutants } from "./paxos.js";
 import { logMutants } from "./replication.js";
 import { registerMutants } from "./paxos-registers.js";
@@ -41,6 +42,7 @@ export const mutants: readonly Mutant[] = [
   ...callerMutants,
   ...diskMutants,
   ...nodeMutants,
+  ...joiningMutants,
   ...upgradeMutants,
   ...streamMutants,
   ...largeLeaseMutants,

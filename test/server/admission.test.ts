@@ -7,6 +7,8 @@ import { AdmissionFilter, seekAdmission, type AdmissionOptions, type AdmissionPe
 import { resolveNode, type ResolvedNode } from "../../server/config.js";
 import { Identity } from "../../server/identity.js";
 import { startNode } from "../../server/index.js";
+import { provesRemoval, type Standing } from "../../server/standing.js";
+import type { MemberList } from "../../consensus/index.js";
 import { silentLogger } from "../../transport/index.js";
 import { makeService, type Caller } from "../../labrpc/index.js";
 import { realRuntime, SeededRandom } from "../../runtime/index.js";
@@ -217,4 +219,33 @@ test("the admission filter passes only messages between nodes that know each oth
   await one.meet(2, "before", true);
   await expect(ask()).rejects.toMatchObject(refused);
   await expect((async () => handler("hello"))()).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+});
+
+test("once the members have changed, a message reaches only the incarnation that the sender's list names", async () => {
+  const [one, two] = [await identityOf(1), await identityOf(2)];
+  await two.meet(1, one.incarnation, false);
+  await one.meet(2, two.incarnation, false);
+  await Promise.all([one.admit(), two.admit({ joinedAt: 1 })]);
+  const handler = new AdmissionFilter(two).service(makeService("Raft", { Ask: () => "heard" })).handlers.get("Ask")!;
+  const ask = (incarnation: string, name = "1"): Promise<unknown> => {
+    const call = async (_: string, args: unknown): Promise<never> => handler(args, { role: "node", name }) as never;
+    return new AdmissionFilter(one).end({ call }, { id: 2, incarnation }).call("Raft.Ask", null);
+  };
+  expect(await ask(two.incarnation, "9")).toBe("heard");
+  await expect(ask("before")).rejects.toMatchObject({ code: "NOT_ADMITTED" });
+  // A bootstrapped list means the node that had this id at first.
+  await expect(ask("")).rejects.toMatchObject({ code: "NOT_ADMITTED" });
+});
+
+test("only a peer that is up to date in all its groups proves a removal", () => {
+  const self = { id: 4, incarnation: "d" };
+  const list = (generation: number, ...members: (typeof self)[]): MemberList => ({
+    generation,
+    members: members.map((member) => ({ ...member, address: "", isVoter: true })),
+  });
+  const proves = (lists: MemberList[], desired: MemberList | null = null): boolean =>
+    provesRemoval({ lists, desired } as unknown as Standing, self, 2, 3);
+  expect([proves([list(3)]), proves([list(4, { id: 4, incarnation: "e" })])]).toEqual([true, true]);
+  expect([proves([]), proves([list(3), list(2)]), proves([list(3), list(3, self)])]).toEqual([false, false, false]);
+  expect(proves([list(3)], list(3, self))).toBe(false);
 });
