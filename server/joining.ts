@@ -58,7 +58,7 @@ export class Joining {
     this.#options = options;
     this.service = makeService(JOINING_SERVICE, {
       Standing: (_args: unknown, caller?: Caller) => this.#standing(Number(caller?.name)),
-      Replace: (address: unknown, caller?: Caller) => this.#replace(Number(caller?.name), address),
+      Replace: (args: unknown, caller?: Caller) => this.#replace(Number(caller?.name), args),
     });
   }
 
@@ -200,7 +200,8 @@ export class Joining {
     this.#logOnce("info", "asking the cluster to replace this node's lost data");
     // The peers take turns, because one of them may be cut off from the leader.
     const { node } = reports[Math.floor(nowMs / CHECK_MS) % reports.length] as Report;
-    const refusal = await peers.callAt<string>(node, `${JOINING_SERVICE}.Replace`, addressText(config.address));
+    const args = [addressText(config.address), this.#self.incarnation];
+    const refusal = await peers.callAt<string>(node, `${JOINING_SERVICE}.Replace`, args);
     if (refusal) this.#logOnce("warn", `the cluster cannot replace this node's lost data yet: ${refusal}`);
   }
 
@@ -278,10 +279,14 @@ export class Joining {
   }
 
   /** Handles a peer's request to replace its lost data. Resolves to the reason for a refusal, or to "". */
-  async #replace(id: number, address: unknown): Promise<string> {
+  async #replace(id: number, args: unknown): Promise<string> {
     const { peers, cluster } = this.#options;
+    const [address, incarnation] = Array.isArray(args) ? (args as unknown[]) : [];
     const node = typeof address === "string" && address !== "" ? peers.addressOf({ id, address }) : undefined;
-    if (node === undefined) throw new InvalidArgumentError("malformed request: expected an address");
+    if (node === undefined || typeof incarnation !== "string") {
+      throw new InvalidArgumentError("malformed request: expected an address and an incarnation");
+    }
+    this.#reportReturn(id, incarnation);
     // A second machine with a copy of the service file must not push out a member that is running.
     const member = peers.nodes.find((each) => each.id === id);
     const standing = member && (await peers.standingOf(member));
@@ -302,7 +307,7 @@ export class Joining {
    * @throws InvalidArgumentError if `id` is not a peer.
    */
   async meet(id: number, incarnation: string, replace: boolean): Promise<Meeting> {
-    const { identity, config, peers, logger } = this.#options;
+    const { identity, config, peers } = this.#options;
     const own = { incarnation: identity.incarnation, isRefused: identity.witness !== null };
     const reply = identity.isJoining ? { ...own, isJoining: true } : own;
     // A node that waits to be added knows nothing, and must not help to begin a cluster.
@@ -314,12 +319,15 @@ export class Joining {
       listed && listed !== incarnation
         ? { incarnation: listed, metFresh: false }
         : await identity.meet(id, incarnation, replace);
-    // A peer with a changed data directory keeps retrying, so log the error only once per directory.
-    if (known.incarnation !== incarnation && this.#reported.get(id) !== incarnation) {
-      this.#reported.set(id, incarnation);
-      logger.error({ id }, `node ${id} has returned with a different data directory, so it must not vote`);
-    }
+    if (known.incarnation !== incarnation) this.#reportReturn(id, incarnation);
     return { ...reply, known };
+  }
+
+  /** A peer with a changed data directory keeps retrying, so this logs only once per directory. */
+  #reportReturn(id: number, incarnation: string): void {
+    if (this.#reported.get(id) === incarnation) return;
+    this.#reported.set(id, incarnation);
+    this.#options.logger.error({ id }, `node ${id} has returned with a different data directory, so it must not vote`);
   }
 }
 

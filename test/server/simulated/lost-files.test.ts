@@ -291,25 +291,28 @@ test("the removal of a damaged log is detected, also with an old node.json that 
   }));
 
 describe("replaceLostData", () => {
-  test("is an error on a node that has lost nothing, and changes nothing", () =>
-    withNodes(async (cluster) => {
-      await cluster.startAll();
-      const { clerk } = cluster.connect();
-      await clerk.put("k", "v");
-      await settled(cluster, 1);
-      cluster.crash(2);
-      const refused = cluster.start(2, { replaceLostData: true });
-      await expect(refused).rejects.toMatchObject({ code: "CONFIG", field: "replaceLostData" });
-      await expect(refused).rejects.toThrow(
-        /nothing is missing in \/data\/node-2; start this node without this setting/,
-      );
-      // The node is unchanged, and can form a majority immediately.
-      cluster.crash(1);
-      await cluster.start(2);
-      await clerk.append("k", "w");
-      expect(await clerk.get("k")).toBe("vw");
-      expect(cluster.failures).toEqual([]);
-    }));
+  test("at cluster version 1, is an error on a node that has lost nothing, and changes nothing", () =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clerk } = cluster.connect();
+        await clerk.put("k", "v");
+        await settled(cluster, 1);
+        cluster.crash(2);
+        const refused = cluster.start(2, { replaceLostData: true });
+        await expect(refused).rejects.toMatchObject({ code: "CONFIG", field: "replaceLostData" });
+        await expect(refused).rejects.toThrow(
+          /nothing is missing in \/data\/node-2; start this node without this setting/,
+        );
+        // The node is unchanged, and can form a majority immediately.
+        cluster.crash(1);
+        await cluster.start(2);
+        await clerk.append("k", "w");
+        expect(await clerk.get("k")).toBe("vw");
+        expect(cluster.failures).toEqual([]);
+      },
+      { settings: { maxClusterVersion: 1 } },
+    ));
 
   test("a single node has no peer to copy from", () =>
     withNodes(
