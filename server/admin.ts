@@ -3,7 +3,9 @@ import { makeService, type Service } from "../labrpc/internal.js";
 import { NotLeaderError } from "../raft/internal.js";
 import type { Access } from "./access.js";
 import type { KnownPeer } from "./identity.js";
+import { describeRequest, isMemberRequest, type MemberRequest } from "./member-change.js";
 import type { NodeStatus } from "./status.js";
+import type { Target } from "./system-state.js";
 import { describeChange, describeFailure, isUserCommand, type UserCommand, type UserRecord } from "./users.js";
 
 /** The admin service, which every node serves in the reserved group "node". */
@@ -17,6 +19,8 @@ export interface NodeActions {
   users(): Promise<readonly UserRecord[]>;
   /** Resolves to whether the change was made. @throws KvraftError if the cluster has no authentication, and so no users. */
   changeUsers(command: UserCommand): Promise<boolean>;
+  /** Checks and stores a change of members, if this node leads the system group. */
+  changeMembers(request: MemberRequest): Promise<MemberReply>;
   /** Returns the id of the group's leader, or null if none is known. */
   leaderOf(group: string): number | null;
   /** @throws NotLeaderError, TransferError */
@@ -24,9 +28,20 @@ export interface NodeActions {
   snapshot(group: string): Promise<void>;
 }
 
+/** The desired members after a request, and whether the request changed them. */
+export interface MemberReply {
+  readonly target: Target;
+  readonly isNew: boolean;
+}
+
 /** The reply to an admin RPC. Errors are sent as data, so that their code reaches the caller. */
 export type AdminReply =
-  | { readonly ok: true; readonly status: NodeStatus; readonly users?: readonly UserRecord[] }
+  | {
+      readonly ok: true;
+      readonly status: NodeStatus;
+      readonly users?: readonly UserRecord[];
+      readonly change?: MemberReply;
+    }
   | { readonly ok: false; readonly code: string; readonly message: string; readonly leader: number | null };
 
 /** The reply to the `Meet` RPC, with which a node introduces itself to a peer. */
@@ -42,11 +57,11 @@ export interface MeetReply {
 export function makeNodeService(node: NodeActions, access: Access): Service {
   const toReply = async (
     group: string | null,
-    act: () => Promise<readonly UserRecord[] | void>,
+    act: () => Promise<{ users: readonly UserRecord[] } | { change: MemberReply } | void>,
   ): Promise<AdminReply> => {
     try {
-      const users = await act();
-      return { ok: true, status: node.status(), ...(users && { users }) };
+      const result = await act();
+      return { ok: true, status: node.status(), ...(result ?? {}) };
     } catch (error) {
       if (!(error instanceof KvraftError)) throw error;
       const leader = error instanceof NotLeaderError && group !== null ? node.leaderOf(group) : null;
@@ -70,8 +85,13 @@ export function makeNodeService(node: NodeActions, access: Access): Service {
     Users: (_args: unknown, caller) =>
       toReply(null, async () => {
         await access.checkOperator(caller, "list the users");
-        return node.users();
+        return { users: await node.users() };
       }),
+    ChangeMembers: (args: unknown, caller) => {
+      if (!isMemberRequest(args)) throw new InvalidArgumentError("malformed request: expected a change of members");
+      const act = (): Promise<MemberReply> => node.changeMembers(args);
+      return toReply(null, async () => ({ change: await access.operate(caller, describeRequest(args), act) }));
+    },
     ChangeUsers: (args: unknown, caller) => {
       if (!isUserCommand(args)) throw new InvalidArgumentError("malformed request: expected a user command");
       const command = args as UserCommand;

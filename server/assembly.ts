@@ -5,19 +5,23 @@ import type { EventEmitter } from "node:events";
 
 import { InvalidArgumentError, KvraftError, realRuntime, withDeadline } from "../runtime/index.js";
 import type { Disk, Runtime, Sockets } from "../runtime/index.js";
-import { Members, type ReplicatedLog } from "../consensus/index.js";
+import type { Member } from "../consensus/index.js";
+import type { ClientEnd } from "../labrpc/internal.js";
 import type { NodeActions } from "./admin.js";
-import { AdmissionFilter } from "./admission.js";
+import { AdmissionFilter, RemovedError } from "./admission.js";
 import { Access } from "./access.js";
+import { awaitName } from "./await-name.js";
+import { NodeBackups } from "./backup/node-backups.js";
 import { clientFlagsOf } from "./client-flags.js";
+import type { ClusterMembers } from "./cluster-members.js";
 import { clusterViewOf } from "./cluster-view.js";
 import type { ResolvedNode } from "./config.js";
 import { addServices } from "./deprecated-options.js";
-import { CloseTimeoutError, Group, type AnyStateMachine } from "./group.js";
+import { CloseTimeoutError, Group, type AnyStateMachine, type GroupListener } from "./group.js";
 import type { GroupClient } from "./group-client.js";
 import { groupConfigOf } from "./group-config.js";
 import { serveHttp, type HttpServer } from "./http.js";
-import { Identity } from "./identity.js";
+import { Identity, MEMBERS_VERSION } from "./identity.js";
 import { Joining, type JoiningCluster } from "./joining.js";
 import { NodeMetrics } from "./metrics.js";
 import { EventRelay } from "./node-events.js";
@@ -30,7 +34,9 @@ import { OwnClients } from "./own-clients.js";
 import { addressText, Peers } from "./peers.js";
 import { USERS_GROUP } from "./settings.js";
 import type { NodeStatus } from "./status.js";
-import { UserStore } from "./users.js";
+import { System } from "./system.js";
+import { SystemState } from "./system-state.js";
+import type { UserStore } from "./users.js";
 import { nodeDisk } from "../storage/index.js";
 import { Memory, resolveLimits, silentLogger } from "../transport/index.js";
 import type { Logger, TransportLimits, TransportServer } from "../transport/index.js";
@@ -38,9 +44,12 @@ import type { Logger, TransportLimits, TransportServer } from "../transport/inde
 const DRAIN_FRACTION = 0.3;
 const CLERK_CLOSE_MS = 500;
 const DISK_CLOSE_MS = 5000;
+/** How long a node waits for the cluster to accept the replacement of a peer that has asked for it. */
+const REPLACE_TIMEOUT_MS = 10_000;
 
 /** What the parts need from the `KvNode` in front of them. */
 interface Facade extends NodeActions, EventEmitter<NodeEvents> {
+  readonly members: ClusterMembers;
   rsm<C, R, Q = never, A = unknown>(group: string): GroupClient<C, R, Q, A>;
 }
 
@@ -54,6 +63,9 @@ export class Assembly implements NodeParts {
   /** The replicated users, or null if the cluster has no authentication. */
   readonly users: UserStore | null;
   readonly access: Access;
+  readonly system: System;
+  readonly backups: NodeBackups;
+  isRemoved = false;
   readonly runtime: Runtime;
   readonly #sockets: Sockets | undefined;
   readonly logger: Logger;
@@ -63,6 +75,7 @@ export class Assembly implements NodeParts {
   readonly #disk: Disk;
   readonly startedAt: number;
   readonly groups = new Map<string, Group>();
+  readonly listed = new Map<string, Group>();
   readonly #clusterView = clusterViewOf(this.groups, () => this.#transport?.connections() ?? []);
   #peers: Peers | undefined;
   #ownClients: OwnClients | undefined;
@@ -88,10 +101,13 @@ export class Assembly implements NodeParts {
     this.#disk = options.disk ?? nodeDisk;
     this.startedAt = this.runtime.clock.now();
     const isCurrent = (): boolean => this.groups.get(USERS_GROUP)?.service.isCurrent === true;
-    const users = new UserStore((name) => this.#onUserChange(name), isCurrent);
+    const users = new SystemState((name) => this.#onUserChange(name), isCurrent);
     this.users = config.secret === undefined && config.tls === undefined ? null : users;
-    this.#stateMachines = { ...(options.stateMachines as object), ...(this.users && { [USERS_GROUP]: users }) };
+    this.#stateMachines = { ...(options.stateMachines as object), [USERS_GROUP]: users };
+    this.system = new System(this, users);
     this.access = new Access(users, this.runtime.clock, this.logger);
+    const { listed: groups, access, runtime } = this;
+    this.backups = new NodeBackups({ config, groups, access, runtime, limits: this.#limits, peers: () => this.#peers });
     if (options.measure ?? config.http !== undefined) this.metrics = new NodeMetrics(() => node.status());
     this.events = new EventRelay(node, this.runtime.clock, this.logger, this.metrics);
   }
@@ -102,6 +118,10 @@ export class Assembly implements NodeParts {
 
   get identity(): Identity {
     return this.#identity as Identity;
+  }
+
+  get shutdown(): AbortSignal {
+    return this.#shutdown.signal;
   }
 
   get isClosing(): boolean {
@@ -128,16 +148,20 @@ export class Assembly implements NodeParts {
       const identity = await Identity.open(config, this.runtime, this.#disk);
       this.#identity = identity;
       this.#peers = new Peers(config, this.transportOptions, identity);
-      const names = [...config.groups, ...Object.keys(this.#stateMachines)];
+      // A store without a port has no use for members.
+      const names = [...config.groups, ...Object.keys(this.#stateMachines)].filter(
+        (name) => hasPort || this.#isListed(name),
+      );
       // If `replaceLostData` is set but nothing is lost, throw only after the groups open: a corrupt-log error is more useful.
       const nothingLost = config.replaceLostData ? await identity.replaceLost(names, this.runtime) : null;
       const admission = new AdmissionFilter(identity);
       // Wait for all groups even if one fails, so that those that did open can be closed.
       const opened = await Promise.allSettled(names.map((group) => this.#open(group, admission)));
       for (const each of opened) if (each.status === "fulfilled") this.groups.set(each.value.name, each.value);
+      for (const [name, group] of this.groups) if (this.#isListed(name)) this.listed.set(name, group);
       throwFirst(opened);
       if (nothingLost !== null) throw nothingLost;
-      addServices(this.options, this.groups, (group) => this.#node.rsm(group));
+      addServices(this.options, this.listed, (group) => this.#node.rsm(group));
       const { clock } = this.runtime;
       const cluster = this.#joiningCluster();
       this.#peers.follow(cluster.logs);
@@ -150,18 +174,27 @@ export class Assembly implements NodeParts {
         clock,
         logger: this.logger,
       });
-      if (hasPort) this.#transport = await listenFor(this, this.#node, joining);
+      const waitFor = ({ host }: { host: string }) => ({
+        host,
+        timeoutMs: config.resolveTimeout,
+        clock,
+        logger: this.logger,
+      });
+      if (hasPort) this.#transport = await awaitName(waitFor(config.bind), () => listenFor(this, this.#node, joining));
       if (config.http !== undefined) {
         const metrics = this.metrics ?? new NodeMetrics(() => this.#node.status());
         const status = (): NodeStatus => this.#node.status();
-        const hosts = [config.http.host, ...config.nodes.map(({ host }) => host)];
+        const hosts = [config.http.host, ...[...config.nodes, ...this.peers.nodes].map(({ host }) => host)];
         const cluster = (): Promise<Sample[]> => clusterStatus(this);
         const clientFlags = clientFlagsOf(this.options);
-        this.http = await serveHttp({ ...config.http, names: hosts, status, cluster, clientFlags, metrics });
+        const http = { ...config.http, names: hosts, status, cluster, clientFlags, metrics };
+        this.http = await awaitName(waitFor(http), () => serveHttp(http));
       }
+      this.system.start();
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
       if (hasPort) {
         joining.join(this.#shutdown.signal).catch((error: unknown) => {
+          if (error instanceof RemovedError) return this.#onRemoved(error);
           for (const group of this.groups.values()) group.fail(error as Error);
         });
       }
@@ -171,17 +204,54 @@ export class Assembly implements NodeParts {
     }
     this.events.release();
     const address = hasPort ? addressText(this.transport.address) : null;
-    this.logger.info({ node: this.id, address, groups: [...this.groups.keys()] }, "the node has started");
+    this.logger.info({ node: this.id, address, groups: [...this.listed.keys()] }, "the node has started");
   }
 
   #joiningCluster(): JoiningCluster {
     const groups = [...this.groups.values()];
     return {
-      // A node runs only the built-in engines, whose members can change.
-      logs: groups.map(({ raft }) => raft as ReplicatedLog),
-      version: () => Math.min(...groups.map(({ service }) => service.versions.cluster)),
-      desired: () => null,
-      replace: () => Promise.resolve(),
+      logs: groups.map(({ raft }) => raft),
+      version: () => Math.min(...[...this.listed.values()].map(({ service }) => service.versions.cluster)),
+      desired: () => this.system.desired(),
+      replace: async (node) => {
+        await this.#node.members.replace(node.id, node, { wait: false, timeoutMs: REPLACE_TIMEOUT_MS });
+      },
+    };
+  }
+
+  #onRemoved({ message: reason }: RemovedError): void {
+    this.isRemoved = true;
+    this.logger.warn({ node: this.id }, reason);
+    this.events.emit("removed", { reason });
+    this.close(this.config.closeTimeout).catch((err: unknown) => this.logger.error({ err }, "closing has failed"));
+  }
+
+  /** Without users, the system group stays out of a program's sight: earlier releases have no such group then. */
+  #isListed(group: string): boolean {
+    return group !== USERS_GROUP || this.users !== null;
+  }
+
+  /** Drops the calls of an unlisted group below the cluster version that has members, because a peer may lack the group. */
+  #fromMembersVersion(end: ClientEnd): ClientEnd {
+    const isAwake = (): boolean => this.#clusterView.reachedVersion() >= MEMBERS_VERSION;
+    return { ...end, call: (method, args, hint) => (isAwake() ? end.call(method, args, hint) : Promise.resolve(null)) };
+  }
+
+  #listenerOf(name: string): GroupListener {
+    const { events } = this;
+    const isListed = this.#isListed(name);
+    return {
+      onElection: (...args) => void (isListed && events.onElection(...args)),
+      onLeader: (...args) => void (isListed && events.onLeader(...args)),
+      onSnapshot: (group, index, bytes, isInstalled) => {
+        if (isInstalled) this.backups.releaseGroup(group);
+        if (isListed) events.onSnapshot(group, index, bytes, isInstalled);
+      },
+      // A failure of the whole node is reported once for each group that the program knows.
+      onFailure: (group, error) => {
+        if (isListed || ![...this.listed.values()].some(({ failure }) => failure === error))
+          events.onFailure(group, error);
+      },
     };
   }
 
@@ -200,11 +270,14 @@ export class Assembly implements NodeParts {
 
   #open(group: string, admission: AdmissionFilter): Promise<Group> {
     const { identity, peers } = this;
+    const isListed = this.#isListed(group);
+    const endOf = (member: Member): ClientEnd =>
+      admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
     return Group.open({
       ...groupConfigOf(group, this.config, this.runtime),
       ids: identity.founders,
       members: {
-        endOf: (member) => admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group)),
+        endOf: isListed ? endOf : (member) => this.#fromMembersVersion(endOf(member)),
         incarnation: identity.memberIncarnation,
         // A node that replaces its lost data learns only from its peers whether it will be added again.
         isJoining: identity.isJoining || (() => identity.isJoining),
@@ -219,11 +292,11 @@ export class Assembly implements NodeParts {
       stateMachine: this.#stateMachines[group],
       guard: this.users === null ? undefined : this.access.guard,
       settings: this.options.groupSettings?.[group],
-      observer: this.metrics?.observerOf(group),
-      watcher: this.options.watch?.(group),
+      observer: isListed ? this.metrics?.observerOf(group) : undefined,
+      watcher: isListed ? this.options.watch?.(group) : undefined,
       admission,
       logger: this.logger,
-      listener: this.events,
+      listener: this.#listenerOf(group),
     });
   }
 
@@ -234,9 +307,9 @@ export class Assembly implements NodeParts {
   }
 
   group(name: string): Group {
-    const group = this.groups.get(name);
+    const group = this.listed.get(name);
     if (group !== undefined) return group;
-    const known = [...this.groups.keys()].map((each) => `"${each}"`).join(", ");
+    const known = [...this.listed.keys()].map((each) => `"${each}"`).join(", ");
     throw new InvalidArgumentError(`there is no group "${name}"; known are ${known}`);
   }
 
@@ -254,24 +327,16 @@ export class Assembly implements NodeParts {
   async #close(timeoutMs: number, diskTimeoutMs: number): Promise<void> {
     this.logger.info({ node: this.id }, "the node is closing");
     this.#shutdown.abort();
+    this.system.stop();
     const { clock } = this.runtime;
     const end = clock.now() + timeoutMs;
     await this.clients.close(Math.min(timeoutMs, CLERK_CLOSE_MS));
     const left = (): number => Math.max(0, end - clock.now());
     const transferMs = Math.min(left() * (1 - DRAIN_FRACTION), 2 * this.config.electionTimeout);
-    const hasTransferTarget = (): boolean => this.#hasTransferTarget();
-    await Promise.all(
-      [...this.groups.values()].map((group) => group.resignation.handOver(transferMs, hasTransferTarget)),
-    );
+    const connected = (): number[] => this.peers.ids.filter((id) => this.peers.isConnected(id));
+    await Promise.all([...this.groups.values()].map((group) => group.resignation.handOver(transferMs, connected)));
     await this.#stop(left(), diskTimeoutMs);
     this.logger.info({ node: this.id }, "the node has closed");
-  }
-
-  /** Whether a majority is connected, so that another node could take over. It is not when the whole cluster is shutting down. */
-  #hasTransferTarget(): boolean {
-    const connected = this.peers.status().filter(({ connection }) => connection === "ready").length;
-    const ids = this.config.nodes.map(({ id }) => id);
-    return connected > 0 && new Members(ids, this.id).isMajority(1 + connected);
   }
 
   async #stop(drainMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {
@@ -280,6 +345,7 @@ export class Assembly implements NodeParts {
     for (const group of this.groups.values()) group.kv?.releaseWatches();
     await drained;
     await this.http?.close();
+    this.backups.close();
     this.access.close();
     const closing = [...this.groups.values()].map((group) => group.close(diskTimeoutMs));
     if (this.#identity !== undefined) closing.push(this.#closeIdentity(this.#identity, diskTimeoutMs));

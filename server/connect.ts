@@ -3,7 +3,6 @@ import {
   checkSettingNames,
   CALL_OPTIONS,
   checkOptions,
-  errorOf,
   KvraftError,
   number,
   realRuntime,
@@ -21,6 +20,7 @@ import type { ClientOptions, ClientSettings, SeedOptions } from "./client-option
 import { clientRoute } from "./backup/client-route.js";
 import { onlineBackup } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
+import { ClusterMembers } from "./cluster-members.js";
 import { ClusterUsers, timeoutOf } from "./cluster-users.js";
 import { ConfigError, configured } from "./config-error.js";
 import { resolveCluster } from "./config.js";
@@ -34,6 +34,7 @@ import { resolveSeeds, type Seeds } from "./seeds.js";
 import { DEFAULT_GROUP, NODE_GROUP, type NodeAddress, type WithUnits } from "./settings.js";
 import type { Sample } from "./load.js";
 import type { NodeStatus } from "./status.js";
+import { UnavailableError } from "./unavailable.js";
 import { RefusedError, silentLogger } from "../transport/index.js";
 import type { TcpEnd } from "../transport/index.js";
 
@@ -42,8 +43,7 @@ export type { ClientOptions, ClientSettings, SeedOptions };
 /** A node refused a request. `code` is the error code from that node. */
 export class RequestRefusedError extends KvraftError {}
 
-/** No node of the cluster could be reached, or there is no leader. Code `UNAVAILABLE`. */
-export class UnavailableError extends errorOf("UNAVAILABLE") {}
+export { UnavailableError };
 
 const DEFAULT_TIMEOUT_MS = 5000;
 /** Stands in for the seeds while the other cluster settings are validated, because `resolveCluster` requires ids. */
@@ -60,6 +60,8 @@ export class KvClient implements AsyncDisposable {
   readonly clerk: Clerk;
   /** User management, for operators. */
   readonly users: ClusterUsers;
+  /** Lists the members of the cluster, and lets operators change them. */
+  readonly members: ClusterMembers;
   /** Owns all key/value clients (Clerks) on these connections: the default `clerk`, and those from `makeClerk`. */
   readonly #clerks: Clerks;
   readonly #discovery: Discovery;
@@ -96,6 +98,16 @@ export class KvClient implements AsyncDisposable {
       restores = this.#discovery.restores;
       logger.warn({}, "the cluster was restored from a backup; all locks and leases of this client are lost");
       this.#clerks.onRestored();
+    });
+    this.members = new ClusterMembers({
+      clock: runtime.clock,
+      call: (id, method, args, timeoutMs) => this.#call(id, method, args, timeoutMs),
+      statuses: async (timeoutMs) => {
+        const error = this.#fatalError();
+        if (error !== null) throw error;
+        await this.#members(DEFAULT_TIMEOUT_MS);
+        return this.#statusOf(this.#discovery.members, timeoutMs);
+      },
     });
     this.users = new ClusterUsers({
       runtime,

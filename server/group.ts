@@ -4,6 +4,7 @@ import { join } from "node:path";
 
 import { KvraftError, withDeadline } from "../runtime/index.js";
 import { makeService, Server, type ClientEnd, type Handler, type Service } from "../labrpc/internal.js";
+import type { ReplicatedLog } from "../consensus/index.js";
 import { Persister, type Raft, type RaftConfig } from "../raft/internal.js";
 import { startKVServer, type KVServer } from "../kvraft/internal.js";
 import { startService } from "../service/internal.js";
@@ -49,7 +50,7 @@ export const GROUP_SERVICE = "Group";
 /** One replicated log on this node, with its storage, consensus engine, state machine and RPC services. */
 export class Group {
   readonly name: string;
-  readonly raft: Raft;
+  readonly raft: Raft & ReplicatedLog;
   /** The key/value server, or null if the group has a custom state machine. */
   readonly kv: KVServer | null;
   /** The service of the custom state machine, or null in a key/value group. */
@@ -150,7 +151,8 @@ export class Group {
       if (settings.isOpen) this.servers.client.addService(forwarding(service, ends));
     }
     this.stateMachine = stateMachine;
-    this.raft = this.service.raft;
+    // A node runs only the built-in engines, whose members can change.
+    this.raft = this.service.raft as Raft & ReplicatedLog;
     this.wasEmpty = this.raft.status().lastIndex === 0;
     this.servers.peer.addService(admission.service(this.raft.service));
     this.raft.onStateChange(() => this.#onStateChange());
@@ -206,6 +208,8 @@ export class Group {
       kind: kv === null ? "custom" : "kv",
       failure: failure?.message ?? null,
       ...replicaStatus(service),
+      members: this.raft.members().committed,
+      ...(kv === null && { newestRules: this.#options.settings?.rules ?? 1 }),
       snapshotBytes: this.#durable?.stats().snapshotBytes ?? this.#memory?.snapshotSize() ?? 0,
       disk: this.#durable && diskStatus(this.#durable, this.#options.dir as string),
       store: kv && storeStatus(kv.status()),

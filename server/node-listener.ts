@@ -12,13 +12,15 @@ export function listenFor(parts: NodeParts, actions: NodeActions, joining: Joini
   const { address, bind, myid, clusterId, engine, secret, tls, allowUnauthenticated } = parts.config;
   const node = { peer: new Server(), client: new Server() };
   for (const server of [node.peer, node.client]) server.addService(makeNodeService(actions, parts.access));
+  for (const server of [node.peer, node.client]) server.addService(parts.backups.service);
   node.peer.addService(joining.service);
   node.peer.addService(makePeerService((...who) => joining.meet(...who)));
-  node.client.addService(makeMembersService(parts.peers));
+  node.client.addService(makeMembersService(parts.peers, { clock: parts.runtime.clock, signal: parts.shutdown }));
   const groups = {
     get: (name: string) => (name === NODE_GROUP ? { servers: node } : parts.groups.get(name)),
-    keys: () => [NODE_GROUP, ...parts.groups.keys()],
+    keys: () => [NODE_GROUP, ...parts.listed.keys()],
   };
+  const client = groupServices(groups, "client");
   const { host, port } = address;
   return listen({
     ...{ ...bind, advertise: port === 0 ? { host } : { host, port } },
@@ -26,7 +28,7 @@ export function listenFor(parts: NodeParts, actions: NodeActions, joining: Joini
     ...parts.transportOptions,
     ...parts.peers.listenOptions,
     users: parts.users ?? undefined,
-    server: { peer: groupServices(groups, "peer"), client: groupServices(groups, "client") },
+    server: { peer: groupServices(groups, "peer"), client: parts.metrics?.countingErrors(client) ?? client },
     roundTripMs: () => parts.peers.roundTripMs(),
   });
 }

@@ -36,6 +36,8 @@ export interface NodeEvents {
    * Calls of this node's own clients have had no reply for three seconds. The event has the reason; the calls are still retried.
    */
   waiting: [{ group: string } & Waiting];
+  /** The node is no longer a member of the cluster, and closes by itself. `reason` says so in words. */
+  removed: [{ reason: string }];
   /**
    * A group has stopped because its disk failed, its state machine threw or its data were lost. Other groups keep running. As
    * usual in Node.js, an "error" event without a listener crashes the process.

@@ -1,9 +1,12 @@
 import type { Runtime } from "../runtime/index.js";
+import type { DesiredMembers } from "../consensus/index.js";
 import type { Access } from "./access.js";
+import type { NodeBackups } from "./backup/node-backups.js";
 import type { ResolvedNode } from "./config.js";
 import type { Group } from "./group.js";
 import type { HttpServer } from "./http.js";
 import type { Identity } from "./identity.js";
+import type { NodeMetrics } from "./metrics.js";
 import type { EventRelay } from "./node-events.js";
 import type { OwnClients } from "./own-clients.js";
 import type { Peers } from "./peers.js";
@@ -20,7 +23,15 @@ export interface NodeParts {
   readonly isClosing: boolean;
   readonly identity: Identity;
   readonly peers: Peers;
+  readonly isRemoved: boolean;
   readonly groups: ReadonlyMap<string, Group>;
+  /** The groups that programs see. They include the system group only if the cluster has users. */
+  readonly listed: ReadonlyMap<string, Group>;
+  readonly system: { desired(): DesiredMembers | null; isChanging(group: Group): boolean };
+  readonly backups: NodeBackups;
+  readonly metrics: NodeMetrics | undefined;
+  /** Aborted when the node begins to close. */
+  readonly shutdown: AbortSignal;
   readonly clients: OwnClients;
   readonly users: UserStore | null;
   readonly access: Access;

@@ -1,10 +1,12 @@
 import { CLUSTER_VERSION } from "../service/internal.js";
+import type { Group } from "./group.js";
+import { MEMBERS_VERSION } from "./identity.js";
 import type { Sample } from "./load.js";
 import type { NodeParts } from "./node-parts.js";
 import { addressText } from "./peers.js";
 import { RELEASE } from "./release.js";
-import type { NodeAddress } from "./settings.js";
-import type { NodeStatus } from "./status.js";
+import { USERS_GROUP } from "./settings.js";
+import type { GroupStatus, NodeStatus } from "./status.js";
 
 export function nodeStatus(parts: NodeParts): NodeStatus {
   const { clusterId, enableDataPersistence, maxClusterVersion = CLUSTER_VERSION } = parts.config;
@@ -12,11 +14,18 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
   const peers = parts.peers.status();
   const connections = transport.connections();
   const queued = [...peers, ...connections].reduce((sum, { queuedBytes }) => sum + queuedBytes, 0);
+  const statusOf = (group: Group): GroupStatus => ({
+    ...group.status(),
+    isChangingMembers: parts.system.isChanging(group),
+  });
+  const clusterVersion = Math.min(...Array.from(parts.listed.values(), ({ service }) => service.versions.cluster));
+  const unlisted = parts.listed.has(USERS_GROUP) ? undefined : parts.groups.get(USERS_GROUP);
+  const isUsed = unlisted !== undefined && (clusterVersion >= MEMBERS_VERSION || unlisted.failure !== null);
   return {
     id: parts.id,
     clusterId,
     release: RELEASE,
-    clusterVersion: Math.min(...Array.from(parts.groups.values(), ({ service }) => service.versions.cluster)),
+    clusterVersion,
     maxClusterVersion: Math.min(maxClusterVersion, CLUSTER_VERSION),
     address: addressText(transport.address),
     advertised: addressText(transport.advertised),
@@ -27,7 +36,10 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
     engine: parts.config.engine,
     isAdmitted: parts.identity.isAdmitted,
     isClosing: parts.isClosing,
-    groups: Object.fromEntries([...parts.groups].map(([group, each]) => [group, each.status()])),
+    groups: Object.fromEntries([...parts.listed].map(([name, group]) => [name, statusOf(group)])),
+    ...(isUsed && { system: statusOf(unlisted) }),
+    desired: parts.system.desired(),
+    isRemoved: parts.isRemoved,
     peers,
     clients: connections.filter(({ role }) => role === "client").length,
     queuedBytes: queued,
@@ -36,7 +48,7 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
 
 /** Returns the status of every node, sorted by id. The peers are queried over the existing connections. */
 export async function clusterStatus(parts: NodeParts): Promise<Sample[]> {
-  const { host, port } = parts.config.nodes.find(({ id }) => id === parts.id) as NodeAddress;
+  const { host, port } = parts.config.address;
   const address = port === 0 ? addressText(parts.transport.address) : addressText({ host, port });
   const own: Sample = { id: parts.id, address, status: nodeStatus(parts), error: null };
   return [own, ...(await parts.peers.statuses())].sort((a, b) => a.id - b.id);

@@ -5,9 +5,14 @@ import { EventEmitter } from "node:events";
 import { checkOptions, InvalidArgumentError, KvraftError, type CallOptions } from "../runtime/index.js";
 import type { Clerk } from "../kvraft/internal.js";
 import { Assembly } from "./assembly.js";
+import type { MemberReply } from "./admin.js";
+import type { NodeBackups } from "./backup/node-backups.js";
+import type { BackupOptions } from "./backup/options.js";
+import { ClusterMembers } from "./cluster-members.js";
 import type { ResolvedNode } from "./config.js";
 import type { Group } from "./group.js";
 import type { GroupClient } from "./group-client.js";
+import type { MemberRequest } from "./member-change.js";
 import { NodeMetrics } from "./metrics.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./node-options.js";
 import { nodeStatus } from "./node-status.js";
@@ -21,6 +26,8 @@ const ADMIN_DEADLINE = { timeoutMs: 5000 };
 /** One node of a cluster, running in this process. Close it, or the process does not exit. */
 export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable {
   readonly id: number;
+  /** Lists and changes the members of the cluster. */
+  readonly members: ClusterMembers;
   readonly #parts: Assembly;
 
   /** Use `startNode`. */
@@ -28,6 +35,7 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     super();
     this.id = config.myid;
     this.#parts = new Assembly(this, config, options);
+    this.members = new ClusterMembers(this.#parts.system.access());
   }
 
   /** The address that the node listens on. */
@@ -80,9 +88,11 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
    */
   async transferLeadership(group: string, target?: number, options?: CallOptions): Promise<void> {
     const { raft } = this.#parts.group(group);
-    const ids = this.#parts.config.nodes.map(({ id }) => id);
+    const ids = raft.members().latest.members.flatMap(({ id, isVoter }) => (isVoter ? id : []));
     if (target !== undefined && !ids.includes(target)) {
-      throw new InvalidArgumentError(`there is no node ${target}; known are ${ids.join(", ")}`);
+      const isLearner = raft.members().latest.members.some(({ id }) => id === target);
+      const what = isLearner ? `node ${target} is a learner; the voters` : `there is no node ${target}; known`;
+      throw new InvalidArgumentError(`${what} are ${ids.join(", ")}`);
     }
     await raft.transferLeadership(target, options);
   }
@@ -90,6 +100,21 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   /** Takes a snapshot of a group on this node immediately, and compacts the log. */
   async snapshot(group: string): Promise<void> {
     await this.#parts.group(group).snapshot();
+  }
+
+  /** Streams a backup of all groups from their leaders, as `KvClient.backup` does. */
+  backup(options?: BackupOptions): AsyncIterable<Uint8Array> {
+    return this.backups.backup(options);
+  }
+
+  /** @internal */
+  get backups(): NodeBackups {
+    return this.#parts.backups;
+  }
+
+  /** @internal */
+  changeMembers(request: MemberRequest): Promise<MemberReply> {
+    return this.#parts.system.change(request);
   }
 
   /** @internal For operators; see `KvClient.users`. */

@@ -2,6 +2,7 @@ import { withDeadline, type Clock } from "../runtime/index.js";
 import type { Member, MemberList, ReplicatedLog } from "../consensus/index.js";
 import { RemoteError, type ClientEnd } from "../labrpc/internal.js";
 import { randomToken } from "../service/internal.js";
+import { addressText } from "./address-text.js";
 import type { ResolvedNode } from "./config.js";
 import { groupEnd } from "./group-routes.js";
 import { NODE_SERVICE, type AdminReply } from "./admin.js";
@@ -14,6 +15,8 @@ import { NODE_GROUP, type NodeAddress } from "./settings.js";
 import { JOINING_SERVICE, type Standing } from "./standing.js";
 import type { PeerStatus } from "./status.js";
 import type { ConnectOptions, ListenOptions, NodeEnd, RefusedError } from "../transport/index.js";
+
+export { addressText };
 
 /** The timeout of an admin RPC to a peer. */
 const ADMIN_TIMEOUT_MS = 1000;
@@ -268,10 +271,6 @@ export class Peers {
   async close(): Promise<void> {
     await this.#connections.close();
   }
-}
-
-export function addressText({ host, port }: { host: string; port: number }): string {
-  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
 /** The inverse of `addressText`. Returns undefined for "", the unknown address. */

@@ -4,6 +4,7 @@
 import type { Clock } from "../runtime/index.js";
 import { ConfigError } from "./config-error.js";
 import type { Sample } from "./load.js";
+import { groupViews } from "./member-overview.js";
 import { notReady, type GroupStatus } from "./status.js";
 
 /** To count as caught up, a node must apply within this time what its leader had committed when the readiness check began. */
@@ -66,13 +67,16 @@ export function stopVerdict(readiness: Readiness, id: number): StopVerdict {
   // Take the member list from the nodes' statuses too, because the caller may have named only some of the nodes.
   const members = new Set([...samples, ...statuses.flatMap(({ peers }) => peers)].map((member) => member.id));
   if (!members.has(id)) throw new ConfigError("node", `there is no node ${id}; known are ${[...members].join(", ")}`);
-  const majority = (members.size >> 1) + 1;
   const others = samples.filter((sample) => sample.id !== id);
-  const groups = new Set(statuses.flatMap((status) => Object.keys(status.groups)));
-  const reasons = groups.size === 0 ? ["no node answers"] : [];
-  for (const group of groups) {
-    const left = others.filter((sample) => readiness.problemsOf(sample, group).length === 0).length;
-    if (left < majority) reasons.push(`group ${group} needs ${majority} caught-up nodes, and would keep ${left}`);
+  const groups = groupViews(samples).filter(({ name }) => statuses.some((status) => name in status.groups));
+  const reasons = groups.length === 0 ? ["no node answers"] : [];
+  for (const { name, members: list } of groups) {
+    const voters = list.flatMap((member) => (member.isVoter ? member.id : []));
+    const majority = (voters.length >> 1) + 1;
+    const left = others.filter(
+      (each) => voters.includes(each.id) && readiness.problemsOf(each, name).length === 0,
+    ).length;
+    if (left < majority) reasons.push(`group ${name} needs ${majority} caught-up nodes, and would keep ${left}`);
   }
   if (reasons.length === 0) return { canStop: true, reasons };
   for (const other of members) {

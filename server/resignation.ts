@@ -2,8 +2,8 @@
 // It also does so before a shutdown.
 
 import type { TimerHandle } from "../runtime/index.js";
-import { Members } from "../consensus/index.js";
-import type { Raft, StorageWrite } from "../raft/internal.js";
+import type { ReplicatedLog } from "../consensus/index.js";
+import type { StorageWrite } from "../raft/internal.js";
 import type { GroupOptions } from "./group-options.js";
 import { sizeOfRow } from "../storage/index.js";
 
@@ -15,19 +15,19 @@ const TRANSFER_POLL_MS = 20;
 
 /** Gives up the leadership of one group when another node would lead it better. */
 export class Resignation {
-  readonly #logOf: () => Raft;
+  readonly #logOf: () => ReplicatedLog;
   readonly #options: GroupOptions;
   #isResigning = false;
   /** The bytes that were passed to the storage and are not durable yet. */
   #undurableBytes = 0;
 
   /** `logOf` is a function because the log writes to its storage while it is still being created. */
-  constructor(logOf: () => Raft, options: GroupOptions) {
+  constructor(logOf: () => ReplicatedLog, options: GroupOptions) {
     this.#logOf = logOf;
     this.#options = options;
   }
 
-  get #log(): Raft {
+  get #log(): ReplicatedLog {
     return this.#logOf();
   }
 
@@ -55,16 +55,23 @@ export class Resignation {
   // Whether the active followers that have stored entries beyond `index` form a majority, and so could replace this leader.
   // Being active is not always enough, because their disks may have the same problem as the leader's.
   #isReplaceable(index = -1): boolean {
-    const { ids, myid } = this.#options;
     const candidates = this.#log.status().followers.filter(({ active, matchIndex }) => active && matchIndex > index);
-    return new Members(ids, myid).isMajority(candidates.length);
+    return this.#isMajority(candidates.map(({ id }) => id));
+  }
+
+  /** Whether the nodes `ids` include a majority of the voters. */
+  #isMajority(ids: readonly number[]): boolean {
+    const voters = this.#log.members().latest.members.filter(({ isVoter }) => isVoter);
+    return 2 * voters.filter(({ id }) => ids.includes(id)).length > voters.length;
   }
 
   /**
    * Transfers leadership before a shutdown, so that the peers need not wait for an election timeout. Gives up after `timeoutMs`,
-   * or as soon as `hasTransferTarget` returns false; the peers then hold an ordinary election.
+   * or as soon as too few voters are connected, as when the whole cluster shuts down. The peers then hold an ordinary election.
    */
-  async handOver(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
+  async handOver(timeoutMs: number, connected: () => readonly number[]): Promise<void> {
+    const { myid } = this.#options;
+    const hasTransferTarget = (): boolean => !this.#isMajority([myid]) && this.#isMajority([myid, ...connected()]);
     if (!this.#isLeader || timeoutMs <= 0 || !hasTransferTarget()) return;
     const { clock } = this.#options.runtime;
     const noTarget = new AbortController();

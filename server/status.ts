@@ -1,4 +1,6 @@
+import type { DesiredMembers, MemberList } from "../consensus/index.js";
 import type { FollowerStatus, Role } from "../raft/internal.js";
+import { USERS_GROUP } from "./settings.js";
 import type { StorageStats } from "../storage/index.js";
 import type { EndState } from "../transport/index.js";
 
@@ -44,6 +46,12 @@ export interface GroupStatus {
   /** The cluster version and the state machine version at `appliedIndex`. */
   readonly clusterVersion?: number;
   readonly rules?: number;
+  /** The newest version of a custom state machine that this node can apply. */
+  readonly newestRules?: number;
+  /** The committed members. In the list with which a cluster began, addresses and incarnations are "". */
+  readonly members?: MemberList;
+  /** Whether the group has not reached the desired members yet. */
+  readonly isChangingMembers?: boolean;
   readonly term: number;
   readonly leader: number | null;
   readonly votedFor: number | null;
@@ -106,15 +114,27 @@ export interface NodeStatus {
   readonly isAdmitted: boolean;
   readonly isClosing: boolean;
   readonly groups: Readonly<Record<string, GroupStatus>>;
+  /** The group that holds the desired members, from cluster version 2. With a secret or TLS, it is `groups.users` instead. */
+  readonly system?: GroupStatus;
+  /** The members that the cluster should have, or null if they have never been changed. */
+  readonly desired?: DesiredMembers | null;
+  /** Whether the node has learned that it is no longer a member. */
+  readonly isRemoved?: boolean;
   readonly peers: readonly PeerStatus[];
   readonly clients: number;
   /** The bytes buffered by all connections: requests in progress, partial frames, and the send queues to peers and clients. */
   readonly queuedBytes: number;
 }
 
+/** Returns a node's groups, including the system group where `groups` omits it. */
+export function allGroups(status: NodeStatus | null): Readonly<Record<string, GroupStatus>> {
+  return { ...status?.groups, ...(status?.system && { [USERS_GROUP]: status.system }) };
+}
+
 /** Returns the reasons why a node cannot serve at the moment. The list is empty if it can. */
 export function notReady(status: NodeStatus): string[] {
   const reasons: string[] = [];
+  if (status.isRemoved) return ["the node was removed from the cluster"];
   if (status.isClosing) reasons.push("the node is closing");
   if (!status.isAdmitted) reasons.push("the node is waiting for its peers to admit it");
   for (const [name, group] of Object.entries(status.groups)) {
@@ -128,7 +148,7 @@ export function notReady(status: NodeStatus): string[] {
 
 /** Returns the reasons why a node should be restarted or repaired. The list is empty if it is healthy. */
 export function notHealthy(status: NodeStatus): string[] {
-  return Object.entries(status.groups)
+  return Object.entries(allGroups(status))
     .filter(([, group]) => group.failure !== null)
     .map(([name, group]) => `group ${name} has stopped: ${group.failure}`);
 }

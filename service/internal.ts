@@ -13,4 +13,4 @@ export { Sessions } from "./server/sessions.js";
 export { SnapshotChunks, joinChunks, splitChunks } from "./snapshot-chunks.js";
 export { splitSessions } from "./snapshot-sessions.js";
 export { NO_LIMITS } from "./state-machine.js";
-export { CLUSTER_VERSION, type ClusterView } from "./versions.js";
+export { CLUSTER_VERSION, versionTooLow, type ClusterView } from "./versions.js";

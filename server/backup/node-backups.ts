@@ -3,6 +3,7 @@ import { Server, type ClientEnd } from "../../labrpc/internal.js";
 import { StoppedError } from "../../service/internal.js";
 import { resolveLimits, type TransportLimits } from "../../transport/index.js";
 import { localEnd } from "../local-end.js";
+import type { Peers } from "../peers.js";
 import { NODE_GROUP } from "../settings.js";
 import { onlineBackup } from "./online.js";
 import type { BackupOptions } from "./options.js";
@@ -12,7 +13,7 @@ export interface NodeBackupsOptions extends Pick<SenderOptions, "config" | "grou
   readonly runtime: Runtime;
   readonly limits: Partial<TransportLimits> | undefined;
   /** Returns the node's peers, which exist once it has started. */
-  readonly peers: () => { endsOf(group: string): ReadonlyMap<number, ClientEnd> } | undefined;
+  readonly peers: () => Pick<Peers, "endsOf" | "ids"> | undefined;
 }
 
 /** A node's part in backups: it sends the groups that it leads, and takes backups for the program that embeds it. */
@@ -32,13 +33,13 @@ export class NodeBackups extends BackupSender {
 
   backup(options?: BackupOptions): AsyncIterable<Uint8Array> {
     const { runtime, config, peers } = this.#options;
-    const ends = (): Map<number, ClientEnd> =>
-      new Map([[config.myid, this.#local], ...(peers()?.endsOf(NODE_GROUP) ?? [])]);
+    const endOf = (id: number): ClientEnd | undefined =>
+      id === config.myid ? this.#local : peers()?.endsOf(NODE_GROUP).get(id);
     return onlineBackup(
       {
         runtime,
-        ids: () => [...ends().keys()],
-        call: (id, method, args) => ends().get(id)?.call(method, args) ?? Promise.resolve(null),
+        ids: () => [config.myid, ...(peers()?.ids ?? [])],
+        call: (id, method, args) => endOf(id)?.call(method, args) ?? Promise.resolve(null),
         fatalError: () =>
           this.#isStopped ? new StoppedError("the node was closed before the backup completed") : null,
       },

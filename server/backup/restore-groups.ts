@@ -6,7 +6,7 @@ import { EntryType } from "../../consensus/index.js";
 import { highestNumberOf, JOBS, KvStore, oldFormat, rebasedSnapshot } from "../../kvraft/internal.js";
 import { EntryKind, joinChunks, Sessions, SnapshotChunks, splitSessions } from "../../service/internal.js";
 import type { Entry, StateMachine } from "../../service/internal.js";
-import { UserStore } from "../users.js";
+import { SystemState } from "../system-state.js";
 import { BackupFileError } from "./errors.js";
 import type { BackupEntry, BackupGroup } from "./format.js";
 
@@ -94,8 +94,9 @@ export async function replayStore(group: BackupGroup): Promise<ReplayedStore> {
 
 /** Keeps the users of the system group, and forgets the members that it wants, which are those of the old cluster. */
 export async function replaySystem(group: BackupGroup): Promise<{ state: FirstState; users: string[] }> {
-  const system = new UserStore();
+  const system = new SystemState();
   const sessions = await replay(group, new Sessions(system));
+  system.forgetMembers();
   const users = system.list().map(({ name }) => name);
   return { state: compacted(group, sessions.snapshot(), () => system.snapshot()), users };
 }

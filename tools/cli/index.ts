@@ -15,6 +15,7 @@ const FILES: readonly (readonly [commands: string, load: () => Promise<Add>])[] 
   ["list watch txn", async () => (await import("./keys.js")).keyCommands],
   ["lock elect", async () => (await import("./lock.js")).lockCommands],
   ["status transfer snapshot", async () => (await import("./operate.js")).operateCommands],
+  ["member", async () => (await import("./member.js")).memberCommand],
   ["user", async () => (await import("./user.js")).userCommand],
   ["backup", async () => (await import("./backup.js")).backupCommand],
   ["restore", async () => (await import("./restore.js")).restoreCommand],

@@ -68,6 +68,8 @@ export const Exit = {
   node: 5,
   /** The command succeeded, but its output could not be written. */
   output: 6,
+  /** This node was removed from the cluster. A supervisor should not restart it. */
+  removed: 7,
   /** An unexpected error in kvraft itself. */
   bug: 70,
 } as const;
@@ -80,7 +82,8 @@ Exit codes:
   3  the cluster did not reply in time; the message says whether a write may have been applied
   4  a node refused the connection or the request
   5  this node cannot run because of its data directory, disk or port
-  6  the command succeeded, but its output could not be written`;
+  6  the command succeeded, but its output could not be written
+  7  this node was removed from the cluster`;
 
 export const EXIT_OF: Readonly<Record<string, number>> = {
   CONFIG: Exit.usage,
@@ -101,6 +104,17 @@ export const EXIT_OF: Readonly<Record<string, number>> = {
   NOT_PERMITTED: Exit.refused,
   NO_SUCH_USER: Exit.no,
   NO_USERS: Exit.refused,
+  VERSION_TOO_LOW: Exit.refused,
+  NO_SUCH_MEMBER: Exit.refused,
+  MEMBER_EXISTS: Exit.refused,
+  TOO_MANY_MEMBERS: Exit.refused,
+  NO_MAJORITY: Exit.refused,
+  NODE_UNREACHABLE: Exit.refused,
+  NODE_MISMATCH: Exit.refused,
+  NODE_NOT_JOINING: Exit.refused,
+  SUPERSEDED: Exit.refused,
+  REMOVED: Exit.removed,
+  NOT_A_MEMBER: Exit.node,
   BUSY: Exit.unavailable,
   NOT_LEADER: Exit.refused,
   TRANSFER_FAILED: Exit.refused,

@@ -73,15 +73,16 @@ function announce(node: KvNode, json: boolean, outside: Outside): void {
   if (process.connected) process.send?.(message);
 }
 
-/** Waits for a signal or a failure, and closes the node. Returns the exit code. */
+/** Waits for a signal, a failure or the removal of the node, and closes the node. Returns the exit code. */
 async function untilStopped(node: KvNode, closeTimeoutMs: number, logger: Logger): Promise<number> {
-  const failed = await new Promise<boolean>((resolve) => {
+  const exitCode = await new Promise<number>((resolve) => {
     onStop((why) => {
       logger.info({ why }, "stopping; a second signal exits immediately");
-      resolve(false);
+      resolve(Exit.ok);
     });
     // A node that has lost a group is of little use, so exit. A restart recovers whatever is recoverable.
-    node.on("error", () => resolve(true));
+    node.on("error", () => resolve(Exit.node));
+    node.on("removed", () => resolve(Exit.removed));
   });
   // This timer is never cleared, so that it also ends a process with a leaked handle. It is unref'd, so it keeps none alive.
   setTimeout(() => {
@@ -90,5 +91,5 @@ async function untilStopped(node: KvNode, closeTimeoutMs: number, logger: Logger
   }, closeTimeoutMs + GRACE_MS).unref();
   await node.close({ timeoutMs: closeTimeoutMs, diskTimeoutMs: DISK_MS });
   if (process.connected) process.disconnect();
-  return failed ? Exit.node : Exit.ok;
+  return exitCode;
 }
