@@ -112,9 +112,14 @@ export class MemberHistory {
   /** Whether this server was removed, given that `list` holds at the committed index `index` of another server. */
   provesRemoval(list: MemberList, index: number, ownCommitIndex: number): boolean {
     if (list.generation === 0 || this.namesMe(list)) return false;
-    const named = [this.#base, ...this.#entries].findLast((placed) => this.namesMe(placed.list));
-    if (named === undefined) return !this.#isJoining() && index >= ownCommitIndex;
-    // The other server may lag behind the entry that added this one. That entry may also have been lost, and come again.
-    return index >= named.index && (named.index <= ownCommitIndex || list.generation > named.list.generation);
+    const lists = [this.#base, ...this.#entries];
+    let first = lists.findLastIndex((placed) => this.namesMe(placed.list));
+    if (first < 0) return !this.#isJoining() && index >= ownCommitIndex;
+    while (first > 0 && this.namesMe((lists[first - 1] as Placed).list)) first--;
+    const added = lists[first] as Placed;
+    // A restart forgets the commit index, but a later list shows that an earlier one is committed.
+    const isCommitted = first === 0 || first < lists.length - 1 || added.index <= ownCommitIndex;
+    // The other server may lag behind the entry that added this one. If that entry was lost instead, it may come again.
+    return index >= added.index && (isCommitted || list.generation > added.list.generation);
   }
 }

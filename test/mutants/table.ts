@@ -5,6 +5,7 @@ import { diskMutants } from "./disk.js";
 import { electionMutants } from "./elections.js";
 import { jobMutants, orderMutants } from "./jobs-and-order.js";
 import { largeLeaseMutants } from "./large-leases.js";
+import { memberChangeMutants } from "./member-changes.js";
 import type { Mutant } from "./mutant.js";
 import { nodeMutants } from "./nodes.js";
 import { joiningMutants } from "./joining.js";
@@ -26,6 +27,7 @@ import { stressMutants } from "./stress.js";
 export const mutants: readonly Mutant[] = [
   ...electionMutants,
   ...logMutants,
+  ...memberChangeMutants,
   ...readMutants,
   ...snapshotMutants,
   ...serviceMutants,
