@@ -1,0 +1,19 @@
+# The build context needs the package's tarball, which `npm pack` writes.
+FROM node:22-slim
+COPY kvraft-*.tgz /tmp/kvraft.tgz
+RUN npm install --global --ignore-scripts --no-audit --no-fund /tmp/kvraft.tgz
+RUN install -d -o node -g node -m 700 /var/lib/kvraft
+
+# The id of the user "node". Kubernetes can verify runAsNonRoot only for a number.
+USER 1000:1000
+ENV KVRAFT_DATA_DIR=/var/lib/kvraft
+ENV KVRAFT_BIND_HOST=0.0.0.0
+ENV KVRAFT_HTTP_PORT=8001
+ENV KVRAFT_EXPOSE_METRICS=true
+VOLUME /var/lib/kvraft
+EXPOSE 7001 8001
+
+HEALTHCHECK --interval=10s --start-period=60s CMD ["node", "-e", "fetch(`http://127.0.0.1:${process.env.KVRAFT_HTTP_PORT}/readyz`).then(({ ok }) => process.exit(ok ? 0 : 1))"]
+# Without a shell in between, the node receives SIGTERM and transfers leadership.
+ENTRYPOINT ["kvraft"]
+CMD ["serve"]

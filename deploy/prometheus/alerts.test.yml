@@ -1,0 +1,222 @@
+# Each test is healthy for ten minutes and faulty afterwards. Run: promtool test rules alerts.test.yml
+rule_files: [alerts.yml]
+
+tests:
+  - name: KvraftNodeDown
+    interval: 1m
+    input_series:
+      - series: 'up{job="kvraft",instance="a"}'
+        values: 1x9 0x90
+      - series: 'up{job="other",instance="b"}'
+        values: 0x100
+    alert_rule_test:
+      - { alertname: KvraftNodeDown, eval_time: 11m, exp_alerts: [] }
+      - alertname: KvraftNodeDown
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a }
+            exp_annotations:
+              summary: "a does not answer. Restart it, or run kvraft member replace."
+  - name: KvraftNoLeader
+    interval: 1m
+    input_series:
+      - series: 'kvraft_has_leader{job="kvraft",instance="a",group="kv"}'
+        values: 1x9 0x90
+      - series: 'kvraft_has_leader{job="kvraft",instance="b",group="kv"}'
+        values: 0x100
+    alert_rule_test:
+      - { alertname: KvraftNoLeader, eval_time: 10m, exp_alerts: [] }
+      - alertname: KvraftNoLeader
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvraft, group: kv }
+            exp_annotations:
+              summary: "Group kv has no leader and serves nothing. Bring a majority of the voters back."
+  - name: KvraftQuorumAtRisk
+    interval: 1m
+    input_series:
+      - series: 'kvraft_voters{job="kvraft",instance="a",group="kv"}'
+        values: 3x100
+      - series: 'kvraft_caught_up{job="kvraft",instance="a",group="kv"}'
+        values: 1x100
+      - series: 'kvraft_caught_up{job="kvraft",instance="b",group="kv"}'
+        values: 1x100
+      - series: 'kvraft_caught_up{job="kvraft",instance="c",group="kv"}'
+        values: 1x100
+      - series: 'kvraft_is_voter{job="kvraft",instance="a",group="kv"}'
+        values: 1x100
+      - series: 'kvraft_is_voter{job="kvraft",instance="b",group="kv"}'
+        values: 1x100
+      - series: 'kvraft_is_voter{job="kvraft",instance="c",group="kv"}'
+        values: 1x9 0x90
+      - series: 'kvraft_caught_up{job="single",instance="d",group="kv"}'
+        values: 1x100
+      - series: 'kvraft_is_voter{job="single",instance="d",group="kv"}'
+        values: 1x100
+      - series: 'kvraft_voters{job="single",instance="d",group="kv"}'
+        values: 1x100
+    alert_rule_test:
+      - { alertname: KvraftQuorumAtRisk, eval_time: 14m, exp_alerts: [] }
+      - alertname: KvraftQuorumAtRisk
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvraft, group: kv }
+            exp_annotations:
+              summary: "Group kv cannot lose another voter. See kvraft member list."
+  - name: KvraftGroupStopped
+    interval: 1m
+    input_series:
+      - series: 'kvraft_up{job="kvraft",instance="a",group="kv"}'
+        values: 1x9 0x90
+    alert_rule_test:
+      - { alertname: KvraftGroupStopped, eval_time: 9m, exp_alerts: [] }
+      - alertname: KvraftGroupStopped
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvraft, instance: a, group: kv }
+            exp_annotations:
+              summary: "Group kv has stopped on a. The node's log says why."
+  - name: KvraftNodeBehind
+    interval: 1m
+    input_series:
+      - series: 'kvraft_caught_up{job="kvraft",instance="a",group="kv"}'
+        values: 1x9 0x90
+      - series: 'kvraft_has_leader{job="kvraft",instance="a",group="kv"}'
+        values: 1x100
+    alert_rule_test:
+      - { alertname: KvraftNodeBehind, eval_time: 24m, exp_alerts: [] }
+      - alertname: KvraftNodeBehind
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a, group: kv }
+            exp_annotations:
+              summary: "a does not catch up in group kv. Check its disk and network."
+  - name: KvraftPeerUnreachable
+    interval: 1m
+    input_series:
+      - series: 'kvraft_peer_connected{job="kvraft",instance="a",peer="2"}'
+        values: 1x9 0x90
+    alert_rule_test:
+      - { alertname: KvraftPeerUnreachable, eval_time: 14m, exp_alerts: [] }
+      - alertname: KvraftPeerUnreachable
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a, peer: "2" }
+            exp_annotations:
+              summary: "a cannot reach node 2. Its /status says why."
+  - name: KvraftFrequentElections
+    interval: 1m
+    input_series:
+      - series: 'kvraft_leader_changes_total{job="kvraft",instance="a",group="kv"}'
+        values: 0x9 10+10x90
+    alert_rule_test:
+      - { alertname: KvraftFrequentElections, eval_time: 14m, exp_alerts: [] }
+      - alertname: KvraftFrequentElections
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, group: kv }
+            exp_annotations:
+              summary: "Group kv keeps changing its leader. Look for pauses, or raise electionTimeout."
+  - name: KvraftDiskFailing
+    interval: 1m
+    input_series:
+      - series: 'kvraft_disk_ok{job="kvraft",instance="a",group="kv"}'
+        values: 1x9 0x90
+      - series: 'kvraft_disk_oldest_wait_seconds{job="kvraft",instance="a",group="kv"}'
+        values: 1x100
+    alert_rule_test:
+      - { alertname: KvraftDiskFailing, eval_time: 10m, exp_alerts: [] }
+      - alertname: KvraftDiskFailing
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: kvraft, instance: a, group: kv }
+            exp_annotations:
+              summary: "The disk of a is full, has failed or hangs."
+  - name: KvraftSlowDisk
+    interval: 1m
+    input_series:
+      - series: 'kvraft_sync_seconds_bucket{job="kvraft",instance="a",group="kv",le="0.25"}'
+        values: 0+10x9 90x90
+      - series: 'kvraft_sync_seconds_bucket{job="kvraft",instance="a",group="kv",le="1"}'
+        values: 0+10x100
+      - series: 'kvraft_sync_seconds_bucket{job="kvraft",instance="a",group="kv",le="+Inf"}'
+        values: 0+10x100
+    alert_rule_test:
+      - { alertname: KvraftSlowDisk, eval_time: 19m, exp_alerts: [] }
+      - alertname: KvraftSlowDisk
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a, group: kv }
+            exp_annotations:
+              summary: "fsync takes over 250 ms on a. Give the node a disk of its own."
+  - name: KvraftStoreNearlyFull
+    interval: 1m
+    input_series:
+      - series: 'kvraft_store_nearly_full{job="kvraft",instance="a",group="kv"}'
+        values: 0x9 1x90
+    alert_rule_test:
+      - { alertname: KvraftStoreNearlyFull, eval_time: 14m, exp_alerts: [] }
+      - alertname: KvraftStoreNearlyFull
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, group: kv }
+            exp_annotations:
+              summary: "Group kv is over 80 % full. Delete keys, or raise maxStateBytes or maxKeys."
+  - name: KvraftHeapNearlyFull
+    interval: 1m
+    input_series:
+      - series: 'kvraft_memory_heap_bytes{job="kvraft",instance="a"}'
+        values: 80x9 95x90
+      - series: 'kvraft_memory_heap_limit_bytes{job="kvraft",instance="a"}'
+        values: 100x100
+    alert_rule_test:
+      - { alertname: KvraftHeapNearlyFull, eval_time: 19m, exp_alerts: [] }
+      - alertname: KvraftHeapNearlyFull
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, instance: a }
+            exp_annotations:
+              summary: "a is running out of heap. Raise --max-old-space-size."
+  - name: KvraftRequestsFailing
+    interval: 1m
+    input_series:
+      - series: 'kvraft_request_errors_total{job="kvraft",instance="a",group="kv",reason="retry"}'
+        values: 0x9 600+600x90
+      - series: 'kvraft_request_errors_total{job="kvraft",instance="a",group="kv",reason="not_leader"}'
+        values: 0+600x100
+    alert_rule_test:
+      - { alertname: KvraftRequestsFailing, eval_time: 19m, exp_alerts: [] }
+      - alertname: KvraftRequestsFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, group: kv }
+            exp_annotations:
+              summary: "Requests to group kv keep failing. See the reasons in kvraft_request_errors_total."
+  - name: KvraftMemberChangeStuck
+    interval: 1m
+    input_series:
+      - series: 'kvraft_members_changing{job="kvraft",instance="a",group="kv"}'
+        values: 0x9 1x90
+    alert_rule_test:
+      - { alertname: KvraftMemberChangeStuck, eval_time: 39m, exp_alerts: [] }
+      - alertname: KvraftMemberChangeStuck
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft, group: kv }
+            exp_annotations:
+              summary: "A change of the members of group kv does not finish. See kvraft member list."
+  - name: KvraftMixedReleases
+    interval: 1m
+    input_series:
+      - series: 'kvraft_build_info{job="kvraft",instance="a",release="1"}'
+        values: 1x100
+      - series: 'kvraft_build_info{job="kvraft",instance="b",release="2"}'
+        values: _x10 1x90
+    alert_rule_test:
+      - { alertname: KvraftMixedReleases, eval_time: 69m, exp_alerts: [] }
+      - alertname: KvraftMixedReleases
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: kvraft }
+            exp_annotations:
+              summary: "The nodes run different releases. Finish the upgrade."
