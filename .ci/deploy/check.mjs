@@ -1,0 +1,198 @@
+// Checks one part of deploy/ with its own tool, and runs its nodes. Arguments: the part, and a folder in which .ci/run has
+// installed the package and the tools.
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { connect, createServer } from "node:net";
+import { dirname, join } from "node:path";
+
+import { freePort, Machines, run } from "./processes.mjs";
+
+const [part, tools] = process.argv.slice(2);
+const deploy = join(tools, "lib/node_modules/kvraft/deploy");
+const scratch = mkdtempSync(join(tools, "run-"));
+process.env.PATH = `${join(tools, "bin")}:${process.env.PATH}`;
+const secret = randomBytes(32).toString("hex");
+const machines = new Machines();
+
+const read = (path) => readFileSync(join(deploy, path), "utf8");
+const pairs = (text, pattern) =>
+  Object.fromEntries([...text.matchAll(pattern)].map(([, name, value]) => [name, value]));
+const kvraft = (address, ...args) =>
+  run(["kvraft", ...args, "--timeout", "60s"], { KVRAFT_NODES: address, KVRAFT_SECRET: secret });
+
+function write(path, text) {
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, text, { mode: 0o600 });
+  return path;
+}
+
+const dockerfile = read("docker/Dockerfile");
+const instruction = (name) => JSON.parse(new RegExp(`^${name} .*?(\\[.*\\])$`, "m").exec(dockerfile)[1]);
+const image = {
+  env: pairs(dockerfile, /^ENV (\w+)=(.*)$/gm),
+  entrypoint: instruction("ENTRYPOINT"),
+  cmd: instruction("CMD"),
+  healthcheck: instruction("HEALTHCHECK"),
+};
+
+async function serves(nodes) {
+  for (const node of nodes) await node.passes("/readyz");
+  await kvraft(nodes[0].address, "put", "greeting", "hello");
+  assert.match(await kvraft(nodes.at(-1).address, "get", "greeting"), /hello/);
+}
+
+async function stopAll(nodes) {
+  for (const code of await Promise.all(nodes.map((node) => node.stop()))) assert.equal(code, 0);
+  for (const { log } of nodes) assert.doesNotMatch(log, /no such setting|chmod/);
+}
+
+async function systemd() {
+  const text = read("systemd/kvraft.service");
+  const unit = pairs(text, /^(\w+)=(.*)$/gm);
+  const [installed, ...args] = unit.ExecStart.split(" ");
+  const program = installed.replace("/usr/local", tools);
+  // The tool only warns of an unknown key, so its output counts too. It may also mention other units of this machine.
+  const copy = write(join(scratch, "kvraft.service"), text.replace(installed, program));
+  assert.doesNotMatch(await run(["systemd-analyze", "verify", copy]), /kvraft/);
+
+  const env = pairs(read("systemd/kvraft.env"), /^(\w+)=(.*)$/gm);
+  const directories = { STATE_DIRECTORY: `/var/lib/${unit.StateDirectory}`, CREDENTIALS_DIRECTORY: "/credentials" };
+  const command = [program, ...args.map((arg) => arg.replace(/\$\{(\w+)\}/, (_, name) => directories[name]))];
+  const start = (host, more) => {
+    const root = join(scratch, host);
+    write(join(root, directories.CREDENTIALS_DIRECTORY, unit.LoadCredential.split(":")[0]), secret);
+    return machines.start({ host, root, command, env: { ...env, ...more } });
+  };
+  const hosts = Object.entries(pairs(env.KVRAFT_NODES, /(\d+)=([^:]+)/g));
+  const nodes = [];
+  for (const [id, host] of hosts) nodes.push(await start(host, { KVRAFT_MYID: id }));
+  await serves(nodes);
+
+  const isFinal = (code) => unit.RestartPreventExitStatus.split(" ").includes(String(code));
+  const [id, host] = hosts.at(-1);
+  await kvraft(nodes[0].address, "member", "remove", id);
+  const removed = await nodes.pop().exited();
+  assert.ok(isFinal(removed), `systemd would restart a removed node, which exits with ${removed}`);
+  assert.equal(String(removed), unit.SuccessExitStatus);
+  assert.equal(await (await start(host, { KVRAFT_MYID: id })).exited(), removed, "after a reboot");
+  assert.ok(isFinal(await (await start(host, { KVRAFT_MYID: "none" })).exited()), "with an invalid setting");
+  await stopAll(nodes);
+}
+
+async function compose() {
+  const config = ["docker-compose", "--file", join(deploy, "docker/compose.yaml"), "config", "--format", "json"];
+  await assert.rejects(run(config, { KVRAFT_SECRET: "" }), /put KVRAFT_SECRET in .env/);
+  const { services } = JSON.parse(await run(config, { KVRAFT_SECRET: secret }));
+  const nodes = [];
+  for (const [host, { environment, volumes, ports }] of Object.entries(services)) {
+    const env = { ...image.env, ...environment };
+    assert.equal(volumes[0].target, env.KVRAFT_DATA_DIR);
+    assert.ok(env.KVRAFT_NODES.includes(`=${host}:${ports[0].target}`));
+    const command = [...image.entrypoint, ...image.cmd];
+    nodes.push(await machines.start({ host, root: join(scratch, host), command, env }));
+  }
+  await serves(nodes);
+  await run(image.healthcheck, nodes[0].env).catch(async () => {
+    // An election may have made the node unready for a moment.
+    await nodes[0].passes("/readyz");
+    await run(image.healthcheck, nodes[0].env);
+  });
+  await monitoring(await (await nodes[0].get("/metrics")).text());
+  await stopAll(nodes);
+  await assert.rejects(run(image.healthcheck, nodes[0].env));
+}
+
+/** Checks the rules and the panels, and that each metric in them has a sample in `metrics`. */
+async function monitoring(metrics) {
+  const { panels } = JSON.parse(read("grafana/dashboard.json"));
+  const queries = panels.flatMap(({ targets }) => targets.map(({ expr }) => expr.replaceAll("$__rate_interval", "5m")));
+  const rules = queries.map((expr, i) => ({ record: `panel:${i}`, expr }));
+  const asRules = write(join(scratch, "panels.yml"), JSON.stringify({ groups: [{ name: "panels", rules }] }));
+  await run(["promtool", "check", "rules", join(deploy, "prometheus/alerts.yml"), asRules]);
+  await run(["promtool", "test", "rules", join(deploy, "prometheus/alerts.test.yml")]);
+  const named = new Set((read("prometheus/alerts.yml") + read("grafana/dashboard.json")).match(/kvraft_\w+/g));
+  const missing = [...named].filter((name) => !new RegExp(`^${name}[{ ]`, "m").test(metrics));
+  assert.deepEqual(missing, []);
+}
+
+/** Returns the variables that the kubelet sets for a Service with a cluster IP. */
+function serviceLinks({ metadata, spec }) {
+  const prefix = metadata.name.toUpperCase().replaceAll("-", "_");
+  const [{ name, port }] = spec.ports;
+  const [ip, link] = ["127.0.0.1", `${prefix}_PORT_${port}_TCP`];
+  return {
+    ...{ [`${prefix}_SERVICE_HOST`]: ip, [`${prefix}_SERVICE_PORT`]: `${port}` },
+    ...{ [`${prefix}_SERVICE_PORT_${name.toUpperCase()}`]: `${port}`, [`${prefix}_PORT`]: `tcp://${ip}:${port}` },
+    ...{ [link]: `tcp://${ip}:${port}`, [`${link}_PROTO`]: "tcp", [`${link}_PORT`]: `${port}`, [`${link}_ADDR`]: ip },
+  };
+}
+
+/** Stands in for a Service with a cluster IP: each connection goes to the next of `nodes`. Returns its address. */
+async function balancer(nodes) {
+  const port = await freePort();
+  let count = 0;
+  const server = createServer((client) => {
+    const pod = connect(Number(nodes[count++ % nodes.length].address.split(":")[1]), "127.0.0.1");
+    client.on("error", () => pod.destroy()).pipe(pod);
+    pod.on("error", () => client.destroy()).pipe(client);
+  });
+  server.listen(port, "127.0.0.1").unref();
+  return `127.0.0.1:${port}`;
+}
+
+async function kubernetes() {
+  const { parseAllDocuments } = createRequire(join(tools, "lib/"))("yaml");
+  const objects = parseAllDocuments(read("kubernetes/kvraft.yaml")).map((document) => document.toJS());
+  const find = (kind, name) => objects.find((each) => each.kind === kind && each.metadata.name === name);
+  const { metadata, spec } = find("StatefulSet", "kvraft");
+  const [container] = spec.template.spec.containers;
+  const settings = find("ConfigMap", container.envFrom[0].configMapRef.name).data;
+  const mountOf = (volume) => container.volumeMounts.find(({ name }) => name === volume).mountPath;
+  assert.equal(mountOf(spec.volumeClaimTemplates[0].metadata.name), image.env.KVRAFT_DATA_DIR);
+  const hostOf = (ordinal) => `${metadata.name}-${ordinal}.${spec.serviceName}`;
+  const start = (ordinal) => {
+    const fields = { "metadata.name": `${metadata.name}-${ordinal}` };
+    const own = container.env.map(({ name, value, valueFrom }) => [
+      name,
+      value ?? fields[valueFrom.fieldRef.fieldPath],
+    ]);
+    const env = {
+      ...image.env,
+      ...serviceLinks(find("Service", "kvraft-client")),
+      ...settings,
+      ...Object.fromEntries(own),
+    };
+    const root = join(scratch, hostOf(ordinal));
+    write(join(root, mountOf("secret"), "secret"), secret);
+    return machines.start({ host: hostOf(ordinal), root, command: [...image.entrypoint, ...container.args], env });
+  };
+  const probe = (pod, { httpGet: { path, port } }) =>
+    pod.passes(path, container.ports.find(({ name }) => name === port).containerPort);
+
+  // A pod without a majority is alive, but not ready.
+  const pods = [await start(0)];
+  for (const each of [container.startupProbe, container.livenessProbe]) await probe(pods[0], each);
+  assert.equal((await pods[0].get(container.readinessProbe.httpGet.path)).status, 503);
+  while (pods.length < spec.replicas) pods.push(await start(pods.length));
+  await serves(pods);
+  const service = await balancer(pods);
+
+  // These are the steps of "Grow and shrink" in docs/deploy.md.
+  settings.KVRAFT_JOIN = "true";
+  settings.KVRAFT_NODES += `,3=${hostOf(3)}:7001`;
+  const added = await start(3);
+  await probe(added, container.startupProbe);
+  await kvraft(service, "member", "add", `3=${added.address}`);
+  await probe(added, container.readinessProbe);
+  pods.push(added);
+  // An original pod restarts with the changed ConfigMap.
+  assert.equal(await pods[0].stop(), 0);
+  pods[0] = await start(0);
+  await serves(pods);
+  assert.match(await kvraft(service, "get", "greeting"), /hello/);
+  await stopAll(pods);
+}
+
+await { systemd, compose, kubernetes }[part]();
