@@ -13,7 +13,13 @@ const SECONDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.0
 const SHORT_SECONDS = [0.000001, 0.000005, 0.00001, 0.00005, 0.0001, 0.001, 0.01, 0.1, 1];
 
 /** Gauges by metric name, each with its help text and a function that reads it from a status. */
-type Gauges<S> = Readonly<Record<string, readonly [help: string, read: (status: S) => number | null]>>;
+type Gauges<S> = Readonly<
+  Record<string, readonly [help: string, read: (status: S, node: NodeStatus) => number | null]>
+>;
+
+function idsOf({ members }: GroupStatus, role: "voter" | "learner"): number[] {
+  return members?.members.filter(({ isVoter }) => isVoter === (role === "voter")).map(({ id }) => id) ?? [];
+}
 
 const GROUP_GAUGES: Gauges<GroupStatus> = {
   kvraft_up: ["1 while the group is running, 0 after it has stopped", (group) => (group.failure === null ? 1 : 0)],
@@ -22,6 +28,13 @@ const GROUP_GAUGES: Gauges<GroupStatus> = {
   kvraft_caught_up: [
     "1 while the node has applied what the leader had committed recently",
     (group) => (group.isCaughtUp ? 1 : 0),
+  ],
+  kvraft_voters: ["voting members of the group", (group) => idsOf(group, "voter").length],
+  kvraft_learners: ["members of the group that do not vote", (group) => idsOf(group, "learner").length],
+  kvraft_is_voter: ["1 on a voting member", (group, node) => (idsOf(group, "voter").includes(node.id) ? 1 : 0)],
+  kvraft_members_changing: [
+    "1 until the group has reached the desired members",
+    (group) => (group.isChangingMembers ? 1 : 0),
   ],
   kvraft_state_machine_version: ["active version of the group's state machine", (group) => group.rules ?? null],
   kvraft_term: ["current term, or ballot in Paxos", (group) => group.term],
@@ -96,14 +109,16 @@ export class NodeMetrics {
     const status = (): NodeStatus => this.#status as NodeStatus;
     for (const [name, [help, read]] of Object.entries(GROUP_GAUGES)) {
       this.#gauge(name, help, ["group"], () =>
-        Object.entries(status().groups).map(([group, each]) => [{ group }, read(each)]),
+        Object.entries(status().groups).map(([group, each]) => [{ group }, read(each, status())]),
       );
     }
     for (const [name, [help, read]] of Object.entries(PEER_GAUGES)) {
-      this.#gauge(name, help, ["peer"], () => status().peers.map((peer) => [{ peer: String(peer.id) }, read(peer)]));
+      this.#gauge(name, help, ["peer"], () =>
+        status().peers.map((peer) => [{ peer: String(peer.id) }, read(peer, status())]),
+      );
     }
     for (const [name, [help, read]] of Object.entries(NODE_GAUGES)) {
-      this.#gauge(name, help, [], () => [[{}, read(status())]]);
+      this.#gauge(name, help, [], () => [[{}, read(status(), status())]]);
     }
     this.#gauge("kvraft_build_info", "always 1; the label names the release", ["release"], () => [
       [{ release: RELEASE }, 1],

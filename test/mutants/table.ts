@@ -1,6 +1,7 @@
 import { callerMutants } from "./callers.js";
 import { coordinationMutants } from "./coordination.js";
 import { defaultMutants } from "./defaults.js";
+import { deploymentMutants } from "./deployment.js";
 import { diskMutants } from "./disk.js";
 import { electionMutants } from "./elections.js";
 import { jobMutants, orderMutants } from "./jobs-and-order.js";
@@ -45,6 +46,7 @@ export const mutants: readonly Mutant[] = [
   ...diskMutants,
   ...nodeMutants,
   ...joiningMutants,
+  ...deploymentMutants,
   ...upgradeMutants,
   ...streamMutants,
   ...largeLeaseMutants,

@@ -3,6 +3,7 @@ import { defineColors, termColor, themeOf } from "../inspector/page/theme.js";
 import type { ClientFlags } from "../../server/client-flags.js";
 import { loadBetween, transferCommand, viewOf, type Load, type NodeView, type Sample } from "../../server/load.js";
 import { plot } from "./plot.js";
+import { learnersOf, roleOf } from "./roles.js";
 
 /** The cluster dashboard. Every second it polls the node that serves it for the status of all nodes. */
 
@@ -40,7 +41,8 @@ function show(samples: readonly Sample[], atMs: number): void {
   const alive = samples.filter(({ status }) => status !== null).length;
   const nodes = alive === samples.length ? `all ${alive} nodes answer` : `${alive} of ${samples.length} nodes answer`;
   const leads = view.leader === null ? "No node leads" : `Node ${view.leader} leads term ${view.term}`;
-  showSummary(`${leads}; ${nodes}.`, view.leader === null || alive < samples.length);
+  const change = view.nodes.some((node) => node.group?.isChangingMembers) ? "; the members are changing" : "";
+  showSummary(`${leads}; ${nodes}${change}.`, view.leader === null || alive < samples.length);
   const status = samples.find((sample) => sample.status !== null)?.status;
   byId("title").textContent = `${status?.clusterId ?? "kvraft"} (${status?.engine ?? "?"})`;
   document.title = `${leads} · kvraft`;
@@ -78,9 +80,10 @@ const COLUMNS: readonly (readonly [heading: string, className: string, cell: (no
 function showNodes(nodes: readonly NodeView[]): void {
   const theme = themeOf(dark.matches);
   const heads = COLUMNS.map(([heading, className]) => el("th", { class: className, scope: "col" }, heading));
+  const learners = learnersOf(nodes);
   const rows = nodes.map((node) => {
     const { id, group, trouble } = node;
-    const name = group === null ? "unreachable" : trouble === null ? group.role : "stopped";
+    const name = roleOf(node, learners);
     const role = el("span", { class: `role ${name === "leader" ? "leader" : ""}` }, name);
     role.style.color = trouble === null ? termColor(theme, group?.term ?? 0) : theme.bad;
     const cells = COLUMNS.map(([, className, cell]) => el("td", { class: className }, cell(node)));
