@@ -172,7 +172,9 @@ export class Session implements ChannelOwner {
       const message = `this is node "${nodeId}", not "${hello.expectNodeId}"; one of the addresses is wrong`;
       throw new RefusedError("node", message);
     }
-    if (hello.role === "peer" && (hello.name === "" || hello.name === nodeId)) {
+    // If the members can change, a node may talk to its successor, which has the same id.
+    const isTwin = hello.name === nodeId && this.#host.authPolicy.anyNodeId !== true;
+    if (hello.role === "peer" && (hello.name === "" || isTwin)) {
       const message = `a peer of node "${nodeId}" must have a different node id, got "${hello.name}"`;
       throw new RefusedError("node", message);
     }
