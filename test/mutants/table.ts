@@ -20,6 +20,7 @@ import { routingMutants } from "./routing.js";
 import { sharingMutants } from "./sharing.js";
 import { snapshotMutants } from "./snapshots.js";
 import { stallMutants } from "./stalls.js";
+import { reconcilerMutants, stopSignMutants } from "./stop-sign.js";
 import { strangerMutants } from "./unauthenticated.js";
 import { streamMutants } from "./streams.js";
 import { upgradeMutants } from "./upgrades.js";
@@ -53,6 +54,8 @@ export const mutants: readonly Mutant[] = [
   ...stressMutants,
   ...registerMutants,
   ...paxosMutants,
+  ...stopSignMutants,
+  ...reconcilerMutants,
 ];
 
 /** The baseline without a bug. If a check fails on it, that check's catches prove nothing. */

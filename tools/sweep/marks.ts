@@ -114,6 +114,8 @@ const PAXOS_OWN = {
   holeFilled: "a hole was filled with a no-op",
   valueAdopted: "a leader proposed the value of an earlier ballot again",
   valueOfOthersAdopted: "the value was one that the leader had not voted for itself",
+  promiseRefusedMembers: "a promise was refused because the proposer had not learned the newest members",
+  membersAdopted: "phase 1 found an entry of members",
   // Phase 2.
   acceptRefused: "an acceptor refused a vote in a lower ballot than it has promised",
   acceptUnprepared: "an acceptor voted in a ballot that it was not asked to promise before",

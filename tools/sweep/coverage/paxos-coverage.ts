@@ -132,6 +132,7 @@ export class PaxosCoverage extends Coverage {
       if (entry.term === term && entry.type === EntryType.noop) this.mark("holeFilled");
       else if (entry.term < term) {
         this.mark("valueAdopted");
+        if (entry.type === EntryType.members) this.mark("membersAdopted");
         if (votes.get(i)?.entry.term !== entry.term) this.mark("valueOfOthersAdopted");
       }
     }
@@ -158,12 +159,13 @@ export class PaxosCoverage extends Coverage {
   }
 
   #promiseMarks(
-    { ballot, from, probe }: PaxosRequest & { type: "prepare" },
+    { ballot, from, membersIndex: known = 0, probe }: PaxosRequest & { type: "prepare" },
     { granted, next }: PaxosReply & { type: "prepareReply" },
-    { log, term }: PaxosState,
+    { log, membersIndex, term }: PaxosState,
     isWritten: boolean,
   ): void {
-    if (!granted && probe) {
+    if (known < membersIndex) this.mark("promiseRefusedMembers");
+    else if (!granted && probe) {
       this.mark(ballot > term && from <= log.lastIncludedIndex ? "probeRefusedGone" : "probeRefused");
     } else if (!granted) this.mark(ballot < term ? "promiseRefusedOld" : "promiseRefusedSticky");
     else if (!probe && !isWritten) this.mark("promiseRepeated");
