@@ -112,6 +112,10 @@ export interface StepData {
   x?: 1;
   /** Highest index that is durable. */
   d?: number;
+  /** The voters in its member list. Only runs whose members change record them. */
+  m?: readonly number[];
+  /** The learners in its member list. */
+  n?: readonly number[];
   /** The input that triggered the step. */
   w?: string;
 }

@@ -1,4 +1,4 @@
-import { EntryType, type Entry } from "../../raft/internal.js";
+import { decodeMembers, EntryType, type Entry } from "../../consensus/index.js";
 import { decode, getOrMake } from "../../runtime/index.js";
 
 /** Stores each string and each entry of a record once, because the same command is sent to and stored on every server. */
@@ -26,7 +26,7 @@ export class Interner {
 
   entry(entry: Entry): number {
     return getOrMake(this.#known, entry, () => {
-      const text = entry.type === EntryType.noop ? "no-op" : this.#describeBytes(entry.data);
+      const text = entry.type === EntryType.command ? this.#describeBytes(entry.data) : describeOwn(entry);
       return getOrMake(this.#entryIds, `${entry.term} ${text}`, () => {
         return this.entries.push(entry.term, this.text(text)) / 2 - 1;
       });
@@ -40,4 +40,13 @@ export class Interner {
       return `${data.length} bytes`;
     }
   }
+}
+
+/** Describes an entry that the engine itself has written: "no-op", or "voters S0 S1 S2, learners S3". */
+function describeOwn({ type, data }: Entry): string {
+  if (type === EntryType.noop) return "no-op";
+  const { members } = decodeMembers(data);
+  const names = (areVoters: boolean): string =>
+    members.flatMap(({ id, isVoter }) => (isVoter === areVoters ? [`S${id}`] : [])).join(" ");
+  return `voters ${names(true)}${names(false) === "" ? "" : `, learners ${names(false)}`}`;
 }

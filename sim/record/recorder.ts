@@ -208,6 +208,11 @@ export class RunRecorder {
     }
   }
 
+  /** @internal Records the member list that a server now uses. */
+  members(server: number, voters: readonly number[], learners: readonly number[]): void {
+    this.#add(EventKind.step, server, 0, { m: voters, n: learners } satisfies StepData);
+  }
+
   apply(server: number, index: number, term: number, command: unknown): void {
     const isOfStore = this.#options.describe === undefined;
     const changes = isOfStore ? (this.#stores[server] as StoreReplica).apply(command as KvEntry, index, term) : [];

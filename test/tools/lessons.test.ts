@@ -16,7 +16,7 @@ import type { Lesson } from "../../tools/inspector/index.js";
 import { SCRIPT_EVENTS } from "../../tools/inspector/script-events.js";
 import { MOMENTS } from "../../tools/inspector/moments.js";
 import type { Message, Run } from "../../tools/inspector/page/run.js";
-import { States, type ServerState } from "../../tools/inspector/page/state.js";
+import { standingOf, States, type ServerState } from "../../tools/inspector/page/state.js";
 import { messageGist } from "../../tools/inspector/page/format.js";
 import { runPlan } from "../../tools/sweep/index.js";
 
@@ -38,6 +38,10 @@ class Picture {
 
   get roles(): number[] {
     return this.servers.map(({ role }) => role);
+  }
+
+  get standings(): string[] {
+    return this.servers.map((_, server) => standingOf(this.servers, server));
   }
 
   /** The terms of each server's log. */
@@ -232,6 +236,28 @@ const CAPTIONS: Readonly<Record<string, readonly ((picture: Picture) => void)[]>
       expect(picture.servers[0]).toMatchObject({ applied: 7, lastIndex: 7 });
       expect(picture.valuesOf("x")[0]).toBe("ab");
       expect(picture.run.operations[1]).toMatchObject({ outcome: "ok" });
+    },
+  ],
+  "one-at-a-time": [
+    (picture) => {
+      expect(picture.servers[0]).toMatchObject({ role: LEADER, voters: [0, 1, 2], learners: [3, 4] });
+      expect(picture.standings).toEqual(["voter", "voter", "voter", "learner", "learner"]);
+    },
+    (picture) => expect(picture.servers.map(({ voters }) => voters?.length)).toEqual([4, 3, 3, 4, 4]),
+    (picture) => {
+      expect(picture.holding('put x "2"')).toEqual([0, 3, 4]);
+      expect(picture.holding("voters S0 S1 S2 S3, learners S4")).toEqual([0, 3, 4]);
+      expect(picture.servers[0]!.commit).toBe(picture.servers[0]!.lastIndex - 2);
+    },
+    (picture) => {
+      expect(picture.roles).toEqual([LEADER, FOLLOWER, LEADER, FOLLOWER, FOLLOWER]);
+      expect(picture.servers[2]).toMatchObject({ term: 2, voters: [0, 1, 2] });
+      expect(picture.valuesOf("x").slice(0, 3)).toEqual(["1", expect.any(String), "3"]);
+    },
+    (picture) => {
+      expect(picture.standings).toEqual(Array(5).fill("voter"));
+      expect(picture.holding('put x "2"')).toEqual([]);
+      expect(picture.holding("voters S0 S1 S2 S3, learners S4")).toHaveLength(5);
     },
   ],
   "two-proposers": [

@@ -41,6 +41,8 @@ export interface Lesson {
   /** Default "raft". */
   readonly engine?: "raft" | "paxos";
   readonly servers: number;
+  /** This many servers, from S0 on, begin the cluster. The others wait to be added. Default: all. */
+  readonly members?: number;
   /** Extra latency in ms for every message to or from a server, by server name. */
   readonly far?: Readonly<Record<string, number>>;
   /** Settings of the engine, beside those of `QUIET`. */
@@ -99,7 +101,7 @@ const fields = allOf(
     happens: listOf(scriptEvent, "pairs"),
     steps: listOf(step, "steps"),
   },
-  { engine: oneOf(ENGINE_NAMES), far: distances, settings },
+  { engine: oneOf(ENGINE_NAMES), members: integer(1, MOST_SERVERS), far: distances, settings },
 );
 
 /** Returns a lesson that can be run. @throws InvalidArgumentError that names the field and says how to fix it */
@@ -120,7 +122,8 @@ export function checkLesson(value: unknown): Lesson {
 
 /** The plan that shows the lesson. @throws InvalidArgumentError */
 export function planOfLesson(lesson: Lesson): Plan {
-  const { engine = "raft", far = {}, happens, servers } = lesson;
+  const { engine = "raft", far = {}, happens, servers, members = servers } = lesson;
+  integer(1, servers)(members, "members");
   const cast = castOf(lesson);
   const script = new Script();
   let lastMs = 0;
@@ -146,6 +149,10 @@ export function planOfLesson(lesson: Lesson): Plan {
     far: Object.entries(far).map(([name, delayMs]) => ({ server: Number(name.slice(1)), delayMs })),
     clients: script.clients(cast.clients),
     faults: script.faults,
+    ...((members < servers || script.changes.length > 0) && {
+      members: { first: members, changes: script.changes },
+      upgrades: [],
+    }),
     electionTimeouts: script.electionTimeouts,
     chaosMs,
     core: { servers: Array.from({ length: servers }, (_, server) => server), others: [] },

@@ -107,6 +107,12 @@ export const MOMENTS: readonly Sentence<Moment>[] = [
   sentence("S0 is in term 2", `${SERVERS} (?:is|are) in term (\\d+)`, (names, term) =>
     each(names, (server) => server.term === Number(term)),
   ),
+  sentence("S0 counts S0 S1 S2 as voters", `${SERVERS} counts? ${SERVERS} as voters`, (names, voters) =>
+    each(names, (server) => String(server.voters?.toSorted((a, b) => a - b)) === String(numbersOf(voters))),
+  ),
+  sentence("S3 is a learner", `${SERVERS} (?:is a learner|are learners)`, (names) =>
+    each(names, (server, number) => server.learners.includes(number)),
+  ),
 
   sentence("put x 1 is on S0 S1", `${ENTRY} is on ${SERVERS}`, (entry, names) =>
     each(names, (server, _, { run }) => placesOf(entry, server, run).length > 0),

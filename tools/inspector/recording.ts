@@ -8,6 +8,7 @@ import {
 } from "../../sim/internal.js";
 import {
   describeAction,
+  describeChange,
   describeFault,
   describeViolation,
   HISTORY_NAMES,
@@ -122,6 +123,11 @@ class PlanRecorder {
         const { log } = event.state;
         this.#step(event, (index) => log.voteAt(index)?.entry);
       },
+      membersChanged: ({ server, latest: { members } }) => {
+        const ids = (areVoters: boolean): number[] =>
+          members.flatMap(({ id, isVoter }) => (isVoter === areVoters ? [id] : []));
+        recorder.members(server, ids(true), ids(false));
+      },
       applied: ({ server, index, term, entry }) => recorder.apply(server, index, term, entry),
       snapshotTaken: ({ server, index }) => recorder.snapshot(server, index),
       snapshotRestored: ({ server, index, bytes }) => recorder.restore(server, index, bytes),
@@ -166,6 +172,7 @@ class PlanRecorder {
         const server = "server" in action ? action.server : null;
         recorder.note(server, `by hand: ${describeAction(action)}`);
       },
+      changeRequested: ({ change }) => recorder.note(null, `operator: ${describeChange(change)}`),
       phase: ({ phase }) => recorder.phase(phase),
       violation: ({ violation }) => recorder.violation(violation.rule, violation.message),
     };

@@ -1,4 +1,4 @@
-import type { Fault, Operation, Plan } from "../sweep/index.js";
+import type { Fault, MemberChange, Operation, Plan } from "../sweep/index.js";
 import { CLIENT, numbersOf, sentence, SERVER, SERVERS, WORD, type Sentence } from "./sentences.js";
 
 /** Adds something to the plan of a lesson, at a time. Returns the reason, in words, where that makes no sense. */
@@ -14,6 +14,7 @@ interface Open {
 /** Gathers what happens in a lesson, as the parts of a plan. */
 export class Script {
   readonly faults: Fault[] = [];
+  readonly changes: MemberChange[] = [];
   readonly electionTimeouts: { server: number; atMs: number }[] = [];
   readonly #operations: { client: number; atMs: number; operation: Operation }[] = [];
   #open: Open[] = [];
@@ -114,6 +115,12 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
   }),
   sentence("the leader hands over to S1", `the leader hands over to ${SERVER}`, (server) => (script, atMs) => {
     script.faults.push({ kind: "transfer", atMs, forMs: 0, server: numberOf(server) });
+  }),
+  sentence("S3 is added", `${SERVERS} (?:is|are) added`, (servers) => (script, atMs) => {
+    for (const server of numbersOf(servers)) script.changes.push({ type: "add", atMs, server, isVoter: true });
+  }),
+  sentence("S0 is removed", `${SERVERS} (?:is|are) removed`, (servers) => (script, atMs) => {
+    for (const server of numbersOf(servers)) script.changes.push({ type: "remove", atMs, server });
   }),
   ...(
     [

@@ -121,6 +121,21 @@ describe("the live visualizer", () => {
     expect(await page.locator("dialog[open]").count()).toBe(0);
   });
 
+  test.each(["raft", "paxos"])("a server joins as a learner, is promoted, and is removed (%s)", async (engine) => {
+    const { page, errors } = await chromium.open(html, `#servers=5&members=3&seed=1&engine=${engine}&ms=3000`);
+    await server(page, /leader/).waitFor(LONG);
+    await slowly(page);
+    await choose(page, /^S3, no member/, "Add to the cluster");
+    await server(page, /^Pause$/).waitFor(LONG);
+    await press(page, "Space");
+    await stepTo(page, /makes S3 a voter. A majority is 3 of 4/);
+    await choose(page, /^S3, follower/, "Remove from the cluster");
+    await server(page, /^Pause$/).waitFor(LONG);
+    await press(page, "+", "+", "+", "+");
+    await server(page, /^S3, no member/).waitFor(LONG);
+    expect(errors).toEqual([]);
+  });
+
   test("a click drops a message", async () => {
     const { page } = await chromium.open(html, "#servers=3&seed=1&ms=2000");
     await server(page, /leader/)

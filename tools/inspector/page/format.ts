@@ -281,7 +281,7 @@ function logEnd(step: StepData): number {
 
 function stepText(step: StepData, run: Run): string {
   const words: string[] = [];
-  const { r, t, v, l, c, g, f, e = [], s, d } = step;
+  const { r, t, v, l, c, g, f, e = [], s, d, m, n = [] } = step;
   if (r !== undefined) words.push(r === 3 ? "becomes LEADER" : `becomes ${roleName(r)}`);
   if (t !== undefined) words.push(`term ${termNumber(t)}`);
   if (v !== undefined && v >= 0) words.push(`votes for S${v}`);
@@ -289,6 +289,8 @@ function stepText(step: StepData, run: Run): string {
   if (l !== undefined) words.push(l < 0 ? "knows no leader" : `follows S${l}`);
   if (s !== undefined) words.push(`log begins after ${s}`);
   if (f !== undefined) words.push(appendText(run, f, e));
+  if (m !== undefined) words.push(m.length === 0 ? "waits to be added" : `voters ${m.map((id) => `S${id}`).join(" ")}`);
+  if (n.length > 0) words.push(`learners ${n.map((id) => `S${id}`).join(" ")}`);
   if (c !== undefined) words.push(`commit ${c}`);
   if (d !== undefined) words.push(`durable to ${d}`);
   return words.join(", ");

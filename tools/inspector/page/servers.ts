@@ -4,8 +4,10 @@ import type { ServerState, Stored } from "./state.js";
 import { termColor, type Theme } from "./theme.js";
 import { roleName, termNumber } from "./format.js";
 
+type Column = readonly [name: string, title: string, text: (state: ServerState) => string];
+
 /** What the table beside the matrix of logs says of each server. */
-const COLUMNS: readonly (readonly [name: string, title: string, text: (state: ServerState) => string])[] = [
+const COLUMNS: readonly Column[] = [
   ["role", "Role in its term", ({ isUp, isPaused, role }) => (isUp ? (isPaused ? "paused" : roleName(role)) : "down")],
   ["term", "Current term", ({ term }) => termNumber(term)],
   ["vote", "Whom it voted for in this term", ({ votedFor }) => (votedFor < 0 ? "–" : `S${votedFor}`)],
@@ -15,10 +17,13 @@ const COLUMNS: readonly (readonly [name: string, title: string, text: (state: Se
   ["durable", "Highest index on its disk", ({ durable }) => String(durable)],
 ];
 
+const VOTERS: Column = ["voters", "The voters in its member list", ({ voters }) => voters?.join(" ") ?? ""];
+
 export function showFigures(table: HTMLElement, states: readonly ServerState[], theme: Theme): void {
-  const head = COLUMNS.map(([name, title]) => el("th", { title }, name));
+  const columns = states.some(({ voters }) => voters !== null) ? [...COLUMNS, VOTERS] : COLUMNS;
+  const head = columns.map(([name, title]) => el("th", { title }, name));
   const rows = states.map((state, server) => {
-    const cells = COLUMNS.map(([name, , text]) => {
+    const cells = columns.map(([name, , text]) => {
       return el("td", name === "term" ? { style: `color:${termColor(theme, state.term)}` } : {}, text(state));
     });
     return rowOf(server, state, cells);

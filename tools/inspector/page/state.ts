@@ -1,4 +1,4 @@
-import { EventKind, type StepData, type StoreChange } from "../../../sim/internal.js";
+import { EventKind, ROLES, type StepData, type StoreChange } from "../../../sim/internal.js";
 import type { Run } from "./run.js";
 
 export interface Stored {
@@ -19,6 +19,9 @@ export class ServerState {
   applied = 0;
   durable = 0;
   votes: readonly number[] = [];
+  /** The voters in this server's member list, or null if the members of the run never change. */
+  voters: readonly number[] | null = null;
+  learners: readonly number[] = [];
   snapshotIndex = 0;
   snapshotTerm = 0;
   /** Numbers of entries, from snapshotIndex + 1 on. */
@@ -54,6 +57,7 @@ export class ServerState {
     if (step.c !== undefined) this.commit = step.c;
     if (step.d !== undefined) this.durable = step.d;
     if (step.g !== undefined) this.votes = step.g;
+    if (step.m !== undefined) [this.voters, this.learners] = [step.m, step.n ?? []];
     if (step.s !== undefined) this.#snapshot(step.s, step.st ?? 0, step.x === 1);
     if (step.f !== undefined) {
       this.log.length = Math.max(0, Math.min(this.log.length, step.f - this.snapshotIndex - 1));
@@ -66,6 +70,19 @@ export class ServerState {
     this.snapshotIndex = index;
     this.snapshotTerm = term;
   }
+}
+
+/** A server's place in the cluster. */
+export type Standing = "voter" | "learner" | "outside";
+
+/** Returns a server's standing by the member list of the newest leader, or without one, by that of the longest log. */
+export function standingOf(servers: readonly ServerState[], server: number): Standing {
+  const leaders = servers.filter(({ role }) => ROLES[role] === "leader");
+  const { voters, learners } = (leaders.length > 0 ? leaders : servers).reduce((a, b) =>
+    (b.term - a.term || b.lastIndex - a.lastIndex) > 0 ? b : a,
+  );
+  if (voters === null || voters.includes(server)) return "voter";
+  return learners.includes(server) ? "learner" : "outside";
 }
 
 /** A stretch of one server's life in which role, term and health are the same. */

@@ -25,7 +25,7 @@ export function addressOf({ interventions, ms, source }: Scene): string {
   const parts = new URLSearchParams(
     type === "lesson"
       ? { lesson: source.name }
-      : Object.entries(scenario).map(([name, value]) => [name, String(value)] as [string, string]),
+      : Object.entries(scenario).flatMap(([name, value]) => (value === undefined ? [] : [[name, String(value)]])),
   );
   if (ms !== null) parts.set("ms", String(Math.round(ms * 10) / 10));
   if (interventions.length > 0) parts.set("do", pack(interventions.map(({ action, seq }) => [seq, action])));
@@ -67,5 +67,6 @@ function sourceOf(
     engine,
     servers: number("servers", FIRST_SOURCE.servers),
     seed: number("seed", FIRST_SOURCE.seed),
+    members: parts.has("members") ? number("members", 0) : undefined,
   };
 }

@@ -16,6 +16,9 @@ export function entryLabel(text: string): { readonly label: string; readonly isO
   const [, kind, key, value = ""] = /^(put|append|delete) (\S+)(?: "(.*?)")?/.exec(text) ?? [];
   if (kind === "delete") return { label: `−${key}`, isOwn: false };
   if (kind !== undefined) return { label: `${key}${kind === "put" ? "=" : "+"}${value}`, isOwn: false };
+  // A member list shows the number of its voters: "3v".
+  const voters = /^voters ([S\d ]+)/.exec(text)?.[1];
+  if (voters !== undefined) return { label: `${voters.split(" ").length}v`, isOwn: false };
   const label = OWN_ENTRIES.find(([begin]) => text.startsWith(begin))?.[1] ?? "no-op";
   return { label, isOwn: true };
 }

@@ -2,6 +2,7 @@ import type { Action, Link } from "../../../sweep/index.js";
 import { byId, el, fill } from "../dom.js";
 import type { Message } from "../run.js";
 import { actorName, messageGist } from "../format.js";
+import { standingOf } from "../state.js";
 import type { Target } from "./picture.js";
 import type { Moment } from "./recording.js";
 
@@ -93,6 +94,10 @@ function serverChoices(server: number, { event, ms, take }: Moment): Choice[] {
   const links = linksAt(server, plan.servers);
   const isUp = take.loaded.states.at(event)[server]?.isUp === true;
   const isIsolated = links.every(([from, to]) => !watch.reaches(from, to, ms));
+  const membership: Choice =
+    standingOf(take.loaded.states.at(event), server) === "outside"
+      ? { text: "Add to the cluster", actions: [{ type: "addServer", server }] }
+      : { text: "Remove from the cluster", actions: [{ type: "removeServer", server }] };
   const slow = (byMs: number): readonly Action[] => [{ type: "slow", server, byMs }];
   return [
     isUp
@@ -104,6 +109,7 @@ function serverChoices(server: number, { event, ms, take }: Moment): Choice[] {
     watch.isSlow(server, ms)
       ? { text: "Usual speed", actions: slow(0) }
       : { text: "Slow down", actions: slow(SLOW_MS) },
+    ...(plan.members === undefined ? [] : [membership]),
   ];
 }
 

@@ -1,6 +1,6 @@
 import { byId } from "../dom.js";
 import type { Message } from "../run.js";
-import type { ServerState } from "../state.js";
+import { standingOf, type ServerState, type Standing } from "../state.js";
 import { termPaint } from "../theme.js";
 import { roleName } from "../format.js";
 import { Dots } from "./dots.js";
@@ -18,6 +18,11 @@ export type Target =
 
 const CROWN = "M-20 0L-24 -20L-11 -10L0 -25L11 -10L24 -20L20 0Z";
 const LEADER = 3;
+const FOLLOWER_LABELS: Readonly<Record<Standing, string>> = {
+  voter: "follower",
+  learner: "learner",
+  outside: "no member",
+};
 /** How long a reply stays visible beside its client. */
 const ANSWER_MS = 500;
 
@@ -68,8 +73,14 @@ export class Picture {
       this.#make(take);
     }
     const states = take.loaded.states.at(event);
-    for (const [i, figure] of this.#servers.entries()) this.#server(figure, i, states[i] as ServerState, moment);
-    for (const { group, link } of this.#links) this.#link(group, link, take, ms);
+    const standings = states.map((_, server) => standingOf(states, server));
+    for (const [i, figure] of this.#servers.entries()) {
+      this.#server(figure, i, states[i] as ServerState, standings[i] as Standing, moment);
+    }
+    for (const { group, link } of this.#links) {
+      this.#link(group, link, take, ms);
+      group.style.display = link.some((server) => standings[server] === "outside") ? "none" : "";
+    }
     for (const [i, figure] of this.#clients.entries()) this.#client(figure, i, moment);
     this.#dots.show(moment, this.#places);
   }
@@ -120,14 +131,15 @@ export class Picture {
     return { group, timer, body, crown, name, term, role };
   }
 
-  #server(figure: ServerFigure, server: number, state: ServerState, { ms, take }: Moment): void {
+  #server(figure: ServerFigure, server: number, state: ServerState, standing: Standing, { ms, take }: Moment): void {
     const { isPaused, isUp, role, term } = state;
     const isSlow = take.watch.isSlow(server, ms);
     const kind = !isUp ? "down" : isPaused ? "asleep" : roleName(role);
-    const votes = role > 0 && role < LEADER && isUp ? `: ${state.votes.length} of ${take.plan.servers} votes` : "";
-    const label = `${kind}${votes}${isSlow && isUp ? ", slow" : ""}`;
+    const voters = state.voters?.length ?? take.plan.servers;
+    const votes = role > 0 && role < LEADER && isUp ? `: ${state.votes.length} of ${voters} votes` : "";
+    const label = `${kind === "follower" ? FOLLOWER_LABELS[standing] : kind}${votes}${isSlow && isUp ? ", slow" : ""}`;
     set(figure.group, {
-      class: `server ${kind}`,
+      class: `server ${kind} ${standing}`,
       style: `--paint: ${isUp ? termPaint(term) : "var(--dim)"}`,
       "aria-label": `S${server}, ${label}, ${termText(take.plan, term)}`,
     });
@@ -139,7 +151,8 @@ export class Picture {
     // It must fit into the circle.
     set(figure.term, { style: fontSize(Math.min(radius * 0.4, (radius * 2.7) / time.length)) });
     write(figure.role, label);
-    const timeout = isUp && !isPaused && role !== LEADER ? take.watch.timeoutAt(server, ms) : undefined;
+    const timeout =
+      isUp && !isPaused && role !== LEADER && standing === "voter" ? take.watch.timeoutAt(server, ms) : undefined;
     const longest = take.plan.raft.electionTimeoutMaxMs ?? 1000;
     const left = timeout === undefined ? 0 : Math.max(0, Math.min(1, (timeout.toMs - ms) / longest));
     set(figure.timer, { "stroke-dasharray": `${(left * 100).toFixed(1)} 200`, opacity: left > 0 ? 1 : 0 });

@@ -9,6 +9,8 @@ export interface Endless {
   readonly engine: EngineName;
   readonly servers: number;
   readonly seed: number;
+  /** This many servers begin the cluster, and the others can be added. Without it, the members are fixed. */
+  readonly members?: number | undefined;
 }
 
 /** What the stage shows: a simulation of its own, a lesson, or the plan of a run that was recorded elsewhere. */
@@ -18,7 +20,8 @@ export type Source =
   | { readonly type: "plan"; readonly plan: Plan };
 
 export const FIRST_SOURCE: Endless = { type: "endless", engine: "raft", servers: 5, seed: 1 };
-export const SIZES = [3, 5, 7] as const;
+/** The clusters on offer: "5" has five fixed members, and "3 of 5" has three members and two servers that can be added. */
+export const SIZES: readonly string[] = ["3", "5", "7", "3 of 5"];
 
 const CLIENTS = 2;
 const KEYS = ["x", "y"] as const;
@@ -28,7 +31,7 @@ const NEVER_MS = 1e8;
 
 /**
  * The protocol as the papers have it. Timeouts are short relative to the network latency, so that an election fits into a few
- * seconds when a message can be read.
+ * seconds when a message can be read. Pre-vote is on only if the members can change, so that a removed server deposes no leader.
  */
 const SETTINGS: Plan["raft"] = {
   heartbeatMs: 200,
@@ -54,12 +57,13 @@ function withPerson(clients: Plan["clients"]): Plan["clients"] {
   return clients.at(-1)?.operations.length === 0 ? clients : [...clients, { operations: [] }];
 }
 
-function endlessPlan({ engine, seed, servers }: Endless, chaosMs: number): Plan {
+function endlessPlan({ engine, members, seed, servers }: Endless, chaosMs: number): Plan {
   return {
     seed,
     ...(engine !== "raft" && { engine }),
     servers,
-    raft: SETTINGS,
+    ...(members !== undefined && { members: { first: members, changes: [] }, upgrades: [] }),
+    raft: members === undefined ? SETTINGS : { ...SETTINGS, preVote: true },
     kv: { maxRaftState: -1, maxSessions: 100, readMode: "barrier", sessionIdleMs: NEVER_MS },
     storage: { segmentBytes: 1 << 20, recordBytes: 1 << 20, diskFullRetryMs: 50 },
     disk: { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0], blockBytes: 4096 },

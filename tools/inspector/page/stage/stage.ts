@@ -130,12 +130,12 @@ export class Stage {
   }
 
   #showSource(source: Source): void {
-    const { engine = "raft", servers } = (this.#show.take as Recording).plan;
+    const { engine = "raft", members, servers } = (this.#show.take as Recording).plan;
     (byId("stage-engine") as HTMLSelectElement).value = engine;
     const size = byId("stage-size") as HTMLSelectElement;
-    const sizes = [...new Set([...SIZES, servers])].sort((a, b) => a - b);
-    fill(size, ...sizes.map((count) => el("option", { value: String(count) }, `${count} servers`)));
-    size.value = String(servers);
+    const shown = members === undefined ? String(servers) : `${members.first} of ${servers}`;
+    fill(size, ...[...new Set([...SIZES, shown])].map((value) => el("option", { value }, `${value} servers`)));
+    size.value = shown;
     document.title = `${source.type === "lesson" ? source.lesson.title : engine === "raft" ? "Raft" : "Multi-Paxos"} · kvraft`;
   }
 
@@ -201,7 +201,10 @@ export class Stage {
     const engine = byId("stage-engine") as HTMLSelectElement;
     engine.addEventListener("change", () => this.#openScenario({ engine: engine.value as Endless["engine"] }));
     const size = byId("stage-size") as HTMLSelectElement;
-    size.addEventListener("change", () => this.#openScenario({ servers: Number(size.value) }));
+    size.addEventListener("change", () => {
+      const [servers = 0, members] = size.value.split(" of ").map(Number).reverse();
+      this.#openScenario({ servers, members });
+    });
     this.#scrubber.addEventListener("input", () => this.#goTo(Number(this.#scrubber.value)));
     new ResizeObserver(() => (this.#isDue = true)).observe(this.#root);
   }

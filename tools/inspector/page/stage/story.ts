@@ -24,6 +24,8 @@ interface Known {
   votes: number;
   lastIndex: number;
   isUp: boolean;
+  voters: readonly number[];
+  learners: readonly number[];
 }
 
 export function clientName(plan: Plan, client: number): string {
@@ -48,8 +50,9 @@ class Narrator {
     this.#plan = plan;
     const byHand = plan.interventions.filter(isClusterAction).sort((a, b) => a.seq - b.seq);
     this.#actions = byHand.map(({ action }) => action);
-    this.#servers = Array.from({ length: plan.servers }, () => {
-      return { role: 0, term: 0, votes: 0, lastIndex: 0, isUp: false };
+    const all = Array.from({ length: plan.servers }, (_, server) => server);
+    this.#servers = all.map(() => {
+      return { role: 0, term: 0, votes: 0, lastIndex: 0, isUp: false, voters: all, learners: [] };
     });
   }
 
@@ -95,8 +98,11 @@ class Narrator {
         return this.#fault(run.text((data as number[])[1] as number), true);
       case EventKind.faultEnd:
         return this.#fault(run.text(data as number), false);
-      case EventKind.note:
-        return run.text(data as number).startsWith("by hand") ? this.#byHand() : null;
+      case EventKind.note: {
+        const text = run.text(data as number);
+        if (text.startsWith("operator: ")) return `The operator asks to ${text.slice("operator: ".length)}.`;
+        return text.startsWith("by hand") ? this.#byHand() : null;
+      }
       case EventKind.violation:
         return `A rule is broken: ${(data as number[]).map((id) => run.text(id)).join(", ")}.`;
       default:
@@ -151,13 +157,14 @@ class Narrator {
   #step(number: number, step: StepData): string | null {
     const known = this.#servers[number] as Known;
     const { role: was } = known;
+    if (step.m !== undefined) return membersSentence(known, number, step.m, step.n ?? []);
     if (step.t !== undefined) known.term = step.t;
     if (step.g !== undefined) known.votes = step.g.length;
     if (step.r !== undefined) known.role = step.r;
     const inTerm = termText(this.#plan, known.term);
     const cut = this.#log(known, number, step);
     if (known.role !== was) {
-      const { length } = this.#servers;
+      const { length } = known.voters;
       if (known.role === LEADER) return `S${number} wins ${inTerm} with ${known.votes} of ${length} votes.`;
       if (known.role === CANDIDATE) return `S${number} hears from no leader. It asks for votes in ${inTerm}.`;
       if (was === LEADER) return `S${number} hears of ${inTerm}, and no longer leads.`;
@@ -198,6 +205,25 @@ class Narrator {
       ? `${who} ${has} the answer: ${key} is ${answer.replaceAll('"', "")}.`
       : `${who} ${has} the answer: it is done.`;
   }
+}
+
+/** Notes a server's new member list, and describes the change if that server leads. */
+function membersSentence(
+  known: Known,
+  number: number,
+  voters: readonly number[],
+  learners: readonly number[],
+): string | null {
+  const before = { ...known };
+  Object.assign(known, { voters, learners });
+  if (known.role !== LEADER) return null;
+  const quorum = `A majority is ${(voters.length >> 1) + 1} of ${voters.length} voters.`;
+  const promoted = voters.find((id) => !before.voters.includes(id));
+  if (promoted !== undefined) return `S${number} makes S${promoted} a voter. ${quorum}`;
+  const removed = [...before.voters, ...before.learners].find((id) => !voters.includes(id) && !learners.includes(id));
+  if (removed !== undefined) return `S${number} removes S${removed}. ${quorum}`;
+  const added = learners.filter((id) => !before.learners.includes(id)).map((id) => `S${id}`);
+  return added.length === 0 ? null : `S${number} adds ${added.join(" and ")} without a vote, to catch up first.`;
 }
 
 /** What lessons use beside crashes and partitions. */
