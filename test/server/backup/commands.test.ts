@@ -1,0 +1,137 @@
+import { createHash } from "node:crypto";
+import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+import { expect, test } from "vitest";
+
+import { readBackup } from "../../../server/backup/format.js";
+import { backupFromDirectory, inspectBackup, openStore } from "../../../server/index.js";
+import { ENGINE_NAMES } from "../../../server/settings.js";
+import { NO_CHANGE, openStorage } from "../../../storage/index.js";
+import { writeBackupFile } from "../../../tools/cli/backup-files.js";
+import { collect, contentsOf } from "../../harness/backups.js";
+import { kvraft } from "../../harness/command-line.js";
+import { ROOT } from "../../harness/documents.js";
+import { scratch, TestNodes } from "../../harness/nodes.js";
+
+const OLD = `${ROOT}test/fixtures/0.1`;
+const PIPE = { isTerminal: false };
+
+/** Returns each entry below `dir` with its time of last change. */
+function listing(dir: string): string[] {
+  const names = ["", ...readdirSync(dir, { recursive: true, encoding: "utf8" })];
+  return names.map((name) => `${name} ${statSync(join(dir, name)).mtimeMs}`);
+}
+
+const failureOf = (stream: AsyncIterable<Uint8Array>): Promise<string> =>
+  collect(stream).then(
+    () => "accepted",
+    ({ code, message }) => `${code} ${message}`,
+  );
+
+test.each(ENGINE_NAMES)("a stopped node's snapshot and log are read, and nothing is written (%s)", async (engine) => {
+  const nodes = await TestNodes.start(1, { engine });
+  const node = nodes.node(1);
+  await node.clerk.put("a", "in the snapshot");
+  await node.snapshot("kv");
+  await node.clerk.put("b", "in the log");
+  expect(await failureOf(backupFromDirectory(nodes.dataDir))).toMatch(/^DIRECTORY_LOCKED/);
+  await nodes.stop(1);
+  const before = listing(nodes.dataDir);
+  const file = join(scratch(), "kv.backup");
+  const { code, err } = await kvraft(["backup", file, "--from-dir", join(nodes.dataDir, "node-1")]);
+  expect([code, err]).toEqual([0, expect.stringContaining("acknowledged writes may be missing")]);
+  expect(await contentsOf([readFileSync(file)])).toEqual({ a: "in the snapshot", b: "in the log" });
+  expect(listing(nodes.dataDir)).toEqual(before);
+  expect((await kvraft(["inspect", file])).out).toContain("acknowledged writes may be missing");
+});
+
+test.each(ENGINE_NAMES)("a directory of release 0.1 is read (%s)", async (engine) => {
+  const expected = JSON.parse(readFileSync(`${OLD}/${engine}.json`, "utf8")) as Record<
+    string,
+    { value: string } | null
+  >;
+  const values = Object.entries(expected).flatMap(([key, found]) => (found === null ? [] : [[key, found.value]]));
+  const dir = `${OLD}/${engine}/node-3`;
+  expect(await contentsOf(backupFromDirectory(dir, { customGroups: ["sum"] }))).toEqual(Object.fromEntries(values));
+  expect(await failureOf(backupFromDirectory(dir))).toMatch(/^CONFIG .* unknown kind: sum/);
+});
+
+test("a Paxos log is taken up to its first hole", async () => {
+  const dir = scratch();
+  writeFileSync(join(dir, "node.json"), JSON.stringify({ format: 1, clusterId: "c", engine: "paxos" }));
+  const storage = await openStorage({ dir: join(dir, "kv") });
+  storage.load();
+  const vote = (byte: number) => [9, 5, 0, Uint8Array.of(byte)];
+  const rows = [vote(1), vote(2), undefined, vote(4)];
+  await new Promise((done) => storage.write({ ...NO_CHANGE, head: [9, 1, 0], firstIndex: 1, rows }, done));
+  await storage.close();
+  const { entries } = (await readBackup(backupFromDirectory(dir))).groups[0]!;
+  expect(entries.map(([term, type, data]) => [term, type, ...data].join())).toEqual(["5,0,1", "5,0,2"]);
+});
+
+test("a directory that is ambiguous, incomplete or damaged is refused", async () => {
+  expect(await failureOf(backupFromDirectory(`${OLD}/raft`))).toMatch(/^CONFIG .* several nodes/);
+  expect(await failureOf(backupFromDirectory(join(scratch(), "none")))).toMatch(/^CONFIG .*ENOENT/);
+  const dataDir = scratch();
+  const store = await openStore({ dataDir });
+  await store.put("k", "v");
+  await store.close();
+  expect(await contentsOf(backupFromDirectory(dataDir))).toEqual({ k: "v" });
+  expect(await failureOf(backupFromDirectory(dataDir, { signal: AbortSignal.abort() }))).toMatch(/^ABORTED/);
+  const kv = join(dataDir, "node-1", "kv");
+  for (const name of readdirSync(kv))
+    writeFileSync(join(kv, name), "not a log, but long enough to have a header".repeat(9));
+  expect(await failureOf(backupFromDirectory(dataDir))).toMatch(/^CORRUPT_LOG/);
+  rmSync(kv, { recursive: true });
+  expect(await failureOf(backupFromDirectory(dataDir))).toMatch(/^WRONG_DIRECTORY .* lost the log of group "kv"/);
+});
+
+test("kvraft backup writes a private file or a pipe, and kvraft inspect describes it", async () => {
+  const nodes = await TestNodes.start(1);
+  await nodes.node(1).clerk.put("k", "v");
+  const flags = ["--nodes", `127.0.0.1:${nodes.addresses[0]!.port}`, "--timeout", "60s"];
+  const dir = scratch();
+  const file = join(dir, "kv.backup");
+  writeFileSync(file, "an earlier backup", { mode: 0o644 });
+  const { out } = await kvraft(["backup", file, "--json", ...flags]);
+  const bytes = readFileSync(file);
+  const sha256 = createHash("sha256").update(bytes).digest("hex");
+  expect(JSON.parse(out)).toEqual({ file, bytes: bytes.length, sha256 });
+  expect(readdirSync(dir)).toEqual(["kv.backup"]);
+  if (process.platform !== "win32") expect(statSync(file).mode & 0o777).toBe(0o600);
+  expect((await kvraft(["inspect", file])).out).toMatch(new RegExp(`intact[^]*${sha256}[^]* ago[^]*1 key, 0 leases`));
+
+  const piped = await kvraft(["backup", "-", ...flags], {}, PIPE);
+  const input = Buffer.from(piped.out, "latin1");
+  expect([piped.code, await contentsOf([input])]).toEqual([0, { k: "v" }]);
+  expect(JSON.parse((await kvraft(["inspect", "-", "--json"], {}, { input })).out)).toEqual(
+    await inspectBackup([input]),
+  );
+  expect((await kvraft(["inspect", "-"], {}, { input: input.subarray(0, -1) })).err).toContain("[BACKUP_TRUNCATED]");
+
+  for (const [args, message, options] of [
+    [["-"], "is a terminal", {}],
+    [["-", "--json"], "cannot share standard output", PIPE],
+    [[dir], "not a regular file", {}],
+    [[join(dir, "none", "file")], "cannot be created", {}],
+    [[file, "--groups", "kv"], "need --from-dir", {}],
+    [[file, "--from-dir", dir], "not both", {}],
+  ] as const) {
+    const refused = await kvraft(["backup", ...args, ...flags], {}, options);
+    expect([refused.code, refused.err + refused.out]).toEqual([2, expect.stringContaining(message)]);
+  }
+});
+
+test("a failed backup leaves the earlier file as it was", async () => {
+  const dir = scratch();
+  const file = join(dir, "kv.backup");
+  writeFileSync(file, "earlier");
+  async function* failing(): AsyncGenerator<Uint8Array> {
+    yield Buffer.from("half");
+    expect(readFileSync(file, "utf8")).toBe("earlier");
+    throw new Error("interrupted");
+  }
+  await expect(writeBackupFile(file, failing())).rejects.toThrow("interrupted");
+  expect([readdirSync(dir), readFileSync(file, "utf8")]).toEqual([["kv.backup"], "earlier"]);
+});
