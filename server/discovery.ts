@@ -127,11 +127,12 @@ export class Discovery {
   #checkInstances(): void {
     const met = this.links.filter(({ end }) => end.state().status === "ready");
     for (const { isTrusted, end } of met) {
-      // A node without data belongs to no instance yet.
-      if (!isTrusted || end.instanceId === undefined || !this.#instance.meet(end.instanceId)) continue;
+      // A node that was empty at the handshake names no instance. It may since have begun a cluster, which a restore can end.
+      if (!isTrusted || !this.#instance.meet(end.instanceId ?? null)) continue;
       // A restored cluster counts its generations anew.
       this.#listed = null;
       this.restores++;
+      for (const other of met) if (other.end.instanceId === undefined) other.end.reconnect();
     }
     const { id } = this.#instance;
     for (const link of met) {
