@@ -14,6 +14,7 @@ import { paxosMutants } from "./paxos.js";
 import { logMutants } from "./replication.js";
 import { registerMutants } from "./paxos-registers.js";
 import { readMutants, serviceMutants } from "./service.js";
+import { restoreMutants } from "./restore.js";
 import { revisionMutants } from "./revisions.js";
 import { scaleLoadMutants } from "./scale-loads.js";
 import { routingMutants } from "./routing.js";
@@ -40,6 +41,7 @@ export const mutants: readonly Mutant[] = [
   ...jobMutants,
   ...scaleLoadMutants,
   ...revisionMutants,
+  ...restoreMutants,
   ...strangerMutants,
   ...stallMutants,
   ...defaultMutants,

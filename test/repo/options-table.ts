@@ -153,6 +153,10 @@ export const TABLE: Record<string, Row> = {
   ...methods("RunRecorder", () => new sim.RunRecorder(ofRecorder()), { finish: [] }),
 
   openStore: withRequired(onlyRuntime, server.openStore),
+  restore: withRequired(
+    (runtime) => ({ dataDir: "/data", disk: disk(runtime), runtime }),
+    (options) => server.restore([], options),
+  ),
   openStorage: withRequired((runtime) => ({ dir: "/data", disk: disk(runtime), runtime }), server.openStorage),
   startNode: withRequired(ofNode, server.startNode),
   ...methods("KvNode", (runtime) => server.startNode(ofNode(runtime)), { transferLeadership: ["kv", 1], close: [] }),

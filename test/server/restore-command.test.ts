@@ -1,0 +1,47 @@
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+import { expect, test } from "vitest";
+
+import { backupFromDirectory, openStore, type RestoreReport } from "../../server/index.js";
+import { kvraft } from "../harness/command-line.js";
+import { scratch } from "../harness/nodes.js";
+import { collect } from "../harness/restores.js";
+
+test("kvraft restore reads a file or a pipe, takes flags or a configuration, and refuses what is wrong", async () => {
+  const folder = scratch();
+  const at = (name: string): string => join(folder, name);
+  const old = await openStore({ dataDir: at("old"), engine: "paxos" });
+  await old.put("every/report/.last", "0");
+  await old.close();
+  const input = Buffer.concat(await collect(backupFromDirectory(at("old/node-1"))));
+  writeFileSync(at("backup"), input);
+  const into = (name: string): string[] => ["--nodes", "1=127.0.0.1:7001", "--data-dir", at(name)];
+
+  const truncated = await kvraft(["restore", "-", ...into("new")], {}, { input: input.subarray(0, -1) });
+  expect([truncated.err, existsSync(at("new"))]).toEqual([expect.stringContaining("[BACKUP_TRUNCATED]"), false]);
+  expect((await kvraft(["restore", at("none"), ...into("new")])).err).toContain("(ENOENT)");
+  expect((await kvraft(["restore", at("backup")])).err).toContain("--nodes");
+
+  const piped = await kvraft(["restore", "-", ...into("new"), "--engine", "raft"], {}, { input });
+  expect(piped.out).toContain("--skip-missed-jobs:\n  report, last run 1970-01-01");
+  expect((await kvraft(["restore", at("backup"), ...into("new")])).code).toBe(5);
+  await using kv = await openStore({ dataDir: at("new") });
+  expect(await kv.get("every/report/.last")).toBe("0");
+
+  // The file names no engine, so its nodes will run Raft.
+  const nodes = [4, 5].map((id) => ({ id, host: "127.0.0.1", port: 7000 + id }));
+  writeFileSync(at("config.json"), JSON.stringify({ nodes, dataDir: at("configured"), clusterId: "blue" }));
+  const { out } = await kvraft([
+    "restore",
+    at("backup"),
+    "--config",
+    at("config.json"),
+    "--skip-missed-jobs",
+    "--json",
+  ]);
+  const { instanceId, areMissedJobsSkipped } = JSON.parse(out) as RestoreReport;
+  expect(areMissedJobsSkipped).toBe(true);
+  const identity: unknown = JSON.parse(readFileSync(at("configured/node-5/node.json"), "utf8"));
+  expect(identity).toMatchObject({ myid: 5, engine: "raft", clusterId: "blue", instanceId });
+});
