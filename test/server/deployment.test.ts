@@ -112,7 +112,8 @@ test("metrics start at zero, count errors, follow the members, and cover the rul
         expect(first).toContain(`kvraft_${name} 0\n`);
       }
       await Promise.all([cluster.start(2), cluster.start(3)]);
-      await cluster.connect().clerk.put("k", "v");
+      const { clerk } = cluster.connect();
+      await clerk.put("k", "v");
       const leader = await cluster.leader();
       const text = await leader.metrics();
       const names = (from: string): string[] => [...new Set(from.match(/kvraft_\w+/g))].sort();
@@ -132,11 +133,10 @@ test("metrics start at zero, count errors, follow the members, and cover the rul
         expect(changed).toContain(`kvraft_${name}{group="kv"} ${value}\n`);
       }
 
-      // A client that knows no leader tries the nodes in turn, so it meets a follower unless the first node leads.
-      if (leader.id === 1) await leader.transferLeadership("kv", 2);
-      await cluster.connect().clerk.put("k", "w");
-      const all = await Promise.all(cluster.running.map((node) => node.metrics()));
-      expect(all.join("")).toMatch(/kvraft_request_errors_total\{group="kv",reason="not_leader"\} [1-9]/);
+      // The client still takes the old leader for the current one.
+      await leader.transferLeadership("kv");
+      await clerk.put("k", "w");
+      expect(await leader.metrics()).toMatch(/kvraft_request_errors_total\{group="kv",reason="not_leader"\} [1-9]/);
     },
     { settings: { measure: true } },
   ));
