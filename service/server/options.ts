@@ -1,5 +1,6 @@
 import { checkOptions, InvalidArgumentError, isCount, integer } from "../../runtime/index.js";
 import type { Caller } from "../../labrpc/internal.js";
+import type { MemberOptions } from "../../consensus/index.js";
 import type { Check, Entry } from "../entries.js";
 import type { ServerOptions } from "./rsm.js";
 import type { Results, OldFormat } from "./sessions.js";
@@ -21,7 +22,7 @@ export interface Guard<C, Q> {
 }
 
 /** The options of `startService`, for commands `C` with results `R` and queries `Q` with answers `A`. */
-export interface ServiceOptions<C, R, Q, A> extends ServerOptions {
+export interface ServiceOptions<C, R, Q, A> extends ServerOptions, MemberOptions {
   /** The name of the RPC service. Its clients must give the same one. */
   readonly name: string;
   readonly stateMachine: StateMachine<C, R, Q, A>;

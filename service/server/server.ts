@@ -7,7 +7,7 @@
 
 import { RingMap, type CallOptions, type Clock } from "../../runtime/index.js";
 import { makeService, type Caller, type Service } from "../../labrpc/internal.js";
-import { resolveReplicaConfig, type MemberOptions, type ReplicatedLog } from "../../consensus/index.js";
+import { resolveReplicaConfig, type ReplicatedLog } from "../../consensus/index.js";
 import { firstResults } from "../results.js";
 import { ProposalBatcher } from "./proposal-batcher.js";
 import { needsUniqueIndexes } from "../deprecated-machine.js";
@@ -445,8 +445,6 @@ export class ReplicatedService<C, R, Q, A> {
  * Starts one server of a replicated service from the state in its persister.
  * @throws InvalidArgumentError if a setting is invalid; StateMachineError if the stored snapshot cannot be restored.
  */
-export function startService<C, R, Q, A>(
-  options: ServiceOptions<C, R, Q, A> & MemberOptions,
-): ReplicatedService<C, R, Q, A> {
+export function startService<C, R, Q, A>(options: ServiceOptions<C, R, Q, A>): ReplicatedService<C, R, Q, A> {
   return new ReplicatedService(options);
 }

@@ -1,7 +1,9 @@
 import { resolveReplicaConfig, type CoreOptions, type MemberList, type ReplicaConfig } from "../../consensus/index.js";
 import type { Message, ReplicaCore, ReplicaState, RequestMessage } from "../../consensus/index.js";
+import { PaxosCore, type Reply as PaxosReply, type Request as PaxosRequest } from "../../paxos/core/index.js";
 import { RaftCore, type Reply, type Request } from "../../raft/core/index.js";
 import { Oracle } from "../../tools/sweep/invariants/oracle.js";
+import { PaxosOracle } from "../../tools/sweep/invariants/paxos-oracle.js";
 import { EngineStory } from "./engine-story.js";
 
 /** Builds a list from a notation such as "0 1 (2) 3:new": a learner stands in parentheses, and an incarnation after a colon. */
@@ -14,7 +16,7 @@ export function listOf(notation: string, generation = 1): MemberList {
 }
 
 /** Changes the options of a core so that only the servers below `first` are bootstrapped, and the others join. */
-export function withFirst(first: number, options: CoreOptions): CoreOptions {
+function withFirst(first: number, options: CoreOptions): CoreOptions {
   return { ...options, members: options.members.slice(0, first), isJoining: options.me >= first };
 }
 
@@ -75,5 +77,23 @@ export class MemberCluster extends EngineStory<Request, Reply, RaftCore> {
   membersOf(n: number): string {
     const { members } = this.core(n).state.members.list;
     return members.map(({ id, isVoter }) => (isVoter ? `${id}` : `(${id})`)).join(" ");
+  }
+}
+
+/** A pool of Paxos cores, of which the first few are members. */
+export class PaxosMemberCluster extends EngineStory<PaxosRequest, PaxosReply, PaxosCore> {
+  constructor(size: number, first: number, config: Partial<ReplicaConfig> = {}, seed = 1) {
+    super(
+      size,
+      {
+        config: resolveReplicaConfig(config),
+        makeCore: (options) => new PaxosCore(withFirst(first, options)),
+        makeOracle: (servers, fail) => new PaxosOracle(servers, fail, first),
+        events: ["paxosStepped", "paxosReleased"],
+        senderOf: (message) => message.sender,
+      },
+      { seed },
+    );
+    this.restartAll();
   }
 }

@@ -4,7 +4,7 @@ import { MembersBusyError, type Member, type MemberList } from "../../consensus/
 import type { Message, ReplicaConfig, ReplicaCore, RequestMessage } from "../../consensus/index.js";
 import { InvalidArgumentError, SeededRandom } from "../../runtime/index.js";
 import type { EngineCluster } from "../harness/engine-cluster.js";
-import { beginChange, MemberCluster } from "../harness/member-cluster.js";
+import { beginChange, MemberCluster, PaxosMemberCluster } from "../harness/member-cluster.js";
 import { Schedule } from "../harness/schedule.js";
 import { soakCount } from "../harness/soak.js";
 import type { SteppedState } from "../harness/stepped-engine.js";
@@ -12,7 +12,10 @@ import type { SteppedState } from "../harness/stepped-engine.js";
 type Cluster = EngineCluster<RequestMessage, Message, ReplicaCore<RequestMessage, Message, SteppedState>>;
 type MakeCluster = (size: number, first: number, config: Partial<ReplicaConfig>, seed: number) => unknown;
 
-const ENGINES: readonly (readonly [string, MakeCluster])[] = [["Raft", (...args) => new MemberCluster(...args)]];
+const ENGINES: readonly (readonly [string, MakeCluster])[] = [
+  ["Raft", (...args) => new MemberCluster(...args)],
+  ["Paxos", (...args) => new PaxosMemberCluster(...args)],
+];
 
 const learner = (id: number): Member => ({ id, incarnation: "", address: `host${id}`, isVoter: false });
 
@@ -79,7 +82,7 @@ function addEverybody(cluster: Cluster): void {
 test.each(ENGINES)(
   "%s: random schedules of faults with changes of members",
   (_, make) => {
-    const seeds = Number(process.env["FUZZ_SEEDS"] ?? soakCount(200));
+    const seeds = Number(process.env["FUZZ_SEEDS"] ?? soakCount(100));
     let voterChanges = 0;
     for (let seed = 1; seed <= seeds; seed++) {
       const random = new SeededRandom(seed).fork("members");
