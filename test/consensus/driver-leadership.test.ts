@@ -190,6 +190,8 @@ describe("leadership", () => {
         inflightBytes: 0,
         active: true,
         hasStored: true,
+        hasReplied: true,
+        isVoter: true,
       };
       expect(structuredClone(status)).toEqual({
         id: leader,
