@@ -20,6 +20,7 @@ import type { ClientOptions, ClientSettings, SeedOptions } from "./client-option
 import { clientRoute } from "./backup/client-route.js";
 import { onlineBackup } from "./backup/online.js";
 import type { BackupOptions } from "./backup/options.js";
+import { nodeOf } from "./address-text.js";
 import { ClusterMembers } from "./cluster-members.js";
 import { ClusterUsers, timeoutOf } from "./cluster-users.js";
 import { ConfigError, configured } from "./config-error.js";
@@ -102,12 +103,7 @@ export class KvClient implements AsyncDisposable {
     this.members = new ClusterMembers({
       clock: runtime.clock,
       call: (id, method, args, timeoutMs) => this.#call(id, method, args, timeoutMs),
-      statuses: async (timeoutMs) => {
-        const error = this.#fatalError();
-        if (error !== null) throw error;
-        await this.#members(DEFAULT_TIMEOUT_MS);
-        return this.#statusOf(this.#discovery.members, timeoutMs);
-      },
+      statuses: (timeoutMs) => this.#statusOfCurrent(timeoutMs),
     });
     this.users = new ClusterUsers({
       runtime,
@@ -189,6 +185,19 @@ export class KvClient implements AsyncDisposable {
   async statusOfAll(timeoutMs: number): Promise<Sample[]> {
     await this.#members(timeoutMs);
     return this.#statusOf(this.#discovery.members, timeoutMs);
+  }
+
+  /** Like `statusOfAll`, but also asks the members that the statuses name and this client has not learned of yet. */
+  async #statusOfCurrent(timeoutMs: number): Promise<Sample[]> {
+    const error = this.#fatalError();
+    if (error !== null) throw error;
+    await this.#members(DEFAULT_TIMEOUT_MS);
+    const samples = await this.#statusOf(this.#discovery.members, timeoutMs);
+    const peers = samples.flatMap(({ status }) => status?.peers ?? []);
+    const unknown = new Map(peers.map(({ id, address }) => [id, nodeOf({ id, address })]));
+    for (const { id } of samples) unknown.delete(id);
+    if (unknown.size > 0) this.#discovery.refresh();
+    return [...samples, ...(await this.#statusOf([...unknown.values()], timeoutMs))];
   }
 
   #statusOf(nodes: readonly NodeAddress[], timeoutMs: number): Promise<Sample[]> {

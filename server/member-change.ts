@@ -2,7 +2,7 @@
 
 import { KvraftError } from "../runtime/index.js";
 import type { DesiredMember, Member } from "../consensus/index.js";
-import { addressText } from "./address-text.js";
+import { addressText, nodeOf } from "./address-text.js";
 import { nodeSettings, type NodeAddress } from "./settings.js";
 import { allGroups, type NodeStatus } from "./status.js";
 import type { Target } from "./system-state.js";
@@ -198,11 +198,6 @@ function isServer({ incarnation, hasJoined }: DesiredMember, probe: Probe): bool
 
 function withId<M extends Member>(members: readonly M[], id: number): M | undefined {
   return members.find((member) => member.id === id);
-}
-
-function nodeOf({ id, address }: Member): NodeAddress {
-  const colon = address.lastIndexOf(":");
-  return { id, host: address.slice(0, colon).replace(/^\[|\]$/g, ""), port: Number(address.slice(colon + 1)) };
 }
 
 /** Describes a request for the audit log. */

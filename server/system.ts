@@ -8,7 +8,7 @@ import { NODE_SERVICE, type AdminReply, type MemberReply } from "./admin.js";
 import type { MemberAccess } from "./cluster-members.js";
 import type { Group } from "./group.js";
 import { MEMBERS_VERSION } from "./identity.js";
-import { describeRequest, planChange, type MemberRequest, type Probe } from "./member-change.js";
+import { describeRequest, MemberChangeError, planChange, type MemberRequest, type Probe } from "./member-change.js";
 import type { NodeParts } from "./node-parts.js";
 import { clusterStatus, nodeStatus } from "./node-status.js";
 import { addressText } from "./peers.js";
@@ -84,6 +84,9 @@ export class System {
       const { members } = peers.complete(stored ?? group.raft.members().committed, transport.advertised);
       const before: Target = { generation: 0, removed: [], ...stored, members };
       const present = [...groups.values()].flatMap(({ raft }) => peers.complete(raft.members().latest).members);
+      if (request.add?.id === this.#parts.id && request.remove === this.#parts.id && !this.#isThisNode(request.add, before)) {
+ await this.#handOver(group);
+}
       const target = await planChange(request, {
         ...{ target: before, present, own: nodeStatus(this.#parts) },
         probe: (node) => this.#probe(node, before),
@@ -98,6 +101,22 @@ export class System {
     }
   }
 
+  #isThisNode(node: NodeAddress, { members }: Target): boolean {
+    const { id, transport } = this.#parts;
+    const addresses = [addressText(transport.advertised), members.find((member) => member.id === id)?.address];
+    return node.id === id && addresses.includes(addressText(node));
+  }
+
+  /** A node cannot call a successor that has its own id, so another node must lead. This method always throws. */
+  async #handOver({ raft }: Group): Promise<never> {
+    if (!raft.status().followers.some(({ active, isVoter }) => active && isVoter)) {
+      const what = "no other voter is alive to take over from this node; give its successor another id";
+      throw new MemberChangeError("NO_MAJORITY", what);
+    }
+    await raft.transferLeadership(undefined, LOG_DEADLINE);
+    throw new UnavailableError("it has transferred leadership, because it is the node to be replaced");
+  }
+
   async #probeNew(node: NodeAddress, target: Target): Promise<Probe | string> {
     const { clock } = this.#parts.runtime;
     for (const deadline = clock.now() + STARTUP_MS; ; await clock.sleep(RETRY_MS)) {
@@ -107,8 +126,8 @@ export class System {
   }
 
   async #probe(node: NodeAddress, target: Target): Promise<Probe | string> {
-    const { id, identity, peers } = this.#parts;
-    if (node.id === id && target.members.some((member) => member.id === id && member.address === addressText(node))) {
+    const { identity, peers } = this.#parts;
+    if (this.#isThisNode(node, target)) {
       return { incarnation: identity.memberIncarnation, isWaiting: false, status: nodeStatus(this.#parts) };
     }
     const standing = await peers.standingOf(node);
