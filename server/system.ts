@@ -84,9 +84,13 @@ export class System {
       const { members } = peers.complete(stored ?? group.raft.members().committed, transport.advertised);
       const before: Target = { generation: 0, removed: [], ...stored, members };
       const present = [...groups.values()].flatMap(({ raft }) => peers.complete(raft.members().latest).members);
-      if (request.add?.id === this.#parts.id && request.remove === this.#parts.id && !this.#isThisNode(request.add, before)) {
- await this.#handOver(group);
-}
+      if (
+        request.add?.id === this.#parts.id &&
+        request.remove === this.#parts.id &&
+        !this.#isThisNode(request.add, before)
+      ) {
+        await this.#handOver(group);
+      }
       const target = await planChange(request, {
         ...{ target: before, present, own: nodeStatus(this.#parts) },
         probe: (node) => this.#probe(node, before),

@@ -2,6 +2,7 @@ import { callerMutants } from "./callers.js";
 import { coordinationMutants } from "./coordination.js";
 import { defaultMutants } from "./defaults.js";
 import { deploymentMutants } from "./deployment.js";
+import { desiredMemberMutants } from "./desired-members.js";
 import { diskMutants } from "./disk.js";
 import { electionMutants } from "./elections.js";
 import { jobMutants, orderMutants } from "./jobs-and-order.js";
@@ -48,6 +49,7 @@ export const mutants: readonly Mutant[] = [
   ...callerMutants,
   ...diskMutants,
   ...nodeMutants,
+  ...desiredMemberMutants,
   ...joiningMutants,
   ...deploymentMutants,
   ...upgradeMutants,

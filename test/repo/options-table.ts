@@ -171,6 +171,12 @@ export const TABLE: Record<string, Row> = {
   connect: withRequired(ofConnect, (options) => server.connect(options)),
   "new KvClient": withRequired(ofConnect, (options) => new server.KvClient(options)),
   ...methods("KvClient", client, { ready: [], status: [], canStop: [1], transferLeadership: [1], snapshot: [1] }),
+  ...methods("ClusterMembers", (runtime) => client(runtime).members, {
+    list: [],
+    add: ["2=127.0.0.1:1"],
+    remove: [2],
+    replace: [2, undefined],
+  }),
   ...methods("ClusterUsers", (runtime) => client(runtime).users, { list: [], set: ["ada"], remove: ["ada"] }),
   "ClusterUsers.set 2": (runtime) => (options) => client(runtime).users.set("ada", {}, options),
   connectTo: withRequired(ofEnd, server.connectTo),

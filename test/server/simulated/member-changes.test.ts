@@ -44,9 +44,11 @@ async function startLoad({ runtime }: NodeCluster, { clerk }: KvClient): Promise
     await clerk.delete("log");
   })();
   const watching = (async () => {
-    for await (const change of clerk.watch("log", { from })) {
-      if (change.type === "delete") return;
-      watched.push(change.value);
+    for await (const { changes } of clerk.watch("log", { from })) {
+      for (const change of changes) {
+        if (change.type === "delete") return;
+        watched.push(change.entry.value);
+      }
     }
   })();
   return async () => {
@@ -161,6 +163,17 @@ test("concurrent changes all take effect, and a repeated one changes nothing", (
     expect(await rolesOf(cluster.node(1))).toBe("1 voter, 2 voter, 4 voter, 5 voter");
     const again = await Promise.all([...changes(), cluster.node(1).members.remove(3)]);
     expect(again).toMatchObject(again.map(() => ({ generation: 2, isNew: false })));
+  }));
+
+test("the leader can be replaced by a node with its id on another machine", () =>
+  story(async (cluster, client) => {
+    const old = await cluster.leader("users");
+    const { id } = old;
+    await cluster.join(4, { myid: id });
+    await client.members.replace(id, { ...cluster.addressOf(4), id });
+    await cluster.until(() => old.status().isRemoved === true);
+    const { members } = await client.members.list();
+    expect(members[id - 1]).toMatchObject({ role: "voter", address: cluster.node(4).status().advertised });
   }));
 
 test("a learner counts for nothing until it is promoted", () =>
