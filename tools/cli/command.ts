@@ -116,7 +116,8 @@ function refuseFlag({ path, flag, variable }: SettingSource, texts: Texts): void
 }
 
 function optionOf(flag: string, { argument, help, defaultValue, words }: Setting<unknown>): Option {
-  if (argument === "") return new Option(flag, help);
+  // Commander would take --no-wait for the negation of --wait, and set it to true unless it is given.
+  if (argument === "") return Object.assign(new Option(flag, help), { negate: false });
   if (argument === "<secret>") return new Option(`${flag} [secret]`).hideHelp();
   const units = UNITS[argument];
   const [unit, factor = 1] =
