@@ -34,7 +34,17 @@ export function newestOf(lists: readonly MemberList[]): MemberList {
 
 /** Whether `list` has exactly this incarnation. An unknown one does not count: it may stand for a disk that is lost. */
 export function namesExactly(list: MemberList | null, self: Self): boolean {
-  return list?.members.some(({ id, incarnation }) => id === self.id && incarnation === self.incarnation) === true;
+  return list?.members.some((member) => isExactly(member, self)) === true;
+}
+
+/** Whether a node that was added has its place in every group: as a voter, unless it is meant to stay a learner. */
+export function hasItsPlace(self: Self, latest: readonly MemberList[], desired: MemberList | null): boolean {
+  const own = (list: MemberList | null): Member | undefined => list?.members.find((member) => isExactly(member, self));
+  return latest.every((list) => own(list)?.isVoter === true || own(desired)?.isVoter === false);
+}
+
+function isExactly({ id, incarnation }: Member, self: Self): boolean {
+  return id === self.id && incarnation === self.incarnation;
 }
 
 /** Whether `member` may be this node. */

@@ -126,7 +126,7 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
       { settings: { engine, groups: ["kv", "locks"] } },
     ));
 
-  test("it gets its copy even while clients keep writing and one node is far away", () =>
+  test("at cluster version 1, it gets its copy even while clients keep writing and one node is far away", () =>
     withNodes(
       async (cluster) => {
         await cluster.startAll();
@@ -161,29 +161,32 @@ describe.each(SOAK_ENGINES)("a node that has lost files of its log (%s)", (engin
         await settled(cluster, revision);
         expect(cluster.failures).toEqual([]);
       },
-      { nodes: 5, settings: { engine } },
+      { nodes: 5, settings: { engine, maxClusterVersion: 1 } },
     ));
 
-  test("two of five at the same time: both get a copy, because a majority still has everything", () =>
-    withNodes(
-      async (cluster) => {
-        await cluster.startAll();
-        const { clerk } = cluster.connect();
-        await clerk.put("k", "v");
-        await settled(cluster, 1);
-        for (const id of [2, 3]) cluster.crash(id);
-        for (const id of [2, 3]) cluster.machine(id).disk.lose(directoryOf(id));
-        const back = await Promise.all([2, 3].map((id) => cluster.start(id, { replaceLostData: true })));
-        await cluster.runtime.clock.sleep(10_000);
-        expect(back.map((node) => node.status().isAdmitted)).toEqual([true, true]);
-        await settled(cluster, 1);
-        for (const id of [1, 4]) cluster.crash(id);
-        await clerk.append("k", "w");
-        expect(await clerk.get("k")).toBe("vw");
-        expect(cluster.failures).toEqual([]);
-      },
-      { nodes: 5, settings: { engine } },
-    ));
+  test.each([1, 2])(
+    "two of five at once, at version %i: both get a copy, because a majority has everything",
+    (version) =>
+      withNodes(
+        async (cluster) => {
+          await cluster.startAll();
+          const { clerk } = cluster.connect();
+          await clerk.put("k", "v");
+          await settled(cluster, 1);
+          for (const id of [2, 3]) cluster.crash(id);
+          for (const id of [2, 3]) cluster.machine(id).disk.lose(directoryOf(id));
+          const back = await Promise.all([2, 3].map((id) => cluster.start(id, { replaceLostData: true })));
+          await cluster.runtime.clock.sleep(10_000);
+          expect(back.map((node) => node.status().isAdmitted)).toEqual([true, true]);
+          await settled(cluster, 1);
+          for (const id of [1, 4]) cluster.crash(id);
+          await clerk.append("k", "w");
+          expect(await clerk.get("k")).toBe("vw");
+          expect(cluster.failures).toEqual([]);
+        },
+        { nodes: 5, settings: { engine, maxClusterVersion: version } },
+      ),
+  );
 
   test("if a majority has lost its files, the nodes log why and do not start an empty store", async () => {
     const { errors, logger } = listener();
