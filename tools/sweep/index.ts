@@ -24,7 +24,7 @@ export type {
 export { ENGINES } from "./cluster/engine.js";
 export { MARKS, PAXOS_MARKS, type Mark, type PaxosMark } from "./marks.js";
 export { generateShow, type ShowOptions } from "./plan/show.js";
-export type { MakeProgram, Program, ProgramWatch } from "./cluster/program.js";
+export type { MakeProgram, MemberCommands, MembersReport, Program, ProgramWatch } from "./cluster/program.js";
 export { INVARIANTS, type Invariant } from "./invariant-list.js";
 export { logChanges, storedLog } from "./invariants/logs.js";
 export type { ScenarioName } from "./plan/scenarios.js";

@@ -52,6 +52,8 @@ export class KvMachine extends Machine {
   #replacesLost = false;
   /** How often the disk has been replaced. */
   wipes = 0;
+  /** Names the present disk. A whole node chooses a name of its own. */
+  incarnation = "disk-0";
   /** The highest cluster version that the running server supports. */
   maxClusterVersion = 1;
   kv: KVServer | null = null;
@@ -68,11 +70,6 @@ export class KvMachine extends Machine {
   /** Whether the server is admitted and still has all that it acknowledged, on disk if it is down. */
   get isWhole(): boolean {
     return !this.isRetired && !this.#isStruck && this.#context.program?.isLetIn(this.number) !== false;
-  }
-
-  /** Names the present disk of a bare server. */
-  get incarnation(): string {
-    return `disk-${this.wipes}`;
   }
 
   /** Whether the server waits to be added, instead of beginning a cluster. */
@@ -104,6 +101,11 @@ export class KvMachine extends Machine {
     try {
       const watch: ProgramWatch = {
         failed,
+        removed: () => {
+          if (this.boot !== boot) return;
+          this.crash(false, "removed");
+          this.isRetired = true;
+        },
         storage: (inner, durable) => {
           if (this.boot !== boot) return inner;
           this.storage = durable;
@@ -114,6 +116,7 @@ export class KvMachine extends Machine {
         state: (state) => this.#watchService(process, state as never) as never,
         engine: () => (options) => {
           const config = { ...options.config, ...plan.raft };
+          if (this.boot === boot && options.incarnation) this.incarnation = options.incarnation;
           return engineOf(plan).makeLog({ ...options, config }, this.#watchLog(boot));
         },
         begun: (kv) => {
@@ -122,9 +125,10 @@ export class KvMachine extends Machine {
           if (kv !== null) this.#reportMembers(boot, kv);
         },
       };
+      const { isJoining, maxClusterVersion } = this;
       const replacesLost = this.#replacesLost;
       this.#replacesLost = false;
-      await program.start(process, watch, replacesLost, this.maxClusterVersion);
+      await program.start(process, watch, { replacesLost, isJoining, maxClusterVersion });
     } catch (error) {
       failed(error as Error);
     }
@@ -282,7 +286,7 @@ export class KvMachine extends Machine {
     this.crash(true, "lost disk");
     for (const path of this.#pathsOf("everything")) this.disk.lose(path);
     this.#context.hub.emit("wiped", { server: this.number, incarnation: this.incarnation });
-    this.wipes++;
+    this.incarnation = `disk-${++this.wipes}`;
     this.#witness.newest = 0;
     this.isRetired = this.hasLostFiles = false;
     this.start();

@@ -1,4 +1,5 @@
 import type { Clerk, KVServer } from "../../../kvraft/internal.js";
+import type { Member } from "../../../consensus/index.js";
 import type { Runtime } from "../../../runtime/index.js";
 import type { MakeLog, Replicated } from "../../../service/internal.js";
 import type { DurableStorage, Storage } from "../../../storage/index.js";
@@ -7,8 +8,8 @@ import type { Plan } from "../plan/plan.js";
 
 /** The program that a run's machines execute instead of the bare key/value server. See tools/sweep/nodes. */
 export interface Program {
-  /** Boots the program on a machine. An exception counts as `failed`. With `replacesLost`, a copy replaces lost files. */
-  start(process: Process, watch: ProgramWatch, replacesLost: boolean, maxClusterVersion: number): Promise<void>;
+  /** Boots the program on a machine. An exception counts as `failed`. */
+  start(process: Process, watch: ProgramWatch, options: BootOptions): Promise<void>;
   /** Returns the paths of a server's log directory, of its identity, and of all its data. */
   pathsOf(server: number): Readonly<Record<"directory" | "identity" | "everything", string>>;
   /** Whether a server has been admitted to the cluster. Its first admission needs all other servers; later starts do not. */
@@ -17,6 +18,35 @@ export interface Program {
   readonly clientHosts: ReadonlySet<Host>;
   /** Returns a factory of clients on `host`, for the current boot of that host. */
   makeClerks(host: Host, runtime: Runtime): ClerkMaker;
+  /** Returns an operator's client on `host`. */
+  makeCommands(host: Host, runtime: Runtime): MemberCommands;
+}
+
+export interface BootOptions {
+  /** If true, a copy replaces lost files. */
+  readonly replacesLost: boolean;
+  /** If true, the server waits to be added, instead of beginning a cluster. */
+  readonly isJoining: boolean;
+  readonly maxClusterVersion: number;
+}
+
+/** The calls that change the members. They resolve once the cluster has accepted a change, without waiting for its steps. */
+export interface MemberCommands {
+  add(server: number, isVoter: boolean): Promise<unknown>;
+  remove(server: number): Promise<unknown>;
+  replace(server: number, by: number): Promise<unknown>;
+  /** Inspects the running servers directly, without a message. */
+  report(): MembersReport;
+  /** Whether a server has not been admitted since it got its disk. */
+  isWaiting(server: number): boolean;
+  close(): Promise<void>;
+}
+
+export interface MembersReport {
+  /** The desired members. */
+  readonly members: readonly Member[];
+  /** Describes a member that does not have these members in all its groups yet, or is null if there is none. */
+  readonly unfinished: string | null;
 }
 
 /** Makes clients that share their connections, and ends those once the clients are closed. */
@@ -34,4 +64,6 @@ export interface ProgramWatch {
   engine(make: MakeLog): MakeLog;
   begun(kv: KVServer | null): void;
   failed(error: Error): void;
+  /** The server has learned that it is no member any more, and exits. */
+  removed(): void;
 }

@@ -7,7 +7,9 @@ import { INVARIANTS, type Invariant } from "../invariant-list.js";
 import type { Violation } from "../outcome.js";
 import { Interventions } from "./interventions.js";
 import type { CorePlan, Plan } from "../plan/plan.js";
-import { Operator } from "./operator.js";
+import { BareOperator } from "./bare-operator.js";
+import { NodeOperator } from "./node-operator.js";
+import type { Operator } from "./operator.js";
 import type { Program } from "./program.js";
 
 const SECOND_MS = 1000;
@@ -57,7 +59,9 @@ export class SimulatedCluster implements ClusterState {
     this.cluster = new Cluster(network, plan.servers, (server) => new KvMachine(server, context));
     this.#placeFarServers();
     this.interventions = new Interventions(this);
-    this.operator = plan.members === undefined ? null : new Operator(this, plan.members);
+    if (plan.members === undefined) this.operator = null;
+    else if (program === null) this.operator = new BareOperator(this, plan.members);
+    else this.operator = new NodeOperator(this, plan.members, program);
     for (const observer of observers) observer.begins?.(this);
   }
 
@@ -108,7 +112,7 @@ export class SimulatedCluster implements ClusterState {
   /** Heals the network and waits until all servers are admitted. This must happen before any of them fails permanently. */
   async gather(): Promise<void> {
     const { cluster, program } = this;
-    if (program === null) return;
+    if (program === null || this.operator !== null) return;
     cluster.network.healAll();
     while (!cluster.machines.every((machine) => machine.isRetired || program.isLetIn(machine.number))) {
       for (const machine of cluster.machines) machine.start();

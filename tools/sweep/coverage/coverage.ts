@@ -145,7 +145,8 @@ export class Coverage implements ClusterObserver {
   membersChanged({ server, latest, committed }: ClusterEventOf<"membersChanged">): void {
     const seen = this.#at(server);
     const voters = committed.members.filter(({ isVoter }) => isVoter).length;
-    if (seen.role === "leader" && voters !== seen.voters)
+    // A Paxos leader is a candidate again by the time that it reports the commit.
+    if (seen.role !== "follower" && voters !== seen.voters)
       this.mark(voters > seen.voters ? "voterAdded" : "voterRemoved");
     if (latest.generation < seen.generation) this.mark("changeUndone");
     Object.assign(seen, { voters, generation: latest.generation, isChanging: !isSameMembers(latest, committed) });

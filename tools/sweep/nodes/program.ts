@@ -1,9 +1,12 @@
 import { connect, startNode, type KvNode, type NodeOptions } from "../../../server/internal.js";
 import { socketsOf, type Host } from "../../../sim/internal.js";
 import type { Plan, Program } from "../index.js";
+import { commandsOf } from "./commands.js";
 import { addressesOf, SECRET } from "./addresses.js";
 
 const GROUP = "kv";
+/** If the members change, the nodes have this group too, so that three groups take their steps independently. */
+const OTHER_GROUP = "other";
 const DATA_DIR = "/data";
 /** A node's minimum for both the snapshot threshold and the state size limit. */
 const LEAST_STATE_BYTES = 1000;
@@ -11,18 +14,19 @@ const LEAST_STATE_BYTES = 1000;
 type Limits = NonNullable<Plan["kv"]["limits"]>[number];
 
 /** Runs the sweep's plans on whole nodes, over simulated TCP. Nodes have the numbers of their machines as ids. */
-export function nodeProgram({ servers, kv, raft, engine = "raft", hidesLeader }: Plan): Program {
+export function nodeProgram({ servers, kv, raft, engine = "raft", hidesLeader, members }: Plan): Program {
   const nodes = addressesOf(servers, 0);
   const { electionTimeoutMinMs: timeout = 500, heartbeatMs: learningInterval = timeout / 5 } = raft;
   const maxRaftState = kv.maxRaftState < 0 ? -1 : Math.max(kv.maxRaftState, LEAST_STATE_BYTES);
-  const settings = { nodes, secret: SECRET, dataDir: DATA_DIR, groups: [GROUP], engine, timeout, learningInterval };
+  const groups = members === undefined ? [GROUP] : [GROUP, OTHER_GROUP];
+  const settings = { secret: SECRET, dataDir: DATA_DIR, groups, engine, timeout, learningInterval };
   const running = new Map<number, KvNode>();
   const clientHosts = new Set<Host>();
   // Without ids, the clients also have to learn the members.
   const seeds = hidesLeader === true ? nodes.map(({ host, port }) => ({ host, port })) : nodes;
   return {
     clientHosts,
-    start: async (process, watch, replaceLostData, maxClusterVersion) => {
+    start: async (process, watch, { replacesLost: replaceLostData, isJoining: join, maxClusterVersion }) => {
       const { me: myid, disk, sockets } = process;
       running.delete(myid);
       const environment = {
@@ -32,8 +36,11 @@ export function nodeProgram({ servers, kv, raft, engine = "raft", hidesLeader }:
         watch: (group: string) => (group === GROUP ? watch : undefined),
       };
       const limits = { ...limitsOf(kv.limits?.[myid]), maxHistoryBytes: kv.historyBytes ?? 0, maxClusterVersion };
-      const node = await startNode({ ...settings, ...limits, maxRaftState, myid, replaceLostData, ...environment });
+      // A joining node may ask any machine, because all founders may be gone.
+      const own = { myid, join, replaceLostData, nodes: join ? nodes : nodes.slice(0, members?.first) };
+      const node = await startNode({ ...settings, ...limits, maxRaftState, ...own, ...environment });
       node.on("error", (error) => watch.failed(error));
+      node.on("removed", () => watch.removed());
       running.set(myid, node);
     },
     pathsOf: (server) => {
@@ -41,6 +48,10 @@ export function nodeProgram({ servers, kv, raft, engine = "raft", hidesLeader }:
       return { everything, directory: `${everything}/${GROUP}`, identity: `${everything}/node.json` };
     },
     isLetIn: (server) => running.get(server)?.status().isAdmitted === true,
+    makeCommands: (host, runtime) => {
+      const client = connect({ nodes, secret: SECRET, runtime, sockets: socketsOf(host) });
+      return commandsOf(client, nodes, nodes.slice(0, members?.first), running);
+    },
     makeClerks: (host, runtime) => {
       clientHosts.add(host);
       const client = connect({ nodes: seeds, secret: SECRET, group: GROUP, runtime, sockets: socketsOf(host) });

@@ -19,8 +19,7 @@ export function planOf(seed: number, { engine, nodes }: Drawing): Plan {
   const { bytesPerMs = Infinity } = plan.disk;
   const disk = { ...plan.disk, bytesPerMs: Math.max(bytesPerMs, LEAST_BYTES_PER_MS) };
   // Nodes rely on TCP, which never loses data silently.
-  const { members: _, ...fixed } = plan;
-  const onNodes = { ...fixed, nodes, disk, raft: { ...plan.raft, lossyNetwork: false } };
+  const onNodes = { ...plan, nodes, disk, raft: { ...plan.raft, lossyNetwork: false } };
   return seed % 2 === 0 ? withHiddenLeader(onNodes) : onNodes;
 }
 

@@ -1,0 +1,249 @@
+// The operator of bare servers. It edits the desired members, and the servers' reconcilers take the steps.
+//
+// No protocol survives the permanent loss of a majority, and a run must be able to finish. So the operator destroys a disk
+// only while no change is in flight and the other voters are a majority, and edits nothing else until that voter is replaced.
+// All other faults strike at any time.
+
+import {
+  EntryType,
+  type DesiredMember,
+  type DesiredMembers,
+  type Member,
+  type MemberList,
+} from "../../../consensus/index.js";
+import { CLUSTER_VERSION } from "../../../service/internal.js";
+import { fieldsOf } from "../../../storage/index.js";
+import { serverName } from "../../../sim/internal.js";
+import { describeMembers } from "../invariants/members.js";
+import type { MemberChange, MembersPlan } from "../plan/members.js";
+import type { CorePlan } from "../plan/plan.js";
+import type { KvMachine } from "./machine.js";
+import type { ClusterEventOf, ClusterObserver } from "./observer.js";
+import { finalCore, LOOK_MS, MOST_INCARNATIONS, type Operator } from "./operator.js";
+import type { SimulatedCluster } from "./simulated-cluster.js";
+
+export class BareOperator implements Operator, ClusterObserver {
+  readonly #sim: SimulatedCluster;
+  readonly #plan: MembersPlan;
+  /** All targets so far, with the times at which they were set. */
+  readonly #targets: { readonly atMs: number; readonly list: DesiredMembers }[] = [];
+  #target: DesiredMembers;
+  /** The voter whose disk is gone, until a committed list does without it. */
+  #destroyed: DesiredMember | null = null;
+  /** The highest index at which any server has stored members. */
+  #lastChangeIndex = 0;
+  #incarnations: number;
+  #isOver = false;
+
+  constructor(sim: SimulatedCluster, plan: MembersPlan) {
+    this.#sim = sim;
+    this.#plan = plan;
+    this.#incarnations = sim.plan.servers;
+    const first = sim.cluster.machines.slice(0, plan.first);
+    this.#target = { generation: 0, members: first.map((machine) => memberOf(machine, true)) };
+    sim.hub.add(this);
+    sim.interventions.onChange = (change) => this.#request(change);
+  }
+
+  start(): void {
+    for (const change of this.#plan.changes) this.#sim.clock.setTimeout(() => this.#request(change), change.atMs);
+  }
+
+  desiredAt(server: number): DesiredMembers | null {
+    const knownUntilMs = this.#sim.clock.now() - (this.#plan.lagMs?.[server] ?? 0);
+    return this.#targets.findLast(({ atMs }) => atMs <= knownUntilMs)?.list ?? null;
+  }
+
+  writing({ write }: ClusterEventOf<"writing">): void {
+    for (const [i, row] of write.rows.entries()) {
+      // A Paxos vote has its ballot in front of the entry.
+      if (row === undefined || fieldsOf(row).at(-2) !== EntryType.members) continue;
+      this.#lastChangeIndex = Math.max(this.#lastChangeIndex, write.firstIndex + i);
+    }
+  }
+
+  // ---- changes ------------------------------------------------------------------------------------------------------------
+
+  /** Makes a change as soon as that is safe, unless the chaos phase ends first. */
+  #request(change: MemberChange): void {
+    if (!this.#isOver && !this.#attempt(change)) this.#sim.clock.setTimeout(() => this.#request(change), LOOK_MS);
+  }
+
+  /** Returns false if the change must wait. */
+  #attempt(change: MemberChange): boolean {
+    const { cluster, hub } = this.#sim;
+    const machine = change.server === null ? this.#sim.leader() : cluster.machine(change.server);
+    if (machine === null || this.#isReplacing()) return false;
+    const old = this.#memberOf(machine.number);
+    const others = this.#target.members.filter((member) => member !== old);
+    if (change.type === "add") {
+      if (old !== undefined && (old.isVoter || !change.isVoter)) return true;
+      this.#setTarget([...others, this.#enlist(machine, change.isVoter)]);
+    } else if (old === undefined) {
+      return true;
+    } else if (change.type === "remove") {
+      if (!others.some(({ isVoter }) => isVoter)) return true;
+      this.#setTarget(others);
+    } else if (change.type === "replace") {
+      if (this.#memberOf(change.by) !== undefined) return true;
+      if (change.isDead && this.#canLose(old) && !this.#destroy(machine)) return false;
+      this.#setTarget([...others, this.#enlist(cluster.machine(change.by), old.isVoter)]);
+    } else {
+      if (!this.#canLose(old)) return true;
+      if (!this.#destroy(machine)) return false;
+      this.#replaceDisk(machine, change.forMs);
+    }
+    hub.emit("changeRequested", { change: { ...change, server: machine.number } });
+    return true;
+  }
+
+  permitLoss(machine: KvMachine, forMs: number): boolean {
+    const member = this.#memberOf(machine.number);
+    if (member === undefined || this.#isReplacing() || !this.#canLose(member) || !this.#isAtRest(machine)) return false;
+    this.#destroyed = member;
+    this.#incarnations++;
+    this.#replaceDisk(machine, forMs);
+    return true;
+  }
+
+  #setTarget(members: readonly DesiredMember[]): void {
+    const now = this.#newestCommitted();
+    if (this.#targets.length > 0 && now !== undefined && !isSame(now, this.#target)) {
+      this.#sim.hub.emit("reached", { mark: "targetReplaced" });
+    }
+    const sorted = [...members].sort((a, b) => a.id - b.id);
+    this.#target = { generation: this.#target.generation + 1, members: sorted };
+    this.#targets.push({ atMs: this.#sim.clock.now(), list: this.#target });
+  }
+
+  #memberOf(server: number): DesiredMember | undefined {
+    return this.#target.members.find(({ id }) => id === server);
+  }
+
+  /** Returns the member for a machine, after giving a dead one a new disk. */
+  #enlist(machine: KvMachine, isVoter: boolean): DesiredMember {
+    if (machine.isRetired) machine.wipe();
+    return memberOf(machine, isVoter);
+  }
+
+  // ---- lost disks ---------------------------------------------------------------------------------------------------------
+
+  #canLose(member: Member): boolean {
+    const voters = this.#target.members.filter(({ isVoter }) => isVoter);
+    return this.#incarnations < MOST_INCARNATIONS && (!member.isVoter || voters.length > 2);
+  }
+
+  /** Ends a member's machine for good, or returns false if that is not safe yet. */
+  #destroy(machine: KvMachine): boolean {
+    if (!this.#isAtRest(machine)) return false;
+    this.#destroyed = this.#memberOf(machine.number) ?? null;
+    this.#incarnations++;
+    machine.crash(true, "lost disk");
+    machine.isRetired = true;
+    return true;
+  }
+
+  #replaceDisk(machine: KvMachine, afterMs: number): void {
+    this.#sim.clock.setTimeout(() => {
+      machine.wipe();
+      const renewed = (old: DesiredMember): DesiredMember =>
+        old.id === machine.number ? memberOf(machine, old.isVoter) : old;
+      this.#setTarget(this.#target.members.map(renewed));
+    }, afterMs);
+  }
+
+  #isReplacing(): boolean {
+    const gone = this.#destroyed;
+    if (gone === null) return false;
+    const list = this.#newestCommitted();
+    if (list === undefined || list.generation === 0 || list.members.some((own) => isSameDisk(own, gone))) return true;
+    this.#destroyed = null;
+    return false;
+  }
+
+  /** Whether no step is in flight or can still be taken, and a majority of the voters knows that without `victim`. */
+  #isAtRest(victim: KvMachine): boolean {
+    // The cluster version rises only while all members answer, and the members change only after that.
+    const isUpgraded = (id: number): boolean => this.#sim.cluster.machine(id).kv?.versions.cluster === CLUSTER_VERSION;
+    const voters = this.#target.members.filter(({ isVoter }) => isVoter);
+    const informed = voters.filter(({ id }) => id !== victim.number && this.#hasTarget(id) && isUpgraded(id));
+    return 2 * informed.length > voters.length && this.#isTargetKnown();
+  }
+
+  #isTargetKnown(): boolean {
+    const { machines } = this.#sim.cluster;
+    return this.#targets.length === 0 || machines.every(({ number }) => this.desiredAt(number) === this.#target);
+  }
+
+  #hasTarget(server: number): boolean {
+    const log = this.#sim.cluster.machine(server).kv?.raft;
+    if (log === undefined || log.status().commitIndex < this.#lastChangeIndex) return false;
+    return this.#targets.length === 0 || isSame(log.members().committed, this.#target);
+  }
+
+  /** Returns the committed members of the running server that has committed most. */
+  #newestCommitted(): MemberList | undefined {
+    const logs = this.#sim.cluster.machines.flatMap(({ kv }) => kv?.raft ?? []);
+    return logs.sort((a, b) => b.status().commitIndex - a.status().commitIndex)[0]?.members().committed;
+  }
+
+  // ---- after the chaos phase ------------------------------------------------------------------------------------------------
+
+  async finish(): Promise<CorePlan> {
+    const { clock, cluster, plan } = this.#sim;
+    this.#isOver = true;
+    this.#sim.settle({ servers: cluster.machines.map(({ number }) => number), others: [] });
+    const { livenessMs } = plan.limits;
+    const bound = clock.setTimeout(() => this.#tooLate(), livenessMs);
+    for (;;) {
+      this.#stopRemoved();
+      const { members } = this.#target;
+      if (!this.#isReplacing() && this.#isTargetKnown() && members.every(({ id }) => this.#hasTarget(id))) break;
+      await clock.sleep(LOOK_MS);
+    }
+    clock.clearTimeout(bound);
+    return finalCore(this.#target.members, plan.core);
+  }
+
+  /** Without pre-vote and check-quorum, a server that has missed its removal deposes every leader (dissertation §4.2.3). */
+  #stopRemoved(): void {
+    const { cluster, plan } = this.#sim;
+    if (plan.raft.preVote !== false && plan.raft.checkQuorum !== false) return;
+    const newest = this.#newestCommitted()?.members ?? [];
+    const known = newest.map(({ id }) => cluster.machine(id).kv?.raft.members().committed.members);
+    for (const machine of cluster.machines) {
+      const isNamed = (members: readonly Member[] | undefined): boolean =>
+        members?.some(({ id }) => id === machine.number) ?? true;
+      if (newest.length === 0 || [this.#target.members, newest, ...known].some(isNamed)) continue;
+      machine.crash(false, "removed");
+      machine.isRetired = true;
+    }
+  }
+
+  #tooLate(): void {
+    const { cluster, plan } = this.#sim;
+    const views = cluster.machines.flatMap(({ kv, number }) =>
+      kv === null ? [] : [`S${number} has ${describeMembers(kv.raft.members().committed)}`],
+    );
+    this.#sim.fail(
+      "membersReached",
+      `${plan.limits.livenessMs} ms after healing, the target is ${describeMembers(this.#target)}, but ${views.join(", ")}`,
+    );
+  }
+}
+
+function memberOf({ number, incarnation, isJoining }: KvMachine, isVoter: boolean): DesiredMember {
+  return { id: number, incarnation, address: serverName(number), isVoter, hasJoined: isJoining };
+}
+
+/** The bootstrapped list names no incarnations. */
+function isSameDisk(own: Member, wanted: DesiredMember): boolean {
+  return own.id === wanted.id && (own.incarnation === "" ? !wanted.hasJoined : own.incarnation === wanted.incarnation);
+}
+
+function isSame(list: MemberList, target: DesiredMembers): boolean {
+  const has = (wanted: DesiredMember): boolean =>
+    list.members.some((own) => isSameDisk(own, wanted) && own.isVoter === wanted.isVoter);
+  if (list.generation !== target.generation) return false;
+  return list.members.length === target.members.length && target.members.every(has);
+}

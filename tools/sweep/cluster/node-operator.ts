@@ -1,0 +1,144 @@
+// The operator of whole nodes. It has only what a person has: the client's `members` calls, and the machines' power switches.
+// It makes one call at a time, and repeats it until the cluster has accepted or refused it.
+
+import { forkRandom } from "../../../runtime/index.js";
+import type { MemberChange, MembersPlan } from "../plan/members.js";
+import type { CorePlan } from "../plan/plan.js";
+import type { KvMachine } from "./machine.js";
+import { finalCore, LOOK_MS, MOST_INCARNATIONS, type Operator } from "./operator.js";
+import type { MemberCommands, MembersReport, Program } from "./program.js";
+import type { SimulatedCluster } from "./simulated-cluster.js";
+
+/** The pause before a call is repeated. */
+const RETRY_MS = 100;
+/** The cluster may accept the same change later. */
+const PASSING = new Set(["NODE_UNREACHABLE", "NO_MAJORITY", "VERSION_TOO_LOW", "UNAVAILABLE", "TIMEOUT"]);
+/** The change does not fit the members. */
+const UNFIT = new Set(["NO_SUCH_MEMBER", "MEMBER_EXISTS", "NODE_NOT_JOINING"]);
+/** The operator's machine follows those of all clients. */
+const CLIENT = 9999;
+
+export class NodeOperator implements Operator {
+  readonly #sim: SimulatedCluster;
+  readonly #plan: MembersPlan;
+  readonly #commands: MemberCommands;
+  /** Resolves when the last requested change has been accepted or given up. */
+  #queue: Promise<void> = Promise.resolve();
+  #incarnations: number;
+  #isOver = false;
+  /** What the operator waits for, for the message of a violation. */
+  #state = "";
+
+  constructor(sim: SimulatedCluster, plan: MembersPlan, program: Program) {
+    this.#sim = sim;
+    this.#plan = plan;
+    this.#incarnations = sim.plan.servers;
+    const runtime = { clock: sim.clock, random: forkRandom(sim.runtime.random, "operator") };
+    this.#commands = program.makeCommands(sim.cluster.client(CLIENT), runtime);
+    sim.interventions.onChange = (change) => this.#request(change);
+  }
+
+  start(): void {
+    for (const change of this.#plan.changes) this.#sim.clock.setTimeout(() => this.#request(change), change.atMs);
+  }
+
+  /** Nodes keep the desired members in their system group. */
+  desiredAt(): null {
+    return null;
+  }
+
+  /** A node that loses files asks for its own replacement, which plans without changes cover. */
+  permitLoss(): boolean {
+    return false;
+  }
+
+  #request(change: MemberChange): void {
+    if (this.#isOver) return;
+    this.#queue = this.#queue.then(() => this.#make(change)).catch((error) => this.#sim.failBy("the operator", error));
+  }
+
+  async #make(change: MemberChange): Promise<void> {
+    const { cluster, hub } = this.#sim;
+    const commands = this.#commands;
+    const machine = change.server === null ? this.#sim.leader() : cluster.machine(change.server);
+    if (machine === null || this.#isOver) return;
+    const { number: server } = machine;
+    let isMade: boolean;
+    if (change.type === "add") {
+      this.#renew(machine);
+      isMade = await this.#call(() => commands.add(server, change.isVoter));
+    } else if (change.type === "remove") {
+      isMade = await this.#call(() => commands.remove(server), false, ["NO_MAJORITY"]);
+    } else {
+      const by = change.type === "replace" ? change.by : server;
+      const isLost = (change.type === "wipe" || change.isDead) && (await this.#destroy(machine, by));
+      if (change.type === "wipe" && !isLost) return;
+      if (change.type === "wipe") await this.#sim.clock.sleep(change.forMs);
+      this.#renew(cluster.machine(by));
+      isMade = await this.#call(() => commands.replace(server, by), isLost);
+      if (isLost) await this.#rest(true);
+    }
+    if (isMade) hub.emit("changeRequested", { change: { ...change, server } });
+  }
+
+  /** Gives a machine whose node has died or left a new disk. */
+  #renew(machine: KvMachine): void {
+    if (machine.isRetired && this.#incarnations++ < MOST_INCARNATIONS) machine.wipe();
+  }
+
+  /** Ends a member's machine for good once no change is in flight. Returns false if the cluster could not replace it. */
+  async #destroy(machine: KvMachine, by: number): Promise<boolean> {
+    const members = await this.#rest(false);
+    const has = (server: number): boolean => members.some(({ id }) => id === server);
+    const isSpared = has(machine.number) && members.filter(({ isVoter }) => isVoter).length > 2;
+    if (!isSpared || (by !== machine.number && has(by)) || this.#incarnations >= MOST_INCARNATIONS) return false;
+    // A successor that has left, and does not know it yet, could not be added.
+    if (by !== machine.number && !this.#sim.cluster.machine(by).isRetired && !this.#commands.isWaiting(by))
+      return false;
+    machine.crash(true, "lost disk");
+    machine.isRetired = true;
+    return true;
+  }
+
+  /** Returns whether the cluster has accepted a call. Only a call that `isNeeded` is repeated beyond the chaos phase. */
+  async #call(call: () => Promise<unknown>, isNeeded = false, final: readonly string[] = []): Promise<boolean> {
+    while (isNeeded || !this.#isOver) {
+      try {
+        await call();
+        return true;
+      } catch (error) {
+        const { code = "", message } = error as { code?: string; message: string };
+        if (!isNeeded && (UNFIT.has(code) || final.includes(code))) return false;
+        if (!PASSING.has(code)) throw error;
+        this.#state = message;
+      }
+      await this.#sim.clock.sleep(RETRY_MS);
+    }
+    return false;
+  }
+
+  /** Waits until all groups of all members have the desired members. Unless `isNeeded`, it gives up with the chaos phase. */
+  async #rest(isNeeded: boolean): Promise<MembersReport["members"]> {
+    while (isNeeded || !this.#isOver) {
+      const { members, unfinished } = this.#commands.report();
+      if (unfinished === null) return members;
+      this.#state = unfinished;
+      await this.#sim.clock.sleep(LOOK_MS);
+    }
+    return [];
+  }
+
+  async finish(): Promise<CorePlan> {
+    const { clock, cluster, plan } = this.#sim;
+    const { livenessMs } = plan.limits;
+    this.#isOver = true;
+    this.#sim.settle({ servers: cluster.machines.map(({ number }) => number), others: [] });
+    const tooLate = (): void => this.#sim.fail("membersReached", `${livenessMs} ms after healing, ${this.#state}`);
+    const bound = clock.setTimeout(tooLate, livenessMs);
+    await this.#queue;
+    const members = await this.#rest(true);
+    clock.clearTimeout(bound);
+    await this.#commands.close();
+    return finalCore(members, plan.core);
+  }
+}
