@@ -58,7 +58,7 @@ export function isSameList(a: MemberList, b: MemberList): boolean {
 }
 
 export function canBeMembers(ids: readonly unknown[]): boolean {
-  const isId = (id: unknown): boolean => isCount(id) && (id as number) <= MAX_SERVER_ID;
+  const isId = (id: unknown): boolean => isCount(id) && id <= MAX_SERVER_ID;
   return ids.length > 0 && ids.length <= MAX_MEMBERS && new Set(ids).size === ids.length && ids.every(isId);
 }
 
