@@ -30,8 +30,7 @@ export class AcceptorProgress extends Progress {
   /** Records votes for this leader in instances `first` to `last`. `seq` is the number of the latest request sent. */
   voted(first: number, last: number, seq: number): void {
     this.#hasVoted = true;
-    // The next change waits for `matchIndex`. An acceptor that has only voted would still campaign among earlier members.
-    if (!this.knowsMembers) return;
+    // A ballot's votes begin behind its members, so `matchIndex` passes that entry only if the acceptor has learned it.
     if (first <= this.matchIndex + 1) this.learned(last, seq);
   }
 

@@ -7,8 +7,18 @@ const PROMISES = "paxos/core/promises.ts";
 const STATE = "paxos/core/state.ts";
 const STOP_SIGN = "paxos/core/stop-sign.ts";
 
+/** The bugs that the sweep must catch too, which shows that its plans and its oracle reach the stop sign. */
+const SWEPT = ["command-behind-members", "ballot-outlives-members", "stale-proposer-promised"];
+
 function inPaxos(name: string, bug: string, ...edits: Edit[]): Mutant {
-  return { name: `paxos-${name}`, engine: "paxos", bug, edits, scripts: ["test/paxos/stop-sign.test.ts"] };
+  const mutant = {
+    name: `paxos-${name}`,
+    engine: "paxos",
+    bug,
+    edits,
+    scripts: ["test/paxos/stop-sign.test.ts"],
+  } as const;
+  return SWEPT.includes(name) ? { ...mutant, scenario: "changing", sweep: 100 } : mutant;
 }
 
 /** Bugs in the way that Multi-Paxos changes its members. */
@@ -76,11 +86,6 @@ export const stopSignMutants: readonly Mutant[] = [
   inPaxos("chosen-members-told-before-stored", "a server reports that it knows the members before that is durable", [
     PROMISES,
     " && state.durableWrite >= state.membersWrite",
-    "",
-  ]),
-  inPaxos("vote-taken-for-known-members", "the next change does not wait until a majority has learned the last one", [
-    "paxos/core/acceptor-progress.ts",
-    "if (!this.knowsMembers) return;",
     "",
   ]),
   inPaxos("snapshot-without-members", "an installed snapshot loses its member list", [
