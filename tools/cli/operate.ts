@@ -89,7 +89,7 @@ export function operateCommands(program: Command, outside: Outside): void {
 
 /** The columns of the status table that follow node, address, engine and group. */
 const COLUMNS: readonly (readonly [heading: string, cell: (group: GroupStatus, node: NodeStatus) => string])[] = [
-  ["role", ({ failure, role }) => (failure === null ? role : "failed")],
+  ["role", roleOf],
   ["term", ({ term }) => String(term)],
   ["leader", ({ leader }) => String(leader ?? "-")],
   ["commit", ({ commitIndex }) => String(commitIndex)],
@@ -101,6 +101,11 @@ const COLUMNS: readonly (readonly [heading: string, cell: (group: GroupStatus, n
   ["release", (_, { release = UNREPORTED_RELEASE }) => release],
   ["version", ({ clusterVersion = 1 }) => String(clusterVersion)],
 ];
+
+function roleOf({ failure, members, role }: GroupStatus, { id }: NodeStatus): string {
+  if (failure !== null) return "failed";
+  return members?.members.some((member) => member.id === id && !member.isVoter) ? "learner" : role;
+}
 
 const rangeOf = (first: number, last: number): string => (last < first ? "empty" : `${first}-${last}`);
 

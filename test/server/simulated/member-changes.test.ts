@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { KvClient, MemberProgress } from "../../../server/index.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
+import { describe as describeStatus } from "../../../tools/cli/operate.js";
 import { kvOf, withNodes } from "../../harness/node-story.js";
 
 const ENGINES = ["raft", "paxos"] as const;
@@ -182,6 +183,8 @@ test("a learner counts for nothing until it is promoted", () =>
       await cluster.join(2);
       await client.members.add(cluster.addressOf(2), { learner: true });
       expect(await rolesOf(client)).toBe("1 voter, 2 learner");
+      await cluster.until(() => kvOf(cluster, 2).members?.members.length === 2);
+      expect(describeStatus(await client.statusOfAll(1000))).toMatch(/^2 .* kv +learner /m);
       expect([await client.canStop(1), await client.canStop(2)]).toMatchObject([{ canStop: false }, { canStop: true }]);
       expect(await refusalOf(client.transferLeadership(2))).toContain("node 2 is a learner");
       expect(await refusalOf(client.members.remove(1))).toMatch(/^NO_MAJORITY: .*no voter/);
