@@ -156,6 +156,8 @@ function lagOf({ name, status }: GroupView, id: number, sample: Sample | undefin
 function problemOf(sample: Sample | undefined): string | null {
   if (sample === undefined) return "it has not been reached yet";
   if (sample.status === null) return sample.error;
-  if (!sample.status.isAdmitted) return "it waits to be admitted";
+  // A node that was added follows its leaders before it is promoted, and counts as admitted only then.
+  const isFollowing = Object.values(sample.status.groups).some(({ leader }) => leader !== null);
+  if (!sample.status.isAdmitted && !isFollowing) return "it waits to be admitted";
   return Object.values(allGroups(sample.status)).find(({ failure }) => failure !== null)?.failure ?? null;
 }

@@ -6,7 +6,15 @@ import type { NodeParts } from "./node-parts.js";
 import { addressText } from "./peers.js";
 import { RELEASE } from "./release.js";
 import { USERS_GROUP } from "./settings.js";
+import { hasItsPlace } from "./standing.js";
 import type { GroupStatus, NodeStatus } from "./status.js";
+
+/** An operator who has replaced a disk waits for this before stopping the next node, so it includes the promotion. */
+function isAdmitted({ id, identity, groups, system }: NodeParts): boolean {
+  if (!identity.isAdmitted || identity.joinedAt === null) return identity.isAdmitted;
+  const latest = Array.from(groups.values(), ({ raft }) => raft.members().latest);
+  return hasItsPlace({ id, incarnation: identity.incarnation }, latest, system.desired());
+}
 
 export function nodeStatus(parts: NodeParts): NodeStatus {
   const { clusterId, enableDataPersistence, maxClusterVersion = CLUSTER_VERSION } = parts.config;
@@ -34,7 +42,7 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
     uptimeMs: Math.round(parts.runtime.clock.now() - parts.startedAt),
     persistent: enableDataPersistence,
     engine: parts.config.engine,
-    isAdmitted: parts.identity.isAdmitted,
+    isAdmitted: isAdmitted(parts),
     isClosing: parts.isClosing,
     groups: Object.fromEntries([...parts.listed].map(([name, group]) => [name, statusOf(group)])),
     ...(isUsed && { system: statusOf(unlisted) }),
