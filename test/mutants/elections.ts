@@ -229,8 +229,7 @@ export const electionMutants: readonly Mutant[] = [
   {
     name: "members-of-the-election-count",
     bug: "a leader counts the voters from the time of its election, and ignores later membership entries",
-    edits: [["consensus/core/server-state.ts", "    if (this.isLeader()) this.resetProgress();\n", ""]],
+    edits: [["consensus/core/member-state.ts", "if (this.isLeader()) this.reset", "if (this.me < 0) this.reset"]],
     scripts: ["test/raft/members.test.ts"],
-    note: "membership changes are not implemented",
   },
 ];
