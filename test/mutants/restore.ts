@@ -64,7 +64,8 @@ export const restoreMutants: readonly Mutant[] = [
     name: "restore-keeps-sessions",
     bug: "a restored store keeps the sessions of the backup",
     edits: [
-      [GROUPS, "    yield header;\n", '    yield* group.kind === "kv" ? [...snapshot].slice(0, 2) : [header];\n'],
+      [GROUPS, "const { header } = splitSessions(snapshot);", "const all = [...snapshot];"],
+      [GROUPS, "yield header;", "yield* all.slice(0, splitSessions(all).ids.length > 0 ? 2 : 1);"],
     ],
     scripts: stories,
     note,

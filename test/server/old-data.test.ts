@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 
 import { engines } from "../../server/engines.js";
-import { PaxosClient, PaxosNode, startNode, type KvNode } from "../../server/index.js";
+import { backupFromDirectory, PaxosClient, PaxosNode, restore, startNode, type KvNode } from "../../server/index.js";
 import { openStorage } from "../../storage/index.js";
 import { ROOT } from "../harness/documents.js";
 import { freePorts, scratch } from "../harness/nodes.js";
@@ -59,6 +59,21 @@ test.each(["raft", "paxos"] as const)("a cluster that 0.1 wrote on %s serves wha
   expect(Object.fromEntries((await Promise.all(found)) as [string, unknown][])).toEqual(expected);
   await node.clerk.append("text", "third life;");
   expect(await node.clerk.get("text")).toContain("second life;third life;");
+  expect(await node.rsm("sum").submit(1000)).toEqual([7, 1115]);
+});
+
+test.each([
+  ["raft", "paxos"],
+  ["paxos", "raft"],
+] as const)("one node that 0.1 wrote on %s is restored as a cluster on %s", async (from, engine) => {
+  const { dataDir: old, nodes, expected, common } = await copyOf(from);
+  const options = { dataDir: scratch(), nodes: nodes.slice(0, 1), engine };
+  const { revision } = await restore(backupFromDirectory(join(old, "node-3"), { customGroups: ["sum"] }), options);
+  const node = await startNode({ ...common, ...options, myid: 3, stateMachines: { sum: new Sum() } });
+  onTestFinished(() => node.close());
+  const { text } = expected as { text: { value: string } };
+  expect(await node.clerk.read("text")).toEqual({ value: text.value, version: revision });
+  expect((await node.clerk.putIf("new", "x", 0)).version).toBe(revision + 1);
   expect(await node.rsm("sum").submit(1000)).toEqual([7, 1115]);
 });
 

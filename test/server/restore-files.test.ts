@@ -55,10 +55,8 @@ test.each(["raft", "paxos"] as const)("openStore opens a restore for %s, and kee
     for (const round of [1, 2]) {
       const kv = await openStore(options);
       expect(await kv.putIf("k", "new", revision + round - 1)).toEqual({ ok: true, version: revision + round });
-      const changes = await kv
-        .watch("", { from: revision + 1 })
-        [Symbol.asyncIterator]()
-        .next();
+      const watch = kv.watch("", { from: revision + 1 });
+      const changes = await watch[Symbol.asyncIterator]().next();
       expect(changes.value).toMatchObject({ revision: revision + 1 });
       await kv.close();
     }
