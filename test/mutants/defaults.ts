@@ -66,7 +66,7 @@ export const defaultMutants: readonly Mutant[] = [
   {
     name: "foreign-host-answered",
     bug: "a page of another site reads a local node's status through DNS rebinding",
-    edits: [["server/http.ts", "(isLocal || !PROBE_PATHS.includes(path))", "!isLocal"]],
+    edits: [["server/http.ts", "if (!isLocal && PROBE_PATHS.includes(path))", "if (isLocal)"]],
     scripts: pages,
   },
   {
