@@ -58,9 +58,9 @@ export function loadBetween(
 ): Load {
   const counts = new Array<number>(LATENCY_STEPS_MS.length + 1).fill(0);
   let operations = 0;
-  for (const [i, { status }] of after.entries()) {
+  for (const { id, status } of after) {
     const now = status?.groups[group]?.answered?.[kind];
-    const earlier = before[i]?.status;
+    const earlier = before.find((sample) => sample.id === id)?.status;
     // Skip a node without an earlier sample, because its counters may cover hours.
     if (now === undefined || !earlier) continue;
     const isSameRun = earlier.pid === status?.pid && earlier.uptimeMs <= status.uptimeMs;

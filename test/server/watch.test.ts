@@ -44,6 +44,8 @@ test("throughput and latencies between two samples", () => {
   expect(load.p50Ms).toBeLessThanOrEqual(1);
   expect(load.p99Ms).toBeGreaterThan(50);
   expect(loadBetween(after, after, writes)).toEqual({ perSecond: 0, p50Ms: null, p99Ms: null });
+  // Samples are paired by id, because the members may change in between.
+  expect(loadBetween(before, [sample(2, {}, { 1: 60 })], writes).perSecond).toBe(10 / 2);
 });
 
 test("the plots fit into the terminal, the newest value at the right", () => {
