@@ -25,6 +25,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "large states, slow links, memory and heavy clients",
     programs: [new URL("./stress.js", import.meta.url)],
   },
+  backup: {
+    about: "an online backup of 1 GB under writes",
+    programs: [new URL("./backup.js", import.meta.url)],
+  },
   start: {
     about: "start-up time of a command, and memory of an idle node",
     programs: [new URL("./start.js", import.meta.url)],

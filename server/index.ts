@@ -29,7 +29,7 @@ export { inspect } from "./inspect.js";
 export { KvNode } from "./node.js";
 export type { GroupWatcher } from "./observer.js";
 export type { StopVerdict } from "./readiness.js";
-export { openStore, type StoreOptions } from "./open-store.js";
+export { openStore, type Store, type StoreOptions } from "./open-store.js";
 export { startNode } from "./start.js";
 export type { CloseOptions, NodeEvents, NodeOptions } from "./node-options.js";
 export {

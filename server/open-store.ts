@@ -3,6 +3,7 @@
 import { checkOptions, realRuntime, type CallOptions, type Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
 import { closeOptionsOf, makeClerk, StoppedError, type Clerk } from "../kvraft/internal.js";
+import type { BackupOptions } from "./backup/options.js";
 import { ConfigError, configured } from "./config-error.js";
 import type { Group } from "./group.js";
 import { untilClosed } from "./local-end.js";
@@ -36,6 +37,12 @@ export interface StoreOptions
   readonly dataDir?: string | undefined;
 }
 
+/** A store in this process: a Clerk that owns its node. */
+export interface Store extends Clerk {
+  /** Streams a backup while the store is in use, as `KvClient.backup` does. */
+  backup(options?: BackupOptions): AsyncIterable<Uint8Array>;
+}
+
 /**
  * Opens a key/value store in this process: one node, with no port and no replicas. It is in memory unless `dataDir` is given.
  * Close the clerk, or the process does not exit; that also stops the node and releases the directory.
@@ -50,7 +57,7 @@ export interface StoreOptions
  * @throws ConfigError (CONFIG) naming the option; DirectoryLockedError (DIRECTORY_LOCKED) if the directory is already open; the
  * other errors of `startNode` about a data directory.
  */
-export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<Clerk> {
+export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<Store> {
   checkStoreOptions(options);
   const { runtime = realRuntime(), dataDir } = options;
   const given = Object.fromEntries(OPTIONS.map((name) => [name, options[name]]));
@@ -61,7 +68,7 @@ export async function openStore(options: WithUnits<StoreOptions> = {}): Promise<
   await node.start({ hasPort: false });
   // The election starts with a timer. Once that has fired, the first call finds a leader and needs no retry.
   await runtime.clock.sleep(0);
-  return owningClerk(node, runtime);
+  return Object.assign(owningClerk(node, runtime), { backup: node.backup.bind(node) });
 }
 
 function checkStoreOptions(options: WithUnits<StoreOptions>): void {

@@ -1,3 +1,4 @@
+import { backupMutants } from "./backup.js";
 import { callerMutants } from "./callers.js";
 import { coordinationMutants } from "./coordination.js";
 import { defaultMutants } from "./defaults.js";
@@ -58,6 +59,7 @@ export const mutants: readonly Mutant[] = [
   ...stressMutants,
   ...registerMutants,
   ...paxosMutants,
+  ...backupMutants,
   ...stopSignMutants,
   ...reconcilerMutants,
 ];

@@ -131,6 +131,13 @@ export const EXIT_OF: Readonly<Record<string, number>> = {
   STORAGE_FAILED: Exit.node,
   STATE_MACHINE: Exit.node,
   CLOSE_TIMEOUT: Exit.node,
+  NOT_A_BACKUP: Exit.usage,
+  BACKUP_TRUNCATED: Exit.node,
+  BACKUP_DAMAGED: Exit.node,
+  BACKUP_TOO_NEW: Exit.node,
+  BACKUP_UNSUPPORTED: Exit.refused,
+  BACKUP_INTERRUPTED: Exit.unavailable,
+  OUTPUT_FAILED: Exit.output,
 };
 
 /**

@@ -135,3 +135,11 @@ test("a failed backup leaves the earlier file as it was", async () => {
   await expect(writeBackupFile(file, failing())).rejects.toThrow("interrupted");
   expect([readdirSync(dir), readFileSync(file, "utf8")]).toEqual([["kv.backup"], "earlier"]);
 });
+
+test("a store in this process takes a backup, and a truncated copy has its own exit code", async () => {
+  await using store = await openStore();
+  await store.put("k", "v");
+  const file = await collect(store.backup());
+  expect(await contentsOf([file])).toEqual({ k: "v" });
+  expect((await kvraft(["inspect", "-"], {}, { input: file.subarray(0, -1) })).code).toBe(5);
+});
