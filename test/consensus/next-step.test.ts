@@ -152,7 +152,7 @@ test("from any members to any target, the steps end, change one voter each, and 
       }
       if (next.type === "done") {
         const sorted = members.members.toSorted((a, b) => a.id - b.id);
-        expect(sorted).toEqual(wanted.map(({ hasJoined: _, ...member }) => member));
+        expect(sorted).toEqual(wanted.map((member) => ({ ...member, hasJoined: undefined })));
         finished++;
         break;
       }

@@ -52,7 +52,7 @@ class Group extends DriverCluster {
   async reached(): Promise<void> {
     const desired = this.desired!;
     await this.until(() => desired.members.every(({ id }) => hasReached(this.rafts[id]!.members().committed, desired)));
-    expect(this.errors).toEqual([]);
+    if (this.errors.length > 0) throw this.errors[0];
   }
 }
 
@@ -113,7 +113,7 @@ describe.each([
       await clock.sleep(1900);
       for (const reconciler of group.reconcilers) reconciler.stop();
       await clock.sleep(2000);
-      expect(group.errors).toMatchObject(Array(4).fill({ code: "INVALID_ARGUMENT" }));
+      expect(group.errors).toMatchObject(Array.from({ length: 4 }, () => ({ code: "INVALID_ARGUMENT" })));
     }),
   );
 });
