@@ -9,6 +9,7 @@ import { electionMutants } from "./elections.js";
 import { jobMutants, orderMutants } from "./jobs-and-order.js";
 import { largeLeaseMutants } from "./large-leases.js";
 import { memberChangeMutants } from "./member-changes.js";
+import { memberSweepMutants } from "./member-sweep.js";
 import type { Mutant } from "./mutant.js";
 import { nodeMutants } from "./nodes.js";
 import { joiningMutants } from "./joining.js";
@@ -33,6 +34,7 @@ export const mutants: readonly Mutant[] = [
   ...electionMutants,
   ...logMutants,
   ...memberChangeMutants,
+  ...memberSweepMutants,
   ...readMutants,
   ...snapshotMutants,
   ...serviceMutants,

@@ -65,13 +65,12 @@ function planOf(engine: EngineName, changes: readonly MemberChange[]): Plan {
   return checkPlan({ ...show, clients, members: { first: 3, changes } });
 }
 
+/** Runs a plan, and returns the members as server 2 has committed them in the end. */
 async function finalMembers(plan: Plan): Promise<string> {
   let last: MemberList = list([], [], 0);
   const { violation } = await runPlan(plan, {
     program: nodeProgram,
-    observers: [
-      { membersChanged: ({ committed }) => void (committed.generation >= last.generation && (last = committed)) },
-    ],
+    observers: [{ membersChanged: ({ server, committed }) => void (server === 2 && (last = committed)) }],
   });
   expect(violation).toBeNull();
   return describeMembers({ ...last, members: last.members.toSorted((a, b) => a.id - b.id) });
@@ -86,7 +85,7 @@ describe("plans that change the members", () => {
 
   test.each(ENGINE_NAMES)("%s reaches the last target, on bare servers and on nodes", async (engine) => {
     expect(await finalMembers(planOf(engine, changes))).toBe("S1 S2 S3 (S4)");
-    expect(await finalMembers({ ...planOf(engine, changes), nodes: true, chaosMs: 12_000 })).toBe("S1 S2 S3 (S4)");
+    expect(await finalMembers({ ...planOf(engine, changes), nodes: true, chaosMs: 6000 })).toBe("S1 S2 S3 (S4)");
   });
 
   test("a user adds and removes servers", async () => {

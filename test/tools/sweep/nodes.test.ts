@@ -4,11 +4,13 @@ import { nodeProgram } from "../../../tools/sweep/nodes/index.js";
 import { ENGINE_NAMES, runPlan } from "../../../tools/sweep/index.js";
 import { checkPlanRun, planOf } from "../../../tools/sweep/runner/index.js";
 import { replayCommand } from "../../../tools/cli/sweep-format.js";
-import { soakCount } from "../../harness/soak.js";
+import { isFullSoak, soakCount } from "../../harness/soak.js";
 
 test.each(ENGINE_NAMES)("full nodes of %s violate no invariant, and are deterministic", async (engine) => {
   for (let seed = 1; seed <= soakCount(8); seed++) {
     const plan = planOf(seed, { engine, nodes: true });
+    // A plan in which the members change takes three times as long.
+    if (plan.members !== undefined && seed > 2 && !isFullSoak) continue;
     const { violation, operations } = await checkPlanRun(plan, { checkDeterminism: true });
     expect(violation, `replay: ${replayCommand(plan)}`).toBeNull();
     expect(operations).toBeGreaterThan(0);

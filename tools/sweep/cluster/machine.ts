@@ -115,7 +115,8 @@ export class KvMachine extends Machine {
         },
         state: (state) => this.#watchService(process, state as never) as never,
         engine: () => (options) => {
-          const config = { ...options.config, ...plan.raft };
+          // A service needs the no-op at the start of a term, whatever the plan says.
+          const config = { ...options.config, ...plan.raft, noopOnElection: true };
           if (this.boot === boot && options.incarnation) this.incarnation = options.incarnation;
           return engineOf(plan).makeLog({ ...options, config }, this.#watchLog(boot));
         },
