@@ -16,6 +16,7 @@ function state(term: number, log: readonly number[], more: Partial<Record<keyof 
     role: "follower",
     commitIndex: 0,
     votedFor: null,
+    config: { leaseReads: false },
     progressOf: () => undefined,
     log: {
       lastIndex: log.length,

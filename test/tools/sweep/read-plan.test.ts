@@ -98,7 +98,7 @@ describe("plans that are accepted", () => {
   test("unusual cluster sizes", async () => {
     for (const servers of [1, 2, 9]) {
       const core = { servers: Array.from({ length: servers }, (_, i) => i), others: [] };
-      const plan = { ...generatePlan(8), servers, faults: [], core };
+      const plan = { ...generatePlan(1), servers, faults: [], core };
       expect(problemOf(written(plan))).toBeNull();
       expect((await runPlan(plan)).violation).toBeNull();
     }

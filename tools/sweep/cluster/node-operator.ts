@@ -102,7 +102,7 @@ export class NodeOperator implements Operator {
 
   /** Returns whether the cluster has accepted a call. Only a call that `isNeeded` is repeated beyond the chaos phase. */
   async #call(call: () => Promise<unknown>, isNeeded = false, final: readonly string[] = []): Promise<boolean> {
-    while (isNeeded || !this.#isOver) {
+    while (this.#goesOn(isNeeded)) {
       try {
         await call();
         return true;
@@ -119,13 +119,17 @@ export class NodeOperator implements Operator {
 
   /** Waits until all groups of all members have the desired members. Unless `isNeeded`, it gives up with the chaos phase. */
   async #rest(isNeeded: boolean): Promise<MembersReport["members"]> {
-    while (isNeeded || !this.#isOver) {
+    while (this.#goesOn(isNeeded)) {
       const { members, unfinished } = this.#commands.report();
       if (unfinished === null) return members;
       this.#state = unfinished;
       await this.#sim.clock.sleep(LOOK_MS);
     }
     return [];
+  }
+
+  #goesOn(isNeeded: boolean): boolean {
+    return isNeeded || !this.#isOver;
   }
 
   async finish(): Promise<CorePlan> {

@@ -178,7 +178,7 @@ export class Oracle extends LogOracle {
     }
     if (input.type === "propose" && input.members !== undefined) this.#noteChange(server, boot, state);
     this.#checkMembers(server, boot, state, input.type);
-    if (state.role === "leader" && state.config?.leaseReads === false) {
+    if (state.role === "leader" && !state.config.leaseReads) {
       this.members.checkReads(server, seq, input, effects, this.#membersOf(server, state));
     }
     if (state.role === "leader") this.#checkLeader(server, boot, state, input.type === "reply" ? input.from : -1);
