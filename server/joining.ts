@@ -4,7 +4,7 @@
 // calls it, because it may have been removed.
 
 import { InvalidArgumentError, KvraftError, type Clock } from "../runtime/index.js";
-import { Members, type MemberList } from "../consensus/index.js";
+import { Members, type MemberList, type ReplicatedLog } from "../consensus/index.js";
 import { makeService, type Caller, type Service } from "../labrpc/internal.js";
 import { NODE_SERVICE, PEER_SERVICE, type AdminReply } from "./admin.js";
 import { DataLostError, diskFullGuard, introduce, LACKS_MAJORITY, NotAMemberError, RemovedError } from "./admission.js";
@@ -12,7 +12,7 @@ import { seekAdmission, type AdmissionFilter, type AdmissionOptions } from "./ad
 import type { AdmissionPeer, Meeting } from "./admission.js";
 import type { ResolvedNode } from "./config.js";
 import { MEMBERS_VERSION, type Identity } from "./identity.js";
-import { addressText, type MemberSource, type Peers } from "./peers.js";
+import { addressText, type Peers } from "./peers.js";
 import type { NodeAddress } from "./settings.js";
 import { JOINING_SERVICE, mayBe, namesExactly, newestOf, provesRemoval, type Self, type Standing } from "./standing.js";
 import type { Logger } from "../transport/index.js";
@@ -22,7 +22,7 @@ const CHECK_MS = 1000;
 
 /** The replicated state that `Joining` reads and changes. */
 export interface JoiningCluster {
-  readonly logs: readonly (MemberSource & { getState(): { readonly isLeader: boolean } })[];
+  readonly logs: readonly ReplicatedLog[];
   /** Returns the lowest cluster version among the groups. */
   version(): number;
   desired(): MemberList | null;
@@ -221,15 +221,36 @@ export class Joining {
       const version = cluster.version();
       if (version > identity.clusterVersion) await tryPersist(() => identity.recordVersion(version));
       const isIdle = admission.fromLeaders === fromLeaders && !cluster.logs.some((log) => log.getState().isLeader);
+      // One group may drop this node while it still leads or follows another.
+      const isLeftOut = version >= MEMBERS_VERSION && cluster.logs.some((log) => log.leaderHint() === null);
       const unmet = this.#unmet();
-      if (!isIdle && admission.rejected === rejected && unmet.length === 0) continue;
+      if (!isIdle && !isLeftOut && admission.rejected === rejected && unmet.length === 0) continue;
       for (const report of (await this.#ask()).reports) {
         if (signal.aborted) return;
         this.#checkRemoval(report);
+        await this.#resignIfUnwanted(report);
         const { node, hasJoined, incarnation } = report;
         if (unmet.includes(node.id) && !hasJoined) await tryPersist(() => identity.meet(node.id, incarnation, false));
       }
     }
+  }
+
+  /**
+   * Transfers leadership if a peer knows newer desired members that lack this node. The system group may drop a node before the
+   * node has applied them, and a group that it leads would then never change.
+   */
+  async #resignIfUnwanted({ desired }: Report): Promise<void> {
+    const { cluster } = this.#options;
+    if (desired === null || desired.generation <= (cluster.desired()?.generation ?? 0)) return;
+    if (desired.members.some((member) => mayBe(member, this.#self))) return;
+    const voters = desired.members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
+    const transfers = cluster.logs.map(async (log) => {
+      if (!log.getState().isLeader || log.members().latest.generation > desired.generation) return;
+      const target = log.status().followers.find(({ id, active, isVoter }) => active && isVoter && voters.includes(id));
+      await log.transferLeadership(target?.id, { timeoutMs: CHECK_MS });
+    });
+    // A transfer that fails is repeated at the next check.
+    await Promise.allSettled(transfers);
   }
 
   /** Returns the founders that started only after the members had changed. No list has their incarnation. */

@@ -17,6 +17,14 @@ const mutant = (name: string, bug: string, script: string, ...edit: Edit): Mutan
 /** Bugs in how nodes join a cluster, and in how they tell clusters and incarnations apart. */
 export const joiningMutants: readonly Mutant[] = [
   mutant(
+    "dropped-node-keeps-leading",
+    "a node that the system group has dropped leads another group forever",
+    STORIES,
+    JOINING,
+    "await this.#resignIfUnwanted(report);",
+    "void this.#resignIfUnwanted;",
+  ),
+  mutant(
     "instances-mix",
     "nodes from before a restore talk to the restored ones",
     TRANSPORT,

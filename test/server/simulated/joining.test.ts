@@ -233,6 +233,20 @@ test(
   ),
 );
 
+test(
+  "a node that the system group has dropped gives up the group that it still leads",
+  story(async (cluster, members, clerk) => {
+    await (await cluster.leader("kv")).transferLeadership("kv", 1);
+    await (await cluster.leader("users")).transferLeadership("users", 2);
+    const removed = untilRemoved(cluster.node(1));
+    // Node 1 keeps its majority through node 3, and never hears of the change from node 2.
+    cluster.cluster.cut([[1, 0]]);
+    await members.remove(1, { wait: false });
+    await removed;
+    await clerk.append("k", "b");
+  }),
+);
+
 test("a founder that first starts after the members have changed takes its place", () =>
   withNodes(
     async (cluster) => {
