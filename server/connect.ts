@@ -197,7 +197,10 @@ export class KvClient implements AsyncDisposable {
     const unknown = new Map(peers.map(({ id, address }) => [id, nodeOf({ id, address })]));
     for (const { id } of samples) unknown.delete(id);
     if (unknown.size > 0) this.#discovery.refresh();
-    return [...samples, ...(await this.#statusOf([...unknown.values()], timeoutMs))];
+    const all = [...samples, ...(await this.#statusOf([...unknown.values()], timeoutMs))];
+    const living = all.flatMap(({ status }) => status?.id ?? []);
+    await this.#discovery.reach(living, Math.min(timeoutMs, CONNECT_MS) / 2);
+    return all;
   }
 
   #statusOf(nodes: readonly NodeAddress[], timeoutMs: number): Promise<Sample[]> {

@@ -107,6 +107,19 @@ export class Discovery {
     for (const link of this.links) this.#ask(link);
   }
 
+  /** Waits until the client has its own links to these living members, so that it can do without the nodes that it knew before. */
+  async reach(ids: readonly number[], timeoutMs: number): Promise<void> {
+    const isPending = (id: number): boolean => {
+      const link = this.#learned.get(id);
+      if (link === undefined) return !this.members.some((member) => member.id === id);
+      // Behind a tunnel, an advertised address may never answer.
+      return !link.isUsable && link.end.state().error === null && this.#clock.now() - link.openedAtMs < timeoutMs;
+    };
+    if (!ids.some(isPending)) return;
+    for (const link of this.links) this.#ask(link);
+    await this.until(() => !ids.some(isPending), timeoutMs);
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
     for (const timer of [this.#recheckTimer, this.#pollTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);

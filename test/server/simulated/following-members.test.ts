@@ -37,3 +37,17 @@ test.each(["raft", "paxos"] as const)("clients of one address outlive every node
     { nodes: 1, spares: 2, settings: { engine } },
   ),
 );
+
+test("a client that has added nodes can do without its only address at once", () =>
+  withNodes(
+    async (cluster) => {
+      await cluster.startAll();
+      const { clerk, members } = cluster.connect();
+      await clerk.put("k", "a");
+      await Promise.all([cluster.join(2), cluster.join(3)]);
+      for (const id of [2, 3]) await members.add(cluster.addressOf(id));
+      cluster.crash(1);
+      expect(await clerk.get("k", { timeoutMs: 10_000 })).toBe("a");
+    },
+    { nodes: 1, spares: 2 },
+  ));
