@@ -1,4 +1,4 @@
-import { decodeMembers, EntryType, type Entry } from "../../consensus/index.js";
+import { decodeMembers, EntryType, type Entry } from "../../raft/internal.js";
 import { decode, getOrMake } from "../../runtime/index.js";
 
 /** Stores each string and each entry of a record once, because the same command is sent to and stored on every server. */
