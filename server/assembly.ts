@@ -163,14 +163,14 @@ export class Assembly implements NodeParts {
       if (nothingLost !== null) throw nothingLost;
       addServices(this.options, this.listed, (group) => this.#node.rsm(group));
       const { clock } = this.runtime;
-      const cluster = this.#joiningCluster();
-      this.#peers.follow(cluster.logs);
+      const replicated = this.#joiningCluster();
+      this.#peers.follow(replicated.logs);
       const joining = new Joining({
         identity,
         config,
         peers: this.#peers,
         admission,
-        cluster,
+        cluster: replicated,
         clock,
         logger: this.logger,
       });
