@@ -72,7 +72,7 @@ export function describeMembers({ failuresTolerated: spare, hasMajority, members
   });
   const problems = members.flatMap(({ id, problem }) => (problem === null ? [] : `node ${id}: ${problem}`));
   const verdict = hasMajority
-    ? `${spare === 0 ? "no" : spare} more ${spare > 1 ? "voters" : "voter"} may fail`
+    ? `${spare} more ${spare === 1 ? "voter" : "voters"} may fail`
     : "there is no majority; start more of the voters";
   return [table([["node", "address", "role", "state", "leads", "lag", "change"], ...rows]), ...problems, verdict].join(
     "\n",
