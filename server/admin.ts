@@ -60,8 +60,8 @@ export function makeNodeService(node: NodeActions, access: Access): Service {
     act: () => Promise<{ users: readonly UserRecord[] } | { change: MemberReply } | void>,
   ): Promise<AdminReply> => {
     try {
-      const result = await act();
-      return { ok: true, status: node.status(), ...(result ?? {}) };
+      const result = (await act()) ?? {};
+      return { ok: true, status: node.status(), ...result };
     } catch (error) {
       if (!(error instanceof KvraftError)) throw error;
       const leader = error instanceof NotLeaderError && group !== null ? node.leaderOf(group) : null;

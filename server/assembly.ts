@@ -185,9 +185,9 @@ export class Assembly implements NodeParts {
         const metrics = this.metrics ?? new NodeMetrics(() => this.#node.status());
         const status = (): NodeStatus => this.#node.status();
         const hosts = [config.http.host, ...[...config.nodes, ...this.peers.nodes].map(({ host }) => host)];
-        const cluster = (): Promise<Sample[]> => clusterStatus(this);
+        const samples = (): Promise<Sample[]> => clusterStatus(this);
         const clientFlags = clientFlagsOf(this.options);
-        const http = { ...config.http, names: hosts, status, cluster, clientFlags, metrics };
+        const http = { ...config.http, names: hosts, status, cluster: samples, clientFlags, metrics };
         this.http = await awaitName(waitFor(http), () => serveHttp(http));
       }
       this.system.start();

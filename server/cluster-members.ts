@@ -239,7 +239,7 @@ function errorsOf(samples: readonly Sample[]): string {
 function checkChangeOptions(call: string, options: object, more: readonly string[] = []): void {
   checkOptions(call, options, [...CHANGE_OPTIONS, ...more]);
   for (const [name, value] of Object.entries(options)) {
-    if (value === undefined || CALL_OPTIONS.includes(name as never)) continue;
+    if (value === undefined || CALL_OPTIONS.includes(name)) continue;
     if (![...CHANGE_OPTIONS, ...more].includes(name)) throw mustBe(`${call}: ${name}`, "left out", value);
     const type = name === "onProgress" ? "function" : "boolean";
     if (typeof value !== type) throw mustBe(`${call}: ${name}`, `a ${type}`, value);

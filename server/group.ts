@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { KvraftError, withDeadline } from "../runtime/index.js";
 import { makeService, Server, type ClientEnd, type Handler, type Service } from "../labrpc/internal.js";
 import type { ReplicatedLog } from "../consensus/index.js";
-import { Persister, type Raft, type RaftConfig } from "../raft/internal.js";
+import { Persister, type RaftConfig } from "../raft/internal.js";
 import { startKVServer, type KVServer } from "../kvraft/internal.js";
 import { startService } from "../service/internal.js";
 import type { Replicated, ReplicatedService } from "../service/internal.js";
@@ -50,7 +50,7 @@ export const GROUP_SERVICE = "Group";
 /** One replicated log on this node, with its storage, consensus engine, state machine and RPC services. */
 export class Group {
   readonly name: string;
-  readonly raft: Raft & ReplicatedLog;
+  readonly raft: ReplicatedLog;
   /** The key/value server, or null if the group has a custom state machine. */
   readonly kv: KVServer | null;
   /** The service of the custom state machine, or null in a key/value group. */
@@ -152,7 +152,7 @@ export class Group {
     }
     this.stateMachine = stateMachine;
     // A node runs only the built-in engines, whose members can change.
-    this.raft = this.service.raft as Raft & ReplicatedLog;
+    this.raft = this.service.raft as ReplicatedLog;
     this.wasEmpty = this.raft.status().lastIndex === 0;
     this.servers.peer.addService(admission.service(this.raft.service));
     this.raft.onStateChange(() => this.#onStateChange());

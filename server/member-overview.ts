@@ -111,9 +111,10 @@ export function progressOf(samples: readonly Sample[], target: DesiredMembers, i
   const steps = groupViews(samples).flatMap((view) => ids.map((id) => stepOf(view, id, target, samples)));
   if (steps.length === 0) return { fraction: 0, message: "no node answers" };
   const open = steps.filter(({ fraction }) => fraction < 1);
-  if (open.length === 0) return { fraction: 1, message: "done" };
+  const [first] = open;
+  if (first === undefined) return { fraction: 1, message: "done" };
   const fraction = steps.reduce((sum, step) => sum + step.fraction, 0) / steps.length;
-  return { fraction, message: (open.find((step) => step.fraction > 0) ?? (open[0] as MemberProgress)).message };
+  return { fraction, message: (open.find((step) => step.fraction > 0) ?? first).message };
 }
 
 function stepOf(view: GroupView, id: number, target: DesiredMembers, samples: readonly Sample[]): MemberProgress {

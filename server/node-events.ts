@@ -16,7 +16,7 @@ export class EventRelay implements GroupListener {
   #early: (() => void)[] | null = [];
 
   constructor(emitter: EventEmitter<NodeEvents>, clock: Clock, logger: Logger, metrics: NodeMetrics | undefined) {
-    this.#emitter = emitter as EventEmitter;
+    this.#emitter = emitter;
     this.#clock = clock;
     this.#logger = logger;
     this.#metrics = metrics;

@@ -1,7 +1,7 @@
 // A node's part in changing the members. The leader of the system group checks a request and stores the new target. In every
 // group, a reconciler then takes the steps while this node leads.
 
-import { withDeadline, type TimerHandle } from "../runtime/index.js";
+import { withDeadline } from "../runtime/index.js";
 import { hasReached, Reconciler, type MemberStep } from "../consensus/index.js";
 import { StoppedError, VersionError, versionTooLow } from "../service/internal.js";
 import { NODE_SERVICE, type AdminReply, type MemberReply } from "./admin.js";
@@ -25,7 +25,6 @@ export class System {
   readonly #parts: NodeParts;
   readonly #state: SystemState;
   #reconcilers: readonly Reconciler[] = [];
-  #wakeTimer: TimerHandle | undefined;
 
   constructor(parts: NodeParts, state: SystemState) {
     this.#parts = parts;
@@ -60,8 +59,7 @@ export class System {
     });
     // Wake them from a timer, because the target changes while a log entry is being applied.
     this.#state.onTarget = () => {
-      this.#wakeTimer ??= clock.setTimeout(() => {
-        this.#wakeTimer = undefined;
+      clock.setTimeout(() => {
         for (const reconciler of this.#reconcilers) reconciler.wake();
       }, 0);
     };

@@ -5,7 +5,8 @@ import { withNodes } from "../harness/node-story.js";
 test("only operators can change the members, and the log records each attempt", () => {
   const lines: string[] = [];
   const note = (details: object, message: string): void => {
-    if ("audit" in details && "user" in details && details.user !== "") lines.push(`${details.user}: ${message}`);
+    if ("audit" in details && "user" in details && details.user !== "")
+      lines.push(`${String(details.user)}: ${message}`);
   };
   const logger = { debug: note, info: note, warn: note, error: note };
   return withNodes(

@@ -39,7 +39,7 @@ export function memberCommand(program: Command, outside: Outside): void {
   addActions(program, outside, outside.out)(
     "member <list|add|remove|replace> [node] [successor]",
     "list or change the cluster's nodes",
-    (context, args, texts) => (args[0] === "list" ? list(context) : change(context, args, texts, outside)),
+    (context, args, texts) => (args[0] === "list" ? list(context) : makeChange(context, args, texts, outside)),
     memberFlags,
     async ([typed = "", ...given], texts) => {
       const action = typed.toLowerCase();
@@ -79,7 +79,7 @@ export function describeMembers({ failuresTolerated: spare, hasMajority, members
   );
 }
 
-async function change(
+async function makeChange(
   { client: { members }, limits }: ClientContext,
   [action, first = "", second]: readonly string[],
   texts: Texts,

@@ -36,9 +36,9 @@ async function startLoad({ runtime }: NodeCluster, { clerk }: KvClient): Promise
   const lock = await clerk.lock("held");
   const from = (await clerk.list("")).revision + 1;
   const [written, watched]: [string[], unknown[]] = [[], []];
-  let isOver = false;
+  const end = new AbortController();
   const writing = (async () => {
-    for (let text = ""; !isOver; await runtime.clock.sleep(150)) {
+    for (let text = ""; !end.signal.aborted; await runtime.clock.sleep(150)) {
       await clerk.append("log", `${written.length},`);
       written.push((text += `${written.length},`));
     }
@@ -53,7 +53,7 @@ async function startLoad({ runtime }: NodeCluster, { clerk }: KvClient): Promise
     }
   })();
   return async () => {
-    isOver = true;
+    end.abort();
     await Promise.all([writing, watching]);
     expect(written.length).toBeGreaterThan(10);
     expect(watched).toEqual(written);
