@@ -152,6 +152,7 @@ export class Group {
     }
     this.stateMachine = stateMachine;
     // A node runs only the built-in engines, whose members can change.
+    // eslint-disable-next-line typescript/no-unnecessary-type-assertion -- it makes the optional methods required
     this.raft = this.service.raft as ReplicatedLog;
     this.wasEmpty = this.raft.status().lastIndex === 0;
     this.servers.peer.addService(admission.service(this.raft.service));
