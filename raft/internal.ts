@@ -1,4 +1,4 @@
 // The entry point for other modules of this repository. Unlike index.ts, it is not published.
 
 export * from "./index.js";
-export { decodeMembers, makeEntry } from "../consensus/index.js";
+export { decodeMembers, makeEntry, unpackMembers } from "../consensus/index.js";

@@ -1,4 +1,4 @@
-import { decodeMembers, EntryType, type Entry } from "../../raft/internal.js";
+import { decodeMembers, EntryType, type Entry, type MemberList } from "../../raft/internal.js";
 import { decode, getOrMake } from "../../runtime/index.js";
 
 /** Stores each string and each entry of a record once, because the same command is sent to and stored on every server. */
@@ -42,10 +42,13 @@ export class Interner {
   }
 }
 
-/** Describes an entry that the engine itself has written: "no-op", or "voters S0 S1 S2, learners S3". */
+/** Describes an entry that the engine itself has written. */
 function describeOwn({ type, data }: Entry): string {
-  if (type === EntryType.noop) return "no-op";
-  const { members } = decodeMembers(data);
+  return type === EntryType.noop ? "no-op" : describeMemberList(decodeMembers(data));
+}
+
+/** Returns a text such as "voters S0 S1 S2, learners S3". */
+export function describeMemberList({ members }: MemberList): string {
   const names = (areVoters: boolean): string =>
     members.flatMap(({ id, isVoter }) => (isVoter === areVoters ? [`S${id}`] : [])).join(" ");
   return `voters ${names(true)}${names(false) === "" ? "" : `, learners ${names(false)}`}`;

@@ -1,9 +1,9 @@
 import type { Query, WriteOp } from "../../kvraft/internal.js";
 import type { Result, Slot } from "../../service/internal.js";
 import { assert } from "../../runtime/index.js";
-import { EntryType, makeEntry, type Entry } from "../../raft/internal.js";
+import { EntryType, makeEntry, unpackMembers, type Entry } from "../../raft/internal.js";
 import { MESSAGE_FIELDS, MESSAGE_KINDS, type MessageKind } from "./format.js";
-import type { Interner } from "./interner.js";
+import { describeMemberList, type Interner } from "./interner.js";
 import { describeData } from "../describe.js";
 import { describeAnswers, describeQueries, describeRequest, LONGEST_VALUE } from "./describe.js";
 
@@ -40,6 +40,9 @@ export function messageContent(kind: number, method: string, payload: unknown, i
         return entryNumbers(part as readonly unknown[], interner);
       case "votes":
         return voteNumbers(part as readonly unknown[], interner);
+      case "memberList":
+      case "leaderMember":
+        return part === undefined ? null : describeMemberList(unpackMembers(part));
       case "bytes":
         return (part as Uint8Array).length;
       case "operations":

@@ -87,11 +87,11 @@ describe("a record", () => {
   );
 
   test("holds equal stores for servers that have applied the same entries", async () => {
-    const { record, outcome } = await recordPlan(generatePlan(2));
+    const { record, outcome } = await recordPlan(generatePlan(3));
     expect(outcome.ok).toBe(true);
     const run = new Run(record);
     const states = new States(run).at(run.length - 1);
-    const core = generatePlan(2).core.servers.map((server) => states[server]!);
+    const core = generatePlan(3).core.servers.map((server) => states[server]!);
     expect(core[0]!.store.size).toBeGreaterThan(0);
     for (const state of core) expect([...state.store].sort()).toEqual([...core[0]!.store].sort());
   });
