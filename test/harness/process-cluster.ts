@@ -54,7 +54,9 @@ export class ProcessCluster {
   readonly #options: ProcessClusterOptions;
   readonly #running = new Map<number, Program>();
   readonly #claims = new Map<number, number>();
+  readonly #retiring = new Set<Program>();
   #leader: Claim | undefined;
+  #generation = 0;
   #break: (error: Error) => void = () => {};
   #isKept = false;
 
@@ -135,7 +137,10 @@ export class ProcessCluster {
     const program = this.launch(id, flags);
     this.#running.set(id, program);
     void program.ended.then((how) => {
-      if (this.#running.get(id) === program) this.#break(new Error(`node ${id} has ended by itself (${how})`));
+      if (this.#running.get(id) !== program) return;
+      if (!this.#retiring.has(program)) return this.#break(new Error(`node ${id} has ended by itself (${how})`));
+      this.#running.delete(id);
+      this.leaderTaken(id);
     });
     await within(
       START_MS,
@@ -195,6 +200,35 @@ export class ProcessCluster {
     if (ends.some((how) => how !== 0)) throw new Error(`after SIGTERM the nodes ended with ${ends.join(", ")}`);
   }
 
+  // ---- members ------------------------------------------------------------------------------------------------------------
+
+  /** The generation of the last change of members that a leader has logged as accepted. */
+  get generation(): number {
+    return this.#generation;
+  }
+
+  addressOf(id: number): string {
+    const { host, port } = this.nodes.find((node) => node.id === id) as NodeAddress;
+    return `${host}:${port}`;
+  }
+
+  /** Returns the nodes as the command line names them. */
+  listOf(...ids: readonly number[]): string {
+    return ids.map((id) => `${id}=${this.addressOf(id)}`).join(",");
+  }
+
+  /** Returns the process of a node that is about to be removed. Its exit no longer counts as a failure. */
+  retire(id: number): Program {
+    const program = this.running(id);
+    this.#retiring.add(program);
+    return program;
+  }
+
+  /** Deletes the data of a node that is not running. */
+  wipe(id: number): void {
+    rmSync(this.dataOf(id), { recursive: true });
+  }
+
   // ---- leaders ------------------------------------------------------------------------------------------------------------
 
   /** The leader of a term above `above`, as soon as there is one. */
@@ -211,7 +245,8 @@ export class ProcessCluster {
 
   #heard(id: number, line: string): void {
     if (!line.startsWith("{")) return;
-    const { group, leader, term } = JSON.parse(line) as Json;
+    const { audit, generation, group, leader, term } = JSON.parse(line) as Json;
+    if (audit === true && typeof generation === "number") this.#generation = Math.max(this.#generation, generation);
     if (group !== GROUP || typeof term !== "number" || leader === undefined) return;
     if (leader !== id) {
       // A log line about an earlier term predates a kill.
