@@ -50,10 +50,16 @@ export class Access {
 
   /**
    * Runs an operator command. Commands run one at a time with a cooldown after each, so that no number of them can keep the
-   * cluster busy. Calls from other nodes skip the queue.
+   * cluster busy. Calls from other nodes skip the queue. A command that `isCheap` spends its time waiting for other nodes, so it
+   * gets the shortest cooldown.
    * @throws NotPermittedError, BusyError
    */
-  async operate<T>(caller: Caller | undefined, what: string, act: () => Promise<T>): Promise<T> {
+  async operate<T>(
+    caller: Caller | undefined,
+    what: string,
+    act: () => Promise<T>,
+    { isCheap = false } = {},
+  ): Promise<T> {
     if (caller === undefined || caller.role === "node") return act();
     await this.checkOperator(caller, what);
     if (this.#waiting >= MAX_WAITING)
@@ -69,8 +75,8 @@ export class Access {
       throw error;
     } finally {
       const now = this.#clock.now();
-      this.#cooldownUntilMs =
-        now + Math.min(Math.max(COOLDOWN_FACTOR * (now - startedAt), MIN_COOLDOWN_MS), MAX_COOLDOWN_MS);
+      const busyMs = isCheap ? 0 : now - startedAt;
+      this.#cooldownUntilMs = now + Math.min(Math.max(COOLDOWN_FACTOR * busyMs, MIN_COOLDOWN_MS), MAX_COOLDOWN_MS);
       end();
     }
   }

@@ -90,7 +90,9 @@ export function makeNodeService(node: NodeActions, access: Access): Service {
     ChangeMembers: (args: unknown, caller) => {
       if (!isMemberRequest(args)) throw new InvalidArgumentError("malformed request: expected a change of members");
       const act = (): Promise<MemberReply> => node.changeMembers(args);
-      return toReply(null, async () => ({ change: await access.operate(caller, describeRequest(args), act) }));
+      return toReply(null, async () => ({
+        change: await access.operate(caller, describeRequest(args), act, { isCheap: true }),
+      }));
     },
     ChangeUsers: (args: unknown, caller) => {
       if (!isUserCommand(args)) throw new InvalidArgumentError("malformed request: expected a user command");

@@ -106,8 +106,8 @@ export class ClusterMembers {
   }
 
   /**
-   * Replaces node `id` with `node`, which has a new id, a new address or a new disk. Without `node`, the replacement is the
-   * empty node that now runs with `join` under the same id and address.
+   * Replaces node `id` with `node`, which has a new id, a new address or a new disk, or is a learner. Without `node`, the
+   * replacement is the empty node that now runs with `join` under the same id and address.
    */
   async replace(id: number, node?: NodeAddress | string, options: MemberChangeOptions = {}): Promise<MemberChange> {
     checkChangeOptions("members.replace", options);
@@ -154,7 +154,7 @@ export class ClusterMembers {
       const [leader] = samples
         .filter(({ status }) => allGroups(status)[USERS_GROUP]?.role === "leader")
         .sort((a, b) => termOf(b) - termOf(a));
-      call.state = isTooOld ? TOO_OLD : `no leader is known; a majority of the voters must run. ${errorsOf(samples)}`;
+      call.state = isTooOld ? TOO_OLD : `${NO_LEADER}. ${errorsOf(samples)}`;
       if (leader !== undefined && !isTooOld && !call.isOver) {
         const accepted = await this.#ask(leader.id, request, call);
         if (accepted !== null) return accepted;
@@ -218,6 +218,9 @@ interface Goal {
   readonly ids: readonly number[];
 }
 
+const NO_LEADER =
+  'no leader is known; a majority of the voters must run. If it is lost for good, stop a surviving node, run "kvraft backup FILE ' +
+  '--from-dir DIR" and restore that file';
 const TOO_OLD = versionTooLow(MEMBERS_VERSION, MEMBERS_VERSION - 1, true);
 
 /** Returns whether the cluster version is too low for now. @throws VersionError if a node keeps it from rising. */
@@ -253,7 +256,7 @@ function checkId(id: number): number {
 /** Returns the node that an argument names. @throws InvalidArgumentError */
 export function checkNode(node: NodeAddress | string): NodeAddress {
   const expected = 'one node with its id and port, such as "4=10.0.0.4:7001"';
-  if (typeof node === "string" && !/^\s*\d+\s*=/.test(node)) throw mustBe("node", expected, node);
+  if (typeof node === "string" && !/^\s*\d+\s*=\s*\S+:\d+\s*$/.test(node)) throw mustBe("node", expected, node);
   const [first, ...others] = nodeSettings.nodes([node], "node");
   if (first === undefined || first.port === 0 || others.length > 0) throw mustBe("node", expected, node);
   return first;

@@ -88,6 +88,10 @@ async function membersAfter({ add, kind, remove }: MemberRequest, survey: Survey
   const others = members.filter((member) => member !== old);
   if (kind === "remove") return others;
   const node = add ?? nodeOf(old);
+  if (withId(others, node.id)?.isVoter === false) {
+    // A learner has the data already, so it only needs the vote.
+    return withAdded(node, old.isVoter, { ...survey, target: { ...survey.target, members: others } });
+  }
   checkIsFree(node, others);
   const next = await admit(node, old.isVoter, survey);
   const isSame = next.id === old.id && next.address === old.address && next.incarnation === old.incarnation;

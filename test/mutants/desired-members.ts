@@ -9,6 +9,7 @@ const caughtBy =
   (script: string) =>
   (name: string, bug: string, ...edits: readonly Edit[]): Mutant => ({ name, bug, edits, scripts: [script] });
 const ofNodes = caughtBy("test/server/simulated/member-changes.test.ts");
+const ofMistakes = caughtBy("test/server/simulated/member-mistakes.test.ts");
 const ofRules = caughtBy("test/server/member-rules.test.ts");
 
 export const desiredMemberMutants: readonly Mutant[] = [
@@ -32,6 +33,16 @@ export const desiredMemberMutants: readonly Mutant[] = [
     "voters.includes(each.id) && ",
     "",
   ]),
+  ofMistakes("typo-holds-back-the-next-change", "after a mistyped address, the corrected command times out", [
+    "server/access.ts",
+    "isCheap ? 0 :",
+    "isCheap && false ? 0 :",
+  ]),
+  ofMistakes("standby-stays-a-learner", "a learner that replaces a voter does not get its vote", [
+    CHANGE,
+    "withAdded(node, old.isVoter,",
+    "withAdded(node, false,",
+  ]),
   ofRules("tenth-voter", "a cluster may grow beyond nine voters", [CHANGE, ">= MAX_MEMBERS", "> MAX_MEMBERS"]),
   ofRules("target-overwrites-another", "of two concurrent changes, the later one undoes the earlier", [
     STATE,
@@ -45,7 +56,7 @@ export const desiredMemberMutants: readonly Mutant[] = [
   ]),
   caughtBy("test/security/members.test.ts")("any-client-changes-members", "a client may change the members", [
     "server/admin.ts",
-    "access.operate(caller, describeRequest(args), act)",
+    "access.operate(caller, describeRequest(args), act, { isCheap: true })",
     "access.operate(undefined, describeRequest(args) + caller?.name, act)",
   ]),
 ];

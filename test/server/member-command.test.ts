@@ -25,7 +25,11 @@ test("kvraft member changes a cluster without a secret, whose programs see no sy
     /^node +address +role +state +leads +lag +change\n1 .* voter .*\n2 .* voter /,
   );
   expect(await member("remove 7")).toMatchObject({ code: 4, err: expect.stringContaining("[NO_SUCH_MEMBER]") });
-  expect(await member("remove 1", two)).toMatchObject({ code: 0, out: `node 1 is removed\nvoters: ${two}\n` });
+  expect(await member("remove 1", two)).toMatchObject({
+    code: 0,
+    out: `node 1 is removed\nvoters: ${two}\n`,
+    err: expect.stringContaining("goes on if you interrupt"),
+  });
   await removed;
   expect([...groups]).toEqual(["kv"]);
   expect(Object.keys(second.status().groups)).toEqual(["kv"]);

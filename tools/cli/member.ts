@@ -96,6 +96,7 @@ async function makeChange(
   const result = await request({ ...limits, dryRun, wait: false });
   const isDone = !dryRun && !noWait;
   if (isDone) {
+    if (isTerminal && result.isNew) err("the change is accepted, and goes on if you interrupt this command\n");
     const bar = new ProgressBar({ write: err, isTerminal, columns: process.stderr.columns });
     await members
       .follow(result, ({ fraction, message }) => bar.update(fraction, visible(message)))
