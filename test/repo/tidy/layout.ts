@@ -41,7 +41,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   scripts: [],
   "tools/dashboard": ["server", "tools/inspector"],
   /** Whole nodes in virtual time: the one module that sees both the simulation and the server. */
-  "tools/sweep/nodes": ["runtime", "kvraft", "sim", "tools/sweep", "server"],
+  "tools/sweep/nodes": ["runtime", "consensus", "service", "kvraft", "sim", "tools/sweep", "server"],
   "tools/demo": ["runtime", "sim", "tools/sweep", "tools/inspector"],
   "tools/cli": [
     "runtime",

@@ -19,11 +19,10 @@ import type { MemberChange, MembersPlan } from "../plan/members.js";
 import type { CorePlan } from "../plan/plan.js";
 import type { KvMachine } from "./machine.js";
 import type { ClusterEventOf, ClusterObserver } from "./observer.js";
-import { finalCore, LOOK_MS, MOST_INCARNATIONS, type Operator } from "./operator.js";
-import type { SimulatedCluster } from "./simulated-cluster.js";
+import { finalCore, LOOK_MS, MOST_INCARNATIONS, type OperatedCluster, type Operator } from "./operator.js";
 
 export class BareOperator implements Operator, ClusterObserver {
-  readonly #sim: SimulatedCluster;
+  readonly #sim: OperatedCluster;
   readonly #plan: MembersPlan;
   /** All targets so far, with the times at which they were set. */
   readonly #targets: { readonly atMs: number; readonly list: DesiredMembers }[] = [];
@@ -35,7 +34,7 @@ export class BareOperator implements Operator, ClusterObserver {
   #incarnations: number;
   #isOver = false;
 
-  constructor(sim: SimulatedCluster, plan: MembersPlan) {
+  constructor(sim: OperatedCluster, plan: MembersPlan) {
     this.#sim = sim;
     this.#plan = plan;
     this.#incarnations = sim.plan.servers;

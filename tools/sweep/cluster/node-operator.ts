@@ -5,9 +5,8 @@ import { forkRandom } from "../../../runtime/index.js";
 import type { MemberChange, MembersPlan } from "../plan/members.js";
 import type { CorePlan } from "../plan/plan.js";
 import type { KvMachine } from "./machine.js";
-import { finalCore, LOOK_MS, MOST_INCARNATIONS, type Operator } from "./operator.js";
+import { finalCore, LOOK_MS, MOST_INCARNATIONS, type OperatedCluster, type Operator } from "./operator.js";
 import type { MemberCommands, MembersReport, Program } from "./program.js";
-import type { SimulatedCluster } from "./simulated-cluster.js";
 
 /** The pause before a call is repeated. */
 const RETRY_MS = 100;
@@ -19,7 +18,7 @@ const UNFIT = new Set(["NO_SUCH_MEMBER", "MEMBER_EXISTS", "NODE_NOT_JOINING"]);
 const CLIENT = 9999;
 
 export class NodeOperator implements Operator {
-  readonly #sim: SimulatedCluster;
+  readonly #sim: OperatedCluster;
   readonly #plan: MembersPlan;
   readonly #commands: MemberCommands;
   /** Resolves when the last requested change has been accepted or given up. */
@@ -29,7 +28,7 @@ export class NodeOperator implements Operator {
   /** What the operator waits for, for the message of a violation. */
   #state = "";
 
-  constructor(sim: SimulatedCluster, plan: MembersPlan, program: Program) {
+  constructor(sim: OperatedCluster, plan: MembersPlan, program: Program) {
     this.#sim = sim;
     this.#plan = plan;
     this.#incarnations = sim.plan.servers;

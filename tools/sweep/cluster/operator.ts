@@ -1,11 +1,30 @@
 import type { DesiredMembers, Member } from "../../../consensus/index.js";
-import type { CorePlan } from "../plan/plan.js";
+import type { Clock } from "../../../runtime/index.js";
+import type { Cluster, SimRuntime } from "../../../sim/internal.js";
+import type { Invariant } from "../invariant-list.js";
+import type { CorePlan, Plan } from "../plan/plan.js";
+import type { Hub } from "./hub.js";
+import type { Interventions } from "./interventions.js";
 import type { KvMachine } from "./machine.js";
 
 /** The polling interval of a change that must wait, and of the wait for the last target. */
 export const LOOK_MS = 20;
 /** The oracles' masks of votes have a bit for each incarnation. */
 export const MOST_INCARNATIONS = 31;
+
+/** The parts of a simulated cluster that an operator uses. */
+export interface OperatedCluster {
+  readonly plan: Plan;
+  readonly runtime: SimRuntime;
+  readonly clock: Clock;
+  readonly hub: Hub;
+  readonly cluster: Cluster<KvMachine>;
+  readonly interventions: Interventions;
+  leader(): KvMachine | null;
+  settle(core: CorePlan): void;
+  fail(rule: Invariant, message: string): void;
+  failBy(where: string, error: unknown): void;
+}
 
 /** Makes the changes of a plan that has `members`. */
 export interface Operator {
