@@ -80,6 +80,8 @@ export const MESSAGE_FIELDS = {
   "Ask reply": ["status", "server", "results"],
   Rules: ["fromClient"],
   "Rules reply": ["status", "server", "results"],
+  Members: [],
+  "Members reply": ["commitIndex", "memberList"],
 } as const satisfies Readonly<Record<string, readonly string[]>>;
 export type MessageKind = keyof typeof MESSAGE_FIELDS;
 export const MESSAGE_KINDS = Object.keys(MESSAGE_FIELDS) as MessageKind[];
