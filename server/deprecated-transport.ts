@@ -12,9 +12,20 @@ const ENDPOINT_OPTIONS = "runtime sockets clusterId engine tls secret limits log
 );
 const LISTEN_OPTIONS = [
   ...ENDPOINT_OPTIONS,
-  ..."advertise nodeId server groups members users allowUnauthenticated roundTripMs forwarding".split(" "),
+  ..."advertise nodeId server groups members users allowUnauthenticated roundTripMs forwarding anyNodeId onPeer instanceId".split(
+    " ",
+  ),
 ];
-const CONNECT_OPTIONS = [...ENDPOINT_OPTIONS, "as", "expectNodeId", "isBulk", "onChange", "group"];
+const CONNECT_OPTIONS = [
+  ...ENDPOINT_OPTIONS,
+  "as",
+  "expectNodeId",
+  "isBulk",
+  "onChange",
+  "group",
+  "advertised",
+  "instanceId",
+];
 
 /** The options of `listen`, which serves RPCs over TCP. */
 export interface ListenOptions extends Omit<transport.ListenOptions, "server"> {

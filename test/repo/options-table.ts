@@ -207,5 +207,5 @@ export const EXEMPT: readonly string[] = [
   // The user implements this method, and kvraft calls it.
   "Listener.listen",
   // These are base classes and parts, which receive all options of the object that owns and has checked them.
-  ...["new Machine", "new KvNode", "new Lanes", "new Rsm", "new Sessions"],
+  ...["new Machine", "new KvNode", "new Lanes", "new Rsm", "new Sessions", "NodeBackups.backup"],
 ];
