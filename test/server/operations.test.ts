@@ -54,7 +54,8 @@ describe("docs/reference", () => {
         .map(({ long }) => long as string)
         .filter(
           (flag) =>
-            !(clients.has(name) && shared.has(flag)) && (name === "cluster" || name === "check" || !settings.has(flag)),
+            !(clients.has(name) && shared.has(flag)) &&
+            (["cluster", "check"].includes(name) || (flag === "--groups" && name === "backup") || !settings.has(flag)),
         );
       const listed = new Set(rows.get(name)?.match(/--[a-z][a-z\d-]*/g));
       expect([...listed].sort(), name).toEqual(wanted.sort());
@@ -79,7 +80,10 @@ describe("docs/reference", () => {
   });
 
   test("lists every error code once", () => {
-    const codes = tableOf(reference("errors"), "code").map(([code]) => bare(code as string).replace(" †", ""));
+    const sections = reference("errors").split("\n## ");
+    const codes = sections
+      .flatMap((section) => tableOf(section, "code"))
+      .map(([code]) => bare(code as string).replace(" †", ""));
     expect(new Set(codes).size).toBe(codes.length);
     expect(Object.keys(EXIT_OF).filter((code) => !codes.includes(code))).toEqual([]);
   });
