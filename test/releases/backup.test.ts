@@ -10,7 +10,7 @@ import { codeOf, LIMIT, MixedCluster, SECRET } from "./cluster.js";
 
 test.each(ENGINE_NAMES)("the latest release's nodes are backed up from a directory only (%s)", async (engine) => {
   const cluster = await MixedCluster.create({ engine, secret: SECRET });
-  const directoryOf = (id: number): string => join(cluster.directory, `node-${id}`);
+  const directoryOf = (id: number): string => join(cluster.directory, "data", `node-${id}`);
   await cluster.startWith(latest);
   const client = cluster.clientOf(current);
   await client.clerk.put("k", "v", LIMIT);
