@@ -16,6 +16,7 @@ import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../settings.js";
 import { PIECE_BYTES } from "./capture.js";
 import { writeBackup, type BackupEntry, type BackupPart, type GroupKind } from "./format.js";
 import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "./options.js";
+import { UNFINISHED } from "./restore-directories.js";
 
 /**
  * The options of `backupFromDirectory`. A directory does not record which state machine a group has, and a store that was taken
@@ -30,7 +31,7 @@ export interface DirectoryBackupOptions extends CommonBackupOptions {
 
 /** The fields of node.json that a backup needs. */
 interface NodeFile {
-  readonly format: number;
+  readonly format: number | string;
   readonly clusterId: string;
   readonly nodes?: readonly number[];
   readonly engine?: string;
@@ -38,6 +39,8 @@ interface NodeFile {
 }
 
 const NODE_FILE = "node.json";
+/** Format 2 is that of a restored cluster. It only adds the id of the instance. */
+const NODE_FORMATS: readonly unknown[] = [1, 2];
 const ENTRY_OVERHEAD_BYTES = 16;
 const names = listOf(nonEmpty, "group names");
 
@@ -159,10 +162,13 @@ async function readNodeFile(dir: string): Promise<NodeFile> {
   const node = await readFile(file, "utf8")
     .then((text) => JSON.parse(text) as NodeFile | null)
     .catch(() => null);
+  if (node?.format === UNFINISHED) {
+    throw new WrongDirectoryError(`${dir} holds an unfinished restore; run kvraft restore again`);
+  }
   if (typeof node?.clusterId !== "string" || !Object.hasOwn(engines, node.engine ?? "raft")) {
     throw new WrongDirectoryError(`${file} is missing or damaged; use another node, or copy that file from one`);
   }
-  if (node.format === 1) return node;
+  if (NODE_FORMATS.includes(node.format)) return node;
   throw new WrongDirectoryError(`${file} has format ${JSON.stringify(node.format)}; use the release that wrote it`);
 }
 

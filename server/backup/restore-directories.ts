@@ -2,7 +2,8 @@
 //
 // A node must never start on half of a restore, nor on an empty directory beside full ones. So each directory first gets a
 // node.json that no release accepts. Then all logs are written, and only then the real node.json files. A restore that fails
-// removes what it wrote, and one that finds the remains of a crashed restore replaces them.
+// removes what it wrote, and one that finds the remains of a crashed restore replaces them. It keeps the directories
+// that the crashed restore had finished, because nodes may have run on them since.
 
 import { basename, dirname, join } from "node:path";
 
@@ -35,7 +36,8 @@ export interface NewCluster {
 }
 
 const IDENTITY = "node.json";
-const UNFINISHED = `${JSON.stringify({ format: "of an unfinished restore; run kvraft restore again" })}\n`;
+/** The format of node.json until a restore has finished. A node shows this text when it refuses to start. */
+export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
 
 export const nodeDirectory = (dataDir: string, id: number): string => join(dataDir, `node-${id}`);
 
@@ -59,17 +61,35 @@ async function filesIn(directory: string, disk: Disk): Promise<string[]> {
   return files.sort((a, b) => Number(a === IDENTITY) - Number(b === IDENTITY));
 }
 
+/** Returns what a directory's node.json says, or nothing if it is missing or damaged. */
+async function identityIn(directory: string, disk: Disk): Promise<{ format?: unknown; instanceId?: unknown }> {
+  try {
+    return JSON.parse(Buffer.from(await disk.read(join(directory, IDENTITY))).toString()) ?? {};
+  } catch {
+    return {};
+  }
+}
+
 /** @throws WrongDirectoryError if a node's directory holds anything but the remains of an unfinished restore. */
 export async function checkEmpty(dataDir: string, ids: readonly number[], disk: Disk): Promise<void> {
+  const crashed = new Set<unknown>();
+  const used = new Map<string, unknown>();
   for (const directory of ids.map((id) => nodeDirectory(dataDir, id))) {
     const files = await filesIn(directory, disk);
     if (files.every((file) => file === `${IDENTITY}.tmp`)) continue;
-    const identity = await disk.read(join(directory, IDENTITY)).catch(() => new Uint8Array(0));
-    if (Buffer.from(identity).toString() === UNFINISHED) continue;
-    const advice =
-      "a restore never overwrites data; stop that node and move its directory away, or choose another dataDir";
-    throw new WrongDirectoryError(`${directory} is not empty; ${advice}`);
+    const { format, instanceId } = await identityIn(directory, disk);
+    if (format === UNFINISHED) crashed.add(instanceId);
+    else used.set(directory, instanceId ?? null);
   }
+  if (used.size === 0) return;
+  const names = [...used.keys()].join(", ");
+  const [are, those] = used.size === 1 ? ["is", "that directory"] : ["are", "those directories"];
+  const advice = `stop any node that uses ${those}, move ${those} away`;
+  throw new WrongDirectoryError(
+    [...used.values()].every((instanceId) => crashed.has(instanceId))
+      ? `an earlier restore crashed after it had finished only ${names}; ${advice}, and run this restore again; discard any copies too`
+      : `${names} ${are} not empty, and a restore never overwrites data; ${advice}, or choose another dataDir`,
+  );
 }
 
 /** Writes the directory of every node. @throws WrongDirectoryError, DirectoryLockedError, DiskFullError, DiskFailedError */
@@ -102,7 +122,8 @@ async function fill(
   directories: readonly Directory[],
   groups: readonly FirstState[],
 ): Promise<void> {
-  for (const directory of directories) await (await directory.create(IDENTITY, [Buffer.from(UNFINISHED)])).close();
+  const marker = Buffer.from(`${JSON.stringify({ format: UNFINISHED, instanceId: cluster.instanceId })}\n`);
+  for (const directory of directories) await (await directory.create(IDENTITY, [marker])).close();
   for (const directory of directories) await removeFiles(directory, (file) => file !== IDENTITY);
   for (const { path } of directories) {
     for (const group of groups) await writeGroup(cluster, join(path, group.name), group);

@@ -100,7 +100,13 @@ export async function restore(backup: BackupBytes, options: RestoreOptions): Pro
   (backup as Partial<NodeJS.EventEmitter> | undefined)?.on?.("error", () => {});
   await checkEmpty(dataDir, ids, disk);
   const limits = { ...(signal && { signal }), ...(timeoutMs !== Infinity && { timeoutMs }) };
-  const { header, groups } = await withDeadline(clock, "restore", limits, readBackup(backup));
+  const { header, groups } = await withDeadline(clock, "restore", limits, readBackup(backup)).catch(
+    (error: unknown) => {
+      // Nothing has been written yet, so the error of a cancellation must not leave that in doubt.
+      checkCancelled();
+      throw error;
+    },
+  );
 
   const stores: ReplayedStore[] = [];
   const states: FirstState[] = [];

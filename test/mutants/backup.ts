@@ -56,6 +56,11 @@ export const backupMutants: readonly Mutant[] = [
     "pid !== undefined && (await",
     "false && (await",
   ]),
+  ofCommands("not-of-a-restored-node", "the directory of a restored node is refused", [
+    DIRECTORY,
+    "= [1, 2];",
+    "= [1];",
+  ]),
   ofCommands("file-is-public", "other users can read the file", [
     "tools/cli/backup-files.ts",
     '"wx", PRIVATE_FILE',

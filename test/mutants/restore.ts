@@ -108,7 +108,7 @@ export const restoreMutants: readonly Mutant[] = [
   {
     name: "restore-overwrites",
     bug: "a restore overwrites a directory with data",
-    edits: [[DIRECTORIES, "toString() === UNFINISHED", 'toString() !== ""']],
+    edits: [[DIRECTORIES, "format === UNFINISHED", "format !== undefined"]],
     scripts: files,
     note,
   },

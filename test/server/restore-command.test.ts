@@ -25,6 +25,8 @@ test("kvraft restore reads a file or a pipe, takes flags or a configuration, and
 
   const piped = await kvraft(["restore", "-", ...into("new"), "--engine", "raft"], {}, { input });
   expect(piped.out).toContain("--skip-missed-jobs:\n  report, last run 1970-01-01");
+  expect(piped.out).toContain("group kv: 1 key, 0 leases");
+  expect(piped.out).toContain('with engine raft and cluster id "kvraft"');
   expect((await kvraft(["restore", at("backup"), ...into("new")])).code).toBe(5);
   await using kv = await openStore({ dataDir: at("new") });
   expect(await kv.get("every/report/.last")).toBe("0");

@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 
 import { encode, type Disk, type Runtime } from "../../runtime/index.js";
 import { EntryType } from "../../consensus/index.js";
@@ -105,6 +105,19 @@ test(
 );
 
 test(
+  "a restore that is cancelled while it reads has certainly written nothing",
+  inWorld(async ({ runtime, disk }) => {
+    const stop = new AbortController();
+    async function* stalled(): AsyncGenerator<Uint8Array> {
+      yield Buffer.from("KVRAFTBK");
+      await new Promise(() => stop.abort());
+    }
+    const restoring = restore(stalled(), { ...TWO, runtime, disk, signal: stop.signal });
+    await expect(restoring).rejects.toMatchObject({ code: "ABORTED", maybeApplied: false });
+  }),
+);
+
+test(
   "a full disk leaves no file behind",
   inWorld(async ({ runtime }) => {
     const backup = await backupOf([VERSION, command([EntryKind.plain, [OpKind.put, "k", "x".repeat(20_000)]])]);
@@ -138,6 +151,51 @@ test(
       else expect(await opened.get("k").finally(() => opened.close())).toBe("value");
     }
     expect([...seen]).toEqual(expect.arrayContaining(["empty", "unfinished"]));
+  }),
+);
+
+test(
+  "after a power loss between the last files, the next restore names the directories to move away",
+  inWorld(async ({ runtime }) => {
+    const backup = await backupOf();
+    const three = { dataDir: "/data", nodes: "1=a:7001,2=b:7001,3=c:7001", runtime };
+    for (const finished of [["/data/node-1"], ["/data/node-1", "/data/node-2"]]) {
+      const { sim, disk: first } = worldOf(runtime);
+      const next = `/data/node-${finished.length + 1}/node.json`;
+      const rename = first.rename.bind(first);
+      let writes = 0;
+      await new Promise<void>((crashed) => {
+        // The first node.json of a directory marks it as unfinished, and the second is the real one.
+        vi.spyOn(first, "rename").mockImplementation((from, to) => {
+          if (to !== next || ++writes < 2) return rename(from, to);
+          return new Promise(() => crashed());
+        });
+        void restore(backup, { ...three, disk: first });
+      });
+      sim.losePower();
+      const disk = sim.mount();
+      await expect(restore(backup, { ...three, disk })).rejects.toThrow(
+        new RegExp(`crashed after it had finished only ${finished.join(", ")};.* away, and run this restore again`),
+      );
+      for (const directory of finished) {
+        for (const name of await disk.list(`${directory}/kv`)) await disk.remove(`${directory}/kv/${name}`);
+        await disk.remove(`${directory}/node.json`);
+      }
+      await restore(backup, { ...three, disk });
+    }
+  }),
+);
+
+test(
+  "another cluster's data beside an unfinished restore is not called a part of that restore",
+  inWorld(async ({ runtime, disk: first, sim }) => {
+    const backup = await backupOf();
+    await restore(backup, { dataDir: "/data", runtime, disk: first });
+    const crashed = new Promise<void>((resolve) => sim.endLifeAfter(12, "losePower", () => resolve()));
+    await Promise.race([crashed, restore(backup, { dataDir: "/data", nodes: "2=b:7001", runtime, disk: first })]);
+    const disk = sim.mount();
+    expect(Buffer.from(await disk.read("/data/node-2/node.json")).toString()).toContain("unfinished");
+    await expect(restore(backup, { ...TWO, runtime, disk })).rejects.toThrow(/^\/data\/node-1 is not empty/);
   }),
 );
 

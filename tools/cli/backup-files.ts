@@ -96,7 +96,7 @@ const AGES = [
 ] as const;
 const MAX_LISTED = 20;
 
-const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? "" : "s"}`;
+export const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? "" : "s"}`;
 const timeOf = (ms: number): string => new Date(ms).toJSON()?.replace(/\.\d+Z$/, "Z") ?? String(ms);
 
 function ageOf(ms: number): string {

@@ -7,6 +7,7 @@ import { backupFromDirectory } from "../../server/backup/directory.js";
 import type { BackupProgress, CommonBackupOptions } from "../../server/backup/options.js";
 import { MAY_LACK_WRITES, writeBackupFile, writeBackupOut } from "./backup-files.js";
 import { addCommand, readFlags, warn, type Texts } from "./command.js";
+import { interruptible } from "./interruption.js";
 import { clientFlags, withClient } from "./options.js";
 import { Exit, type Outside } from "./outside.js";
 import { ProgressBar } from "./progress.js";
@@ -64,24 +65,18 @@ async function save(
   const bar = new ProgressBar({ write: outside.err, isTerminal: isTTY === true, columns });
   const onProgress = ({ group, bytes: done, totalBytes }: BackupProgress): void =>
     bar.update(done / totalBytes, `${bytes(done)} of about ${bytes(totalBytes)}, group ${visible(group)}`);
-  const stop = new AbortController();
-  const abort = (): void => stop.abort();
   const hash = createHash("sha256");
   let size = 0;
-  async function* chunks(): AsyncGenerator<Uint8Array> {
-    for await (const chunk of begin({ signal: stop.signal, onProgress })) {
+  async function* chunks(signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    for await (const chunk of begin({ signal, onProgress })) {
       hash.update(chunk);
       size += chunk.length;
       yield chunk;
     }
   }
-  process.once("SIGINT", abort).once("SIGTERM", abort);
-  try {
-    await (file === "-" ? writeBackupOut(outside, chunks(), stop.signal) : writeBackupFile(file, chunks()));
-  } finally {
-    process.off("SIGINT", abort).off("SIGTERM", abort);
-    bar.clear();
-  }
+  await interruptible((signal) =>
+    file === "-" ? writeBackupOut(outside, chunks(signal), signal) : writeBackupFile(file, chunks(signal)),
+  ).finally(() => bar.clear());
   const sha256 = hash.digest("hex");
   const text = `wrote ${bytes(size)} to ${file === "-" ? "standard output" : file}, sha256 ${sha256}`;
   const print = file === "-" ? outside.err : outside.out;

@@ -1,4 +1,5 @@
 import { createReadStream } from "node:fs";
+import { addAbortSignal, Readable } from "node:stream";
 
 import type { Command } from "commander";
 
@@ -7,7 +8,9 @@ import { restore, type RestoreReport } from "../../server/backup/restore.js";
 import { ConfigError } from "../../server/config-error.js";
 import { combine, readConfigFile } from "../../server/config-sources.js";
 import { nodeSettings } from "../../server/settings.js";
+import { counted } from "./backup-files.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
+import { interruptible } from "./interruption.js";
 import { Exit, type Outside } from "./outside.js";
 import { ProgressBar } from "./progress.js";
 import { visible } from "./visible.js";
@@ -57,9 +60,9 @@ async function run(file: string, texts: Texts, outside: Outside): Promise<number
   if (given.dataDir === undefined) throw new ConfigError("dataDir", "say where to write the nodes with --data-dir DIR");
   const bar = new ProgressBar({ write: outside.err, isTerminal: outside.isTerminal && texts["json"] === undefined });
   const options = { nodes: given.nodes, dataDir: given.dataDir, engine: given.engine, clusterId: given.clusterId };
-  const report = await restore(read(file, outside, bar), { ...options, above, skipMissedJobs }).finally(() =>
-    bar.clear(),
-  );
+  const report = await interruptible((signal) =>
+    restore(read(file, outside, bar, signal), { ...options, above, skipMissedJobs, signal }),
+  ).finally(() => bar.clear());
   outside.out(visible(`${texts["json"] === undefined ? describe(report) : JSON.stringify(report)}\n`));
   return Exit.ok;
 }
@@ -69,12 +72,18 @@ function defaultsOf(settings: Readonly<Record<string, { readonly defaultValue: u
   return Object.fromEntries(defaults.filter(([, value]) => value !== undefined));
 }
 
-async function* read(file: string, outside: Outside, bar: ProgressBar): AsyncGenerator<Uint8Array> {
+async function* read(
+  file: string,
+  outside: Outside,
+  bar: ProgressBar,
+  signal: AbortSignal,
+): AsyncGenerator<Uint8Array> {
   let bytes = 0;
   try {
-    for await (const chunk of file === "-"
-      ? await inputOf(outside)
-      : createReadStream(file, { highWaterMark: 1 << 20 })) {
+    const source = file === "-" ? await inputOf(outside) : createReadStream(file, { highWaterMark: 1 << 20 });
+    // A pipe that stays open would keep the process alive after Ctrl-C.
+    if (source instanceof Readable) addAbortSignal(signal, source);
+    for await (const chunk of source) {
       bytes += (chunk as Uint8Array).length;
       bar.update(null, `read ${Math.round(bytes / 2 ** 20)} MiB`);
       yield chunk as Uint8Array;
@@ -93,7 +102,9 @@ function describe(report: RestoreReport): string {
   const { backup, nodes, jobs, users, revision } = report;
   const lines = [
     `restored the backup of ${timeOf(backup.createdAtMs)} as cluster "${report.clusterId}", engine ${report.engine}`,
-    ...report.stores.map(({ group, keys, leases }) => `group ${group}: ${keys} keys, ${leases} leases`),
+    ...report.stores.map(
+      ({ group, keys, leases }) => `group ${group}: ${counted(keys, "key")}, ${counted(leases, "lease")}`,
+    ),
     ...report.customGroups.map((group) => `group ${group}: a program's own state, unchanged`),
     `revisions, versions and fencing tokens continue above ${revision}; store them in 64-bit columns`,
   ];
@@ -113,7 +124,11 @@ function describe(report: RestoreReport): string {
       "these users exist, even if they were removed after the backup; their secrets need the old nodes' secret";
     lines.push("", `${what}:`, ...listed(users));
   }
-  lines.push("", "stop all old nodes, then copy each directory to its machine and start the node there:");
+  const settings = `engine ${report.engine} and cluster id "${report.clusterId}"`;
+  lines.push(
+    "",
+    `stop all old nodes, then copy each directory to its machine and start the node there, with ${settings}:`,
+  );
   return [...lines, ...nodes.map(({ directory }) => `  ${directory}`)].join("\n");
 }
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 
 import { readBackup } from "../../../server/backup/format.js";
-import { backupFromDirectory, inspectBackup, openStore } from "../../../server/index.js";
+import { backupFromDirectory, inspectBackup, openStore, restore } from "../../../server/index.js";
 import { ENGINE_NAMES } from "../../../server/settings.js";
 import { NO_CHANGE, openStorage } from "../../../storage/index.js";
 import { writeBackupFile } from "../../../tools/cli/backup-files.js";
@@ -56,6 +56,55 @@ test.each(ENGINE_NAMES)("a directory of release 0.1 is read (%s)", async (engine
   expect(await contentsOf(backupFromDirectory(dir, { customGroups: ["sum"] }))).toEqual(Object.fromEntries(values));
   expect(await failureOf(backupFromDirectory(dir))).toMatch(/^CONFIG .* unknown kind: sum/);
 });
+
+test.each(ENGINE_NAMES)(
+  "the directory of a restored node is read, so a second loss has a way out (%s)",
+  async (engine) => {
+    await using old = await openStore();
+    await old.put("a", "before");
+    const dataDir = scratch();
+    await restore(old.backup(), { dataDir, engine });
+    expect(await contentsOf(backupFromDirectory(dataDir))).toEqual({ a: "before" });
+    const store = await openStore({ dataDir, engine });
+    await store.put("b", "after");
+    await store.close();
+    expect(await contentsOf(backupFromDirectory(dataDir))).toEqual({ a: "before", b: "after" });
+
+    for (const [content, message] of [
+      [{ format: 3, clusterId: "kvraft" }, "use the release that wrote it"],
+      [{ format: "of an unfinished restore; run kvraft restore again" }, "run kvraft restore again"],
+    ] as const) {
+      writeFileSync(join(dataDir, "node-1", "node.json"), JSON.stringify(content));
+      expect(await failureOf(backupFromDirectory(dataDir))).toContain(message);
+    }
+  },
+);
+
+test.each(["SIGINT", "SIGTERM", "SIGHUP"] as const)(
+  "%s ends a backup or a restore, and leaves no file",
+  async (signal) => {
+    const dir = scratch();
+    const listeners = process.listenerCount(signal);
+    for (const args of [
+      ["backup", join(dir, "kv.backup"), "--from-dir", `${OLD}/raft/node-3`, "--custom-groups", "sum"],
+      ["restore", `${ROOT}test/fixtures/backup/format-1.backup`, "--nodes", "1=127.0.0.1:7001", "--data-dir", dir],
+    ]) {
+      let listenersForEcho = 0;
+      const send = (event: string | symbol): void => {
+        if (event !== signal) return;
+        queueMicrotask(() => {
+          process.emit(signal, signal);
+          // Under npx the signal arrives twice, and the second would end the process if nothing listened.
+          listenersForEcho = process.listenerCount(signal) - listeners;
+        });
+      };
+      process.on("newListener", send);
+      const { err } = await kvraft(args).finally(() => process.off("newListener", send));
+      expect([err, readdirSync(dir), listenersForEcho]).toEqual([expect.stringContaining("[ABORTED]"), [], 1]);
+      expect(process.listenerCount(signal)).toBe(listeners);
+    }
+  },
+);
 
 test("a Paxos log is taken up to its first hole", async () => {
   const dir = scratch();
