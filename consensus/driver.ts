@@ -254,6 +254,12 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
     return this.#members.change(next, options, begin, this.#flush);
   }
 
+  setFirstMembers(list: MemberList): void {
+    if (this.#isKilled) return;
+    this.#core.setFirstMembers?.(this.#now(), list);
+    this.#run();
+  }
+
   onMembers(listener: () => void): () => void {
     return this.#members.subscribe(listener);
   }

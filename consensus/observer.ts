@@ -94,6 +94,10 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     return this.#observe({ type: "propose", commands: [], members: next }, () => this.#core.changeMembers(now, next));
   }
 
+  setFirstMembers(now: number, list: MemberList): void {
+    this.#observe({ type: "propose", commands: [], members: list }, () => this.#core.setFirstMembers?.(now, list));
+  }
+
   read(now: number, read: number): boolean {
     return this.#observe({ type: "read", read }, () => this.#core.read(now, read));
   }

@@ -93,11 +93,17 @@ export interface ReplicatedLog {
    * leader has committed an entry of its term and the last change; InvalidArgumentError if `next` is not a safe step.
    */
   changeMembers(next: MemberList, options?: CallOptions): Promise<void>;
+  /**
+   * Sets the members with which the log begins, for an owner that learns them only after the start. It is not stored, so repeat it
+   * after each start. All servers must get the same list, and no other list may ever have had a leader. A list of generation 1 or
+   * higher is final.
+   */
+  setFirstMembers(list: MemberList): void;
   /** Calls `listener` whenever the result of `members()` has changed. Returns a function that unsubscribes. */
   onMembers(listener: () => void): () => void;
 }
 
-type MemberMethod = "members" | "changeMembers" | "onMembers";
+type MemberMethod = "members" | "changeMembers" | "setFirstMembers" | "onMembers";
 
 /** A replicated log whose members may be fixed. An engine that a program writes itself need not implement more. */
 export interface BasicLog extends Omit<ReplicatedLog, MemberMethod>, Partial<Pick<ReplicatedLog, MemberMethod>> {}

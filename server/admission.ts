@@ -112,12 +112,19 @@ export class AdmissionFilter {
     };
   }
 
-  service(inner: Service): Service {
+  /** While `isFenced`, only messages from a list that names this node's incarnation pass, and so none among the founders. */
+  service(inner: Service, isFenced = (): boolean => false): Service {
     const handlers = Object.fromEntries(
       [...inner.handlers].map(([method, handler]) => {
         const isFromLeader = LEADER_METHODS.includes(method);
         const filtered = (envelope: unknown, caller?: Caller): unknown => {
           const args = this.#unwrap(envelope, caller);
+          if (isFenced() && (envelope as Envelope)[3] !== Proof.listed) {
+            throw new KvraftError(
+              "NOT_ADMITTED",
+              "this group was added later, and does not begin with the first members",
+            );
+          }
           if (isFromLeader) this.fromLeaders++;
           return handler(args, caller);
         };

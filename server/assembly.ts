@@ -164,7 +164,8 @@ export class Assembly implements NodeParts {
       addServices(this.options, this.listed, (group) => this.#node.rsm(group));
       const { clock } = this.runtime;
       const replicated = this.#joiningCluster();
-      this.#peers.follow(replicated.logs);
+      this.system.starts.update();
+      this.#peers.follow(Array.from(this.groups.values(), ({ raft }) => raft));
       const joining = new Joining({
         identity,
         config,
@@ -209,10 +210,15 @@ export class Assembly implements NodeParts {
 
   #joiningCluster(): JoiningCluster {
     const groups = [...this.groups.values()];
+    const begun = (): Group[] => groups.filter((group) => !this.system.starts.isWaiting(group));
     return {
-      logs: groups.map(({ raft }) => raft),
+      get logs() {
+        return begun().map(({ raft }) => raft);
+      },
+      groups: [...this.groups.keys()],
       version: () => Math.min(...[...this.listed.values()].map(({ service }) => service.versions.cluster)),
       desired: () => this.system.desired(),
+      probe: (node) => this.system.call(node),
       replace: async (node) => {
         await this.#node.members.replace(node.id, node, { wait: false, timeoutMs: REPLACE_TIMEOUT_MS });
       },
@@ -273,6 +279,7 @@ export class Assembly implements NodeParts {
     const isListed = this.#isListed(group);
     const endOf = (member: Member): ClientEnd =>
       admission.end(peers.endOf(member, group), member, peers.callerEndOf(member.id, group));
+    const isFenced = (): boolean => this.system.starts.isFenced(group);
     return Group.open({
       ...groupConfigOf(group, this.config, this.runtime),
       ids: identity.founders,
@@ -280,8 +287,9 @@ export class Assembly implements NodeParts {
         endOf: isListed ? endOf : (member) => this.#fromMembersVersion(endOf(member)),
         incarnation: identity.memberIncarnation,
         // A node that replaces its lost data learns only from its peers whether it will be added again.
-        isJoining: identity.isJoining || (() => identity.isJoining),
+        isJoining: identity.isJoining || (() => identity.isJoining || isFenced()),
       },
+      isFenced,
       ends: peers.endsOf(group),
       runtime: this.runtime,
       maxRaftState: this.options.maxRaftStates?.[group] ?? this.config.maxRaftState,

@@ -66,6 +66,8 @@ export interface GroupOptions {
   readonly watcher: GroupWatcher | undefined;
   /** Filters the consensus messages between this node and its peers. */
   readonly admission: AdmissionFilter;
+  /** Whether the group must not begin with `ids`; see group-starts.ts. */
+  readonly isFenced?: () => boolean;
   readonly logger: Logger;
   readonly listener: GroupListener;
 }

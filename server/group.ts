@@ -155,7 +155,7 @@ export class Group {
     // eslint-disable-next-line typescript/no-unnecessary-type-assertion -- it makes the optional methods required
     this.raft = this.service.raft as ReplicatedLog;
     this.wasEmpty = this.raft.status().lastIndex === 0;
-    this.servers.peer.addService(admission.service(this.raft.service));
+    this.servers.peer.addService(admission.service(this.raft.service, options.isFenced));
     this.raft.onStateChange(() => this.#onStateChange());
     watch?.begun?.(this.kv);
     if (durable !== null) {

@@ -41,6 +41,8 @@ export interface Content {
   readonly blank?: boolean;
   /** The generation of the members that added this node. A node that took part in bootstrapping has none. */
   readonly joinedAt?: number;
+  /** The groups that this founder had when the members were first about to change; see group-starts.ts. */
+  readonly firstGroups?: readonly string[];
   /** The cluster version, as far as this node knew it. It only relaxes the checks at startup. If it is absent, it is 1. */
   readonly clusterVersion?: number;
   /** The number of the newest log file of each group that has one. If a listed file is missing, data were lost. */

@@ -184,6 +184,21 @@ export class Identity {
     });
   }
 
+  /** The groups that this founder had when it was sealed, or null if it was not. */
+  get firstGroups(): readonly string[] | null {
+    return this.#content.firstGroups ?? null;
+  }
+
+  /** Persists, once, which groups this founder has or has had, and returns them; see group-starts.ts. @throws as `admit` */
+  seal(running: readonly string[]): Promise<readonly string[]> {
+    return this.#change(async () => {
+      if (this.firstGroups !== null) return this.firstGroups;
+      const firstGroups = [...new Set([...running, ...Object.keys(this.#content.groups ?? {})])];
+      await this.#save({ ...this.#content, firstGroups });
+      return firstGroups;
+    });
+  }
+
   /** Persists that the cluster has reached a version. @throws as `admit` */
   recordVersion(clusterVersion: number): Promise<void> {
     return this.#change(() => this.#save({ ...this.#content, clusterVersion }));

@@ -22,10 +22,15 @@ const CHECK_MS = 1000;
 
 /** The replicated state that `Joining` reads and changes. */
 export interface JoiningCluster {
+  /** The logs of the groups that have begun. */
   readonly logs: readonly ReplicatedLog[];
+  /** The names of all groups. */
+  readonly groups: readonly string[];
   /** Returns the lowest cluster version among the groups. */
   version(): number;
   desired(): MemberList | null;
+  /** Asks `node` what it is, for a leader that has the same id. */
+  probe(node: NodeAddress): Promise<unknown>;
   /** Makes the present incarnation of `node` a desired member, in place of the one with the same id. */
   replace(node: NodeAddress): Promise<unknown>;
 }
@@ -58,6 +63,8 @@ export class Joining {
     this.#options = options;
     this.service = makeService(JOINING_SERVICE, {
       Standing: (_args: unknown, caller?: Caller) => this.#standing(Number(caller?.name)),
+      Probe: (address: unknown, caller?: Caller) => options.cluster.probe(this.#nodeAt(Number(caller?.name), address)),
+      Seal: (incarnation: unknown) => this.#seal(incarnation),
       Replace: (args: unknown, caller?: Caller) => this.#replace(Number(caller?.name), args),
     });
   }
@@ -297,6 +304,18 @@ export class Joining {
       lists: lists.every(({ generation }) => generation >= (joinedAt ?? 0)) ? lists : [],
       desired: cluster.desired(),
     };
+  }
+
+  #nodeAt(id: number, address: unknown): NodeAddress {
+    const node = typeof address === "string" && address !== "" && this.#options.peers.addressOf({ id, address });
+    if (!node) throw new InvalidArgumentError("malformed request: expected an address");
+    return node;
+  }
+
+  /** Resolves to this founder's groups, or to null if the leader means another data directory; see group-starts.ts. */
+  async #seal(incarnation: unknown): Promise<readonly string[] | null> {
+    const { identity, cluster } = this.#options;
+    return identity.isAdmitted && incarnation === identity.incarnation ? identity.seal(cluster.groups) : null;
   }
 
   /** Handles a peer's request to replace its lost data. Resolves to the reason for a refusal, or to "". */

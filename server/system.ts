@@ -7,12 +7,14 @@ import { StoppedError, VersionError, versionTooLow } from "../service/internal.j
 import { NODE_SERVICE, type AdminReply, type MemberReply } from "./admin.js";
 import type { MemberAccess } from "./cluster-members.js";
 import type { Group } from "./group.js";
+import { GroupStarts } from "./group-starts.js";
 import { MEMBERS_VERSION } from "./identity.js";
 import { describeRequest, MemberChangeError, planChange, type MemberRequest, type Probe } from "./member-change.js";
 import type { NodeParts } from "./node-parts.js";
 import { clusterStatus, nodeStatus } from "./node-status.js";
 import { addressText } from "./peers.js";
 import { NODE_GROUP, USERS_GROUP, type NodeAddress } from "./settings.js";
+import { JOINING_SERVICE } from "./standing.js";
 import { setTarget, type SystemState, type Target } from "./system-state.js";
 import { UnavailableError } from "./unavailable.js";
 
@@ -22,6 +24,7 @@ const STARTUP_MS = 2500;
 const RETRY_MS = 100;
 
 export class System {
+  readonly starts: GroupStarts;
   readonly #parts: NodeParts;
   readonly #state: SystemState;
   #reconcilers: readonly Reconciler[] = [];
@@ -29,6 +32,7 @@ export class System {
   constructor(parts: NodeParts, state: SystemState) {
     this.#parts = parts;
     this.#state = state;
+    this.starts = new GroupStarts(parts, state);
   }
 
   /** Returns the desired members as far as this node has applied them, or null if they have never been changed. */
@@ -57,15 +61,18 @@ export class System {
       const onError = (err: Error): void => logger.warn({ group, err }, "a change of members failed; retrying");
       return new Reconciler({ log, clock, desired, electionTimeoutMs, onStep, onError });
     });
+    this.starts.update();
     // Wake them from a timer, because the target changes while a log entry is being applied.
     this.#state.onTarget = () => {
       clock.setTimeout(() => {
+        this.starts.update();
         for (const reconciler of this.#reconcilers) reconciler.wake();
       }, 0);
     };
   }
 
   stop(): void {
+    this.starts.stop();
     for (const reconciler of this.#reconcilers) reconciler.stop();
     this.#reconcilers = [];
   }
@@ -87,7 +94,7 @@ export class System {
         request.remove === this.#parts.id &&
         !this.#isThisNode(request.add, before)
       ) {
-        await this.#handOver(group);
+        await this.#handOver(group, request.dryRun);
       }
       const target = await planChange(request, {
         ...{ target: before, present, own: nodeStatus(this.#parts) },
@@ -95,6 +102,7 @@ export class System {
         probeNew: (node) => this.#probeNew(node, before),
       });
       if (target === before || request.dryRun) return { target, isNew: target !== before };
+      if (stored === null) await this.starts.seal(before);
       if (await client.submit(setTarget(target), LOG_DEADLINE)) {
         logger.info({ audit: true, generation: target.generation }, `accepted: ${describeRequest(request)}`);
         return { target, isNew: true };
@@ -109,12 +117,13 @@ export class System {
     return node.id === id && addresses.includes(addressText(node));
   }
 
-  /** A node cannot call a successor that has its own id, so another node must lead. This method always throws. */
-  async #handOver({ raft }: Group): Promise<never> {
+  /** A node cannot call a successor that has its own id, so another node must lead. Unless `dryRun`, this method throws. */
+  async #handOver({ raft }: Group, dryRun: boolean): Promise<void> {
     if (!raft.status().followers.some(({ active, isVoter }) => active && isVoter)) {
       const what = "no other voter is alive to take over from this node; give its successor another id";
       throw new MemberChangeError("NO_MAJORITY", what);
     }
+    if (dryRun) return;
     await raft.transferLeadership(undefined, LOG_DEADLINE);
     throw new UnavailableError("it has transferred leadership, because it is the node to be replaced");
   }
@@ -128,10 +137,20 @@ export class System {
   }
 
   async #probe(node: NodeAddress, target: Target): Promise<Probe | string> {
-    const { identity, peers } = this.#parts;
+    const { groups, id, identity, peers } = this.#parts;
     if (this.#isThisNode(node, target)) {
       return { incarnation: identity.memberIncarnation, isWaiting: false, status: nodeStatus(this.#parts) };
     }
+    if (node.id !== id) return this.call(node);
+    const { followers } = (groups.get(USERS_GROUP) as Group).raft.status();
+    const relay = followers.find(({ active, isVoter }) => active && isVoter);
+    const probe = relay && (await peers.call<Probe | string>(relay.id, `${JOINING_SERVICE}.Probe`, addressText(node)));
+    return probe ?? "it does not answer";
+  }
+
+  /** Asks another node what it is. A leader has a follower do so for a node that has the leader's id. */
+  async call(node: NodeAddress): Promise<Probe | string> {
+    const { peers } = this.#parts;
     const standing = await peers.standingOf(node);
     if (typeof standing === "string") return standing;
     const reply = await peers.callAt<AdminReply>(node, `${NODE_SERVICE}.Status`, []);

@@ -1,4 +1,4 @@
-import { decodeMembers, firstMemberList, isSameServer, voterIds, type MemberList } from "./member-list.js";
+import { decodeMembers, firstMemberList, isSameList, isSameServer, voterIds, type MemberList } from "./member-list.js";
 import { EntryType, type CoreOptions, type Entry, type ServerLog, type Snapshot } from "./types.js";
 
 /** A member list, and the log index from which it holds. */
@@ -52,8 +52,15 @@ export class MemberHistory {
   noteSnapshot({ index, members, memberList, membersIndex = index }: Snapshot): void {
     this.#snapshotIndex = index;
     if (memberList !== undefined) this.#base = { index: membersIndex, list: memberList };
-    else if (members.length > 0) this.#base = { index: 0, list: firstMemberList(members) };
+    else if (members.length > 0) this.setFirst(firstMemberList(members));
     this.#prune();
+  }
+
+  /** Replaces the first list, unless it is past generation 0. Returns whether that has changed it. */
+  setFirst(list: MemberList): boolean {
+    if (this.#base.list.generation > 0 || isSameList(this.#base.list, list)) return false;
+    this.#base = { index: 0, list };
+    return true;
   }
 
   #add(index: number): void {

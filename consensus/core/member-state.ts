@@ -1,7 +1,7 @@
 import { DeprecatedStateNames } from "./deprecated.js";
 import { stayers } from "./member-changes.js";
 import { MemberHistory } from "./member-history.js";
-import { isSameList } from "./member-list.js";
+import { isSameList, type MemberList } from "./member-list.js";
 import { Members } from "./members.js";
 import type { Progress } from "./progress.js";
 import type { CoreOptions, ServerLog, Snapshot } from "./types.js";
@@ -53,6 +53,13 @@ export abstract class MemberState<P extends Progress> extends DeprecatedStateNam
   /** The ids of the voting servers in the configuration as of entry `index`. */
   membersAt(index: number): readonly number[] {
     return this.memberHistory.forSnapshot(index).members;
+  }
+
+  /** See `ReplicatedLog.setFirstMembers`. Returns whether other members are in effect now. */
+  setFirstMembers(list: MemberList): boolean {
+    const before = this.members;
+    if (this.memberHistory.setFirst(list)) this.updateMembers();
+    return this.members !== before;
   }
 
   /** Whether a change of members has begun and is not known to be committed. */

@@ -407,6 +407,12 @@ export class ServerCore<
     state.send(state.transferTarget, message);
   }
 
+  setFirstMembers(now: number, list: MemberList): void {
+    const state = this.#at(now);
+    // The votes that a candidate has collected are those of other members.
+    if (state.setFirstMembers(list) && state.role !== "follower") state.becomeFollower(state.term, null);
+  }
+
   stepDown(now: number): void {
     const state = this.#at(now);
     if (!state.isLeader()) return;

@@ -257,6 +257,8 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
    * @throws MembersBusyError; InvalidArgumentError if `next` is not a safe step.
    */
   changeMembers(now: number, next: MemberList): boolean;
+  /** See `ReplicatedLog.setFirstMembers`. */
+  setFirstMembers?(now: number, list: MemberList): void;
   /** Registers a read under the caller's id, or returns false if this server is not the leader. Call `flush` afterwards. */
   read(now: number, read: number): boolean;
   /** Sends the messages for the proposals and reads since the last flush. */

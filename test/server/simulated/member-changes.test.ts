@@ -171,6 +171,12 @@ test("the leader can be replaced by a node with its id on another machine", () =
     const old = await cluster.leader("users");
     const { id } = old;
     await cluster.join(4, { myid: id });
+    const termOf = (): number | undefined => old.status().groups["users"]?.term;
+    const [term, dryRun] = [termOf(), { dryRun: true }];
+    expect(await client.members.replace(id, { ...cluster.addressOf(4), id }, dryRun)).toMatchObject({ isNew: true });
+    const mistyped = client.members.replace(id, { ...cluster.addressOf(5), id }, dryRun);
+    expect(await refusalOf(mistyped)).toMatch(/^NODE_UNREACHABLE/);
+    expect(termOf()).toBe(term);
     await client.members.replace(id, { ...cluster.addressOf(4), id });
     await cluster.until(() => old.status().isRemoved === true);
     const { members } = await client.members.list();
