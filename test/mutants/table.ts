@@ -12,6 +12,7 @@ import { memberChangeMutants } from "./member-changes.js";
 import { memberSweepMutants } from "./member-sweep.js";
 import type { Mutant } from "./mutant.js";
 import { nodeMutants } from "./nodes.js";
+import { addedGroupMutants } from "./added-groups.js";
 import { joiningMutants } from "./joining.js";
 import { paxosMutants } from "./paxos.js";
 import { logMutants } from "./replication.js";
@@ -54,6 +55,7 @@ export const mutants: readonly Mutant[] = [
   ...nodeMutants,
   ...desiredMemberMutants,
   ...joiningMutants,
+  ...addedGroupMutants,
   ...deploymentMutants,
   ...upgradeMutants,
   ...streamMutants,

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 
 import type { KvClient, KvNode } from "../../../server/index.js";
+import { allGroups } from "../../../server/status.js";
 import type { NodeCluster, NodeClusterOptions } from "../../../tools/sweep/nodes/index.js";
 import type { NodeSettings } from "../../../tools/sweep/nodes/machine.js";
 import { withNodes } from "../../harness/node-story.js";
@@ -39,7 +40,11 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
         await tell(cluster, client);
         expect(cluster.failures).toEqual([]);
       },
-      { spares: 2, ...options, settings: { engine, heartbeatInterval: 200, electionTimeout: 600 } },
+      {
+        spares: 2,
+        ...options,
+        settings: { ...options?.settings, engine, heartbeatInterval: 200, electionTimeout: 600 },
+      },
     );
 
   test(
@@ -127,29 +132,37 @@ describe.each(["raft", "paxos"] as const)("%s", (engine) => {
     }),
   );
 
-  test(
-    "a restored cluster forgets the old one's members, changes its own, and begins an added group",
-    story(async (cluster, client) => {
-      await cluster.join(4);
-      await client.members.replace(1, cluster.addressOf(4));
-      await restart(cluster, [2, 3, 4], MORE);
-      await write(cluster, "a");
-      await restart(cluster, [2, 3, 4], {});
-      const backup = await collect(client.backup());
-      const { settings } = await restoreInto(cluster, backup, { ids: [1, 2] });
-      const node = cluster.node(1);
-      await node.users();
-      expect(await node.members.list()).toMatchObject({ generation: 0, isChanging: false });
-      expect(await idsOf(node)).toEqual([1, 2]);
+  // Without a secret the backup lacks the system group, so the restored cluster begins one.
+  test.each([
+    ["with", false],
+    ["without", true],
+  ])(
+    "a restored cluster %s a secret forgets the old one's members, changes its own, and begins an added group",
+    (_, allowUnauthenticated) =>
+      story(
+        async (cluster, client) => {
+          await cluster.join(4);
+          await client.members.replace(1, cluster.addressOf(4));
+          await restart(cluster, [2, 3, 4], MORE);
+          await write(cluster, "a");
+          await restart(cluster, [2, 3, 4], {});
+          const backup = await collect(client.backup());
+          const { settings } = await restoreInto(cluster, backup, { ids: [1, 2] });
+          const node = cluster.node(1);
+          await cluster.until(() => allGroups(node.status())["users"]?.isCaughtUp === true);
+          expect(await node.members.list()).toMatchObject({ generation: 0, isChanging: false });
+          expect(await idsOf(node)).toEqual([1, 2]);
 
-      await cluster.join(5, {}, [1]);
-      await node.members.replace(2, cluster.addressOf(5));
-      cluster.crash(2);
-      await restart(cluster, [5], MORE);
-      await restart(cluster, [1], { ...MORE, dataDir: settings.dataDir as string });
-      await write(cluster, "b");
-      expect(await idsOf(cluster.node(5))).toEqual([1, 5]);
-      expect(await cluster.node(5).clerk.get("k")).toBe("a");
-    }),
+          await cluster.join(5, {}, [1]);
+          await node.members.replace(2, cluster.addressOf(5));
+          cluster.crash(2);
+          await restart(cluster, [5], MORE);
+          await restart(cluster, [1], { ...MORE, dataDir: settings.dataDir as string });
+          await write(cluster, "b");
+          expect(await idsOf(cluster.node(5))).toEqual([1, 5]);
+          expect(await cluster.node(5).clerk.get("k")).toBe("a");
+        },
+        { settings: { allowUnauthenticated } },
+      )(),
   );
 });

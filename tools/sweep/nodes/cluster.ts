@@ -116,7 +116,8 @@ export class NodeCluster {
     const host = this.cluster.client(this.#clients++);
     const { clock, random } = this.runtime;
     const runtime = { clock, random: forkRandom(random, host.name) };
-    return connect({ nodes: this.addresses, secret: this.secret, ...options, runtime, sockets: socketsOf(host) });
+    const secret = this.#settings.allowUnauthenticated ? {} : { secret: this.secret };
+    return connect({ nodes: this.addresses, ...secret, ...options, runtime, sockets: socketsOf(host) });
   }
 
   /** Waits until all nodes of `ids`, by default the running ones, agree on one of them as leader. */

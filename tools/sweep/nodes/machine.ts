@@ -2,7 +2,10 @@ import { startNode, type KvNode, type NodeAddress, type NodeOptions } from "../.
 import { Machine, type Process } from "../../../sim/internal.js";
 import { SECRET } from "./addresses.js";
 
-/** The node options other than those that the machine provides. By default `nodes` are the founders, and `myid` is the machine's. */
+/**
+ * The node options other than those that the machine provides. By default `nodes` are the founders, and `myid` is the machine's.
+ * With `allowUnauthenticated` the node has no secret.
+ */
 export type NodeSettings = Partial<Omit<NodeOptions, "secret" | "runtime" | "disk" | "sockets">>;
 
 /** A group that stopped because of an error. */
@@ -57,7 +60,8 @@ export class NodeMachine extends Machine {
   async #run(process: Process): Promise<KvNode> {
     const { founders: nodes, failures } = this.#context;
     const { disk, sockets } = process;
-    const own = { secret: SECRET, runtime: process, disk, sockets };
+    const secret = this.settings.allowUnauthenticated ? {} : { secret: SECRET };
+    const own = { ...secret, runtime: process, disk, sockets };
     const node = await startNode({ dataDir: "/data", nodes, myid: this.id, ...this.settings, ...own });
     node.on("error", (error, group) => void failures.push({ id: this.id, group, error }));
     this.node = node;
