@@ -22,6 +22,14 @@ export const addedGroupMutants: readonly Mutant[] = [
     "return isAdded && false;",
   ),
   mutant(
+    "sealed-founder-votes",
+    "a founder that has missed every change begins an added group with the vote of a removed one",
+    STORIES,
+    "server/admission.ts",
+    "if (isFenced() && ",
+    "if (!isFenced && ",
+  ),
+  mutant(
     "founders-groups-are-not-recorded",
     "a group whose data are on a lost founder begins again, empty",
     STORIES,

@@ -51,8 +51,8 @@ export const desiredMemberMutants: readonly Mutant[] = [
   ]),
   ofRules("snapshot-forgets-the-target", "an unfinished change is lost with a snapshot", [
     STATE,
-    "[...super.snapshot(), encode(this.#target)]",
-    "[...super.snapshot(), encode(this.#target)].slice(0, 1)",
+    "encode(this.#target)",
+    "encode(null)",
   ]),
   caughtBy("test/security/members.test.ts")("any-client-changes-members", "a client may change the members", [
     "server/admin.ts",
