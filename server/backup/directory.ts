@@ -95,9 +95,8 @@ async function* partsOf(
     for (const { name, snapshot, entries } of groups) {
       const [index, term] = [snapshot?.index ?? 0, (snapshot?.about[0] as number | undefined) ?? 0];
       yield { type: "group", group: { name, kind: kinds.get(name) as GroupKind, index, term } };
-      for (let at = 0; snapshot !== null && at < snapshot.data.length; at += PIECE_BYTES) {
+      for await (const bytes of piecesOf(snapshot)) {
         check();
-        const bytes = await snapshot.data.read(at, PIECE_BYTES);
         progress(name, bytes.length, total);
         yield { type: "snapshot", bytes };
       }
@@ -110,6 +109,11 @@ async function* partsOf(
   } finally {
     stopWatching?.();
   }
+}
+
+async function* piecesOf(snapshot: StoredState["snapshot"]): AsyncGenerator<Uint8Array> {
+  if (snapshot === null) return;
+  for (let at = 0; at < snapshot.data.length; at += PIECE_BYTES) yield await snapshot.data.read(at, PIECE_BYTES);
 }
 
 /** Returns the log up to its first hole. Only Paxos has holes, and an entry behind one may depend on the missing entry. */

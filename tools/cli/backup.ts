@@ -62,7 +62,7 @@ async function save(
   begin: (options: CommonBackupOptions) => AsyncIterable<Uint8Array>,
 ): Promise<void> {
   const { isTTY, columns } = process.stderr;
-  const bar = new ProgressBar({ write: outside.err, isTerminal: isTTY === true, columns });
+  const bar = new ProgressBar({ write: outside.err, isTerminal: isTTY, columns });
   const onProgress = ({ group, bytes: done, totalBytes }: BackupProgress): void =>
     bar.update(done / totalBytes, `${bytes(done)} of about ${bytes(totalBytes)}, group ${visible(group)}`);
   const hash = createHash("sha256");
