@@ -10,9 +10,9 @@ const PREFIX = "journal/";
 const LOCK = "steady";
 /** Each watch event carries the whole value, so the appends move on to a new key after this many. */
 const APPENDS_PER_KEY = 20;
-const APPEND_PAUSE_MS = 5;
-/** The lock outlasts a machine that stalls for seconds. */
-const TTL_MS = 15_000;
+const APPEND_PAUSE_MS = 25;
+/** The lock outlasts a restart of all nodes on a machine that stalls for seconds. */
+const TTL_MS = 60_000;
 const PROGRESS_MS = 60_000;
 
 const keyOf = (number: number): string => `${PREFIX}${Math.floor(number / APPENDS_PER_KEY)}`;

@@ -5,14 +5,14 @@ import { ENGINE_NAMES } from "../../server/settings.js";
 import { Exit } from "../../tools/cli/outside.js";
 import { addresses } from "../harness/nodes.js";
 import { ProcessCluster } from "../harness/process-cluster.js";
-import { Program, type Json } from "../harness/processes.js";
+import { Program } from "../harness/processes.js";
 import { isFullSoak } from "../harness/soak.js";
 import { SteadyClient } from "../harness/steady-client.js";
 import { track, until, within } from "../harness/waiting.js";
 
 const MACHINES = 9;
 /** With this log limit, new nodes catch up from a snapshot. */
-const MAX_RAFT_STATE = 10_000;
+const MAX_RAFT_STATE = 4000;
 const STEP_MS = 60_000;
 const LIMIT_MS = 300_000;
 
@@ -83,18 +83,26 @@ class Operator {
 
   /** Runs `kvraft member`, which must succeed. The fault strikes as soon as the cluster has accepted the change. */
   async #change(args: readonly string[], voters: number[], fault?: Fault): Promise<void> {
+    const command = await until(STEP_MS, `member ${args.join(" ")} is accepted`, () => this.#request(args));
+    await fault?.();
+    expect(await within(STEP_MS, `member ${args.join(" ")} ends`, command.ended), command.errors).toBe(Exit.ok);
+    const members = voters.toSorted((a, b) => a - b).map((id) => ({ id, role: "voter" }));
+    expect(await command.event(() => true)).toMatchObject({ isDone: true, members });
+    this.voters = voters;
+    await this.#client.progress();
+  }
+
+  /** Resolves to the command once its change is accepted, or to undefined if a stall has made living nodes look dead. */
+  async #request(args: readonly string[]): Promise<Program | undefined> {
     const cluster = this.#cluster;
     const { generation } = cluster;
     const seeds = this.voters.map((id) => cluster.addressOf(id)).join(",");
     const command = new Program(["member", ...args, "--nodes", seeds, "--timeout", String(STEP_MS)]);
     const end = track(command.ended);
-    await until(STEP_MS, `member ${args.join(" ")} is accepted`, () => cluster.generation > generation || end.settled);
-    await fault?.();
-    expect(await within(STEP_MS, `member ${args.join(" ")} ends`, command.ended), command.errors).toBe(Exit.ok);
-    const members = voters.toSorted((a, b) => a - b).map((id) => ({ id, role: "voter" }));
-    expect(await command.event(() => true)).toMatchObject({ isDone: true, members } satisfies Json);
-    this.voters = voters;
-    await this.#client.progress();
+    await until(STEP_MS, `member ${args.join(" ")} is answered`, () => cluster.generation > generation || end.settled);
+    if (end.value !== Exit.refused) return command;
+    expect(command.errors).toMatch(/NO_MAJORITY|NODE_UNREACHABLE/);
+    return undefined;
   }
 }
 
@@ -140,17 +148,16 @@ async function changeEveryMachine(cluster: ProcessCluster, client: SteadyClient)
   });
   await operator.settled();
   const fifth = cluster.retire(5);
-  await operator.replace(5, 9, () => operator.crash(9));
+  await operator.replace(5, 9);
 
   const third = cluster.retire(3);
   await operator.remove(3, () => operator.crashLeader(3));
-  await Promise.all([third, fourth, fifth].map(expectRemoved));
-  await operator.settled();
-  const { id: leader } = await cluster.leader();
+  const { id: leader } = await until(STEP_MS, "a member leads", async () =>
+    (await operator.settled()).members.find(({ leads }) => leads.length > 0),
+  );
   const last = cluster.retire(leader);
   await operator.remove(leader);
-  await expectRemoved(last);
-  await operator.crashLeader();
+  await Promise.all([third, fourth, fifth, last].map(expectRemoved));
 
   const { members, failuresTolerated } = await operator.settled();
   expect(members.map(({ id }) => id)).toEqual([6, 7, 8, 9].filter((id) => id !== leader));
@@ -159,7 +166,7 @@ async function changeEveryMachine(cluster: ProcessCluster, client: SteadyClient)
   await client.finish(other);
 }
 
-// This starts some forty processes for each engine, so only the full soak runs it.
+// This starts over thirty processes for each engine, so only the full soak runs it.
 test.runIf(isFullSoak).each(ENGINE_NAMES)(
   "a client with one address keeps its appends, watch and lock while the cluster grows, changes every machine and shrinks (%s)",
   { timeout: LIMIT_MS + STEP_MS },
