@@ -218,6 +218,7 @@ export class Assembly implements NodeParts {
       groups: [...this.groups.keys()],
       version: () => Math.min(...[...this.listed.values()].map(({ service }) => service.versions.cluster)),
       desired: () => this.system.desired(),
+      hear: (desired) => this.system.hear(desired),
       probe: (node) => this.system.call(node),
       replace: async (node) => {
         await this.#node.members.replace(node.id, node, { wait: false, timeoutMs: REPLACE_TIMEOUT_MS });

@@ -29,6 +29,8 @@ export interface JoiningCluster {
   /** Returns the lowest cluster version among the groups. */
   version(): number;
   desired(): MemberList | null;
+  /** Passes on the desired members that a peer has applied. */
+  hear(desired: MemberList): void;
   /** Asks `node` what it is, for a leader that has the same id. */
   probe(node: NodeAddress): Promise<unknown>;
   /** Makes the present incarnation of `node` a desired member, in place of the one with the same id. */
@@ -173,6 +175,11 @@ export class Joining {
     }
     const isWaiting = identity.isJoining || config.replaceLostData;
     if (isWaiting && isChanged && namesExactly(newest, self)) {
+      // A founder that is being removed has no incarnation in the lists, and this node will need its vote at once.
+      for (const { node, hasJoined, incarnation } of reports) {
+        const isUnknown = !hasJoined && newest.members.some((each) => each.id === node.id && each.incarnation === "");
+        if (isUnknown && incarnation !== "") await tryPersist(() => identity.meet(node.id, incarnation, false));
+      }
       const isAdded = await tryPersist(() => identity.admit({ instanceId, joinedAt: newest.generation }));
       if (isAdded) logger.info({ generation: newest.generation }, "this node was added to the cluster");
       return null;
@@ -235,6 +242,7 @@ export class Joining {
       for (const report of (await this.#ask()).reports) {
         if (signal.aborted) return;
         this.#checkRemoval(report);
+        if (report.desired !== null && this.#knows(report)) cluster.hear(report.desired);
         await this.#resignIfUnwanted(report);
         const { node, hasJoined, incarnation } = report;
         if (unmet.includes(node.id) && !hasJoined) await tryPersist(() => identity.meet(node.id, incarnation, false));
@@ -260,12 +268,19 @@ export class Joining {
     await Promise.allSettled(transfers);
   }
 
-  /** Returns the founders that started only after the members had changed. No list has their incarnation. */
+  /** Returns the founders whose incarnation some group lacks: they started only after the members had changed, or are leaving. */
   #unmet(): number[] {
     const { identity } = this.#options;
     if (identity.joinedAt === null) return [];
-    const unknown = newestOf(this.#lists).members.filter(({ incarnation }) => incarnation === "");
+    const changed = this.#lists.flatMap(({ generation, members }) => (generation > 0 ? members : []));
+    const unknown = changed.filter(({ incarnation }) => incarnation === "");
     return unknown.map(({ id }) => id).filter((id) => id !== this.#self.id && identity.incarnationOf(id) === null);
+  }
+
+  /** Whether the report comes from a data directory that this node knows as a member's. */
+  #knows({ node: { id }, incarnation }: Report): boolean {
+    const isListed = this.#lists.some((list) => namesExactly(list, { id, incarnation }));
+    return isListed || this.#options.identity.incarnationOf(id) === incarnation;
   }
 
   /** @throws RemovedError; DataLostError if the cluster knows another data directory at this node's address. */
@@ -278,10 +293,7 @@ export class Joining {
     const isHere = successor?.address === addressText(config.address);
     // An unrelated cluster with the same name and secret proves nothing. But a node that has bootstrapped alone after losing its
     // data knows none of the members that call it.
-    const isRelated =
-      config.nodes.some((node) => node.id === id) ||
-      identity.incarnationOf(id) === report.incarnation ||
-      lists.some((list) => namesExactly(list, { id, incarnation: report.incarnation }));
+    const isRelated = config.nodes.some((node) => node.id === id) || this.#knows(report);
     if (isHere && (isRelated || seen === 0)) throw new DataLostError(identity.directory, id, true);
     if (isRelated) throw new RemovedError(identity.directory, self.id, id);
   }

@@ -2,7 +2,7 @@
 // group, a reconciler then takes the steps while this node leads.
 
 import { withDeadline } from "../runtime/index.js";
-import { hasReached, Reconciler, type MemberStep } from "../consensus/index.js";
+import { hasReached, Reconciler, type DesiredMembers, type MemberStep } from "../consensus/index.js";
 import { StoppedError, VersionError, versionTooLow } from "../service/internal.js";
 import { NODE_SERVICE, type AdminReply, type MemberReply } from "./admin.js";
 import type { MemberAccess } from "./cluster-members.js";
@@ -28,6 +28,7 @@ export class System {
   readonly #parts: NodeParts;
   readonly #state: SystemState;
   #reconcilers: readonly Reconciler[] = [];
+  #heard: DesiredMembers | null = null;
 
   constructor(parts: NodeParts, state: SystemState) {
     this.#parts = parts;
@@ -38,6 +39,18 @@ export class System {
   /** Returns the desired members as far as this node has applied them, or null if they have never been changed. */
   desired(): Target | null {
     return this.#state.target;
+  }
+
+  /** Notes a peer's desired members. A node that the system group has dropped may still lead a group, and has no other source. */
+  hear(desired: DesiredMembers): void {
+    if (desired.generation <= (this.#newest()?.generation ?? 0)) return;
+    this.#heard = desired;
+    for (const reconciler of this.#reconcilers) reconciler.wake();
+  }
+
+  #newest(): DesiredMembers | null {
+    const applied = this.desired();
+    return (this.#heard?.generation ?? 0) > (applied?.generation ?? 0) ? this.#heard : applied;
   }
 
   /** Whether a group still differs from the desired members. */
@@ -56,7 +69,7 @@ export class System {
     const electionTimeoutMs = config.electionTimeout;
     this.#reconcilers = Array.from(groups.values(), ({ name: group, raft: log }) => {
       // A target exists only at cluster version 2, so every node understands the entries, whatever this group's version is.
-      const desired = (): Target | null => this.desired();
+      const desired = (): DesiredMembers | null => this.#newest();
       const onStep = (step: MemberStep): void => logger.info({ group, ...step }, "changing the members");
       const onError = (err: Error): void => logger.warn({ group, err }, "a change of members failed; retrying");
       return new Reconciler({ log, clock, desired, electionTimeoutMs, onStep, onError });

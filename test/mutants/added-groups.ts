@@ -64,6 +64,14 @@ export const addedGroupMutants: readonly Mutant[] = [
       if (own.some((list) => list.generation > 1 && !namesExactly(list, this.#self))) throw new RemovedError("", 0, 0);`,
   ),
   mutant(
+    "dropped-leader-keeps-old-target",
+    "a leader that the system group has dropped waits forever for a learner that was replaced",
+    "test/server/simulated/own-removal.test.ts",
+    "server/system.ts",
+    "this.#heard = desired;",
+    "",
+  ),
+  mutant(
     "dry-run-transfers-leadership",
     "a dry run that replaces the leader moves the leadership",
     "test/server/simulated/member-changes.test.ts",

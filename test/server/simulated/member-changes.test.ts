@@ -86,6 +86,7 @@ describe.each(ENGINES)("%s", (engine) => {
         await cluster.join(2, { dataDir: "/new" }, [3]);
         await members.replace(2);
 
+        // With Raft and this seed, the system group drops the leader of the other groups before that has applied the change.
         const leader = (await cluster.leader("kv", [2, 3, 4, 5, 6])).id;
         const removed = [leader, leader === 3 ? 4 : 3];
         await Promise.all(removed.map((id) => members.remove(id)));

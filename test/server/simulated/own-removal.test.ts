@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import type { MembersView } from "../../../consensus/index.js";
 import type { NodeCluster } from "../../../tools/sweep/nodes/index.js";
-import { withNodes } from "../../harness/node-story.js";
+import { kvOf, withNodes } from "../../harness/node-story.js";
 
 const isReady = ({ connection }: { connection: string }): boolean => connection === "ready";
 
@@ -56,6 +56,40 @@ const story = (engine: "raft" | "paxos", nodes: number, tell: (cluster: NodeClus
     },
     { nodes, spares: 1, settings: { engine } },
   );
+
+test.each(["raft", "paxos"] as const)(
+  "%s: a leader that the system group has dropped still learns of a later change",
+  (engine) =>
+    withNodes(
+      async (cluster) => {
+        await cluster.startAll();
+        const { clerk, members } = cluster.connect();
+        await clerk.put("k", "a");
+        await Promise.all([cluster.join(2), cluster.join(3)]);
+        // Node 2 takes over the system group, but never the key/value group.
+        await members.replace(1, cluster.addressOf(2), { wait: false });
+        cluster.node(2).groupOf("kv").fail(new Error("a bad disk"));
+        await cluster.until(() => cluster.node(2).status().groups["users"]?.members?.members.length === 1);
+        await members.replace(2, cluster.addressOf(3));
+        await cluster.until(() => cluster.node(1).status().isRemoved === true);
+        expect(await cluster.node(3).clerk.get("k")).toBe("a");
+      },
+      { nodes: 1, spares: 2, settings: { engine } },
+    ),
+);
+
+test("the successor of a sole founder wins its first election", () =>
+  withNodes(
+    async (cluster) => {
+      await cluster.startAll();
+      const { clerk, members } = cluster.connect();
+      await clerk.put("k", "a");
+      await cluster.join(2);
+      await members.replace(1, cluster.addressOf(2));
+      expect(kvOf(cluster, 2).term).toBe(2);
+    },
+    { nodes: 1, spares: 1 },
+  ));
 
 describe.each([2, 3])("with %i voters", (nodes) => {
   test("a Paxos leader that alone knows of its removal stays until the others know, also across a restart", () =>
