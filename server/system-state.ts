@@ -64,7 +64,7 @@ export class SystemState extends UserStore {
     const target = this.#target;
     const first = target && {
       generation: target.generation,
-      members: target.members.map(({ hasJoined: _, ...member }) => member),
+      members: target.members.map(({ id, incarnation, address, isVoter }) => ({ id, incarnation, address, isVoter })),
     };
     for (const group of groups) if (!this.#firstMembers.has(group)) this.#firstMembers.set(group, first ?? "founders");
     this.onTarget();
