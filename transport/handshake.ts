@@ -100,7 +100,7 @@ export function encodeHello(hello: Hello): Uint8Array {
   const { clusterId, role, name: own, expectNodeId, proving, maxFrameBytes, nonce, engine, onBehalfOf: client } = hello;
   const names = [clusterId, client === undefined ? role : FORWARDER, own, expectNodeId, proving];
   // Only a user sends a key, and only a node sends a claim, so the two share a position.
-  const key = hello.nodesKey === undefined ? [] : [hello.nodesKey];
+  const key = hello.nodesKey === undefined || role === "peer" ? [] : [hello.nodesKey];
   const rest: unknown[] = client === undefined ? key : [client.role, client.name, client.address, client.verifier];
   const { instanceId = null, advertised = "" } = hello;
   if (role === "peer" && (instanceId !== null || advertised !== "")) rest.push(instanceId, advertised);

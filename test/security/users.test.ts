@@ -171,10 +171,10 @@ test("a node cannot impersonate another node", async () => {
   const [nodes] = await start();
   const { host, port } = nodes.addresses[0]!;
   const common = { runtime: stallFreeRuntime(), host, port, clusterId: "kvraft", secret: SECRET };
-  const nobody = connectTo({ ...common, as: { nodeId: "4711" } });
+  const nobody = connectTo({ ...common, as: { nodeId: "web" } });
   const third = connectTo({ ...common, as: { nodeId: "3" } });
   onTestFinished(async () => void (await Promise.all([nobody.close(), third.close()])));
-  await expect(nobody.ready(LIMIT)).rejects.toThrow(/there is no node "4711"/);
+  await expect(nobody.ready(LIMIT)).rejects.toThrow(/there is no node "web"/);
   await expect(third.call("node/Peer.Meet", [2, "feedfeedfeedfeedfeedfeed", true])).rejects.toThrow(
     /node "3" cannot introduce node 2/,
   );
