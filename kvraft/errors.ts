@@ -76,7 +76,7 @@ export class CompactedError extends KvraftError {
   constructor(call: string, wanted: number, oldest: number) {
     super(
       "COMPACTED",
-      `${call}: revision ${wanted} has been compacted (oldest available: ${oldest}); list the keys again, or raise maxHistoryBytes`,
+      `${call}: revision ${wanted} has been compacted (oldest available: ${oldest}); list the keys again. Unless the cluster was restored, a larger maxHistoryBytes helps`,
     );
     this.oldest = oldest;
   }

@@ -53,6 +53,8 @@ type Added = "incarnation" | "admitted" | "peers";
 type StoredContent = Omit<Content, Added> & Partial<Pick<Content, Added>>;
 
 export const FILE = "node.json";
+/** The `format` of node.json until a restore has finished. Older releases show this text when they refuse to start. */
+export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
 
 export async function write(directory: string, content: Content, disk: Disk): Promise<void> {
   const text = `${JSON.stringify(content, null, 2)}\n`;
@@ -81,6 +83,9 @@ export function check(
       `${directory} belongs to ${what} ${JSON.stringify(theirs)}, but the configuration says ` +
         `${JSON.stringify(ours)}; use the right directory or the right configuration`,
     );
+  if ((found.format as unknown) === UNFINISHED) {
+    throw new WrongDirectoryError(`${directory} holds the remains ${UNFINISHED}`);
+  }
   if (found.format !== (found.instanceId === undefined ? 1 : 2)) throw differs("format", found.format, 1);
   if (found.clusterId !== expected.clusterId) throw differs("cluster", found.clusterId, expected.clusterId);
   if (found.myid !== expected.myid) throw differs("node", found.myid, expected.myid);

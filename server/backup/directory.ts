@@ -16,7 +16,7 @@ import { DEFAULT_GROUP, USERS_GROUP, type EngineName } from "../settings.js";
 import { PIECE_BYTES } from "./capture.js";
 import { writeBackup, type BackupEntry, type BackupPart, type GroupKind } from "./format.js";
 import { COMMON_OPTIONS, progressOf, type CommonBackupOptions } from "./options.js";
-import { UNFINISHED } from "./restore-directories.js";
+import { UNFINISHED } from "../identity-file.js";
 
 /**
  * The options of `backupFromDirectory`. A directory does not record which state machine a group has, and a store that was taken

@@ -20,6 +20,7 @@ import {
 import type { Row, StorageWrite } from "../../storage/index.js";
 import { ConfigError } from "../config-error.js";
 import { randomIncarnation, writeRestoredIdentity, WrongDirectoryError } from "../identity.js";
+import { UNFINISHED } from "../identity-file.js";
 import type { EngineName } from "../settings.js";
 import type { FirstState } from "./restore-groups.js";
 
@@ -36,8 +37,6 @@ export interface NewCluster {
 }
 
 const IDENTITY = "node.json";
-/** The format of node.json until a restore has finished. A node shows this text when it refuses to start. */
-export const UNFINISHED = "of an unfinished restore; run kvraft restore again";
 
 export const nodeDirectory = (dataDir: string, id: number): string => join(dataDir, `node-${id}`);
 
