@@ -145,7 +145,8 @@ describe("commands against a cluster", () => {
 
     const inspected = await kvraft(["inspect", nodes.dataDir]);
     expect(inspected).toMatchObject({ code: 0, err: "" });
-    expect(inspected.out.match(/^data directory/gm)).toHaveLength(6);
+    // Each of the three nodes has two key/value groups and the system group.
+    expect(inspected.out.match(/^data directory/gm)).toHaveLength(9);
     expect(inspected.out).toMatch(/snapshot-\d+\.data +up to entry/);
     expect(JSON.parse((await kvraft(["inspect", join(nodes.dataDir, "node-1", "kv"), "--json"])).out)).toHaveLength(1);
   });

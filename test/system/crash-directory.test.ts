@@ -50,8 +50,8 @@ async function wipe({ cluster, load }: Scene): Promise<void> {
   await cluster.start(wiped, "--replace-lost-data");
   await cluster.until(
     wiped,
-    "has a copy",
-    (group) => group.term >= term && group.appliedIndex > 0 && group.leader !== null,
+    "has a copy and votes again",
+    (group) => group.term >= term && (group.members?.generation ?? 0) > 0 && group.isChangingMembers === false,
   );
   await cluster.kill(other);
   await load.progress();
