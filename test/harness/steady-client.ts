@@ -1,6 +1,7 @@
+import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { expect, onTestFinished } from "vitest";
+import { onTestFinished } from "vitest";
 
 import type { Lock } from "../../kvraft/index.js";
 import { connect, type KvClient } from "../../server/index.js";
@@ -67,15 +68,16 @@ export class SteadyClient {
     this.#isStopping = true;
     await this.#appending;
     await until(PROGRESS_MS, "the watch has all appends", () => this.#watched >= this.appended);
-    expect(this.#watched).toBe(this.appended);
+    assert.equal(this.#watched, this.appended);
     for (let first = 0; first < this.appended; first += APPENDS_PER_KEY) {
       const last = Math.min(first + APPENDS_PER_KEY, this.appended) - 1;
-      expect(await other.clerk.get(keyOf(first))).toBe(valueAfter(last));
+      assert.equal(await other.clerk.get(keyOf(first)), valueAfter(last));
     }
-    expect(await other.clerk.tryLock(LOCK)).toBeNull();
-    expect(this.#lock?.signal.aborted).toBe(false);
+    assert.equal(await other.clerk.tryLock(LOCK), null);
+    assert.equal(this.#lock?.signal.aborted, false);
     await this.#lock?.release();
-    expect((await other.clerk.tryLock(LOCK))?.token).toBeGreaterThan(this.#lock?.token as number);
+    const next = await other.clerk.tryLock(LOCK);
+    assert.ok(next !== null && next.token > this.#lock.token, "the next holder has a higher token");
   }
 
   async #append(): Promise<void> {
@@ -90,7 +92,10 @@ export class SteadyClient {
     for await (const { changes } of this.#client.clerk.watch(PREFIX, { from })) {
       for (const change of changes) {
         const number = this.#watched++;
-        expect(change).toMatchObject({ type: "put", key: keyOf(number), entry: { value: valueAfter(number) } });
+        assert.deepEqual(
+          [change.key, change.type === "put" && change.entry.value],
+          [keyOf(number), valueAfter(number)],
+        );
       }
     }
     throw new Error("the watch has ended");
