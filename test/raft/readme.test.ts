@@ -16,7 +16,7 @@ test("every name in a table of raft/README.md is declared in the file beside it"
   for (const [, names = "", link = ""] of rows) {
     for (const [, name] of names.matchAll(/`([^`]+)`/g)) {
       const topLevel = `^(export )?(function|class|interface|const) ${name}\\b`;
-      const member = `^  (protected )?${name}(: | = |\\(.*\\): )`;
+      const member = `^  (protected |get )?${name}(: | = |\\(.*\\): )`;
       expect(read(link), `${name} in ${link}`).toMatch(new RegExp(`${topLevel}|${member}`, "m"));
     }
   }

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { makeEntry, type Entry } from "../../../consensus/index.js";
+import { Members, makeEntry, type Entry } from "../../../consensus/index.js";
 import type { PaxosEffect, PaxosInput, PaxosState, Vote } from "../../../paxos/index.js";
 import type { Row } from "../../../storage/index.js";
 import { PaxosOracle } from "../../../tools/sweep/invariants/paxos-oracle.js";
@@ -18,8 +18,18 @@ function state(term: number, more: Partial<Record<keyof PaxosState, unknown>> = 
     lastIncludedIndex: 0,
     voteAt: (instance: number) => votes[instance],
     entryAt: (instance: number) => votes[instance]!.entry,
+    typeAt: (instance: number) => votes[instance]?.entry.type,
   };
-  return { term, role: "follower", commitIndex: 0, chosenBefore: 0, log, ...more } as unknown as PaxosState;
+  return {
+    term,
+    role: "follower",
+    commitIndex: 0,
+    chosenBefore: 0,
+    log,
+    config: {},
+    members: new Members([0, 1, 2], 0),
+    ...more,
+  } as unknown as PaxosState;
 }
 
 class Story extends OracleStory<PaxosOracle> {
