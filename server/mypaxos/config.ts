@@ -7,7 +7,7 @@ import { nodeSettings, type Given } from "../settings.js";
 /** The settings in a MyPaxos conf.json, with the names and defaults of MyPaxos. */
 export const paxosSettings = {
   /**
-   * All members, 1 to 9, in any order and the same on each node: `[{id, host, port}]`. Each node listens on its host and port,
+   * The first members, 1 to 9, in any order and the same on each node: `[{id, host, port}]`. Each node listens on its host and port,
    * and the others connect to it there.
    */
   nodes: nodeSettings.nodes,
