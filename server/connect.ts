@@ -349,9 +349,12 @@ export class KvClient implements AsyncDisposable {
       const reply = await send();
       if (reply !== null) return reply;
     }
-    if (!router.isDirect(id) && (isRead || router.gateways.length === 0)) {
-      const own = this.#discovery.links.find(({ nodeId, isTrusted }) => nodeId === id && isTrusted);
-      await own?.end.ready({ timeoutMs: Math.min(Math.ceil(left()), CONNECT_MS) });
+    const own = this.#discovery.links.find(({ nodeId, isTrusted }) => nodeId === id && isTrusted)?.end;
+    if (own !== undefined && !router.isDirect(id)) {
+      const connect = (ms: number): Promise<void> => own.ready({ timeoutMs: Math.min(Math.ceil(ms), CONNECT_MS) });
+      if (isRead || router.gateways.length === 0) await connect(left());
+      // A write is sent only once. After a restart, the node's own link is a better bet than a forwarder that is reconnecting too.
+      else if (wasReached(own)) await connect(left() / 2).catch(() => {});
     }
     const reply = await send();
     if (reply === null) throw new UnavailableError(router.about(id).trouble ?? "the node did not reply");

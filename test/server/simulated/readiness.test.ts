@@ -111,3 +111,19 @@ test("a client that names one node by id gets the status of that node alone", ()
     expect((await client.status()).map(({ status }) => status?.id)).toEqual([2]);
     expect(client.nodes).toEqual([2]);
   }));
+
+test.each([1, 2, 3])("a command reaches a node that has just restarted (seed %i)", (seed) =>
+  withNodes(
+    async (cluster) => {
+      await cluster.startAll();
+      const client = cluster.connect();
+      await client.clerk.put("k", "v");
+      cluster.crash(2);
+      // These calls make the client and the forwarding nodes back off.
+      for (let i = 0; i < 10; i++) await Promise.all([client.status(), cluster.runtime.clock.sleep(100)]);
+      await cluster.start(2);
+      expect(await client.snapshot(2)).toMatchObject({ id: 2 });
+    },
+    { seed },
+  ),
+);
