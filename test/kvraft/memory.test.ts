@@ -5,6 +5,7 @@ import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 
 import { DEFAULT_HISTORY_BYTES, KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
+import { rebasedSnapshot } from "../../kvraft/store/rebase.js";
 import { oldGenerationBytes } from "../../runtime/heap.js";
 import { decode, encode } from "../../runtime/index.js";
 import { logLimitsOf, stateLimitsOf } from "../../server/state-limits.js";
@@ -13,6 +14,12 @@ import { NO_LIMITS } from "../../service/index.js";
 setFlagsFromString("--expose-gc");
 const collectGarbage = runInNewContext("gc") as () => void;
 const MIB = 1 << 20;
+/**
+ * The revisions of a restored store are too large for V8's small integers. Once one store has them, V8 boxes these fields in all
+ * stores of the process. So each case uses a restored store, whatever has run before it, and subtracts the boxes.
+ */
+const FLOOR = 1.8e15;
+const BOXED_NUMBER_BYTES = 16;
 
 function usedHeap(): number {
   collectGarbage();
@@ -49,21 +56,26 @@ test.each<[kind: string, writes: (i: number) => WriteOp[], historyBytes?: number
   const by = { rules: 2, limits: { ...NO_LIMITS, historyBytes } };
   const filled = (count: number): KvStore => {
     const store = new KvStore();
+    store.restore([...rebasedSnapshot(new KvStore(), FLOOR, new Set())]);
     // Writes come from the log, so that no two share a value.
     for (let i = 1; i <= count; i++) for (const op of writes(i)) store.apply(decode(encode(op)) as WriteOp, by);
     return store;
   };
   // Compiled code takes heap too, so the measurement is of what freeing the store gives back.
-  const measure = (): number => {
+  const measure = () => {
     const stores = [filled(5000)];
     const counted = stores.map((store) => (store.history.index(), store.bytes + store.historyBytes))[0]!;
+    // An item has three revisions or versions, and a change in the history has one more.
+    const numbers = stores.map(({ size, revision }) => (historyBytes > 0 ? 3 * 5000 + revision - FLOOR : 3 * size))[0]!;
     const before = usedHeap();
     stores.pop();
-    return (before - usedHeap()) / counted;
+    const freed = before - usedHeap();
+    return { restored: freed / counted, ordinary: (freed - numbers * BOXED_NUMBER_BYTES) / counted };
   };
   // The limits leave room for twice the count. The count omits the list of a lease's keys and the index of the history.
   const most = kind.includes("share") || historyBytes > 0 ? 1.7 : 1.4;
-  const isPlausible = (ratio: number): boolean => ratio > 0.3 && ratio < most;
+  const isPlausible = ({ ordinary, restored }: ReturnType<typeof measure>): boolean =>
+    ordinary > 0.3 && ordinary < most && restored < 2;
   // V8 may free or compile code between the two readings, which spoils that measurement.
   let ratio = measure();
   for (let tries = 1; tries < 4 && !isPlausible(ratio); tries++) ratio = measure();
