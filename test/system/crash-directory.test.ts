@@ -51,7 +51,11 @@ async function wipe({ cluster, load }: Scene): Promise<void> {
   await cluster.until(
     wiped,
     "has a copy and votes again",
-    (group) => group.term >= term && (group.members?.generation ?? 0) > 0 && group.isChangingMembers === false,
+    ({ members, ...group }) =>
+      group.term >= term &&
+      members !== undefined &&
+      members.generation > 0 &&
+      members.members.every(({ isVoter }) => isVoter),
   );
   await cluster.kill(other);
   await load.progress();
