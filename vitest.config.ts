@@ -19,6 +19,9 @@ const simulated: TestUserConfig = {
   expect: { poll: { timeout: 20_000 } },
 };
 
+/** Each of these is one story of twenty seconds on real processes. CI runs them with the full soak, on both engines. */
+const FULL_SOAK_ONLY = ["crash-links", "crash-pause", "holders"].map((name) => `test/system/${name}.test.ts`);
+
 /** The suites that `vitest --mode NAME` selects. */
 const SUITES: Readonly<Record<string, TestUserConfig>> = {
   // The default mode.
@@ -26,7 +29,11 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
     ...simulated,
     globalSetup: fileURLToPath(new URL("./test/harness/compiled.ts", import.meta.url)),
     include: [...(filesOfLabel(process.argv.slice(2)) ?? ["test/**/*.test.ts"])],
-    exclude: [...configDefaults.exclude, "test/releases/**"],
+    exclude: [
+      ...configDefaults.exclude,
+      "test/releases/**",
+      ...(process.env["FULL_SOAK"] === "1" ? [] : FULL_SOAK_ONLY),
+    ],
     sequence: { sequencer: SlowFirst },
   },
   quick: { ...simulated, include: [...QUICK_FILES] },
