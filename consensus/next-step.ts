@@ -111,8 +111,11 @@ function asLearner({ address, id, incarnation }: Member): Member {
  * by a later step, because a demoted server could hold the longest log without being allowed to campaign.
  */
 function without(voter: Member, present: readonly Member[], desired: DesiredMembers): readonly Member[] {
-  const heir = wantedAs(voter, desired) === undefined ? desired.members.find(({ id }) => id === voter.id) : undefined;
-  return present.flatMap((member) => (member !== voter ? [member] : heir === undefined ? [] : [asLearner(heir)]));
+  const successor =
+    wantedAs(voter, desired) === undefined ? desired.members.find(({ id }) => id === voter.id) : undefined;
+  return present.flatMap((member) =>
+    member !== voter ? [member] : successor === undefined ? [] : [asLearner(successor)],
+  );
 }
 
 /** Makes all changes that leave the voters as they are. */

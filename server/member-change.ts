@@ -1,4 +1,4 @@
-// Turns an operator's request into the next desired members, or refuses it with the reason.
+// Converts an operator's request into the next desired members, or refuses it with the reason.
 
 import { KvraftError } from "../runtime/index.js";
 import type { DesiredMember, Member } from "../consensus/index.js";

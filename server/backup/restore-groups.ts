@@ -1,4 +1,4 @@
-// Turns the groups of a backup into the first state of a new cluster. kvraft's own state machines are replayed and snapshotted
+// Converts the groups of a backup into the first state of a new cluster. kvraft's own state machines are replayed and snapshotted
 // anew. A program's state machine is unknown here, so its group keeps its snapshot and its log.
 
 import { decode, encode, InvariantError, SnapshotBlob } from "../../runtime/index.js";
