@@ -12,8 +12,12 @@ import type { GroupStatus, NodeStatus } from "./status.js";
 /** An operator who has replaced a disk waits for this before stopping the next node, so it includes the promotion. */
 function isAdmitted({ id, identity, groups, system }: NodeParts): boolean {
   if (!identity.isAdmitted || identity.joinedAt === null) return identity.isAdmitted;
-  const latest = Array.from(groups.values(), ({ raft }) => raft.members().latest);
-  return hasItsPlace({ id, incarnation: identity.incarnation }, latest, system.desired());
+  // With Paxos, a promotion that is stored but not chosen gives no vote yet. The status has the voters that are in effect.
+  const lists = Array.from(groups.values(), ({ raft }) => {
+    const { latest, committed } = raft.members();
+    return raft.status().members.includes(id) ? latest : committed;
+  });
+  return hasItsPlace({ id, incarnation: identity.incarnation }, lists, system.desired());
 }
 
 export function nodeStatus(parts: NodeParts): NodeStatus {

@@ -38,9 +38,9 @@ export function namesExactly(list: MemberList | null, self: Self): boolean {
 }
 
 /** Whether a node that was added has its place in every group: as a voter, unless it is meant to stay a learner. */
-export function hasItsPlace(self: Self, latest: readonly MemberList[], desired: MemberList | null): boolean {
+export function hasItsPlace(self: Self, lists: readonly MemberList[], desired: MemberList | null): boolean {
   const own = (list: MemberList | null): Member | undefined => list?.members.find((member) => isExactly(member, self));
-  return latest.every((list) => own(list)?.isVoter === true || own(desired)?.isVoter === false);
+  return lists.every((list) => own(list)?.isVoter === true || own(desired)?.isVoter === false);
 }
 
 function isExactly({ id, incarnation }: Member, self: Self): boolean {
