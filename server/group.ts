@@ -201,6 +201,16 @@ export class Group {
     return this.service.snapshot();
   }
 
+  /** @deprecated Use the node's `transferLeadership`. */
+  giveWay(): void {
+    this.resignation.giveWay();
+  }
+
+  /** @deprecated Closing a node transfers its leadership. */
+  handOver(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
+    return this.resignation.transferWhile(timeoutMs, hasTransferTarget);
+  }
+
   status(): GroupStatus {
     const { failure, kv, service } = this;
     const { reads, writes } = this.#answered;

@@ -69,9 +69,13 @@ export class Resignation {
    * Transfers leadership before a shutdown, so that the peers need not wait for an election timeout. Gives up after `timeoutMs`,
    * or as soon as too few voters are connected, as when the whole cluster shuts down. The peers then hold an ordinary election.
    */
-  async handOver(timeoutMs: number, connected: () => readonly number[]): Promise<void> {
+  handOver(timeoutMs: number, connected: () => readonly number[]): Promise<void> {
     const { myid } = this.#options;
-    const hasTransferTarget = (): boolean => !this.#isMajority([myid]) && this.#isMajority([myid, ...connected()]);
+    return this.transferWhile(timeoutMs, () => !this.#isMajority([myid]) && this.#isMajority([myid, ...connected()]));
+  }
+
+  /** Transfers leadership, and gives up after `timeoutMs` or as soon as `hasTransferTarget` returns false. */
+  async transferWhile(timeoutMs: number, hasTransferTarget: () => boolean): Promise<void> {
     if (!this.#isLeader || timeoutMs <= 0 || !hasTransferTarget()) return;
     const { clock } = this.#options.runtime;
     const noTarget = new AbortController();
