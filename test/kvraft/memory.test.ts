@@ -56,7 +56,7 @@ test.each<[kind: string, writes: (i: number) => WriteOp[], historyBytes?: number
   const by = { rules: 2, limits: { ...NO_LIMITS, historyBytes } };
   const filled = (count: number): KvStore => {
     const store = new KvStore();
-    store.restore([...rebasedSnapshot(new KvStore(), FLOOR, new Set())]);
+    void store.restore([...rebasedSnapshot(new KvStore(), FLOOR, new Set())]);
     // Writes come from the log, so that no two share a value.
     for (let i = 1; i <= count; i++) for (const op of writes(i)) store.apply(decode(encode(op)) as WriteOp, by);
     return store;
