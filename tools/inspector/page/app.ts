@@ -4,7 +4,7 @@ import { byId, el, fill } from "./dom.js";
 import { Surface } from "./draw.js";
 import { EventList } from "./event-list.js";
 import { hitTest, type Hit } from "./hit.js";
-import { GUTTER, Lanes } from "./lanes.js";
+import { GUTTER, SwimLanes } from "./lanes.js";
 import { cellAt, drawMatrix, firstColumn, HEAD_HEIGHT, ROW_HEIGHT } from "./matrix.js";
 import { drawOverview } from "./overview.js";
 import { Run, type MarkKind, type Message } from "./run.js";
@@ -67,7 +67,7 @@ export class App {
     const { loaded, viewport, cursor, selection, hits, divergence, other } = this;
     const height = other === null ? this.timeline.height : Math.floor(this.timeline.height / 2);
     const caption = other === null ? "" : this.captions[0];
-    const lanes = new Lanes(loaded, height);
+    const lanes = new SwimLanes(loaded, height);
     return { loaded, viewport, lanes, cursor, selection, hits, divergence, caption, theme: this.#theme };
   }
 
@@ -179,7 +179,7 @@ export class App {
     const cursor = other.run.eventAt(run.timeAt(this.cursor));
     const nothing = { selection: null, hits: [] };
     timeline.context.translate(0, height);
-    const lanes = new Lanes(other, height);
+    const lanes = new SwimLanes(other, height);
     drawTimeline(timeline, { ...scene, ...nothing, loaded: other, lanes, cursor, caption: this.captions[1] });
     timeline.box(this.#theme.diverge, 0, 0, timeline.width, 1.5);
     timeline.context.translate(0, -height);

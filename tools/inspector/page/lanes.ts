@@ -7,7 +7,7 @@ export const AXIS_HEIGHT = 22;
 export const FAULT_ROW = 15;
 
 /** Where each lane lies on the timeline. */
-export class Lanes {
+export class SwimLanes {
   readonly top: number;
   readonly height: number;
   readonly clientHeight: number;

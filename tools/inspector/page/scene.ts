@@ -1,5 +1,5 @@
 import type { Chain } from "./causal.js";
-import type { Lanes } from "./lanes.js";
+import type { SwimLanes } from "./lanes.js";
 import type { Message, Operation, Run } from "./run.js";
 import type { States } from "./state.js";
 import type { Theme } from "./theme.js";
@@ -24,7 +24,7 @@ export interface Scene {
   readonly loaded: Loaded;
   readonly theme: Theme;
   readonly viewport: Viewport;
-  readonly lanes: Lanes;
+  readonly lanes: SwimLanes;
   /** The event under the cursor; it has happened. */
   readonly cursor: number;
   readonly selection: Selection | null;
