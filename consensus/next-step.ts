@@ -14,7 +14,7 @@ export interface DesiredMembers extends MemberList {
   readonly members: readonly DesiredMember[];
 }
 
-/** What a leader knows of its followers. */
+/** A leader's view of its followers. */
 export interface LeaderView {
   readonly leader: number;
   readonly followers: readonly Pick<FollowerStatus, "id" | "active" | "matchIndex">[];

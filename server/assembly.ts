@@ -47,7 +47,7 @@ const DISK_CLOSE_MS = 5000;
 /** How long a node waits for the cluster to accept the replacement of a peer that has asked for it. */
 const REPLACE_TIMEOUT_MS = 10_000;
 
-/** What the parts need from the `KvNode` in front of them. */
+/** The methods of `KvNode` that its parts call. */
 interface Facade extends NodeActions, EventEmitter<NodeEvents> {
   readonly members: ClusterMembers;
   rsm<C, R, Q = never, A = unknown>(group: string): GroupClient<C, R, Q, A>;

@@ -3,11 +3,11 @@ import { resolve } from "node:path";
 import { resolveSettings } from "../runtime/index.js";
 import { clusterSettings, type ClusterConfig } from "./settings.js";
 
-/** What a `kvraft` command needs, besides the addresses, to be accepted by a node. */
+/** The settings that a `kvraft` command needs, besides the addresses, to be accepted by a node. */
 export interface ClientFlags {
   /** The flags, quoted for a shell. They name the files with the credentials, and never hold their contents. */
   readonly flags: string;
-  /** What the user must still do, or an empty string. */
+  /** An instruction for the user, or an empty string. */
   readonly note: string;
 }
 

@@ -40,7 +40,7 @@ export interface MemberRequest {
   readonly dryRun: boolean;
 }
 
-/** What a node says of itself when the leader calls it. */
+/** A node's description of itself, which it returns when the leader calls it. */
 export interface Probe {
   /** It is "" for a node without persistence. */
   readonly incarnation: string;
@@ -49,7 +49,7 @@ export interface Probe {
   readonly status: NodeStatus;
 }
 
-/** What the leader of the system group knows, and can find out. */
+/** The system group's leader's view of the cluster, and its calls to other nodes. */
 export interface Survey {
   readonly target: Target;
   /** The members of all groups. They differ from the target during a change. */

@@ -38,7 +38,7 @@ export interface MemberOverview {
 export interface MemberProgress {
   /** An estimate from 0 to 1. It is 1 only when all groups have finished the change. */
   readonly fraction: number;
-  /** What the change waits for, such as "node 4 is catching up: 1200 entries behind". */
+  /** The condition that the change waits for, such as "node 4 is catching up: 1200 entries behind". */
   readonly message: string;
 }
 

@@ -1,4 +1,4 @@
-// What a node tells a peer about itself and the members, and what the peer concludes from that about its own place. A node that
+// A node's report about itself and the members, and a peer's conclusions from it about its own place. A node that
 // waits to be added has no log to read, and a removed node never gets the entry that removes it, so both have to ask.
 
 import type { Member, MemberList } from "../consensus/index.js";

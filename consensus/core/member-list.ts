@@ -27,7 +27,7 @@ export interface MemberList {
   readonly members: readonly Member[];
 }
 
-/** What one server knows of the members. */
+/** One server's view of the members. */
 export interface MembersView {
   /** The last list in this server's log, committed or not. It is empty on a joining server that has received none. */
   readonly latest: MemberList;

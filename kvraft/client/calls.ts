@@ -1,4 +1,4 @@
-// What the parts of the clerk share to turn a call into requests of the service client.
+// The helpers with which the parts of the clerk turn a call into requests of the service client.
 
 import type { CallOptions, Clock } from "../../runtime/index.js";
 import type { Client, ServiceCallOptions, Span } from "../../service/internal.js";

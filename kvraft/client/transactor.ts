@@ -12,7 +12,7 @@ import { Contender, type Contention } from "./contention.js";
 import { transact, type Transaction, type TransactionHost } from "./transaction.js";
 import { TransactionOrder } from "./transaction-order.js";
 
-/** What the transactions of one clerk share. */
+/** The state that the transactions of one clerk share. */
 export interface Transactor {
   readonly client: StoreClient;
   readonly contention: Contention;

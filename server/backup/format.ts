@@ -13,7 +13,7 @@ import { BackupFileError } from "./errors.js";
 
 export const BACKUP_FORMAT = 1;
 
-/** What a backup says about itself. */
+/** A backup's metadata. */
 export interface BackupHeader {
   /** The time of day at which the backup began, in milliseconds since 1970. */
   readonly createdAtMs: number;

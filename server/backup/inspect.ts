@@ -18,7 +18,7 @@ import {
 } from "./format.js";
 import { replayStore, replaySystem } from "./restore-groups.js";
 
-/** What a restore would find in one group of a backup. */
+/** The contents of one group of a backup, as a restore would find them. */
 export interface InspectedGroup {
   readonly name: string;
   readonly kind: GroupKind;

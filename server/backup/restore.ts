@@ -42,7 +42,7 @@ export interface RestoreOptions extends CallOptions {
   readonly disk?: Disk | undefined;
 }
 
-/** What `restore` has written, and what an operator should check before the nodes start. */
+/** The result of `restore`, with the things that an operator should check before the nodes start. */
 export interface RestoreReport {
   /** When, how and from which cluster the backup was taken. */
   readonly backup: BackupHeader;

@@ -24,7 +24,7 @@ const BARRIER_TIMEOUT_MS = 2000;
 const MAX_TOKEN_LENGTH = 64;
 const WHAT = "take a backup";
 
-/** What a backup needs of a `Group`. */
+/** The members of a `Group` that a backup uses. */
 export interface SendingGroup {
   readonly leader: number | null;
   readonly raft: { getState(): { readonly term: number } };

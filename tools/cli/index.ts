@@ -40,7 +40,7 @@ export function commandFirst(argv: readonly string[]): readonly string[] {
     const word = argv[i] as string;
     if (!word.startsWith("-")) return [word, ...argv.slice(0, i), ...argv.slice(i + 1)];
     if (/^(--|--help|--version|-[^-].*)$/.test(word)) break;
-    // Of the flags that commands share, only --json takes no value.
+    // The only shared flag without a value is --json.
     if (word !== "--json" && !word.includes("=")) i++;
   }
   return argv;

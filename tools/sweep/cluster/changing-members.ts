@@ -5,7 +5,7 @@ import { serverName, type Host, type Process } from "../../../sim/internal.js";
 import type { DesiredMembers } from "../../../consensus/index.js";
 import type { Plan } from "../plan/plan.js";
 
-// What a bare server needs if the members change. A whole node gets the same from its transport and its system group.
+// The wiring that a bare server needs if the members change. A whole node gets the same from its transport and its system group.
 
 /** How often a bare server looks for new desired members. */
 const WAKE_MS = 50;

@@ -25,7 +25,7 @@ export class NodeOperator implements Operator {
   #queue: Promise<void> = Promise.resolve();
   #incarnations: number;
   #isOver = false;
-  /** What the operator waits for, for the message of a violation. */
+  /** The condition that the operator waits for. A violation quotes it. */
   #state = "";
 
   constructor(sim: OperatedCluster, plan: MembersPlan, program: Program) {
