@@ -13,6 +13,7 @@ const WAKE_MS = 50;
 /** The parts of a machine that identify its server. */
 export interface Identified {
   readonly host: Host;
+  readonly boot: number;
   readonly incarnation: string;
   readonly wipes: number;
   readonly isJoining: boolean;
@@ -29,11 +30,13 @@ export interface MembersContext {
 
 /** Returns the log options of a server. Its endpoints reach only the incarnation that they were made for. */
 export function memberOptions(me: number, { machineOf }: MembersContext): MemberOptions {
-  const { host, incarnation, isJoining } = machineOf(me);
+  const { boot, host, incarnation, isJoining } = machineOf(me);
   return {
     incarnation,
     isJoining,
     endOf: (member) => {
+      // A crash point can strike in the middle of a change. The dead server must not get an endpoint of the next boot.
+      if (machineOf(me).boot !== boot) return { call: () => new Promise(() => {}) };
       const other = machineOf(member.id);
       const isMeant = (): boolean =>
         member.incarnation === "" ? other.wipes === 0 : other.incarnation === member.incarnation;
