@@ -99,14 +99,20 @@ export class NodeOperator implements Operator {
     return true;
   }
 
-  /** Returns whether the cluster has accepted a call. Only a call that `isNeeded` is repeated beyond the chaos phase. */
+  /** Returns whether the cluster has accepted a call. Beyond the chaos phase, it repeats only a call that is needed or in doubt. */
   async #call(call: () => Promise<unknown>, isNeeded = false, final: readonly string[] = []): Promise<boolean> {
-    while (this.#goesOn(isNeeded)) {
+    let isInDoubt = false;
+    while (this.#goesOn(isNeeded || isInDoubt)) {
       try {
         await call();
         return true;
       } catch (error) {
-        const { code = "", message } = error as { code?: string; message: string };
+        const {
+          code = "",
+          message,
+          maybeApplied,
+        } = error as { code?: string; message: string; maybeApplied?: boolean };
+        isInDoubt ||= maybeApplied === true;
         if (!isNeeded && (UNFIT.has(code) || final.includes(code))) return false;
         if (!PASSING.has(code)) throw error;
         this.#state = message;
