@@ -1,4 +1,9 @@
-import { isCount, isWellFormed } from "../runtime/index.js";
+import { isCount } from "../runtime/index.js";
+import { isEtcdOp, isLeaseId } from "./etcd-checks.js";
+import { EtcdKind, type EtcdOp, type EtcdTxnResult, type Failed, type Int64 } from "./etcd-commands.js";
+import { isText, isTtl, isValue, type Value } from "./values.js";
+
+export { isText, isTtl, MAX_TTL_MS, type Value } from "./values.js";
 
 // The store's commands, queries and results, with their validation.
 //
@@ -32,10 +37,8 @@ export const OpKind = {
   checkpoint: 12,
   /** Adds an integer to the one that a key holds as text, from cluster version 2 on. */
   increment: 13,
+  ...EtcdKind,
 } as const;
-
-/** A stored value: a string or bytes. The store never converts one into the other. */
-export type Value = string | Uint8Array;
 
 /**
  * A write to one key or a range of keys, which can stand alone or be part of a transaction. With `ttlMs`, `lease` is the id of a
@@ -81,6 +84,7 @@ export type TransactionOp = SimpleOp | readonly [kind: typeof OpKind.get, key: s
 /** A command of the key/value store, in the form in which it is sent and stored in the log. */
 export type WriteOp =
   | SimpleOp
+  | EtcdOp
   | readonly [
       kind: typeof OpKind.transaction,
       conditions: readonly (Condition | RangeCondition)[],
@@ -99,8 +103,8 @@ export type WriteOp =
 
 /** Writes that the leader proposes without a client request. `term` is that leader's term. */
 export type LeaderOp =
-  | readonly [kind: typeof OpKind.expire, term: number, leases: readonly number[]]
-  | readonly [kind: typeof OpKind.checkpoint, term: number, clockMs: number, renewed: readonly number[]];
+  | readonly [kind: typeof OpKind.expire, term: number, leases: readonly Int64[]]
+  | readonly [kind: typeof OpKind.checkpoint, term: number, clockMs: number, renewed: readonly Int64[]];
 
 /** The reasons why the store refuses a write. A refused write changes nothing. */
 export const Refused = {
@@ -150,7 +154,13 @@ export type Effect = number;
  * - increment: the revision and the new number.
  * - grant, revoke: 1, or 0 if the lease was already granted or revoked.
  */
-export type WriteResult = number | readonly [revision: number, effect: Effect] | Refusal | TransactionResult;
+export type WriteResult =
+  | number
+  | readonly [revision: number, effect: Effect]
+  | Refusal
+  | TransactionResult
+  | EtcdTxnResult
+  | Failed;
 
 /** The wire form of an `Entry`. The value is null in a keys-only list. */
 export type KeyValue = readonly [key: string, value: Value | null, version: number, created: number, modified: number];
@@ -165,6 +175,8 @@ export const QueryKind = {
   renewLease: 4,
   /** @deprecated Use `renewLease`. */
   keepLease: 4,
+  readIndex: 9,
+  leaseTtl: 10,
 } as const;
 
 /**
@@ -181,7 +193,17 @@ export type Query =
    * A keep-alive: resets the lease to its full TTL and returns that, or 0 if it has ended. The replicated state does not
    * change.
    */
-  | readonly [kind: typeof QueryKind.renewLease, lease: number];
+  | readonly [kind: typeof QueryKind.renewLease, lease: Int64]
+  /** ReadIndex for a follower: returns the leader's applied index. A replica that has applied it may read linearizably. */
+  | readonly [kind: typeof QueryKind.readIndex]
+  /** Returns the milliseconds that a lease has left and its full TTL, or null if it has ended. */
+  | readonly [kind: typeof QueryKind.leaseTtl, lease: Int64];
+
+/** Returns the revision at or from which a query reads, or 0 if it names none. */
+export function revisionOf(query: Query): number {
+  if (typeof query === "string") return 0;
+  return query[0] === QueryKind.list ? query[6] : (query[2] ?? 0);
+}
 
 /** The result of reading one key: its value and version, or null if the key does not exist. */
 export type ReadResult = readonly [value: Value, version: number] | null;
@@ -199,8 +221,9 @@ export type RevisionRow = readonly [revision: number, ...changes: ChangeRow[]];
 export type ChangesResult = readonly [next: number, changes: readonly RevisionRow[]];
 /** The result if the requested revision has been compacted: the oldest available revision. */
 export type Compacted = readonly [oldest: number];
+export type LeaseTtlResult = readonly [remainingMs: number, ttlMs: number] | null;
 /** The result of any query to the key/value store, in its wire form. */
-export type QueryResult = number | ReadResult | EntryResult | ListResult | ChangesResult | Compacted;
+export type QueryResult = number | ReadResult | EntryResult | ListResult | ChangesResult | Compacted | LeaseTtlResult;
 
 // ---- checks -------------------------------------------------------------------------------------------------------------------
 
@@ -210,8 +233,6 @@ export const MAX_TRANSACTION_RANGES = 128;
 export const MAX_TRANSACTION_BYTES = 16 << 20;
 /** Maximum bytes that the operations of one transaction may read, because every server caches the result in the session. */
 export const MAX_READ_BYTES = 1 << 20;
-/** The longest TTL: 100 years. */
-export const MAX_TTL_MS = 100 * 365 * 86_400_000;
 /** The longest TTL of cluster version 1: about 24 days. */
 const MAX_V1_TTL_MS = 2 ** 31 - 1;
 const RELATIONS: readonly unknown[] = ["=", "!=", "<", ">"] satisfies Relation[];
@@ -243,14 +264,14 @@ export function isWriteOp(op: unknown): boolean {
         isTtl(op[4])
       );
     default:
-      return isSimpleOp(op);
+      return op[0] > OpKind.increment ? isEtcdOp(op) : isSimpleOp(op);
   }
 }
 
 /** Returns the lowest cluster version in which every node accepts this write. */
 export function minClusterVersion(op: WriteOp | LeaderOp): number {
   if (op[0] === OpKind.expire || op[0] === OpKind.checkpoint) return 2;
-  if (op[0] === OpKind.increment || hasNewLeaseForm(op)) return 2;
+  if (op[0] >= OpKind.increment || hasNewLeaseForm(op)) return 2;
   if (op[0] === OpKind.transaction)
     return op[1].some(isRange) || op[2].some(hasNewLeaseForm) || op[3].some(hasNewLeaseForm) ? 2 : 1;
   const ttlMs = op[0] === OpKind.grant ? op[2] : op[0] === OpKind.putFor ? op[4] : 0;
@@ -324,13 +345,12 @@ const isListOf = (list: unknown, isElement: (value: unknown) => boolean): boolea
   Array.isArray(list) && list.length <= MAX_TRANSACTION_OPS && list.every(isElement);
 
 const isPositive = (value: unknown): boolean => isCount(value) && value > 0;
-export const isTtl = (value: unknown): boolean => isPositive(value) && (value as number) <= MAX_TTL_MS;
-const isValue = (value: unknown): boolean => value instanceof Uint8Array || isText(value);
 
 export function isQuery(query: unknown): boolean {
   if (!Array.isArray(query)) return typeof query === "string";
   const [kind, key, ...rest] = query as unknown[];
-  if (kind === QueryKind.renewLease) return rest.length === 0 && isCount(key);
+  if (kind === QueryKind.readIndex) return query.length === 1;
+  if (kind === QueryKind.renewLease || kind === QueryKind.leaseTtl) return rest.length === 0 && isLeaseId(key);
   if (typeof key !== "string") return false;
   switch (kind) {
     case QueryKind.entry:
@@ -346,11 +366,6 @@ export function isQuery(query: unknown): boolean {
   }
 }
 
-/** Whether a value is a well-formed string. UTF-8 cannot encode a lone surrogate, so a snapshot could not store one. */
-export function isText(value: unknown): value is string {
-  return typeof value === "string" && isWellFormed(value);
-}
-
 /**
  * The keys that a request reads and writes, for permission checks. A range is represented by its prefix. Lease operations list
  * no keys: server/lease-guard.ts checks them against the keys of the lease.
@@ -361,8 +376,8 @@ export interface Touched {
 }
 
 export function touchedByQuery(query: Query): Touched {
-  if (typeof query !== "string" && query[0] === QueryKind.renewLease) return { read: [], write: [] };
-  return { read: [typeof query === "string" ? query : query[1]], write: [] };
+  const key = typeof query === "string" ? query : query[1];
+  return { read: typeof key === "string" ? [key] : [], write: [] };
 }
 
 export function touchedByWrite(op: WriteOp): Touched {
@@ -370,6 +385,12 @@ export function touchedByWrite(op: WriteOp): Touched {
     case OpKind.grant:
     case OpKind.revoke:
       return { read: [], write: [] };
+    // A node checks these for its etcd clients. Any other caller needs the right to every key.
+    case OpKind.etcdTxn:
+    case OpKind.compact:
+    case OpKind.etcdGrant:
+    case OpKind.etcdRevoke:
+      return { read: [""], write: [""] };
     case OpKind.transaction: {
       const [, conditions, then, otherwise] = op;
       const ops = [...then, ...otherwise];

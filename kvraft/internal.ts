@@ -11,3 +11,7 @@ export { closeOptionsOf } from "./client/arguments.js";
 export { JOBS } from "./commands.js";
 export { oldFormat } from "./store/old-format.js";
 export { highestNumberOf, rebasedSnapshot } from "./store/rebase.js";
+export { OpKind, QueryKind, VERSION_GATE, type LeaseTtlResult } from "./commands.js";
+export type { StoreClient } from "./client/calls.js";
+export * from "./etcd-commands.js";
+export { readTxn } from "./store/etcd-reads.js";

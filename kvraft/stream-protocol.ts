@@ -65,7 +65,8 @@ const MAX_TOKEN_LENGTH = 64;
 
 /** Whether a query that has passed validation belongs to a stream. */
 export function isForStream(query: unknown): query is StreamQuery {
-  return typeof query !== "string" && (query as StreamQuery)[0] >= StreamKind.watch;
+  const kind = typeof query === "string" ? 0 : (query as StreamQuery)[0];
+  return kind >= StreamKind.watch && kind <= StreamKind.unsubscribe;
 }
 
 /** Validates a query from a client. */

@@ -383,7 +383,7 @@ export class KVClerk implements Clerk {
     if (kind === OpKind.append) checkKey(value, "value");
     else if (op.length > 2 && kind !== OpKind.increment) checkValue(value);
     const span = kind === OpKind.deleteRange ? { keys: [], prefixes: [key] } : undefined;
-    const result = await this.#client.submit(op, callOf(name, options, key, span));
+    const result = (await this.#client.submit(op, callOf(name, options, key, span))) as number | readonly number[];
     if (typeof result !== "number" && result.length === 3) throw errorOfRefusal(name, key, result as Refusal);
     const [revision, effect] = typeof result === "number" ? [Math.abs(result), result] : (result as [number, number]);
     options?.onRevision?.(revision);

@@ -19,6 +19,10 @@ export class Deadlines {
     return lease.heapIndex >= 0 && this.#leases[lease.heapIndex] === lease;
   }
 
+  get(lease: Granted): number | undefined {
+    return this.has(lease) ? this.#times[lease.heapIndex] : undefined;
+  }
+
   set(lease: Granted, time: number): void {
     if (!this.has(lease)) {
       lease.heapIndex = this.#leases.push(lease) - 1;

@@ -6,6 +6,7 @@
 
 import { KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
 import { OpKind, type LeaderOp, type WriteOp } from "../commands.js";
+import type { Int64 } from "../etcd-commands.js";
 import { Deadlines } from "./deadlines.js";
 import type { Granted, Leases, LeaseListener } from "../store/leases.js";
 
@@ -63,16 +64,16 @@ export class LeaseExpiry implements LeaseListener {
     this.check();
   }
 
-  onKept(_id: number, _ttlMs: number, lease?: Granted): void {
+  onKept(_id: Int64, _ttlMs: number, lease?: Granted): void {
     if (this.#expiry === null) this.check();
     this.#expiry?.restart(lease as Granted);
   }
 
-  onEnded(_id: number, lease?: Granted): void {
+  onEnded(_id: Int64, lease?: Granted): void {
     this.#expiry?.deadlines.delete(lease as Granted);
   }
 
-  isEnding(id: number): boolean {
+  isEnding(id: Int64): boolean {
     return this.#expiry?.ending.has(id) === true;
   }
 
@@ -80,7 +81,7 @@ export class LeaseExpiry implements LeaseListener {
    * Returns null if keep-alives for these leases can be served now. Otherwise it logs their renewal, and resolves when the
    * caller should check again.
    */
-  logRenewals(ids: readonly number[]): Promise<void> | null {
+  logRenewals(ids: readonly Int64[]): Promise<void> | null {
     const { clusterVersion, leases } = this.#options;
     const expiry = this.#expiry;
     if (clusterVersion() < 2) return null;
@@ -91,6 +92,14 @@ export class LeaseExpiry implements LeaseListener {
       return lease === undefined || expiry.ending.has(id) || leases().isRenewing(lease, expiry.term) ? [] : lease;
     });
     return unlogged.length === 0 ? null : expiry.renew(unlogged);
+  }
+
+  /** Returns the milliseconds until a lease expires. A new leader that has not scheduled it yet goes by the lease clock. */
+  remainingMs(lease: Granted): number {
+    const { clock, leases } = this.#options;
+    if (this.isEnding(lease.id)) return 0;
+    const deadline = this.#expiry?.deadlines.get(lease);
+    return Math.max(0, deadline === undefined ? leases().remainingMs(lease, leases().clockMs) : deadline - clock.now());
   }
 
   close(): void {
@@ -104,7 +113,7 @@ class Expiry {
   readonly term: number;
   readonly deadlines = new Deadlines();
   /** The leases whose expiry has been proposed. */
-  readonly ending = new Set<number>();
+  readonly ending = new Set<Int64>();
   readonly #options: LeaseExpiryOptions;
   /**
    * The moment at which this leader had applied all entries of earlier terms, on its monotonic clock and on the replicated lease
@@ -119,7 +128,7 @@ class Expiry {
   /** At most one lease clock checkpoint is in flight. leases.ts relies on that, so that no TTL starts before its grant. */
   #isCheckpointing = false;
   #checkpointedAt = -Infinity;
-  readonly #renewals = new Set<number>();
+  readonly #renewals = new Set<Int64>();
   #renewalWaiters: (() => void)[] = [];
 
   constructor(options: LeaseExpiryOptions, term: number) {
@@ -212,7 +221,7 @@ class Expiry {
   async #expire(nowMs: number): Promise<void> {
     const { clock, clusterVersion, leases, propose } = this.#options;
     const isBatched = clusterVersion() >= 2;
-    const ids: number[] = [];
+    const ids: Int64[] = [];
     for (
       let capacity = Math.min(isBatched ? BATCH_KEYS : V1_BATCH_KEYS, this.#maxIds);
       capacity > 0 && this.deadlines.next <= nowMs;
@@ -225,7 +234,9 @@ class Expiry {
     }
     this.#batches++;
     this.#nextBatchAt = nowMs + BATCH_PAUSE_MS;
-    const ops = isBatched ? [[OpKind.expire, this.term, ids] as const] : ids.map((id) => [OpKind.revoke, id] as const);
+    const ops = isBatched
+      ? [[OpKind.expire, this.term, ids] as const]
+      : ids.map((id) => [OpKind.revoke, id as number] as const);
     await Promise.all(ops.map((op) => propose(op).catch(rethrowBugs)));
     this.#batches--;
     if (this.#isClosed) return;

@@ -8,6 +8,7 @@
 import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
 import { leaseOfPut, OpKind, QueryKind, type Query, type TransactionOp, type WriteOp } from "../commands.js";
+import type { Int64 } from "../etcd-commands.js";
 import type { KvStore } from "../store/kv-store.js";
 import { prefixEnd } from "../store/ordered-map.js";
 
@@ -26,7 +27,7 @@ export interface KvGuard extends Guard<WriteOp, Query> {
  */
 export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => boolean): Guard<WriteOp, Query> {
   /** Skip scan: the lease's keys are sorted, so one check covers all that lie under one of the caller's prefixes. */
-  const ofLease = (caller: Caller, id: number): string | null => {
+  const ofLease = (caller: Caller, id: Int64): string | null => {
     const lease = store.leases.get(id);
     for (let key = lease?.keyFrom(""); key !== undefined;) {
       const why = guard.command(caller, [OpKind.delete, key]);

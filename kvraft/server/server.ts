@@ -6,12 +6,15 @@ import {
   isQuery,
   isWriteOp,
   QueryKind,
+  revisionOf,
   type QueryResult,
   type ChangesResult,
+  type LeaseTtlResult,
   type Query,
   type WriteOp,
   type WriteResult,
 } from "../commands.js";
+import type { Int64 } from "../etcd-commands.js";
 import { checkSurplus, isArrayCallback } from "../client/arguments.js";
 import { KvStore } from "../store/kv-store.js";
 import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
@@ -130,6 +133,11 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     store.onWork = store.fanout.onBacklog = () => this.#work();
   }
 
+  /** @internal This server's replica of the store. */
+  get store(): KvStore {
+    return this.#store;
+  }
+
   status(): KVServerStatus {
     const { size: keys, bytes, historyBytes, revision, leases, watchers } = this.#store;
     const { entries: pendingEntries, bytes: pendingBytes } = this.pending;
@@ -157,6 +165,8 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
   ): QueryResult | Promise<QueryResult> {
     if (typeof query === "string") return this.#store.query(query);
     if (isForStream(query)) return this.#streams.query(query, caller) as QueryResult | Promise<QueryResult>;
+    if (query[0] === QueryKind.readIndex) return this.lastApplied;
+    if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[1]);
     const result = this.#store.query(query);
     return isProbe(query) && this.versions.cluster >= 2
       ? ([...(result as ChangesResult), HAS_STREAMS] as never)
@@ -178,13 +188,13 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
   protected override prepare(queries: readonly Query[]): Promise<unknown> | null {
     if (queries.some((query) => this.#store.isSlowToList(query))) return this.#clock.sleep(PURGE_POLL_MS);
     let oldest = Infinity;
-    const leases: number[] = [];
+    const leases: Int64[] = [];
     for (const query of queries) {
       if (typeof query === "string" || isForStream(query)) continue;
       // The client learns from this reply whether the cluster version allows streams.
       if (isProbe(query) && this.versions.rules === 0) return this.beginLog();
       if (query[0] === QueryKind.renewLease) leases.push(query[1]);
-      else oldest = Math.min(oldest, (query[0] === QueryKind.list ? query[6] : query[2]) || Infinity);
+      else oldest = Math.min(oldest, revisionOf(query) || Infinity);
     }
     const renewing = leases.length === 0 ? null : this.#expiry.logRenewals(leases);
     const isIndexed = oldest === Infinity || this.#store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;
@@ -193,6 +203,11 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
 
   protected override isUrgent(query: Query): boolean {
     return typeof query !== "string" && query[0] === QueryKind.renewLease;
+  }
+
+  #timeToLive(id: Int64): LeaseTtlResult {
+    const lease = this.#store.leaseOf(id);
+    return lease === undefined ? null : [this.#expiry.remainingMs(lease), lease.ttlMs];
   }
 
   #catchUp(): void {

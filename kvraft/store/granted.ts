@@ -1,3 +1,4 @@
+import type { Int64 } from "../etcd-commands.js";
 import type { Item } from "./items.js";
 import { SortedList } from "./ordered-map.js";
 
@@ -9,7 +10,7 @@ export interface Epoch {
 
 /** A granted lease. Snapshots read it lazily, so only its keys and positions are mutable. */
 export class Granted {
-  readonly id: number;
+  readonly id: Int64;
   readonly ttlMs: number;
   /** Whether the lease is dedicated to one key. Such a lease ends when that key is detached. */
   readonly isOwn: boolean;

@@ -248,6 +248,11 @@ export class History {
     return Float64Array.from(found).sort();
   }
 
+  /** Copies the changes after `revision`, oldest first. */
+  after(revision: number): readonly Past[] {
+    return this.#changes.slice(this.#positionOf(revision + 1), this.#changes.last) as Past[];
+  }
+
   /** Copies the newest changes that fit into `maxBytes`, oldest first. They are complete from revision `oldest` on. */
   newest(maxBytes: number): { readonly oldest: number; readonly changes: readonly Past[] } {
     const { base, last } = this.#changes;

@@ -4,6 +4,7 @@
 // becomes a list of tombstones: its items stay in the ordered map, every read skips them, and `purgeHidden` removes them block
 // by block. Counts subtract the tombstones, so no result depends on how many have been purged.
 
+import type { Int64 } from "../etcd-commands.js";
 import type { Item } from "./items.js";
 import { OrderedMap, type SortedItems, type SortedList } from "./ordered-map.js";
 
@@ -11,7 +12,7 @@ import { OrderedMap, type SortedItems, type SortedList } from "./ordered-map.js"
 const MAX_RUN = 64;
 
 /** Lists of hidden (tombstoned) items by the id of their lease. An id has several if it was granted and revoked again. */
-type Hidden<List = SortedItems<Item>> = Map<number, List[]>;
+type Hidden<List = SortedItems<Item>> = Map<Int64, List[]>;
 
 /** A view of sorted items that skips the hidden (tombstoned) ones. */
 export class VisibleItems {
@@ -27,6 +28,12 @@ export class VisibleItems {
   /** Counts the visible keys in [from, to) in O(blocks). An empty `to` means unbounded. */
   countIn(from: string, to: string): number {
     return this.all.countIn(from, to) - this.hiddenIn(from, to);
+  }
+
+  /** Finds a visible item. A snapshot has no hash index, so this is a binary search. */
+  get(key: string): Item | undefined {
+    const item = this.all.find(key);
+    return item !== undefined && this.isHidden(item) ? undefined : item;
   }
 
   /** Whether any visible key in [from, to) was modified after `revision`. */
@@ -93,7 +100,7 @@ export class ItemMap extends VisibleItems {
 
   /** `onPurged` is called for each lazily deleted item (see `hide` and `cut`) when its memory is released. */
   constructor(onPurged: (item: Item) => void) {
-    const [map, lists] = [new OrderedMap<Item>(), new Map<number, SortedList<Item>[]>()];
+    const [map, lists] = [new OrderedMap<Item>(), new Map<Int64, SortedList<Item>[]>()];
     super(map, lists);
     this.#map = map;
     this.#lists = lists;
@@ -108,7 +115,7 @@ export class ItemMap extends VisibleItems {
     return this.#hiddenCount > 0;
   }
 
-  get(key: string): Item | undefined {
+  override get(key: string): Item | undefined {
     const item = this.#map.get(key);
     return this.hasHidden && item !== undefined && this.isHidden(item) ? undefined : item;
   }
@@ -137,7 +144,7 @@ export class ItemMap extends VisibleItems {
   }
 
   /** Tombstones all items of a lease in one step, and returns them. All must be in this map, which takes ownership of `list`. */
-  hide(lease: number, list: SortedList<Item>): VisibleItems {
+  hide(lease: Int64, list: SortedList<Item>): VisibleItems {
     this.#lists.set(lease, [...(this.#lists.get(lease) ?? []), list]);
     this.#hiddenCount += list.size;
     return new VisibleItems(list.freeze());
@@ -145,7 +152,7 @@ export class ItemMap extends VisibleItems {
 
   /** Frees one block of tombstoned items, and returns how many it held. The map must have at least one tombstone. */
   purgeHidden(): number {
-    const [lease, [list]] = this.#lists.entries().next().value as [number, [SortedList<Item>]];
+    const [lease, [list]] = this.#lists.entries().next().value as [Int64, [SortedList<Item>]];
     const items = list.pop();
     this.#purgeAll(lease, items);
     return items.length;
@@ -182,7 +189,7 @@ export class ItemMap extends VisibleItems {
     return new VisibleItems(this.#map.copy(now), hidden);
   }
 
-  #purgeAll(lease: number, items: readonly Item[]): void {
+  #purgeAll(lease: Int64, items: readonly Item[]): void {
     for (const item of items) {
       this.#map.delete(item);
       this.#onPurged(item);
@@ -191,7 +198,7 @@ export class ItemMap extends VisibleItems {
     this.#dropEmptyLists(lease);
   }
 
-  #dropEmptyLists(lease: number): void {
+  #dropEmptyLists(lease: Int64): void {
     const lists = this.#lists.get(lease)?.filter(({ size }) => size > 0) ?? [];
     if (lists.length === 0) this.#lists.delete(lease);
     else this.#lists.set(lease, lists);

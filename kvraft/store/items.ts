@@ -1,5 +1,6 @@
 import { InvariantError, utf8Length } from "../../runtime/index.js";
 import { Field, type Condition, type KeyValue, type Value } from "../commands.js";
+import type { Int64 } from "../etcd-commands.js";
 
 /** A stored key with its value and metadata. */
 export interface Item {
@@ -9,11 +10,13 @@ export interface Item {
   bytes: number;
   /** Increases by one with every write. A key's version is never reused, even after the key is deleted. */
   version: number;
+  /** The version before the key's creation, or 0 if cluster version 1 created it. etcd's version is `version - base`. */
+  readonly base: number;
   /** The revisions that created and last modified the key. They are 0 for a write of release 0.1, which stored no revisions. */
   readonly created: number;
   modified: number;
   /** The id of the lease that the key is attached to, or 0 for none. */
-  lease: number;
+  lease: Int64;
 }
 
 /** The estimated memory overhead per key. All replicas enforce the store's limit with it, so it must never change. */
@@ -30,8 +33,8 @@ export const Surcharge = {
 } as const;
 
 /** Copies an item field by field, which V8 does faster than a spread. */
-export function copyOf({ key, value, bytes, version, created, modified, lease }: Item): Item {
-  return { key, value, bytes, version, created, modified, lease };
+export function copyOf({ key, value, bytes, version, base, created, modified, lease }: Item): Item {
+  return { key, value, bytes, version, base, created, modified, lease };
 }
 
 export function sizeOf(value: Value): number {

@@ -9,6 +9,7 @@
 import { utf8Length } from "../../runtime/index.js";
 import { isRemoval, type Step } from "./changeset.js";
 import { isInQueue, type Value } from "../commands.js";
+import type { Int64 } from "../etcd-commands.js";
 import { ItemMap, type VisibleItems } from "./item-map.js";
 import { ITEM_BYTES, Surcharge, surchargeOf, type Item } from "./items.js";
 import { Leases, type Granted } from "./leases.js";
@@ -26,6 +27,8 @@ export class Keyspace {
   deletedVersion = 0;
   /** The revision at which a restored cluster began, or 0. A read at a lower revision may have seen writes that are lost. */
   floor = 0;
+  /** The revision of the last compaction through etcd's API, or -1. It frees nothing, and the Clerk's reads ignore it. */
+  compacted = -1;
   /** The estimated memory of all keys and values: their size as UTF-8, and `ITEM_BYTES` for each key. */
   #bytes = 0;
   /** The further memory that counts toward the store's limit from cluster version 2 on. */
@@ -47,7 +50,7 @@ export class Keyspace {
   }
 
   /** Returns a lease, unless it is dedicated to one key and that key is deleted. */
-  leaseOf(id: number): Granted | undefined {
+  leaseOf(id: Int64): Granted | undefined {
     const lease = this.leases.get(id);
     if (lease?.isOwn !== true || !this.hasGarbage || lease.keyCount === 0) return lease;
     for (let key = lease.keyFrom(""); key !== undefined; key = lease.keyFrom("")) {
@@ -72,7 +75,7 @@ export class Keyspace {
    * Writes a value, and returns the item's next version, which is a copy if a snapshot shares the old one. The caller sets
    * `modified`.
    */
-  change(item: Item, value: Value, bytes: number, lease: number): Item {
+  change(item: Item, value: Value, bytes: number, lease: Int64): Item {
     const own = this.items.nextVersion(item);
     this.#bytes += bytes - own.bytes;
     this.#surcharge += valueSurcharge(value, bytes, lease) - valueSurcharge(own.value, own.bytes, own.lease);
@@ -107,7 +110,7 @@ export class Keyspace {
   }
 
   /** Ends a lease with many keys, tombstones them in O(blocks), and returns them. `collect` frees them later. */
-  hide(id: number): VisibleItems {
+  hide(id: Int64): VisibleItems {
     const removed = this.items.hide(id, this.leases.take(id)?.list as SortedList<Item>);
     this.#noteDeleted(removed);
     return removed;
@@ -198,6 +201,6 @@ export function growthOf(
   return growth + valueSurcharge(value, bytes, lease) + other;
 }
 
-function valueSurcharge(value: Value, bytes: number, lease: number): number {
+function valueSurcharge(value: Value, bytes: number, lease: Int64): number {
   return surchargeOf(value, bytes) + (lease === 0 ? 0 : Surcharge.leasedKey);
 }

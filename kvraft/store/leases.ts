@@ -9,6 +9,7 @@
 // checkpoint. Only the first keep-alive under each leader goes through the log, to move the lease into that leader's open epoch.
 
 import { Granted, type Epoch } from "./granted.js";
+import type { Int64 } from "../etcd-commands.js";
 import type { Item } from "./items.js";
 import { SHARDS } from "./ordered-map.js";
 
@@ -22,15 +23,15 @@ export const LARGE_LEASE_KEYS = 2048;
 
 /** Receives lease events. `onKept` reports a grant or a renewal, and `onEnded` an expiry or a revocation. */
 export interface LeaseListener {
-  onKept(id: number, ttlMs: number, lease?: Granted): void;
-  onEnded(id: number, lease?: Granted): void;
+  onKept(id: Int64, ttlMs: number, lease?: Granted): void;
+  onEnded(id: Int64, lease?: Granted): void;
   /** Whether the lease's expiry is already in the log. It may commit at any time, so the lease must not be renewed. */
-  isEnding(id: number): boolean;
+  isEnding(id: Int64): boolean;
   /** A snapshot has replaced all leases. */
   onReplaced(): void;
 }
 
-export type LeaseRow = readonly [id: number, ttlMs: number, isOwn: boolean];
+export type LeaseRow = readonly [id: Int64, ttlMs: number, isOwn: boolean];
 /** A lease in a snapshot of cluster version 2. */
 export type TimedLeaseRow = readonly [...LeaseRow, startMs: number, owner: string | null];
 
@@ -40,7 +41,7 @@ export class Leases {
   clockMs = 0;
   term = 0;
   /** The leases by id, sharded to avoid long rehashing pauses; see `SHARDS`. */
-  readonly #shards: (Map<number, Granted> | undefined)[] = new Array(SHARDS).fill(undefined);
+  readonly #shards: (Map<Int64, Granted> | undefined)[] = new Array(SHARDS).fill(undefined);
   /** All leases in a dense array, which a snapshot can copy quickly. */
   readonly #table: Granted[] = [];
   /**
@@ -56,7 +57,7 @@ export class Leases {
   /** The epoch (shared TTL start time) of the last lease read from a snapshot. The next lease can usually reuse the object. */
   #restored: Epoch = this.#fresh;
   /** Leases that have ended within the open transaction. Null outside of one. */
-  #held: Map<number, Granted> | null = null;
+  #held: Map<Int64, Granted> | null = null;
 
   get size(): number {
     return this.#table.length;
@@ -72,12 +73,12 @@ export class Leases {
     return this.#table.length > this.#renewingCount;
   }
 
-  get(id: number): Granted | undefined {
-    return this.#shards[id % SHARDS]?.get(id);
+  get(id: Int64): Granted | undefined {
+    return this.#shards[shardOf(id)]?.get(id);
   }
 
   /** Grants a lease, or returns false if the id is in use. `isRenewed` says whether its owner sends keep-alives. */
-  grant(id: number, ttlMs: number, isOwn = false, isRenewed = true, owner?: string): boolean {
+  grant(id: Int64, ttlMs: number, isOwn = false, isRenewed = true, owner?: string): boolean {
     if (this.get(id) !== undefined) return false;
     const lease = new Granted({ id, ttlMs, isOwn, owner }, isRenewed ? this.#renewing : this.#fresh);
     this.#insert(lease);
@@ -86,7 +87,7 @@ export class Leases {
   }
 
   /** Handles a keep-alive, which resets the lease to its full TTL. Returns that TTL, or 0 if the lease has ended. */
-  keep(id: number): number {
+  keep(id: Int64): number {
     const lease = this.get(id);
     if (lease === undefined || this.listener?.isEnding(id) === true) return 0;
     this.listener?.onKept(id, lease.ttlMs, lease);
@@ -94,13 +95,13 @@ export class Leases {
   }
 
   /** Ends a lease and returns its keys in order, or undefined if there is no such lease. */
-  end(id: number): readonly string[] | undefined {
+  end(id: Int64): readonly string[] | undefined {
     const lease = this.take(id);
     return lease?.items.map(({ key }) => key);
   }
 
   /** Ends a lease and returns it. */
-  take(id: number): Granted | undefined {
+  take(id: Int64): Granted | undefined {
     const lease = this.get(id);
     if (lease === undefined) return undefined;
     this.#remove(lease);
@@ -110,8 +111,8 @@ export class Leases {
   }
 
   /** @deprecated Put the key with the lease. This attaches only its name. */
-  attach(id: number, key: string): void {
-    this.get(id)?.attach({ key, value: "", bytes: 0, version: 0, created: 0, modified: 0, lease: id });
+  attach(id: Int64, key: string): void {
+    this.get(id)?.attach({ key, value: "", bytes: 0, version: 0, base: 0, created: 0, modified: 0, lease: id });
   }
 
   /** Attaches an item to its lease. A lease that becomes large drops the items for which `isDeleted` is true. */
@@ -124,7 +125,7 @@ export class Leases {
   }
 
   /** Detaches a key. Returns the lease if it was dedicated to that key and has therefore ended. */
-  detach(id: number, key: string): Granted | undefined {
+  detach(id: Int64, key: string): Granted | undefined {
     const lease = id === 0 ? undefined : this.get(id);
     lease?.detach(key);
     return lease && this.#afterDetach(lease);
@@ -143,13 +144,13 @@ export class Leases {
     return lease.isOwn && lease.keyCount === 0 ? this.take(lease.id) : undefined;
   }
 
-  all(): Iterable<readonly [id: number, lease: Granted]> {
+  all(): Iterable<readonly [id: Int64, lease: Granted]> {
     return this.#table.map((lease) => [lease.id, lease]);
   }
 
   /** Returns all leases as rows, sorted by id. */
   rows(): LeaseRow[] {
-    return this.#table.map(({ id, ttlMs, isOwn }): LeaseRow => [id, ttlMs, isOwn]).sort(([a], [b]) => a - b);
+    return this.#table.map(({ id, ttlMs, isOwn }): LeaseRow => [id, ttlMs, isOwn]).sort(([a], [b]) => (a < b ? -1 : 1));
   }
 
   /** Returns a copy of the list of all leases. */
@@ -158,14 +159,14 @@ export class Leases {
   }
 
   #insert(lease: Granted): void {
-    (this.#shards[lease.id % SHARDS] ??= new Map()).set(lease.id, lease);
+    (this.#shards[shardOf(lease.id)] ??= new Map()).set(lease.id, lease);
     lease.slot = this.#table.push(lease) - 1;
     if (lease.keyCount > LARGE_LEASE_KEYS) this.#large.add(lease);
     this.#count(lease, 1);
   }
 
   #remove(lease: Granted): void {
-    this.#shards[lease.id % SHARDS]?.delete(lease.id);
+    this.#shards[shardOf(lease.id)]?.delete(lease.id);
     const last = this.#table.pop() as Granted;
     if (last !== lease) (this.#table[lease.slot] = last).slot = lease.slot;
     lease.slot = -1;
@@ -190,11 +191,11 @@ export class Leases {
   }
 
   /** Returns the ids of the leases that have ended within the transaction so far. */
-  ended(): Set<number> {
+  ended(): Set<Int64> {
     return new Set(this.#held?.keys());
   }
 
-  revive(id: number): void {
+  revive(id: Int64): void {
     const lease = this.#held?.get(id);
     if (lease === undefined) return;
     this.#held?.delete(id);
@@ -218,7 +219,7 @@ export class Leases {
     return lease.epoch === this.#renewing && this.term === term;
   }
 
-  checkpoint(term: number, clockMs: number, renewed: readonly number[]): void {
+  checkpoint(term: number, clockMs: number, renewed: readonly Int64[]): void {
     // Ignore a checkpoint from an earlier term: Paxos can choose an earlier leader's entry after those of a later one.
     if (term < this.term) return;
     this.clockMs = Math.max(this.clockMs, clockMs);
@@ -258,4 +259,8 @@ export class Leases {
     this.#restored = known.find((epoch) => epoch.startMs === startMs) ?? { startMs };
     this.#insert(new Granted({ id, ttlMs, isOwn, owner: owner ?? undefined }, this.#restored));
   }
+}
+
+function shardOf(id: Int64): number {
+  return typeof id === "number" ? Math.abs(id % SHARDS) : Number(BigInt.asUintN(32, id)) % SHARDS;
 }

@@ -30,6 +30,8 @@ export interface StoreView {
   readonly clusterVersion: number;
   /** The store's latest revision. */
   readonly revision: number;
+  /** The revision of the last compaction through etcd's API, or -1. */
+  readonly compacted: number;
   readonly unknown: UnknownRevision;
   readonly maxReplyBytes: number;
 }
@@ -61,7 +63,9 @@ export function entryAt(view: StoreView, key: string, at: number): QueryResult {
   if (lease === undefined) return [revision, row];
   // A dedicated lease has no owner to protect it, so its id stays secret: a reader could attach a key that a lock's holder may not
   // write, and so stop its keep-alives.
-  return lease.isOwn ? [revision, row, lease.ttlMs] : [revision, row, lease.ttlMs, lease.id];
+  // The Clerk also cannot name a lease for which an etcd client has chosen a negative or a 64-bit id.
+  const { id, isOwn, ttlMs } = lease;
+  return isOwn || typeof id !== "number" || id < 0 ? [revision, row, ttlMs] : [revision, row, ttlMs, id];
 }
 
 function itemAt(view: StoreView, key: string, now: Item | undefined, revision: number): Item | null {

@@ -26,7 +26,8 @@ export function rebasedSnapshot(store: KvStore, floor: number, dropped: Readonly
   // The new cluster counts its terms anew. With the old lease term, it would ignore its own expiries and checkpoints.
   const header: SnapshotHeader = leaseClockMs === undefined ? common : [...common, leaseClockMs, 0, floor];
   function* items(): Generator<Item> {
-    for (const item of store.entries()) if (!dropped.has(item.key)) yield { ...item, version: floor };
+    for (const item of store.entries())
+      if (!dropped.has(item.key)) yield { ...item, version: floor, base: floor - (item.version - item.base) };
   }
   return encodeChunks(header, store.leases.snapshot(), items(), []);
 }

@@ -10,7 +10,7 @@ import type { Granted, LeaseRow, TimedLeaseRow } from "./leases.js";
 
 /**
  * The first chunk of a snapshot. `historyRevisions` counts the revisions in the history. Cluster version 2 adds the lease
- * clock and, in a cluster that was restored from a backup, the revision at which it began.
+ * clock, the revision at which a restored cluster began, and the mark of etcd's compaction.
  */
 export type SnapshotHeader = readonly [
   format: number,
@@ -20,11 +20,28 @@ export type SnapshotHeader = readonly [
   leaseClockMs?: number,
   leaseTerm?: number,
   floor?: number,
+  compacted?: number,
 ];
 export const FORMAT = 3;
 
-/** The tag at the start of each chunk after the header. */
-export const ChunkKind = { items: -1, history: -2, leases: -3, timedLeases: -4 } as const;
+/** `oldest` is the first revision in the snapshot's history. Trailing fields that have their default are left out. */
+export function headerOf(keys: Keyspace, revision: number, oldest: number, clusterVersion: number): SnapshotHeader {
+  const { compacted, deletedVersion, floor, leases } = keys;
+  const common = [FORMAT, revision, deletedVersion, revision + 1 - oldest] as const;
+  const timed = [...common, leases.clockMs, leases.term] as const;
+  if (clusterVersion < 2) return common;
+  return compacted >= 0 ? [...timed, floor, compacted] : floor === 0 ? timed : [...timed, floor];
+}
+
+/** The tag at the start of each chunk after the header. In the last two, of cluster version 2, each row ends with a base. */
+export const ChunkKind = {
+  items: -1,
+  history: -2,
+  leases: -3,
+  timedLeases: -4,
+  basedItems: -5,
+  basedHistory: -6,
+} as const;
 
 /** The target size of a chunk. A single large item can exceed it. */
 const CHUNK_BYTES = 256 << 10;
@@ -32,7 +49,7 @@ const CHUNK_BYTES = 256 << 10;
 /** A restore drops the single-key leases whose key is gone. It scans this many leases per step, in a few milliseconds. */
 const SLICE_LEASES = 4096;
 
-type Cell = Value | number | boolean | null;
+type Cell = Value | number | bigint | boolean | null;
 const ITEM_CELLS = 6;
 /**
  * A history row is a revision followed by an item. An absent key has version 0. For an append, the value is the old string's
@@ -51,9 +68,9 @@ const cellsOf = ({ key, value, version, created, modified, lease }: Item): Cell[
   lease,
 ];
 
-function itemOf([key, value, version, created, modified, lease]: readonly Cell[]): Item {
+function itemOf([key, value, version, created, modified, lease, base = 0]: readonly Cell[]): Item {
   const own = typeof value === "string" ? value : new Uint8Array(value as Uint8Array);
-  const numbers = { version, created, modified, lease } as Pick<Item, "version" | "created" | "modified" | "lease">;
+  const numbers = { version, base, created, modified, lease } as Omit<Item, "key" | "value" | "bytes">;
   return { key: key as string, value: own, bytes: sizeOf(own), ...numbers };
 }
 
@@ -66,10 +83,20 @@ export function* encodeChunks(
 ): Generator<Uint8Array> {
   yield encodeBriefly(header);
   // Each row has a fixed cost on top of its size, so that all chunks take about equally long to encode.
-  if (header.length > 4) yield* pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
+  const isNew = header.length > 4;
+  if (isNew) yield* pack(ChunkKind.timedLeases, leases, (lease) => [lease, ITEM_BYTES]);
   else yield* pack(ChunkKind.leases, leases, (lease) => [lease.slice(0, LEASE_CELLS), ITEM_BYTES]);
-  yield* pack(ChunkKind.items, items, (item) => (item === null ? [[], ITEM_BYTES] : [cellsOf(item), costOf(item)]));
-  yield* pack(ChunkKind.history, history, (past) => [pastCellsOf(past), past.bytes]);
+  const withBase = (cells: Cell[], item: Item | null): Cell[] => {
+    if (isNew) cells.push(item?.base ?? 0);
+    return cells;
+  };
+  yield* pack(isNew ? ChunkKind.basedItems : ChunkKind.items, items, (item) =>
+    item === null ? [[], ITEM_BYTES] : [withBase(cellsOf(item), item), costOf(item)],
+  );
+  yield* pack(isNew ? ChunkKind.basedHistory : ChunkKind.history, history, (past) => [
+    withBase(pastCellsOf(past), past.before),
+    past.bytes,
+  ]);
 }
 
 function pastCellsOf({ revision, key, before, appendedAt }: Past): Cell[] {
@@ -120,11 +147,12 @@ export class RestoredState {
   add(chunk: Uint8Array): void {
     const { history, keyspace } = this;
     readChunk(chunk, {
-      header: ([, revision, deletedVersion, historyRevisions, clockMs, term = 0, floor = 0]) => {
+      header: ([, revision, deletedVersion, historyRevisions, clockMs, term = 0, floor = 0, compacted = -1]) => {
         if (clockMs !== undefined) this.clusterVersion = 2;
         this.revision = revision;
         keyspace.deletedVersion = deletedVersion;
         keyspace.floor = floor;
+        keyspace.compacted = compacted;
         history.oldest = revision + 1 - historyRevisions;
         Object.assign(keyspace.leases, { clockMs: clockMs ?? 0, term });
       },
@@ -174,10 +202,12 @@ function readChunk(bytes: Uint8Array, to: ChunkVisitor): void {
       for (const row of rows(TIMED_LEASE_CELLS)) to.lease(row as unknown as TimedLeaseRow);
       return;
     case ChunkKind.items:
-      for (const row of rows(ITEM_CELLS)) to.item(itemOf(row));
+    case ChunkKind.basedItems:
+      for (const row of rows(ITEM_CELLS + Number(chunk[0] === ChunkKind.basedItems))) to.item(itemOf(row));
       return;
     case ChunkKind.history:
-      for (const row of rows(PAST_CELLS)) to.past(pastIn(row));
+    case ChunkKind.basedHistory:
+      for (const row of rows(PAST_CELLS + Number(chunk[0] === ChunkKind.basedHistory))) to.past(pastIn(row));
       return;
     default:
       throw new InvariantError(

@@ -95,6 +95,8 @@ export class Rsm<E, R> {
   /** The callers of `drained`, woken in FIFO order when the backpressure ends. */
   readonly #drainWaiters = new Queue<() => void>();
   #lastApplied = 0;
+  /** @internal Called after each run of applied entries, and after a snapshot was installed. */
+  onApplied: (() => void) | undefined;
   /** The smallest size of the log since the last snapshot, and the size of that snapshot. */
   #minLogBytes = 0;
   #snapshotBytes = 0;
@@ -267,6 +269,7 @@ export class Rsm<E, R> {
           else await this.#install(message);
         }
         this.#snapshotIfCaughtUp();
+        this.onApplied?.();
       }
       this.#rejectAll(new StoppedError("this server was stopped"));
     } catch (error) {

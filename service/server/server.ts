@@ -219,6 +219,11 @@ export class ReplicatedService<C, R, Q, A> {
     return this.#state;
   }
 
+  /** @internal See `Rsm.onApplied`. */
+  set onApplied(listener: (() => void) | undefined) {
+    this.#rsm.onApplied = listener;
+  }
+
   /** See `Rsm.read`. */
   read<T>(query: () => T, options?: CallOptions): Promise<T> {
     return this.#rsm.read(query, options);

@@ -68,6 +68,14 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
       return `lease ${slot[1]} for ${slot[2]} ms`;
     case OpKind.revoke:
       return `end lease ${slot[1]}`;
+    case OpKind.etcdTxn:
+      return "etcd transaction";
+    case OpKind.compact:
+      return `compact at revision ${slot[1]}`;
+    case OpKind.etcdGrant:
+      return `lease ${slot[1]} for ${slot[2]} ms`;
+    case OpKind.etcdRevoke:
+      return `end lease ${slot[1]}`;
     case OpKind.expire:
       return `expire ${slot[2].map((lease) => `lease ${lease}`).join(", ")}`;
     case OpKind.checkpoint:
@@ -88,6 +96,10 @@ function describeQuery(query: Query): string {
       return `list ${query[1]}*${at(query[6])}`;
     case QueryKind.changes:
       return `changes to ${query[1]}* from ${query[2] === 0 ? "now" : `revision ${query[2]}`} on`;
+    case QueryKind.readIndex:
+      return "read index";
+    case QueryKind.leaseTtl:
+      return `time to live of lease ${query[1]}`;
     case QueryKind.renewLease:
       return `keep lease ${query[1]}`;
   }

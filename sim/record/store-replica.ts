@@ -67,10 +67,11 @@ export class StoreReplica {
   *#keysOf(op: WriteOp | LeaderOp): Iterable<string> {
     switch (op[0]) {
       case OpKind.revoke:
+      case OpKind.etcdRevoke:
         yield* this.#store.leases.get(op[1])?.keys ?? [];
         return;
       case OpKind.expire:
-        for (const lease of op[2]) yield* this.#keysOf([OpKind.revoke, lease]);
+        for (const lease of op[2]) yield* this.#keysOf([OpKind.etcdRevoke, lease]);
         return;
       case OpKind.checkpoint:
         return;

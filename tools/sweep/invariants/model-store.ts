@@ -77,7 +77,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
       return this.revision;
     }
     if (op[0] === OpKind.expire) {
-      if (op[1] >= this.#leaseTerm) for (const lease of op[2]) this.apply([OpKind.revoke, lease], { limits });
+      if (op[1] >= this.#leaseTerm) for (const lease of op[2]) this.apply([OpKind.revoke, lease as number], { limits });
       return this.revision;
     }
     this.#draft = { before: new Map(), after: new Map() };
@@ -148,7 +148,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
         return Number(sum);
       }
       default:
-        return this.#write(op);
+        return this.#write(op as SimpleOp);
     }
   }
 

@@ -47,7 +47,7 @@ export class ReferenceModel implements ClusterObserver {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
     const op = entry[0] === EntryKind.plain ? (entry[1] as WriteOp | LeaderOp) : undefined;
-    const due = op?.[0] === OpKind.expire ? op[2] : op?.[0] === OpKind.revoke ? [op[1]] : [];
+    const due = op?.[0] === OpKind.expire ? (op[2] as number[]) : op?.[0] === OpKind.revoke ? [op[1]] : [];
     const ending = due.filter((lease) => this.store.leases.has(lease));
     const own = this.#sessions.apply(entry, { index, term });
     if (!isSame(own, answers)) {

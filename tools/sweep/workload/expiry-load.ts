@@ -120,7 +120,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
     }
     this.#lastRevision = revision;
     const op = entry[0] === EntryKind.plain ? (entry[1] as WriteOp | LeaderOp) : undefined;
-    if (op?.[0] === OpKind.expire) this.#checkBatch(index, op[1], op[2]);
+    if (op?.[0] === OpKind.expire) this.#checkBatch(index, op[1], op[2] as number[]);
   }
 
   #checkBatch(index: number, termNumber: number, ids: readonly number[]): void {

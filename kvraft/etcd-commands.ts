@@ -1,0 +1,136 @@
+// The store's commands with etcd's semantics, from cluster version 2 on: nested transactions over ranges, compaction, and leases
+// with any 64-bit id. Like those in commands.ts they are positional tuples, whose numbers are part of the log format.
+
+import type { Value } from "./values.js";
+
+/** These kinds continue the numbering of `OpKind`, which includes them. */
+export const EtcdKind = { etcdTxn: 14, compact: 15, etcdGrant: 16, etcdRevoke: 17 } as const;
+
+/** A key as the store keeps it: one character (U+0000 to U+00FF) per byte, so that strings compare in byte order. */
+export type ByteString = string;
+
+/** A 64-bit integer, such as a lease id. It is a bigint only if it is not a safe integer, so equal ids are `===`. */
+export type Int64 = number | bigint;
+
+/**
+ * A key with etcd's metadata. Its `version` is 1 at each creation, unlike the Clerk's. The value is a string if it is valid UTF-8,
+ * and "" in a keys-only range.
+ */
+export type EtcdRow = readonly [
+  key: ByteString,
+  value: Value,
+  created: number,
+  modified: number,
+  version: number,
+  lease: Int64,
+];
+
+/** The enums have the numbers of etcd's wire format. */
+export const CompareResult = { equal: 0, greater: 1, less: 2, notEqual: 3 } as const;
+export const CompareTarget = { version: 0, created: 1, modified: 2, value: 3, lease: 4 } as const;
+export const SortOrder = { none: 0, ascend: 1, descend: 2 } as const;
+export const SortTarget = { key: 0, version: 1, created: 2, modified: 3, value: 4 } as const;
+
+// A range is `key` alone if `rangeEnd` is "", all keys from `key` on if it is "\0", and otherwise [key, rangeEnd).
+
+/** The operand is a `Value` for the target `value`, an `Int64` for `lease`, and otherwise a safe integer. */
+export type EtcdCompare = readonly [
+  key: ByteString,
+  rangeEnd: ByteString,
+  target: number,
+  result: number,
+  operand: Value | Int64,
+];
+
+export const StepKind = { range: 0, put: 1, delete: 2, txn: 3 } as const;
+export const RangeFlag = { keysOnly: 1, countOnly: 2 } as const;
+export const PutFlag = { prevKv: 1, ignoreValue: 2, ignoreLease: 4 } as const;
+
+/** All numbers are non-negative safe integers. A limit, revision or filter of 0 means none. */
+export type RangeStep = readonly [
+  kind: typeof StepKind.range,
+  key: ByteString,
+  rangeEnd: ByteString,
+  limit: number,
+  revision: number,
+  sortOrder: number,
+  sortTarget: number,
+  flags: number,
+  minModified: number,
+  maxModified: number,
+  minCreated: number,
+  maxCreated: number,
+];
+export type PutStep = readonly [kind: typeof StepKind.put, key: ByteString, value: Value, lease: Int64, flags: number];
+export type DeleteStep = readonly [
+  kind: typeof StepKind.delete,
+  key: ByteString,
+  rangeEnd: ByteString,
+  prevKv: boolean,
+];
+export type TxnStep = readonly [kind: typeof StepKind.txn, ...Branches];
+export type EtcdStep = RangeStep | PutStep | DeleteStep | TxnStep;
+export type Branches = readonly [
+  compares: readonly EtcdCompare[],
+  success: readonly EtcdStep[],
+  failure: readonly EtcdStep[],
+];
+
+export type EtcdOp =
+  /** Returns an `EtcdTxnResult`. It also raises the revision of an empty store from 0 to 1. */
+  | readonly [kind: typeof EtcdKind.etcdTxn, ...Branches]
+  /** Moves the replicated compaction mark. Returns the store's revision. */
+  | readonly [kind: typeof EtcdKind.compact, revision: number]
+  /** Returns the store's revision. `owner` is the user for which a node grants the lease, or "" for the cluster's owner. */
+  | readonly [kind: typeof EtcdKind.etcdGrant, lease: Int64, ttlMs: number, owner: string]
+  /** Returns the store's revision. */
+  | readonly [kind: typeof EtcdKind.etcdRevoke, lease: Int64];
+
+// Each step's result starts with the store's revision after that step.
+
+/**
+ * `rows` is null for a range at an earlier revision inside a logged transaction. Servers may differ in their history, so `apply`
+ * never reads it, and the caller reads that range afterwards.
+ */
+export type RangeResult = readonly [revision: number, rows: readonly EtcdRow[] | null, more: boolean, count: number];
+export type PutResult = readonly [revision: number, previous: EtcdRow | null];
+export type DeleteResult = readonly [revision: number, deleted: number, previous: readonly EtcdRow[]];
+export type EtcdTxnResult = readonly [revision: number, succeeded: boolean, results: readonly StepResult[]];
+export type StepResult = RangeResult | PutResult | DeleteResult | EtcdTxnResult;
+
+/** The reasons why an etcd command or read fails. A failed command changes nothing. */
+export const Failure = {
+  /** A put keeps the value or lease of a key that does not exist. */
+  keyNotFound: 1,
+  leaseNotFound: 2,
+  leaseExists: 3,
+  compacted: 4,
+  futureRevision: 5,
+  /** The store would exceed its limit of bytes or keys. */
+  noSpace: 6,
+  /** A value would exceed the store's limit for one value. */
+  valueTooLarge: 7,
+  /** A logged transaction would visit more than `MAX_TXN_WORK` keys, or return more than `MAX_TXN_RESULT_BYTES`. */
+  readsTooMuch: 8,
+} as const;
+export type Failure = (typeof Failure)[keyof typeof Failure];
+
+/** Every result that is not a failure is an array or a number. */
+export interface Failed {
+  readonly failure: Failure;
+}
+
+export function isFailed(result: unknown): result is Failed {
+  return typeof result === "object" && result !== null && !Array.isArray(result);
+}
+
+// These limits decide results in `apply`, so they must not change within a cluster version.
+
+/** Maximum comparisons and steps in one transaction, with both branches and all nested transactions. */
+export const MAX_TXN_STEPS = 4096;
+/** Maximum levels of transactions, counting the outermost. */
+export const MAX_TXN_DEPTH = 16;
+/** Maximum keys that the comparisons and reads of a logged transaction may visit. That takes about ten milliseconds. */
+export const MAX_TXN_WORK = 50_000;
+/** Maximum bytes of a logged transaction's result, which every server caches in the client's session. */
+export const MAX_TXN_RESULT_BYTES = 4 << 20;

@@ -1,0 +1,298 @@
+// Applies commands to the keys and leases of a store.
+//
+// A command records the previous state of each key that it changes. That undo log rolls back a refused transaction, and otherwise
+// becomes the command's revision. Results depend only on the keyspace and the `WriteContext`, never on the history, in which
+// servers may differ.
+
+import { utf8Length } from "../../runtime/index.js";
+import { leaseOfPut, OpKind, Refused, ttlOfPut } from "../commands.js";
+import type { LeaderOp, Refusal, SimpleOp, Span, Value, WriteOp, WriteResult } from "../commands.js";
+import type { Int64 } from "../etcd-commands.js";
+import { removalOf, type Step } from "./changeset.js";
+import { applyEtcd, type EtcdTarget } from "./etcd-writes.js";
+import { pastOf } from "./history.js";
+import type { VisibleItems } from "./item-map.js";
+import { copyOf, flattenSometimes, ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";
+import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
+import { LARGE_LEASE_KEYS, type Leases } from "./leases.js";
+import { boundsOf } from "./reads.js";
+import { MAX_VALUE_BYTES, refusalOf, sumOf, type WriteContext } from "./refusals.js";
+import { resultOf } from "./revisions.js";
+import { applyTransaction, type TransactionWrite } from "./transactions.js";
+
+type Put = Extract<SimpleOp, { readonly 0: typeof OpKind.put | typeof OpKind.putIf }>;
+type NewLease = { readonly lease: number; readonly ttlMs: number; readonly isRenewed: boolean };
+
+export interface WriterListener {
+  /** Called when a bulk delete has left items for `Keyspace.collect`. */
+  onGarbage(): void;
+  /** Called with the undo log of each revision, which the listener must empty. */
+  onRevision(steps: Step[], context: WriteContext): void;
+}
+
+export class Writer {
+  readonly #keys: Keyspace;
+  readonly #listener: WriterListener;
+  #revision: number;
+  /** The changes of the current revision so far. */
+  readonly #steps: Step[] = [];
+  readonly #etcdTarget: EtcdTarget;
+
+  constructor(keys: Keyspace, revision: number, listener: WriterListener) {
+    this.#keys = keys;
+    this.#revision = revision;
+    this.#listener = listener;
+    this.#etcdTarget = {
+      keys,
+      revision: () => this.#revision,
+      put: (key, item, value, lease, context) => this.#put(key, item, value, context, lease),
+      deleteRange: (from, to, context) => this.#deleteRange(["", from, to], context),
+      grant: (lease, ttlMs, owner, context) => this.#grant(lease, ttlMs, owner, context),
+      revoke: (lease, context) => this.#revoke(lease, context),
+      undo: (context) => this.#undo(context),
+    };
+  }
+
+  get revision(): number {
+    return this.#revision;
+  }
+
+  get leases(): Leases {
+    return this.#keys.leases;
+  }
+
+  apply(op: WriteOp | LeaderOp, context: WriteContext): WriteResult {
+    const result = this.#apply(op, context);
+    this.#commit(context);
+    return result;
+  }
+
+  #apply(op: WriteOp | LeaderOp, context: WriteContext): WriteResult {
+    const keys = this.#keys;
+    const { leases } = keys;
+    switch (op[0]) {
+      case OpKind.transaction:
+        return this.#transact(op, context);
+      case OpKind.etcdTxn:
+      case OpKind.compact:
+      case OpKind.etcdGrant:
+      case OpKind.etcdRevoke:
+        // To etcd's clients an empty store is at revision 1, and revision 0 means "absent".
+        this.#revision ||= 1;
+        return applyEtcd(op, context, this.#etcdTarget);
+      case OpKind.grant:
+        return this.#grant(op[1], op[2], op[3], context);
+      case OpKind.revoke:
+        return this.#revoke(op[1], context);
+      case OpKind.expire:
+        // Ignore an expiry from an earlier term: Paxos can choose it after a later leader has renewed these leases.
+        for (const lease of op[1] < leases.term ? [] : op[2]) {
+          this.#revoke(lease, context);
+          this.#commit(context);
+        }
+        return this.#revision;
+      case OpKind.checkpoint:
+        leases.checkpoint(op[1], op[2], op[3]);
+        return this.#revision;
+      case OpKind.putFor: {
+        const [, key, value, lease, ttlMs, queue] = op;
+        // Only lock keys get keep-alives. Snapshots of cluster version 1 cannot mark them, so there any key with a TTL may.
+        const isRenewed = queue !== undefined || context.rules < 2;
+        const result = this.#putFor(key, value, { lease, ttlMs, isRenewed }, context);
+        if (typeof result !== "number") return result;
+        return queue === undefined ? this.#revision : [this.#revision, keys.othersIn(queue, key)];
+      }
+      case OpKind.increment: {
+        const item = keys.items.get(op[1]);
+        const sum = sumOf(item?.value, op[2]);
+        if (typeof sum !== "number") return sum;
+        const result = this.#put(op[1], item, String(sum), context, item?.lease);
+        return typeof result === "number" ? [this.#revision, sum] : result;
+      }
+      default: {
+        const result = this.#write(op, context);
+        return typeof result === "number" ? resultOf(op[0], result, this.#revision) : result;
+      }
+    }
+  }
+
+  #write(op: SimpleOp, context: WriteContext): number | Refusal {
+    if (op[0] === OpKind.deleteRange) return this.#deleteRange([op[1], op[2], op[3]], context);
+    const item = this.#keys.items.get(op[1]);
+    switch (op[0]) {
+      case OpKind.put:
+        return this.#putWithLease(op, item, context);
+      case OpKind.append:
+        return item === undefined ? this.#put(op[1], item, op[2], context) : this.#append(item, op[2], context);
+      case OpKind.putIf: {
+        const stored = item?.version ?? 0;
+        return stored === op[3] ? this.#putWithLease(op, item, context) : 0 - stored;
+      }
+      case OpKind.delete:
+        if (item === undefined) return 0;
+        this.#delete(item, this.#next(), context);
+        return item.version;
+      default:
+        throw unknownKind("write", (op as readonly unknown[])[0]);
+    }
+  }
+
+  /** Applies a transaction atomically, in one revision. */
+  #transact(op: TransactionWrite, context: WriteContext): WriteResult {
+    return applyTransaction(op, context, {
+      keys: this.#keys,
+      unknown: context.rules >= 2 ? 1 : 0,
+      write: (step, stepContext) => this.#write(step, stepContext),
+      revision: () => this.#revision,
+      rollBack: this.#undo(context),
+    });
+  }
+
+  /** Returns a function that undoes the current command. Call this before the command's first write. */
+  #undo(context: WriteContext): () => void {
+    const { deletedVersion } = this.#keys;
+    const revision = this.#revision;
+    return () => {
+      this.#keys.rollBack(this.#steps.splice(0), context.rules);
+      this.#keys.deletedVersion = deletedVersion;
+      this.#revision = revision;
+    };
+  }
+
+  #grant(id: Int64, ttlMs: number, owner: string | undefined, context: WriteContext): number | Refusal {
+    const keys = this.#keys;
+    const { leases } = keys;
+    // A lease without keys takes memory too, and any client may request one, so it counts against the limit.
+    const wanted = (): number =>
+      keys.bytesIn(context.rules) + (context.rules < 2 ? (leases.size + 1) * ITEM_BYTES : Surcharge.lease);
+    if (!keys.hasCapacity(wanted, context.limits.stateBytes))
+      return [Refused.stateBytes, wanted(), context.limits.stateBytes];
+    return keys.leaseOf(id) === undefined && leases.grant(id, ttlMs, false, true, owner) ? 1 : 0;
+  }
+
+  #deleteRange(span: Span, context: WriteContext): number {
+    const [from, to] = boundsOf(span);
+    const size = this.#keys.items.countIn(from, to);
+    if (size > MAX_EAGER_DELETES) this.#deleteLazily(this.#keys.cut(from, to, context.rules));
+    else if (size > 0) {
+      const items = this.#keys.items.from(from);
+      this.#deleteAll(
+        Array.from({ length: size }, () => items.next().value as Item),
+        context,
+      );
+    }
+    return size;
+  }
+
+  #revoke(lease: Int64, context: WriteContext): number {
+    const keyCount = this.#keys.leaseOf(lease)?.keyCount;
+    if (keyCount === undefined) return 0;
+    if (keyCount > LARGE_LEASE_KEYS && context.rules >= 2) {
+      this.#deleteLazily(this.#keys.hide(lease));
+      return 1;
+    }
+    // Some of the lease's keys may already be deleted and awaiting garbage collection.
+    const found = (this.leases.end(lease) as string[]).map((key) => this.#keys.items.get(key));
+    const items = found.filter((item): item is Item => item?.lease === lease);
+    if (items.length > 0) this.#deleteAll(items, context);
+    return 1;
+  }
+
+  #deleteLazily(removed: VisibleItems): void {
+    this.#next();
+    this.#steps.push(removalOf(removed));
+    this.#listener.onGarbage();
+  }
+
+  #deleteAll(items: readonly Item[], context: WriteContext): void {
+    const revision = this.#next();
+    for (const item of items) this.#delete(item, revision, context);
+  }
+
+  #delete(item: Item, revision: number, context: WriteContext): void {
+    const keys = this.#keys;
+    this.#steps.push(pastOf(revision, item.key, item));
+    // In release 0.1, the version of a recreated key restarted at 1.
+    if (context.rules > 0) keys.deletedVersion = Math.max(keys.deletedVersion, item.version);
+    keys.delete(item);
+  }
+
+  #putWithLease(op: Put, item: Item | undefined, context: WriteContext): number | Refusal {
+    const lease = leaseOfPut(op);
+    if (lease === undefined) return this.#put(op[1], item, op[2], context);
+    const [key, value, ttlMs] = [op[1], op[2], ttlOfPut(op)];
+    if (ttlMs !== undefined) return this.#putFor(key, value, { lease, ttlMs, isRenewed: false }, context);
+    if (this.#keys.leaseOf(lease) === undefined) return [Refused.lease, 0, 0];
+    return this.#put(key, item, value, context, lease);
+  }
+
+  /** Grants a lease that is dedicated to one key, and puts that key. */
+  #putFor(key: string, value: Value, { lease, ttlMs, isRenewed }: NewLease, context: WriteContext): number | Refusal {
+    const keys = this.#keys;
+    const { leases } = keys;
+    if (keys.leaseOf(lease) !== undefined) return [Refused.lease, 0, 0];
+    leases.grant(lease, ttlMs, true, isRenewed);
+    const result = this.#put(key, keys.items.get(key), value, context, lease);
+    if (typeof result !== "number") leases.take(lease);
+    if (typeof result !== "number") return result;
+    // Attach explicitly: the put skips that if the key still has this lease id from a lease that a version 1 rollback lost.
+    if (context.rules >= 2) keys.attach(keys.items.get(key) as Item);
+    return result;
+  }
+
+  #put(key: string, item: Item | undefined, value: Value, context: WriteContext, lease: Int64 = 0): number | Refusal {
+    const bytes = sizeOf(value);
+    const refusal = refusalOf(this.#keys, key, item, { value, bytes, lease }, context);
+    if (refusal !== null) return refusal;
+    // Copy the bytes: they are a view of a larger buffer, which they would otherwise keep alive.
+    const own = typeof value === "string" ? value : new Uint8Array(value);
+    const revision = this.#next();
+    this.#steps.push(pastOf(revision, key, item === undefined ? null : copyOf(item)));
+    if (item !== undefined) return this.#change(item, own, bytes, context, lease);
+    const version = this.#keys.deletedVersion + 1;
+    const modified = context.rules === 0 ? 0 : revision;
+    // Snapshots of cluster version 1 cannot store the base.
+    const base = context.rules < 2 ? 0 : version - 1;
+    this.#keys.add({ key, value: own, bytes, version, base, created: modified, modified, lease });
+    return version;
+  }
+
+  #append(item: Item, text: string, context: WriteContext): number | Refusal {
+    const { key, lease, value } = item;
+    if (typeof value !== "string") return [Refused.notText, 0, 0];
+    const bytes = item.bytes + utf8Length(text);
+    // Check the size before concatenating, because V8 throws if the string gets too long.
+    if (bytes > MAX_VALUE_BYTES)
+      return [Refused.valueBytes, bytes, Math.min(context.limits.valueBytes, MAX_VALUE_BYTES)];
+    const joined = value + text;
+    const refusal = refusalOf(this.#keys, key, item, { value: joined, bytes, lease }, context);
+    if (refusal !== null) return refusal;
+    // The history keeps only the old length. A transaction needs the old text for a rollback, and so do snapshots of version 1.
+    const isBrief = context.rules >= 2 && !this.leases.isInTransaction;
+    const revision = this.#next();
+    this.#steps.push(
+      isBrief ? pastOf(revision, key, { ...item, value: "" }, value.length) : pastOf(revision, key, copyOf(item)),
+    );
+    const version = this.#change(item, joined, bytes, context, lease);
+    flattenSometimes(joined, version);
+    return version;
+  }
+
+  #change(item: Item, value: Value, bytes: number, context: WriteContext, lease: Int64): number {
+    const own = this.#keys.change(item, value, bytes, lease);
+    // Writes of release 0.1 get no revision, to match a replica that restored them from a 0.1 snapshot, which stores none.
+    own.modified = context.rules === 0 ? 0 : this.#revision;
+    return own.version;
+  }
+
+  /** Returns the revision for a change. All changes of one command share a revision. */
+  #next(): number {
+    if (this.#steps.length === 0) this.#revision++;
+    return this.#revision;
+  }
+
+  /** Ends the present revision, if anything has changed. */
+  #commit(context: WriteContext): void {
+    if (this.#steps.length > 0) this.#listener.onRevision(this.#steps, context);
+  }
+}
