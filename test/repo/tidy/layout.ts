@@ -36,7 +36,8 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "tools/inspector",
   ],
   "tools/sweep/runner": ["tools/sweep", "tools/sweep/nodes"],
-  server: ["runtime", "labrpc", "transport", "consensus", "raft", "paxos", "service", "kvraft", "storage"],
+  etcd: ["runtime", "labrpc", "transport", "consensus", "service", "kvraft"],
+  server: ["etcd", "runtime", "labrpc", "transport", "consensus", "raft", "paxos", "service", "kvraft", "storage"],
   /** The live page that a node serves; it looks like the inspector's. */
   scripts: [],
   "tools/dashboard": ["server", "tools/inspector"],

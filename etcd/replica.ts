@@ -1,0 +1,186 @@
+// The node's replica of the store, as the etcd services use it.
+//
+// Writes go through the node's own client, so they work on any node and survive a change of leader. Reads come from the local
+// replica. A linearizable read first asks the leader for its applied index and waits until this replica has reached it (ReadIndex on
+// a follower, dissertation §6.4); all reads of one round trip share that query. The leader may answer a write before this replica
+// has applied it, so other reads wait for the highest revision that this node has answered.
+
+import { KvraftError, Queue, type Runtime, type TimerHandle } from "../runtime/index.js";
+import { isFailed, OpKind, QueryKind, readTxn } from "../kvraft/internal.js";
+import type { Branches, EtcdOp, EtcdTxnResult, KVServer, KvStore, Query, StoreClient } from "../kvraft/internal.js";
+import { errorOfFailure, etcdError, EtcdError, Status } from "./errors.js";
+import type { Int64, ResponseHeader } from "./messages.js";
+
+export interface ReplicaOptions {
+  readonly server: KVServer;
+  /** A client of the same group, which tries this node first. */
+  readonly client: StoreClient;
+  readonly runtime: Runtime;
+  readonly clusterId: () => Int64;
+  readonly memberId: Int64;
+}
+
+/** A call fails with "request timed out" after this time, as in etcd with its default election timeout. */
+export const REQUEST_TIMEOUT_MS = 7000;
+const CALL_OPTIONS = { name: "the etcd call", timeoutMs: REQUEST_TIMEOUT_MS } as const;
+/** Waiting reads are checked for their timeout at this interval. */
+const SWEEP_MS = 250;
+
+/** A read that waits for this replica. */
+interface Waiter {
+  readonly isReady: () => boolean;
+  readonly deadlineMs: number;
+  readonly resolve: () => void;
+  readonly reject: (error: Error) => void;
+}
+
+export class Replica {
+  readonly server: KVServer;
+  readonly store: KvStore;
+  readonly runtime: Runtime;
+  readonly #options: ReplicaOptions;
+  /** The highest revision that a write has returned through this node. */
+  #answered = 0;
+  #beginning: Promise<unknown> | undefined;
+  /** The ReadIndex query that has not been sent yet, so that further reads can join it. */
+  #nextBarrier: Promise<void> | undefined;
+  #waiters: Waiter[] = [];
+  #timer: TimerHandle | undefined;
+  /** The large reads that wait for their next slice. They take turns, so that together they block the thread for one slice. */
+  readonly #paused = new Queue<() => void>();
+  #isClosed = false;
+
+  constructor(options: ReplicaOptions) {
+    this.#options = options;
+    this.server = options.server;
+    this.store = options.server.store;
+    this.runtime = options.runtime;
+    this.server.onApplied = () => this.#wake();
+  }
+
+  /** The id of the leader, as far as this node knows. */
+  get leader(): number | null {
+    return this.server.raft.leaderHint();
+  }
+
+  header(revision = this.store.revision): ResponseHeader {
+    const { clusterId, memberId } = this.#options;
+    return { clusterId: clusterId(), memberId, revision, raftTerm: this.server.raft.getState().term };
+  }
+
+  /** Submits a command, and returns its result. @throws EtcdError, after which the command may still take effect if it timed out. */
+  async write<T extends number | EtcdTxnResult>(op: EtcdOp): Promise<T> {
+    const result = await this.#options.client.submit(op, CALL_OPTIONS).catch(rethrowAsEtcd);
+    if (isFailed(result)) throw errorOfFailure(result.failure);
+    this.#answered = Math.max(this.#answered, typeof result === "number" ? result : (result as EtcdTxnResult)[0]);
+    return result as T;
+  }
+
+  /** Sends a query to the leader. An urgent one overtakes other calls, as a keep-alive must. @throws EtcdError */
+  query<T>(query: Query, isUrgent = false): Promise<T> {
+    const options = isUrgent ? { ...CALL_OPTIONS, isUrgent } : CALL_OPTIONS;
+    return this.#options.client.query(query, options).catch(rethrowAsEtcd) as Promise<T>;
+  }
+
+  /** The read barrier: resolves once this replica has applied every command that completed before the call. @throws EtcdError */
+  linearize(): Promise<void> {
+    return (this.#nextBarrier ??= new Promise<void>((resolve) => {
+      const { atTurnEnd = queueMicrotask } = this.runtime;
+      atTurnEnd(() => {
+        this.#nextBarrier = undefined;
+        resolve(this.#passBarrier());
+      });
+    }));
+  }
+
+  async #passBarrier(): Promise<void> {
+    // A leader of cluster version 1 may not know the query. The first write fails with the reason then.
+    if (!this.#hasBegun) await this.#begin();
+    const index = await this.query<number>([QueryKind.readIndex]);
+    await this.#until(() => this.server.lastApplied >= index);
+  }
+
+  /** Resolves once this replica has applied every write that this node has answered. It needs no leader. @throws EtcdError */
+  async catchUp(): Promise<void> {
+    if (!this.#hasBegun) await this.#begin();
+    const revision = this.#answered;
+    await this.#until(() => this.store.revision >= revision);
+  }
+
+  /** Runs a read-only transaction on this replica as it is now, in slices if it is large. @throws EtcdError */
+  async read(txn: Branches): Promise<EtcdTxnResult> {
+    while (this.server.isRestoring) await this.#until(() => true);
+    const slices = readTxn(this.store.view, txn);
+    for (let next = slices.next(); ; next = slices.next()) {
+      if (next.done !== true) await this.pause();
+      else if (isFailed(next.value)) throw errorOfFailure(next.value.failure);
+      else return next.value;
+    }
+  }
+
+  /** Yields to the event loop. One caller continues per turn, however many are waiting. */
+  pause(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#paused.push(resolve);
+      if (this.#paused.length === 1) this.runtime.clock.setTimeout(this.#resumeOne, 0);
+    });
+  }
+
+  readonly #resumeOne = (): void => {
+    this.#paused.shift()?.();
+    if (this.#paused.length > 0) this.runtime.clock.setTimeout(this.#resumeOne, 0);
+  };
+
+  /** Fails the waiting reads. The caller closes the client. */
+  close(): void {
+    this.#isClosed = true;
+    this.server.onApplied = undefined;
+    if (this.#timer !== undefined) this.runtime.clock.clearTimeout(this.#timer);
+    for (const { reject } of this.#waiters.splice(0)) reject(etcdError("stopped"));
+  }
+
+  get #hasBegun(): boolean {
+    return this.store.revision > 0 && this.server.versions.cluster >= 2;
+  }
+
+  /** Raises an empty store to revision 1 with an empty transaction, so that no later change can get the revision of a reply. */
+  #begin(): Promise<unknown> {
+    return (this.#beginning ??= this.write([OpKind.etcdTxn, [], [], []])
+      .then(() => this.#until(() => this.#hasBegun))
+      .finally(() => (this.#beginning = undefined)));
+  }
+
+  /** Waits until a condition holds and no snapshot is being restored, during which the store is empty. */
+  #until(condition: () => boolean): Promise<void> | undefined {
+    if (this.#isClosed) return Promise.reject(etcdError("stopped"));
+    const isReady = (): boolean => !this.server.isRestoring && condition();
+    if (isReady()) return undefined;
+    const { clock } = this.runtime;
+    this.#timer ??= clock.setTimeout(this.#sweep, SWEEP_MS);
+    const deadlineMs = clock.now() + REQUEST_TIMEOUT_MS;
+    return new Promise((resolve, reject) => void this.#waiters.push({ isReady, deadlineMs, resolve, reject }));
+  }
+
+  #wake(): void {
+    if (this.#waiters.length === 0) return;
+    this.#waiters = this.#waiters.filter(({ isReady, resolve }) => !isReady() || void resolve());
+  }
+
+  readonly #sweep = (): void => {
+    const { clock } = this.runtime;
+    this.#wake();
+    const now = clock.now();
+    this.#waiters = this.#waiters.filter(
+      ({ deadlineMs, reject }) => deadlineMs > now || void reject(etcdError("timeout")),
+    );
+    this.#timer = this.#waiters.length === 0 ? undefined : clock.setTimeout(this.#sweep, SWEEP_MS);
+  };
+}
+
+function rethrowAsEtcd(error: unknown): never {
+  if (!(error instanceof KvraftError)) throw error;
+  if (error.code === "TIMEOUT") throw etcdError("timeout");
+  if (error.code === "CLOSED" || error.code === "STOPPED") throw etcdError("stopped");
+  if (error.code === "ENCODE") throw etcdError("requestTooLarge");
+  throw new EtcdError(Status.unavailable, `kvraft: ${error.message}`);
+}

@@ -1,0 +1,124 @@
+// The contract between the services and the two protocols that carry them, gRPC and the JSON gateway.
+
+import type { X509Certificate } from "node:crypto";
+
+import type { ByteString } from "../kvraft/internal.js";
+import type * as M from "./messages.js";
+
+/** The identity claims that arrive with a call. */
+export interface Credentials {
+  /** The `token` metadata of gRPC, or the `authorization` header. */
+  readonly token: string | undefined;
+  /** The client's certificate, if the cluster's authority has signed it. */
+  readonly certificate: X509Certificate | undefined;
+  readonly address: string;
+}
+
+/** A caller's rights. They are looked up at each check, so a change of the user applies to open streams too. */
+export interface Rights {
+  /** The user's name, or "" for a caller with every right. */
+  readonly user: string;
+  /** Checks a range in etcd's form. @throws EtcdError if the range does not lie within one permitted prefix. */
+  check(right: "read" | "write", key: ByteString, rangeEnd: ByteString): void;
+  /**
+   * Checks that the caller may write (or, to list them, read) all keys of a lease, and that the lease's owner may write the keys in
+   * `attaching`. Returns undefined at once if there is nothing to check; otherwise it waits for a read barrier.
+   */
+  checkLease(
+    right: "read" | "write",
+    lease: M.Int64,
+    call: Call,
+    attaching?: readonly ByteString[],
+  ): Promise<void> | undefined;
+  /** Runs a command that needs the operator role, through the node's audit log and its queue of such commands. */
+  operate<T>(what: string, act: () => Promise<T>): Promise<T>;
+}
+
+/** One call or stream of a client. */
+export interface Call {
+  readonly credentials: Credentials;
+  /** The rights of the authenticated caller. */
+  readonly rights: Rights;
+  /** Whether the client has sent `hasleader: true`. */
+  readonly requiresLeader: boolean;
+  /** Aborts when the client cancels, its deadline passes or its connection closes. It is created on first use, which is slow. */
+  readonly signal: AbortSignal;
+}
+
+/** The server's side of a stream. */
+export interface Outbound<T> {
+  /** Queues a message. Returns false if the client is behind; send no more until `onDrain`. Does nothing after the end. */
+  send(message: T): boolean;
+  /** Stops or resumes the delivery of requests, as backpressure on the client. */
+  pause(): void;
+  resume(): void;
+  /** Ends the stream after the queued messages, with an error or with status OK. */
+  end(error?: Error): void;
+}
+
+/** A service's side of a stream. A method that throws ends the stream with that error. */
+export interface Inbound<T> {
+  onRequest(request: T): void;
+  /** The client has sent its last request. The stream stays open until `Outbound.end`. */
+  onRequestsEnd(): void;
+  onDrain(): void;
+  /** The stream is over, for whatever reason. Called exactly once. */
+  onClose(): void;
+}
+
+export type Unary<Request, Response> = (request: Request, call: Call) => Promise<Response>;
+export type Stream<Request, Response> = (out: Outbound<Response>, call: Call) => Inbound<Request>;
+
+export interface KvService {
+  readonly range: Unary<M.RangeRequest, M.RangeResponse>;
+  readonly put: Unary<M.PutRequest, M.PutResponse>;
+  readonly deleteRange: Unary<M.DeleteRangeRequest, M.DeleteRangeResponse>;
+  readonly txn: Unary<M.TxnRequest, M.TxnResponse>;
+  readonly compact: Unary<M.CompactionRequest, M.Response>;
+}
+
+export interface WatchService {
+  readonly watch: Stream<M.WatchRequest, M.WatchResponse>;
+}
+
+export interface LeaseService {
+  readonly leaseGrant: Unary<M.LeaseGrantRequest, M.LeaseResponse>;
+  readonly leaseRevoke: Unary<M.LeaseRequest, M.Response>;
+  readonly leaseKeepAlive: Stream<M.LeaseRequest, M.LeaseResponse>;
+  readonly leaseTimeToLive: Unary<M.LeaseTimeToLiveRequest, M.LeaseTimeToLiveResponse>;
+  readonly leaseLeases: Unary<object, M.LeaseLeasesResponse>;
+}
+
+export interface ConcurrencyService {
+  readonly lock: Unary<M.LockRequest, M.LockResponse>;
+  readonly unlock: Unary<{ readonly key: ByteString }, M.Response>;
+  readonly campaign: Unary<M.CampaignRequest, M.CampaignResponse>;
+  readonly proclaim: Unary<M.ProclaimRequest, M.Response>;
+  readonly leader: Unary<M.LeaderRequest, M.LeaderResponse>;
+  readonly observe: Stream<M.LeaderRequest, M.LeaderResponse>;
+  readonly resign: Unary<M.ResignRequest, M.Response>;
+}
+
+export interface ClusterService {
+  readonly memberList: Unary<object, M.MemberListResponse>;
+  readonly status: Unary<object, M.StatusResponse>;
+  readonly alarm: Unary<M.AlarmRequest, M.AlarmResponse>;
+  readonly defragment: Unary<object, M.Response>;
+  readonly moveLeader: Unary<{ readonly targetId: M.Int64 }, M.Response>;
+  /** Whether the node can serve a linearizable read, for `GET /health`. It needs no authentication. */
+  readonly health: () => Promise<boolean>;
+}
+
+export interface AuthService {
+  /** The only method that is called without `identify`, so it must not use `call.rights`. */
+  readonly authenticate: Unary<M.AuthenticateRequest, M.AuthenticateResponse>;
+  /** Authenticates a call before its request is read. @throws EtcdError */
+  readonly identify: (credentials: Credentials) => Rights;
+}
+
+export type Services = KvService & WatchService & LeaseService & ConcurrencyService & ClusterService & AuthService;
+
+/** The version of etcd that the API reports. Kubernetes asks for watch progress only from this version on. */
+export const ETCD_VERSION = "3.5.13";
+/** etcd's default limit for the encoded size of a request, and the size at which a watch response is fragmented. */
+export const MAX_REQUEST_BYTES = 1.5 * 2 ** 20;

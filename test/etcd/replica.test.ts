@@ -1,0 +1,50 @@
+import { describe, expect, test } from "vitest";
+
+import { OpKind, StepKind, type EtcdOp, type RangeStep } from "../../kvraft/internal.js";
+import type { Replica } from "../../etcd/replica.js";
+import { etcdStory } from "../harness/etcd-story.js";
+
+const put = (key: string, value: string): EtcdOp => [OpKind.etcdTxn, [], [[StepKind.put, key, value, 0, 0]], []];
+const all: RangeStep = [StepKind.range, "\0", "\0", 0, 0, 0, 0, 0, 0, 0, 0, 0];
+const rowsOf = async (replica: Replica) => (await replica.read([[], [all], []]))[2][0]?.[1];
+
+describe("a node's replica", () => {
+  test(
+    "shows an empty store at revision 1, and the Clerk's first write at 2",
+    etcdStory(async ({ clerk, replica }) => {
+      await replica(0).catchUp();
+      expect(replica(0).header().revision).toBe(1);
+      await clerk().put("a", "1");
+      await replica(0).linearize();
+      expect(await rowsOf(replica(0))).toEqual([["a", "1", 2, 2, 1, 0]]);
+    }),
+  );
+
+  test(
+    "has applied its own writes after catchUp, and all writes after linearize",
+    etcdStory(async ({ replica }) => {
+      for (const i of [0, 1, 2]) {
+        await replica(i).write(put("k", `${i}`));
+        const expected = [["k", `${i}`, 2, 2 + i, 1 + i, 0]];
+        await replica(i).catchUp();
+        expect(await rowsOf(replica(i))).toEqual(expected);
+        await replica((i + 1) % 3).linearize();
+        expect(await rowsOf(replica((i + 1) % 3))).toEqual(expected);
+      }
+    }),
+  );
+
+  test(
+    "times out linearizable reads and writes while it is cut off, and still serves serializable reads",
+    etcdStory(async ({ cluster, replica }) => {
+      await replica(0).write(put("k", "old"));
+      await replica(0).catchUp();
+      cluster.isolate(0);
+      await replica(1).write(put("k", "new"));
+      await expect(replica(0).linearize()).rejects.toThrow("etcdserver: request timed out");
+      await expect(replica(0).write(put("other", ""))).rejects.toThrow("etcdserver: request timed out");
+      await replica(0).catchUp();
+      expect(await rowsOf(replica(0))).toEqual([["k", "old", 2, 2, 1, 0]]);
+    }),
+  );
+});
