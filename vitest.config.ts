@@ -54,6 +54,15 @@ const SUITES: Readonly<Record<string, TestUserConfig>> = {
     testTimeout: 180_000,
     hookTimeout: 60_000,
   },
+  // These need etcd's clients and programs that run on etcd. Most of them wait most of the time, so all files run at once.
+  etcd: {
+    globalSetup: fileURLToPath(new URL("./test/harness/compiled.ts", import.meta.url)),
+    include: ["test/etcd/judges/*.judge.ts"],
+    pool: "forks",
+    maxWorkers: 8,
+    testTimeout: 600_000,
+    hookTimeout: 600_000,
+  },
 };
 
 export default defineConfig(({ mode }) => {

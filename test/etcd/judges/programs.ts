@@ -1,0 +1,63 @@
+import { existsSync, readdirSync } from "node:fs";
+import { delimiter, join } from "node:path";
+import { spawnSync } from "node:child_process";
+
+/** Debian's packages of Go libraries install their sources here. */
+const GOPATH = "/usr/share/gocode";
+/** Debian installs each major version of PostgreSQL in a directory of its own, outside the PATH. */
+const POSTGRESQL = "/usr/lib/postgresql";
+/** Debian's Python packages are visible only to Debian's interpreter, which need not be the first on the PATH. */
+const DEBIAN_PYTHON = "/usr/bin/python3";
+
+const apt = (packages: string): string => `apt-get install ${packages}`;
+const KUBERNETES =
+  "micromamba create -p DIR -c conda-forge kubernetes-server kubernetes-client, and add DIR/bin to the PATH";
+
+/** The command that installs each program. */
+const INSTALL = {
+  bash: apt("bash"),
+  curl: apt("curl"),
+  etcd: apt("etcd-server"),
+  etcdctl: apt("etcd-client"),
+  go: apt("golang-go"),
+  "kube-apiserver": KUBERNETES,
+  kubectl: KUBERNETES,
+  patroni: apt("patroni python3-etcd"),
+  postgres: apt("postgresql"),
+  psql: apt("postgresql"),
+  setpriv: apt("util-linux"),
+} as const;
+
+const missing = (what: string, install: string): Error => new Error(`${what} is missing. Install it: ${install}`);
+
+/** Returns the path of a program, or undefined if it is not installed. */
+export function findProgram(name: keyof typeof INSTALL): string | undefined {
+  const versions = existsSync(POSTGRESQL) ? readdirSync(POSTGRESQL).sort((a, b) => Number(b) - Number(a)) : [];
+  return [
+    ...versions.map((version) => join(POSTGRESQL, version, "bin")),
+    ...(process.env["PATH"] ?? "").split(delimiter),
+  ]
+    .map((directory) => join(directory, name))
+    .find((path) => existsSync(path));
+}
+
+/** Returns the path of a program. If it is missing, the error says how to install it. */
+export function program(name: keyof typeof INSTALL): string {
+  const path = findProgram(name);
+  if (path === undefined) throw missing(name, INSTALL[name]);
+  return path;
+}
+
+/** Returns a Python interpreter that can import `module`, which Debian packages as `python3-MODULE`. */
+export function pythonWith(module: string): string {
+  const python = [DEBIAN_PYTHON, "python3"].find((path) => spawnSync(path, ["-c", `import ${module}`]).status === 0);
+  if (python === undefined) throw missing(`Python's module ${module}`, apt(`python3-${module}`));
+  return python;
+}
+
+/** Returns the GOPATH that holds etcd's sources, and their directory in it. */
+export function etcdSources(): { gopath: string; directory: string } {
+  const directory = join(GOPATH, "src/go.etcd.io/etcd");
+  if (!existsSync(join(directory, "clientv3"))) throw missing(directory, apt("golang-etcd-server-dev"));
+  return { gopath: GOPATH, directory };
+}
