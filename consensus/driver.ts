@@ -240,8 +240,12 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   stepDown(): void {
-    if (this.#isKilled) return;
-    this.#core.stepDown(this.#now());
+    if (!this.#isKilled) this.#core.stepDown(this.#now());
+    this.#run();
+  }
+
+  announceCommits(durationMs: number): void {
+    if (!this.#isKilled) this.#core.announceCommits?.(this.#now(), durationMs);
     this.#run();
   }
 
@@ -255,8 +259,7 @@ class Driver<Q extends RequestMessage, A extends Message, S extends ReplicaState
   }
 
   setFirstMembers(list: MemberList): void {
-    if (this.#isKilled) return;
-    this.#core.setFirstMembers?.(this.#now(), list);
+    if (!this.#isKilled) this.#core.setFirstMembers?.(this.#now(), list);
     this.#run();
   }
 

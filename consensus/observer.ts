@@ -106,6 +106,10 @@ export class ObservedCore<Q extends RequestMessage, A extends Message, S extends
     this.#observe({ type: "flush" }, () => this.#core.flush(now));
   }
 
+  announceCommits(now: number, durationMs: number): void {
+    this.#observe({ type: "flush" }, () => this.#core.announceCommits?.(now, durationMs));
+  }
+
   compact(now: number, index: number, data: SnapshotBlob): boolean {
     return this.#observe({ type: "compact", index }, () => this.#core.compact(now, index, data));
   }

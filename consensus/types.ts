@@ -76,6 +76,11 @@ export interface ReplicatedLog {
    */
   lag?(): Lag;
   /**
+   * Keeps followers and learners current for `durationMs`, so that they can serve reads. The leader sends them its commit index now
+   * and within milliseconds of each commit, and ignores `followerBatchMs`. Does nothing on a follower.
+   */
+  announceCommits?(durationMs: number): void;
+  /**
    * Transfers leadership to `target` (dissertation §3.10), by default the voter with the longest log. Resolves when this
    * server has stepped down for it.
    * @throws NotLeaderError; TransferError if the target did not take over within an election timeout.

@@ -18,7 +18,16 @@ const NEAR_FRACTION = 1 / 4;
 
 type Leader = Pick<
   ServerState<RequestMessage, Message, Progress>,
-  "config" | "durableIndex" | "voters" | "log" | "members" | "now" | "reads" | "transferTarget" | "nextBatchAt"
+  | "config"
+  | "durableIndex"
+  | "voters"
+  | "log"
+  | "members"
+  | "now"
+  | "reads"
+  | "transferTarget"
+  | "nextBatchAt"
+  | "notices"
 >;
 
 /**
@@ -39,6 +48,8 @@ export function isOutsideQuorum(leader: Leader, follower: Progress): boolean {
 export function defer(leader: Leader, follower: Progress, deferral: Deferral): void {
   const { followerBatchMs = 0 } = leader.config;
   if (follower.minRoundTripMs > followerBatchMs * NEAR_FRACTION || leader.transferTarget !== null) return;
+  // While commit notices are on, followers serve clients and need every entry at once.
+  if (leader.now < leader.notices.until) return;
   if (follower.state !== "replicate" || follower.nextIndex <= leader.log.lastIndex) return;
   follower.deferred = deferral;
   leader.nextBatchAt = Math.min(leader.nextBatchAt, leader.now + followerBatchMs);

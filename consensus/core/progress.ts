@@ -20,6 +20,8 @@ export abstract class Progress extends Window {
   matchSeq = 0;
   /** The next entry to send. */
   nextIndex: number;
+  /** The highest commit index that the follower can adopt from the requests sent so far, unless one is lost. */
+  sentCommit = 0;
   /** The time of the follower's last reply, for check-quorum (dissertation §6.2). */
   lastReplyAt: number;
   /** Whether the follower has answered this leader at all. Until then `lastReplyAt` is when the leader began to track it. */

@@ -106,8 +106,8 @@ export class ServerCore<
 
   deadline(): number {
     const { state } = this;
-    if (state.isLeader()) return Math.min(state.heartbeatAt, state.nextBatchAt, state.transferDeadline);
-    return Math.min(state.electionDeadline, state.voteRetryAt);
+    if (!state.isLeader()) return Math.min(state.electionDeadline, state.voteRetryAt);
+    return Math.min(state.heartbeatAt, state.nextBatchAt, state.transferDeadline, state.notices.dueAt);
   }
 
   step(now: number, event: ReplicaEvent<Q, A>): void {
@@ -138,6 +138,7 @@ export class ServerCore<
       // With synchronous storage, flushing here would send every proposal separately. The driver flushes once per tick.
       const isOwnWrite = event.type === "persisted" && !state.reads.hasWaiting;
       if (state.needsFlush && event.type !== "request" && !isOwnWrite) this.flush(now);
+      if (state.notices.update(now, state.commitIndex)) this.#sendNotices();
     }
     state.persistHardState();
   }
@@ -268,6 +269,24 @@ export class ServerCore<
     const { reads } = this.state;
     follower.deferred = null;
     return this.#update(follower, reads.isRoundOpen && follower.readContext < reads.context);
+  }
+
+  announceCommits(now: number, durationMs: number): void {
+    const state = this.#at(now);
+    if (!state.isLeader()) return;
+    state.notices.request(now + durationMs, state.commitIndex);
+    this.#sendBatches();
+    this.#sendNotices();
+  }
+
+  /** Sends the commit index to each follower that is owed it: with pending entries if possible, or else in a heartbeat. */
+  #sendNotices(): void {
+    for (const follower of this.state.followers) {
+      const owed = this.state.notices.owedTo(follower);
+      if (follower.sentCommit < owed) this.#protocol.replicate(this.state, follower);
+      if (follower.sentCommit < owed) this.#protocol.sendHeartbeat(this.state, follower);
+      follower.sentCommit = Math.max(follower.sentCommit, owed);
+    }
   }
 
   /** Sends every follower a message, and retransmits requests that are lost or overdue. */

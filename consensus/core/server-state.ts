@@ -1,5 +1,6 @@
 import { assert, type Random } from "../../runtime/index.js";
 import type { Row, StorageWrite, StoredSnapshot } from "../../storage/index.js";
+import { CommitNotices } from "./commit-notices.js";
 import type { ReplicaConfig } from "./config.js";
 import { RefusedMessageError } from "./errors.js";
 import { DiskWrites } from "./disk-writes.js";
@@ -73,6 +74,7 @@ export abstract class ServerState<
   /** Requests with a `seq` up to this one were sent before this server became leader. */
   seqBeforeLeading = 0;
   readonly reads = new ReadRounds();
+  readonly notices = new CommitNotices();
   /** True if entries were appended or reads requested since the last flush. */
   needsFlush = false;
   transferTarget: number | null = null;

@@ -261,6 +261,8 @@ export interface ReplicaCore<Q extends RequestMessage, A extends Message, S exte
   setFirstMembers?(now: number, list: MemberList): void;
   /** Registers a read under the caller's id, or returns false if this server is not the leader. Call `flush` afterwards. */
   read(now: number, read: number): boolean;
+  /** See `ReplicatedLog.announceCommits`. */
+  announceCommits?(now: number, durationMs: number): void;
   /** Sends the messages for the proposals and reads since the last flush. */
   flush(now: number): void;
   /** Compacts the log with `data`, the service's state as of `index`. Returns false if a snapshot already covers `index`. */

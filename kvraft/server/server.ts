@@ -33,6 +33,9 @@ const IDLE_POLL_MS = 2000;
 /** A list that waits for the keys of a revoked lease to be purged starts over at this interval. */
 const PURGE_POLL_MS = 50;
 
+/** After a ReadIndex query, the leader tells its followers of every commit for this long. */
+const ANNOUNCE_COMMITS_MS = 5000;
+
 export const DEFAULT_HISTORY_BYTES = 16 << 20;
 /**
  * Bytes of history that a snapshot keeps per byte of `maxRaftState`. MIT's 6.824 labs allow a snapshot of 500 bytes if
@@ -165,7 +168,7 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
   ): QueryResult | Promise<QueryResult> {
     if (typeof query === "string") return this.#store.query(query);
     if (isForStream(query)) return this.#streams.query(query, caller) as QueryResult | Promise<QueryResult>;
-    if (query[0] === QueryKind.readIndex) return this.lastApplied;
+    if (query[0] === QueryKind.readIndex) return this.#readIndex();
     if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[1]);
     const result = this.#store.query(query);
     return isProbe(query) && this.versions.cluster >= 2
@@ -203,6 +206,12 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
 
   protected override isUrgent(query: Query): boolean {
     return typeof query !== "string" && query[0] === QueryKind.renewLease;
+  }
+
+  /** The caller is about to wait for a follower to apply this index, and will probably serve more reads and watches there. */
+  #readIndex(): number {
+    this.raft.announceCommits?.(ANNOUNCE_COMMITS_MS);
+    return this.lastApplied;
   }
 
   #timeToLive(id: Int64): LeaseTtlResult {

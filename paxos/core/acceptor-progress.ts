@@ -6,6 +6,8 @@ export class AcceptorProgress extends Progress {
   readonly bit: number;
   /** Whether the acceptor has durably learned that the leader's members are chosen. */
   knowsMembers = false;
+  /** The last instance that the leader did not send because it was already chosen. The acceptor has to fetch it. */
+  skippedTo = 0;
   #hasVoted = false;
 
   constructor(id: number, bit: number, nextIndex: number, now: number) {

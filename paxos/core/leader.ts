@@ -86,6 +86,7 @@ export function sendAccepts(state: PaxosState, acceptor: AcceptorProgress): bool
       if (bytes > config.maxAppendBytes && entries.length > 0) break;
       entries.push(entry);
     }
+    if (first > acceptor.nextIndex) acceptor.skippedTo = Math.min(first - 1, state.commitIndex);
     const seq = send(state, acceptor, first, entries);
     acceptor.nextIndex = first + entries.length;
     acceptor.sent({ seq, firstIndex: first, lastIndex: acceptor.nextIndex - 1, bytes, sentAt: state.now });
@@ -111,6 +112,8 @@ export function sendHeartbeat(state: PaxosState, acceptor: AcceptorProgress): vo
 
 function send(state: PaxosState, acceptor: AcceptorProgress, first: number, entries: readonly Entry[]): number {
   const seq = state.nextSeq();
+  // Only an empty Accept makes the acceptor fetch the instances that were skipped.
+  if (entries.length === 0 || acceptor.sentCommit >= acceptor.skippedTo) acceptor.sentCommit = state.commitIndex;
   const accept: Accept = {
     type: "accept",
     ballot: state.term,

@@ -82,6 +82,7 @@ function send(
   entries: readonly Entry[],
 ): number {
   const seq = state.nextSeq();
+  progress.sentCommit = Math.max(progress.sentCommit, Math.min(state.commitIndex, prevLogIndex + entries.length));
   state.send(progress.id, {
     type: "appendEntries",
     term: state.term,

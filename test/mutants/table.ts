@@ -1,5 +1,6 @@
 import { backupMutants } from "./backup.js";
 import { callerMutants } from "./callers.js";
+import { commitNoticeMutants } from "./commit-notices.js";
 import { coordinationMutants } from "./coordination.js";
 import { defaultMutants } from "./defaults.js";
 import { deploymentMutants } from "./deployment.js";
@@ -40,6 +41,7 @@ export const mutants: readonly Mutant[] = [
   ...snapshotMutants,
   ...serviceMutants,
   ...sharingMutants,
+  ...commitNoticeMutants,
   ...routingMutants,
   ...coordinationMutants,
   ...orderMutants,
