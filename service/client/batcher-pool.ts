@@ -241,5 +241,13 @@ function methodsOf(service: string): BatcherOptions["methods"] {
 function serversOf(ends: readonly ClientEnd[], options: FailoverOptions): Servers {
   const route = new Route(ends.length, (ends as Partial<ChangingServers>).ids);
   const failover = new Failover(options, ends, route);
-  return { ends, route, failover, lastReplies: new LastReplies(ends), fastestRttMs: 0, rules: FIRST_RULES };
+  return {
+    ends,
+    route,
+    failover,
+    lastReplies: new LastReplies(ends),
+    fastestRttMs: 0,
+    sharedTimeoutMs: 0,
+    rules: FIRST_RULES,
+  };
 }

@@ -205,6 +205,7 @@ export abstract class Batcher implements CallQueue {
     this.options.servers.route.begin();
     this.#backoff.reset();
     this.#detours = 0;
+    this.#attemptTimeoutMs = Math.max(this.#attemptTimeoutMs, this.options.servers.sharedTimeoutMs);
     if (this.options.onWaiting !== undefined) this.#watch();
     Promise.resolve(this.#isDone(request)).then(this.#onAttempt, this.#onError);
   };
@@ -412,6 +413,7 @@ export abstract class Batcher implements CallQueue {
     const { servers } = this.options;
     const moreMs = rttMs - servers.fastestRttMs;
     if (!this.isLongPoll) servers.fastestRttMs += moreMs < 0 ? moreMs : moreMs * RTT_DECAY;
+    if (!this.isLongPoll) servers.sharedTimeoutMs = Math.min(2 * rttMs, MAX_ADAPTED_TIMEOUT_MS);
     // The time for which a server holds a long poll says nothing about the link's latency.
     const maxMs =
       this.isLongPoll && rttMs < LONG_POLL_TIMEOUT_MS

@@ -13,6 +13,8 @@ export interface Servers {
   readonly lastReplies: LastReplies;
   /** A moving estimate of the fastest recent round trip, in milliseconds. */
   fastestRttMs: number;
+  /** Twice the last round trip of any batcher. A batcher that was idle meanwhile waits this long for its next reply. */
+  sharedTimeoutMs: number;
   /** The highest state machine version that the servers have reported as in force. */
   rules: number;
 }

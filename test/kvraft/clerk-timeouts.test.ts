@@ -136,3 +136,19 @@ test("a client stops retrying queries whose replies saturate the link for second
     for (let i = 0; i < 5; i++) await client.query("has learned");
     expect(calls).toBe(5);
   }));
+
+test("a batcher that was idle starts with the timeout that the client's other batchers have learned", () =>
+  simulate({ seed: 1 }, async (runtime) => {
+    let calls = 0;
+    const call = async <Reply>(): Promise<Reply> => {
+      calls++;
+      await runtime.clock.sleep(1400);
+      return [Status.ok, 0, [1]] as Reply;
+    };
+    const client = new Client<never, never, string>({ name: "Slow", servers: [{ call }], runtime });
+    await client.query("learns");
+    await runtime.clock.sleep(5000);
+    calls = 0;
+    await client.query("has its own batcher", { isUrgent: true });
+    expect(calls).toBe(1);
+  }));
