@@ -4,6 +4,8 @@ import type { Plan } from "../plan/plan.js";
 
 /** The allowance for what a log holds besides writes: sessions, no-ops and the term. */
 const SPARE_BYTES = 1000;
+/** The most that a no-op or a list of members takes in the log. */
+const CONTROL_BYTES = 60;
 /** The approximate log size of a worker's transaction. */
 const TRANSACTION_BYTES = 300;
 /** A write of a scale load takes about this much. A clerk may send all of them in one entry. */
@@ -35,7 +37,9 @@ function leftIn({ host, kv, snapshotFiles, storage }: KvMachine, plan: Plan): st
   // After a disk failure, old files are not removed until the next start.
   if (snapshotFiles.length > 1 && storage.stats().health !== "failed") return `has kept ${snapshotFiles.join(" and ")}`;
   const bytes = kv.raft.stateSize();
-  const most = mostLogBytes(plan, storage.stats().snapshotBytes);
+  // A snapshot ends at a command, so the no-ops and member changes after the last one stay in the log until the next command.
+  const trailing = plan.members === undefined ? 0 : kv.raft.status().lastIndex - kv.lastApplied;
+  const most = mostLogBytes(plan, storage.stats().snapshotBytes) + trailing * CONTROL_BYTES;
   return bytes > most ? `has a log of ${bytes} bytes, where ${most} would do` : null;
 }
 

@@ -36,6 +36,8 @@ export class Budget implements ClusterObserver {
   readonly #coverage: Coverage;
   readonly #fail: (rule: Invariant, message: string) => void;
   readonly #invoked = new Map<number, Invoked>();
+  /** When each client's last transaction ended. The client's later calls on its keys wait for it. */
+  readonly #transactionEnds = new Map<number, number>();
   #answers = 0;
   #firstAnswerMs = Infinity;
   /** The total time that calls waited before the first reply. */
@@ -77,7 +79,7 @@ export class Budget implements ClusterObserver {
     if (atMs >= this.#healedAtMs && !this.#hasHealed) this.#waitsSinceMs = Math.min(this.#waitsSinceMs, atMs);
   }
 
-  returned({ atMs, end, id }: ClusterEventOf<"returned">): void {
+  returned({ atMs, client, end, id }: ClusterEventOf<"returned">): void {
     const { operation, atMs: invokedAtMs } = this.#invoked.get(id) as Invoked;
     this.#invoked.delete(id);
     if (end.type !== "ok") return;
@@ -88,7 +90,8 @@ export class Budget implements ClusterObserver {
     }
     this.#searchedMs += Math.max(0, this.#firstAnswerMs - invokedAtMs);
     // A transaction makes several calls, and starts over after a conflict.
-    const tookMs = operation.kind === "transaction" ? 0 : atMs - Math.max(invokedAtMs, this.#firstAnswerMs);
+    if (operation.kind === "transaction") this.#transactionEnds.set(client, atMs);
+    const tookMs = atMs - Math.max(invokedAtMs, this.#firstAnswerMs, this.#transactionEnds.get(client) ?? 0);
     this.#slowestMs = Math.max(this.#slowestMs, tookMs);
     if (end.f === "put" || end.f === "append") this.#writtenBytes += operation.bytes ?? operation.value.length;
     if (atMs >= this.#healedAtMs && !this.#hasHealed) this.#onAnswer(atMs);
