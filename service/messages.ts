@@ -56,3 +56,13 @@ export type Reply =
  * another for its next command.
  */
 export const LEAVE: readonly number[] = [-1];
+
+/** A client request that has been proposed and has no reply yet. */
+export interface InFlightRequest {
+  readonly token: string;
+  readonly firstSeq: number;
+  readonly count: number;
+  /** The number of cancelled commands in the request, which are sent as null. */
+  readonly gaps: number;
+  readonly reply: Promise<Reply>;
+}

@@ -15,7 +15,7 @@ import { clusterTag, END_SESSION, EntryKind, NO_SESSION, REGISTER } from "../ent
 import { parseFields, parseList, parseRequest } from "../entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "../entries.js";
 import { OverloadedError } from "../errors.js";
-import { LEAVE, Method, Status, type Reply } from "../messages.js";
+import { LEAVE, Method, Status, type InFlightRequest, type Reply } from "../messages.js";
 import { otherEnds } from "./member-ends.js";
 import { checkServiceOptions, maxVersionsOf, type Guard, type ServiceOptions } from "./options.js";
 import { QueryHandler } from "./queries.js";
@@ -36,16 +36,6 @@ const MIN_LAG_LIMIT_MS = 1000;
 const ANYTHING: Check = () => true;
 /** The leader refreshes the time in the log before a write if it is older than this fraction of the session idle timeout. */
 const TIME_FRACTION = 1 / 6;
-
-/** A client request that has been proposed and has no reply yet. */
-interface InFlightRequest {
-  readonly token: string;
-  readonly firstSeq: number;
-  readonly count: number;
-  /** The number of cancelled commands in the request, which are sent as null. */
-  readonly gaps: number;
-  readonly reply: Promise<Reply>;
-}
 
 /** One server of a replicated service. */
 export class ReplicatedService<C, R, Q, A> {

@@ -7,6 +7,7 @@ const LEASES = "kvraft/store/leases.ts";
 const LOCK = "kvraft/client/lock.ts";
 const READS = "kvraft/store/reads.ts";
 const SERVER = "kvraft/server/server.ts";
+const WRITER = "kvraft/store/writer.ts";
 const STORE = "kvraft/store/kv-store.ts";
 const TRANSACTION = "kvraft/client/transaction.ts";
 const WATCHERS = "kvraft/store/watchers.ts";
@@ -103,7 +104,7 @@ const leaseMutants: readonly Mutant[] = [
     "a rewritten key is deleted when its first lease expires",
     400,
     [KEYSPACE, "      this.leases.detach(own.lease, own.key);\n", ""],
-    [STORE, "item?.lease === lease", "item !== undefined"],
+    [WRITER, "item?.lease === lease", "item !== undefined"],
   ),
   seen("put-keeps-the-lease", "a key with a TTL expires although it was rewritten without one", 400, [
     KEYSPACE,
@@ -178,14 +179,14 @@ const toldMutants: readonly Mutant[] = [
 
 const transactionMutants: readonly Mutant[] = [
   seen("versions-come-back", "a key that was deleted begins again at version 1", 40, [
-    STORE,
+    WRITER,
     "const version = this.#keys.deletedVersion + 1;",
     "const version = 1;",
   ]),
   seen("versions-come-back-after-a-restart", "a snapshot does not say which versions were deleted", 400, [
-    STORE,
-    "[FORMAT, this.#revision, deletedVersion,",
-    "[FORMAT, this.#revision, 0,",
+    "kvraft/store/store-snapshot.ts",
+    "[FORMAT, revision, deletedVersion,",
+    "[FORMAT, revision, 0,",
   ]),
   seen("transaction-ignores-absent-keys", "a transaction does not check that a key is still absent", 400, [
     TRANSACTION,
@@ -203,7 +204,7 @@ const transactionMutants: readonly Mutant[] = [
     "if (!attempt.hasConflict) return (await attempt.commit(), result as T);",
   ]),
   seen("transaction-in-several-revisions", "each write of a transaction gets its own revision", 40, [
-    STORE,
+    WRITER,
     "if (this.#steps.length === 0) this.#revision++;",
     "this.#revision++;",
   ]),
@@ -317,7 +318,7 @@ const scaleMutants: readonly Mutant[] = [
     "return ",
   ]),
   told("append-keeps-the-old-text", "each append puts the whole old value into the history", SCALE, [
-    STORE,
+    WRITER,
     "context.rules >= 2 && !this.leases.isInTransaction",
     "false",
   ]),
@@ -343,8 +344,8 @@ export const coordinationMutants: readonly Mutant[] = [
   ]),
   told("snapshot-claims-the-whole-history", "a snapshot keeps the last changes, and claims to have all", EDGES, [
     STORE,
-    "this.#revision + 1 - oldest]",
-    "this.#revision + 1 - this.#history.oldest]",
+    "this.#revision, oldest,",
+    "this.#revision, this.#history.oldest,",
   ]),
   told("bytes-are-not-copied", "a put stores what its caller writes into the bytes later", EDGES, [
     "kvraft/client/values.ts",

@@ -33,7 +33,7 @@ export const largeLeaseMutants: readonly Mutant[] = [
     [GUARD, "(isCurrent() ||", "(true ||"],
   ),
   mutant("large-lease-in-one-step", "the keys of a large lease are deleted one by one in a single step", LARGE_TEST, [
-    "kvraft/store/kv-store.ts",
+    "kvraft/store/writer.ts",
     "keyCount > LARGE_LEASE_KEYS && context.rules >= 2",
     "false",
   ]),

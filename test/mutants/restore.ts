@@ -28,7 +28,7 @@ export const restoreMutants: readonly Mutant[] = [
   {
     name: "restore-keeps-versions",
     bug: "restored keys keep their versions",
-    edits: [[REBASE, "{ ...item, version: floor }", "{ ...item }"]],
+    edits: [[REBASE, "version: floor, base: floor - (item.version - item.base)", ""]],
     scripts: stories,
     note,
   },

@@ -2,7 +2,7 @@ import type { Edit, Mutant } from "./mutant.js";
 
 const CLERK = "kvraft/client/clerk.ts";
 const SESSIONS = "service/server/sessions.ts";
-const STORE = "kvraft/store/kv-store.ts";
+const WRITER = "kvraft/store/writer.ts";
 const TRANSACTION = "kvraft/client/transaction.ts";
 
 /** Creates a mutant that only the revisions in the clients' results reveal; no other check covers these clients. */
@@ -54,12 +54,12 @@ export const revisionMutants: readonly Mutant[] = [
     "? `${to}\\0` : end];",
   ]),
   told("refused-write-makes-a-revision", "a conditional put that is refused makes a revision all the same", 40, [
-    STORE,
+    WRITER,
     "return stored === op[3] ? this.#putWithLease(op, item, context) : 0 - stored;",
     "return stored === op[3] ? this.#putWithLease(op, item, context) : (this.#next(), 0 - stored);",
   ]),
   told("expiry-without-a-revision", "a key's expiry reuses the revision of the last write", 40, [
-    STORE,
+    WRITER,
     "    const revision = this.#next();\n    for (const item of items)",
     "    const revision = this.#revision;\n    for (const item of items)",
   ]),

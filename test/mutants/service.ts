@@ -11,7 +11,7 @@ const SENT = "    for (const call of calls) call.wasSent = true;";
 const RSM = "service/server/rsm.ts";
 const SESSIONS = "service/server/sessions.ts";
 const STATE = "consensus/core/server-state.ts";
-const STORE = "kvraft/store/kv-store.ts";
+const WRITER = "kvraft/store/writer.ts";
 const reads = ["test/raft/reads.test.ts", "test/stories/reads.test.ts"];
 const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
 const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
@@ -144,7 +144,7 @@ const limitMutants: readonly Mutant[] = [
   {
     name: "append-without-a-limit",
     bug: "a value may grow by appends beyond every limit, until V8 cannot hold it",
-    edits: [[STORE, "{ value: joined, bytes, lease }", "{ value, bytes: item.bytes, lease }"]],
+    edits: [[WRITER, "{ value: joined, bytes, lease }", "{ value, bytes: item.bytes, lease }"]],
     scripts: limits,
     note: NO_LIMITS,
   },

@@ -42,7 +42,7 @@ export const upgradeMutants: readonly Mutant[] = [
     "false &&",
   ]),
   tested("unknown-write-is-skipped", "the store skips a kind of write that it does not know", UPGRADES, [
-    "kvraft/store/kv-store.ts",
+    "kvraft/store/writer.ts",
     'throw unknownKind("write", (op as readonly unknown[])[0]);',
     "return 0;",
   ]),

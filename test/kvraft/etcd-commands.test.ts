@@ -1,0 +1,249 @@
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+
+import { isWriteOp } from "../../kvraft/commands.js";
+import { CompareResult, CompareTarget, Failure, isFailed, KvStore, OpKind, PutFlag } from "../../kvraft/internal.js";
+import { MAX_TXN_DEPTH, MAX_TXN_STEPS, RangeFlag, readTxn, SortOrder, SortTarget } from "../../kvraft/internal.js";
+import { StepKind, type EtcdStep, type RangeStep, type WriteOp } from "../../kvraft/internal.js";
+import { decode, encode } from "../../runtime/index.js";
+import { NO_LIMITS } from "../../service/index.js";
+
+const put = (key: string, value = "v", lease: number | bigint = 0, flags = 0): EtcdStep => [
+  StepKind.put,
+  key,
+  value,
+  lease,
+  flags,
+];
+const remove = (key: string, end = "", prevKv = false): EtcdStep => [StepKind.delete, key, end, prevKv];
+const range = (key: string, end = "", { limit = 0, at = 0, order = 0, target = 0, flags = 0 } = {}): RangeStep => [
+  ...([StepKind.range, key, end, limit, at, order, target, flags] as const),
+  ...([0, 0, 0, 0] as const),
+];
+
+class Store extends KvStore {
+  limits = { ...NO_LIMITS, historyBytes: 64 << 20 };
+
+  run(op: WriteOp): any {
+    expect(isWriteOp(op)).toBe(true);
+    return this.apply(op, { rules: 2, limits: this.limits });
+  }
+
+  txn(...steps: EtcdStep[]): any {
+    return this.run([OpKind.etcdTxn, [], steps, []]);
+  }
+
+  /** Reads a range, and calls `between` after each slice. */
+  read(step: RangeStep, between = () => {}): any {
+    const slices = readTxn(this.view, [[], [step], []]);
+    for (let next = slices.next(); ; next = slices.next()) {
+      if (next.done) return isFailed(next.value) ? next.value : next.value[2][0];
+      between();
+    }
+  }
+
+  copy(): Store {
+    const copy = new Store();
+    void copy.restore(Array.from(this.snapshot(), (chunk) => new Uint8Array(chunk)));
+    return copy;
+  }
+}
+
+function filled(count: number, value = "v"): Store {
+  const store = new Store();
+  const context = { rules: 2, limits: NO_LIMITS };
+  for (let i = 0; i < count; i++) store.apply([OpKind.put, `k${String(i).padStart(6, "0")}`, value], context);
+  return store;
+}
+
+describe("etcd's commands in the store", () => {
+  test("a key's version is 1 at each creation, while the Clerk's never repeats, also after a snapshot", () => {
+    const store = new Store();
+    for (const step of [put("k"), put("k"), remove("k"), put("k"), put("k")]) store.txn(step);
+    for (const each of [store, store.copy()]) {
+      expect(each.query("k")).toEqual(["v", 4]);
+      expect(each.read(range("k"))[1]).toEqual([["k", "v", 5, 6, 2, 0]]);
+      expect(each.read(range("k", "", { at: 5 }))[1]).toEqual([["k", "v", 5, 5, 1, 0]]);
+    }
+  });
+
+  test("nested comparisons see the state before the first step, and reads see earlier steps", () => {
+    const store = new Store();
+    const isAbsent = ["k", "", CompareTarget.created, CompareResult.equal, 0] as const;
+    expect(store.txn(put("k"), [StepKind.txn, [isAbsent], [range("k")], []])).toEqual([
+      2,
+      true,
+      [
+        [2, null],
+        [2, true, [[2, [["k", "v", 2, 2, 1, 0]], false, 1]]],
+      ],
+    ]);
+  });
+
+  test("a step that fails late undoes the earlier ones", () => {
+    const store = filled(3);
+    const before = store.read(range("\0", "\0"));
+    const steps = [put("a"), remove("k", "\0"), put("k000001", "", 0, PutFlag.ignoreValue)];
+    expect(store.txn(...steps)).toEqual({ failure: Failure.keyNotFound });
+    store.limits = { ...store.limits, keys: 4 };
+    expect(store.txn(put("a"), put("b"))).toEqual({ failure: Failure.noSpace });
+    expect(store.read(range("\0", "\0"))).toEqual(before);
+  });
+
+  test("the compaction mark survives a snapshot, and binds neither the Clerk's reads nor the history", () => {
+    const store = new Store();
+    for (const value of ["2", "3", "4"]) store.txn(put("k", value));
+    expect(store.run([OpKind.compact, 5])).toEqual({ failure: Failure.futureRevision });
+    expect(store.run([OpKind.compact, 3])).toBe(4);
+    const copy = store.copy();
+    expect(copy.run([OpKind.compact, 3])).toEqual({ failure: Failure.compacted });
+    expect(copy.read(range("k", "", { at: 2 }))).toEqual({ failure: Failure.compacted });
+    expect(copy.read(range("k", "", { at: 3 }))[1][0][1]).toBe("3");
+    expect(copy.query([1, "k", 2])).toEqual([2, ["k", "2", 1, 2, 2]]);
+  });
+
+  test("a logged transaction gives the same result whatever history a server has", () => {
+    const [full, none] = [new Store(), new Store()];
+    none.limits = { ...none.limits, historyBytes: 0 };
+    const results = [full, none].map((store) => {
+      for (const value of ["2", "3"]) store.txn(put("k", value));
+      return store.txn(put("other"), range("k", "", { at: 2 }));
+    });
+    expect(results[0][2][1]).toEqual([4, null, false, 0]);
+    expect(results[1]).toEqual(results[0]);
+  });
+
+  test.each([-5, 2n ** 63n - 1n, -(2n ** 63n)])("lease %s survives a snapshot, and its keys end with it", (id) => {
+    const store = new Store();
+    store.run([OpKind.etcdGrant, id, 5000, ""]);
+    store.txn(put("k", "v", id));
+    const copy = store.copy();
+    expect(copy.run([OpKind.etcdGrant, id, 5000, ""])).toEqual({ failure: Failure.leaseExists });
+    expect(copy.read(range("k"))[1][0][5]).toBe(id);
+    expect(copy.run([OpKind.etcdRevoke, id])).toBe(3);
+    expect(copy.size).toBe(0);
+  });
+
+  test("a read at an earlier revision rebuilds the values that the Clerk has appended to", () => {
+    const store = new Store();
+    for (const op of [
+      [OpKind.put, "k", "a"],
+      [OpKind.append, "k", "b"],
+      [OpKind.append, "k", "c"],
+      [OpKind.put, "k", "x"],
+      [OpKind.append, "k", "y"],
+      [OpKind.append, "k", "z"],
+    ] as const)
+      store.run(op);
+    const values = [1, 2, 3, 4, 5, 6].map((at) => store.read(range("a", "z", { at }))[1][0][1]);
+    expect(values).toEqual(["a", "ab", "abc", "x", "xy", "xyz"]);
+  });
+});
+
+describe("large ranges", () => {
+  const COUNT = 60_000;
+
+  test("a read takes many slices and sees one revision, while its keys are rewritten and deleted", () => {
+    const store = filled(COUNT);
+    store.limits = { ...store.limits, historyBytes: 0 };
+    let slices = 0;
+    const [revision, rows, more, count] = store.read(range("k", "l"), () => {
+      store.txn(put("k059999", "new"), remove(`k0${50 + slices++}`, "k059"));
+    });
+    expect(slices).toBeGreaterThan(COUNT / 10_000);
+    expect([revision, rows.length, more, count]).toEqual([COUNT, COUNT, false, COUNT]);
+    expect(rows.at(-1)[1]).toBe("v");
+  });
+
+  test("a page counts its range without a pause, also at an earlier revision, and sorting pauses", () => {
+    const store = filled(COUNT);
+    store.txn(remove("k000001"), put("k000000", "new"), put("ka"), put("kb"));
+    let slices = 0;
+    const read = (options: object) => store.read(range("k", "l", { limit: 2, ...options }), () => void slices++);
+    expect(read({ at: COUNT })).toMatchObject([COUNT + 1, [{ 0: "k000000", 1: "v" }, { 0: "k000001" }], true, COUNT]);
+    expect(read({ flags: RangeFlag.countOnly })).toEqual([COUNT + 1, [], false, COUNT + 1]);
+    expect(slices).toBe(0);
+    const [, rows] = read({ order: SortOrder.descend, target: SortTarget.created, limit: 3 });
+    expect(rows.map(([key]: string[]) => key)).toEqual(["ka", "kb", "k059999"]);
+    expect(slices).toBeGreaterThan(COUNT / 10_000);
+  });
+
+  test("a write that would read too many keys or bytes is refused, and a large delete is not begun for it", () => {
+    const store = filled(COUNT);
+    const refused = { failure: Failure.readsTooMuch };
+    expect(store.txn(remove("k", "l", true))).toEqual(refused);
+    expect(
+      store.run([OpKind.etcdTxn, [["k", "l", CompareTarget.version, CompareResult.equal, 1]], [put("a")], []]),
+    ).toEqual(refused);
+    expect(filled(5, "x".repeat(1 << 20)).txn(put("a"), range("k", "l"))).toEqual(refused);
+    let largeDeletes = 0;
+    store.onWork = () => void largeDeletes++;
+    expect(store.txn(remove("k000000", "k001000"), range("k001", "l"))).toEqual(refused);
+    expect(store.txn(remove("k", "\0"), put("k000001", "", 0, PutFlag.ignoreValue))).toEqual({
+      failure: Failure.keyNotFound,
+    });
+    expect([largeDeletes, store.size]).toEqual([0, COUNT]);
+    expect(store.txn(remove("k", "l"), put("a"))[2][0]).toEqual([COUNT + 1, COUNT, []]);
+  });
+});
+
+describe("the check before the log", () => {
+  test("bounds the depth and the size of a transaction", () => {
+    const nest = (depth: number): EtcdStep[] =>
+      depth === 1 ? [range("k")] : [[StepKind.txn, [], nest(depth - 1), []]];
+    const isValid = (steps: EtcdStep[]) => isWriteOp([OpKind.etcdTxn, [], steps, []]);
+    expect(() => encode(new Store().txn(...nest(MAX_TXN_DEPTH)))).not.toThrow();
+    expect(isValid(nest(MAX_TXN_DEPTH + 1))).toBe(false);
+    expect(new Store().txn(...Array.from({ length: MAX_TXN_STEPS }, (_, i) => put(`${i}`)))[0]).toBe(2);
+    expect(isValid(Array.from({ length: MAX_TXN_STEPS + 1 }, () => put("k")))).toBe(false);
+  });
+
+  test("lets nothing through that throws in apply, or that a restored replica answers differently", () => {
+    const key = fc.constantFrom("", "\0", "a", "b", "c", "\u00ff");
+    const small = fc.nat(4);
+    const lease = fc.constantFrom(0, 0, 1, -1, 2n ** 60n);
+    const value = fc.constantFrom("", "x", "é", new Uint8Array([255]));
+    const junk = fc.constantFrom(null, -1, 1.5, 1n, "€", [], true);
+    const compare = fc.tuple(key, key, small, fc.nat(3), fc.oneof(small, value, lease));
+    const { step } = fc.letrec((tie) => ({
+      step: fc.oneof(
+        { maxDepth: 2 },
+        fc.tuple(fc.constant(1), key, value, lease, fc.constantFrom(0, 0, 1, 2, 4, 7)),
+        fc.tuple(fc.constant(2), key, key, fc.boolean()),
+        fc.tuple(fc.constant(0), key, key, small, small, fc.nat(2), small, fc.nat(3), small, small, small, small),
+        fc.tuple(
+          fc.constant(3),
+          fc.array(compare, { maxLength: 1 }),
+          fc.array(tie("step"), { maxLength: 3 }),
+          fc.array(tie("step"), { maxLength: 2 }),
+        ),
+      ),
+    }));
+    const steps = fc.array(step, { maxLength: 4 });
+    const op = fc.oneof(
+      {
+        weight: 6,
+        arbitrary: fc.tuple(fc.constant(OpKind.etcdTxn), fc.array(compare, { maxLength: 1 }), steps, steps),
+      },
+      fc.tuple(
+        fc.constant(OpKind.etcdTxn),
+        fc.constant([]),
+        fc.tuple(fc.tuple(fc.nat(3), key, junk, junk)),
+        fc.constant([]),
+      ),
+      fc.tuple(fc.constant(OpKind.etcdGrant), lease, fc.constant(1000), fc.constant("")),
+      fc.tuple(fc.constantFrom(OpKind.etcdRevoke, OpKind.compact), fc.oneof(lease, junk)),
+      fc.tuple(fc.constant(OpKind.putFor), key, value, fc.constant(1), fc.constant(1000)),
+    );
+    const property = fc.property(fc.array(op, { minLength: 10, maxLength: 20 }), (ops) => {
+      const store = new Store();
+      store.txn();
+      for (const each of ops.map((sent) => decode(encode(sent))).filter(isWriteOp) as WriteOp[]) {
+        const copy = store.copy();
+        expect(encode(copy.run(each))).toEqual(encode(store.run(each)));
+        expect([copy.read(range("", "\0")), copy.bytes]).toEqual([store.read(range("", "\0")), store.bytes]);
+      }
+    });
+    fc.assert(property, { seed: 1, numRuns: 60 });
+  });
+});
