@@ -93,8 +93,13 @@ export class Access {
       await this.#clock.sleep(CATCH_UP_POLL_MS);
     }
     if (caller.role === "operator" && this.#users.find(caller.name)?.role === "operator") return;
-    this.#audit("warn", caller, `denied: ${what}`);
+    this.logDenial(caller, what);
     throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that requires the operator role`);
+  }
+
+  /** Records a denied request in the audit log. The role of a caller that has failed to authenticate is unknown. */
+  logDenial(caller: Partial<Caller>, what: string): void {
+    this.#audit("warn", caller, `denied: ${what}`);
   }
 
   /** Waits until earlier operator commands and the pause after them are over. Returns a function that lets the next one run. */
@@ -118,14 +123,14 @@ export class Access {
       const key = touched[right].find((each) => !user?.[right].some((prefix) => each.startsWith(prefix)));
       if (key === undefined) continue;
       const shown = JSON.stringify(key.slice(0, 100));
-      this.#audit("warn", caller, `denied: ${right} ${shown}`);
+      this.logDenial(caller, `${right} ${shown}`);
       return `${nameOf(caller)} may not ${right} ${shown}; an operator can allow it: kvraft user add`;
     }
     return null;
   }
 
   /** Writes one line of the audit log. */
-  #audit(level: "info" | "warn", { role, name, address }: Caller, text: string): void {
+  #audit(level: "info" | "warn", { role, name, address }: Partial<Caller>, text: string): void {
     const logger = level === "info" ? this.#logger : this.#denials;
     logger[level]({ audit: true, role, user: name, address }, text);
   }

@@ -102,7 +102,7 @@ export function authMethodsFor(
 }
 
 /** Returns the spellings of the node secret. If the client secret is one of them, only the exact one grants a node's rights. */
-function nodeSpellings(secret: Secret): (string | Uint8Array)[] {
+export function nodeSpellings(secret: Secret): (string | Uint8Array)[] {
   const [own, ofClients] = [secretOfNodes(secret), secretOfClients(secret)];
   const all = spellingsOf(own);
   return own !== ofClients && spellingsOf(ofClients).some((each) => all.includes(each)) ? [own] : all;
@@ -114,11 +114,16 @@ function identifyClient(
   certificate: X509Certificate | undefined,
 ): AuthMethod["caller"] {
   if (users.isCurrent?.() === false) return notCurrent();
-  for (const name of [...(certificate === undefined ? [] : namesIn(certificate)), DEFAULT_USER]) {
+  for (const name of clientNamesOf(certificate)) {
     const user = users.find(name);
     if (user !== undefined) return { role: user.role, name };
   }
   return new RefusedError("auth", "this cluster accepts only named users; ask an operator for a user secret");
+}
+
+/** Returns the names of a caller without a user secret. The first one that is a user's counts. */
+export function clientNamesOf(certificate: X509Certificate | undefined): string[] {
+  return [...(certificate === undefined ? [] : namesIn(certificate)), DEFAULT_USER];
 }
 
 /** Returns the identity that a node claims when it forwards for a caller that it has just authenticated. */

@@ -99,10 +99,15 @@ const MISREAD_UTF16 = /^\ufffd{0,2}\0?([\t-~]\0)+[\t-~]?$/;
  */
 export function spellingsOf(secret: string | Uint8Array): (string | Uint8Array)[] {
   if (typeof secret !== "string") return [secret];
-  const text = MISREAD_UTF16.test(secret) ? secret.replace(/[\ufffd\0]/g, "") : secret;
-  const line = text.replace(/[\r\n]+$/, "");
+  const line = lineOf(secret);
   const lines = [line, `${line}\n`, `${line}\r\n`];
   return [...new Set([secret, ...lines, `${line}\r`, ...(/^[\t-~]+$/.test(line) ? lines.flatMap(misreadings) : [])])];
+}
+
+/** Returns the text that all spellings of a secret have in common. */
+export function lineOf(secret: string): string {
+  const text = MISREAD_UTF16.test(secret) ? secret.replace(/[\ufffd\0]/g, "") : secret;
+  return text.replace(/[\r\n]+$/, "");
 }
 
 /** Returns what a secret file yields if it holds `text` in UTF-16: in either byte order, with or without a byte order mark. */
@@ -130,16 +135,22 @@ export function parseUserSecret(secret: unknown): UserSecret | null {
   return { name, seed: Buffer.from(seed as string, "base64url"), nodes: Buffer.from(nodes as string, "base64url") };
 }
 
+/** Derives the verifier of a user's secret, which takes up to a millisecond. */
+export const verifierOf = (seed: Uint8Array): Uint8Array => publicBytes(privateKey(seed));
+
+/** Derives the nodes' public key, which is part of every user's secret. */
+export const publicKeyOfNodes = (secret: Secret): Uint8Array => publicBytes(nodesKey(secret));
+
 /** Generates a user's secret. `by` is the node secret or another user's. The nodes need to store only `verifier`. */
 export function randomUserSecret(runtime: Runtime, name: string, by: Secret): { secret: string; verifier: Uint8Array } {
   const seed = randomBytes(runtime, SEED_BYTES);
-  const nodes = parseUserSecret(by)?.nodes ?? publicBytes(nodesKey(by));
+  const nodes = parseUserSecret(by)?.nodes ?? publicKeyOfNodes(by);
   const secret = [name, Buffer.from(seed).toString("base64url"), Buffer.from(nodes).toString("base64url")].join(":");
   if (parseUserSecret(secret) === null)
     throw new InvalidArgumentError(
       `"${name}" is not a valid user name; use 1 to 64 letters, digits or the characters _.@-`,
     );
-  return { secret, verifier: publicBytes(privateKey(seed)) };
+  return { secret, verifier: verifierOf(seed) };
 }
 
 /** Returns the credential with which a user authenticates to the nodes. */
@@ -154,7 +165,7 @@ export const userCredential = ({ seed, nodes }: UserSecret): Credential => ({
  */
 export function credentialForUser(secret: Secret, verifier: Uint8Array, expected?: Uint8Array): Credential {
   const signingKey = (): KeyObject => {
-    const isExpected = (each: Secret): boolean => Buffer.compare(publicBytes(nodesKey(each)), expected!) === 0;
+    const isExpected = (each: Secret): boolean => Buffer.compare(publicKeyOfNodes(each), expected!) === 0;
     return nodesKey((expected && spellingsOf(secretOfNodes(secret)).find(isExpected)) ?? secret);
   };
   // The key is derived only for a caller that has proved its identity, so that others cannot make the node do this work.

@@ -8,7 +8,7 @@ export {
   type RefusalReason,
 } from "./errors.js";
 export { ADDRESS_MARK } from "./forwarder.js";
-export { DEFAULT_USER, type User, type Users } from "./auth-policy.js";
+export { clientNamesOf, DEFAULT_USER, namesAnyNode, type User, type Users } from "./auth-policy.js";
 export { randomUserSecret, parseUserSecret, type Secret } from "./credentials.js";
 export { MIN_PROTOCOL_VERSION, PROTOCOL_VERSION, type Role } from "./handshake.js";
 export { ANY_INSTANCE, type InstanceId } from "./instance.js";
@@ -16,5 +16,6 @@ export { transportLimits, resolveLimits, type TransportLimits } from "./limits.j
 export { HandshakeLimiter } from "./handshake-limiter.js";
 export { silentLogger, RateLimitedLogger, type Logger } from "./logger.js";
 export { Memory } from "./memory.js";
+export { Passwords } from "./passwords.js";
 export { listen, type ConnectionInfo, type ListenOptions, type TransportServer } from "./server.js";
 export { checkName, type TransportTls } from "./settings.js";

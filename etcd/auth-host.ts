@@ -1,0 +1,29 @@
+import type { Caller } from "../labrpc/internal.js";
+import type { Secret, User } from "../transport/index.js";
+
+/** A user and the key prefixes that it may read and write. The record is immutable: a change replaces it. */
+export interface AuthUser extends User {
+  readonly name: string;
+  readonly read: readonly string[];
+  readonly write: readonly string[];
+}
+
+export interface AuthUsers {
+  find(name: string): AuthUser | undefined;
+  /** Returns false while `find` may be stale. */
+  isCurrent(): boolean;
+}
+
+/** The parts of a node that authentication and permissions need. */
+export interface AuthHost {
+  readonly clusterId: string;
+  readonly secret: Secret | undefined;
+  /** Whether callers must present a certificate. */
+  readonly hasTls: boolean;
+  /** The replicated users, or null if the cluster has no authentication. */
+  readonly users: AuthUsers | null;
+  /** Runs an operator command. @throws KvraftError (NOT_PERMITTED, BUSY) */
+  operate<T>(caller: Caller, what: string, act: () => Promise<T>): Promise<T>;
+  /** Writes to the audit log, at a limited rate. */
+  logDenial(caller: Partial<Caller>, what: string): void;
+}
