@@ -16,6 +16,7 @@ import type { Side, SideFigures, SideLoad, Turn } from "./sides.js";
 const BUILD = fileURLToPath(new URL("..", import.meta.url));
 const WATCHERS = 1000;
 const WAITERS = 500;
+const PORT_CLIENTS = 64;
 /** etcd revokes at most 1,000 leases a second, so its users let many keys share a lease. It runs both ways. */
 const EXPIRIES = [
   { keys: 5000, keysPerLease: 1 },
@@ -28,6 +29,7 @@ const HELP = `npm run bench -- etcd [options]
                          or the folder "build" of another version, made there with: node scripts/build.mjs build bench
   --parts calls,waiters,expiry   plain calls; watch fan-out and the lock queue; mass expiry;
                          beside another version the default is calls
+                         or port, alone: the Go client on both sides, against kvraft's etcd port
   --scale 1              multiplies the watchers, waiters and keys of the last two parts
   --loads 256,256x256,64,1   clients; with x and how many connections they have, else one for all
   --mixes put,get        gets are linearizable; there are also lock and transaction
@@ -65,16 +67,21 @@ async function measure(sides: readonly [Side, Side], load: SideLoad): Promise<Tu
   return turns;
 }
 
-function cellsOf(turns: readonly Turn[]): string[] {
+function cellsOf(turns: readonly Turn[], cpu: keyof SideFigures = "cpuMicros"): string[] {
   const median = (values: readonly number[]): number => percentile(values, 0.5);
   const ratios = turns.map(ratioOf);
   const pair = (field: keyof SideFigures, digits: number): string =>
     [0, 1]
-      .map((side) => median(turns.map((turn) => turn[side]![field])))
+      .map((side) => median(turns.map((turn) => turn[side]![field] ?? NaN)))
       .map((value) => (digits === 0 ? grouped(value) : value.toFixed(digits)))
       .join(" / ");
   const spread = `${percentile(ratios, 0.1).toFixed(2)} to ${percentile(ratios, 0.9).toFixed(2)}`;
-  return [`${median(ratios).toFixed(2)} (${spread})`, pair("perSecond", 0), pair("p99Ms", 1), pair("cpuMicros", 0)];
+  return [
+    `${median(ratios).toFixed(2)} (${spread})`,
+    pair("perSecond", 0),
+    pair("p99Ms", 1),
+    pair(cpu, cpu === "cpuMicros" ? 0 : 1),
+  ];
 }
 
 const COLUMNS = ["load", "what", "ratio, median and spread", "operations a second", "p99 in ms", "CPU µs for one"];
@@ -90,6 +97,18 @@ const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIter
       const who = clients === 1 ? "1 client" : `${clients} clients, ${connections === 1 ? "one connection" : sharing}`;
       for (const mix of options.mixes.split(",") as SideLoad["mix"][]) {
         yield [who, mix, ...cellsOf(await measure(sides, { mix, clients, connections }))];
+      }
+    }
+  },
+  async *port(sides) {
+    yield COLUMNS.with(-1, "nodes' CPU µs for one");
+    for (const [who, connections, spread] of [
+      ["one connection to the leader", 1, false],
+      ["a connection each, to all nodes", PORT_CLIENTS, true],
+    ] as const) {
+      for (const mix of ["put", "get", "fan-out"] as const) {
+        const turns = await measure(sides, { mix, clients: PORT_CLIENTS, connections, spread });
+        yield [who, mix === "fan-out" ? "watch event" : mix, ...cellsOf(turns, "nodeCpuMicros")];
       }
     }
   },
@@ -131,7 +150,7 @@ function startPrograms(count: number): ChildProcess[] {
 
 async function main(): Promise<void> {
   const { rival, dir } = options;
-  const parts = (options.parts ?? (rival === "etcd" ? Object.keys(PARTS).join() : "calls")).split(",").map((name) => {
+  const parts = (options.parts ?? (rival === "etcd" ? "calls,waiters,expiry" : "calls")).split(",").map((name) => {
     const part = PARTS[name];
     if (part === undefined) throw new Error(`there is no part "${name}"; see --help`);
     return part;
@@ -139,10 +158,14 @@ async function main(): Promise<void> {
   if (rival === "etcd" && !(await hasEtcd())) throw new Error(`install ${PACKAGES}, or name another --rival`);
   const delayMs = Number(options.delay);
   if (rival === "etcd" && delayMs > 0) throw new Error("--delay needs another version as --rival");
+  const isPort = options.parts === "port";
+  if (!isPort && parts.includes(PARTS["port"]!)) throw new Error("the part port needs a run of its own");
   mkdirSync(dir, { recursive: true });
-  await using own = await kvraftSide("kvraft", BUILD, dir, delayMs);
+  await using own = isPort ? await etcdSide(dir, BUILD) : await kvraftSide("kvraft", BUILD, dir, delayMs);
   await using other =
-    rival === "etcd" ? await etcdSide(dir) : await kvraftSide("the other version", rival, dir, delayMs);
+    rival === "etcd" || isPort
+      ? await etcdSide(dir, rival === "etcd" ? undefined : rival)
+      : await kvraftSide("the other version", rival, dir, delayMs);
   for (const side of [own, other]) await warmUp(side, Number(options["warm-up"]));
   const programs = startPrograms(Number(options.busy));
   const describeHost = watchHost();

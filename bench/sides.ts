@@ -18,6 +18,8 @@ export interface SideLoad {
   readonly clients: number;
   /** The clients share this many connections to the leader. */
   readonly connections: number;
+  /** Whether the connections go to all nodes in turn instead. Only the Go client supports this. */
+  readonly spread?: boolean;
 }
 
 export interface SideFigures {
@@ -25,6 +27,8 @@ export interface SideFigures {
   readonly p99Ms: number;
   /** Processor time of an operation in microseconds, of all nodes and the load. */
   readonly cpuMicros: number;
+  /** The part of `cpuMicros` that the nodes take. Only the Go client's loads report it. */
+  readonly nodeCpuMicros?: number;
 }
 
 /** A cluster that is compared with another one. */
@@ -146,17 +150,17 @@ export async function kvraftSide(name: string, build: string, folder: string, de
   };
 }
 
-/** Three etcd processes, under the load program of etcd/load.go. */
-export async function etcdSide(folder: string): Promise<Side> {
+/** Three nodes under the Go client of etcd/load.go: etcd itself, or the etcd ports of the kvraft in `build`. */
+export async function etcdSide(folder: string, build?: string): Promise<Side> {
   const program = await compileGo("bench/etcd/load.go", folder, ["bench/etcd/coordination.go"]);
-  const etcd = await EtcdCluster.start(folder, program);
+  const etcd = await EtcdCluster.start(folder, program, build && join(build, "tools/cli/main.js"));
   const shared = { clients: 256, connections: 1 };
   // Random puts, until nearly every key is there.
   for (let puts = 0; puts < 4 * PLAN.keys;)
     puts += (await etcd.measure({ ...shared, part: "put", seconds: 1 })).perSecond;
   return {
-    name: "etcd",
-    measure: ({ mix, clients, connections }, seconds) => etcd.measure({ part: mix, clients, connections, seconds }),
+    name: build === undefined ? "etcd" : "kvraft's etcd port",
+    measure: ({ mix, ...load }, seconds) => etcd.measure({ part: mix, ...load, seconds }),
     expire: (keys, keysPerLease) => etcd.measure({ ...shared, part: "expiry", keys, keysPerLease }),
     [Symbol.asyncDispose]: () => etcd[Symbol.asyncDispose](),
   };

@@ -35,6 +35,7 @@ export interface EtcdLoad {
   readonly part: string;
   readonly clients: number;
   readonly connections: number;
+  readonly spread?: boolean;
   readonly seconds?: number;
   readonly keys?: number;
   readonly keysPerLease?: number;
@@ -46,10 +47,12 @@ export interface EtcdFigures {
   readonly maxMs: number;
   /** The CPU time of all nodes and the load program for one operation. */
   readonly cpuMicros: number;
+  /** The part of `cpuMicros` that the nodes take. */
+  readonly nodeCpuMicros: number;
   readonly elections: number;
 }
 
-/** Three etcd processes on loopback, and the load program of this folder, which runs as long as they do. */
+/** Three processes that serve etcd's API on loopback, and the load program of this folder, which runs as long as they do. */
 export class EtcdCluster {
   readonly #root: string;
   readonly #load: ChildProcessByStdio<Writable, Readable, null>;
@@ -66,13 +69,19 @@ export class EtcdCluster {
     process.once("exit", this.#onExit);
   }
 
-  static async start(folder: string, load: string, count = 3): Promise<EtcdCluster> {
+  /** Starts etcd, or kvraft if `kvraft` names its command line. */
+  static async start(folder: string, load: string, kvraft?: string, count = 3): Promise<EtcdCluster> {
     const root = mkdtempSync(join(folder, "etcd-bench-"));
     const ports = await freePorts(2 * count);
     const url = (i: number): string => `http://${HOST}:${ports[i]}`;
     const names = Array.from({ length: count }, (_, i) => `n${i}`);
     const members = names.map((name, i) => `${name}=${url(count + i)}`).join();
     const processes = names.map((name, i) => {
+      if (kvraft !== undefined) {
+        const nodes = names.map((_, other) => `${other + 1}=${HOST}:${ports[count + other]}`).join();
+        const flags = ["--myid", `${i + 1}`, "--nodes", nodes, "--data-dir", root, "--etcd-port", `${ports[i]}`];
+        return spawn(process.execPath, [kvraft, "serve", ...flags], { stdio: "ignore" });
+      }
       const [client, peer] = [url(i), url(count + i)];
       const addresses = ["--listen-client-urls", client, "--advertise-client-urls", client]
         .concat("--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer)
@@ -87,15 +96,20 @@ export class EtcdCluster {
 
   /** Runs one load. Its setup and cleanup do not count towards the CPU time. */
   async measure(load: EtcdLoad): Promise<EtcdFigures> {
-    const cpuMs = (): number => cpuMsOf(this.#processes.map(({ pid }) => pid as number)) ?? NaN;
+    const cpuMs = (): number[] => this.#processes.map(({ pid }) => cpuMsOf([pid as number]) ?? NaN);
     this.#load.stdin.write(`${JSON.stringify(load)}\n`);
     await this.#nextLine();
     const before = cpuMs();
     await this.#nextLine();
-    const spentMs = cpuMs() - before;
-    type Reply = Omit<EtcdFigures, "cpuMicros"> & { readonly operations: number };
+    const [loadMs = NaN, ...ofNodes] = cpuMs().map((ms, i) => ms - (before[i] as number));
+    const nodesMs = ofNodes.reduce((sum, ms) => sum + ms);
+    type Reply = Omit<EtcdFigures, "cpuMicros" | "nodeCpuMicros"> & { readonly operations: number };
     const { operations, ...figures } = JSON.parse(await this.#nextLine()) as Reply;
-    return { ...figures, cpuMicros: (spentMs * 1000) / operations };
+    return {
+      ...figures,
+      cpuMicros: ((loadMs + nodesMs) * 1000) / operations,
+      nodeCpuMicros: (nodesMs * 1000) / operations,
+    };
   }
 
   async #nextLine(): Promise<string> {

@@ -33,7 +33,7 @@ func afterWarmUp(r request, step func() []time.Duration) figures {
 	return summarize(waits, len(waits), took, len(waits))
 }
 
-// All watchers watch one key over one gRPC stream. The next put begins when all of them have seen the last one.
+// All watchers watch one key over one gRPC stream per connection. The next put begins when all of them have seen the last one.
 func fanOut(ctx context.Context, connections []*connection, r request) figures {
 	const watched = "fan-out"
 	client := connections[0]
@@ -50,7 +50,7 @@ func fanOut(ctx context.Context, connections []*connection, r request) figures {
 					unseen.Done()
 				}
 			}
-		}(i, client.Watch(ctx, watched))
+		}(i, connections[i%len(connections)].Watch(ctx, watched))
 	}
 	waits := make([]time.Duration, r.Clients)
 	return afterWarmUp(r, func() []time.Duration {

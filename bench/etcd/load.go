@@ -1,7 +1,7 @@
-// The load on etcd, written in Go because a client in Node would be its bottleneck.
+// The load on etcd, or on kvraft's etcd port, written in Go because a client in Node would be its bottleneck.
 //
 // Usage: load ENDPOINTS. The program reads one request in JSON from each line of its input. For each it prints "begin" and "end"
-// around the measured work, and then the figures in JSON. Like kvraft's client it talks to the leader only, and it keeps its
+// around the measured work, and then the figures in JSON. Like kvraft's client it talks to the leader by default, and it keeps its
 // connections and sessions from one request to the next.
 package main
 
@@ -33,7 +33,8 @@ const (
 type request struct {
 	Part        string
 	Clients     int
-	Connections int // The clients share this many connections to the leader.
+	Connections int  // The clients share this many connections to the leader.
+	Spread      bool // The connections go to all members in turn instead.
 	Seconds     float64
 	// Only the part "expiry" uses these two.
 	Keys, KeysPerLease int
@@ -236,7 +237,15 @@ func main() {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), timeout+2*r.duration())
 		leader, termBefore := open.leader(ctx, endpoints)
-		result := run(ctx, open.connect(leader, r.Connections), r)
+		connections := open.connect(leader, r.Connections)
+		if r.Spread {
+			connections = nil
+			for i := 0; i < r.Connections; i++ {
+				n := i / len(endpoints)
+				connections = append(connections, open.connect(endpoints[i%len(endpoints)], n+1)[n])
+			}
+		}
+		result := run(ctx, connections, r)
 		_, term := open.leader(ctx, endpoints)
 		result.Elections = term - termBefore
 		cancel()
