@@ -15,3 +15,4 @@ export { OpKind, QueryKind, VERSION_GATE, type LeaseTtlResult } from "./commands
 export type { StoreClient } from "./client/calls.js";
 export * from "./etcd-commands.js";
 export { readTxn } from "./store/etcd-reads.js";
+export { MAX_TTL_MS } from "./values.js";

@@ -1,0 +1,260 @@
+// etcd's Lock and Election services, with the protocol of its Go package `concurrency`.
+//
+// A contender puts the key `NAME/LEASE`, with the lease id in hex. The key with the lowest creation revision under `NAME/` holds the
+// lock, and every other contender waits until its predecessor is deleted. The Clerk's queues under `locks/` have the same order, so
+// the two exclude each other. Unlike the Clerk (`isInQueue`), etcd counts every key under the prefix, including nested locks.
+
+import { onAbort } from "../runtime/index.js";
+import { CompareResult, CompareTarget, OpKind, SortOrder, SortTarget, StepKind } from "../kvraft/internal.js";
+import type { ByteString, EtcdCompare, Int64 } from "../kvraft/internal.js";
+import { etcdError, EtcdError, Status } from "./errors.js";
+import { kvService } from "./kv.js";
+import { leaseService } from "./leases.js";
+import { EventType, FilterType } from "./messages.js";
+import type * as M from "./messages.js";
+import type { Replica } from "./replica.js";
+import type { Call, ConcurrencyService, Inbound, KvService, LeaseService, Outbound, WatchService } from "./rpc.js";
+
+/** A call without a lease gets one with this TTL in seconds, which nothing renews. */
+const DEFAULT_TTL = 60;
+/** The removal of a cancelled contender's key is tried this often. Each attempt waits up to 7 s for a leader. */
+const CLEANUP_ATTEMPTS = 10;
+
+const NO_KEY = { key: "", rangeEnd: "", prevKv: false } as const;
+const RANGE: M.RangeRequest = {
+  ...{ key: "", rangeEnd: "", limit: 1, revision: 0, sortOrder: SortOrder.ascend, sortTarget: SortTarget.created },
+  ...{ serializable: true, keysOnly: false, countOnly: false },
+  ...{ minModRevision: 0, maxModRevision: 0, minCreateRevision: 0, maxCreateRevision: 0 },
+};
+const PUT: M.PutRequest = { key: "", value: "", lease: 0, prevKv: false, ignoreValue: false, ignoreLease: false };
+const NO_OP: M.RequestOp = { requestRange: null, requestPut: null, requestDeleteRange: null, requestTxn: null };
+const WATCH = { ...NO_KEY, startRevision: 0, progressNotify: false, filters: [], watchId: 0, fragment: false } as const;
+
+type Span = { readonly key: ByteString; readonly rangeEnd: ByteString };
+
+/** Returns the range of all keys under `name/`. The character after "/" is "0". */
+const queueOf = (name: ByteString): Span => ({ key: `${name}/`, rangeEnd: `${name}0` });
+/** etcd sends the errors of these services with the status "unknown". */
+const failure = (message: string): EtcdError => new EtcdError(Status.unknown, message);
+const cancelled = (): EtcdError => new EtcdError(Status.cancelled, "context canceled");
+
+/** A contender that has reached the head of its queue. */
+interface Holder {
+  readonly key: ByteString;
+  readonly lease: Int64;
+  readonly created: number;
+  /** The headers of the write that joined the queue, and of the read that found no predecessor. */
+  readonly joined: M.ResponseHeader;
+  readonly acquired: M.ResponseHeader;
+}
+
+export function concurrencyService(replica: Replica, watchService: WatchService): ConcurrencyService {
+  const kv = kvService(replica);
+  const queues = new Queues(replica, kv, leaseService(replica), watchService);
+  /** Runs a step if the leader's key is still the one that its campaign created. */
+  const ifLeader = ({ key, rev }: M.LeaderKey, op: Partial<M.RequestOp>, call: Call): Promise<M.TxnResponse> => {
+    const operands = { version: 0, createRevision: rev, modRevision: 0, value: "", lease: 0 };
+    const compare = { key, rangeEnd: "", target: CompareTarget.created, result: CompareResult.equal, ...operands };
+    return kv.txn({ compare: [compare], success: [{ ...NO_OP, ...op }], failure: [] }, call);
+  };
+  return {
+    async lock(request, call) {
+      const { key, acquired } = await queues.acquire("mutex", { ...request, value: "" }, call);
+      return { header: acquired, key };
+    },
+
+    unlock: async ({ key }, call) => ({ header: (await kv.deleteRange({ ...NO_KEY, key }, call)).header }),
+
+    async campaign(request, call) {
+      const { key, lease, created, joined } = await queues.acquire("election", request, call);
+      return { header: joined, leader: { name: request.name, key, rev: created, lease } };
+    },
+
+    async proclaim(request, call) {
+      const leader = leaderOf(request);
+      call.rights.check("write", leader.key, "");
+      const requestPut = { ...PUT, key: leader.key, value: request.value, lease: await queues.leaseFor(leader, call) };
+      const { header, succeeded } = await ifLeader(leader, { requestPut }, call);
+      if (succeeded !== true) throw failure("election: not leader");
+      return { header };
+    },
+
+    async resign(request, call) {
+      const leader = leaderOf(request);
+      return { header: (await ifLeader(leader, { requestDeleteRange: { ...NO_KEY, key: leader.key } }, call)).header };
+    },
+
+    async leader({ name }, call) {
+      const { header, kvs } = await kv.range({ ...RANGE, ...queueOf(name), serializable: false }, call);
+      if (kvs?.[0] === undefined) throw failure("election: no leader");
+      return { header, kv: kvs[0] };
+    },
+
+    observe: (out, call) => observer(queues, out, call),
+  };
+}
+
+function leaderOf({ leader }: M.ResignRequest): M.LeaderKey {
+  if (leader === null) throw failure('"leader" field must be provided');
+  return leader;
+}
+
+function observer(queues: Queues, out: Outbound<M.LeaderResponse>, call: Call): Inbound<M.LeaderRequest> {
+  const stop = new AbortController();
+  let hasBegun = false;
+  let onDrain = (): void => {};
+  const observe = async (name: ByteString): Promise<void> => {
+    for await (const response of queues.leaders(name, call, stop.signal)) {
+      if (stop.signal.aborted) return;
+      if (!out.send(response) && !stop.signal.aborted) await new Promise<void>((resolve) => (onDrain = resolve));
+    }
+  };
+  return {
+    onRequest({ name }) {
+      if (!hasBegun) observe(name).catch((error: Error) => out.end(error));
+      hasBegun = true;
+    },
+    onRequestsEnd: () => void (hasBegun || out.end()),
+    onDrain: () => onDrain(),
+    onClose() {
+      stop.abort();
+      onDrain();
+    },
+  };
+}
+
+/** The wait queues of locks and elections. They use the other services, which check the caller's rights. */
+class Queues {
+  readonly #replica: Replica;
+  readonly #kv: KvService;
+  readonly #leases: LeaseService;
+  readonly #watches: WatchService;
+
+  constructor(replica: Replica, kv: KvService, leases: LeaseService, watches: WatchService) {
+    this.#replica = replica;
+    this.#kv = kv;
+    this.#leases = leases;
+    this.#watches = watches;
+  }
+
+  async leaseFor({ lease }: { readonly lease: Int64 }, call: Call): Promise<Int64> {
+    return lease || (await this.#leases.leaseGrant({ id: 0, ttl: DEFAULT_TTL }, call)).id;
+  }
+
+  /** Joins a queue and waits until all earlier keys are gone. A second call with the same lease keeps the first one's position. */
+  async acquire(kind: "mutex" | "election", request: M.CampaignRequest, call: Call): Promise<Holder> {
+    const queue = queueOf(request.name);
+    for (const right of ["read", "write"] as const) call.rights.check(right, queue.key, queue.rangeEnd);
+    const lease = await this.leaseFor(request, call);
+    const [key, value] = [`${queue.key}${lease.toString(16)}`, request.value];
+    // Unlike etcd, a second call writes the key again. The cleanup of a cancelled first call then leaves the key alone, and so cannot
+    // delete a lock that the second call has acquired.
+    const { header: joined, prevKv } = await this.#kv.put({ ...PUT, key, value, lease, prevKv: true }, call);
+    const written = joined.revision as number;
+    const created = prevKv?.createRevision ?? written;
+    // A failed call must not release a lock that an earlier call holds.
+    let mayRemove = prevKv === undefined;
+    try {
+      for (;;) {
+        const [acquired, own, predecessor] = await this.#position(queue, key, created, call);
+        if (own?.createRevision !== created) throw failure(`${kind}: session is expired`);
+        mayRemove ||= predecessor !== undefined;
+        if (call.signal.aborted) throw cancelled();
+        if (predecessor === undefined) return { key, lease, created, joined, acquired };
+        const deletes = [predecessor.key, key].map((each) => ({ key: each, filters: [FilterType.noPut] }));
+        await this.#nextEvents(deletes, acquired.revision as number, call, call.signal);
+      }
+    } catch (error) {
+      if (mayRemove) void this.#remove(key, written);
+      throw error;
+    }
+  }
+
+  /**
+   * Reads a contender's key and its predecessor at one revision. A serializable read is enough: it includes the contender's own
+   * write, and no key can appear ahead of that later. A waiter therefore outlasts any time without a leader.
+   */
+  async #position(
+    queue: Span,
+    key: ByteString,
+    created: number,
+    call: Call,
+  ): Promise<[header: M.ResponseHeader, own: M.KeyValue | undefined, predecessor: M.KeyValue | undefined]> {
+    // A maximum of 0 would mean none, and a negative one matches no key.
+    const earlier = { ...queue, sortOrder: SortOrder.descend, maxCreateRevision: created - 1 || -1 };
+    const success = [{ key }, earlier].map((range) => ({
+      ...NO_OP,
+      requestRange: { ...RANGE, ...range, keysOnly: true },
+    }));
+    const { header, responses = [] } = await this.#kv.txn({ compare: [], success, failure: [] }, call);
+    const [own, predecessor] = responses.map(({ responseRange }) => responseRange?.kvs?.[0]);
+    return [header, own, predecessor];
+  }
+
+  /** Deletes a key unless it has been written since `revision`. If that fails, the key ends with its lease. */
+  async #remove(key: ByteString, revision: number): Promise<void> {
+    const isUnchanged: EtcdCompare = [key, "", CompareTarget.modified, CompareResult.equal, revision];
+    for (let attempt = 0; attempt < CLEANUP_ATTEMPTS; attempt++) {
+      try {
+        await this.#replica.write([OpKind.etcdTxn, [isUnchanged], [[StepKind.delete, key, "", false]], []]);
+        return;
+      } catch (error) {
+        if ((error as Error).message !== etcdError("timeout").message) return;
+      }
+    }
+  }
+
+  /** Yields the leader of an election, and then each new value or leader. It skips those that are gone before it gets to them. */
+  async *leaders(name: ByteString, call: Call, signal: AbortSignal): AsyncGenerator<M.LeaderResponse> {
+    const queue = queueOf(name);
+    let lastModified = 0;
+    for (let serializable = false; ; serializable = true) {
+      const { header, kvs } = await this.#kv.range({ ...RANGE, ...queue, serializable }, call);
+      let leader = kvs?.[0];
+      if (leader !== undefined && leader.modRevision !== lastModified) yield { header, kv: leader };
+      // Follow the leader's key, or the first key to appear, until it is deleted or the watch has been compacted.
+      for (let revision = header.revision as number, isCurrent = true; isCurrent;) {
+        const events = await this.#nextEvents([leader ? { key: leader.key } : queue], revision, call, signal);
+        isCurrent = events.length > 0;
+        for (const { type, kv } of events) {
+          revision = kv.modRevision as number;
+          if (leader !== undefined && kv.key !== leader.key) continue;
+          isCurrent &&= type === EventType.put;
+          if (isCurrent) yield { header: this.#replica.header(revision), kv: (leader = kv) };
+        }
+      }
+      lastModified = leader?.modRevision ?? 0;
+    }
+  }
+
+  /** Returns the first events after `revision` of any of these watches, or none if that revision has been compacted. */
+  async #nextEvents(
+    watches: readonly Partial<M.WatchCreateRequest>[],
+    revision: number,
+    call: Call,
+    signal: AbortSignal,
+  ): Promise<readonly M.WatchEvent[]> {
+    if (signal.aborted) throw cancelled();
+    let stream: Inbound<M.WatchRequest> | undefined;
+    let removeListener = (): void => {};
+    try {
+      return await new Promise((resolve, reject) => {
+        const send = ({ canceled, cancelReason, compactRevision = 0, events = [] }: M.WatchResponse): boolean => {
+          if (events.length > 0 || compactRevision > 0) resolve(events);
+          else if (canceled === true) reject(failure(cancelReason || "lost watcher waiting for delete"));
+          return events.length === 0;
+        };
+        const end = (error?: Error): void => reject(error ?? etcdError("stopped"));
+        removeListener = onAbort(signal, () => reject(cancelled()));
+        stream = this.#watches.watch({ send, end, pause: () => {}, resume: () => {} }, call);
+        for (const watch of watches) {
+          const createRequest = { ...WATCH, ...watch, startRevision: revision + 1 };
+          stream.onRequest({ createRequest, cancelRequest: null, progressRequest: null });
+        }
+      });
+    } finally {
+      removeListener();
+      stream?.onClose();
+    }
+  }
+}

@@ -1,0 +1,119 @@
+// Validates the requests of the KV service and converts them to the store's tuples.
+//
+// Clients see which error comes first, so the checks run in etcd's order. Every tuple that is returned passes
+// kvraft/etcd-checks.ts: the leader refuses a whole batch for one invalid command, and a batch holds the calls of many clients.
+
+import { CompareResult, CompareTarget, MAX_TXN_DEPTH, MAX_TXN_STEPS, PutFlag, RangeFlag } from "../kvraft/internal.js";
+import { SortOrder, SortTarget, StepKind } from "../kvraft/internal.js";
+import type { Branches, DeleteStep, EtcdCompare, EtcdStep, PutStep, RangeStep } from "../kvraft/internal.js";
+import { etcdError } from "./errors.js";
+import { checkDuplicates } from "./kv-duplicates.js";
+import type * as M from "./messages.js";
+
+/** etcd's default for `--max-txn-ops`. A nested transaction gets what the longest list of its parent leaves of this number. */
+const MAX_TXN_OPS = 128;
+
+const isUpTo = (value: number, max: number): boolean => value >= 0 && value <= max;
+const orZero = (value: number): number => (value > 0 ? value : 0);
+
+export function rangeStepOf(request: M.RangeRequest): RangeStep {
+  const { key, maxCreateRevision, maxModRevision, sortOrder, sortTarget } = request;
+  if (key === "") throw etcdError("emptyKey");
+  if (!isUpTo(sortOrder, SortOrder.descend) || !isUpTo(sortTarget, SortTarget.value))
+    throw etcdError("invalidSortOption");
+  // A negative limit, revision or minimum means none, but a negative maximum filters out every key.
+  const matchesNothing = maxModRevision < 0 || maxCreateRevision < 0;
+  return [
+    StepKind.range,
+    key,
+    request.rangeEnd,
+    orZero(request.limit),
+    orZero(request.revision),
+    sortOrder,
+    sortTarget,
+    (request.keysOnly ? RangeFlag.keysOnly : 0) | (request.countOnly ? RangeFlag.countOnly : 0),
+    matchesNothing ? Number.MAX_SAFE_INTEGER : orZero(request.minModRevision),
+    orZero(maxModRevision),
+    orZero(request.minCreateRevision),
+    orZero(maxCreateRevision),
+  ];
+}
+
+export function putStepOf({ key, value, lease, prevKv, ignoreValue, ignoreLease }: M.PutRequest): PutStep {
+  if (key === "") throw etcdError("emptyKey");
+  if (ignoreValue && value.length > 0) throw etcdError("valueProvided");
+  if (ignoreLease && lease !== 0) throw etcdError("leaseProvided");
+  const keeps = (ignoreValue ? PutFlag.ignoreValue : 0) | (ignoreLease ? PutFlag.ignoreLease : 0);
+  return [StepKind.put, key, value, lease || 0, keeps | (prevKv ? PutFlag.prevKv : 0)];
+}
+
+export function deleteStepOf({ key, rangeEnd, prevKv }: M.DeleteRangeRequest): DeleteStep {
+  if (key === "") throw etcdError("emptyKey");
+  return [StepKind.delete, key, rangeEnd, prevKv];
+}
+
+/** A valid transaction. Apart from `branches`, the fields describe both branches at every depth. */
+export class ParsedTxn {
+  readonly branches: Branches;
+  readonly compares: EtcdCompare[] = [];
+  readonly ranges: RangeStep[] = [];
+  readonly writes: (PutStep | DeleteStep)[] = [];
+  #size = 0;
+  #serializableRanges = 0;
+
+  /** @throws EtcdError if the request is invalid. */
+  constructor(request: M.TxnRequest) {
+    this.branches = this.#branchesOf(request, MAX_TXN_OPS, 1);
+    if (this.writes.length < 2) return;
+    checkDuplicates(this.branches[1]);
+    checkDuplicates(this.branches[2]);
+  }
+
+  /** Whether the client accepts stale data. A transaction without ranges cannot say so, and is linearizable. */
+  get isSerializable(): boolean {
+    return this.ranges.length > 0 && this.#serializableRanges === this.ranges.length;
+  }
+
+  #branchesOf({ compare, success, failure }: M.TxnRequest, maxOps: number, depth: number): Branches {
+    const opsLeft = maxOps - Math.max(compare.length, success.length, failure.length);
+    this.#size += compare.length + success.length + failure.length;
+    if (opsLeft < 0 || depth > MAX_TXN_DEPTH || this.#size > MAX_TXN_STEPS) throw etcdError("tooManyOps");
+    const compares = compare.map(compareOf);
+    this.compares.push(...compares);
+    const stepOf = (op: M.RequestOp): EtcdStep => this.#stepOf(op, opsLeft, depth);
+    return [compares, success.map(stepOf), failure.map(stepOf)];
+  }
+
+  #stepOf(op: M.RequestOp, opsLeft: number, depth: number): EtcdStep {
+    const { requestRange, requestPut, requestDeleteRange, requestTxn } = op;
+    if (requestTxn !== null) return [StepKind.txn, ...this.#branchesOf(requestTxn, opsLeft, depth + 1)];
+    if (requestPut !== null) return pushed(this.writes, putStepOf(requestPut));
+    if (requestDeleteRange !== null) return pushed(this.writes, deleteStepOf(requestDeleteRange));
+    // This is etcd's error for an empty step.
+    if (requestRange === null) throw etcdError("keyNotFound");
+    if (requestRange.serializable) this.#serializableRanges++;
+    return pushed(this.ranges, rangeStepOf(requestRange));
+  }
+}
+
+function pushed<T>(list: T[], element: T): T {
+  list.push(element);
+  return element;
+}
+
+/** The field of a comparison that holds the operand, for each `CompareTarget`. */
+const OPERANDS = ["version", "createRevision", "modRevision", "value", "lease"] as const;
+
+function compareOf(compare: M.Compare): EtcdCompare {
+  const { key, rangeEnd, result, target } = compare;
+  if (key === "") throw etcdError("emptyKey");
+  const field = OPERANDS[target];
+  const isKnownResult = isUpTo(result, CompareResult.notEqual);
+  if (field !== undefined && isKnownResult)
+    return [key, rangeEnd, target, result, field === "lease" ? compare.lease || 0 : compare[field]];
+  // In etcd an unknown target compares as equal, and an unknown result holds unless it is for the value of an absent key.
+  // Comparisons of the version express "never", "if the key exists" and "always".
+  if (isKnownResult && result !== CompareResult.equal)
+    return [key, rangeEnd, CompareTarget.version, CompareResult.less, 0];
+  return [key, rangeEnd, CompareTarget.version, CompareResult.greater, field === "value" ? 0 : -1];
+}

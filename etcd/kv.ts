@@ -1,0 +1,122 @@
+// etcd's KV service. A call is validated (kv-requests.ts), checked against the caller's rights, and then run: through the log if
+// any of its branches writes, and otherwise on this node's replica.
+
+import { getOrMake } from "../runtime/index.js";
+import { OpKind, PutFlag, RangeFlag, StepKind } from "../kvraft/internal.js";
+import type { ByteString, DeleteResult, DeleteStep, EtcdTxnResult, Int64, PutResult } from "../kvraft/internal.js";
+import type { PutStep, RangeResult, RangeStep } from "../kvraft/internal.js";
+import { etcdError, EtcdError, Status } from "./errors.js";
+import { atRevision, writeWithOldRanges } from "./kv-history.js";
+import { deleteStepOf, ParsedTxn, putStepOf, rangeStepOf } from "./kv-requests.js";
+import { putResponseOf, ResponseBuilder } from "./kv-responses.js";
+import type { Replica } from "./replica.js";
+import type { Call, KvService, Rights } from "./rpc.js";
+
+/** The ranges of one transaction may together return this many keys, or as many as the store has if that is more. */
+const MAX_TXN_ROWS = 500_000;
+/** The history counts at least this many bytes for a deleted key. */
+const MIN_CHANGE_BYTES = 100;
+
+export function kvService(replica: Replica): KvService {
+  return {
+    async range(request, { rights }) {
+      const step = rangeStepOf(request);
+      rights.check("read", step[1], step[2]);
+      await (request.serializable ? replica.catchUp() : replica.linearize());
+      const [revision, , results] = await replica.read([[], [step], []]);
+      const builder = new ResponseBuilder();
+      return builder.finish(replica, builder.range(replica.header(revision), results[0] as RangeResult));
+    },
+
+    async put(request, call) {
+      const step = putStepOf(request);
+      checkWrite(call.rights, step);
+      if (step[3] !== 0) await call.rights.checkLease("write", step[3], call, [step[1]]);
+      const [revision, , results] = await replica.write<EtcdTxnResult>([OpKind.etcdTxn, [], [step], []]);
+      return putResponseOf(replica.header(revision), results[0] as PutResult);
+    },
+
+    async deleteRange(request, { rights }) {
+      const step = deleteStepOf(request);
+      checkWrite(rights, step);
+      const [revision, , results] = await replica.write<EtcdTxnResult>([OpKind.etcdTxn, [], [step], []]);
+      const builder = new ResponseBuilder();
+      return builder.finish(replica, builder.deleteRange(replica.header(revision), results[0] as DeleteResult));
+    },
+
+    async txn(request, call) {
+      const txn = new ParsedTxn(request);
+      const { rights } = call;
+      for (const [key, rangeEnd] of txn.compares) rights.check("read", key, rangeEnd);
+      for (const [, key, rangeEnd] of txn.ranges) rights.check("read", key, rangeEnd);
+      for (const step of txn.writes) checkWrite(rights, step);
+      if (txn.writes.some(hasLease)) await checkLeases(call, txn.writes.filter(hasLease));
+      const [result, oldRanges] = await (txn.writes.length === 0 ? read(replica, txn) : write(replica, txn));
+      const builder = new ResponseBuilder(oldRanges);
+      return builder.finish(replica, builder.txn(replica.header(result[0]), txn.branches, result));
+    },
+
+    async compact(request, { rights }) {
+      for (const right of ["read", "write"] as const) rights.check(right, "\0", "\0");
+      if (request.revision < 0) throw etcdError("compacted");
+      const revision = await replica.write<number>([OpKind.compact, request.revision]);
+      // A compaction adds no revision, so `catchUp` would not make later serializable reads wait for it.
+      await replica.linearize();
+      return { header: replica.header(revision) };
+    },
+  };
+}
+
+function checkWrite(rights: Rights, step: PutStep | DeleteStep): void {
+  const isPut = step[0] === StepKind.put;
+  const rangeEnd = isPut ? "" : step[2];
+  rights.check("write", step[1], rangeEnd);
+  if (isPut ? (step[4] & PutFlag.prevKv) !== 0 : step[3]) rights.check("read", step[1], rangeEnd);
+}
+
+function hasLease(step: PutStep | DeleteStep): step is PutStep {
+  return step[0] === StepKind.put && step[3] !== 0;
+}
+
+/** Checks all leases at once, so that they share a read barrier. */
+function checkLeases(call: Call, puts: readonly PutStep[]): Promise<unknown> {
+  const keysByLease = new Map<Int64, ByteString[]>();
+  for (const [, key, , lease] of puts) getOrMake(keysByLease, lease, () => []).push(key);
+  return Promise.all([...keysByLease].map(async ([id, keys]) => await call.rights.checkLease("write", id, call, keys)));
+}
+
+type Outcome = readonly [result: EtcdTxnResult, oldRanges?: ReadonlyMap<RangeStep, RangeResult>];
+
+async function read(replica: Replica, txn: ParsedTxn): Promise<Outcome> {
+  await (txn.isSerializable ? replica.catchUp() : replica.linearize());
+  if (txn.ranges.length > 1) await checkRowCount(replica, txn.ranges);
+  return [await replica.read(txn.branches)];
+}
+
+async function write(replica: Replica, { branches, ranges }: ParsedTxn): Promise<Outcome> {
+  const oldRanges = ranges.filter((step) => step[4] > 0);
+  if (oldRanges.length === 0) return [await replica.write<EtcdTxnResult>([OpKind.etcdTxn, ...branches])];
+  await replica.linearize();
+  await checkRowCount(replica, oldRanges);
+  return await writeWithOldRanges(replica, branches, oldRanges);
+}
+
+/** Refuses local reads whose result could exhaust the heap: a small request can name the whole store thousands of times. */
+async function checkRowCount(replica: Replica, ranges: readonly RangeStep[]): Promise<void> {
+  const { store } = replica;
+  const large = ranges.filter((step) => step[2] !== "" && (step[7] & RangeFlag.countOnly) === 0);
+  const rowsOf = (countOf: (i: number) => number): number =>
+    large.reduce((sum, step, i) => sum + Math.min(step[3] || Infinity, countOf(i)), 0);
+  const maxRows = Math.max(MAX_TXN_ROWS, store.size);
+  if (large.length < 2 || rowsOf(() => store.size + store.historyBytes / MIN_CHANGE_BYTES) <= maxRows) return;
+  const { compacted, history, revision } = store.view;
+  const isReadable = (at: number): boolean => at >= Math.max(compacted, history.oldest - 1) && at <= revision;
+  const counting = large
+    .map((step) => (isReadable(step[4]) ? step : atRevision(step, 0)))
+    .map((step) => step.with(7, RangeFlag.countOnly) as unknown as RangeStep);
+  const [, , results] = await replica.read([[], counting, []]);
+  const rows = rowsOf((i) => (results[i] as RangeResult)[3]);
+  if (rows <= maxRows) return;
+  const what = `the ranges of this transaction hold ${rows} keys (limit: ${maxRows})`;
+  throw new EtcdError(Status.resourceExhausted, `kvraft: ${what}; give them limits, or read them in separate calls`);
+}

@@ -1,0 +1,199 @@
+// etcd's Lease service. Grants and revocations go through the log. Only the leader knows the deadlines, so keep-alives and the time
+// to live are queries to it. Lists of leases and of their keys come from this node's replica, in slices.
+
+import { Queue } from "../runtime/index.js";
+import { MAX_TTL_MS, OpKind, QueryKind } from "../kvraft/internal.js";
+import type { ByteString, Int64, LeaseTtlResult } from "../kvraft/internal.js";
+import { etcdError, EtcdError, Status } from "./errors.js";
+import type * as M from "./messages.js";
+import type { Replica } from "./replica.js";
+import type { Call, Inbound, LeaseService, Outbound } from "./rpc.js";
+
+/** etcd's bounds for a TTL, in seconds. It raises a shorter one, and refuses a longer one. */
+const MIN_TTL = 2;
+const MAX_TTL = 9_000_000_000;
+/** A keep-alive stream stops reading while this many of its requests are unanswered. */
+export const MAX_KEEP_ALIVES_IN_FLIGHT = 256;
+/** One slice lists this many keys or leases, or checks the rights to this many leases. Either takes a few milliseconds. */
+const SLICE_LISTED = 4096;
+const SLICE_CHECKED = 256;
+
+export function leaseService(replica: Replica): LeaseService {
+  return {
+    async leaseGrant(request, { rights }) {
+      if (request.ttl > MAX_TTL) throw etcdError("leaseTtlTooLarge");
+      const ttl = Math.min(Math.max(request.ttl, MIN_TTL), MAX_TTL_MS / 1000);
+      for (;;) {
+        // The Clerk can name only positive ids of 53 bits.
+        const id = request.id || replica.runtime.random.int(1, Number.MAX_SAFE_INTEGER);
+        try {
+          const revision = await replica.write<number>([OpKind.etcdGrant, id, ttl * 1000, rights.user]);
+          return { header: replica.header(revision), id, ttl };
+        } catch (error) {
+          const exists = error instanceof EtcdError && error.message === etcdError("leaseExists").message;
+          if (!exists || request.id !== 0) throw error;
+        }
+      }
+    },
+
+    async leaseRevoke({ id }, call) {
+      await call.rights.checkLease("write", id, call);
+      return { header: replica.header(await replica.write<number>([OpKind.etcdRevoke, id || 0])) };
+    },
+
+    leaseKeepAlive: (out, call) => new KeepAliveStream(replica, out, call),
+
+    async leaseTimeToLive({ id, keys: wantsKeys }, call) {
+      if (wantsKeys) await call.rights.checkLease("read", id, call);
+      const [times] = await Promise.all([
+        replica.query<LeaseTtlResult>([QueryKind.leaseTtl, id || 0]),
+        replica.linearize(),
+      ]);
+      const keys = times !== null && wantsKeys ? await keysOf(replica, id, call) : [];
+      const header = replica.header();
+      if (times === null || keys === null) return { header, id, ttl: -1 };
+      return { header, id, ttl: Math.floor(times[0] / 1000), grantedTtl: secondsOf(times[1]), keys };
+    },
+
+    async leaseLeases(_request, call) {
+      await replica.linearize();
+      while (replica.server.isRestoring) await replica.catchUp();
+      const header = replica.header();
+      return { header, leases: await visibleLeases(replica, call) };
+    },
+  };
+}
+
+/** The Clerk's TTLs are in milliseconds. They are rounded down, but not to 0, which means "ended". */
+function secondsOf(ttlMs: number): number {
+  return ttlMs === 0 ? 0 : Math.max(1, Math.floor(ttlMs / 1000));
+}
+
+/** Lists the keys of a lease in order, or returns null if it has ended. A key that changes between two slices may be left out. */
+async function keysOf(replica: Replica, id: Int64, { rights }: Call): Promise<ByteString[] | null> {
+  const keys: ByteString[] = [];
+  for (let from = ""; ; await replica.pause()) {
+    while (replica.server.isRestoring) await replica.catchUp();
+    const { items } = replica.store.view;
+    const lease = replica.store.leaseOf(id);
+    if (lease === undefined) return null;
+    let visited = 0;
+    for (const { key } of lease.list?.from(from) ?? lease.items.filter((item) => item.key >= from)) {
+      from = key;
+      if (++visited > SLICE_LISTED) break;
+      // A deleted key stays attached until it is garbage-collected.
+      if (items.get(key)?.lease !== id) continue;
+      // The key may have been attached since the check of the whole lease.
+      rights.check("read", key, "");
+      keys.push(key);
+    }
+    if (visited <= SLICE_LISTED) return keys;
+  }
+}
+
+/**
+ * A restricted user sees its own leases, and those whose keys it may read. It does not see another user's lease without keys, because
+ * the id would be enough to revoke that.
+ */
+async function visibleLeases(replica: Replica, call: Call): Promise<M.LeaseRequest[]> {
+  const { user } = call.rights;
+  const all = replica.store.leases.list();
+  const visible: M.LeaseRequest[] = [];
+  const addIfReadable = async (id: Int64): Promise<void> => {
+    try {
+      await call.rights.checkLease("read", id, call);
+      visible.push({ id });
+    } catch (error) {
+      if (!(error instanceof EtcdError && error.status === Status.permissionDenied)) throw error;
+    }
+  };
+  for (let at = 0; at < all.length;) {
+    if (at > 0) await replica.pause();
+    while (replica.server.isRestoring) await replica.catchUp();
+    const checks: Promise<void>[] = [];
+    for (const end = Math.min(all.length, at + SLICE_LISTED); at < end && checks.length < SLICE_CHECKED; at++) {
+      const lease = replica.store.leaseOf(all[at]?.id ?? 0);
+      if (lease === undefined) continue;
+      if (user === "" || lease.owner === user) visible.push({ id: lease.id });
+      else if (lease.keyCount > 0) checks.push(addIfReadable(lease.id));
+    }
+    await Promise.all(checks);
+  }
+  return visible;
+}
+
+/** Renews leases concurrently, and answers in the order of the requests. */
+class KeepAliveStream implements Inbound<M.LeaseRequest> {
+  readonly #replica: Replica;
+  readonly #out: Outbound<M.LeaseResponse>;
+  readonly #call: Call;
+  /** One slot per unanswered request. */
+  readonly #slots = new Queue<{ outcome?: M.LeaseResponse | Error }>();
+  #isPaused = false;
+  #isClientBehind = false;
+  #hasAllRequests = false;
+  #isOver = false;
+
+  constructor(replica: Replica, out: Outbound<M.LeaseResponse>, call: Call) {
+    this.#replica = replica;
+    this.#out = out;
+    this.#call = call;
+  }
+
+  onRequest({ id }: M.LeaseRequest): void {
+    if (this.#isOver) return;
+    const slot: { outcome?: M.LeaseResponse | Error } = {};
+    this.#slots.push(slot);
+    const settle = (outcome: M.LeaseResponse | Error): void => {
+      slot.outcome = outcome;
+      this.#flush();
+    };
+    this.#renew(id).then(settle, settle);
+    if (this.#isPaused || this.#slots.length < MAX_KEEP_ALIVES_IN_FLIGHT) return;
+    this.#isPaused = true;
+    this.#out.pause();
+  }
+
+  onRequestsEnd(): void {
+    this.#hasAllRequests = true;
+    this.#flush();
+  }
+
+  onDrain(): void {
+    this.#isClientBehind = false;
+    this.#flush();
+  }
+
+  onClose(): void {
+    this.#isOver = true;
+  }
+
+  async #renew(id: Int64): Promise<M.LeaseResponse> {
+    const replica = this.#replica;
+    await this.#call.rights.checkLease("write", id, this.#call);
+    // The header is taken first, so that it never names a revision at which the lease had already ended.
+    const header = replica.header(replica.store.revision || 1);
+    return { header, id, ttl: secondsOf(await replica.query<number>([QueryKind.renewLease, id || 0], true)) };
+  }
+
+  #flush(): void {
+    while (!this.#isOver && !this.#isClientBehind) {
+      const outcome = this.#slots.at(0)?.outcome;
+      if (outcome === undefined) break;
+      this.#slots.shift();
+      if (outcome instanceof Error) this.#end(outcome);
+      else this.#isClientBehind = !this.#out.send(outcome);
+    }
+    if (this.#isOver) return;
+    if (this.#hasAllRequests && this.#slots.length === 0) this.#end();
+    else if (this.#isPaused && this.#slots.length <= MAX_KEEP_ALIVES_IN_FLIGHT / 2) {
+      this.#isPaused = false;
+      this.#out.resume();
+    }
+  }
+
+  #end(error?: Error): void {
+    this.#isOver = true;
+    this.#out.end(error);
+  }
+}
