@@ -1,9 +1,10 @@
 // Permissions for leases. Revoking a lease deletes its keys and a keep-alive keeps them, so both take the right to write all of
 // them.
 //
-// A key that the lease's owner may not write would therefore take the lease away from its owner. So the leader records the owner
-// with each grant, and refuses to attach such a key. Ownership itself gives no right: it only decides which attachments are
-// refused.
+// A key that a lease's holder may not write would therefore take the lease away from it, and etcd's API shows the lease id of every
+// key. So attaching a key takes the right to write all keys of the lease too. That does not protect a lease without keys, so the
+// leader also records the owner with each grant, and refuses to attach a key that the owner may not write. Ownership itself gives no
+// right: it only decides which attachments are refused.
 
 import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
@@ -16,10 +17,13 @@ import { prefixEnd } from "../store/ordered-map.js";
 export interface KvGuard extends Guard<WriteOp, Query> {
   /**
    * Returns a prefix of `key` under which the named user may write every key, or undefined if the user may not write `key`. Without
-   * this method, leases have no owners, and a keep-alive is checked key by key.
+   * this method, leases have no owners, any caller may attach keys, and a keep-alive is checked key by key.
    */
   writablePrefix?(user: string, key: string): string | undefined;
 }
+
+/** The denial does not name the key, which the caller may have no right to see. */
+const FOREIGN_LEASE = "this lease has a key that the caller may not write; open a lease of your own";
 
 /**
  * Adds lease permissions to a guard that checks keys. `isCurrent` says whether the store has applied all that earlier leaders
@@ -30,25 +34,30 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
   const ofLease = (caller: Caller, id: Int64): string | null => {
     const lease = store.leases.get(id);
     for (let key = lease?.keyFrom(""); key !== undefined;) {
-      const why = guard.command(caller, [OpKind.delete, key]);
-      if (why !== null) return why;
+      if (guard.command(caller, [OpKind.delete, key]) !== null) return FOREIGN_LEASE;
       const prefix = guard.writablePrefix?.(userOf(caller), key);
       const next = prefix === undefined ? `${key}\0` : prefixEnd(prefix);
       key = next === "" ? undefined : lease?.keyFrom(next);
     }
     return null;
   };
-  const ofAttachment = (op: WriteOp | TransactionOp): string | null => {
-    if (op[0] === OpKind.transaction) {
-      return [...op[2], ...op[3]].map(ofAttachment).find((why) => why !== null) ?? null;
-    }
-    const id = leaseOfPut(op);
-    const owner = id === undefined ? undefined : store.leases.get(id)?.owner;
-    if (owner === undefined || guard.writablePrefix === undefined) return null;
-    const key = op[1] as string;
-    if (guard.writablePrefix(owner, key) !== undefined) return null;
+  const ofOwner = (id: number, key: string): string | null => {
+    const owner = store.leases.get(id)?.owner;
+    if (owner === undefined || guard.writablePrefix?.(owner, key) !== undefined) return null;
     const shown = JSON.stringify(key.slice(0, 100));
     return `the user that opened this lease may not write ${shown}, and could no longer renew the lease; open another lease for this key`;
+  };
+  const ofAttachment = (caller: Caller, op: WriteOp): string | null => {
+    if (guard.writablePrefix === undefined || !usesLease(op)) return null;
+    const checked = new Set<number>();
+    for (const put of op[0] === OpKind.transaction ? [...op[2], ...op[3]] : [op]) {
+      const id = leaseOfPut(put);
+      if (id === undefined) continue;
+      const why = ofOwner(id, put[1] as string) ?? (checked.has(id) ? null : ofLease(caller, id));
+      if (why !== null) return why;
+      checked.add(id);
+    }
+    return null;
   };
   return {
     // A new leader checks lease permissions only once it has caught up: a lease that it has not applied would seem to have no
@@ -57,17 +66,21 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
       (guard.canJudge?.(caller, ops, queries) ?? true) &&
       (isCurrent() || !(ops.some(usesLease) || queries.some((query) => query[0] === QueryKind.renewLease))),
     command: (caller, op) =>
-      op[0] === OpKind.revoke ? ofLease(caller, op[1]) : (guard.command(caller, op) ?? ofAttachment(op)),
+      op[0] === OpKind.revoke ? ofLease(caller, op[1]) : (guard.command(caller, op) ?? ofAttachment(caller, op)),
     question: (caller, query) =>
       query[0] === QueryKind.renewLease ? ofLease(caller, query[1]) : guard.question(caller, query),
   };
 }
 
-/** Returns the writes with the caller as the owner of each lease that they open. */
+/** Returns the writes with the caller as the owner of each lease that they open. No user may name another owner. */
 export function withOwners(ops: readonly (WriteOp | null)[], caller: Caller): readonly (WriteOp | null)[] {
-  if (!ops.some((op) => op?.[0] === OpKind.grant)) return ops;
-  return ops.map((op) => (op?.[0] === OpKind.grant ? [op[0], op[1], op[2], userOf(caller)] : op));
+  const user = userOf(caller);
+  const isOwned = (op: WriteOp | null): op is Grant =>
+    op?.[0] === OpKind.grant || (op?.[0] === OpKind.etcdGrant && user !== "");
+  return ops.some(isOwned) ? ops.map((op) => (isOwned(op) ? ([op[0], op[1], op[2], user] as Grant) : op)) : ops;
 }
+
+type Grant = Extract<WriteOp, readonly [typeof OpKind.grant | typeof OpKind.etcdGrant, ...unknown[]]>;
 
 function usesLease(op: WriteOp | TransactionOp | null): boolean {
   if (op?.[0] === OpKind.transaction) return op[2].some(usesLease) || op[3].some(usesLease);

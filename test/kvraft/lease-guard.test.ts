@@ -10,6 +10,7 @@ const BY = { rules: 2, limits: NO_LIMITS };
 const RIGHTS: Record<string, string[]> = { a: ["a/", "z/"], b: ["b/"] };
 const [A, B] = ["a", "b"].map((name) => ({ role: "client", name })) as [Caller, Caller];
 const KEEP = [QueryKind.renewLease, 7] as const;
+const FOREIGN: unknown = expect.stringContaining("has a key that the caller may not write");
 
 /** A store in which user "a" has opened lease 7. */
 function scene() {
@@ -29,9 +30,9 @@ test("a keep-alive takes one check for each prefix, and still finds a single for
   const { store, state, guard } = scene();
   for (let i = 0; i < 1000; i++) store.apply([OpKind.put, `${"az"[i % 2]}/${i}`, "", 7], BY);
   expect([guard.question(A, KEEP), state.checks]).toEqual([null, 2]);
-  expect(guard.question(B, KEEP)).toBe("a/0");
+  expect(guard.question(B, KEEP)).toEqual(FOREIGN);
   store.apply([OpKind.put, "m", "", 7], BY);
-  expect([guard.question(A, KEEP), guard.command(A, [OpKind.revoke, 7])]).toEqual(["m", "m"]);
+  expect([guard.question(A, KEEP), guard.command(A, [OpKind.revoke, 7])]).toEqual([FOREIGN, FOREIGN]);
 });
 
 test("the owner of a lease survives a renewal and a snapshot, and no client can name one", async () => {
@@ -42,6 +43,23 @@ test("the owner of a lease survives a renewal and a snapshot, and no client can 
   expect(guard.command(B, [OpKind.putIf, "b/1", "", 0, 7])).toContain("opened this lease");
   expect(guard.command(A, [OpKind.put, "a/1", "", 7])).toBeNull();
   expect(isWriteOp([OpKind.grant, 8, 1000, "a"])).toBe(false);
+});
+
+test("attaching a key takes the right to all keys of the lease, also of a dedicated one", () => {
+  const { store, state, guard } = scene();
+  store.apply([OpKind.putFor, "a/lock", "", 8, 1000], BY);
+  const attach = [OpKind.put, "b/1", "", 8] as const;
+  const ops: WriteOp[] = [attach, [OpKind.putIf, "b/1", "", 0, 8], [OpKind.transaction, [], [], [attach]]];
+  expect(ops.map((op) => guard.command(B, op))).toEqual([FOREIGN, FOREIGN, FOREIGN]);
+  state.checks = 0;
+  const puts = Array.from({ length: 10 }, (_, i) => [OpKind.put, `z/${i}`, "", 8] as const);
+  expect([guard.command(A, [OpKind.transaction, [], puts, []]), state.checks]).toEqual([null, 2]);
+});
+
+test("only a caller with every right names the owner of an etcd lease", () => {
+  const grant = [OpKind.etcdGrant, 8, 1000, "b"] as const;
+  expect(withOwners([grant], A)).toEqual([[OpKind.etcdGrant, 8, 1000, "a"]]);
+  expect(withOwners([grant], { role: "node", name: "1" })).toEqual([grant]);
 });
 
 test("a leader that has not caught up authorizes nothing that depends on a lease", () => {

@@ -17,7 +17,7 @@ const mutant = (name: string, bug: string, script: string, edit: Edit): Mutant =
 export const largeLeaseMutants: readonly Mutant[] = [
   mutant("foreign-key-takes-the-lease", "a key is attached to a lease whose owner may not write it", GUARD_TEST, [
     GUARD,
-    " ?? ofAttachment(op)",
+    " ?? ofAttachment(caller, op)",
     "",
   ]),
   mutant(

@@ -2,6 +2,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 
 import { OpKind, QueryKind } from "../../kvraft/index.js";
 import type { QueryResult, Query, WriteOp, WriteResult } from "../../kvraft/index.js";
+import { StepKind } from "../../kvraft/internal.js";
 import { connect, connectTo, type KvClient } from "../../server/index.js";
 import { groupEnd } from "../../server/group-routes.js";
 import { Client } from "../../service/index.js";
@@ -134,13 +135,14 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
       await expect(clerk.put("b/1", "x", { ...LIMIT, lease })).rejects.toMatchObject(refused);
       await expect(clerk.transaction((tx) => tx.put("b/1", "x", { lease }), LIMIT)).rejects.toMatchObject(refused);
     }
-    await user.clerk.put("a/1", "x", { ...LIMIT, lease });
     await other.clerk.put("both/1", "x", { ...LIMIT, lease });
+    await user.clerk.put("a/1", "x", { ...LIMIT, lease });
+    await expect(other.clerk.put("both/2", "x", { ...LIMIT, lease })).rejects.toMatchObject(DENIED);
     await lease.release();
     expect((await owner.clerk.list("", LIMIT)).entries).toEqual([]);
   });
 
-  test("a user cannot renew or revoke the lease of keys that it may not write, even with the lease's id", async () => {
+  test("a user cannot renew, revoke or attach to the lease of keys that it may not write, even with the lease's id", async () => {
     const { nodes, owner, secret } = await scene();
     const runtime = stallFreeRuntime();
     const raw = (with_: string): Client<WriteOp, WriteResult, Query, QueryResult> => {
@@ -156,6 +158,12 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
     for (const attempt of [
       () => web.submit([OpKind.revoke, theirs], LIMIT),
       () => web.query([QueryKind.renewLease, theirs], LIMIT),
+      () => web.submit([OpKind.put, "a/1", "1", theirs], LIMIT),
+      // The commands behind the etcd port take the right to every key.
+      () => web.submit([OpKind.etcdRevoke, theirs], LIMIT),
+      () => web.submit([OpKind.etcdGrant, mine, 60_000, ""], LIMIT),
+      () => web.submit([OpKind.etcdTxn, [], [[StepKind.delete, "b", "", true]], []], LIMIT),
+      () => web.submit([OpKind.compact, 1], LIMIT),
     ]) {
       await expect(attempt()).rejects.toMatchObject(DENIED);
     }
