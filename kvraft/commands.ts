@@ -53,7 +53,7 @@ export type SimpleOp =
 
 /**
  * The keys that start with `prefix`, from `from` (inclusive) to `to` (exclusive; "" means unbounded). Keys are ordered by
- * UTF-16 code units, as JavaScript compares strings.
+ * their bytes from cluster version 2 on, and before that by UTF-16 code units, as JavaScript compares strings.
  */
 export type Span = readonly [prefix: string, from: string, to: string];
 

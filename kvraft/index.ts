@@ -35,6 +35,7 @@ export {
   ValueTooLargeError,
 } from "./errors.js";
 export type { Change, Changes, Entry } from "./entry.js";
+export { keyFromBytes, keyToBytes } from "./keys.js";
 export { ClockSkewError } from "./client/job-clock.js";
 export { KvStore } from "./store/kv-store.js";
 export type { EveryOptions, Job, JobRun } from "./client/every.js";

@@ -16,3 +16,4 @@ export type { StoreClient } from "./client/calls.js";
 export * from "./etcd-commands.js";
 export { readTxn } from "./store/etcd-reads.js";
 export { MAX_TTL_MS } from "./values.js";
+export { fromByteString, toByteString } from "./keys.js";

@@ -5,6 +5,7 @@
 
 import { getOrMake } from "../../runtime/index.js";
 import { isInQueue, type RevisionRow } from "../commands.js";
+import { fromByteString } from "../keys.js";
 import type { Subscriber } from "../store/fanout.js";
 import type { Item } from "../store/items.js";
 import type { KvStore } from "../store/kv-store.js";
@@ -70,12 +71,12 @@ class QueueIndex implements Subscriber {
 
   #load(): void {
     const { queues, view } = this.#store;
-    const items = queues.keysOf(this.prefix).map((key) => view.items.get(key) as Item);
+    const items = queues.keysOf(view.encodeKey(this.prefix)).map((key) => view.items.get(key) as Item);
     this.steps += items.length;
     this.#holding.clear();
     this.#waiting.clear();
     this.#head = undefined;
-    for (const { key } of items.sort((a, b) => a.created - b.created)) this.#waiting.add(key);
+    for (const { key } of items.sort((a, b) => a.created - b.created)) this.#waiting.add(fromByteString(key));
     this.next = this.#store.revision + 1;
     this.#admit();
   }

@@ -3,9 +3,12 @@
 // A radix tree finds the watched prefixes of a key, so a write costs nothing for watches of other keys. Revisions are dispatched at
 // once until a budget of steps is used up. After that they wait in order, and `work` continues in slices: one deleteRange, or one
 // put with 100,000 watches, must not block the event loop.
+//
+// Prefixes and rows are the Clerk's text. The tree matches their bytes, which do not depend on the cluster version.
 
 import { Queue } from "../../runtime/index.js";
 import type { ChangeRow, RevisionRow } from "../commands.js";
+import { toByteString } from "../keys.js";
 import { PrefixTree } from "./prefix-tree.js";
 import { bytesOfRow, MAX_REVISION_CHANGES } from "./reads.js";
 
@@ -62,24 +65,26 @@ export class Fanout {
 
   /** Adds a subscriber, whose `next` must be above the store's revision. */
   add(subscriber: Subscriber): void {
-    let group = this.#groups.get(subscriber.prefix);
-    if (group === undefined)
-      this.#groups.set(subscriber.prefix, (group = { subscribers: new Set(), changes: null, bytes: 0 }));
+    const prefix = toByteString(subscriber.prefix);
+    let group = this.#groups.get(prefix);
+    if (group === undefined) this.#groups.set(prefix, (group = { subscribers: new Set(), changes: null, bytes: 0 }));
     group.subscribers.add(subscriber);
     this.#size++;
   }
 
   /** Removes a subscriber, if it is subscribed. */
   delete(subscriber: Subscriber): void {
-    const group = this.#groups.get(subscriber.prefix);
+    const prefix = toByteString(subscriber.prefix);
+    const group = this.#groups.get(prefix);
     if (group?.subscribers.delete(subscriber) !== true) return;
     this.#size--;
-    if (group.subscribers.size === 0) this.#groups.delete(subscriber.prefix);
+    if (group.subscribers.size === 0) this.#groups.delete(prefix);
   }
 
-  /** Whether any key with this prefix is watched. */
+  /** Whether any stored key with this prefix may be watched. */
   watches(prefix: string): boolean {
-    return this.#groups.overlaps(prefix);
+    // From a byte of 0xEE on, the form of a stored key depends on the cluster version.
+    return this.#groups.overlaps(prefix.replace(/[\u00ee-\u01ff].*/s, ""));
   }
 
   /** Dispatches or queues a revision. `rows` may be iterated later, so it must not depend on the store's current state. */
@@ -112,7 +117,7 @@ export class Fanout {
     const touched: Group[] = [];
     for (const row of rows) {
       let bytes = -1;
-      this.#groups.forEachPrefixOf(row[0], (group) => {
+      this.#groups.forEachPrefixOf(toByteString(row[0]), (group) => {
         if (bytes < 0) bytes = bytesOfRow(row);
         if (group.changes === null) touched.push(group);
         group.changes ??= [revision];

@@ -1,4 +1,5 @@
 import type { Int64 } from "../etcd-commands.js";
+import { fromByteString } from "../keys.js";
 import type { Item } from "./items.js";
 import { SortedList } from "./ordered-map.js";
 
@@ -34,9 +35,9 @@ export class Granted {
     this.epoch = epoch;
   }
 
-  /** A sorted copy of the attached keys. */
+  /** A sorted copy of the attached keys, as the Clerk's text. The other members use stored keys. */
   get keys(): Set<string> {
-    return new Set(this.items.map(({ key }) => key));
+    return new Set(this.items.map(({ key }) => fromByteString(key)));
   }
 
   /** A copy of the attached items, in key order. */

@@ -5,6 +5,7 @@
 // so plain writes do not pay for it; reads of the last few changes scan the log instead.
 
 import { ChunkedArray } from "../../runtime/index.js";
+import { isVersion1Key, upgradedKey, utf16LengthOf } from "../keys.js";
 import { costOf, surchargeOf, type Item } from "./items.js";
 import { OrderedMap, prefixEnd } from "./ordered-map.js";
 
@@ -23,7 +24,8 @@ export interface Past {
 const PAST_BYTES = 100;
 
 export function pastOf(revision: number, key: string, before: Item | null, appendedAt = -1): Past {
-  if (before === null) return { revision, key, before, appendedAt, bytes: PAST_BYTES + 2 * key.length };
+  // Cluster version 1 counts the UTF-16 length of the key, and so decides which changes its snapshots hold.
+  if (before === null) return { revision, key, before, appendedAt, bytes: PAST_BYTES + 2 * utf16LengthOf(key) };
   const valueBytes = appendedAt < 0 ? surchargeOf(before.value, before.bytes) : -before.bytes;
   return { revision, key, before, appendedAt, bytes: PAST_BYTES + costOf(before) + valueBytes };
 }
@@ -104,6 +106,19 @@ export class History {
     this.#changes.clear(this.#changes.last);
     this.#bytes = 0;
     this.#dropIndex();
+  }
+
+  /** Converts the keys to the form of cluster version 2. Records are replaced, because a snapshot may share them. */
+  upgrade(): void {
+    for (let position = this.#changes.base + 1; position <= this.#changes.last; position++) {
+      const old = this.#at(position);
+      if (!isVersion1Key(old.key)) continue;
+      const key = upgradedKey(old.key);
+      const past = pastOf(old.revision, key, old.before && { ...old.before, key }, old.appendedAt);
+      this.#changes.set(position, past);
+      this.#bytes += past.bytes - old.bytes;
+      this.#dropIndex();
+    }
   }
 
   #at(position: number): Past {

@@ -1,9 +1,11 @@
 import { InvariantError, utf8Length } from "../../runtime/index.js";
 import { Field, type Condition, type KeyValue, type Value } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
+import { fromByteString } from "../keys.js";
 
 /** A stored key with its value and metadata. */
 export interface Item {
+  /** Inside the store this is the key's bytes, one character each (see keys.ts). `KvStore.entries` converts it to text. */
   readonly key: string;
   value: Value;
   /** The size of the value, counting a string as UTF-8. */
@@ -51,10 +53,10 @@ export function flattenSometimes(text: string, version: number): void {
 }
 
 export function costOf({ key, bytes }: Item): number {
-  return ITEM_BYTES + utf8Length(key) + bytes;
+  return ITEM_BYTES + key.length + bytes;
 }
 
-/** Returns the memory that a key or value takes beyond `bytes`. V8 needs two bytes for every character if one is not Latin-1. */
+/** Returns the memory that a value takes beyond `bytes`. V8 needs two bytes for every character if one is not Latin-1. */
 export function surchargeOf(value: Value, bytes: number): number {
   if (typeof value !== "string") return Surcharge.bytesValue;
   return bytes === value.length ? 0 : Math.max(0, 2 * value.length - bytes);
@@ -66,8 +68,9 @@ export function surchargeOf(value: Value, bytes: number): number {
  */
 export type UnknownRevision = 0 | 1;
 
+/** Returns an item as the Clerk sees it, with its key as text. */
 export function rowOf({ key, value, version, created, modified }: Item, unknown: UnknownRevision): KeyValue {
-  return [key, value, version, created || unknown, modified || unknown];
+  return [fromByteString(key), value, version, created || unknown, modified || unknown];
 }
 
 function isSameValue(one: Value, other: Value): boolean {

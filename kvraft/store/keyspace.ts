@@ -6,15 +6,16 @@
 // collected, because replicas collect at different times. So `hasCapacity` and `leaseOf` first collect what would change their
 // result. The keys of a large lease are deleted lazily too (item-map.ts), and count as garbage in the same way.
 
-import { utf8Length } from "../../runtime/index.js";
 import { isRemoval, type Step } from "./changeset.js";
 import { isInQueue, type Value } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
+import { isVersion1Key, toByteString, upgradedKey } from "../keys.js";
 import { ItemMap, type VisibleItems } from "./item-map.js";
 import { ITEM_BYTES, Surcharge, surchargeOf, type Item } from "./items.js";
 import { Leases, type Granted } from "./leases.js";
 import { LockQueues, QUEUE_ROOTS } from "./lock-queues.js";
 import type { SortedList } from "./ordered-map.js";
+import type { KeyEncoder } from "./stored-commands.js";
 
 /** Larger ranges are deleted lazily. */
 export const MAX_EAGER_DELETES = 512;
@@ -35,7 +36,39 @@ export class Keyspace {
   #surcharge = 0;
   /** Blocks of deleted items. */
   #garbage: (readonly Item[])[] = [];
+  /** The keys that `upgrade` has to move, and perhaps some that are garbage. Null from cluster version 2 on. */
+  #version1Keys: Set<string> | null = new Set();
   readonly #isDeleted = (item: Item): boolean => this.#garbage.length > 0 && this.items.get(item.key) !== item;
+
+  /** Whether the keys have the form and the order of cluster version 2. */
+  get isUpgraded(): boolean {
+    return this.#version1Keys === null;
+  }
+
+  /** The function that converts the Clerk's text to a stored key. */
+  get encodeKey(): KeyEncoder {
+    return this.leases.encodeKey;
+  }
+
+  /**
+   * Changes to the byte order of cluster version 2. It visits only the keys whose form changes. Garbage keeps its form, because
+   * in cluster version 1 it holds no leases.
+   */
+  upgrade(): void {
+    const keys = this.#version1Keys ?? [];
+    this.#version1Keys = null;
+    this.leases.encodeKey = toByteString;
+    for (const key of keys) {
+      const item = this.items.get(key);
+      if (item === undefined) continue;
+      // Adding the new key first keeps a lease that is dedicated to the old one from ending.
+      const moved = { ...item, key: upgradedKey(key) };
+      this.#insert(moved);
+      // A key may name a lease that a rollback of cluster version 1 has lost. It must not join a later lease with that id.
+      if (this.leases.get(item.lease)?.keyFrom(key) === key) this.attach(moved);
+      this.delete(item);
+    }
+  }
 
   /** Returns the estimated memory that `limits.stateBytes` bounds, including deleted items that are not yet garbage-collected. */
   bytesIn(clusterVersion: number): number {
@@ -55,14 +88,19 @@ export class Keyspace {
     if (lease?.isOwn !== true || !this.hasGarbage || lease.keyCount === 0) return lease;
     for (let key = lease.keyFrom(""); key !== undefined; key = lease.keyFrom("")) {
       if (this.items.get(key)?.lease === id) return lease;
-      this.leases.detach(id, key);
+      this.leases.detachStored(id, key);
     }
     return undefined;
   }
 
   add(item: Item): void {
-    this.items.add(item);
+    this.#insert(item);
     this.attach(item);
+  }
+
+  #insert(item: Item): void {
+    if (this.#version1Keys !== null && isVersion1Key(item.key)) this.#version1Keys.add(item.key);
+    this.items.add(item);
     this.queues.count(item.key, 1);
     this.#count(item, 1);
   }
@@ -82,7 +120,7 @@ export class Keyspace {
     own.value = value;
     own.bytes = bytes;
     if (own.lease !== lease) {
-      this.leases.detach(own.lease, own.key);
+      this.leases.detachStored(own.lease, own.key);
       own.lease = lease;
       this.attach(own);
     } else if (lease !== 0) this.leases.get(lease)?.update(own);
@@ -90,10 +128,16 @@ export class Keyspace {
   }
 
   delete(item: Item): void {
-    this.leases.detach(item.lease, item.key);
+    this.leases.detachStored(item.lease, item.key);
     this.queues.count(item.key, -1);
     this.#count(item, -1);
     this.items.delete(item);
+    this.#forget(item.key);
+  }
+
+  #forget(key: string): void {
+    const keys = this.#version1Keys;
+    if (keys !== null && keys.size > 0 && keys.has(key) && this.items.get(key) === undefined) keys.delete(key);
   }
 
   /** Deletes a non-empty key range in O(blocks), and returns its items. `collect` frees them later. */
@@ -172,17 +216,17 @@ export class Keyspace {
       for (const item of chunk ?? []) {
         // A deleted key is not detached from its lease if it was put again with that lease, or if a new, empty lease reuses the id.
         const isHeld = item.lease !== 0 && this.leases.get(item.lease)?.keyCount !== 0;
-        if (isHeld && this.items.get(item.key)?.lease !== item.lease) this.leases.detach(item.lease, item.key);
+        if (isHeld && this.items.get(item.key)?.lease !== item.lease) this.leases.detachStored(item.lease, item.key);
         this.items.purge(item);
+        this.#forget(item.key);
       }
     }
     return this.hasGarbage;
   }
 
   #count({ key, value, bytes, lease }: Item, sign: number): void {
-    const keyBytes = utf8Length(key);
-    this.#bytes += sign * (ITEM_BYTES + keyBytes + bytes);
-    this.#surcharge += sign * (surchargeOf(key, keyBytes) + valueSurcharge(value, bytes, lease));
+    this.#bytes += sign * (ITEM_BYTES + key.length + bytes);
+    this.#surcharge += sign * valueSurcharge(value, bytes, lease);
   }
 }
 
@@ -194,10 +238,9 @@ export function growthOf(
   clusterVersion: number,
 ): number {
   const { value, bytes, lease } = next;
-  const keyBytes = item === undefined ? utf8Length(key) : 0;
-  const growth = item === undefined ? ITEM_BYTES + keyBytes + bytes : bytes - item.bytes;
+  const growth = item === undefined ? ITEM_BYTES + key.length + bytes : bytes - item.bytes;
   if (clusterVersion < 2) return growth;
-  const other = item === undefined ? surchargeOf(key, keyBytes) : -valueSurcharge(item.value, item.bytes, item.lease);
+  const other = item === undefined ? 0 : -valueSurcharge(item.value, item.bytes, item.lease);
   return growth + valueSurcharge(value, bytes, lease) + other;
 }
 

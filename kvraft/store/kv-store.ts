@@ -1,11 +1,13 @@
 // The replicated state machine. `Keyspace` holds the current keys and leases, and `Writer` applies commands to it. Each revision's
 // undo log feeds the `History` (old revisions) and the `Fanout` (watches). Replicas must agree, so behaviour that differs between
-// cluster versions depends on `context.rules`.
+// cluster versions depends on `context.rules`. Keys are stored as bytes (keys.ts): the Clerk's commands and queries are converted as
+// they enter, and their results as they leave.
 
 import { SnapshotChunks, type StateMachine } from "../../service/internal.js";
 import { minClusterVersion, QueryKind, revisionOf } from "../commands.js";
 import type { QueryResult, Query, ReadResult, WriteOp, WriteResult } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
+import { fromByteString } from "../keys.js";
 import { Changeset, isRemoval, type Step } from "./changeset.js";
 import { Fanout } from "./fanout.js";
 import { History } from "./history.js";
@@ -99,8 +101,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   }
 
   /** Iterates over all items in key order. The store must not be modified during the iteration. */
-  entries(): Iterable<Readonly<Item>> {
-    return this.#keys.items.from();
+  *entries(): Iterable<Readonly<Item>> {
+    for (const item of this.#keys.items.from()) {
+      const key = fromByteString(item.key);
+      yield key === item.key ? item : { ...item, key };
+    }
   }
 
   /** @internal Does one slice of deferred work, which changes no result. Returns whether more is left. */
@@ -110,7 +115,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** @internal Whether the query is a list that might have to skip many tombstones, which are not purged yet. */
   isSlowToList(query: Query): boolean {
-    return this.#keys.items.hasHidden && isSlowToList(this.#keys.items, query);
+    return this.#keys.items.hasHidden && isSlowToList(this.view, query);
   }
 
   minRules(op: WriteOp): number {
@@ -119,6 +124,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   onRules(clusterVersion: number): void {
     this.#clusterVersion = clusterVersion;
+    if (clusterVersion < 2 || this.#keys.isUpgraded) return;
+    this.#keys.upgrade();
+    this.#history.upgrade();
   }
 
   get #unknown(): 0 | 1 {
@@ -131,7 +139,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   query(query: Query): QueryResult | Promise<QueryResult>;
   query(query: Query): QueryResult | Promise<QueryResult> {
     if (typeof query === "string") {
-      const item = this.#keys.items.get(query);
+      const item = this.#keys.items.get(this.#keys.encodeKey(query));
       return item === undefined ? null : [item.value, item.version];
     }
     switch (query[0]) {
@@ -166,9 +174,9 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   /** @internal */
   get view(): StoreView {
     const [history, revision, maxReplyBytes] = [this.#history, this.#revision, this.#maxReplyBytes];
-    const { items, leases, compacted } = this.#keys;
-    const clusterVersion = this.#clusterVersion;
-    return { items, leases, history, revision, compacted, clusterVersion, unknown: this.#unknown, maxReplyBytes };
+    const { items, leases, compacted, encodeKey } = this.#keys;
+    const [clusterVersion, unknown] = [this.#clusterVersion, this.#unknown];
+    return { items, leases, history, revision, compacted, clusterVersion, unknown, maxReplyBytes, encodeKey };
   }
 
   #changes(prefix: string, from: number): QueryResult | Promise<QueryResult> {
@@ -182,7 +190,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** Applies one write or `LeaderOp`. See `WriteResult` for the meaning of the result. */
   apply(op: WriteOp, context: WriteContext): WriteResult {
-    this.#clusterVersion = context.rules;
+    this.onRules(context.rules);
     return this.#writer.apply(op, context);
   }
 

@@ -10,8 +10,10 @@
 
 import { Granted, type Epoch } from "./granted.js";
 import type { Int64 } from "../etcd-commands.js";
+import { fromByteString, toVersion1Key } from "../keys.js";
 import type { Item } from "./items.js";
 import { SHARDS } from "./ordered-map.js";
+import type { KeyEncoder } from "./stored-commands.js";
 
 export { Granted };
 
@@ -37,6 +39,8 @@ export type TimedLeaseRow = readonly [...LeaseRow, startMs: number, owner: strin
 
 export class Leases {
   listener: LeaseListener | undefined;
+  /** @internal Converts the Clerk's text to a stored key, which depends on the cluster version. */
+  encodeKey: KeyEncoder = toVersion1Key;
   /** The lease clock, and the term of the leader that advanced it last. */
   clockMs = 0;
   term = 0;
@@ -97,7 +101,7 @@ export class Leases {
   /** Ends a lease and returns its keys in order, or undefined if there is no such lease. */
   end(id: Int64): readonly string[] | undefined {
     const lease = this.take(id);
-    return lease?.items.map(({ key }) => key);
+    return lease?.items.map(({ key }) => fromByteString(key));
   }
 
   /** Ends a lease and returns it. */
@@ -111,7 +115,8 @@ export class Leases {
   }
 
   /** @deprecated Put the key with the lease. This attaches only its name. */
-  attach(id: Int64, key: string): void {
+  attach(id: Int64, text: string): void {
+    const key = this.encodeKey(text);
     this.get(id)?.attach({ key, value: "", bytes: 0, version: 0, base: 0, created: 0, modified: 0, lease: id });
   }
 
@@ -126,6 +131,11 @@ export class Leases {
 
   /** Detaches a key. Returns the lease if it was dedicated to that key and has therefore ended. */
   detach(id: Int64, key: string): Granted | undefined {
+    return this.detachStored(id, this.encodeKey(key));
+  }
+
+  /** @internal Like `detach`, for a key in its stored form. */
+  detachStored(id: Int64, key: string): Granted | undefined {
     const lease = id === 0 ? undefined : this.get(id);
     lease?.detach(key);
     return lease && this.#afterDetach(lease);

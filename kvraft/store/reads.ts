@@ -1,11 +1,13 @@
 import { utf8Length } from "../../runtime/index.js";
 import { QueryKind, type Query } from "../commands.js";
 import type { QueryResult, ChangeRow, ChangesResult, Compacted, RevisionRow, KeyValue, Span } from "../commands.js";
+import { fromByteString } from "../keys.js";
 import type { History, Lookup } from "./history.js";
 import type { ItemMap } from "./item-map.js";
 import { ITEM_BYTES, rowOf, sizeOf, type Item, type UnknownRevision } from "./items.js";
 import type { Leases } from "./leases.js";
 import { prefixEnd } from "./ordered-map.js";
+import type { KeyEncoder } from "./stored-commands.js";
 
 /** A page of a list or of changes ends at about this many bytes. */
 const PAGE_BYTES = 1 << 20;
@@ -34,6 +36,8 @@ export interface StoreView {
   readonly compacted: number;
   readonly unknown: UnknownRevision;
   readonly maxReplyBytes: number;
+  /** Converts the Clerk's text to a key of `items` and `history`. */
+  readonly encodeKey: KeyEncoder;
 }
 
 export function pageBytesOf(maxReplyBytes: number): number {
@@ -54,7 +58,8 @@ export function boundsOf([prefix, from, to]: Span): [from: string, to: string] {
 /**
  * Reads one key at revision `at`, or at the latest revision if `at` is 0 or in the future. The result names the revision used.
  */
-export function entryAt(view: StoreView, key: string, at: number): QueryResult {
+export function entryAt(view: StoreView, text: string, at: number): QueryResult {
+  const key = view.encodeKey(text);
   const revision = Math.min(at || view.revision, view.revision);
   if (revision < view.history.oldest - 1) return [view.history.oldest];
   const item = itemAt(view, key, view.items.get(key), revision);
@@ -74,9 +79,13 @@ function itemAt(view: StoreView, key: string, now: Item | undefined, revision: n
 }
 
 /** Whether this is a list whose range holds many keys of revoked leases that are not purged yet. */
-export function isSlowToList(items: ItemMap, query: Query): boolean {
+export function isSlowToList(view: StoreView, query: Query): boolean {
   if (typeof query === "string" || query[0] !== QueryKind.list) return false;
-  return items.hiddenIn(...boundsOf([query[1], query[2], query[3]])) > MAX_SKIPPED_KEYS;
+  return view.items.hiddenIn(...storedBounds(view, [query[1], query[2], query[3]])) > MAX_SKIPPED_KEYS;
+}
+
+function storedBounds({ encodeKey }: StoreView, [prefix, from, to]: Span): [from: string, to: string] {
+  return boundsOf([encodeKey(prefix), encodeKey(from), encodeKey(to)]);
 }
 
 /** Reads one page of the keys in a span. */
@@ -86,13 +95,14 @@ export function list(view: StoreView, span: Span, limit: number, keysOnly: boole
   const pageBytes = pageBytesOf(view.maxReplyBytes);
   const rows: KeyValue[] = [];
   let bytes = 0;
-  for (const item of itemsAt(view, revision, ...boundsOf(span))) {
-    const rowBytes = ITEM_BYTES + utf8Length(item.key) + (keysOnly ? 0 : item.bytes);
+  const bounds = storedBounds(view, span);
+  for (const item of itemsAt(view, revision, ...bounds)) {
+    const row = rowOf(item, view.unknown);
+    const rowBytes = ITEM_BYTES + utf8Length(row[0]) + (keysOnly ? 0 : item.bytes);
     const isFull = bytes >= pageBytes || (bytes > 0 && bytes + rowBytes > view.maxReplyBytes);
     if (isFull && revision === view.revision && view.clusterVersion >= 2)
-      return [revision, rows, true, view.items.countIn(...boundsOf(span))];
+      return [revision, rows, true, view.items.countIn(...bounds)];
     if (isFull || (limit > 0 && rows.length === limit)) return [revision, rows, true];
-    const row = rowOf(item, view.unknown);
     rows.push(keysOnly ? [row[0], null, row[2], row[3], row[4]] : row);
     bytes += rowBytes;
   }
@@ -125,9 +135,9 @@ export function changesFrom(view: StoreView, prefix: string, from: number): Chan
   const page: RevisionRow[] = [];
   let last: [revision: number, ...ChangeRow[]] = [0];
   let [bytes, count] = [0, 0];
-  for (const [{ key, revision }, after] of history.changesFrom(from, prefix, now)) {
+  for (const [{ key, revision }, after] of history.changesFrom(from, view.encodeKey(prefix), now)) {
     if (revision !== last[0]) page.push((last = [revision]));
-    const row: ChangeRow = after === null ? [key] : rowOf(after, unknown);
+    const row: ChangeRow = after === null ? [fromByteString(key)] : rowOf(after, unknown);
     last.push(row);
     bytes += bytesOfRow(row);
     count++;

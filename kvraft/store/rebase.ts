@@ -2,6 +2,7 @@
 // and fencing tokens that the backup does not know. So the new cluster begins at a floor above all of them.
 
 import { decode } from "../../runtime/index.js";
+import { fromByteString } from "../keys.js";
 import type { Item } from "./items.js";
 import type { KvStore } from "./kv-store.js";
 import { encodeChunks, FORMAT, type SnapshotHeader } from "./store-snapshot.js";
@@ -15,7 +16,7 @@ function headerOf(store: KvStore): SnapshotHeader {
 export function highestNumberOf(store: KvStore): number {
   const [, revision, deletedVersion] = headerOf(store);
   let highest = Math.max(revision, deletedVersion);
-  for (const { version } of store.entries()) highest = Math.max(highest, version);
+  for (const { version } of store.view.items.from()) highest = Math.max(highest, version);
   return highest;
 }
 
@@ -26,8 +27,9 @@ export function rebasedSnapshot(store: KvStore, floor: number, dropped: Readonly
   // The new cluster counts its terms anew. With the old lease term, it would ignore its own expiries and checkpoints.
   const header: SnapshotHeader = leaseClockMs === undefined ? common : [...common, leaseClockMs, 0, floor];
   function* items(): Generator<Item> {
-    for (const item of store.entries())
-      if (!dropped.has(item.key)) yield { ...item, version: floor, base: floor - (item.version - item.base) };
+    for (const item of store.view.items.from())
+      if (!dropped.has(fromByteString(item.key)))
+        yield { ...item, version: floor, base: floor - (item.version - item.base) };
   }
   return encodeChunks(header, store.leases.snapshot(), items(), []);
 }

@@ -2,6 +2,7 @@
 
 import type { Changeset } from "./changeset.js";
 import { OpKind, type ChangeRow, type Effect, type SimpleOp, type WriteResult } from "../commands.js";
+import { fromByteString } from "../keys.js";
 import type { Fanout } from "./fanout.js";
 import { pastOf } from "./history.js";
 import { rowOf } from "./items.js";
@@ -32,11 +33,11 @@ export function publish(changes: Changeset, fanout: Fanout, { items, unknown }: 
   for (const { before, key } of changes.pasts.values()) {
     const after = items.get(key);
     if (after !== undefined) rows.push(rowOf(after, unknown));
-    else if (before !== null) rows.push([key]);
+    else if (before !== null) rows.push([fromByteString(key)]);
   }
   const removals = changes.removals.filter(({ prefix }) => fanout.watches(prefix));
   function* all(): Generator<ChangeRow> {
-    for (const { key } of changes.removed(removals)) yield [key];
+    for (const { key } of changes.removed(removals)) yield [fromByteString(key)];
     yield* rows;
   }
   fanout.publish(changes.revision, removals.length === 0 ? rows : all());

@@ -1,8 +1,10 @@
 // The store's snapshot format: a header chunk, followed by chunks of leases, items and history. Each of those is a flat array
-// that starts with its `ChunkKind` and continues with rows of a fixed number of cells.
+// that starts with its `ChunkKind` and continues with rows of a fixed number of cells. A key is stored as text if it is valid
+// UTF-8, and otherwise as bytes.
 
 import { decode, encodeBriefly, InvariantError } from "../../runtime/index.js";
 import type { Value } from "../commands.js";
+import { decodeUtf8, isAscii, toVersion1Key, utf8Of } from "../keys.js";
 import { History, pastOf, type Past } from "./history.js";
 import { costOf, ITEM_BYTES, sizeOf, type Item } from "./items.js";
 import { Keyspace } from "./keyspace.js";
@@ -59,8 +61,19 @@ const PAST_CELLS = 1 + ITEM_CELLS;
 const LEASE_CELLS = 3;
 const TIMED_LEASE_CELLS = 5;
 
+function cellOfKey(key: string): Value {
+  if (isAscii(key)) return key;
+  const bytes = Buffer.from(key, "latin1");
+  return decodeUtf8(bytes) ?? bytes;
+}
+
+function keyOfCell(cell: Value, clusterVersion: number): string {
+  if (typeof cell !== "string") return Buffer.from(cell).toString("latin1");
+  return clusterVersion < 2 ? toVersion1Key(cell) : utf8Of(cell);
+}
+
 const cellsOf = ({ key, value, version, created, modified, lease }: Item): Cell[] => [
-  key,
+  cellOfKey(key),
   value,
   version,
   created,
@@ -100,7 +113,7 @@ export function* encodeChunks(
 }
 
 function pastCellsOf({ revision, key, before, appendedAt }: Past): Cell[] {
-  if (before === null) return [revision, key, "", 0, 0, 0, 0];
+  if (before === null) return [revision, cellOfKey(key), "", 0, 0, 0, 0];
   const cells = [revision, ...cellsOf(before)];
   return appendedAt < 0 ? cells : cells.with(2, appendedAt);
 }
@@ -146,9 +159,10 @@ export class RestoredState {
 
   add(chunk: Uint8Array): void {
     const { history, keyspace } = this;
-    readChunk(chunk, {
+    readChunk(chunk, this.clusterVersion, {
       header: ([, revision, deletedVersion, historyRevisions, clockMs, term = 0, floor = 0, compacted = -1]) => {
         if (clockMs !== undefined) this.clusterVersion = 2;
+        if (this.clusterVersion >= 2) keyspace.upgrade();
         this.revision = revision;
         keyspace.deletedVersion = deletedVersion;
         keyspace.floor = floor;
@@ -187,10 +201,14 @@ interface ChunkVisitor {
   past(past: Past): void;
 }
 
-function readChunk(bytes: Uint8Array, to: ChunkVisitor): void {
+function readChunk(bytes: Uint8Array, clusterVersion: number, to: ChunkVisitor): void {
   const chunk = decode(bytes) as readonly Cell[];
-  const rows = function* (cells: number): Generator<readonly Cell[]> {
-    for (let at = 1; at < chunk.length; at += cells) yield chunk.slice(at, at + cells);
+  const rows = function* (cells: number, keyAt?: number): Generator<readonly Cell[]> {
+    for (let at = 1; at < chunk.length; at += cells) {
+      const row = chunk.slice(at, at + cells);
+      if (keyAt !== undefined) row[keyAt] = keyOfCell(row[keyAt] as Value, clusterVersion);
+      yield row;
+    }
   };
   switch (chunk[0]) {
     case FORMAT:
@@ -203,11 +221,11 @@ function readChunk(bytes: Uint8Array, to: ChunkVisitor): void {
       return;
     case ChunkKind.items:
     case ChunkKind.basedItems:
-      for (const row of rows(ITEM_CELLS + Number(chunk[0] === ChunkKind.basedItems))) to.item(itemOf(row));
+      for (const row of rows(ITEM_CELLS + Number(chunk[0] === ChunkKind.basedItems), 0)) to.item(itemOf(row));
       return;
     case ChunkKind.history:
     case ChunkKind.basedHistory:
-      for (const row of rows(PAST_CELLS + Number(chunk[0] === ChunkKind.basedHistory))) to.past(pastIn(row));
+      for (const row of rows(PAST_CELLS + Number(chunk[0] === ChunkKind.basedHistory), 1)) to.past(pastIn(row));
       return;
     default:
       throw new InvariantError(

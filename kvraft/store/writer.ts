@@ -14,10 +14,11 @@ import { pastOf } from "./history.js";
 import type { VisibleItems } from "./item-map.js";
 import { copyOf, flattenSometimes, ITEM_BYTES, sizeOf, Surcharge, unknownKind, type Item } from "./items.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
-import { LARGE_LEASE_KEYS, type Leases } from "./leases.js";
+import { LARGE_LEASE_KEYS, type Granted, type Leases } from "./leases.js";
 import { boundsOf } from "./reads.js";
 import { MAX_VALUE_BYTES, refusalOf, sumOf, type WriteContext } from "./refusals.js";
 import { resultOf } from "./revisions.js";
+import { storedCommand } from "./stored-commands.js";
 import { applyTransaction, type TransactionWrite } from "./transactions.js";
 
 type Put = Extract<SimpleOp, { readonly 0: typeof OpKind.put | typeof OpKind.putIf }>;
@@ -62,7 +63,7 @@ export class Writer {
   }
 
   apply(op: WriteOp | LeaderOp, context: WriteContext): WriteResult {
-    const result = this.#apply(op, context);
+    const result = this.#apply(storedCommand(op, this.#keys.encodeKey), context);
     this.#commit(context);
     return result;
   }
@@ -192,7 +193,7 @@ export class Writer {
       return 1;
     }
     // Some of the lease's keys may already be deleted and awaiting garbage collection.
-    const found = (this.leases.end(lease) as string[]).map((key) => this.#keys.items.get(key));
+    const found = (this.leases.take(lease) as Granted).items.map(({ key }) => this.#keys.items.get(key));
     const items = found.filter((item): item is Item => item?.lease === lease);
     if (items.length > 0) this.#deleteAll(items, context);
     return 1;
