@@ -1,5 +1,6 @@
 import { backupMutants } from "./backup.js";
 import { callerMutants } from "./callers.js";
+import { etcdAuthMutants } from "./etcd-auth.js";
 import { commitNoticeMutants } from "./commit-notices.js";
 import { coordinationMutants } from "./coordination.js";
 import { defaultMutants } from "./defaults.js";
@@ -53,6 +54,7 @@ export const mutants: readonly Mutant[] = [
   ...stallMutants,
   ...defaultMutants,
   ...callerMutants,
+  ...etcdAuthMutants,
   ...diskMutants,
   ...nodeMutants,
   ...desiredMemberMutants,

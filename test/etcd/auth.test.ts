@@ -1,0 +1,280 @@
+import { X509Certificate } from "node:crypto";
+
+import { describe, expect, test } from "vitest";
+
+import { authService, type AuthHost } from "../../etcd/auth.js";
+import type { Replica } from "../../etcd/replica.js";
+import type { Credentials, Rights } from "../../etcd/rpc.js";
+import { OpKind, StepKind } from "../../kvraft/internal.js";
+import { Access } from "../../server/access.js";
+import { removeUser, setUser, UserStore, type UserRecord } from "../../server/users.js";
+import { randomUserSecret, silentLogger, type Secret } from "../../transport/index.js";
+import { callOf, etcdStory } from "../harness/etcd-story.js";
+import { forSeeds } from "../harness/seeds.js";
+import { Authority } from "../transport/certificates.js";
+
+const SECRET = { peer: "the secret of the nodes", client: "the secret of the clients" };
+const DENIED = "etcdserver: permission denied";
+const FAILED = "authentication failed";
+const INVALID = "invalid auth token";
+const bytesOf = (text: string): string => Buffer.from(text).toString("latin1");
+
+/** One node's auth service, with its users and audit log. */
+function nodeOn(replica: Replica, changes: Partial<AuthHost> = {}, known?: UserStore) {
+  const state = { isCurrent: true };
+  const users = known ?? new UserStore(undefined, () => state.isCurrent);
+  const lines: string[] = [];
+  const warn = (details: object, text: string): void => void lines.push(`${text} ${JSON.stringify(details)}`);
+  const access = new Access(users, replica.runtime.clock, { ...silentLogger, warn });
+  const { authenticate, identify } = authService(replica, {
+    ...{ clusterId: "kvraft", secret: SECRET, hasTls: false, users },
+    operate: (...args) => access.operate(...args),
+    logDenial: (...args) => access.logDenial(...args),
+    ...changes,
+  });
+  const from = (more: Partial<Credentials>): Credentials => ({ ...callOf().credentials, ...more });
+  const logIn = async (name: string, password: string, certificate?: X509Certificate): Promise<string> =>
+    (await authenticate({ name, password }, callOf({ credentials: from({ certificate }) }))).token;
+  const as = (token?: string, certificate?: X509Certificate): Rights => identify(from({ token, certificate }));
+  /** Adds a user, or replaces its secret. */
+  const add = (name: string, read: string[] = [], write = read): string => {
+    const { secret, verifier } = randomUserSecret(replica.runtime, name, SECRET);
+    users.apply(setUser({ name, role: "client", read, write, verifier }));
+    return secret;
+  };
+  const change = (name: string, fields: Partial<UserRecord>) =>
+    users.apply(setUser({ ...users.find(name)!, ...fields }));
+  const user = async (name: string, read: string[], write = read) => as(await logIn(name, add(name, read, write)));
+  return { state, users, lines, logIn, as, add, change, user };
+}
+
+type Start = (changes?: Partial<AuthHost>, users?: UserStore) => ReturnType<typeof nodeOn>;
+
+/** A test that needs no store. */
+const alone = (tell: (start: Start, now: () => number) => Promise<void>) => () =>
+  forSeeds(1, (runtime) =>
+    tell(
+      (...args) => nodeOn({ runtime, header: () => ({}) } as unknown as Replica, ...args),
+      () => runtime.clock.now(),
+    ),
+  );
+
+describe("logging in", () => {
+  test(
+    "without a secret and TLS there is no login, and every caller has all rights",
+    alone(async (start) => {
+      const { logIn, as } = start({ secret: undefined, users: null });
+      await expect(logIn("root", "x")).rejects.toThrow("authentication is not enabled");
+      const rights = as("a token of another cluster");
+      expect([rights.user, rights.check("write", "\0", "\0")]).toEqual(["", undefined]);
+      expect(rights.checkLease("write", 7, callOf(), ["k"])).toBeUndefined();
+      expect(await rights.operate("move", async () => 1)).toBe(1);
+    }),
+  );
+
+  test(
+    "each secret logs in under its own name only",
+    alone(async (start) => {
+      const { logIn, as, add, lines } = start();
+      const [web, root] = [add("web"), add("root")];
+      const logins = [
+        ["root", SECRET.peer, ""],
+        ["root", `${SECRET.peer}\n`, ""],
+        ["default", SECRET.client, "default"],
+        ["web", web, "web"],
+        ["web", web.slice("web:".length), "web"],
+        ["root", root, "root"],
+      ] as const;
+      for (const [name, password, user] of logins) expect(as(await logIn(name, password)).user).toBe(user);
+      const wrong = [
+        ["root", SECRET.client],
+        ["root", ""],
+        ["root", web],
+        ["web", SECRET.client],
+        ["web", root.replace("root", "web")],
+        ["absent", web.replace("web", "absent")],
+        ["default", web.replace("web", "default")],
+        [SECRET.peer, "root"],
+      ] as const;
+      for (const [name, password] of wrong) await expect(logIn(name, password)).rejects.toThrow(FAILED);
+      expect(lines).toEqual(wrong.map(() => 'denied: log in on the etcd port {"audit":true,"address":"127.0.0.1"}'));
+      expect(() => as()).toThrow("user name is empty");
+    }),
+  );
+
+  test(
+    "a flood of logins is paced, and does not delay a secret that is already verified",
+    alone(async (start, now) => {
+      const { logIn, add } = start();
+      const [web, old] = [add("web"), add("other"), add("other")];
+      await logIn("web", web);
+      const startedAt = now();
+      const messageOf = (login: Promise<string>) => login.catch((error: Error) => error.message);
+      // A caller that has never had a user's secret is refused before any costly work.
+      const guess = `web:${"A".repeat(43)}:${"A".repeat(43)}`;
+      await Promise.all(Array.from({ length: 20 }, () => messageOf(logIn("web", guess))));
+      const flood = Promise.all(Array.from({ length: 260 }, () => messageOf(logIn("other", old))));
+      await logIn("web", web);
+      expect(now()).toBe(startedAt);
+      expect((await flood).filter((message) => message.includes("too many requests"))).toHaveLength(4);
+      expect(now() - startedAt).toBeGreaterThan(2500);
+    }),
+  );
+
+  test(
+    "a node whose users may be stale tells users to retry, and still serves root",
+    alone(async (start) => {
+      const { logIn, as, add, state } = start();
+      const secret = add("web", [""]);
+      const tokens = [await logIn("web", secret), await logIn("default", SECRET.client)];
+      const open = as(tokens[0]);
+      state.isCurrent = false;
+      const retry = expect.objectContaining({ status: 14 }) as Error;
+      for (const token of tokens) expect(() => as(token)).toThrow(retry);
+      expect(() => open.check("read", "k", "")).toThrow(retry);
+      await expect(logIn("web", secret)).rejects.toThrow(retry);
+      as(await logIn("root", SECRET.peer)).check("write", "k", "");
+      const waiting = logIn("web", secret);
+      state.isCurrent = true;
+      expect(await waiting).toBe(tokens[0]);
+    }),
+  );
+});
+
+describe("a token", () => {
+  test(
+    "works on every node that has the same secrets and cluster id, however it spells them",
+    alone(async (start) => {
+      const { logIn, add, users } = start();
+      const secrets = { root: SECRET.peer, default: SECRET.client, web: add("web") };
+      const tokens = await Promise.all(Object.entries(secrets).map((login) => logIn(...login)));
+      const usersOn = (secret: Secret, clusterId = "kvraft") => {
+        const { as } = start({ secret, clusterId }, users);
+        return Promise.all(tokens.map((token) => (async () => as(token).user)().catch(() => null)));
+      };
+      expect(await usersOn({ peer: `${SECRET.peer}\r\n`, client: `${SECRET.client}\n` })).toEqual([
+        "",
+        "default",
+        "web",
+      ]);
+      expect(await usersOn({ ...SECRET, client: "a new secret" })).toEqual(["", null, "web"]);
+      expect(await usersOn({ ...SECRET, peer: "a new secret" })).toEqual([null, null, null]);
+      expect(await usersOn(SECRET, "another")).toEqual([null, null, null]);
+    }),
+  );
+
+  test(
+    "is invalid if any character differs",
+    alone(async (start) => {
+      const { logIn, as, add } = start();
+      add("wec");
+      const secrets = { root: SECRET.peer, default: SECRET.client, web: add("web") };
+      for (const [name, password] of Object.entries(secrets)) {
+        const token = await logIn(name, password);
+        const changed = Array.from(
+          token,
+          (old, i) => token.slice(0, i) + (old === "c" ? "u" : "c") + token.slice(i + 1),
+        );
+        for (const other of [...changed, token.slice(0, -1), `${token}é`, `n${token.slice(1, 43)}`])
+          expect(() => as(other)).toThrow(INVALID);
+      }
+    }),
+  );
+
+  test(
+    "ends with a new secret, a new role or the user's removal, but not with new prefixes",
+    alone(async (start) => {
+      const { logIn, as, add, change, users } = start();
+      const secret = add("web", ["a/"]);
+      const token = await logIn("web", secret);
+      const open = as(token);
+      change("web", { read: ["b/"] });
+      for (const rights of [open, as(token)]) rights.check("read", "b/1", "");
+      expect(() => open.check("read", "a/1", "")).toThrow(DENIED);
+      await expect(open.operate("move", async () => {})).rejects.toThrow(DENIED);
+      change("web", { role: "operator" });
+      expect(() => as(token)).toThrow(INVALID);
+      const promoted = await logIn("web", secret);
+      await as(promoted).operate("move", async () => {});
+      const replaced = add("web", ["b/"]);
+      expect(() => as(token)).toThrow(INVALID);
+      expect(() => open.check("read", "b/1", "")).toThrow(DENIED);
+      await expect(logIn("web", secret)).rejects.toThrow(FAILED);
+      const tokens = [await logIn("web", replaced), await logIn("default", SECRET.client)];
+      for (const name of ["web", "default"]) users.apply(removeUser(name));
+      for (const each of tokens) expect(() => as(each)).toThrow(INVALID);
+      await expect(logIn("default", SECRET.client)).rejects.toThrow(FAILED);
+    }),
+  );
+});
+
+test(
+  "a certificate identifies its user, and a cluster with a secret demands that too",
+  alone(async (start) => {
+    const authority = new Authority("the cluster's");
+    const [node, web, other] = ["1", "web", "other"].map((name) => new X509Certificate(authority.issue(name).cert));
+    const plain = start({ hasTls: true, secret: undefined });
+    plain.add("web");
+    expect([node, web, other].map((each) => plain.as(undefined, each).user)).toEqual(["", "web", "default"]);
+    expect(() => plain.as()).toThrow("user name is empty");
+    await expect(plain.logIn("web", "x", web)).rejects.toThrow("authentication is not enabled");
+
+    const { as, logIn } = start({ hasTls: true }, plain.users);
+    for (const each of [node, web]) expect(() => as(undefined, each)).toThrow("user name is empty");
+    await expect(logIn("root", SECRET.peer)).rejects.toThrow(FAILED);
+    const [token, ofDefault] = [await logIn("web", SECRET.client, web), await logIn("default", SECRET.client, other)];
+    expect([as(token, web).user, await logIn("default", SECRET.client, web)]).toEqual(["web", token]);
+    expect(() => as(token, other)).toThrow(INVALID);
+    expect(() => as(ofDefault, web)).toThrow(INVALID);
+    expect(() => as(token)).toThrow("user name is empty");
+
+    plain.users.apply(removeUser("default"));
+    expect(() => plain.as(undefined, other)).toThrow(DENIED);
+  }),
+);
+
+test(
+  "a range must lie within one permitted prefix",
+  alone(async (start) => {
+    const { user, lines } = start();
+    const rights = await user("web", ["a/b/", "a/", "a0", "é", "\ud83d"], []);
+    const allowed = [["a/"], ["a/\xff"], ["a/", "a0"], ["a/b/", "a/c"], ["a/z", "a/a"], [bytesOf("é"), bytesOf("ê")]];
+    for (const [key, end = ""] of allowed) rights.check("read", key!, end);
+    const denied = [["a"], [""], ["a", "a0"], ["a/", "a0\0"], ["a/", "a1"], ["a/", "\0"], ["\0", "\0"], ["é"]];
+    for (const [key, end = ""] of [...denied, [bytesOf("\ufffd")]])
+      expect(() => rights.check("read", key!, end), `${key} ${end}`).toThrow(DENIED);
+    expect(() => rights.check("write", "a/1", "")).toThrow(DENIED);
+    expect(lines[2]).toBe('denied: read "a" to "a0" {"audit":true,"role":"client","user":"web","address":"127.0.0.1"}');
+    (await user("all", ["x", ""])).check("write", "\0", "\0");
+  }),
+);
+
+test(
+  "a lease takes the right to all its keys, also on a replica that lags",
+  etcdStory(async ({ replica, cluster }) => {
+    const { user, as, logIn } = nodeOn(replica(2));
+    const [a, b] = [await user("a", ["a/", "z/"]), await user("b", ["a/", "z/", "b/"], ["a/", "b/"])];
+    const root = as(await logIn("root", SECRET.peer));
+    const call = callOf();
+    const attach = (...keys: string[]) =>
+      replica(0).write([OpKind.etcdTxn, [], keys.map((key) => [StepKind.put, key, "", 7, 0] as const), []]);
+    cluster.isolate(2);
+    await replica(0).write([OpKind.etcdGrant, 7, 600_000, "a"]);
+    await attach("a/1", "a/2", "z/1");
+    cluster.heal();
+    await Promise.all([
+      expect(b.checkLease("write", 7, call)).rejects.toThrow(DENIED),
+      expect(root.checkLease("write", 7, call, ["a/3", "b/1"])).rejects.toThrow(DENIED),
+    ]);
+    await b.checkLease("read", 7, call);
+    await a.checkLease("write", 7, call, ["z/2"]);
+    await b.checkLease("write", 8, call, ["b/1"]);
+    expect([root.checkLease("write", 7, call), root.checkLease("write", 7, call, ["a/3"])]).toEqual([
+      undefined,
+      undefined,
+    ]);
+    expect(a.checkLease("write", 0, call, ["a/3"])).toBeUndefined();
+    await attach("m");
+    await expect(a.checkLease("write", 7, call)).rejects.toThrow(DENIED);
+  }),
+);
