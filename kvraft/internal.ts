@@ -17,3 +17,7 @@ export * from "./etcd-commands.js";
 export { readTxn } from "./store/etcd-reads.js";
 export { MAX_TTL_MS } from "./values.js";
 export { fromByteString, toByteString } from "./keys.js";
+export type { Changeset, Removal } from "./store/changeset.js";
+export type { Past } from "./store/history.js";
+export type { Item } from "./store/items.js";
+export type { StoreListener } from "./store/kv-store.js";

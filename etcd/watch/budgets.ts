@@ -1,0 +1,51 @@
+// The limits on the memory and the CPU time that watches take from a node.
+
+import type { Memory } from "../../transport/index.js";
+
+const MAX_SHARE_BYTES = 64 << 20;
+
+/** A quarter of the node's memory budget. Its users stay within it, so that slow watchers get no other client disconnected. */
+export class MemoryShare {
+  readonly maxBytes: number;
+  readonly #memory: Memory;
+  #bytes = 0;
+
+  constructor(memory: Memory) {
+    this.#memory = memory;
+    this.maxBytes = Math.min(MAX_SHARE_BYTES, memory.maxBytes / 4);
+  }
+
+  /** The bytes that are left, which is negative if the share is overdrawn. */
+  get free(): number {
+    return this.maxBytes - this.#bytes;
+  }
+
+  /** The node may close streams during this call, if its budget is exceeded. */
+  change(by: number): void {
+    this.#bytes += by;
+    this.#memory.change(by);
+  }
+}
+
+/** A step takes one to three microseconds, such as sending a small event. */
+const SLICE_STEPS = 2048;
+/** Encoding this many bytes takes about one step. */
+export const BYTES_PER_STEP = 1024;
+
+/** Counts the work since the last yield to the event loop. */
+export class Slice {
+  #left = SLICE_STEPS;
+
+  get isOver(): boolean {
+    return this.#left <= 0;
+  }
+
+  begin(): void {
+    this.#left = SLICE_STEPS;
+  }
+
+  /** Returns whether the slice is over. */
+  spend(steps: number): boolean {
+    return (this.#left -= steps) <= 0;
+  }
+}

@@ -1,0 +1,126 @@
+// etcd's Watch service, on the local replica of any node.
+//
+// `Feed` hands new revisions to the synced watches, and each `WatchStream` handles one client's requests and lagging watches. This
+// file schedules both. Their work starts at the end of the event loop's turn, outside `apply`, and continues in slices.
+
+import { Queue } from "../../runtime/index.js";
+import type { Memory } from "../../transport/index.js";
+import { etcdError } from "../errors.js";
+import type { Replica } from "../replica.js";
+import type { WatchService } from "../rpc.js";
+import { MemoryShare, Slice } from "./budgets.js";
+import { Feed } from "./feed.js";
+import { WatchStream, type StreamHost } from "./stream.js";
+
+export interface WatchOptions {
+  /** The node's memory budget, in which waiting requests, revisions and responses count. */
+  readonly memory: Memory;
+  /** The maximum number of watches in all streams. A watch counts once more for each 256 bytes of its key. */
+  readonly maxWatches: number;
+}
+
+export interface Watches extends WatchService {
+  /** The number of watches in all streams. */
+  readonly size: number;
+  /** Ends all streams with "server stopped", and stops listening to the store. */
+  close(): void;
+}
+
+/** A replica can have only one such service, because its store has one listener. */
+export function watchService(replica: Replica, options: WatchOptions): Watches {
+  const hub = new Hub(replica, options);
+  return {
+    watch: (out, call) => hub.open(new WatchStream(hub, out, call)),
+    get size() {
+      return hub.isClosed ? 0 : hub.size;
+    },
+    close: () => hub.close(),
+  };
+}
+
+class Hub implements StreamHost {
+  readonly replica: Replica;
+  readonly feed: Feed;
+  readonly slice = new Slice();
+  readonly memory: Memory;
+  readonly responses: MemoryShare;
+  readonly maxWatches: number;
+  size = 0;
+  weight = 0;
+  isClosed = false;
+  readonly #streams = new Set<WatchStream>();
+  /** The streams that have work, served round-robin, and the same streams as a set. */
+  readonly #queue = new Queue<WatchStream>();
+  readonly #queued = new Set<WatchStream>();
+  /** The stream that has paused inside a page of the history. It goes first, so that only one partial page is in memory. */
+  #current: { readonly stream: WatchStream; readonly work: Generator<void> } | undefined;
+  #isScheduled = false;
+
+  constructor(replica: Replica, { maxWatches, memory }: WatchOptions) {
+    this.replica = replica;
+    this.memory = memory;
+    this.maxWatches = maxWatches;
+    this.responses = new MemoryShare(memory);
+    this.feed = new Feed(replica, new MemoryShare(memory), this.slice, () => this.#schedule());
+  }
+
+  open(stream: WatchStream): WatchStream {
+    if (this.isClosed) throw etcdError("stopped");
+    this.#streams.add(stream);
+    return stream;
+  }
+
+  onClosed(stream: WatchStream): void {
+    this.#streams.delete(stream);
+  }
+
+  close(): void {
+    this.isClosed = true;
+    for (const stream of this.#streams) stream.end(etcdError("stopped"));
+    this.feed.close();
+  }
+
+  wake(stream: WatchStream): void {
+    if (this.#queued.has(stream)) return;
+    this.#queued.add(stream);
+    this.#queue.push(stream);
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    const { atTurnEnd = queueMicrotask } = this.replica.runtime;
+    atTurnEnd(this.#work);
+  }
+
+  /** The streams and the feed get a slice each, so that neither can starve the other. */
+  readonly #work = (): void => {
+    if (this.isClosed) return;
+    this.slice.begin();
+    this.#serveStreams();
+    this.slice.begin();
+    this.feed.work();
+    this.#isScheduled = this.#current !== undefined || this.#queue.length > 0 || this.feed.hasBacklog;
+    if (this.#isScheduled) void this.replica.pause().then(this.#work);
+  };
+
+  #serveStreams(): void {
+    while (!this.slice.isOver) {
+      if (this.#current === undefined) {
+        const stream = this.#queue.shift();
+        if (stream === undefined) return;
+        this.#queued.delete(stream);
+        this.#current = { stream, work: stream.work() };
+      }
+      const { stream, work } = this.#current;
+      try {
+        if (work.next().done !== true) return;
+      } catch (error) {
+        stream.end(error as Error);
+      }
+      this.#current = undefined;
+      this.slice.spend(1);
+    }
+  }
+}

@@ -1,0 +1,361 @@
+// One client's watch stream.
+//
+// A watch is either synced, and gets each revision from the feed, or lagging, and reads the history at the client's pace. It falls
+// behind when its events find no room in the outbox, and is synced again when it has read up to the store's revision. All responses
+// pass through the outbox in order, so a progress response cannot overtake an event. Everything but the feed's events is done in
+// `work`, which the service runs in slices.
+
+import type { TimerHandle } from "../../runtime/index.js";
+import type { Memory } from "../../transport/index.js";
+import type { Int64, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from "../messages.js";
+import type { Replica } from "../replica.js";
+import type { Call, Inbound, Outbound } from "../rpc.js";
+import type { MemoryShare, Slice } from "./budgets.js";
+import { oldestWatchable, readPage } from "./catch-up.js";
+import type { Batch } from "./events.js";
+import type { Feed } from "./feed.js";
+import { Inbox } from "./inbox.js";
+import { Outbox } from "./outbox.js";
+import { Watch, type WatchOwner } from "./watch.js";
+
+/** The interval of progress notifications. It keeps the resume points of idle watches inside the bounded history. */
+export const PROGRESS_INTERVAL_MS = 5000;
+/** A stream that waits for a restore, for memory or for a future revision checks again after this time. */
+const RETRY_MS = 100;
+/** The bounds of the size at which a page of the history ends. Between them it depends on the free memory. */
+const MIN_PAGE_BYTES = 8 << 10;
+const MAX_PAGE_BYTES = 16 << 20;
+/** The id in a response that belongs to no watch. */
+const NO_WATCH = -1;
+/** Creating or removing a watch takes this many steps. */
+const WATCH_STEPS = 3;
+
+/** The parts of the service that its streams share. */
+export interface StreamHost {
+  readonly replica: Replica;
+  readonly feed: Feed;
+  readonly slice: Slice;
+  readonly memory: Memory;
+  /** The memory for queued responses. No response is larger than this share. */
+  readonly responses: MemoryShare;
+  readonly maxWatches: number;
+  /** The number of watches in all streams, and their total weight. */
+  size: number;
+  weight: number;
+  /** Schedules a call of the stream's `work`. */
+  wake(stream: WatchStream): void;
+  onClosed(stream: WatchStream): void;
+}
+
+export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
+  readonly #host: StreamHost;
+  readonly #out: Outbound<WatchResponse>;
+  readonly #call: Call;
+  readonly #inbox: Inbox;
+  readonly #outbox: Outbox;
+  readonly #watches = new Map<Int64, Watch>();
+  /** The watches that read the history, served round-robin. */
+  readonly #lagging = new Set<Watch>();
+  /** The watches whose start revision was in the future when it was last checked. */
+  readonly #future = new Set<Watch>();
+  /** The watches with `progress_notify`, and those that the current round of notifications has yet to visit. */
+  readonly #notified = new Set<Watch>();
+  #round: Iterator<Watch> | undefined;
+  #nextId = 0;
+  /** The number of progress requests without a response. */
+  #progressRequests = 0;
+  #isProgressScheduled = false;
+  /** The highest revision that a response has shown, or that a progress request has seen. No progress response is below it. */
+  #floor = 0;
+  /** The size of a page whose fragments have found no room in the outbox, or 0. */
+  #neededBytes = 0;
+  #notifyTimer: TimerHandle | undefined;
+  #retryTimer: TimerHandle | undefined;
+  #isClosed = false;
+
+  constructor(host: StreamHost, out: Outbound<WatchResponse>, call: Call) {
+    this.#host = host;
+    this.#out = out;
+    this.#call = call;
+    this.#outbox = new Outbox(out, host.responses, host.slice);
+    this.#inbox = new Inbox(host.replica, host.memory, out, {
+      onReady: () => host.wake(this),
+      onError: (error) => this.end(error),
+    });
+  }
+
+  onRequest(request: WatchRequest): void {
+    this.#inbox.push(request);
+  }
+
+  /** The watches go on after the client's last request, as in etcd. */
+  onRequestsEnd(): void {}
+
+  onDrain(): void {
+    this.#outbox.onDrain();
+    const isBusy = this.#lagging.size > 0 || this.#progressRequests > 0 || this.#round !== undefined;
+    if (isBusy || this.#outbox.canFlush || this.#inbox.isReady) this.#host.wake(this);
+  }
+
+  onClose(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    const { clock } = this.#host.replica.runtime;
+    for (const timer of [this.#notifyTimer, this.#retryTimer]) if (timer !== undefined) clock.clearTimeout(timer);
+    this.#inbox.close();
+    this.#outbox.close();
+    this.#host.onClosed(this);
+    // The watches may be many, so `work` removes them.
+    if (this.#watches.size > 0) this.#host.wake(this);
+  }
+
+  end(error: Error): void {
+    if (this.#isClosed) return;
+    this.onClose();
+    this.#out.end(error);
+  }
+
+  /** Works until the slice is over, and wakes the stream again if more is left. It yields only inside a page of the history. */
+  *work(): Generator<void> {
+    const { replica, slice } = this.#host;
+    const outbox = this.#outbox;
+    let lagging: Iterator<Watch> | undefined;
+    while (!this.#isClosed) {
+      if (slice.isOver) return this.#host.wake(this);
+      if (outbox.canFlush) outbox.flush();
+      // The store is empty during a restore.
+      else if (replica.server.isRestoring) return this.#retryLater();
+      else if (this.#inbox.isReady && outbox.hasRoom(0)) this.#handle(this.#inbox.shift());
+      else if (!outbox.isIdle) return;
+      else if (this.#round !== undefined) this.#notifyNext(this.#round);
+      else if (this.#lagging.size === 0) return this.#scheduleProgress();
+      else if (!outbox.hasRoom(this.#neededBytes)) return this.#retryLater();
+      else yield* this.#catchUp((lagging ??= this.#lagging.values()).next().value as Watch);
+    }
+    for (const watch of this.#watches.values()) {
+      if (slice.isOver) return this.#host.wake(this);
+      this.#remove(watch);
+    }
+  }
+
+  #retryLater(): void {
+    this.#retryTimer ??= this.#host.replica.runtime.clock.setTimeout(() => {
+      this.#retryTimer = undefined;
+      this.#host.wake(this);
+    }, RETRY_MS);
+  }
+
+  // ---- requests -----------------------------------------------------------------------------------------------------------------
+
+  #handle({ cancelRequest, createRequest, progressRequest }: WatchRequest): void {
+    const { replica, slice } = this.#host;
+    slice.spend(WATCH_STEPS);
+    if (createRequest !== null) this.#create(createRequest);
+    else if (cancelRequest !== null) this.#cancel(cancelRequest.watchId);
+    else if (progressRequest !== null) {
+      this.#progressRequests++;
+      this.#floor = Math.max(this.#floor, replica.store.revision);
+    }
+    this.#inbox.resumeIfEmpty();
+  }
+
+  #create(request: WatchCreateRequest): void {
+    const host = this.#host;
+    const { revision } = host.replica.store;
+    const header = host.replica.header(revision);
+    const watch = new Watch(this, request, revision);
+    const cancelReason = watch.denial(this.#call.rights) ?? this.#refusal(watch);
+    if (cancelReason !== undefined)
+      return this.#outbox.push({ header, watchId: NO_WATCH, created: true, canceled: true, cancelReason });
+    if (watch.id === 0) {
+      while (this.#watches.has(this.#nextId)) this.#nextId++;
+      watch.id = this.#nextId++;
+    }
+    this.#watches.set(watch.id, watch);
+    host.size++;
+    host.weight += watch.weight;
+    if (watch.next > revision) host.feed.add(watch);
+    else this.#lagging.add(watch);
+    if (watch.next > revision + 1) this.#future.add(watch);
+    if (request.progressNotify) this.#notified.add(watch);
+    this.#scheduleNotifications();
+    this.#floor = Math.max(this.#floor, revision);
+    this.#outbox.push({ header, watchId: watch.id, created: true });
+  }
+
+  #refusal({ from, id, to, weight }: Watch): string | undefined {
+    const { maxWatches } = this.#host;
+    if (from >= to) return "mvcc: watcher range is empty";
+    if (id !== 0 && this.#watches.has(id)) return "mvcc: duplicate watch ID provided on the WatchStream";
+    if (id === NO_WATCH) return `kvraft: watch ID ${NO_WATCH} is reserved for responses to all watches; choose another`;
+    if (this.#host.weight + weight <= maxWatches) return undefined;
+    return `kvraft: this node has reached its limit of ${maxWatches} watches; cancel some, or raise maxWatches`;
+  }
+
+  /** An unknown id gets no response, as in etcd. */
+  #cancel(watchId: Int64): void {
+    const watch = this.#watches.get(watchId);
+    if (watch === undefined) return;
+    this.#remove(watch);
+    this.#outbox.push({ header: this.#host.replica.header(), watchId, canceled: true }, 0, watch);
+  }
+
+  #remove(watch: Watch): void {
+    if (this.#watches.get(watch.id) !== watch) return;
+    const host = this.#host;
+    this.#watches.delete(watch.id);
+    this.#lagging.delete(watch);
+    this.#future.delete(watch);
+    this.#notified.delete(watch);
+    host.feed.delete(watch);
+    host.size--;
+    host.weight -= watch.weight;
+    host.slice.spend(WATCH_STEPS);
+  }
+
+  // ---- events -------------------------------------------------------------------------------------------------------------------
+
+  onEvents(watch: Watch, batch: Batch, header: ResponseHeader): void {
+    if (this.#isClosed) return;
+    const revision = header.revision as number;
+    const isDirect = this.#outbox.isIdle && !isFragmented(watch, batch);
+    // While watches are lagging, the outbox must run empty, or they would never be served.
+    const mayWait = (): boolean => this.#lagging.size === 0 && this.#outbox.hasRoom(batch.bytes);
+    try {
+      if (batch.bytes > this.#host.responses.maxBytes) this.#endAsCompacted(watch, revision + 1);
+      else if (isDirect || mayWait()) this.#deliver(watch, batch, header);
+      else this.fallBehind(watch, revision);
+    } catch (error) {
+      this.end(error as Error);
+    }
+  }
+
+  fallBehind(watch: Watch, revision: number): void {
+    this.#host.feed.delete(watch);
+    this.#host.slice.spend(1);
+    watch.next = revision;
+    this.#lagging.add(watch);
+    this.#host.wake(this);
+  }
+
+  authorize(watch: Watch, response: WatchResponse): WatchResponse | undefined {
+    if (watch.isDenied) return undefined;
+    const cancelReason = watch.denial(this.#call.rights);
+    if (cancelReason === undefined) return response;
+    watch.isDenied = true;
+    this.#remove(watch);
+    return { header: this.#host.replica.header(0), watchId: watch.id, canceled: true, cancelReason };
+  }
+
+  /** Sends the watch's events up to the header's revision. */
+  #deliver(watch: Watch, batch: Batch, header: ResponseHeader): void {
+    const { bytes, cuts = [], events } = batch;
+    const watchId = watch.id;
+    const revision = header.revision as number;
+    watch.next = revision + 1;
+    watch.isIdle = false;
+    if (revision > this.#floor) this.#floor = revision;
+    if (!isFragmented(watch, batch)) return this.#outbox.push({ header, watchId, events }, bytes, watch);
+    // The fragments are queued together, because clients cannot handle another response between them.
+    for (const [i, start] of [0, ...cuts].entries()) {
+      const response = { header, watchId, fragment: i < cuts.length, events: events.slice(start, cuts[i]) };
+      this.#outbox.enqueue(response, Math.floor(bytes / (cuts.length + 1)), watch);
+    }
+    this.#host.wake(this);
+  }
+
+  /** The header has no revision, as in etcd, so that no client resumes from it. */
+  #endAsCompacted(watch: Watch, compactRevision: number): void {
+    this.#remove(watch);
+    const header = this.#host.replica.header(0);
+    this.#outbox.push({ header, watchId: watch.id, canceled: true, compactRevision }, 0, watch);
+  }
+
+  /** Sends a lagging watch one page of the history. The watch then is synced, has ended, or is the last of the lagging ones. */
+  *#catchUp(watch: Watch): Generator<void> {
+    const { feed, replica, responses, slice } = this.#host;
+    const { store } = replica;
+    slice.spend(WATCH_STEPS);
+    this.#neededBytes = 0;
+    const oldest = oldestWatchable(store);
+    if (watch.next < oldest) return this.#endAsCompacted(watch, oldest);
+    const maxBytes = Math.max(MIN_PAGE_BYTES, Math.min(MAX_PAGE_BYTES, responses.free / 2));
+    const page = yield* readPage(store, watch, maxBytes, slice);
+    if (!this.#lagging.delete(watch) || this.#isClosed) return;
+    this.#lagging.add(watch);
+    if (page === undefined) return;
+    const { batch, revision } = page;
+    if (batch.bytes > responses.maxBytes) return this.#endAsCompacted(watch, revision + 1);
+    if ((!this.#outbox.isIdle || isFragmented(watch, batch)) && !this.#outbox.hasRoom(batch.bytes)) {
+      this.#neededBytes = batch.bytes;
+      return;
+    }
+    watch.next = revision + 1;
+    this.#floor = Math.max(this.#floor, revision);
+    if (watch.next > store.revision) {
+      this.#lagging.delete(watch);
+      feed.add(watch);
+    }
+    if (batch.events.length > 0) this.#deliver(watch, batch, replica.header(revision));
+  }
+
+  // ---- progress -----------------------------------------------------------------------------------------------------------------
+
+  #scheduleProgress(): void {
+    if (this.#progressRequests === 0 || this.#isProgressScheduled) return;
+    const { feed, replica } = this.#host;
+    for (const watch of this.#future) {
+      if (watch.next > replica.store.revision + 1) return this.#retryLater();
+      this.#floor = Math.max(this.#floor, watch.next - 1);
+      this.#future.delete(watch);
+    }
+    this.#isProgressScheduled = true;
+    feed.afterBacklog(() => {
+      this.#isProgressScheduled = false;
+      try {
+        this.#sendProgress();
+      } catch (error) {
+        this.end(error as Error);
+      }
+    });
+  }
+
+  /** Answers the progress requests if every watch has had its events up to the feed's revision. */
+  #sendProgress(): void {
+    const { feed, replica, slice } = this.#host;
+    const revision = feed.dispatched;
+    const isSynced = this.#lagging.size === 0 && this.#future.size === 0 && revision >= this.#floor;
+    const response = { header: replica.header(revision), watchId: NO_WATCH };
+    while (isSynced && this.#progressRequests > 0 && this.#outbox.hasRoom(0)) {
+      this.#progressRequests--;
+      this.#outbox.push(response);
+      if (slice.isOver) break;
+    }
+    if (this.#progressRequests > 0) this.#host.wake(this);
+  }
+
+  #scheduleNotifications(): void {
+    if (this.#notified.size === 0) return;
+    this.#notifyTimer ??= this.#host.replica.runtime.clock.setTimeout(() => {
+      this.#notifyTimer = undefined;
+      this.#round ??= this.#notified.values();
+      this.#scheduleNotifications();
+      this.#host.wake(this);
+    }, PROGRESS_INTERVAL_MS);
+  }
+
+  #notifyNext(round: Iterator<Watch>): void {
+    const { feed, replica, slice } = this.#host;
+    const watch = round.next().value as Watch | undefined;
+    if (watch === undefined) return void (this.#round = undefined);
+    const { dispatched } = feed;
+    const isDue = watch.isIdle && !this.#lagging.has(watch) && watch.next <= dispatched + 1;
+    watch.isIdle = true;
+    slice.spend(1);
+    if (isDue) this.#outbox.push({ header: replica.header(dispatched), watchId: watch.id }, 0, watch);
+  }
+}
+
+function isFragmented(watch: Watch, batch: Batch): boolean {
+  return watch.wantsFragments && batch.cuts !== undefined;
+}
