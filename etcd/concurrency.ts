@@ -106,6 +106,7 @@ function observer(queues: Queues, out: Outbound<M.LeaderResponse>, call: Call): 
   const observe = async (name: ByteString): Promise<void> => {
     for await (const response of queues.leaders(name, call, stop.signal)) {
       if (stop.signal.aborted) return;
+      call.rights.check("read", response.kv.key, "");
       if (!out.send(response) && !stop.signal.aborted) await new Promise<void>((resolve) => (onDrain = resolve));
     }
   };

@@ -4,7 +4,7 @@
 import { Queue } from "../runtime/index.js";
 import { MAX_TTL_MS, OpKind, QueryKind } from "../kvraft/internal.js";
 import type { ByteString, Int64, LeaseTtlResult } from "../kvraft/internal.js";
-import { etcdError, EtcdError, Status } from "./errors.js";
+import { etcdError, EtcdError } from "./errors.js";
 import type * as M from "./messages.js";
 import type { Replica } from "./replica.js";
 import type { Call, Inbound, LeaseService, Outbound } from "./rpc.js";
@@ -14,9 +14,8 @@ const MIN_TTL = 2;
 const MAX_TTL = 9_000_000_000;
 /** A keep-alive stream stops reading while this many of its requests are unanswered. */
 export const MAX_KEEP_ALIVES_IN_FLIGHT = 256;
-/** One slice lists this many keys or leases, or checks the rights to this many leases. Either takes a few milliseconds. */
-const SLICE_LISTED = 4096;
-const SLICE_CHECKED = 256;
+/** One slice lists this many keys or leases, which takes a few milliseconds. */
+const SLICE = 4096;
 
 export function leaseService(replica: Replica): LeaseService {
   return {
@@ -55,11 +54,11 @@ export function leaseService(replica: Replica): LeaseService {
       return { header, id, ttl: Math.floor(times[0] / 1000), grantedTtl: secondsOf(times[1]), keys };
     },
 
-    async leaseLeases(_request, call) {
+    async leaseLeases(_request, { rights }) {
       await replica.linearize();
       while (replica.server.isRestoring) await replica.catchUp();
       const header = replica.header();
-      return { header, leases: await visibleLeases(replica, call) };
+      return { header, leases: await leasesOf(replica, rights.user) };
     },
   };
 }
@@ -80,46 +79,29 @@ async function keysOf(replica: Replica, id: Int64, { rights }: Call): Promise<By
     let visited = 0;
     for (const { key } of lease.list?.from(from) ?? lease.items.filter((item) => item.key >= from)) {
       from = key;
-      if (++visited > SLICE_LISTED) break;
+      if (++visited > SLICE) break;
       // A deleted key stays attached until it is garbage-collected.
       if (items.get(key)?.lease !== id) continue;
       // The key may have been attached since the check of the whole lease.
       rights.check("read", key, "");
       keys.push(key);
     }
-    if (visited <= SLICE_LISTED) return keys;
+    if (visited <= SLICE) return keys;
   }
 }
 
-/**
- * A restricted user sees its own leases, and those whose keys it may read. It does not see another user's lease without keys, because
- * the id would be enough to revoke that.
- */
-async function visibleLeases(replica: Replica, call: Call): Promise<M.LeaseRequest[]> {
-  const { user } = call.rights;
-  const all = replica.store.leases.list();
-  const visible: M.LeaseRequest[] = [];
-  const addIfReadable = async (id: Int64): Promise<void> => {
-    try {
-      await call.rights.checkLease("read", id, call);
-      visible.push({ id });
-    } catch (error) {
-      if (!(error instanceof EtcdError && error.status === Status.permissionDenied)) throw error;
+/** A user sees only the leases that it has granted, because the id of a lease without keys is enough to revoke it. */
+async function leasesOf(replica: Replica, user: string): Promise<M.LeaseRequest[]> {
+  const leases: M.LeaseRequest[] = [];
+  for (const [i, { id, isOwn, owner }] of replica.store.leases.list().entries()) {
+    if (i % SLICE === SLICE - 1) {
+      await replica.pause();
+      while (replica.server.isRestoring) await replica.catchUp();
     }
-  };
-  for (let at = 0; at < all.length;) {
-    if (at > 0) await replica.pause();
-    while (replica.server.isRestoring) await replica.catchUp();
-    const checks: Promise<void>[] = [];
-    for (const end = Math.min(all.length, at + SLICE_LISTED); at < end && checks.length < SLICE_CHECKED; at++) {
-      const lease = replica.store.leaseOf(all[at]?.id ?? 0);
-      if (lease === undefined) continue;
-      if (user === "" || lease.owner === user) visible.push({ id: lease.id });
-      else if (lease.keyCount > 0) checks.push(addIfReadable(lease.id));
-    }
-    await Promise.all(checks);
+    // A lease that is dedicated to one key has ended with that key, but stays in the table until the key is garbage-collected.
+    if ((user === "" || owner === user) && (!isOwn || replica.store.leaseOf(id) !== undefined)) leases.push({ id });
   }
-  return visible;
+  return leases;
 }
 
 /** Renews leases concurrently, and answers in the order of the requests. */
