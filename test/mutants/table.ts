@@ -1,6 +1,7 @@
 import { backupMutants } from "./backup.js";
 import { callerMutants } from "./callers.js";
 import { etcdAuthMutants } from "./etcd-auth.js";
+import { etcdServiceMutants } from "./etcd-services.js";
 import { commitNoticeMutants } from "./commit-notices.js";
 import { coordinationMutants } from "./coordination.js";
 import { defaultMutants } from "./defaults.js";
@@ -55,6 +56,7 @@ export const mutants: readonly Mutant[] = [
   ...defaultMutants,
   ...callerMutants,
   ...etcdAuthMutants,
+  ...etcdServiceMutants,
   ...diskMutants,
   ...nodeMutants,
   ...desiredMemberMutants,
