@@ -1,0 +1,71 @@
+import type { X509Certificate } from "node:crypto";
+import type { ServerHttp2Session } from "node:http2";
+import type { Socket } from "node:net";
+
+import type { Clock } from "../../runtime/index.js";
+import type { Exchange } from "./exchange.js";
+import type { WireLimits } from "./limits.js";
+
+/** A client's connection and its open calls. */
+export class Connection {
+  /** The TCP socket, also below TLS. */
+  readonly socket: Socket;
+  readonly address: string;
+  /** Whether the client has connected to a loopback address without TLS. */
+  readonly isPlainLoopback: boolean;
+  readonly calls = new Set<Exchange>();
+  certificate: X509Certificate | undefined;
+  session: ServerHttp2Session | undefined;
+  /** Whether the HTTP/2 preface or the headers of an HTTP/1.1 request have arrived. */
+  isEstablished = false;
+  /** Whether a call on this connection has passed `identify`. */
+  hasAuthenticated = false;
+  idleSinceMs: number;
+  readonly #clock: Clock;
+
+  constructor(socket: Socket, isTls: boolean, clock: Clock) {
+    this.socket = socket;
+    this.address = socket.remoteAddress ?? "";
+    this.isPlainLoopback = !isTls && /^(::1$|(::ffff:)?127\.)/.test(socket.localAddress ?? "");
+    this.#clock = clock;
+    this.idleSinceMs = clock.now();
+  }
+
+  readonly onCallClosed = (call: Exchange): void => {
+    this.calls.delete(call);
+    if (this.calls.size === 0) this.idleSinceMs = this.#clock.now();
+  };
+
+  /** Enforces the timeouts. An idle HTTP/2 connection stays open, as gRPC clients expect. */
+  check(nowMs: number, isLeaderLost: boolean, { handshakeMs, idleMs }: WireLimits): void {
+    for (const call of this.calls) call.check(nowMs, isLeaderLost);
+    const timeoutMs = !this.isEstablished ? handshakeMs : this.session === undefined ? idleMs : Infinity;
+    if (this.calls.size === 0 && nowMs - this.idleSinceMs >= timeoutMs) this.destroy();
+  }
+
+  destroy(): void {
+    for (const call of this.calls) call.close();
+    this.session?.destroy();
+    this.socket.destroy();
+  }
+}
+
+/**
+ * Chooses the connection that makes room for a new one: the oldest unauthenticated one of the host that has the most of those, or
+ * else the one that has been idle for longest. Returns undefined if all are authenticated and busy.
+ */
+export function chooseVictim(connections: Iterable<Connection>): Connection | undefined {
+  const strangers = new Map<string, Connection[]>();
+  let most: Connection[] = [];
+  let idlest: Connection | undefined;
+  for (const connection of connections) {
+    if (!connection.hasAuthenticated) {
+      const ofHost = strangers.get(connection.address) ?? [];
+      strangers.set(connection.address, ofHost);
+      if (ofHost.push(connection) > most.length) most = ofHost;
+    } else if (connection.calls.size === 0 && connection.idleSinceMs < (idlest?.idleSinceMs ?? Infinity)) {
+      idlest = connection;
+    }
+  }
+  return most[0] ?? idlest;
+}

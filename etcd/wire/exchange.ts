@@ -1,0 +1,364 @@
+// One call or stream, from its headers to the end of its response, in either protocol.
+//
+// A call is *over* once its status is decided: the service gets no more requests, and its messages are ignored. It is *closed* once
+// the response has been written or the client has gone. It counts against the limits until it is closed and its handler has returned,
+// so a client cannot pile up work by cancelling. A call has no timer of its own; the listener calls `check` periodically.
+
+import type { Clock } from "../../runtime/index.js";
+import type { Logger } from "../../transport/index.js";
+import { etcdError, EtcdError, Status } from "../errors.js";
+import type { Call, Credentials, Inbound, Outbound, Rights, Services, Stream, Unary } from "../rpc.js";
+import type { Budget, Evictable } from "./budget.js";
+import { LOGIN_LIMITS, REQUEST_LIMITS } from "./decoding.js";
+import type { Deframer } from "./framing.js";
+import { CALL_BYTES, type WireLimits } from "./limits.js";
+import type { Link } from "./links.js";
+import type { Method, MethodName } from "./methods.js";
+import { Outbox, type OutboxOwner } from "./outbox.js";
+import type { Protocol } from "./protocols.js";
+import type { Pacer } from "./slices.js";
+
+/** Reports a finished call or stream with its gRPC status. A method that is not implemented has the name "unknown". */
+export type OnCall = (method: MethodName | "unknown", status: number, durationMs: number) => void;
+
+/** What all calls of a port share. */
+export interface Host {
+  readonly services: Services;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly limits: WireLimits;
+  readonly budget: Budget;
+  readonly decoding: Pacer;
+  readonly encoding: Pacer;
+  readonly onCall: OnCall | undefined;
+  /** The number of calls that count against `limits.maxCalls`. */
+  calls: number;
+}
+
+/** An admitted call. `CALL_BYTES` have been reserved for it. */
+export interface Admitted {
+  readonly link: Link;
+  readonly protocol: Protocol;
+  readonly method: Method;
+  readonly credentials: Credentials;
+  readonly rights: Rights;
+  readonly requiresLeader: boolean;
+  readonly timeoutMs: number;
+  readonly onClose: (exchange: Exchange) => void;
+}
+
+/** The work of handling a request, besides decoding its bytes. */
+const REQUEST_WORK = 512;
+/** HTTP/2's flow control window, which a client can fill while its stream is paused. */
+const WINDOW_BYTES = 64 << 10;
+const CANCELLED = new EtcdError(Status.cancelled, "context canceled");
+
+/** Returns the error that the client gets. Any other than an `EtcdError` is a bug, whose details go to the log only. */
+export function publicError(error: unknown, method: string, logger: Logger): EtcdError {
+  if (error instanceof EtcdError) return error;
+  logger.error({ err: error, method }, "an etcd call failed unexpectedly");
+  return new EtcdError(Status.internal, "kvraft: internal error; see the node's log");
+}
+
+export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable {
+  readonly credentials: Credentials;
+  readonly rights: Rights;
+  readonly requiresLeader: boolean;
+  readonly method: Method;
+  readonly #host: Host;
+  readonly #admitted: Admitted;
+  readonly #deframer: Deframer;
+  readonly #outbox: Outbox;
+  readonly #startMs: number;
+  #inbound: Inbound<object> | undefined;
+  #controller: AbortController | undefined;
+  #abortReason: EtcdError | undefined;
+  #reservedBytes = CALL_BYTES;
+  #bufferedBytes = 0;
+  /** When the incomplete request began to arrive, and when the client last kept up with the response. */
+  #inputSinceMs: number;
+  #outputSinceMs = 0;
+  #wantsRequests = true;
+  #hasBodyEnded = false;
+  #isBodyPaused = false;
+  #isPaused = false;
+  /** Whether `#deliver` is running or scheduled. */
+  #isDelivering = false;
+  #isHandlerRunning = false;
+  #isOver = false;
+  #isClosed = false;
+
+  constructor(host: Host, admitted: Admitted) {
+    const { link, protocol, method } = admitted;
+    this.credentials = admitted.credentials;
+    this.rights = admitted.rights;
+    this.requiresLeader = admitted.requiresLeader;
+    this.method = method;
+    this.#host = host;
+    this.#admitted = admitted;
+    this.#deframer = protocol.deframer(method, method.name === "authenticate" ? LOGIN_LIMITS : REQUEST_LIMITS);
+    this.#outbox = new Outbox(link, protocol, method, host.encoding, this);
+    this.#startMs = this.#inputSinceMs = host.clock.now();
+    host.calls++;
+  }
+
+  start(): void {
+    const { link } = this.#admitted;
+    link.onClose(() => this.close());
+    link.body.on("data", (chunk: Buffer) => this.#onData(chunk));
+    link.body.on("end", () => {
+      this.#hasBodyEnded = true;
+      if (!this.#isDelivering) this.#deliver();
+    });
+    if (!this.method.isStream) return;
+    try {
+      this.#inbound = (this.#host.services[this.method.name] as Stream<object, object>)(this, this);
+    } catch (error) {
+      this.end(error);
+    }
+  }
+
+  get isOver(): boolean {
+    return this.#isOver;
+  }
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.#abortReason !== undefined) this.#controller.abort(this.#abortReason);
+    return this.#controller.signal;
+  }
+
+  // ---- requests -------------------------------------------------------------------------------------------------------------------
+
+  #onData(chunk: Buffer): void {
+    if (!this.#wantsRequests) return;
+    if (this.method.isStream && this.#deframer.isEmpty) this.#inputSinceMs = this.#host.clock.now();
+    this.#deframer.push(chunk);
+    if (!this.#isDelivering) return this.#deliver();
+    this.#pauseBody(true);
+    this.#charge();
+  }
+
+  /** Hands the complete requests to the service, as far as it and the pacer allow. */
+  #deliver(): void {
+    if (!this.#wantsRequests) return;
+    const { decoding } = this.#host;
+    this.#isDelivering = true;
+    try {
+      while (this.#wantsRequests && !this.#isPaused) {
+        if (decoding.isSpent) {
+          decoding.wait(() => this.#deliver());
+          return this.#charge();
+        }
+        if (!this.#deliverOne()) break;
+      }
+    } catch (error) {
+      this.end(error);
+    }
+    this.#isDelivering = false;
+    this.#pauseBody(this.#isPaused && this.#wantsRequests);
+    this.#charge();
+  }
+
+  /** Returns false if there is no complete request. */
+  #deliverOne(): boolean {
+    const deframer = this.#deframer;
+    const request = deframer.next();
+    if (request === undefined) {
+      if (this.#hasBodyEnded) this.#onRequestsEnd();
+      return false;
+    }
+    this.#host.decoding.spend(deframer.lastBytes + REQUEST_WORK);
+    if (this.#inbound === undefined) this.#runUnary(request, deframer.lastBytes);
+    else {
+      if (!deframer.isEmpty) this.#inputSinceMs = this.#host.clock.now();
+      this.#inbound.onRequest(request);
+    }
+    return true;
+  }
+
+  #onRequestsEnd(): void {
+    const deframer = this.#deframer;
+    const lacksRequest = this.#inbound === undefined && !this.#admitted.protocol.allowsEmptyBody;
+    if (!deframer.isEmpty || lacksRequest) throw deframer.truncated();
+    this.#wantsRequests = false;
+    if (this.#inbound === undefined) this.#runUnary({ ...this.method.request.defaults }, 0);
+    else this.#inbound.onRequestsEnd();
+  }
+
+  #runUnary(request: object, bytes: number): void {
+    this.#stopRequests();
+    this.#charge();
+    if (!this.#host.budget.reserve(bytes)) throw etcdError("tooManyRequests");
+    this.#reservedBytes += bytes;
+    const result = (this.#host.services[this.method.name] as Unary<object, object>)(request, this);
+    this.#isHandlerRunning = true;
+    result.then(
+      (response) => this.#onResult(response, undefined),
+      (error: unknown) => this.#onResult(undefined, error),
+    );
+  }
+
+  #onResult(response: object | undefined, error: unknown): void {
+    this.#isHandlerRunning = false;
+    if (this.#isClosed) return this.#release();
+    if (response === undefined) return this.end(error ?? new Error("the handler returned no response"));
+    this.send(response);
+    this.end();
+  }
+
+  #stopRequests(): void {
+    this.#wantsRequests = false;
+    this.#deframer.clear();
+  }
+
+  #pauseBody(isPaused: boolean): void {
+    if (this.#isBodyPaused === isPaused) return;
+    this.#isBodyPaused = isPaused;
+    if (isPaused) this.#admitted.link.body.pause();
+    else this.#admitted.link.body.resume();
+  }
+
+  pause(): void {
+    this.#isPaused = true;
+  }
+
+  resume(): void {
+    if (!this.#isPaused) return;
+    this.#isPaused = false;
+    this.#inputSinceMs = this.#host.clock.now();
+    if (this.#isDelivering) return;
+    // The service gets the next request after its own call has returned.
+    this.#isDelivering = true;
+    queueMicrotask(() => this.#deliver());
+  }
+
+  // ---- responses ------------------------------------------------------------------------------------------------------------------
+
+  send(message: object): boolean {
+    if (this.#isOver) return false;
+    try {
+      return this.#outbox.send(message, this.#host.budget.maxBytes / 4) && !this.#isOver;
+    } catch (error) {
+      this.end(error);
+      return false;
+    }
+  }
+
+  end(error?: unknown): void {
+    if (this.#isOver) return;
+    const sent = error === undefined ? undefined : publicError(error, this.method.name, this.#host.logger);
+    this.#conclude(sent);
+    this.#outbox.end(sent);
+    this.#charge();
+  }
+
+  /** Ends the call without waiting for the service or the queued messages. */
+  fail(error: unknown): void {
+    if (this.#isClosed) return;
+    const sent = publicError(error, this.method.name, this.#host.logger);
+    this.#conclude(sent);
+    if (this.#outbox.cut(sent)) this.#charge();
+    else this.#reset();
+  }
+
+  onQueued(isProgress: boolean): void {
+    if (isProgress && this.#outbox.bytes > 0) this.#outputSinceMs = this.#host.clock.now();
+    this.#charge();
+  }
+
+  onDrain(): void {
+    try {
+      if (!this.#isOver) this.#inbound?.onDrain();
+    } catch (error) {
+      this.end(error);
+    }
+  }
+
+  /** Makes the call over. The service hears of it in a microtask, because it may be the caller. */
+  #conclude(error: EtcdError | undefined): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    this.#stopRequests();
+    const nowMs = (this.#outputSinceMs = this.#host.clock.now());
+    this.#host.onCall?.(this.method.name, error?.status ?? Status.ok, nowMs - this.#startMs);
+    if (!this.method.isStream && !this.#isHandlerRunning) return;
+    this.#abortReason = error ?? CANCELLED;
+    queueMicrotask(() => {
+      try {
+        this.#controller?.abort(this.#abortReason);
+        this.#inbound?.onClose();
+      } catch (thrown) {
+        publicError(thrown, this.method.name, this.#host.logger);
+      }
+    });
+  }
+
+  // ---- timeouts and memory --------------------------------------------------------------------------------------------------------
+
+  /** Enforces the timeouts. */
+  check(nowMs: number, isLeaderLost: boolean): void {
+    const { stallMs } = this.#host.limits;
+    const isReceiving = this.#wantsRequests && !this.#isPaused && !(this.method.isStream && this.#deframer.isEmpty);
+    if (this.#isOver) {
+      if (nowMs - this.#outputSinceMs >= stallMs) this.#reset();
+    } else if (nowMs - this.#startMs >= this.#admitted.timeoutMs) {
+      this.fail(new EtcdError(Status.deadlineExceeded, "context deadline exceeded"));
+    } else if (isLeaderLost && this.requiresLeader && this.method.isStream) {
+      this.end(etcdError("noLeader"));
+    } else if (isReceiving && nowMs - this.#inputSinceMs >= stallMs) {
+      this.fail(new EtcdError(Status.unavailable, `kvraft: the request did not arrive within ${stallMs} ms`));
+    }
+  }
+
+  /** Ends the call because the port closes. A response that is being sent may still complete. */
+  stop(): void {
+    this.end(etcdError("stopped"));
+  }
+
+  get #inputBytes(): number {
+    return this.#deframer.heldBytes + (this.#isBodyPaused && this.#wantsRequests ? WINDOW_BYTES : 0);
+  }
+
+  #charge(): void {
+    const by = this.#inputBytes + this.#outbox.bytes - this.#bufferedBytes;
+    this.#bufferedBytes += by;
+    this.#host.budget.changeBuffered(by);
+  }
+
+  costAt(nowMs: number): number {
+    return this.#inputBytes * (nowMs - this.#inputSinceMs) + this.#outbox.bytes * (nowMs - this.#outputSinceMs);
+  }
+
+  evict(): void {
+    const details = { method: this.method.name, address: this.credentials.address, bytes: this.#bufferedBytes };
+    this.#host.logger.warn(details, "ended an etcd call, because the node's buffers are full and it holds the most");
+    // A watch that ends with "too many requests" is not reopened by etcd's clients, and one that is reset is.
+    const mustReset = this.method.isStream || this.#outbox.bytes > 0;
+    if (!mustReset) return this.fail(etcdError("tooManyRequests"));
+    this.#conclude(etcdError("tooManyRequests"));
+    this.#reset();
+  }
+
+  #reset(): void {
+    this.#admitted.link.reset();
+    this.close();
+  }
+
+  /** Frees the call after its link or connection has closed. */
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#conclude(CANCELLED);
+    this.#outbox.discard();
+    this.#pauseBody(false);
+    this.#charge();
+    this.#admitted.onClose(this);
+    if (!this.#isHandlerRunning) this.#release();
+  }
+
+  #release(): void {
+    this.#host.calls--;
+    this.#host.budget.release(this.#reservedBytes);
+  }
+}

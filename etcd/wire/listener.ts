@@ -1,0 +1,258 @@
+// The port: it accepts connections, hands each to the HTTP/1.1 or the HTTP/2 server, and enforces the timeouts.
+//
+// Without TLS, a connection that begins with `PRI` is HTTP/2. With TLS, ALPN decides. Only the TCP server listens, so Node's own HTTP
+// timeouts do not run. One periodic sweep replaces them, and a timer for each call as well.
+
+import { createServer as createHttp1Server } from "node:http";
+import { createServer as createHttp2Server, type Http2Server, type ServerHttp2Session } from "node:http2";
+import { createServer, type AddressInfo, type Socket } from "node:net";
+import { createServer as createTlsServer, type Server as TlsServer, type TLSSocket } from "node:tls";
+
+import type { Clock, TimerHandle } from "../../runtime/index.js";
+import { ListenError, RateLimitedLogger, type Logger, type Memory, type TransportTls } from "../../transport/index.js";
+import type { Services } from "../rpc.js";
+import { Budget } from "./budget.js";
+import { chooseVictim, Connection } from "./connection.js";
+import type { Exchange, Host, OnCall } from "./exchange.js";
+import { CONNECTION_BYTES, WIRE_LIMITS, type WireLimits } from "./limits.js";
+import { Http1Link, Http2Link, ignore, type Link } from "./links.js";
+import { Router } from "./router.js";
+import { Pacer } from "./slices.js";
+
+export interface ListenOptions {
+  readonly host: string;
+  readonly port: number;
+  /** With TLS, a client may present a certificate. The services see it only if `ca` has signed it. */
+  readonly tls?: TransportTls | undefined;
+  /** The host names that JSON clients may use on loopback, besides IP addresses, localhost and `host`. */
+  readonly names?: readonly string[] | undefined;
+  readonly services: Services;
+  readonly hasLeader: () => boolean;
+  /** Streams with `hasleader: true` end after `hasLeader` has been false for this long. Default 3000. */
+  readonly leaderLossMs?: number | undefined;
+  /** The node's memory budget. Its `onFull` must have been set already, and is still called. */
+  readonly memory: Memory;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly onCall?: OnCall | undefined;
+  readonly limits?: Partial<WireLimits> | undefined;
+}
+
+export interface WireServer {
+  readonly address: { readonly host: string; readonly port: number };
+  /** The number of open connections. */
+  readonly connections: number;
+  /** Ends streams with status 14, gives unary calls up to `timeoutMs` to finish, and closes all connections. */
+  close(timeoutMs?: number): Promise<void>;
+}
+
+/** Serves etcd's API over gRPC and JSON on one port. @throws ListenError */
+export async function listen(options: ListenOptions): Promise<WireServer> {
+  const listener = new Listener(options);
+  await listener.listen();
+  return listener;
+}
+
+const SWEEP_MS = 100;
+const CLOSE_POLL_MS = 5;
+const PREFACE = "PRI";
+/** TCP keep-alive probes start after this idle time. They detect clients that have vanished with an open watch. */
+const KEEP_ALIVE_MS = 30_000;
+/** The flow control window of a whole HTTP/2 connection. The default of 64 KiB would let one upload delay all other calls. */
+const CONNECTION_WINDOW_BYTES = 4 << 20;
+const MAX_HEADER_BYTES = 16 << 10;
+
+class Listener implements WireServer {
+  address = { host: "", port: 0 };
+  readonly #options: ListenOptions;
+  readonly #logger: RateLimitedLogger;
+  readonly #host: Host;
+  readonly #router: Router;
+  readonly #tcp = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS });
+  readonly #http1 = createHttp1Server({ keepAliveTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES });
+  readonly #http2: Http2Server;
+  readonly #tls: TlsServer | undefined;
+  /** The connections by `idOf`, oldest first. */
+  readonly #connections = new Map<string, Connection>();
+  #timer: TimerHandle | undefined;
+  #leaderlessSinceMs: number | undefined;
+  #closing: Promise<void> | undefined;
+
+  constructor(options: ListenOptions) {
+    const { services, clock, memory, onCall, tls, names = [] } = options;
+    const limits = { ...WIRE_LIMITS, ...options.limits };
+    this.#options = options;
+    this.#tls = tls && this.#createTls(tls);
+    const logger = (this.#logger = new RateLimitedLogger(options.logger, clock));
+    const budget = new Budget(memory, clock, () => this.#calls());
+    const pacers = { decoding: new Pacer(), encoding: new Pacer() };
+    this.#host = { services, clock, logger, limits, budget, onCall, calls: 0, ...pacers };
+    this.#router = new Router(this.#host, options.hasLeader, [options.host, ...names]);
+    this.#http2 = createHttp2Server({
+      // In megabytes. Beyond this limit Node refuses new streams, so the node's budget must be reached first.
+      maxSessionMemory: Math.ceil(memory.maxBytes / 1e6) + 64,
+      settings: { maxConcurrentStreams: limits.maxCallsPerConnection, maxHeaderListSize: MAX_HEADER_BYTES },
+    });
+    this.#tcp.on("connection", (socket) => this.#accept(socket));
+    this.#http1.on("request", (request, response) => {
+      const connection = this.#connections.get(idOf(request.socket));
+      if (connection === undefined) return void request.socket.destroy();
+      connection.isEstablished = true;
+      connection.idleSinceMs = clock.now();
+      this.#route(new Http1Link(request, response), connection);
+    });
+  }
+
+  get connections(): number {
+    return this.#connections.size;
+  }
+
+  async listen(): Promise<void> {
+    const { host, port } = this.#options;
+    try {
+      await new Promise<void>((resolve, reject) => {
+        // Errors after the server listens concern single connections that could not be accepted, and are ignored.
+        this.#tcp.on("error", (cause) => reject(new ListenError(host, port, cause)));
+        this.#tcp.listen({ host, port, exclusive: true }, resolve);
+      });
+    } catch (error) {
+      this.#host.budget.close();
+      throw error;
+    }
+    const bound = this.#tcp.address() as AddressInfo;
+    this.address = { host: bound.address, port: bound.port };
+  }
+
+  #createTls({ ca, cert, key }: TransportTls): TlsServer {
+    const policy = { requestCert: true, rejectUnauthorized: false, minVersion: "TLSv1.2" } as const;
+    const server = createTlsServer({ ca, cert, key, ...policy, ALPNProtocols: ["h2", "http/1.1"] });
+    server.on("tlsClientError", (err, socket) => {
+      this.#logger.debug({ err }, "a TLS handshake on the etcd port failed");
+      socket.destroy();
+    });
+    return server.on("secureConnection", (socket: TLSSocket) => {
+      const connection = this.#connections.get(idOf(socket.on("error", ignore)));
+      if (connection === undefined) return void socket.destroy();
+      socket.disableRenegotiation();
+      if (socket.authorized) connection.certificate = socket.getPeerX509Certificate();
+      if (socket.alpnProtocol === "h2") this.#serveHttp2(socket, connection);
+      else this.#http1.emit("connection", socket);
+    });
+  }
+
+  #accept(socket: Socket): void {
+    const { budget, clock } = this.#host;
+    socket.on("error", ignore);
+    if (socket.remoteAddress === undefined || !this.#makeRoom()) return void socket.destroy();
+    const id = idOf(socket);
+    const connection = new Connection(socket, this.#tls !== undefined, clock);
+    this.#connections.set(id, connection);
+    socket.once("close", () => {
+      if (this.#connections.get(id) === connection) this.#connections.delete(id);
+      connection.destroy();
+      budget.release(CONNECTION_BYTES);
+    });
+    this.#timer ??= clock.setTimeout(this.#sweep, SWEEP_MS);
+    if (this.#tls === undefined) this.#sniff(socket, connection, Buffer.alloc(0));
+    else this.#tls.emit("connection", socket);
+  }
+
+  /** Reserves the memory of a new connection, and closes another one if there are too many. Returns false if there is no room. */
+  #makeRoom(): boolean {
+    const { budget, limits } = this.#host;
+    if (this.#connections.size >= limits.maxConnections) {
+      const victim = chooseVictim(this.#connections.values());
+      for (const [id, connection] of this.#connections) if (connection === victim) this.#connections.delete(id);
+      victim?.destroy();
+    }
+    if (this.#connections.size < limits.maxConnections && budget.reserve(CONNECTION_BYTES)) return true;
+    const details = { connections: this.#connections.size };
+    this.#logger.warn(details, "refused an etcd connection, because there are too many or the node's buffers are full");
+    return false;
+  }
+
+  #sniff(socket: Socket, connection: Connection, earlier: Buffer): void {
+    socket.once("data", (chunk: Buffer) => {
+      const bytes = Buffer.concat([earlier, chunk]);
+      const start = bytes.toString("latin1", 0, PREFACE.length);
+      if (start !== PREFACE && PREFACE.startsWith(start)) return this.#sniff(socket, connection, bytes);
+      socket.pause().unshift(bytes);
+      if (start === PREFACE) return this.#serveHttp2(socket, connection);
+      this.#http1.emit("connection", socket);
+      socket.resume();
+    });
+  }
+
+  #serveHttp2(socket: Socket, connection: Connection): void {
+    // The server emits the session before `emit` returns.
+    this.#http2.once("session", (session: ServerHttp2Session) => {
+      connection.session = session;
+      session.on("stream", (stream, headers) => this.#route(new Http2Link(stream, headers), connection));
+      session.once("remoteSettings", () => {
+        connection.isEstablished = true;
+        if (!session.destroyed) session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
+      });
+    });
+    this.#http2.emit("connection", socket);
+  }
+
+  #route(link: Link, connection: Connection): void {
+    try {
+      this.#router.route(link, connection);
+    } catch (error) {
+      this.#logger.error({ err: error }, "an etcd request could not be handled");
+      link.reset();
+    }
+  }
+
+  *#calls(): Generator<Exchange> {
+    for (const connection of this.#connections.values()) yield* connection.calls;
+  }
+
+  /** Runs while there are connections. */
+  readonly #sweep = (): void => {
+    const { clock, limits, budget } = this.#host;
+    const { hasLeader, leaderLossMs = 3000 } = this.#options;
+    const nowMs = clock.now();
+    const isIdle = this.#connections.size === 0;
+    this.#timer = isIdle ? undefined : clock.setTimeout(this.#sweep, SWEEP_MS);
+    this.#leaderlessSinceMs = isIdle || hasLeader() ? undefined : (this.#leaderlessSinceMs ?? nowMs);
+    const isLeaderLost = nowMs - (this.#leaderlessSinceMs ?? Infinity) >= leaderLossMs;
+    for (const connection of this.#connections.values()) connection.check(nowMs, isLeaderLost, limits);
+    if (budget.isExceeded) budget.shed();
+  };
+
+  close(timeoutMs = this.#host.limits.closeGraceMs): Promise<void> {
+    return (this.#closing ??= this.#close(timeoutMs));
+  }
+
+  async #close(timeoutMs: number): Promise<void> {
+    const { clock, budget, limits } = this.#host;
+    this.#router.isClosing = true;
+    const closed = new Promise((resolve) => this.#tcp.close(resolve));
+    // GOAWAY sends gRPC clients to another node, and lets their open calls finish.
+    for (const { session } of this.#connections.values()) session?.close();
+    for (const call of this.#calls()) if (call.method.isStream) call.stop();
+    await this.#waitWhile(() => [...this.#calls()].some((call) => !call.isOver), timeoutMs);
+    for (const call of this.#calls()) call.stop();
+    const isSending = ({ session, calls }: Connection): boolean => calls.size > 0 || session?.destroyed === false;
+    await this.#waitWhile(() => [...this.#connections.values()].some(isSending), limits.closeGraceMs);
+    for (const connection of this.#connections.values()) connection.destroy();
+    await closed;
+    // The server closes before its sockets emit `close`, which releases their memory.
+    await this.#waitWhile(() => this.#connections.size > 0, limits.closeGraceMs);
+    if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
+    budget.close();
+    this.#logger.close();
+  }
+
+  /** Polls a condition for up to `timeoutMs`. It counts the polls, so that a stall of the process does not shorten the wait. */
+  async #waitWhile(condition: () => boolean, timeoutMs: number): Promise<void> {
+    for (let ms = 0; ms < timeoutMs && condition(); ms += CLOSE_POLL_MS) await this.#host.clock.sleep(CLOSE_POLL_MS);
+  }
+}
+
+/** Identifies a connection. A TLS socket has the same id as the TCP socket below it. */
+function idOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+  return `${remoteAddress} ${remotePort} ${localAddress}`;
+}

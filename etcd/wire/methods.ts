@@ -1,0 +1,88 @@
+// The methods of the API, by their gRPC and JSON paths.
+
+import { EtcdError, Status } from "../errors.js";
+import type { Services } from "../rpc.js";
+import { TYPES, type Type, type TypeName } from "./schema.js";
+
+export type MethodName = Exclude<keyof Services, "health" | "identify">;
+
+export interface Method {
+  readonly name: MethodName;
+  readonly grpcPath: string;
+  /** The paths below /v3/. All but the first are deprecated in etcd. */
+  readonly jsonPaths: readonly string[];
+  readonly request: Type;
+  readonly response: Type;
+  readonly isStream: boolean;
+}
+
+type Row = readonly [grpc: string, json: string, request: TypeName, response: TypeName, kind?: "stream"];
+
+const ROWS: Record<MethodName, Row> = {
+  range: ["KV/Range", "kv/range", "RangeRequest", "RangeResponse"],
+  put: ["KV/Put", "kv/put", "PutRequest", "PutResponse"],
+  deleteRange: ["KV/DeleteRange", "kv/deleterange", "DeleteRangeRequest", "DeleteRangeResponse"],
+  txn: ["KV/Txn", "kv/txn", "TxnRequest", "TxnResponse"],
+  compact: ["KV/Compact", "kv/compaction", "CompactionRequest", "Response"],
+  watch: ["Watch/Watch", "watch", "WatchRequest", "WatchResponse", "stream"],
+  leaseGrant: ["Lease/LeaseGrant", "lease/grant", "LeaseGrantRequest", "LeaseResponse"],
+  leaseRevoke: ["Lease/LeaseRevoke", "lease/revoke kv/lease/revoke", "LeaseRequest", "Response"],
+  leaseKeepAlive: ["Lease/LeaseKeepAlive", "lease/keepalive", "LeaseRequest", "LeaseResponse", "stream"],
+  leaseTimeToLive: [
+    "Lease/LeaseTimeToLive",
+    "lease/timetolive kv/lease/timetolive",
+    "LeaseTimeToLiveRequest",
+    "LeaseTimeToLiveResponse",
+  ],
+  leaseLeases: ["Lease/LeaseLeases", "lease/leases kv/lease/leases", "Empty", "LeaseLeasesResponse"],
+  lock: ["v3lockpb.Lock/Lock", "lock/lock", "LockRequest", "LockResponse"],
+  unlock: ["v3lockpb.Lock/Unlock", "lock/unlock", "UnlockRequest", "Response"],
+  campaign: ["v3electionpb.Election/Campaign", "election/campaign", "CampaignRequest", "CampaignResponse"],
+  proclaim: ["v3electionpb.Election/Proclaim", "election/proclaim", "ProclaimRequest", "Response"],
+  leader: ["v3electionpb.Election/Leader", "election/leader", "LeaderRequest", "LeaderResponse"],
+  observe: ["v3electionpb.Election/Observe", "election/observe", "LeaderRequest", "LeaderResponse", "stream"],
+  resign: ["v3electionpb.Election/Resign", "election/resign", "ResignRequest", "Response"],
+  memberList: ["Cluster/MemberList", "cluster/member/list", "Empty", "MemberListResponse"],
+  status: ["Maintenance/Status", "maintenance/status", "Empty", "StatusResponse"],
+  alarm: ["Maintenance/Alarm", "maintenance/alarm", "AlarmRequest", "AlarmResponse"],
+  defragment: ["Maintenance/Defragment", "maintenance/defragment", "Empty", "Response"],
+  moveLeader: ["Maintenance/MoveLeader", "maintenance/transfer-leadership", "MoveLeaderRequest", "Response"],
+  authenticate: ["Auth/Authenticate", "auth/authenticate", "AuthenticateRequest", "AuthenticateResponse"],
+};
+
+export const METHODS = {} as Record<MethodName, Method>;
+export const BY_GRPC_PATH = new Map<string, Method>();
+export const BY_JSON_PATH = new Map<string, Method>();
+
+for (const name of Object.keys(ROWS) as MethodName[]) {
+  const [grpc, json, request, response, kind] = ROWS[name];
+  const grpcPath = grpc.includes(".") ? `/${grpc}` : `/etcdserverpb.${grpc}`;
+  const jsonPaths = json.split(" ");
+  const isStream = kind === "stream";
+  const method = { name, grpcPath, jsonPaths, request: TYPES[request], response: TYPES[response], isStream };
+  METHODS[name] = method;
+  BY_GRPC_PATH.set(grpcPath, method);
+  for (const path of jsonPaths) BY_JSON_PATH.set(`/v3/${path}`, method).set(`/v3beta/${path}`, method);
+}
+
+/** What to use instead of the other methods. The first pattern that matches the gRPC or JSON path applies. */
+const ALTERNATIVES: readonly (readonly [RegExp, string])[] = [
+  [/member\/?add$/i, "use `kvraft member add`"],
+  [/member\/?remove$/i, "use `kvraft member remove`"],
+  [/member\/?update$/i, "use `kvraft member replace`"],
+  [/member\/?promote$/i, "use `kvraft member add` without --learner"],
+  [/snapshot$/i, "use `kvraft backup`"],
+  [/hash(kv)?$/i, "use `kvraft status` to compare the nodes, or `kvraft inspect` to check a data directory"],
+  [/downgrade$/i, "`kvraft status` shows the versions of the nodes and of the cluster"],
+  [/auth\/(auth)?(enable|disable|status)$/i, "authentication is on if the cluster has a secret; see `kvraft user add`"],
+  [/auth\/(user|role)\/?(get|list)$/i, "use `kvraft user list`"],
+  [/auth\/user\/?delete$/i, "use `kvraft user remove`"],
+  [/auth\/(user|role)/i, "use `kvraft user add`, which sets a user's secret, role and prefixes"],
+];
+
+/** Returns the error for a method that is not in `METHODS`. */
+export function unimplemented(fullPath: string): EtcdError {
+  const path = fullPath.slice(0, 100);
+  const advice = ALTERNATIVES.find(([pattern]) => pattern.test(path))?.[1] ?? "`kvraft --help` lists kvraft's commands";
+  return new EtcdError(Status.unimplemented, `kvraft: ${path} is not implemented; ${advice}`);
+}

@@ -1,0 +1,182 @@
+// The response of one call: an ordered queue of messages, written with backpressure.
+//
+// One write is in flight at a time, and the small messages that are queued meanwhile, or in the same tick, share the next one. A
+// large message is encoded one slice at a time, each after the previous one has been written.
+
+import type { EtcdError } from "../errors.js";
+import type { Link } from "./links.js";
+import type { Method } from "./methods.js";
+import type { Protocol } from "./protocols.js";
+import type { Message } from "./schema.js";
+import { countElements, SLICE_WORK, type Pacer, type Slices } from "./slices.js";
+
+/** A stream that has queued this many bytes is behind. */
+const HIGH_WATER_BYTES = 256 << 10;
+/** An estimate of the memory that a queued buffer, or an element of a message that awaits encoding, takes besides its bytes. */
+const OBJECT_BYTES = 128;
+
+export interface OutboxOwner {
+  /** Reports a change of `Outbox.bytes`. `isProgress` says that the client has kept up so far. */
+  onQueued(isProgress: boolean): void;
+  onDrain(): void;
+  fail(error: unknown): void;
+}
+
+interface LargeMessage {
+  readonly slices: Slices;
+  readonly bytes: number;
+}
+
+export class Outbox {
+  /** The memory that the queue and the write in flight take. */
+  bytes = 0;
+  readonly #link: Link;
+  readonly #protocol: Protocol;
+  readonly #method: Method;
+  readonly #pacer: Pacer;
+  readonly #owner: OutboxOwner;
+  #queue: (Buffer | LargeMessage)[] = [];
+  #writingBytes = 0;
+  /** Whether a write is in flight or `#pump` is scheduled. */
+  #isBusy = false;
+  #hasBegun = false;
+  #isInsideMessage = false;
+  #isBehind = false;
+  #state: "open" | "ending" | "ended" = "open";
+  #error: EtcdError | undefined;
+
+  constructor(link: Link, protocol: Protocol, method: Method, pacer: Pacer, owner: OutboxOwner) {
+    this.#link = link;
+    this.#protocol = protocol;
+    this.#method = method;
+    this.#pacer = pacer;
+    this.#owner = owner;
+  }
+
+  /** Queues a message, and returns false if the client is behind. A large one is charged with `maxBytes` at most. */
+  send(message: object, maxBytes: number): boolean {
+    const encoded = this.#protocol.encode(this.#method, message);
+    const wasEmpty = this.bytes === 0;
+    if (!Buffer.isBuffer(encoded)) {
+      const elements = countElements(this.#method.response, message as Message);
+      const bytes = Math.min(SLICE_WORK + elements * OBJECT_BYTES, maxBytes);
+      this.#queue.push({ slices: encoded, bytes });
+      this.bytes += bytes;
+      this.#isBehind = true;
+    } else if (this.#method.isStream) {
+      this.#queue.push(encoded);
+      this.bytes += encoded.length + OBJECT_BYTES;
+      this.#isBehind ||= this.bytes >= HIGH_WATER_BYTES;
+    } else {
+      this.#state = "ended";
+      this.bytes = encoded.length;
+      this.#protocol.reply(this.#link, encoded);
+    }
+    if (!this.#isBusy && this.#state === "open") {
+      this.#isBusy = true;
+      process.nextTick(pump, this);
+    }
+    this.#owner.onQueued(wasEmpty);
+    return !this.#isBehind;
+  }
+
+  /** Ends the response after the queued messages. */
+  end(error: EtcdError | undefined): void {
+    if (this.#state !== "open") return;
+    this.#state = "ending";
+    this.#error = error;
+    if (!this.#isBusy) this.pump();
+  }
+
+  /** Drops the queued messages, and ends the response. Returns false if that needs a reset, because a message is partly sent. */
+  cut(error: EtcdError): boolean {
+    if (this.#state === "ended") return true;
+    if (this.#isInsideMessage) return false;
+    this.#queue = [];
+    this.bytes = this.#writingBytes;
+    this.#error = error;
+    this.#finish();
+    return true;
+  }
+
+  /** Forgets everything, after the link has closed. */
+  discard(): void {
+    this.#state = "ended";
+    this.#queue = [];
+    this.bytes = this.#writingBytes = 0;
+  }
+
+  /** Starts the next write, or ends the response. */
+  pump(): void {
+    this.#isBusy = false;
+    if (this.#state === "ended") return;
+    const [first] = this.#queue;
+    if (Buffer.isBuffer(first)) this.#writeSmall();
+    else if (first !== undefined) this.#awaitSlice(first);
+    else if (this.#state === "ending") this.#finish();
+    else if (this.#isBehind) {
+      this.#isBehind = false;
+      this.#owner.onDrain();
+    }
+  }
+
+  #writeSmall(): void {
+    const large = this.#queue.findIndex((entry) => !Buffer.isBuffer(entry));
+    const batch = this.#queue.splice(0, large < 0 ? Infinity : large) as Buffer[];
+    const bytes = batch.length === 1 ? (batch[0] as Buffer) : Buffer.concat(batch);
+    this.#write(bytes, bytes.length + batch.length * OBJECT_BYTES);
+  }
+
+  #awaitSlice(message: LargeMessage): void {
+    this.#isBusy = true;
+    this.#pacer.wait(() => {
+      try {
+        if (this.#state !== "ended") this.#writeSlice(message);
+      } catch (error) {
+        this.#owner.fail(error);
+      }
+    });
+  }
+
+  #writeSlice(message: LargeMessage): void {
+    const { done, value } = message.slices.next();
+    if (done) {
+      this.#queue.shift();
+      this.#isInsideMessage = false;
+      this.bytes -= message.bytes;
+    } else {
+      this.#pacer.spend(SLICE_WORK);
+      this.bytes += value.length;
+    }
+    if (done || value.length === 0) this.pump();
+    else {
+      this.#isInsideMessage = true;
+      this.#write(value, value.length);
+    }
+    this.#owner.onQueued(true);
+  }
+
+  #write(bytes: Buffer, chargedBytes: number): void {
+    if (!this.#hasBegun) this.#protocol.begin(this.#link);
+    this.#hasBegun = this.#isBusy = true;
+    this.#writingBytes = chargedBytes;
+    this.#link.write(bytes, () => {
+      this.bytes -= this.#writingBytes;
+      this.#writingBytes = 0;
+      this.#owner.onQueued(true);
+      this.pump();
+    });
+  }
+
+  #finish(): void {
+    this.#state = "ended";
+    const error = this.#error;
+    if (!this.#hasBegun) {
+      if (error !== undefined) return this.#protocol.refuse(this.#link, error, this.#method.isStream);
+      this.#protocol.begin(this.#link);
+    }
+    this.#protocol.end(this.#link, error);
+  }
+}
+
+const pump = (outbox: Outbox): void => outbox.pump();

@@ -1,0 +1,145 @@
+// Routes a request by its headers, and admits or refuses it before its body is read.
+
+import { isIP } from "node:net";
+
+import { etcdError, EtcdError, Status } from "../errors.js";
+import { ETCD_VERSION, type Rights } from "../rpc.js";
+import type { Connection } from "./connection.js";
+import { REQUEST_LIMITS } from "./decoding.js";
+import { Exchange, publicError, type Host } from "./exchange.js";
+import { maxJsonBytes } from "./framing.js";
+import { CALL_BYTES } from "./limits.js";
+import { Http2Link, type Link } from "./links.js";
+import { BY_GRPC_PATH, BY_JSON_PATH, unimplemented, type Method } from "./methods.js";
+import { errorBody, GATEWAY, GRPC, JSON_HEADERS, timeoutMsOf, type Protocol } from "./protocols.js";
+
+const VERSIONS = { etcdserver: ETCD_VERSION, etcdcluster: ETCD_VERSION.replace(/\d+$/, "0") };
+
+function deny(): never {
+  throw etcdError("permissionDenied");
+}
+
+/** The rights of a caller of `authenticate`. */
+const NO_RIGHTS: Rights = { user: "(unauthenticated)", check: deny, checkLease: deny, operate: deny };
+
+export class Router {
+  isClosing = false;
+  readonly #host: Host;
+  readonly #hasLeader: () => boolean;
+  readonly #names: ReadonlySet<string>;
+  /** The health check in progress. Probes need no authentication, so concurrent ones share it. */
+  #health: Promise<boolean> | undefined;
+
+  constructor(host: Host, hasLeader: () => boolean, names: readonly string[]) {
+    this.#host = host;
+    this.#hasLeader = hasLeader;
+    this.#names = new Set(["localhost", ...names.map((name) => name.toLowerCase())]);
+  }
+
+  route(link: Link, connection: Connection): void {
+    if (link instanceof Http2Link && link.verb === "POST" && isGrpc(link.headers["content-type"])) {
+      return this.#call(link, connection, GRPC, BY_GRPC_PATH.get(link.path));
+    }
+    const [path = ""] = link.path.split("?", 1);
+    const refusal = this.#browserRefusal(link, connection);
+    if (refusal !== undefined) return refuse(link, 403, Status.permissionDenied, refusal);
+    if (path === "/version" || path === "/health") {
+      if (link.verb !== "GET" && link.verb !== "HEAD") return refuseVerb(link, "GET, HEAD");
+      return path === "/version" ? replyJson(link, 200, VERSIONS) : this.#replyHealth(link);
+    }
+    if (!/^\/v3(beta)?\//.test(path)) {
+      return refuse(link, 404, Status.notFound, "not found; the paths are /v3/..., /version and /health");
+    }
+    if (link.verb !== "POST") return refuseVerb(link, "POST");
+    this.#call(link, connection, GATEWAY, BY_JSON_PATH.get(path));
+  }
+
+  /**
+   * Keeps web pages out. Browsers send `Origin` with every POST, and other clients do not; the content type says nothing, because
+   * `curl -d` sends that of a form. DNS rebinding needs a host name that points at this machine, so on loopback only known names are
+   * accepted. Other addresses are reached by names that the node cannot know, and with TLS the browser itself checks the name.
+   */
+  #browserRefusal({ headers, host }: Link, connection: Connection): string | undefined {
+    if (headers.origin !== undefined)
+      return "web pages may not use this port; send the request without an Origin header";
+    if (host === undefined || !connection.isPlainLoopback) return undefined;
+    const name = host.replace(/:\d+$/, "").replace(/^\[|\]$/g, "");
+    if (isIP(name) !== 0 || this.#names.has(name.toLowerCase())) return undefined;
+    return `unknown host name ${JSON.stringify(name.slice(0, 100))}; use this node's IP address or its advertised URL`;
+  }
+
+  #replyHealth(link: Link): void {
+    this.#health ??= this.#checkHealth().finally(() => (this.#health = undefined));
+    void this.#health.then((isHealthy) => replyJson(link, isHealthy ? 200 : 503, { health: String(isHealthy) }));
+  }
+
+  async #checkHealth(): Promise<boolean> {
+    try {
+      return !this.isClosing && (await this.#host.services.health());
+    } catch (error) {
+      publicError(error, "health", this.#host.logger);
+      return false;
+    }
+  }
+
+  #call(link: Link, connection: Connection, protocol: Protocol, method: Method | undefined): void {
+    let exchange: Exchange;
+    try {
+      if (method === undefined) throw unimplemented(link.path);
+      exchange = this.#admit(link, connection, protocol, method);
+    } catch (thrown) {
+      const name = method?.name ?? "unknown";
+      const error = publicError(thrown, name, this.#host.logger);
+      protocol.refuse(link, error, method?.isStream ?? false);
+      return this.#host.onCall?.(name, error.status, 0);
+    }
+    connection.calls.add(exchange);
+    exchange.start();
+  }
+
+  /** @throws EtcdError */
+  #admit(link: Link, connection: Connection, protocol: Protocol, method: Method): Exchange {
+    const host = this.#host;
+    const { headers } = link;
+    if (this.isClosing) throw etcdError("stopped");
+    const token = protocol.metadata(headers, "token") ?? headers.authorization;
+    const credentials = { token, certificate: connection.certificate, address: connection.address };
+    let rights = NO_RIGHTS;
+    if (method.name !== "authenticate") {
+      rights = host.services.identify(credentials);
+      connection.hasAuthenticated = true;
+    }
+    const requiresLeader = protocol.metadata(headers, "hasleader") === "true";
+    if (requiresLeader && !this.#hasLeader()) throw etcdError("noLeader");
+    const timeout = headers["grpc-timeout"] as string | undefined;
+    const timeoutMs = timeout === undefined ? Infinity : timeoutMsOf(timeout);
+    if (Number.isNaN(timeoutMs)) {
+      throw new EtcdError(Status.invalidArgument, `kvraft: malformed grpc-timeout "${timeout?.slice(0, 20)}"`);
+    }
+    if (protocol === GATEWAY && !method.isStream && Number(headers["content-length"]) > maxJsonBytes(REQUEST_LIMITS)) {
+      throw etcdError("requestTooLarge");
+    }
+    const { maxCalls, maxCallsPerConnection } = host.limits;
+    if (host.calls >= maxCalls || connection.calls.size >= maxCallsPerConnection || !host.budget.reserve(CALL_BYTES)) {
+      throw etcdError("tooManyRequests");
+    }
+    const onClose = connection.onCallClosed;
+    return new Exchange(host, { link, protocol, method, credentials, rights, requiresLeader, timeoutMs, onClose });
+  }
+}
+
+function isGrpc(contentType: string | undefined): boolean {
+  return contentType === "application/grpc" || /^application\/grpc(\+proto)?(;|$)/.test(contentType ?? "");
+}
+
+function replyJson(link: Link, status: number, body: object): void {
+  link.reply(status, JSON_HEADERS, Buffer.from(JSON.stringify(body)));
+}
+
+function refuse(link: Link, httpStatus: number, status: number, text: string, headers = {}): void {
+  link.reply(httpStatus, { ...JSON_HEADERS, ...headers }, errorBody(new EtcdError(status, `kvraft: ${text}`)));
+}
+
+function refuseVerb(link: Link, allow: string): void {
+  refuse(link, 405, Status.unimplemented, `this path takes only ${allow}`, { allow });
+}

@@ -1,0 +1,157 @@
+// The schema of etcd's messages, which drives both the protobuf and the JSON codec.
+//
+// A field is `name:type`, with etcd's spelling; a bare name is an int64. Fields are numbered from 1 unless `=n` says otherwise. A
+// trailing `*` marks a repeated field, and `?` a member of the message's oneof. The scalar types say how a field appears in
+// ../messages.ts: `key` is a `ByteString`, `value` a `Value`, `id` an int64 that keeps all its bits, and `uid` such a uint64.
+
+const ENUMS: Record<string, string> = {
+  SortOrder: "NONE ASCEND DESCEND",
+  SortTarget: "KEY VERSION CREATE MOD VALUE",
+  CompareResult: "EQUAL GREATER LESS NOT_EQUAL",
+  CompareTarget: "VERSION CREATE MOD VALUE LEASE",
+  EventType: "PUT DELETE",
+  FilterType: "NOPUT NODELETE",
+  AlarmAction: "GET ACTIVATE DEACTIVATE",
+  AlarmType: "NONE NOSPACE CORRUPT",
+};
+
+const MESSAGES = {
+  Empty: "",
+  Header: "cluster_id:uid member_id:uid revision raft_term",
+  Response: "header:Header",
+  KeyValue: "key:key create_revision mod_revision version value:value lease:id",
+
+  RangeRequest: `key:key range_end:key limit revision sort_order:SortOrder sort_target:SortTarget serializable:bool
+    keys_only:bool count_only:bool min_mod_revision max_mod_revision min_create_revision max_create_revision`,
+  RangeResponse: "header:Header kvs:KeyValue* more:bool count",
+  PutRequest: "key:key value:value lease:id prev_kv:bool ignore_value:bool ignore_lease:bool",
+  PutResponse: "header:Header prev_kv:KeyValue",
+  DeleteRangeRequest: "key:key range_end:key prev_kv:bool",
+  DeleteRangeResponse: "header:Header deleted prev_kvs:KeyValue*",
+  Compare: `result:CompareResult target:CompareTarget key:key
+    version? create_revision? mod_revision? value:value? lease:id? range_end:key=64`,
+  RequestOp: `request_range:RangeRequest? request_put:PutRequest? request_delete_range:DeleteRangeRequest?
+    request_txn:TxnRequest?`,
+  ResponseOp: `response_range:RangeResponse? response_put:PutResponse? response_delete_range:DeleteRangeResponse?
+    response_txn:TxnResponse?`,
+  TxnRequest: "compare:Compare* success:RequestOp* failure:RequestOp*",
+  TxnResponse: "header:Header succeeded:bool responses:ResponseOp*",
+  CompactionRequest: "revision physical:bool",
+
+  WatchRequest: "create_request:WatchCreateRequest? cancel_request:WatchCancelRequest? progress_request:Empty?",
+  WatchCreateRequest: `key:key range_end:key start_revision progress_notify:bool filters:FilterType* prev_kv:bool
+    watch_id:id fragment:bool`,
+  WatchCancelRequest: "watch_id:id",
+  WatchEvent: "type:EventType kv:KeyValue prev_kv:KeyValue",
+  WatchResponse: `header:Header watch_id:id created:bool canceled:bool compact_revision cancel_reason:string
+    fragment:bool events:WatchEvent*=11`,
+
+  LeaseRequest: "ID:id",
+  LeaseGrantRequest: "TTL ID:id",
+  LeaseResponse: "header:Header ID:id TTL",
+  LeaseTimeToLiveRequest: "ID:id keys:bool",
+  LeaseTimeToLiveResponse: "header:Header ID:id TTL grantedTTL keys:key*",
+  LeaseLeasesResponse: "header:Header leases:LeaseRequest*",
+
+  LockRequest: "name:key lease:id",
+  LockResponse: "header:Header key:key",
+  UnlockRequest: "key:key",
+  LeaderKey: "name:key key:key rev lease:id",
+  CampaignRequest: "name:key lease:id value:value",
+  CampaignResponse: "header:Header leader:LeaderKey",
+  ProclaimRequest: "leader:LeaderKey value:value",
+  ResignRequest: "leader:LeaderKey",
+  LeaderRequest: "name:key",
+  LeaderResponse: "header:Header kv:KeyValue",
+
+  Member: "ID:uid name:string peerURLs:string* clientURLs:string* isLearner:bool",
+  MemberListResponse: "header:Header members:Member*",
+  StatusResponse: `header:Header version:string dbSize leader:uid raftIndex raftTerm raftAppliedIndex errors:string*
+    dbSizeInUse isLearner:bool`,
+  AlarmRequest: "action:AlarmAction memberID:uid alarm:AlarmType",
+  AlarmMember: "memberID:uid alarm:AlarmType",
+  AlarmResponse: "header:Header alarms:AlarmMember*",
+  MoveLeaderRequest: "targetID:uid",
+  AuthenticateRequest: "name:string password:string",
+  AuthenticateResponse: "header:Header token:string",
+};
+
+/** The kinds before `key` are varints in protobuf, and the others are length-delimited. */
+export const Kind = { int: 0, id: 1, uid: 2, bool: 3, enum: 4, key: 5, value: 6, string: 7, message: 8 } as const;
+export type Kind = (typeof Kind)[keyof typeof Kind];
+
+export type TypeName = keyof typeof MESSAGES;
+export type Message = Record<string, unknown>;
+
+export interface Field {
+  /** The name in JSON. */
+  readonly name: string;
+  /** The name in ../messages.ts. */
+  readonly property: string;
+  readonly number: number;
+  /** The field's number and wire type, as protobuf writes them. */
+  readonly tag: number;
+  readonly kind: Kind;
+  readonly isRepeated: boolean;
+  readonly isOneof: boolean;
+  /** The type of a message field. */
+  readonly type: Type | undefined;
+  /** The names of an enum's values. */
+  readonly names: readonly string[];
+}
+
+export interface Type {
+  readonly name: string;
+  readonly fields: Field[];
+  readonly byNumber: (Field | undefined)[];
+  /** The fields by their name and by its camelCase form. */
+  readonly byName: Map<string, Field>;
+  /** A message in which every field has its default. */
+  readonly defaults: Message;
+  /** Whether the message can contain a repeated field, at any depth. Only such a message is encoded in slices. */
+  hasLists: boolean;
+}
+
+/** The default of every repeated field. */
+export const NO_ITEMS: readonly unknown[] = Object.freeze([]);
+
+export const TYPES = {} as Record<TypeName, Type>;
+for (const name of Object.keys(MESSAGES) as TypeName[]) {
+  TYPES[name] = { name, fields: [], byNumber: [], byName: new Map(), defaults: {}, hasLists: false };
+}
+for (const type of Object.values(TYPES)) {
+  for (const text of MESSAGES[type.name as TypeName].match(/\S+/g) ?? []) addField(type, text);
+}
+for (const type of Object.values(TYPES)) type.hasLists = hasLists(type);
+
+function addField(owner: Type, text: string): void {
+  const [, name = "", typeName = "int", mark, given] = /^(\w+)(?::(\w+))?([*?])?(?:=(\d+))?$/.exec(text) ?? [];
+  const type = (TYPES as Record<string, Type>)[typeName];
+  const names = ENUMS[typeName]?.split(" ") ?? [];
+  const kind = type ? Kind.message : names.length > 0 ? Kind.enum : Kind[typeName as keyof typeof Kind];
+  const number = given === undefined ? owner.fields.length + 1 : Number(given);
+  const camelCase = name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+  const property = camelCase.replace(/^[A-Z]+|(?<=[A-Z])[A-Z]+/g, (letters) => letters.toLowerCase());
+  const tag = number * 8 + (kind < Kind.key ? 0 : 2);
+  const field = { name, property, number, tag, kind, isRepeated: mark === "*", isOneof: mark === "?", type, names };
+  owner.fields.push(field);
+  owner.byNumber[number] = field;
+  owner.byName.set(name, field).set(camelCase, field);
+  owner.defaults[property] = defaultOf(field);
+}
+
+function defaultOf({ isRepeated, kind }: Field): unknown {
+  if (isRepeated) return NO_ITEMS;
+  if (kind === Kind.message) return null;
+  return kind === Kind.bool ? false : kind < Kind.key ? 0 : "";
+}
+
+/** The recursion ends, because every cycle in the schema passes through a repeated field. */
+function hasLists({ fields }: Type): boolean {
+  return fields.some(({ isRepeated, type }) => isRepeated || (type !== undefined && hasLists(type)));
+}
+
+/** Whether a singular field has its default, which neither protobuf nor JSON sends. */
+export function isDefault(value: unknown): boolean {
+  return !value || (value instanceof Uint8Array && value.length === 0);
+}

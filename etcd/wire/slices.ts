@@ -1,0 +1,86 @@
+// Time slicing: how large a message may be to be encoded at once, and the scheduler for the work beyond that.
+//
+// Work is measured in bytes, plus a fixed amount for each message or element.
+
+import { Queue } from "../../runtime/index.js";
+import { Kind, type Field, type Message, type Type } from "./schema.js";
+
+/** The work of one slice, which takes a few milliseconds at most. */
+export const SLICE_WORK = 256 << 10;
+export const ELEMENT_WORK = 64;
+/** A message with more work than this is encoded in slices. */
+const MAX_SMALL_WORK = 64 << 10;
+
+/** The encoding of a large message. Each step is one slice of work, and its output may be empty. */
+export type Slices = Generator<Buffer, void, void>;
+
+/** Whether a message needs slices. It looks at a bounded part of the message. */
+export function isLarge(type: Type | undefined, message: unknown): type is Type {
+  return type !== undefined && type.hasLists && workLeft(type, message as Message, MAX_SMALL_WORK) < 0;
+}
+
+function workLeft(type: Type, message: Message, budget: number): number {
+  let left = budget;
+  for (const field of type.fields) {
+    if (field.kind < Kind.key) continue;
+    const value = message[field.property];
+    if (!value) continue;
+    if (!field.isRepeated) left = workLeftAfter(field, value, left);
+    else {
+      for (const item of value as unknown[]) if ((left = workLeftAfter(field, item, left - ELEMENT_WORK)) < 0) break;
+    }
+    if (left < 0) break;
+  }
+  return left;
+}
+
+function workLeftAfter({ type }: Field, value: unknown, left: number): number {
+  return type === undefined ? left - (value as string).length : workLeft(type, value as Message, left);
+}
+
+/** Counts the elements of all repeated fields, without visiting those that cannot contain further ones. */
+export function countElements(type: Type, message: Message): number {
+  let count = 0;
+  for (const field of type.fields) {
+    const value = message[field.property];
+    if (!value) continue;
+    const items = (field.isRepeated ? value : [value]) as Message[];
+    if (field.isRepeated) count += items.length;
+    if (field.type?.hasLists) for (const item of items) count += countElements(field.type, item);
+  }
+  return count;
+}
+
+/** A work budget that many calls share. When it is spent, they continue in later turns of the event loop, in FIFO order. */
+export class Pacer {
+  #spent = 0;
+  readonly #waiting = new Queue<() => void>();
+  #isScheduled = false;
+
+  /** Whether the caller must `wait` before it does more work. */
+  get isSpent(): boolean {
+    return this.#spent >= SLICE_WORK;
+  }
+
+  spend(work: number): void {
+    this.#spent += work;
+  }
+
+  wait(resume: () => void): void {
+    this.#waiting.push(resume);
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.#waiting.length === 0) return;
+    this.#isScheduled = true;
+    setImmediate(this.#runTurn);
+  }
+
+  readonly #runTurn = (): void => {
+    this.#spent = 0;
+    for (let left = this.#waiting.length; left > 0 && !this.isSpent; left--) this.#waiting.shift()?.();
+    this.#isScheduled = false;
+    this.#schedule();
+  };
+}
