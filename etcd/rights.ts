@@ -1,11 +1,11 @@
 // Prefix permissions on the etcd port. The node's own client may do everything, so the services check each request here first.
 //
 // The rules are those of the native port (server/access.ts and kvraft/server/lease-guard.ts). A user's prefixes are text, and keys
-// are bytes, so the prefixes are compared in UTF-8.
+// are bytes, so the prefixes are converted to bytes.
 
-import { KvraftError } from "../runtime/index.js";
+import { isWellFormed, KvraftError } from "../runtime/index.js";
 import type { Caller } from "../labrpc/internal.js";
-import type { ByteString } from "../kvraft/internal.js";
+import { fromByteString, toByteString, type ByteString } from "../kvraft/internal.js";
 import type { AuthHost, AuthUser, AuthUsers } from "./auth-host.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
 import type { Int64 } from "./messages.js";
@@ -28,19 +28,18 @@ function prefixesOf(user: AuthUser | undefined, right: Right): readonly Prefix[]
   if (user === undefined) return [];
   let prefixes = encoded.get(user[right]);
   if (prefixes === undefined) {
-    // A prefix with a lone surrogate has no UTF-8, and permits nothing.
-    const starts = user[right]
-      .filter((text) => !/\p{Surrogate}/u.test(text))
-      .map((text) => Buffer.from(text).toString("latin1"));
+    // A prefix with a lone surrogate has no bytes, and permits nothing.
+    const starts = user[right].filter(isWellFormed).map(toByteString);
     prefixes = starts.sort((a, b) => a.length - b.length).map((start) => ({ start, end: endOf(start) }));
     encoded.set(user[right], prefixes);
   }
   return prefixes;
 }
 
-/** UTF-8 has no byte 0xff, so the last byte can always be incremented. */
+/** As in etcd, the last byte below 0xff is incremented. If there is none, the result has a character above every byte. */
 function endOf(start: ByteString): ByteString {
-  return start && start.slice(0, -1) + String.fromCharCode(start.charCodeAt(start.length - 1) + 1);
+  const stem = start.replace(/\xff+$/, "") || start;
+  return stem && stem.slice(0, -1) + String.fromCharCode(stem.charCodeAt(stem.length - 1) + 1);
 }
 
 function prefixAround(prefixes: readonly Prefix[], key: ByteString): Prefix | undefined {
@@ -48,8 +47,7 @@ function prefixAround(prefixes: readonly Prefix[], key: ByteString): Prefix | un
   return undefined;
 }
 
-const shown = (key: ByteString): string =>
-  JSON.stringify(Buffer.from(key.slice(0, MAX_SHOWN_BYTES), "latin1").toString());
+const shown = (key: ByteString): string => JSON.stringify(fromByteString(key.slice(0, MAX_SHOWN_BYTES)));
 
 /** @throws EtcdError with a status after which clients retry, if the node's replica of the users may be stale. */
 export function checkCurrent(users: AuthUsers): void {

@@ -10,6 +10,7 @@ import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
 import { leaseOfPut, OpKind, QueryKind, type Query, type TransactionOp, type WriteOp } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
+import { fromByteString } from "../keys.js";
 import type { KvStore } from "../store/kv-store.js";
 import { prefixEnd } from "../store/ordered-map.js";
 
@@ -30,12 +31,18 @@ const FOREIGN_LEASE = "this lease has a key that the caller may not write; open 
  * committed.
  */
 export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => boolean): Guard<WriteOp, Query> {
+  /** A prefix of a key's text need not be a prefix of its bytes, for example if it ends within a surrogate pair. */
+  const storedPrefix = (key: string, text: string | undefined): string | undefined => {
+    const prefix = text === undefined ? undefined : store.leases.encodeKey(text);
+    return prefix !== undefined && key.startsWith(prefix) ? prefix : undefined;
+  };
   /** Skip scan: the lease's keys are sorted, so one check covers all that lie under one of the caller's prefixes. */
   const ofLease = (caller: Caller, id: Int64): string | null => {
     const lease = store.leases.get(id);
     for (let key = lease?.keyFrom(""); key !== undefined;) {
-      if (guard.command(caller, [OpKind.delete, key]) !== null) return FOREIGN_LEASE;
-      const prefix = guard.writablePrefix?.(userOf(caller), key);
+      const text = fromByteString(key);
+      if (guard.command(caller, [OpKind.delete, text]) !== null) return FOREIGN_LEASE;
+      const prefix = storedPrefix(key, guard.writablePrefix?.(userOf(caller), text));
       const next = prefix === undefined ? `${key}\0` : prefixEnd(prefix);
       key = next === "" ? undefined : lease?.keyFrom(next);
     }

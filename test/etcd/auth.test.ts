@@ -237,8 +237,16 @@ test(
   "a range must lie within one permitted prefix",
   alone(async (start) => {
     const { user, lines } = start();
-    const rights = await user("web", ["a/b/", "a/", "a0", "é", "\ud83d"], []);
-    const allowed = [["a/"], ["a/\xff"], ["a/", "a0"], ["a/b/", "a/c"], ["a/z", "a/a"], [bytesOf("é"), bytesOf("ê")]];
+    const rights = await user("web", ["a/b/", "a/", "a0", "é", "\ud83d", "k\u{10feff}"], []);
+    const allowed = [
+      ["a/"],
+      ["a/\xff"],
+      ["k\xff", "l"],
+      ["a/", "a0"],
+      ["a/b/", "a/c"],
+      ["a/z", "a/a"],
+      [bytesOf("é"), bytesOf("ê")],
+    ];
     for (const [key, end = ""] of allowed) rights.check("read", key!, end);
     const denied = [["a"], [""], ["a", "a0"], ["a/", "a0\0"], ["a/", "a1"], ["a/", "\0"], ["\0", "\0"], ["é"]];
     for (const [key, end = ""] of [...denied, [bytesOf("\ufffd")]])

@@ -7,7 +7,7 @@ import type { Caller } from "../../labrpc/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 
 const BY = { rules: 2, limits: NO_LIMITS };
-const RIGHTS: Record<string, string[]> = { a: ["a/", "z/"], b: ["b/"] };
+const RIGHTS: Record<string, string[]> = { a: ["a/", "z/", "é/", "\uffee/", "\ud83d"], b: ["b/"] };
 const [A, B] = ["a", "b"].map((name) => ({ role: "client", name })) as [Caller, Caller];
 const KEEP = [QueryKind.renewLease, 7] as const;
 const FOREIGN: unknown = expect.stringContaining("has a key that the caller may not write");
@@ -33,6 +33,14 @@ test("a keep-alive takes one check for each prefix, and still finds a single for
   expect(guard.question(B, KEEP)).toEqual(FOREIGN);
   store.apply([OpKind.put, "m", "", 7], BY);
   expect([guard.question(A, KEEP), guard.command(A, [OpKind.revoke, 7])]).toEqual([FOREIGN, FOREIGN]);
+});
+
+test("prefixes that are not ASCII cover their keys, and no others", () => {
+  const { store, state, guard } = scene();
+  for (const key of ["é/1", "é/2", "\uffee/1", "\uffee/2", "😀", "😁"]) store.apply([OpKind.put, key, "", 7], BY);
+  expect([guard.question(A, KEEP), state.checks]).toEqual([null, 4]);
+  store.apply([OpKind.put, "\ufffd", "", 7], BY);
+  expect(guard.question(A, KEEP)).toEqual(FOREIGN);
 });
 
 test("the owner of a lease survives a renewal and a snapshot, and no client can name one", async () => {
