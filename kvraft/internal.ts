@@ -21,3 +21,5 @@ export type { Changeset, Removal } from "./store/changeset.js";
 export type { Past } from "./store/history.js";
 export type { Item } from "./store/items.js";
 export type { StoreListener } from "./store/kv-store.js";
+export { sizeOf } from "./client/arguments.js";
+export { KV_SERVICE } from "./server/server.js";

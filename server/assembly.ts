@@ -1,5 +1,5 @@
-// An `Assembly` owns the parts of one node. It starts the identity, peer connections, groups, listener and HTTP server, then seeks
-// admission. It stops them in the opposite order.
+// An `Assembly` owns the parts of one node. It starts the identity, peer connections, groups, etcd port, listener and HTTP server,
+// then seeks admission. It stops the etcd port first, while its calls can still finish, and the others in the opposite order.
 
 import type { EventEmitter } from "node:events";
 
@@ -17,6 +17,7 @@ import type { ClusterMembers } from "./cluster-members.js";
 import { clusterViewOf } from "./cluster-view.js";
 import type { ResolvedNode } from "./config.js";
 import { addServices } from "./deprecated-options.js";
+import { loadEtcdPort } from "./etcd-port.js";
 import { CloseTimeoutError, Group, type AnyStateMachine, type GroupListener } from "./group.js";
 import type { GroupClient } from "./group-client.js";
 import { groupConfigOf } from "./group-config.js";
@@ -27,7 +28,7 @@ import { NodeMetrics } from "./metrics.js";
 import { EventRelay } from "./node-events.js";
 import { listenFor } from "./node-listener.js";
 import type { NodeEvents, NodeOptions } from "./node-options.js";
-import type { NodeParts } from "./node-parts.js";
+import type { EtcdPort, NodeParts } from "./node-parts.js";
 import { clusterStatus } from "./node-status.js";
 import type { Sample } from "./load.js";
 import { OwnClients } from "./own-clients.js";
@@ -86,6 +87,7 @@ export class Assembly implements NodeParts {
   readonly events: EventRelay;
   #transport: TransportServer | undefined;
   http: HttpServer | undefined;
+  etcd: EtcdPort | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(node: Facade, config: ResolvedNode, options: NodeOptions) {
@@ -145,6 +147,7 @@ export class Assembly implements NodeParts {
     const config = this.config;
     try {
       if (hasPort && !config.enableDataPersistence) this.#warnOfLoss();
+      const openEtcdPort = config.etcd && (await loadEtcdPort(config, config.etcd));
       const identity = await Identity.open(config, this.runtime, this.#disk);
       this.#identity = identity;
       this.#peers = new Peers(config, this.transportOptions, identity);
@@ -181,6 +184,8 @@ export class Assembly implements NodeParts {
         clock,
         logger: this.logger,
       });
+      // This port opens first, so that every status that a peer gets has its URL.
+      if (openEtcdPort !== undefined) this.etcd = await openEtcdPort(this);
       if (hasPort) this.#transport = await awaitName(waitFor(config.bind), () => listenFor(this, this.#node, joining));
       if (config.http !== undefined) {
         const metrics = this.metrics ?? new NodeMetrics(() => this.#node.status());
@@ -200,12 +205,15 @@ export class Assembly implements NodeParts {
         });
       }
     } catch (error) {
+      await this.etcd?.close(0);
+      await this.#ownClients?.close(0);
       await this.#stop(0);
       throw error;
     }
     this.events.release();
     const address = hasPort ? addressText(this.transport.address) : null;
-    this.logger.info({ node: this.id, address, groups: [...this.listed.keys()] }, "the node has started");
+    const etcd = this.etcd && { etcd: this.etcd.url };
+    this.logger.info({ node: this.id, address, ...etcd, groups: [...this.listed.keys()] }, "the node has started");
   }
 
   #joiningCluster(): JoiningCluster {
@@ -328,6 +336,10 @@ export class Assembly implements NodeParts {
     return this.#transport;
   }
 
+  get advertised(): TransportServer["advertised"] | undefined {
+    return this.#transport?.advertised;
+  }
+
   close(timeoutMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {
     this.#closing ??= this.#close(timeoutMs, diskTimeoutMs);
     return this.#closing;
@@ -339,8 +351,9 @@ export class Assembly implements NodeParts {
     this.system.stop();
     const { clock } = this.runtime;
     const end = clock.now() + timeoutMs;
-    await this.clients.close(Math.min(timeoutMs, CLERK_CLOSE_MS));
     const left = (): number => Math.max(0, end - clock.now());
+    if (this.etcd !== undefined) await this.etcd.close(Math.min(timeoutMs * DRAIN_FRACTION, CLERK_CLOSE_MS));
+    await this.clients.close(Math.min(left(), CLERK_CLOSE_MS));
     const transferMs = Math.min(left() * (1 - DRAIN_FRACTION), 2 * this.config.electionTimeout);
     const connected = (): number[] => this.peers.ids.filter((id) => this.peers.isConnected(id));
     await Promise.all([...this.groups.values()].map((group) => group.resignation.handOver(transferMs, connected)));

@@ -6,11 +6,12 @@ import { mustBe, resolveSettings, type Resolved } from "../runtime/index.js";
 import { parseUserSecret } from "../transport/index.js";
 import { ConfigError, configured } from "./config-error.js";
 import { withoutSchema } from "./config-sources.js";
+import { resolveEtcd, type EtcdSettings, type ResolvedEtcd } from "./etcd-config.js";
 import { clusterSettings, nodeSettings } from "./settings.js";
 import type { ClusterConfig, DeprecatedNodeSettings, NodeAddress } from "./settings.js";
 import { decodeText, expandHome } from "./typed-files.js";
 
-const LOOPBACK = /^(localhost|::1|127(\.\d{1,3}){3})$/;
+export const LOOPBACK = /^(localhost|::1|127(\.\d{1,3}){3})$/;
 
 type GivenCluster = Resolved<typeof clusterSettings>;
 type GivenNode = Resolved<typeof nodeSettings>;
@@ -25,7 +26,7 @@ export interface ResolvedCluster extends Readonly<Pick<GivenCluster, "clusterId"
 
 type Simple = Exclude<
   keyof GivenNode,
-  keyof GivenCluster | "myid" | "bind" | "heartbeatInterval" | "httpHost" | "httpPort"
+  keyof GivenCluster | "myid" | "bind" | "heartbeatInterval" | "httpHost" | "httpPort" | keyof EtcdSettings
 >;
 
 export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, Simple>>, DeprecatedNodeSettings {
@@ -35,6 +36,7 @@ export interface ResolvedNode extends ResolvedCluster, Readonly<Pick<GivenNode, 
   readonly bind: { readonly host: string; readonly port: number };
   readonly heartbeatInterval: number;
   readonly http: { readonly host: string; readonly port: number; readonly isStatusLocal?: boolean } | undefined;
+  readonly etcd: ResolvedEtcd | undefined;
 }
 
 /** @throws ConfigError naming the field. */
@@ -55,7 +57,8 @@ function completed({ nodes, clusterId, secret, secretFile, tls }: GivenCluster):
 /** @throws ConfigError naming the field. */
 export function resolveNode(values: object): ResolvedNode {
   return configured(() => {
-    const { httpHost, httpPort, bind, ...config } = resolveSettings(nodeSettings, withoutSchema(values));
+    const given = resolveSettings(nodeSettings, withoutSchema(values));
+    const { httpHost, httpPort, etcdPort: _p, etcdHost: _h, etcdUrl: _u, etcdGroup: _g, ...config } = given;
     const { myid, electionTimeout, heartbeatInterval = Math.max(1, Math.floor(electionTimeout / 5)) } = config;
     const dataDir = expandHome(config.dataDir);
     const cluster = completed(config);
@@ -84,18 +87,21 @@ export function resolveNode(values: object): ResolvedNode {
       const or = `restore ${join(resolve(dataDir), `node-${myid}`)} from a copy, or remove it and start empty`;
       throw new ConfigError("replaceLostData", `replaceLostData: there is no other node to copy from; ${or}`);
     }
+    const bind = { host: address.host, port: address.port, ...config.bind };
+    const http = httpOf(httpHost, httpPort, config);
     return {
       ...config,
       ...cluster,
       myid,
       address,
-      bind: { host: address.host, port: address.port, ...bind },
+      bind,
       heartbeatInterval,
       timeout: electionTimeout,
       learningInterval: heartbeatInterval,
       followerRest: config.followerBatchMs,
       dataDir: resolve(dataDir),
-      http: httpOf(httpHost, httpPort, config),
+      http,
+      etcd: resolveEtcd(given, config.groups, { "the node itself": bind, httpPort: http }),
     };
   });
 }

@@ -1,4 +1,4 @@
-import type { AuthHost } from "../etcd/auth.js";
+import type { AuthHost } from "../etcd/index.js";
 import type { NodeParts } from "./node-parts.js";
 
 /** Gives the etcd port the secrets, users and audit log of the native port. */

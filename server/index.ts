@@ -44,7 +44,7 @@ export { PaxosClient, type PaxosClientOptions } from "./mypaxos/client.js";
 export type { PaxosConfig } from "./mypaxos/config.js";
 export { PaxosNode, startPaxosNode, type PaxosNodeEvents, type PaxosNodeOptions } from "./mypaxos/node.js";
 export type { Sample as NodeAnswer } from "./load.js";
-export type { GroupStatus, NodeStatus, PeerStatus, StoreStatus } from "./status.js";
+export type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, StoreStatus } from "./status.js";
 export { VersionError, type Waiting } from "../service/internal.js";
 export {
   CorruptLogError,

@@ -4,7 +4,8 @@ import type { Services } from "../labrpc/internal.js";
 import type { GroupObserver } from "./observer.js";
 import { RELEASE } from "./release.js";
 import { ERROR_REASONS, reportingErrors } from "./request-errors.js";
-import { fullness, NEARLY_FULL, notReady, type GroupStatus, type NodeStatus, type PeerStatus } from "./status.js";
+import { fullness, NEARLY_FULL, notReady } from "./status.js";
+import type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus } from "./status.js";
 import { Counter, Gauge, Histogram, Registry, type LabelValues } from "./vendor/prom-client.js";
 
 /** Histogram buckets from 0.1 ms, one fsync on a fast disk, up to latencies that only occur in an outage. */
@@ -85,6 +86,12 @@ const NODE_GAUGES: Gauges<NodeStatus> = {
   ],
 };
 
+/** A node without `etcdPort` has no samples of these gauges. */
+const ETCD_GAUGES: Gauges<EtcdStatus> = {
+  kvraft_etcd_connections: ["open connections to etcd's API", (etcd) => etcd.connections],
+  kvraft_etcd_watches: ["open watches of etcd's API", (etcd) => etcd.watches],
+};
+
 /** The Prometheus metrics of one node. Each node has its own registry, so that two nodes in one process do not mix. */
 export class NodeMetrics {
   readonly #registry = new Registry();
@@ -92,6 +99,12 @@ export class NodeMetrics {
   readonly #leaders = this.#counter("kvraft_leader_changes_total", "leader changes seen by the node");
   readonly #snapshots = this.#counter("kvraft_snapshots_total", "snapshots taken or installed", "origin");
   readonly #errors = this.#counter("kvraft_request_errors_total", "client requests that were not served", "reason");
+  readonly #etcdCalls = this.#counter(
+    "kvraft_etcd_calls_total",
+    "finished calls and streams of etcd's API, by method and gRPC status",
+    "method",
+    "status",
+  );
   readonly #sync = this.#histogram("kvraft_sync_seconds", "duration of one fsync");
   readonly #append = this.#histogram("kvraft_append_seconds", "time from a log write until it is durable on this node");
   readonly #commit = this.#histogram("kvraft_commit_seconds", "time from a log write until it is committed");
@@ -120,6 +133,12 @@ export class NodeMetrics {
     for (const [name, [help, read]] of Object.entries(NODE_GAUGES)) {
       this.#gauge(name, help, [], () => [[{}, read(status(), status())]]);
     }
+    for (const [name, [help, read]] of Object.entries(ETCD_GAUGES)) {
+      this.#gauge(name, help, ["group"], () => {
+        const { etcd } = status();
+        return etcd === undefined ? [] : [[{ group: etcd.group }, read(etcd, status())]];
+      });
+    }
     this.#gauge("kvraft_build_info", "always 1; the label names the release", ["release"], () => [
       [{ release: RELEASE }, 1],
     ]);
@@ -131,7 +150,16 @@ export class NodeMetrics {
 
   async text(): Promise<string> {
     this.#status = this.#readStatus();
+    if (this.#status.etcd !== undefined) this.#copyCalls(this.#status.etcd);
     return this.#registry.metrics();
+  }
+
+  /** The etcd port counts its calls itself, because a labelled counter is too slow for every call. */
+  #copyCalls({ group, calls }: EtcdStatus): void {
+    this.#etcdCalls.reset();
+    for (const [method, counts] of Object.entries(calls)) {
+      for (const [status, count] of Object.entries(counts)) this.#etcdCalls.inc({ group, method, status }, count);
+    }
   }
 
   electionStarted(group: string): void {

@@ -10,8 +10,19 @@ import type { NodeMetrics } from "./metrics.js";
 import type { EventRelay } from "./node-events.js";
 import type { OwnClients } from "./own-clients.js";
 import type { Peers } from "./peers.js";
+import type { EtcdStatus } from "./status.js";
 import type { UserStore } from "./users.js";
 import type { ConnectOptions, Logger, TransportServer } from "../transport/index.js";
+
+/** A node's open port for etcd's API. */
+export interface EtcdPort {
+  readonly address: { readonly host: string; readonly port: number };
+  /** The advertised URL. */
+  readonly url: string;
+  status(): EtcdStatus;
+  /** Refuses new calls, and gives those in flight `timeoutMs` to finish. */
+  close(timeoutMs: number): Promise<void>;
+}
 
 /** The parts of a started node, for the code that works with several of them. `Assembly` owns them. */
 export interface NodeParts {
@@ -37,8 +48,11 @@ export interface NodeParts {
   readonly access: Access;
   readonly events: EventRelay;
   readonly transport: TransportServer;
+  /** The address that the listener advertises, or undefined until it is open. */
+  readonly advertised: TransportServer["advertised"] | undefined;
   readonly transportOptions: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory">;
   readonly http: HttpServer | undefined;
+  readonly etcd: EtcdPort | undefined;
   /** @throws InvalidArgumentError if there is no such group. */
   group(name: string): Group;
 }

@@ -48,6 +48,11 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
     return this.#parts.http?.address ?? null;
   }
 
+  /** The address at which the node serves etcd's API, or null if `etcdPort` is not set. */
+  get etcdAddress(): { readonly host: string; readonly port: number } | null {
+    return this.#parts.etcd?.address ?? null;
+  }
+
   /** A client of the first key/value group. It tries this node first, and the others if this node is not the leader. */
   get clerk(): Clerk {
     const [first] = this.#parts.config.groups;

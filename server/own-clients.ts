@@ -6,6 +6,7 @@ import { GROUP_SERVICE, type Group } from "./group.js";
 import { GroupClient } from "./group-client.js";
 import { withFailFast, untilClosed } from "./local-end.js";
 import type { Peers } from "./peers.js";
+import { PooledClient } from "./pooled-client.js";
 
 export interface OwnClientsOptions {
   readonly peers: Peers;
@@ -19,6 +20,7 @@ export class OwnClients {
   readonly #options: OwnClientsOptions;
   readonly #clerks = new Map<string, Clerk>();
   readonly #groupClients = new Map<string, GroupClient<unknown, unknown, unknown>>();
+  readonly #pooled = new Map<string, PooledClient>();
   #isClosing = false;
   /** A flag that makes the clients' RPCs fail once the node has closed. It is set after pending calls have had time to finish. */
   readonly #owner = { name: "the node", isClosed: false };
@@ -34,6 +36,11 @@ export class OwnClients {
       }
       return makeClerk(this.#ends(group), this.#common(group));
     });
+  }
+
+  /** Returns the client of a key/value group that the independent callers of etcd's API share. */
+  pooledOf(group: Group): PooledClient {
+    return getOrMake(this.#pooled, group.name, () => new PooledClient(this.#ends(group), this.#common(group)));
   }
 
   clientOf(group: Group): GroupClient<unknown, unknown, unknown> {
@@ -53,7 +60,7 @@ export class OwnClients {
   /** Closes all clients. Calls still pending after `timeoutMs` fail with STOPPED. A session left open is evicted eventually. */
   async close(timeoutMs: number): Promise<void> {
     this.#isClosing = true;
-    const clients = [...this.#clerks.values(), ...this.#groupClients.values()];
+    const clients = [...this.#clerks.values(), ...this.#groupClients.values(), ...this.#pooled.values()];
     await Promise.all(clients.map((client) => closeWithin(client, timeoutMs)));
     this.#owner.isClosed = true;
   }

@@ -17,6 +17,7 @@ import {
 } from "../runtime/index.js";
 import type { Check, Checked, Settings } from "../runtime/index.js";
 import { DEFAULT_MAX_PENDING_BYTES, DEFAULT_MAX_SESSIONS } from "../service/internal.js";
+import { clientUrl } from "./etcd-config.js";
 
 // Every setting of a node is declared here, once. The types, validation, defaults, flags and environment variables derive from
 // these tables. So does the configuration reference in the manual, which quotes the doc comments below.
@@ -352,6 +353,20 @@ export const nodeSettings = {
    * still needs a secret or TLS.
    */
   exposeMetrics: setting(boolean, false, "", "serve probes and metrics to other machines"),
+  /** The port of [etcd's v3 API](etcd.md), for gRPC and JSON; 0 picks a free one. Default: no such API. */
+  etcdPort: setting(portNumber, undefined, "<port>", "port of etcd's v3 API (default: none)"),
+  /**
+   * The host that etcd's API listens on. A non-loopback host requires a secret or TLS, or `allowUnauthenticated`. With `tls`,
+   * this port uses TLS too. Default: `127.0.0.1`.
+   */
+  etcdHost: setting(nonEmpty, undefined, "<host>", "host of etcd's API (default: 127.0.0.1)"),
+  /**
+   * The URL that etcd's member list advertises for this node, such as `http://10.0.0.1:2379`. Default: `etcdHost` and the port,
+   * with the host in `nodes` in place of `0.0.0.0` or `::`.
+   */
+  etcdUrl: setting(clientUrl, undefined, "<url>", "advertised URL of etcd's API (default: from its host and port)"),
+  /** The key/value group that etcd's API serves. Default: the first in `groups`. */
+  etcdGroup: setting(nameCheck, undefined, "<name>", "group that etcd's API serves (default: the first)"),
   /**
    * The graceful shutdown timeout: how long a closing node may take to transfer leadership and finish requests in flight. 0 to
    * 60000.

@@ -92,6 +92,20 @@ export interface PeerStatus {
   readonly queuedBytes: number;
 }
 
+/** The state of a node's port for etcd's API. */
+export interface EtcdStatus {
+  /** The address that the port listens on. Clients connect to `url`. */
+  readonly address: string;
+  readonly url: string;
+  readonly group: string;
+  readonly connections: number;
+  readonly watches: number;
+  /** The number of finished calls and streams since the start, by method and then by the name of the gRPC status. */
+  readonly calls: Readonly<Record<string, Readonly<Record<string, number>>>>;
+  /** The URLs of the other members that serve the same group, by node id, as this node last learned them. */
+  readonly peerUrls: Readonly<Record<number, string>>;
+}
+
 /** The status of a node, as plain data. */
 export interface NodeStatus {
   readonly id: number;
@@ -106,6 +120,8 @@ export interface NodeStatus {
   readonly address: string;
   readonly advertised: string;
   readonly http: string | null;
+  /** The port for etcd's API. It is absent unless `etcdPort` is set. */
+  readonly etcd?: EtcdStatus;
   readonly pid: number;
   readonly uptimeMs: number;
   readonly persistent: boolean;

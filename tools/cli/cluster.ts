@@ -47,6 +47,12 @@ const clusterFlags = {
     "<port>",
     "first of the nodes' consecutive ports; 0 picks free ones",
   ),
+  etcdPort: setting(
+    integer(0, 65_535 - MAX_SIZE),
+    undefined,
+    "<port>",
+    "serve etcd's v3 API on this port and the following ones (default: as in the last run, or none)",
+  ),
   engine: setting(
     oneOf(ENGINE_NAMES),
     undefined,
@@ -67,6 +73,7 @@ export function clusterCommand(program: Command, outside: Outside): void {
 
 interface Planned extends NodeAddress {
   readonly httpPort: number;
+  readonly etcdPort?: number;
 }
 
 async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside): Promise<number> {
@@ -80,7 +87,7 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
     throw new ConfigError("dataDir", `--data-dir: ${dataDir} cannot be created (${code}); choose another one`);
   }
   const { nodes: plan, engine } = readPlan(dataDir, flags) ?? makePlan(flags);
-  const nodes = await probe(plan);
+  const nodes = await probe(withEtcdPorts(plan, flags.etcdPort));
   writePlan(dataDir, nodes, engine, flags.logLevel);
   const report = (event: object, text: string): void =>
     outside.out(visible(json ? `${JSON.stringify(event)}\n` : `${text}\n`));
@@ -104,12 +111,13 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
       ],
       fatalCode: Exit.usage,
       logFile: join(dataDir, `node-${id}.log`),
-      onReady: ({ address, http }, pid) => {
-        report({ event: "node", id, address, http, pid }, `node ${id}  ${address}  http://${http}  process ${pid}`);
+      onReady: ({ address, http, etcd }, pid) => {
+        const ports = `${address}  http://${http}${etcd === undefined ? "" : `  etcd ${etcd}`}`;
+        report({ event: "node", id, address, http, etcd, pid }, `node ${id}  ${ports}  process ${pid}`);
         if (!isFirst) return;
         isFirst = false;
         if (id === nodes[0]?.id) page = `http://${http}`;
-        if (--waiting === 0) report({ event: "ready" }, readyText(dataDir, page));
+        if (--waiting === 0) report({ event: "ready" }, readyText(dataDir, page, nodes));
       },
       onExit: (how, errorOutput, restartMs) => {
         const next = restartMs === null ? "it cannot start" : `restarting it in ${restartMs} ms`;
@@ -134,11 +142,23 @@ async function runCluster(flags: ClusterFlags, json: boolean, outside: Outside):
   return code;
 }
 
-function readyText(dataDir: string, page: string): string {
+function readyText(dataDir: string, page: string, nodes: readonly Planned[]): string {
   const file = join(dataDir, CLUSTER_FILE);
-  // Double quotes keep a path with spaces together in sh, cmd.exe and PowerShell alike.
-  const config = dataDir === DEFAULT_DATA_DIR ? "" : ` --config ${/[\s&()';]/.test(file) ? `"${file}"` : file}`;
-  return `the cluster is up; try: npx kvraft put greeting hello${config}\nwatch it at ${page}, or with: npx kvraft status --watch${config}\nCtrl-C stops it; data and logs stay in ${dataDir}`;
+  const config = dataDir === DEFAULT_DATA_DIR ? "" : ` --config ${quoted(file)}`;
+  return `the cluster is up; try: npx kvraft put greeting hello${config}\n${etcdctlText(dataDir, nodes)}watch it at ${page}, or with: npx kvraft status --watch${config}\nCtrl-C stops it; data and logs stay in ${dataDir}`;
+}
+
+/** Double quotes keep a path with spaces together in sh, cmd.exe and PowerShell alike. */
+const quoted = (path: string): string => (/[\s&()';]/.test(path) ? `"${path}"` : path);
+
+/** Returns a line with an etcdctl command, or "". The command reads the secret from its file, so the screen never shows it. */
+function etcdctlText(dataDir: string, nodes: readonly Planned[]): string {
+  const endpoints = nodes.flatMap(({ etcdPort }) => (etcdPort === undefined ? [] : `${HOST}:${etcdPort}`));
+  if (endpoints.length === 0) return "";
+  const user = `"root:$(cat ${quoted(join(dataDir, SECRET_FILE))})"`;
+  // A variable keeps the secret out of the list of processes too.
+  const login = process.platform === "win32" ? `$env:ETCDCTL_USER=${user};` : `ETCDCTL_USER=${user}`;
+  return `or with etcd's client: ${login} etcdctl --endpoints=${endpoints.join(",")} put greeting hello\n`;
 }
 
 // ---- files in the data directory --------------------------------------------------------------------------------------
@@ -159,10 +179,10 @@ function readPlan(dataDir: string, { size, engine: wanted }: ClusterFlags): Plan
   try {
     nodes = resolveCluster(readConfigFile(file)).nodes.map((node) => {
       const name = nodeFile(dataDir, node.id);
-      const { http, engine: found } = resolveNode(readConfigFile(name));
+      const { http, etcd, engine: found } = resolveNode(readConfigFile(name));
       engine = found;
       if (http === undefined) throw new ConfigError("httpPort", `${name} has no httpPort`);
-      return { ...node, httpPort: http.port };
+      return { ...node, httpPort: http.port, ...(etcd && { etcdPort: etcd.port }) };
     });
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
@@ -183,10 +203,10 @@ function readPlan(dataDir: string, { size, engine: wanted }: ClusterFlags): Plan
 function writePlan(dataDir: string, plan: readonly Planned[], engine: EngineName, logLevel: LogLevel): void {
   const nodes = plan.map(({ id, host, port }) => ({ id, host, port }));
   const write = (file: string, value: object): void => writePrivately(file, `${JSON.stringify(value, null, 2)}\n`);
-  for (const { id, httpPort } of plan) {
+  for (const { id, httpPort, etcdPort } of plan) {
     const file = nodeFile(dataDir, id);
     // Paths in a configuration file are relative to that file.
-    const settings = { engine, httpPort, closeTimeout: CLOSE_TIMEOUT_MS, logLevel };
+    const settings = { engine, httpPort, ...(etcdPort !== undefined && { etcdPort }), closeTimeout: CLOSE_TIMEOUT_MS, logLevel };
     const config: NodeConfig = { myid: id, nodes, dataDir: ".", secretFile: SECRET_FILE, ...settings };
     write(file, config);
   }
@@ -199,6 +219,18 @@ function makePlan({ size, port: first, engine = DEFAULT_ENGINE }: ClusterFlags):
     return { id: i + 1, host: HOST, port, httpPort: first === 0 ? 0 : port + HTTP_OFFSET };
   });
   return { nodes, engine };
+}
+
+/** Unlike the other ports, these may change from run to run, because no data refer to them. Port 0 keeps earlier ones. */
+function withEtcdPorts(plan: readonly Planned[], first: number | undefined): readonly Planned[] {
+  if (first === undefined) return plan;
+  const taken = plan.flatMap(({ port, httpPort }) => [port, httpPort]);
+  const clash = first === 0 ? undefined : taken.find((port) => port >= first && port < first + plan.length);
+  if (clash !== undefined) {
+    const message = `--etcd-port ${first}: a node already uses port ${clash}; choose another one, such as 2379`;
+    throw new ConfigError("etcdPort", message);
+  }
+  return plan.map((node, i) => ({ ...node, etcdPort: first === 0 ? (node.etcdPort ?? 0) : first + i }));
 }
 
 /**
@@ -216,9 +248,16 @@ async function probe(plan: readonly Planned[]): Promise<Planned[]> {
   try {
     const found: Planned[] = [];
     for (const node of plan) found.push({ ...node, port: await hold(node.port), httpPort: await hold(node.httpPort) });
+    for (const [i, { etcdPort }] of plan.entries()) {
+      if (etcdPort !== undefined) found[i] = { ...(found[i] as Planned), etcdPort: await hold(etcdPort) };
+    }
     return found;
   } catch (error) {
     const { port, code } = error as NodeJS.ErrnoException & { port?: number };
+    if (plan.some(({ etcdPort }) => etcdPort === port)) {
+      const message = `port ${port} cannot be used (${code}): etcd or another cluster may be running`;
+      throw new ConfigError("etcdPort", `${message}. Choose a different --etcd-port`);
+    }
     throw new ConfigError(
       "port",
       `port ${port} cannot be used (${code}): another cluster may be running. Choose a different --data-dir and --port`,

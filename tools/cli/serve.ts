@@ -18,6 +18,8 @@ export interface ReadyMessage {
   readonly id: number;
   readonly address: string;
   readonly http: string | null;
+  /** The advertised URL of etcd's API, if the node serves it. */
+  readonly etcd?: string;
 }
 
 /** After `closeTimeout`, the disk gets `DISK_MS` to finish, and the process is forced to exit after `GRACE_MS`. */
@@ -65,9 +67,9 @@ async function serve(texts: Texts, outside: Outside): Promise<number> {
 }
 
 function announce(node: KvNode, json: boolean, outside: Outside): void {
-  const { id, address, http } = node.status();
-  const message: ReadyMessage = { type: "ready", id, address, http };
-  const where = http === null ? "" : `, http://${http}`;
+  const { id, address, http, etcd } = node.status();
+  const message: ReadyMessage = { type: "ready", id, address, http, ...(etcd && { etcd: etcd.url }) };
+  const where = (http === null ? "" : `, http://${http}`) + (etcd === undefined ? "" : `, etcd's API at ${etcd.url}`);
   outside.out(json ? `${JSON.stringify(message)}\n` : `node ${id} listens on ${address}${where}\n`);
   // The parent may have disconnected during the start.
   if (process.connected) process.send?.(message);

@@ -1,0 +1,143 @@
+// etcd's Cluster and Maintenance services: the members, a node's status, alarms, defragmentation and leadership transfer.
+// Only MoveLeader needs a leader, so an operator can look at a cluster that has none.
+
+import { hashString, KvraftError, withDeadline } from "../runtime/index.js";
+import { QueryKind } from "../kvraft/internal.js";
+import { etcdError, EtcdError, Status } from "./errors.js";
+import { AlarmAction, AlarmType, type Int64, type StatusResponse } from "./messages.js";
+import type { Replica } from "./replica.js";
+import { ETCD_VERSION, MAX_REQUEST_BYTES, type ClusterService } from "./rpc.js";
+
+/** A member of the cluster, as its node describes it. */
+export interface HostMember {
+  readonly id: number;
+  readonly isVoter: boolean;
+  readonly peerUrl: string | undefined;
+  /** The URL of the member's etcd API, if it has one for this group and this node has learned it. */
+  readonly clientUrl: string | undefined;
+}
+
+/** The facts that only the node knows. */
+export interface ClusterHost {
+  readonly id: number;
+  readonly members: () => Promise<readonly HostMember[]>;
+}
+
+/** A health check or a status waits this long for the leader, as etcd's health check does. */
+const PROBE_DEADLINE = { timeoutMs: 1000 };
+/** A small store counts as full if less than this fraction of it is free. */
+const FREE_FRACTION = 0.1;
+
+/** A member id is the node's id. Node 0 gets one that no node can have, because 0 means "no member" to etcd's clients. */
+export function memberIdOf(node: number): number {
+  return node === 0 ? 2 ** 32 : node;
+}
+
+/** Derives etcd's cluster id, a positive safe integer, from the text that identifies a store. */
+export function clusterIdOf(identity: string): number {
+  const low = hashString(identity);
+  return (hashString(identity, low) >>> 12) * 2 ** 32 + low + 1;
+}
+
+export function clusterService(replica: Replica, host: ClusterHost): ClusterService {
+  const { server } = replica;
+  const { clock } = replica.runtime;
+  const memberId = memberIdOf(host.id);
+  /** The health check in flight. Concurrent checks share it, because they need no authentication. */
+  let checking: Promise<boolean> | undefined;
+
+  /** The alarm is on while a key, or a request of the largest size, no longer fits. It clears when space is freed. */
+  const isFull = (): boolean => {
+    const { keys, bytes, limits } = server.status();
+    const needed = Math.min(MAX_REQUEST_BYTES, limits.stateBytes * FREE_FRACTION);
+    return keys >= limits.keys || limits.stateBytes - bytes < needed;
+  };
+
+  /** Returns the reasons why this node cannot serve calls. Catching up also takes an empty store to revision 1. */
+  const troubles = async (): Promise<string[]> => {
+    if (replica.leader === null) return [etcdError("noLeader").message];
+    try {
+      await withDeadline(clock, "catching up", PROBE_DEADLINE, replica.catchUp());
+      return [];
+    } catch (error) {
+      if (!(error instanceof KvraftError)) throw error;
+      return [(error instanceof EtcdError ? error : etcdError("timeout")).message];
+    }
+  };
+
+  const status = async (): Promise<StatusResponse> => {
+    const errors = await troubles();
+    if (isFull()) errors.push(`memberID:${memberId} alarm:NOSPACE `);
+    const { bytes, historyBytes, lastApplied } = server.status();
+    const { commitIndex, term } = server.raft.status();
+    const { leader } = replica;
+    return {
+      ...{ header: replica.header(), version: ETCD_VERSION, errors, leader: leader === null ? 0 : memberIdOf(leader) },
+      ...{ dbSize: bytes + historyBytes, dbSizeInUse: bytes + historyBytes },
+      ...{ raftIndex: commitIndex, raftTerm: term, raftAppliedIndex: lastApplied },
+      isLearner: (await host.members()).some(({ id, isVoter }) => id === host.id && !isVoter),
+    };
+  };
+
+  const moveLeader = async (targetId: Int64): Promise<void> => {
+    const target = (await host.members()).find(({ id }) => memberIdOf(id) === targetId);
+    if (replica.leader !== host.id) throw etcdError("notLeader");
+    if (target?.isVoter !== true) throw etcdError("badLeaderTransferee");
+    if (target.id === host.id) return;
+    await server.raft.transferLeadership?.(target.id).catch(rethrowAsEtcd);
+  };
+
+  /** Asks the leader for its read index. Unlike a read, this writes nothing to an empty store. */
+  const checkHealth = async (): Promise<boolean> => {
+    if (replica.leader === null || server.versions.cluster < 2) return false;
+    const answered = withDeadline(clock, "health", PROBE_DEADLINE, replica.query([QueryKind.readIndex]));
+    return answered.then(
+      () => server.isCaughtUp,
+      () => false,
+    );
+  };
+
+  return {
+    status,
+    health: () => (checking ??= checkHealth().finally(() => (checking = undefined))),
+    memberList: async () => {
+      const members = (await host.members()).map(({ id, isVoter, peerUrl, clientUrl }) => ({
+        id: memberIdOf(id),
+        name: `node-${id}`,
+        peerUrls: peerUrl === undefined ? [] : [peerUrl],
+        clientUrls: clientUrl === undefined ? [] : [clientUrl],
+        isLearner: !isVoter,
+      }));
+      // As in etcd, this header has no revision.
+      return { header: replica.header(0), members };
+    },
+    alarm: async ({ action, alarm }) => {
+      if (action === AlarmAction.activate) {
+        const why = "an alarm cannot be activated; NOSPACE is on while the store is full, as kvraft status shows";
+        throw new EtcdError(Status.unimplemented, `kvraft: ${why}`);
+      }
+      if (action !== AlarmAction.get && action !== AlarmAction.deactivate) {
+        throw new EtcdError(Status.invalidArgument, `kvraft: unknown alarm action ${action}; use GET or DEACTIVATE`);
+      }
+      const isAsked = action === AlarmAction.get && (alarm === AlarmType.none || alarm === AlarmType.noSpace);
+      // The alarm follows the store's size, so it must reflect the writes that this node has answered.
+      await troubles();
+      return { header: replica.header(), alarms: isAsked && isFull() ? [{ memberId, alarm: AlarmType.noSpace }] : [] };
+    },
+    // The store has no fragments. A snapshot compacts the log, which is what frees disk space here.
+    defragment: async (_request, { rights }) => {
+      await rights.operate("take a snapshot (defragment)", () => server.snapshot().catch(rethrowAsEtcd));
+      return { header: replica.header() };
+    },
+    moveLeader: async ({ targetId }, { rights }) => {
+      await rights.operate(`transfer leadership to member ${targetId}`, () => moveLeader(targetId));
+      return { header: replica.header() };
+    },
+  };
+}
+
+function rethrowAsEtcd(error: unknown): never {
+  if (!(error instanceof KvraftError)) throw error;
+  if (error.code === "NOT_LEADER") throw etcdError("notLeader");
+  throw new EtcdError(Status.unavailable, `kvraft: ${error.message}`);
+}

@@ -1,0 +1,61 @@
+// A follower normally hears of a commit with the next append or heartbeat, which is too late for its watchers. A ReadIndex query
+// makes the leader announce each commit at once for the next five seconds. So a follower repeats that query while it has clients.
+
+import type { TimerHandle } from "../runtime/index.js";
+import { QueryKind } from "../kvraft/internal.js";
+import type { Replica } from "./replica.js";
+
+const RENEW_MS = 1500;
+
+export class CommitNotices {
+  readonly #replica: Replica;
+  readonly #hasClients: () => boolean;
+  readonly #unsubscribe: () => void;
+  /** The timer of the next renewal. It is undefined while there are no clients. */
+  #timer: TimerHandle | undefined;
+  #isClosed = false;
+
+  constructor(replica: Replica, hasClients: () => boolean) {
+    this.#replica = replica;
+    this.#hasClients = hasClients;
+    const { raft } = replica.server;
+    let known = "";
+    this.#unsubscribe = raft.onStateChange(() => {
+      const now = `${replica.leader} ${raft.getState().term}`;
+      if (now === known) return;
+      known = now;
+      // A new leader knows nothing of earlier queries. The timer keeps this call out of the engine, which is not reentrant.
+      if (this.#timer !== undefined) this.#renewIn(0);
+    });
+  }
+
+  /** Reports a client's call. */
+  onCall(): void {
+    if (this.#timer === undefined && !this.#isClosed) this.#renew();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#unsubscribe();
+    this.#stop();
+  }
+
+  #renew(): void {
+    const replica = this.#replica;
+    const { raft, versions } = replica.server;
+    this.#renewIn(RENEW_MS);
+    if (replica.leader === null || raft.getState().isLeader || versions.cluster < 2) return;
+    // Unlike `linearize`, the bare query writes nothing to an empty store. The next renewal makes up for a failure.
+    replica.query([QueryKind.readIndex]).catch(() => {});
+  }
+
+  #renewIn(ms: number): void {
+    this.#stop();
+    this.#timer = this.#replica.runtime.clock.setTimeout(() => (this.#hasClients() ? this.#renew() : this.#stop()), ms);
+  }
+
+  #stop(): void {
+    if (this.#timer !== undefined) this.#replica.runtime.clock.clearTimeout(this.#timer);
+    this.#timer = undefined;
+  }
+}

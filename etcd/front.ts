@@ -1,0 +1,145 @@
+// The front end of a node: it composes the services on one `Replica`, bounds their calls in flight, and opens the port.
+
+import type { Runtime } from "../runtime/index.js";
+import type { KVServer, StoreClient } from "../kvraft/internal.js";
+import type { Logger, Memory, TransportTls } from "../transport/index.js";
+import { authService, type AuthHost } from "./auth.js";
+import { clusterIdOf, clusterService, memberIdOf, type ClusterHost } from "./cluster.js";
+import { CommitNotices } from "./commit-notices.js";
+import { concurrencyService } from "./concurrency.js";
+import { etcdError, Status } from "./errors.js";
+import { kvService } from "./kv.js";
+import { leaseService } from "./leases.js";
+import { Replica } from "./replica.js";
+import type { Services, Unary } from "./rpc.js";
+import { watchService } from "./watch/index.js";
+import { listen } from "./wire/index.js";
+
+export interface FrontOptions {
+  readonly host: string;
+  readonly port: number;
+  readonly tls: TransportTls | undefined;
+  readonly server: KVServer;
+  /** A client of the same group. Its owner closes it after the front end. */
+  readonly client: StoreClient;
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+  /** The node's budget for the buffers of all connections. */
+  readonly memory: Memory;
+  readonly auth: AuthHost;
+  readonly cluster: ClusterHost;
+  /** The names of the cluster and the group. */
+  readonly storeName: string;
+  /** Returns the id that a restore gave the cluster, or "". A joining node learns it after its start. */
+  readonly instanceId: () => string;
+  readonly maxWatches: number | undefined;
+  readonly electionTimeoutMs: number;
+}
+
+export interface Front {
+  readonly address: { readonly host: string; readonly port: number };
+  readonly connections: number;
+  readonly watches: number;
+  /** Returns the number of finished calls and streams, by method and then by the name of the gRPC status. */
+  calls(): Record<string, Record<string, number>>;
+  /** Refuses new calls, and gives those in flight `timeoutMs` to finish. */
+  close(timeoutMs: number): Promise<void>;
+}
+
+/** Further calls fail with "too many requests". Calls that wait for a lock or an election count as watches instead. */
+export const MAX_CALLS_IN_FLIGHT = 8192;
+/** Streams that require a leader end after this many election timeouts without one, as in etcd. */
+const LEADER_LOSS_TIMEOUTS = 3;
+const DEFAULT_MAX_WATCHES = 250_000;
+const HEAP_BYTES_PER_WATCH = 4096;
+
+const STATUS_NAMES = new Map<number, string>(Object.entries(Status).map(([name, status]) => [status, snakeCase(name)]));
+
+/** Serves etcd's API for one key/value group. @throws ListenError */
+export async function openFront(options: FrontOptions): Promise<Front> {
+  const { host, port, tls, server, client, runtime, logger, memory } = options;
+  const fitting = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
+  const { maxWatches = Math.min(DEFAULT_MAX_WATCHES, fitting) } = options;
+  const clusterId = cached(options.instanceId, (instanceId) => clusterIdOf(`${options.storeName} ${instanceId}`));
+  const replica = new Replica({ server, client, runtime, clusterId, memberId: memberIdOf(options.cluster.id) });
+  const notices = new CommitNotices(replica, () => listener.connections > 0);
+  const watches = watchService(replica, { memory, maxWatches });
+  const auth = authService(replica, options.auth);
+  const { health, ...cluster } = clusterService(replica, options.cluster);
+  const { leaseKeepAlive, ...leases } = leaseService(replica);
+  const { lock, campaign, observe, ...concurrency } = concurrencyService(replica, watches);
+  const services: Services = {
+    ...bounded({ ...kvService(replica), ...leases, ...concurrency, ...cluster }, MAX_CALLS_IN_FLIGHT),
+    ...bounded({ lock, campaign }, maxWatches),
+    // Logins have their own bound, so that callers without credentials cannot use up the other one.
+    ...bounded({ authenticate: auth.authenticate }, MAX_CALLS_IN_FLIGHT),
+    ...{ health, leaseKeepAlive, observe, watch: watches.watch },
+    identify: (credentials) => {
+      const rights = auth.identify(credentials);
+      notices.onCall();
+      return rights;
+    },
+  };
+  const counts = new Map<string, number[]>();
+  const onCall = (method: string, status: number): void => {
+    let byStatus = counts.get(method);
+    if (byStatus === undefined) counts.set(method, (byStatus = []));
+    byStatus[status] = (byStatus[status] ?? 0) + 1;
+  };
+  const stop = (): void => {
+    notices.close();
+    watches.close();
+    replica.close();
+  };
+  const listener = await listen({
+    ...{ host, port, tls, services, memory, clock: runtime.clock, logger, onCall },
+    hasLeader: () => replica.leader !== null,
+    leaderLossMs: LEADER_LOSS_TIMEOUTS * options.electionTimeoutMs,
+  }).catch((error: unknown) => {
+    stop();
+    throw error;
+  });
+  return {
+    address: listener.address,
+    get connections() {
+      return listener.connections;
+    },
+    get watches() {
+      return watches.size;
+    },
+    calls: () => Object.fromEntries(Array.from(counts, ([method, byStatus]) => [method, named(byStatus)])),
+    close: (timeoutMs) => listener.close(timeoutMs).finally(stop),
+  };
+}
+
+/** Wraps unary methods so that together they have at most `max` calls in flight. */
+export function bounded<T extends Record<string, Unary<never, unknown>>>(methods: T, max: number): T {
+  let inFlight = 0;
+  const leave = (): void => void inFlight--;
+  const wrap =
+    (method: Unary<never, unknown>): Unary<never, unknown> =>
+    (request, call) => {
+      if (inFlight >= max) return Promise.reject(etcdError("tooManyRequests"));
+      const response = method(request, call);
+      inFlight++;
+      response.then(leave, leave);
+      return response;
+    };
+  return Object.fromEntries(Object.entries(methods).map(([name, method]) => [name, wrap(method)])) as T;
+}
+
+/** Returns a function that computes its result again only when the source has changed. */
+function cached<T>(source: () => string, compute: (text: string) => T): () => T {
+  let text = source();
+  let result = compute(text);
+  return () => (text === source() ? result : (result = compute((text = source()))));
+}
+
+function named(byStatus: readonly number[]): Record<string, number> {
+  const entries = byStatus.flatMap((count, status) => [[STATUS_NAMES.get(status) ?? String(status), count] as const]);
+  return Object.fromEntries(entries);
+}
+
+function snakeCase(name: string): string {
+  return name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+}

@@ -1,0 +1,5 @@
+// etcd's v3 API for a node. Load this module only with `import()`, so that a node without the port pays nothing for it.
+
+export type { AuthHost } from "./auth.js";
+export type { ClusterHost, HostMember } from "./cluster.js";
+export { openFront, type Front, type FrontOptions } from "./front.js";

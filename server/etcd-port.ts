@@ -1,0 +1,70 @@
+// A node's port for etcd's API. This is the only file that loads the module etcd/, and it does so only if the port is set.
+
+import type { Front, HostMember } from "../etcd/index.js";
+import type { KVServer } from "../kvraft/internal.js";
+import { addressText } from "./address-text.js";
+import { awaitName } from "./await-name.js";
+import { LOOPBACK, type ResolvedNode } from "./config.js";
+import { authHostOf } from "./etcd-auth.js";
+import { advertisedUrl, type ResolvedEtcd } from "./etcd-config.js";
+import { EtcdMembers } from "./etcd-members.js";
+import type { EtcdPort, NodeParts } from "./node-parts.js";
+import { UnsafeBindError, type Memory } from "../transport/index.js";
+
+/**
+ * Loads the module, before the node has timers that the pause could upset. Returns a function that opens the port once the groups
+ * are open, and that throws ListenError.
+ * @throws UnsafeBindError
+ */
+export async function loadEtcdPort(
+  config: ResolvedNode,
+  etcd: ResolvedEtcd,
+): Promise<(parts: NodeParts) => Promise<EtcdPort>> {
+  const { tls, secret, maxWatches, electionTimeout: electionTimeoutMs } = config;
+  const { host, port } = etcd;
+  const mayBeReachable = tls !== undefined || secret !== undefined || config.allowUnauthenticated;
+  if (!mayBeReachable && !LOOPBACK.test(host)) throw new UnsafeBindError(host);
+  const { openFront } = await import("../etcd/index.js");
+  return async (parts) => {
+    const { runtime, logger, identity } = parts;
+    const group = parts.group(etcd.group);
+    const others = new EtcdMembers(parts.peers, group.name, runtime.clock);
+    const urlOf = ({ address }: Front): string => advertisedUrl(etcd, address.port, config.address.host, !!tls);
+    const members = async (): Promise<HostMember[]> => {
+      await others.refresh();
+      const urls = { ...others.urls, [parts.id]: urlOf(await opening) };
+      // A node that was given port 0 has an address only from its listener, which opens next.
+      const own = config.address.port === 0 ? parts.advertised : undefined;
+      return parts.peers.complete(group.raft.members().committed, own).members.map(({ id, isVoter, address }) => {
+        const peerUrl = address === "" ? undefined : `kvraft://${address}`;
+        return { id, isVoter, peerUrl, clientUrl: urls[id] };
+      });
+    };
+    const options = {
+      ...{ host, port, tls, runtime, logger, maxWatches, electionTimeoutMs },
+      server: group.kv as KVServer,
+      client: parts.clients.pooledOf(group),
+      memory: parts.transportOptions.memory as Memory,
+      auth: authHostOf(parts),
+      cluster: { id: parts.id, members },
+      storeName: `${config.clusterId} ${group.name}`,
+      instanceId: () => identity.instanceId ?? "",
+    };
+    const wait = { host, timeoutMs: config.resolveTimeout, clock: runtime.clock, logger };
+    const opening = awaitName(wait, () => openFront(options));
+    const front = await opening.catch((error: unknown) => {
+      others.close();
+      throw error;
+    });
+    const url = urlOf(front);
+    return {
+      address: front.address,
+      url,
+      status: () => ({
+        ...{ address: addressText(front.address), url, group: group.name },
+        ...{ connections: front.connections, watches: front.watches, calls: front.calls(), peerUrls: others.urls },
+      }),
+      close: (timeoutMs) => front.close(timeoutMs).finally(() => others.close()),
+    };
+  };
+}
