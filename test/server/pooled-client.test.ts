@@ -1,0 +1,43 @@
+import { expect, test } from "vitest";
+
+import { OpKind, QueryKind, StepKind, type EtcdOp } from "../../kvraft/internal.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
+import { PooledClient } from "../../server/pooled-client.js";
+import { story } from "../harness/store-story.js";
+
+const put = (key: string, value: string): EtcdOp => [OpKind.etcdTxn, [], [[StepKind.put, key, value, 0, 0]], []];
+
+test(
+  "the pooled client batches concurrent commands, sends few large ones at once, and ends its sessions",
+  story(async ({ cluster, runtime }) => {
+    const requests = { sent: 0, inFlight: 0, most: 0 };
+    const ends = cluster.clientEnds().map((end): ClientEnd => ({
+      ...end,
+      call: <Reply>(method: string, args: unknown) => {
+        if (!method.endsWith(".Request")) return end.call<Reply>(method, args);
+        requests.sent++;
+        requests.most = Math.max(requests.most, ++requests.inFlight);
+        return end.call<Reply>(method, args).finally(() => requests.inFlight--);
+      },
+    }));
+    const client = new PooledClient(ends, { runtime });
+    const putMany = (count: number, value: string) => {
+      Object.assign(requests, { sent: 0, most: 0 });
+      return Promise.all(Array.from({ length: count }, (_, i) => client.submit(put(`k${i}`, value))));
+    };
+    await putMany(1, "");
+    await putMany(64, "small");
+    expect(requests.sent).toBeLessThanOrEqual(2);
+
+    const large = putMany(12, "x".repeat(40_000)).then(() => "the writes");
+    const urgent = client.query([QueryKind.readIndex], { isUrgent: true }).then(() => "the urgent query");
+    expect(await Promise.race([large, urgent])).toBe("the urgent query");
+    await large;
+    expect(requests.most).toBeLessThanOrEqual(4);
+
+    await client.close();
+    await expect(client.submit(put("k", ""))).rejects.toMatchObject({ code: "CLOSED" });
+    await runtime.clock.sleep(500);
+    expect(cluster.node(0).status()).toMatchObject({ revision: 78, sessions: 0 });
+  }),
+);
