@@ -5,7 +5,7 @@ import { hashString, KvraftError, withDeadline } from "../runtime/index.js";
 import { QueryKind } from "../kvraft/internal.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
 import { AlarmAction, AlarmType, type Int64, type StatusResponse } from "./messages.js";
-import type { Replica } from "./replica.js";
+import { REQUEST_TIMEOUT_MS, type Replica } from "./replica.js";
 import { ETCD_VERSION, MAX_REQUEST_BYTES, type ClusterService } from "./rpc.js";
 
 /** A member of the cluster, as its node describes it. */
@@ -25,6 +25,7 @@ export interface ClusterHost {
 
 /** A health check or a status waits this long for the leader, as etcd's health check does. */
 const PROBE_DEADLINE = { timeoutMs: 1000 };
+const POLL_MS = 10;
 /** A small store counts as full if less than this fraction of it is free. */
 const FREE_FRACTION = 0.1;
 
@@ -85,6 +86,10 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     if (target?.isVoter !== true) throw etcdError("badLeaderTransferee");
     if (target.id === host.id) return;
     await server.raft.transferLeadership?.(target.id).catch(rethrowAsEtcd);
+    // The transfer ends when this node steps down. As in etcd, the response waits until the target has won its election.
+    for (const deadline = clock.now() + REQUEST_TIMEOUT_MS; replica.leader !== target.id; await clock.sleep(POLL_MS)) {
+      if (clock.now() >= deadline || server.raft.status().killed) throw etcdError("timeout");
+    }
   };
 
   /** Asks the leader for its read index. Unlike a read, this writes nothing to an empty store. */

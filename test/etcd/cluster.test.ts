@@ -37,7 +37,7 @@ describe("the Cluster and Maintenance services", () => {
       const expected = { header: { revision: 1 }, version: "3.5.13", leader: memberIdOf(leader), errors: [] };
       expect(await service.status({}, callOf())).toMatchObject(expected);
 
-      cluster.disconnect(follower);
+      cluster.isolate(follower);
       expect(await service.health()).toBe(false);
       await eventually(runtime, () => replica(follower).leader === null);
       expect(await service.status({}, callOf())).toMatchObject({ leader: 0, errors: ["etcdserver: no leader"] });
