@@ -18,6 +18,8 @@ import { listen } from "./wire/index.js";
 export interface FrontOptions {
   readonly host: string;
   readonly port: number;
+  /** The host names by which clients know this node. */
+  readonly names: readonly string[];
   readonly tls: TransportTls | undefined;
   readonly server: KVServer;
   /** A client of the same group. Its owner closes it after the front end. */
@@ -42,12 +44,15 @@ export interface Front {
   readonly watches: number;
   /** Returns the number of finished calls and streams, by method and then by the name of the gRPC status. */
   calls(): Record<string, Record<string, number>>;
-  /** Refuses new calls, and gives those in flight `timeoutMs` to finish. */
+  /** Refuses new calls, ends the streams, and gives unary calls `timeoutMs` to finish. */
   close(timeoutMs: number): Promise<void>;
 }
 
-/** Further calls fail with "too many requests". Calls that wait for a lock or an election count as watches instead. */
-export const MAX_CALLS_IN_FLIGHT = 8192;
+/**
+ * Further unary calls fail with "too many requests". This is half of the port's limit, so that a backlog of them leaves room for
+ * keep-alives, watches, logins and calls that wait for a lock.
+ */
+const MAX_CALLS_IN_FLIGHT = 8192;
 /** Streams that require a leader end after this many election timeouts without one, as in etcd. */
 const LEADER_LOSS_TIMEOUTS = 3;
 const DEFAULT_MAX_WATCHES = 250_000;
@@ -57,7 +62,7 @@ const STATUS_NAMES = new Map<number, string>(Object.entries(Status).map(([name, 
 
 /** Serves etcd's API for one key/value group. @throws ListenError */
 export async function openFront(options: FrontOptions): Promise<Front> {
-  const { host, port, tls, server, client, runtime, logger, memory } = options;
+  const { host, port, names, tls, server, client, runtime, logger, memory } = options;
   const fitting = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
   const { maxWatches = Math.min(DEFAULT_MAX_WATCHES, fitting) } = options;
   const clusterId = cached(options.instanceId, (instanceId) => clusterIdOf(`${options.storeName} ${instanceId}`));
@@ -70,10 +75,7 @@ export async function openFront(options: FrontOptions): Promise<Front> {
   const { lock, campaign, observe, ...concurrency } = concurrencyService(replica, watches);
   const services: Services = {
     ...bounded({ ...kvService(replica), ...leases, ...concurrency, ...cluster }, MAX_CALLS_IN_FLIGHT),
-    ...bounded({ lock, campaign }, maxWatches),
-    // Logins have their own bound, so that callers without credentials cannot use up the other one.
-    ...bounded({ authenticate: auth.authenticate }, MAX_CALLS_IN_FLIGHT),
-    ...{ health, leaseKeepAlive, observe, watch: watches.watch },
+    ...{ health, leaseKeepAlive, lock, campaign, observe, watch: watches.watch, authenticate: auth.authenticate },
     identify: (credentials) => {
       const rights = auth.identify(credentials);
       notices.onCall();
@@ -92,13 +94,14 @@ export async function openFront(options: FrontOptions): Promise<Front> {
     replica.close();
   };
   const listener = await listen({
-    ...{ host, port, tls, services, memory, clock: runtime.clock, logger, onCall },
+    ...{ host, port, names, tls, services, memory, clock: runtime.clock, logger, onCall },
     hasLeader: () => replica.leader !== null,
     leaderLossMs: LEADER_LOSS_TIMEOUTS * options.electionTimeoutMs,
   }).catch((error: unknown) => {
     stop();
     throw error;
   });
+  let closing: Promise<void> | undefined;
   return {
     address: listener.address,
     get connections() {
@@ -108,7 +111,7 @@ export async function openFront(options: FrontOptions): Promise<Front> {
       return watches.size;
     },
     calls: () => Object.fromEntries(Array.from(counts, ([method, byStatus]) => [method, named(byStatus)])),
-    close: (timeoutMs) => listener.close(timeoutMs).finally(stop),
+    close: (timeoutMs) => (closing ??= listener.close(timeoutMs).finally(stop)),
   };
 }
 

@@ -1,4 +1,4 @@
-// An `Assembly` owns the parts of one node. It starts the identity, peer connections, groups, etcd port, listener and HTTP server,
+// An `Assembly` owns the parts of one node. It starts the identity, peer connections, groups, listener, etcd port and HTTP server,
 // then seeks admission. It stops the etcd port first, while its calls can still finish, and the others in the opposite order.
 
 import type { EventEmitter } from "node:events";
@@ -184,9 +184,9 @@ export class Assembly implements NodeParts {
         clock,
         logger: this.logger,
       });
-      // This port opens first, so that every status that a peer gets has its URL.
-      if (openEtcdPort !== undefined) this.etcd = await openEtcdPort(this);
       if (hasPort) this.#transport = await awaitName(waitFor(config.bind), () => listenFor(this, this.#node, joining));
+      // This port opens after the listener, whose handler for a full memory budget it extends.
+      if (openEtcdPort !== undefined) this.etcd = await openEtcdPort(this);
       if (config.http !== undefined) {
         const metrics = this.metrics ?? new NodeMetrics(() => this.#node.status());
         const status = (): NodeStatus => this.#node.status();
@@ -334,10 +334,6 @@ export class Assembly implements NodeParts {
   get transport(): TransportServer {
     if (this.#transport === undefined) throw new KvraftError("NOT_STARTED", "the node has not started");
     return this.#transport;
-  }
-
-  get advertised(): TransportServer["advertised"] | undefined {
-    return this.#transport?.advertised;
   }
 
   close(timeoutMs: number, diskTimeoutMs = DISK_CLOSE_MS): Promise<void> {

@@ -28,7 +28,7 @@ const isWildcard = (host: string): boolean => ["0.0.0.0", "::", "[::]"].includes
 export const clientUrl: Check<string> = (value, field) => {
   const url = typeof value === "string" ? value.trim().replace(/\/$/, "") : "";
   const [, host, port] = /^https?:\/\/(\[[\da-fA-F:.]+\]|[\w.-]+):(\d{1,5})$/.exec(url) ?? [];
-  if (host === undefined || Number(port) < 1 || Number(port) > 65_535) {
+  if (host === undefined || Number(port) === 0 || !URL.canParse(url)) {
     throw mustBe(field, "one URL with a host and a port, such as http://10.0.0.1:2379", value);
   }
   if (isWildcard(host)) throw mustBe(field, "a URL with a host that clients can connect to", value);

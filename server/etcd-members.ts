@@ -52,7 +52,7 @@ export class EtcdMembers {
   async #ask(id: number, bootId: string): Promise<void> {
     const reply = await this.#peers.call<AdminReply>(id, `${NODE_SERVICE}.Status`, []);
     this.#asking.delete(id);
-    if (reply?.ok !== true) return;
+    if (reply?.ok !== true || reply.status.isOpeningEtcd) return;
     const etcd = reply.status.etcd?.group === this.#group ? reply.status.etcd : undefined;
     this.#known.set(id, { bootId, url: etcd?.url ?? null });
     for (const other of this.#peers.ids) {

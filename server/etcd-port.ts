@@ -13,7 +13,7 @@ import { UnsafeBindError, type Memory } from "../transport/index.js";
 
 /**
  * Loads the module, before the node has timers that the pause could upset. Returns a function that opens the port once the groups
- * are open, and that throws ListenError.
+ * and the listener are open, and that throws ListenError.
  * @throws UnsafeBindError
  */
 export async function loadEtcdPort(
@@ -33,15 +33,15 @@ export async function loadEtcdPort(
     const members = async (): Promise<HostMember[]> => {
       await others.refresh();
       const urls = { ...others.urls, [parts.id]: urlOf(await opening) };
-      // A node that was given port 0 has an address only from its listener, which opens next.
-      const own = config.address.port === 0 ? parts.advertised : undefined;
-      return parts.peers.complete(group.raft.members().committed, own).members.map(({ id, isVoter, address }) => {
+      const list = parts.peers.complete(group.raft.members().committed, parts.transport.advertised);
+      return list.members.map(({ id, isVoter, address }) => {
         const peerUrl = address === "" ? undefined : `kvraft://${address}`;
         return { id, isVoter, peerUrl, clientUrl: urls[id] };
       });
     };
     const options = {
       ...{ host, port, tls, runtime, logger, maxWatches, electionTimeoutMs },
+      names: [config.address.host, ...(etcd.url === undefined ? [] : [new URL(etcd.url).hostname])],
       server: group.kv as KVServer,
       client: parts.clients.pooledOf(group),
       memory: parts.transportOptions.memory as Memory,
@@ -64,7 +64,10 @@ export async function loadEtcdPort(
         ...{ address: addressText(front.address), url, group: group.name },
         ...{ connections: front.connections, watches: front.watches, calls: front.calls(), peerUrls: others.urls },
       }),
-      close: (timeoutMs) => front.close(timeoutMs).finally(() => others.close()),
+      close: (timeoutMs) => {
+        others.close();
+        return front.close(timeoutMs);
+      },
     };
   };
 }

@@ -48,8 +48,6 @@ export interface NodeParts {
   readonly access: Access;
   readonly events: EventRelay;
   readonly transport: TransportServer;
-  /** The address that the listener advertises, or undefined until it is open. */
-  readonly advertised: TransportServer["advertised"] | undefined;
   readonly transportOptions: Pick<ConnectOptions, "runtime" | "sockets" | "logger" | "limits" | "memory">;
   readonly http: HttpServer | undefined;
   readonly etcd: EtcdPort | undefined;

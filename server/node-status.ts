@@ -42,7 +42,7 @@ export function nodeStatus(parts: NodeParts): NodeStatus {
     address: addressText(transport.address),
     advertised: addressText(transport.advertised),
     http: parts.http === undefined ? null : addressText(parts.http.address),
-    ...(parts.etcd && { etcd: parts.etcd.status() }),
+    ...(parts.config.etcd && (parts.etcd ? { etcd: parts.etcd.status() } : { isOpeningEtcd: true })),
     pid: parts.runtime.pid ?? 0,
     uptimeMs: Math.round(parts.runtime.clock.now() - parts.startedAt),
     persistent: enableDataPersistence,

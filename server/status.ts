@@ -122,6 +122,8 @@ export interface NodeStatus {
   readonly http: string | null;
   /** The port for etcd's API. It is absent unless `etcdPort` is set. */
   readonly etcd?: EtcdStatus;
+  /** @internal Present during the moment of the start in which `etcdPort` is set, but not open yet. */
+  readonly isOpeningEtcd?: true;
   readonly pid: number;
   readonly uptimeMs: number;
   readonly persistent: boolean;

@@ -58,7 +58,11 @@ describe("a node's port for etcd's API", () => {
     const cluster = await EtcdNodes.start(3);
     const urls = [1, 2, 3].map((id) => cluster.url(id));
     const expectUrls = (id: number, expected: string[]) =>
-      until(WAIT_MS, `node ${id} lists ${expected.join()}`, async () => `${await urlsOn(cluster, id)}` === `${expected}`);
+      until(
+        WAIT_MS,
+        `node ${id} lists ${expected.join()}`,
+        async () => `${await urlsOn(cluster, id)}` === `${expected}`,
+      );
     for (const id of [1, 2, 3]) await expectUrls(id, urls);
     await cluster.stop(3);
     await cluster.stop(1);

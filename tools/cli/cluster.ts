@@ -206,7 +206,13 @@ function writePlan(dataDir: string, plan: readonly Planned[], engine: EngineName
   for (const { id, httpPort, etcdPort } of plan) {
     const file = nodeFile(dataDir, id);
     // Paths in a configuration file are relative to that file.
-    const settings = { engine, httpPort, ...(etcdPort !== undefined && { etcdPort }), closeTimeout: CLOSE_TIMEOUT_MS, logLevel };
+    const settings = {
+      engine,
+      httpPort,
+      ...(etcdPort !== undefined && { etcdPort }),
+      closeTimeout: CLOSE_TIMEOUT_MS,
+      logLevel,
+    };
     const config: NodeConfig = { myid: id, nodes, dataDir: ".", secretFile: SECRET_FILE, ...settings };
     write(file, config);
   }

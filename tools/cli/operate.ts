@@ -128,7 +128,9 @@ export function describe(samples: readonly Sample[], columns = Infinity): string
     if (!status.persistent) notes.push(`node ${id} keeps its data in memory only`);
     if (status.etcd !== undefined) {
       const { group, url, connections, watches } = status.etcd;
-      notes.push(`node ${id}: etcd's API for group ${group} at ${url} (connections ${connections}, watches ${watches})`);
+      notes.push(
+        `node ${id}: etcd's API for group ${group} at ${url} (connections ${connections}, watches ${watches})`,
+      );
     }
     const { clusterVersion = 1, maxClusterVersion = 1, release = UNREPORTED_RELEASE } = status;
     if (maxClusterVersion < CLUSTER_VERSION && clusterVersion < CLUSTER_VERSION) {
