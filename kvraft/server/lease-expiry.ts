@@ -237,14 +237,17 @@ class Expiry {
     const ops = isBatched
       ? [[OpKind.expire, this.term, ids] as const]
       : ids.map((id) => [OpKind.revoke, id as number] as const);
-    await Promise.all(ops.map((op) => propose(op).catch(rethrowBugs)));
+    const applied = await Promise.all(ops.map((op) => propose(op).then(() => true, rethrowBugs)));
     this.#batches--;
     if (this.#isClosed) return;
     for (const id of ids) {
       this.ending.delete(id);
-      // If the lease still exists, its expiry was refused because of overload or a leadership transfer, so it is retried.
       const left = leases().get(id);
-      if (left !== undefined) this.deadlines.set(left, clock.now() + RETRY_MS);
+      if (left === undefined) continue;
+      // After an applied expiry, this is a new lease: etcd's clients choose ids. Otherwise the expiry was refused because of
+      // overload or a leadership transfer, and is retried.
+      if (isBatched && applied[0] === true) this.restart(left);
+      else this.deadlines.set(left, clock.now() + RETRY_MS);
     }
     this.#arm();
   }

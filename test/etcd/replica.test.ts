@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { OpKind, StepKind, type EtcdOp, type RangeStep } from "../../kvraft/internal.js";
 import type { Replica } from "../../etcd/replica.js";
+import { EntryKind } from "../../service/internal.js";
 import { etcdStory } from "../harness/etcd-story.js";
 
 const put = (key: string, value: string): EtcdOp => [OpKind.etcdTxn, [], [[StepKind.put, key, value, 0, 0]], []];
@@ -31,6 +32,29 @@ describe("a node's replica", () => {
         await replica((i + 1) % 3).linearize();
         expect(await rowsOf(replica((i + 1) % 3))).toEqual(expected);
       }
+    }),
+  );
+
+  test(
+    "gives a lease its full TTL if its id is granted again right behind the old one's expiry",
+    etcdStory(async ({ cluster, replica, runtime }) => {
+      const leader = await cluster.leader();
+      const { raft, store } = cluster.node(leader);
+      const grant: EtcdOp = [OpKind.etcdGrant, 7, 2000, ""];
+      await replica(leader).write(grant);
+      const old = store.leases.get(7);
+      const start = raft.start.bind(raft);
+      raft.start = (entry, ...rest) => {
+        const started = start(entry, ...rest);
+        const [, op] = entry as [number, unknown];
+        if (Array.isArray(op) && op[0] === OpKind.expire && store.leases.get(7) === old)
+          start([EntryKind.plain, grant]);
+        return started;
+      };
+      await runtime.clock.sleep(3500);
+      expect([undefined, old]).not.toContain(store.leases.get(7));
+      await runtime.clock.sleep(1500);
+      expect(store.leases.get(7)).toBeUndefined();
     }),
   );
 

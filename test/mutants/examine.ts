@@ -114,6 +114,7 @@ const FOLDERS = [
   "paxos",
   "service",
   "kvraft",
+  "etcd",
   "sim",
   "storage",
   "server",
