@@ -31,6 +31,8 @@ export class BareOperator implements Operator, ClusterObserver {
   #destroyed: DesiredMember | null = null;
   /** The highest index at which any server has stored members. */
   #lastChangeIndex = 0;
+  /** The members at the highest commit index that any server has reported. A restarted server has forgotten its own. */
+  #committed: { readonly index: number; readonly members: readonly Member[] } = { index: 0, members: [] };
   #incarnations: number;
   #isOver = false;
 
@@ -59,6 +61,11 @@ export class BareOperator implements Operator, ClusterObserver {
       if (row === undefined || fieldsOf(row).at(-2) !== EntryType.members) continue;
       this.#lastChangeIndex = Math.max(this.#lastChangeIndex, write.firstIndex + i);
     }
+  }
+
+  membersChanged({ committed, server }: ClusterEventOf<"membersChanged">): void {
+    const index = this.#sim.cluster.machine(server).kv?.raft.status().commitIndex ?? 0;
+    if (index > this.#committed.index) this.#committed = { index, members: committed.members };
   }
 
   // ---- changes ------------------------------------------------------------------------------------------------------------
@@ -213,7 +220,8 @@ export class BareOperator implements Operator, ClusterObserver {
     for (const machine of cluster.machines) {
       const isNamed = (members: readonly Member[] | undefined): boolean =>
         members?.some(({ id }) => id === machine.number) ?? true;
-      if (newest.length === 0 || [this.#target.members, newest, ...known].some(isNamed)) continue;
+      if (newest.length === 0 || [this.#target.members, this.#committed.members, newest, ...known].some(isNamed))
+        continue;
       machine.crash(false, "removed");
       machine.isRetired = true;
     }
