@@ -1,8 +1,13 @@
 import { decode } from "../../runtime/index.js";
 import {
+  fromByteString,
+  isFailed,
   OpKind,
   QueryKind,
+  StepKind,
   touchedByWrite,
+  type Branches,
+  type EtcdStep,
   type Query,
   type Value,
   type LeaderOp,
@@ -69,7 +74,7 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
     case OpKind.revoke:
       return `end lease ${slot[1]}`;
     case OpKind.etcdTxn:
-      return "etcd transaction";
+      return describeTxn([slot[1], slot[2], slot[3]]);
     case OpKind.compact:
       return `compact at revision ${slot[1]}`;
     case OpKind.etcdGrant:
@@ -81,6 +86,31 @@ function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
     case OpKind.checkpoint:
       return `lease clock ${slot[2]} ms${slot[3].map((lease) => `, renew lease ${lease}`).join("")}`;
   }
+}
+
+function describeTxn([compares, success, failure]: Branches): string {
+  const describe = (steps: readonly EtcdStep[]): string => steps.map(describeStep).join(", ") || "nothing";
+  if (compares.length === 0) return describe(success);
+  const compared = compares.map(([key, rangeEnd]) => describeRange(key, rangeEnd)).join(", ");
+  return `compare ${compared}: ${describe(success)}${failure.length > 0 ? `, or else ${describe(failure)}` : ""}`;
+}
+
+function describeStep(step: EtcdStep): string {
+  switch (step[0]) {
+    case StepKind.range:
+      return `read ${describeRange(step[1], step[2])}${at(step[4])}`;
+    case StepKind.put:
+      return `put ${fromByteString(step[1])} ${quote(textOf(step[2]), LONGEST_VALUE)}`;
+    case StepKind.delete:
+      return `delete ${describeRange(step[1], step[2])}`;
+    case StepKind.txn:
+      return `(${describeTxn([step[1], step[2], step[3]])})`;
+  }
+}
+
+function describeRange(key: string, rangeEnd: string): string {
+  if (rangeEnd === "\0") return key === "\0" ? "all keys" : `${fromByteString(key)} onwards`;
+  return rangeEnd === "" ? fromByteString(key) : `${fromByteString(key)} up to ${fromByteString(rangeEnd)}`;
 }
 
 export function describeQueries(queries: readonly Query[]): string {
@@ -114,6 +144,7 @@ export function describeAnswers(answers: readonly Result[]): string {
 function describeAnswer(answer: Result): string {
   if (typeof answer === "number") return answer < 0 ? "absent" : `revision ${answer}`;
   const found = (answer instanceof Uint8Array ? decode(answer) : answer) as readonly unknown[] | null;
+  if (isFailed(found)) return "refused";
   return found === null ? "absent" : describeFound(found);
 }
 
@@ -121,6 +152,7 @@ function describeAnswer(answer: Result): string {
 function describeFound(found: readonly unknown[]): string {
   const [first, second, third] = found;
   if (typeof first === "boolean") return `${first ? "done" : "not done"}, revision ${String(second)}`;
+  if (typeof second === "boolean") return `${second ? "done" : "not done"}, revision ${String(first)}`;
   if (typeof first !== "number") return `${quote(textOf(first as Value), LONGEST_VALUE)} version ${String(second)}`;
   if (found.length === 1) return `the oldest revision is ${first}`;
   if (typeof third === "number") return "refused";

@@ -1,11 +1,13 @@
 import { SnapshotBlob } from "../../runtime/index.js";
 import {
+  fromByteString,
   KvStore,
   OpKind,
+  StepKind,
   touchedByWrite,
+  type EtcdStep,
   type LeaderOp,
   type ReadResult,
-  type SimpleOp,
   type WriteOp,
 } from "../../kvraft/internal.js";
 import { batchesIn, EntryKind, Sessions, SnapshotChunks } from "../../service/internal.js";
@@ -74,9 +76,14 @@ export class StoreReplica {
         for (const lease of op[2]) yield* this.#keysOf([OpKind.etcdRevoke, lease]);
         return;
       case OpKind.checkpoint:
+      case OpKind.compact:
+      case OpKind.etcdGrant:
+        return;
+      case OpKind.etcdTxn:
+        yield* this.#keysOfSteps([...op[2], ...op[3]]);
         return;
       case OpKind.deleteRange:
-        yield* this.#keysIn(op);
+        yield* this.#keysWith(op[1]);
         return;
       case OpKind.transaction:
         for (const step of [...op[2], ...op[3]]) if (step[0] !== OpKind.get) yield* this.#keysOf(step);
@@ -86,10 +93,17 @@ export class StoreReplica {
     }
   }
 
-  *#keysIn([, prefix, from, to]: SimpleOp & readonly [typeof OpKind.deleteRange, ...unknown[]]): Iterable<string> {
-    for (const { key } of this.#store.entries()) {
-      if (key.startsWith(prefix) && key >= from && (to === "" || key < to)) yield key;
+  *#keysOfSteps(steps: readonly EtcdStep[]): Iterable<string> {
+    for (const step of steps) {
+      if (step[0] === StepKind.txn) yield* this.#keysOfSteps([...step[2], ...step[3]]);
+      else if (step[0] === StepKind.delete && step[2] !== "") yield* this.#keysWith("");
+      else if (step[0] !== StepKind.range) yield fromByteString(step[1]);
     }
+  }
+
+  /** The bounds of a range are ignored, because the order of keys depends on the cluster version. */
+  *#keysWith(prefix: string): Iterable<string> {
+    for (const { key } of this.#store.entries()) if (key.startsWith(prefix)) yield key;
   }
 
   #change(key: string, before: ReadResult, now: ReadResult): StoreChange {

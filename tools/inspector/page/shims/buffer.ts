@@ -19,6 +19,7 @@ export class Buffer extends Uint8Array<ArrayBuffer> {
   /** A view, as in Node, where it is made from a buffer; its text's own bytes otherwise. */
   static override from(source: unknown, offset?: unknown, length?: unknown): Buffer {
     if (source instanceof ArrayBuffer) return new Buffer(source, offset as number, length as number);
+    if (offset === "latin1") return Buffer.from(Array.from(source as string, (unit) => unit.charCodeAt(0)));
     const bytes = typeof source === "string" ? new TextEncoder().encode(source) : Uint8Array.from(source as number[]);
     return new Buffer(bytes.buffer, bytes.byteOffset, bytes.length);
   }
@@ -44,6 +45,11 @@ export class Buffer extends Uint8Array<ArrayBuffer> {
     return new TextDecoder("utf-8", { ignoreBOM: true }).decode(this.subarray(start, end));
   }
 
+  override toString(encoding = "utf8", start = 0, end = this.length): string {
+    if (encoding === "utf8") return this.utf8Slice(start, end);
+    return Array.from(this.subarray(start, end), (byte) => String.fromCharCode(byte)).join("");
+  }
+
   get #view(): DataView {
     return new DataView(this.buffer, this.byteOffset, this.byteLength);
   }
@@ -63,6 +69,11 @@ export class Buffer extends Uint8Array<ArrayBuffer> {
 
   writeUInt32LE(value: number, offset = 0): number {
     this.#view.setUint32(offset, value, true);
+    return offset + 4;
+  }
+
+  writeUInt32BE(value: number, offset = 0): number {
+    this.#view.setUint32(offset, value);
     return offset + 4;
   }
 
