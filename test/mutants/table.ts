@@ -9,6 +9,7 @@ import { deploymentMutants } from "./deployment.js";
 import { desiredMemberMutants } from "./desired-members.js";
 import { diskMutants } from "./disk.js";
 import { electionMutants } from "./elections.js";
+import { etcdSweepMutants } from "./etcd-sweep.js";
 import { jobMutants, orderMutants } from "./jobs-and-order.js";
 import { largeLeaseMutants } from "./large-leases.js";
 import { memberChangeMutants } from "./member-changes.js";
@@ -49,6 +50,7 @@ export const mutants: readonly Mutant[] = [
   ...orderMutants,
   ...jobMutants,
   ...scaleLoadMutants,
+  ...etcdSweepMutants,
   ...revisionMutants,
   ...restoreMutants,
   ...strangerMutants,

@@ -31,6 +31,10 @@ export const INVARIANTS = {
   expiryEntries: "expiries are batched, and proposed once",
   jobOnce: "no period of a job runs twice",
   jobBurst: "a wrong clock causes no burst of runs",
+  // For the etcd load.
+  etcdWrites: "an etcd write returns its own result",
+  etcdReads: "an etcd read shows one revision, and no stale one",
+  etcdWatches: "an etcd watch misses and repeats nothing",
   // For scenarios without faults.
   elections: "no election without need",
   slowest: "no operation takes long",

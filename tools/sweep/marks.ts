@@ -58,6 +58,12 @@ export const MARKS = {
   waiterCancelled: "a waiter left a long lock queue before it was served",
   watchCancelled: "one of many watches on a clerk was cancelled",
   wrongClockRead: "a job read a wall clock that was wrong",
+  // Clients of etcd's API.
+  etcdWriteFailed: "the store refused an etcd command",
+  etcdReadWaited: "an etcd read began on a replica that was behind",
+  etcdReadCompacted: "an etcd read requested a compacted revision",
+  etcdWatchMoved: "an etcd watch resumed on a server",
+  etcdWatchCompacted: "an etcd watch requested compacted revisions",
   // Changes of the members.
   voterAdded: "a learner was promoted",
   voterRemoved: "a voter was removed",
@@ -94,6 +100,7 @@ const SHARED = [
   ...(["diskFailed", "allDown", "noMajorityUp"] as const),
   ...(["watchResumed", "watchCompacted", "lockTaken", "lockLost", "lockRefused", "transactionRetried"] as const),
   ...(["ttlOutlivedLeader", "waiterCancelled", "watchCancelled", "wrongClockRead"] as const),
+  ...(["etcdWriteFailed", "etcdReadWaited", "etcdReadCompacted", "etcdWatchMoved", "etcdWatchCompacted"] as const),
   ...(["voterAdded", "voterRemoved", "leaderRemoved", "diskReplaced", "targetReplaced"] as const),
 ] satisfies readonly Mark[];
 

@@ -21,7 +21,19 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   service: ["runtime", "labrpc", "storage", "consensus", "raft"],
   kvraft: ["runtime", "labrpc", "consensus", "service"],
   sim: ["runtime", "labrpc", "raft", "service", "kvraft"],
-  "tools/sweep": ["runtime", "labrpc", "consensus", "raft", "paxos", "service", "kvraft", "storage", "sim"],
+  "tools/sweep": [
+    "runtime",
+    "labrpc",
+    "consensus",
+    "raft",
+    "paxos",
+    "service",
+    "kvraft",
+    "storage",
+    "sim",
+    "transport",
+    "etcd",
+  ],
   "tools/inspector": ["runtime", "sim", "tools/sweep"],
   "tools/labs": [
     "runtime",
@@ -113,6 +125,8 @@ function entryPointOf(module: string, importer: string): string {
 
 function mayBypassEntryPoint(importer: string, module: string, target: string): boolean {
   if (importer === "test" || importer === "bench") return true;
+  // The sweep runs etcd's services without their sockets, which the entry point would load.
+  if (importer === "tools/sweep" && module === "etcd") return !/^etcd\/(wire\/|front\.|index\.)/.test(target);
   return MAY_IMPORT_ANY_FILE.has(importer) && target !== posix.join(module, "index.ts");
 }
 

@@ -19,6 +19,7 @@ const SCENARIO_MARKS = [
   ["queued", "waiterCancelled", /\d+ waiters for/],
   ["watched", "watchCancelled", /\d+ late watches of \d+ writes/],
   ["scheduled", "wrongClockRead", /a job on \d machines with \d clock errors/],
+  ["etcd", "etcdWatchMoved", /\d+ etcd calls and \d etcd watches/],
 ] as const;
 
 /** Shrinks a plan without running it: a candidate fails if `fails` says so. */
@@ -46,15 +47,18 @@ describe("scale loads", () => {
   );
 
   test("a few seeds get one, and all others keep the plan that they have without scale loads", () => {
-    let count = 0;
+    let [count, etcdCount] = [0, 0];
     for (let seed = 1; seed <= 150; seed++) {
       const [plan, general] = [generatePlan(seed), generatePlan(seed, "raft", "general")];
       expect(scaleClientCount(general)).toBe(0);
-      if (scaleClientCount(plan) > 0) count++;
+      if (plan.etcdLoad !== undefined) etcdCount++;
+      else if (scaleClientCount(plan) > 0) count++;
       else expect(JSON.stringify(plan)).toBe(JSON.stringify(general));
     }
     expect(count).toBeGreaterThan(5);
     expect(count).toBeLessThan(20);
+    expect(etcdCount).toBeGreaterThan(7);
+    expect(etcdCount).toBeLessThan(25);
   });
 
   test("no seed that once failed gets one", () => {
@@ -65,6 +69,12 @@ describe("scale loads", () => {
     expect(seeds.map(([, seed]) => Number(seed)).filter((seed) => scaleClientCount(generatePlan(seed)) > 0)).toEqual(
       [],
     );
+  });
+
+  test("the inspector describes etcd's commands", async () => {
+    const { outcome, record } = await recordPlan({ ...generatePlan(1, "raft", "etcd"), faults: [] });
+    expect(outcome.violation).toBeNull();
+    expect(JSON.stringify(record)).toMatch(/compare ~[^"]*: put ~/);
   });
 
   test("the inspector shows the clients of a load", async () => {

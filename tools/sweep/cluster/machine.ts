@@ -56,6 +56,8 @@ export class KvMachine extends Machine {
   incarnation = "disk-0";
   /** The highest cluster version that the running server supports. */
   maxClusterVersion = 1;
+  /** The latest boot of the program. */
+  process: Process | null = null;
   kv: KVServer | null = null;
   storage: DurableStorage | null = null;
   #service: Replicated<KvEntry, Results> | null = null;
@@ -88,6 +90,7 @@ export class KvMachine extends Machine {
 
   protected override run(process: Process): void {
     const { plan, program, runtime } = this.#context;
+    this.process = process;
     this.#isStruck = false;
     this.maxClusterVersion = maxClusterVersionAt(plan, this.number, runtime.clock.now());
     void (program === null ? this.#recover(process) : this.#runProgram(process, program));

@@ -1,13 +1,18 @@
 import type { ApplyContext, StateMachine } from "../../../service/internal.js";
-import { OpKind, Refused } from "../../../kvraft/internal.js";
+import { Failure, isFailed, OpKind, Refused } from "../../../kvraft/internal.js";
 import type { Condition, Entry, Refusal, KeyValue, SimpleOp, TransactionOp } from "../../../kvraft/internal.js";
 import type { LeaderOp, RangeCondition, Value, WriteOp, WriteResult } from "../../../kvraft/internal.js";
+import type { Branches, EtcdOp, EtcdRow, EtcdTxnResult, Failed, Int64 } from "../../../kvraft/internal.js";
+import { runTxn } from "./model-etcd.js";
+import { bytesOf, nameOf } from "./model-keys.js";
 
 type Stored = Omit<Entry, "lease">;
 
 /** An immutable version of a key at one revision. */
-interface Known extends Stored {
-  readonly lease: number;
+export interface Known extends Stored {
+  readonly lease: Int64;
+  /** The version that etcd's API shows. It begins at 1, unless the key was created at cluster version 1. */
+  readonly etcdVersion: number;
 }
 
 interface Lease {
@@ -25,9 +30,11 @@ export interface Revision {
 /** The state that is saved for rolling back a transaction. */
 interface Copy {
   readonly items: readonly (readonly [string, Known])[];
-  readonly leases: readonly (readonly [number, Lease])[];
+  readonly leases: readonly (readonly [Int64, Lease])[];
   readonly deletedVersion: number;
 }
+
+type Context = Pick<ApplyContext, "limits"> & { readonly rules?: number };
 
 type Draft = { before: Map<string, Known | null>; after: Map<string, Known | null> };
 
@@ -38,11 +45,17 @@ type Draft = { before: Map<string, Known | null>; after: Map<string, Known | nul
 export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   readonly followsClusterVersion = true;
   readonly items = new Map<string, Known>();
-  readonly leases = new Map<number, Lease>();
+  readonly leases = new Map<Int64, Lease>();
   /** revisions[i] is revision i + 1. */
   readonly revisions: Revision[] = [];
   /** The real store need not have history before this revision, because it was not asked to keep any. */
   rememberedFrom = 1;
+  /** The revision of the last compaction. */
+  compacted = 0;
+  /** Called with each of etcd's commands that is applied. */
+  onEtcd: (op: EtcdOp, result: number | EtcdTxnResult | Failed) => void = () => {};
+  /** The state machine version of the last command. */
+  rules = 0;
   #deletedVersion = 0;
   #leaseTerm = 0;
   #draft: Draft = { before: new Map(), after: new Map() };
@@ -61,23 +74,39 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   }
 
   /** Returns all keys with this prefix as of `revision`, sorted. */
-  at(revision: number, prefix: string): Stored[] {
+  at(revision: number, prefix: string): Known[] {
     const items = new Map<string, Known | null>(this.items);
     for (const { before } of this.revisions.slice(revision).toReversed()) {
       for (const [key, item] of before) items.set(key, item);
     }
     const found = [...items.values()].filter((item): item is Known => item !== null && item.key.startsWith(prefix));
-    return found.toSorted((a, b) => (a.key < b.key ? -1 : 1));
+    return found.toSorted((a, b) => (this.#precedes(a.key, b.key) ? -1 : 1));
   }
 
-  apply(written: WriteOp, { limits }: Pick<ApplyContext, "limits">): WriteResult {
+  /** Keys sort by their bytes from cluster version 2 on. */
+  #precedes(key: string, other: string): boolean {
+    return this.rules < 2 ? key < other : bytesOf(key) < bytesOf(other);
+  }
+
+  #isBetween(key: string, from: string, to: string): boolean {
+    return !this.#precedes(key, from) && (to === "" || this.#precedes(key, to));
+  }
+
+  /** Returns all keys as of `revision`, as etcd's API shows them. */
+  rowsAt(revision: number): EtcdRow[] {
+    return this.at(revision, "").map(etcdRowOf);
+  }
+
+  apply(written: WriteOp, { limits, rules = this.rules }: Context): WriteResult {
+    this.rules = rules;
     const op = written as WriteOp | LeaderOp;
     if (op[0] === OpKind.checkpoint) {
       this.#leaseTerm = Math.max(this.#leaseTerm, op[1]);
       return this.revision;
     }
     if (op[0] === OpKind.expire) {
-      if (op[1] >= this.#leaseTerm) for (const lease of op[2]) this.apply([OpKind.revoke, lease as number], { limits });
+      const ids = op[1] >= this.#leaseTerm ? (op[2] as readonly number[]) : [];
+      for (const lease of ids) this.apply([OpKind.revoke, lease], { limits });
       return this.revision;
     }
     this.#draft = { before: new Map(), after: new Map() };
@@ -130,13 +159,20 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     switch (op[0]) {
       case OpKind.transaction:
         return this.#transact(op[1], op[2], op[3]);
+      case OpKind.etcdTxn:
+      case OpKind.compact:
+      case OpKind.etcdGrant:
+      case OpKind.etcdRevoke: {
+        // The first of these commands raises an empty store to revision 1, which changes no key.
+        if (this.revision === 0) this.revisions.push({ revision: 1, before: new Map(), after: new Map() });
+        const result = this.#applyEtcd(op);
+        this.onEtcd(op, result);
+        return result;
+      }
       case OpKind.grant:
         return this.#grant(op[1], op[2], false) ? 1 : 0;
-      case OpKind.revoke: {
-        if (!this.leases.delete(op[1])) return 0;
-        for (const { key, lease } of this.items.values()) if (lease === op[1]) this.#set(key, null);
-        return 1;
-      }
+      case OpKind.revoke:
+        return this.#revoke(op[1]) ? 1 : 0;
       case OpKind.putFor:
         return this.#grant(op[3], op[4], true) ? this.#put(op[1], op[2], op[3]) : [Refused.lease, 0, 0];
       case OpKind.increment: {
@@ -148,11 +184,53 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
         return Number(sum);
       }
       default:
-        return this.#write(op as SimpleOp);
+        return this.#write(op);
     }
   }
 
-  #grant(lease: number, ttlMs: number, isOwn: boolean): boolean {
+  #applyEtcd(op: EtcdOp): number | EtcdTxnResult | Failed {
+    switch (op[0]) {
+      case OpKind.etcdTxn:
+        return this.#transactEtcd([op[1], op[2], op[3]]);
+      case OpKind.compact:
+        if (op[1] <= this.compacted) return { failure: Failure.compacted };
+        if (op[1] > this.revision) return { failure: Failure.futureRevision };
+        this.compacted = op[1];
+        return this.revision;
+      case OpKind.etcdGrant:
+        return this.#grant(op[1], op[2], false) ? this.revision : { failure: Failure.leaseExists };
+      case OpKind.etcdRevoke:
+        return this.#revoke(op[1]) ? this.#draftRevision : { failure: Failure.leaseNotFound };
+    }
+  }
+
+  #transactEtcd(txn: Branches): EtcdTxnResult | Failed {
+    const copy = this.#copy();
+    const state = {
+      revision: () => this.#draftRevision,
+      compacted: this.compacted,
+      rows: (revision: number) => (revision > 0 ? null : this.rowsAt(this.revision)),
+      hasLease: (lease: Int64) => this.leases.has(lease),
+      put: (key: string, value: Value, lease: Int64) => void this.#put(nameOf(key), value, lease),
+      delete: (key: string) => this.#set(nameOf(key), null),
+    };
+    const result = runTxn(state, txn);
+    if (isFailed(result)) this.#takeBack(copy);
+    return result;
+  }
+
+  /** The revision that the store will have if the current command makes no further change. */
+  get #draftRevision(): number {
+    return this.revision + (this.#draft.before.size > 0 ? 1 : 0);
+  }
+
+  #revoke(id: Int64): boolean {
+    if (!this.leases.delete(id)) return false;
+    for (const { key, lease } of this.items.values()) if (lease === id) this.#set(key, null);
+    return true;
+  }
+
+  #grant(lease: Int64, ttlMs: number, isOwn: boolean): boolean {
     if (this.leases.has(lease)) return false;
     this.leases.set(lease, { ttlMs, isOwn });
     return true;
@@ -174,7 +252,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
         return item?.version ?? 0;
       case OpKind.deleteRange: {
         const [, prefix, from, to] = op;
-        const isMeant = (key: string): boolean => key.startsWith(prefix) && key >= from && (to === "" || key < to);
+        const isMeant = (key: string): boolean => key.startsWith(prefix) && this.#isBetween(key, from, to);
         const keys = [...this.items.keys()].filter(isMeant);
         for (const key of keys) this.#set(key, null);
         return keys.length;
@@ -188,11 +266,12 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     return isValid ? this.#put(key, value, lease) : [Refused.lease, 0, 0];
   }
 
-  #put(key: string, value: Value, lease = 0): number {
+  #put(key: string, value: Value, lease: Int64 = 0): number {
     const item = this.items.get(key);
     const modified = this.revision + 1;
     const version = (item?.version ?? this.#deletedVersion) + 1;
-    this.#set(key, { key, value, version, created: item?.created ?? modified, modified, lease });
+    const etcdVersion = item === undefined ? (this.rules < 2 ? version : 1) : item.etcdVersion + 1;
+    this.#set(key, { key, value, version, etcdVersion, created: item?.created ?? modified, modified, lease });
     return version;
   }
 
@@ -215,7 +294,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     then: readonly TransactionOp[],
     otherwise: readonly TransactionOp[],
   ): WriteResult {
-    const copy = { items: [...this.items], leases: [...this.leases], deletedVersion: this.#deletedVersion };
+    const copy = this.#copy();
     const isTrue = conditions.every((condition) =>
       condition.length === 4 ? this.#holds(condition) : this.#isUnchanged(condition),
     );
@@ -228,7 +307,11 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
       }
       results.push(result as number | KeyValue | null);
     }
-    return [isTrue, this.revision + (this.#draft.before.size > 0 ? 1 : 0), results];
+    return [isTrue, this.#draftRevision, results];
+  }
+
+  #copy(): Copy {
+    return { items: [...this.items], leases: [...this.leases], deletedVersion: this.#deletedVersion };
   }
 
   #takeBack({ items, leases, deletedVersion }: Copy): void {
@@ -241,7 +324,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   }
 
   #isUnchanged([prefix, , count, revision, from, to]: RangeCondition): boolean {
-    const found = this.at(this.revision, prefix).filter(({ key }) => key >= from && (to === "" || key < to));
+    const found = this.at(this.revision, prefix).filter(({ key }) => this.#isBetween(key, from, to));
     return found.length === count && found.every(({ modified }) => modified <= revision);
   }
 
@@ -259,6 +342,10 @@ export function changesOf(
   prefix: string,
 ): (readonly [key: string, item: Stored | null])[] {
   return [...after].filter(([key, item]) => key.startsWith(prefix) && !(item === null && before.get(key) === null));
+}
+
+export function etcdRowOf({ key, value, created, modified, etcdVersion, lease }: Known): EtcdRow {
+  return [bytesOf(key), value, created, modified, etcdVersion, lease];
 }
 
 function rowOf(item: Known | undefined): KeyValue | null {

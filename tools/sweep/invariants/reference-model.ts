@@ -1,5 +1,6 @@
+import { decode } from "../../../runtime/index.js";
 import { EntryKind, Sessions, type Result, type Results } from "../../../service/internal.js";
-import { OpKind, type LeaderOp, type WriteOp, type WriteResult } from "../../../kvraft/internal.js";
+import { OpKind, type Int64, type LeaderOp, type WriteOp, type WriteResult } from "../../../kvraft/internal.js";
 import { equalBytes } from "../hash.js";
 import type { ClusterEventOf, ClusterObserver } from "../cluster/observer.js";
 import type { Plan } from "../plan/plan.js";
@@ -16,8 +17,8 @@ export class ReferenceModel implements ClusterObserver {
   readonly #fail: (rule: Invariant, message: string) => void;
   /** The last entry that any server has applied. */
   #lastApplied = 0;
-  /** The time and TTL of each lease's grant. */
-  readonly #grants = new Map<number, { readonly atMs: number; readonly ttlMs: number }>();
+  /** The time and TTL of the first grant of each lease id. */
+  readonly #grants = new Map<Int64, { readonly atMs: number; readonly ttlMs: number }>();
   /** The time at which each term's leader was elected. */
   readonly #terms = new Map<number, number>();
   /** Servers whose clocks run too fast, and when the last one did so or jumped ahead. */
@@ -47,7 +48,7 @@ export class ReferenceModel implements ClusterObserver {
     if (index <= this.#lastApplied) return;
     this.#lastApplied = index;
     const op = entry[0] === EntryKind.plain ? (entry[1] as WriteOp | LeaderOp) : undefined;
-    const due = op?.[0] === OpKind.expire ? (op[2] as number[]) : op?.[0] === OpKind.revoke ? [op[1]] : [];
+    const due = op?.[0] === OpKind.expire ? op[2] : op?.[0] === OpKind.revoke ? [op[1]] : [];
     const ending = due.filter((lease) => this.store.leases.has(lease));
     const own = this.#sessions.apply(entry, { index, term });
     if (!isSame(own, answers)) {
@@ -62,7 +63,7 @@ export class ReferenceModel implements ClusterObserver {
   }
 
   /** The leader has ended a lease, whose TTL counts from its grant or from `ledSince`, whichever is later. */
-  #checkEnd(lease: number, ledSince: number, atMs: number): void {
+  #checkEnd(lease: Int64, ledSince: number, atMs: number): void {
     const grant = this.#grants.get(lease);
     if (grant === undefined) return;
     const since = Math.max(grant.atMs, ledSince);
@@ -80,5 +81,12 @@ function isSame(own: Result | Results, given: unknown): boolean {
 
 function show(answers: Result | Results): string {
   if (answers === null || typeof answers === "number") return String(answers ?? "nothing");
-  return answers instanceof Uint8Array ? "…" : `[${answers.map(show).join(", ")}]`;
+  return answers instanceof Uint8Array ? showData(decode(answers)) : `[${answers.map(show).join(", ")}]`;
+}
+
+/** Formats a command or a result. Equal texts mean equal data. */
+export function showData(data: unknown): string {
+  return JSON.stringify(data, (_, part: unknown) =>
+    typeof part === "bigint" ? `${part}n` : part instanceof Uint8Array ? `bytes ${part.join(" ")}` : part,
+  );
 }

@@ -4,7 +4,7 @@ import { generateFaults } from "./faults.js";
 import { generateClients, MOST_CLIENTS, withRevisedKinds } from "./load.js";
 import { generateMembers, LEAST_POOL } from "./members.js";
 import type { CorePlan, DiskPlan, EngineName, MessageOutcome, Plan } from "./plan.js";
-import { isScaleScenario, withScaleLoad } from "./scale-scenarios.js";
+import { isScaleScenario, withEtcdLoad, withScaleLoad } from "./scale-scenarios.js";
 import type { Range } from "./shape.js";
 import { withUpgrades } from "./upgrades.js";
 import { generateScenario, livenessMs, faultContextOf, type ScenarioName } from "./scenarios.js";
@@ -17,6 +17,10 @@ const CLIENT_TIMEOUT_MS = 4000;
 const LEARN_MS = 4000;
 /** Election timeouts that differ by less than this are within about one vote round trip of each other. */
 const CLOSE_MS = 100;
+/** The fraction of the ordinary plans that get the etcd load, which is a tenth of all plans. */
+const ETCD_SHARE = 0.28;
+/** The random stream of this name selects no seed that tests or failed-seeds.txt rely on. */
+const ETCD_STREAM = "etcd load 30";
 
 /**
  * Generates the plan of `seed`, which is the same for each engine except for one limit. `scenario` overrides the seed's choice.
@@ -24,7 +28,7 @@ const CLOSE_MS = 100;
  */
 export function generatePlan(seed: number, name: EngineName = "raft", scenario?: ScenarioName | "general"): Plan {
   const root = new SeededRandom(seed);
-  const revised = generateRevisions(forkRandom(root, "revisions"), generateWithMembers(root, seed, scenario));
+  const revised = generateRevisions(forkRandom(root, "revisions"), generateScenarios(root, seed, scenario));
   const plan = withUpgrades(root, revised);
   if (name === "raft") return plan;
   const { limits, raft } = plan;
@@ -33,12 +37,19 @@ export function generatePlan(seed: number, name: EngineName = "raft", scenario?:
   return { ...plan, engine: name, limits: { ...limits, firstAnswerMs: limits.firstAnswerMs + LEARN_MS } };
 }
 
-/** In a third of the ordinary, long and coordinated plans, the servers become a pool in which the members change. */
-function generateWithMembers(root: Random, seed: number, scenario: ScenarioName | "general" | undefined): Plan {
+function generateScenarios(root: Random, seed: number, scenario: ScenarioName | "general" | undefined): Plan {
   const random = forkRandom(root, "members");
   const ordinary = generateOrdinary(root, seed);
-  const plan = scenario === "changing" ? ordinary : generateKind(root, ordinary, scenario);
-  const isOpen = scenario === undefined || scenario === "general";
+  const kind = scenario === "changing" || scenario === "etcd" ? ordinary : generateKind(root, ordinary, scenario);
+  const plan = withMembers(random, ordinary, kind, scenario);
+  const etcd = forkRandom(root, ETCD_STREAM);
+  const isChosen = chance(etcd, ETCD_SHARE) && scenario === undefined && kind === ordinary;
+  return isChosen || scenario === "etcd" ? withEtcdLoad(etcd, plan) : plan;
+}
+
+/** In a third of the ordinary, long and coordinated plans, the servers become a pool in which the members change. */
+function withMembers(random: Random, ordinary: Plan, plan: Plan, scenario: ScenarioName | "general" | undefined): Plan {
+  const isOpen = scenario === undefined || scenario === "general" || scenario === "etcd";
   const isLong = plan.chaosMs >= 4 * ordinary.chaosMs && plan.core === ordinary.core;
   const isSuited = plan === ordinary || isLong || plan.workers !== undefined;
   if (scenario !== "changing" && !(isOpen && isSuited && chance(random, 1 / 3))) return plan;
@@ -68,7 +79,7 @@ function generateWithMembers(root: Random, seed: number, scenario: ScenarioName 
 function generateKind(
   root: Random,
   ordinary: Plan,
-  scenario: Exclude<ScenarioName, "changing"> | "general" | undefined,
+  scenario: Exclude<ScenarioName, "changing" | "etcd"> | "general" | undefined,
 ): Plan {
   if (isScaleScenario(scenario)) return withScaleLoad(root, ordinary, scenario);
   const plan = generateScenario(forkRandom(root, "world"), ordinary, scenario === "general" ? undefined : scenario);

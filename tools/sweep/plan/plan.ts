@@ -202,6 +202,9 @@ export function checkPlan(value: unknown): Plan {
       "kv.limits cannot be checked together with workers, watchers or scale loads; remove one of them",
     );
   }
+  if (checked.nodes === true && checked.etcdLoad !== undefined) {
+    throw new InvalidArgumentError("etcdLoad runs on bare servers only; remove it, or remove nodes");
+  }
   const needy = checked.clients
     .flatMap(({ operations }) => operations)
     .find(({ kind }) => NEED_REVISIONS.includes(kind));

@@ -2,6 +2,9 @@ import { forkRandom, type Random } from "../../../runtime/index.js";
 import { chance, pick } from "./random.js";
 import {
   MIN_LEADER_MS,
+  SHARED_KEYS,
+  WHOLE_HISTORY_BYTES,
+  type EtcdCall,
   type Burst,
   type ClockError,
   type LateWatchPlan,
@@ -121,6 +124,38 @@ function addWatchLoad(random: Random, plan: Plan): Plan {
   // Small replies make a watch catch up in several pages. The largest revision still fits into one.
   const replies = chance(random, 0.5) && { maxReplyBytes: 8 * KB };
   return { ...plan, kv: { ...plan.kv, historyBytes, ...replies }, watchLoad: { writes, watches } };
+}
+
+const ETCD_CALLS = [
+  ...(["write", "write", "write", "write", "write", "write", "read", "read"] as const),
+  ...(["clerk", "clerk", "clerk", "grant", "grant", "revoke", "compact"] as const),
+];
+
+/** Adds clients of etcd's API to a plan, whose members may change. */
+export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
+  const plan = withCapacity(ordinary);
+  const { chaosMs, kv } = plan;
+  const timed = () => ({ atMs: random.int(0, chaosMs), seed: random.int(0, 1e9) });
+  const calls = Array.from({ length: random.int(40, 100) }, (): EtcdCall => ({
+    ...timed(),
+    kind: pick(random, ETCD_CALLS),
+  }));
+  const watches = Array.from({ length: random.int(2, 5) }, timed);
+  const keepsAll = chance(random, 0.7);
+  const watcher = { prefix: SHARED_KEYS, hearsProgress: true, paceMs: 0, isFromStart: true, breaks: [] };
+  return {
+    ...plan,
+    kv: {
+      ...{ ...kv, historyBytes: keepsAll ? WHOLE_HISTORY_BYTES : 4 * KB },
+      maxRaftState: ordinary.kv.maxRaftState,
+      // Reads and watches must wait while a snapshot is being restored.
+      ...(ordinary.kv.snapshotPartMs !== undefined && { snapshotPartMs: 10 }),
+    },
+    // In some runs an etcd command is the first to reach the empty store.
+    ...(chance(random, 0.3) && { clients: [] }),
+    ...(keepsAll && { watchers: [watcher] }),
+    etcdLoad: { calls, watches },
+  };
 }
 
 const HOUR_MS = 3_600_000;

@@ -1,5 +1,6 @@
 // Small versions of the loads that are hard on a store at scale: many equal TTLs, a long lock queue, many late watches, and a
-// periodic job beside a wrong wall clock. This file has their part of the plan's format, and scale-scenarios.ts generates them.
+// periodic job beside a wrong wall clock. The clients of etcd's API are added in the same way. This file has their part of the
+// plan's format, and scale-scenarios.ts generates them.
 
 import { allOf, listOf, number, oneOf, integer, boolean } from "../../../runtime/index.js";
 import { ms, text, type Of } from "./shape.js";
@@ -7,6 +8,13 @@ import { ms, text, type Of } from "./shape.js";
 /** The keys of TTL bursts and of watched writes begin with these. */
 export const EXPIRING = "ttl/";
 export const WATCHED = "w/";
+/** The keys of the etcd load begin with this. They sort after all others, so a delete without an end touches only them. */
+export const ETCD_KEYS = "~";
+/** The prefix of the keys that both etcd's clients and a Clerk use. */
+export const SHARED_KEYS = `${ETCD_KEYS}/`;
+
+/** A history of this size holds all changes of a run with the etcd load. */
+export const WHOLE_HISTORY_BYTES = 1 << 20;
 
 /** A leader that serves this long has written checkpoints for more than half of the time. */
 export const MIN_LEADER_MS = 800;
@@ -90,18 +98,38 @@ const jobLoad = allOf({
 });
 export type JobPlan = Of<typeof jobLoad>;
 
+/** The seed selects the call's server and arguments. */
+const etcdCall = allOf({
+  atMs: ms,
+  kind: oneOf(["write", "read", "compact", "grant", "revoke", "clerk"]),
+  seed: integer(),
+});
+export type EtcdCall = Of<typeof etcdCall>;
+
+/** The seed selects the watch's range and options, and the servers between which it moves. */
+const etcdWatch = allOf({ atMs: ms, seed: integer() });
+
+const etcdLoad = allOf({ calls: listOf(etcdCall, "calls"), watches: listOf(etcdWatch, "watches") });
+export type EtcdPlan = Of<typeof etcdLoad>;
+
 /** The optional fields of a plan. If one is absent, the run has no such load. */
-export const scaleLoads = { expiryLoad, queueLoad, watchLoad, jobLoad };
-type ScaleLoads = { readonly [K in keyof typeof scaleLoads]?: Of<(typeof scaleLoads)[K]> };
+export const scaleLoads = { expiryLoad, queueLoad, watchLoad, jobLoad, etcdLoad };
+type ScaleLoads = { readonly [K in keyof typeof scaleLoads]?: Of<(typeof scaleLoads)[K]> } & {
+  readonly servers: number;
+};
 
 /** Returns the number of client machines that the scale loads of a plan run on. */
 export function scaleClientCount({
+  etcdLoad: etcd,
+  servers,
   expiryLoad: expiry,
   jobLoad: job,
   queueLoad: queue,
   watchLoad: watch,
 }: ScaleLoads): number {
-  return (expiry ? 1 : 0) + (queue?.clerks ?? 0) + (watch ? 2 : 0) + (job?.runners.length ?? 0);
+  return (
+    (expiry ? 1 : 0) + (queue?.clerks ?? 0) + (watch ? 2 : 0) + (job?.runners.length ?? 0) + (etcd ? 1 + servers : 0)
+  );
 }
 
 /** Whether any client runs beside those whose operations are in the history. */
@@ -113,6 +141,7 @@ export function hasCoordination(
 
 /** Returns a short description of each scale load. */
 export function describeScaleLoads({
+  etcdLoad: etcd,
   expiryLoad: expiry,
   jobLoad: job,
   queueLoad: queue,
@@ -123,12 +152,20 @@ export function describeScaleLoads({
     queue && `${queue.waiters.length} waiters for ${queue.permits === 1 ? "a lock" : `${queue.permits} permits`}`,
     watch && `${watch.watches.length} late watches of ${countOf(watch.writes)} writes`,
     job && `a job on ${job.runners.length} machines with ${job.clockErrors.length} clock errors`,
+    etcd && `${etcd.calls.length} etcd calls and ${etcd.watches.length} etcd watches`,
   ].filter((description) => description !== undefined);
 }
 
 /** Returns about how many writes the scale loads of a plan make. */
-export function scaleWriteCount({ expiryLoad: expiry, queueLoad: queue, watchLoad: watch }: ScaleLoads): number {
-  return countOf(expiry?.bursts ?? []) + 2 * (queue?.waiters.length ?? 0) + countOf(watch?.writes ?? []);
+export function scaleWriteCount({
+  etcdLoad: etcd,
+  expiryLoad: expiry,
+  queueLoad: queue,
+  watchLoad: watch,
+}: ScaleLoads): number {
+  // An etcd transaction is as large as several writes.
+  const steps = 8 * (etcd?.calls.length ?? 0);
+  return steps + countOf(expiry?.bursts ?? []) + 2 * (queue?.waiters.length ?? 0) + countOf(watch?.writes ?? []);
 }
 
 function countOf(bursts: readonly { readonly count: number }[]): number {

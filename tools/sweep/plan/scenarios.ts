@@ -31,7 +31,7 @@ export const SCENARIOS = {
 } satisfies Readonly<Record<string, ScenarioKind>>;
 
 type GeneralScenarioName = keyof typeof SCENARIOS;
-export type ScenarioName = GeneralScenarioName | ScaleScenarioName | "changing";
+export type ScenarioName = GeneralScenarioName | ScaleScenarioName | "changing" | "etcd";
 
 /** Derives a scenario from an ordinary plan: the named one, or else a random one. */
 export function generateScenario(random: Random, plan: Plan, name = generateName(random)): Plan {

@@ -14,8 +14,10 @@ const LEAST_BYTES_PER_MS = 4 << 10;
 const NOTICE_CUT_MS = 4000;
 
 export function planOf(seed: number, { engine, nodes }: Drawing): Plan {
-  const plan = generatePlan(seed, engine);
-  if (!nodes) return plan;
+  const drawn = generatePlan(seed, engine);
+  if (!nodes) return drawn;
+  // A whole node serves etcd's API only on real sockets.
+  const plan = drawn.etcdLoad === undefined ? drawn : generatePlan(seed, engine, "general");
   const { bytesPerMs = Infinity } = plan.disk;
   const disk = { ...plan.disk, bytesPerMs: Math.max(bytesPerMs, LEAST_BYTES_PER_MS) };
   // Nodes rely on TCP, which never loses data silently.

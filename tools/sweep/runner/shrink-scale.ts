@@ -1,6 +1,6 @@
 import type { Plan } from "../index.js";
 
-type LoadName = "expiryLoad" | "queueLoad" | "watchLoad" | "jobLoad";
+type LoadName = "expiryLoad" | "queueLoad" | "watchLoad" | "jobLoad" | "etcdLoad";
 
 /** A list in a scale load from which items can be removed. */
 interface ScaleList {
@@ -27,6 +27,8 @@ export const SCALE_LISTS = [
   listIn("watchLoad", "watches"),
   listIn("watchLoad", "writes"),
   listIn("jobLoad", "clockErrors"),
+  listIn("etcdLoad", "watches"),
+  listIn("etcdLoad", "calls"),
 ];
 
 function without(load: LoadName): (plan: Plan) => Plan | null {
@@ -45,6 +47,7 @@ export const SMALLER_LOADS: readonly ((plan: Plan) => Plan | null)[] = [
   without("queueLoad"),
   without("watchLoad"),
   without("jobLoad"),
+  without("etcdLoad"),
   (plan) => {
     const { expiryLoad } = plan;
     return expiryLoad?.leaderMs === undefined ? null : { ...plan, expiryLoad: { bursts: expiryLoad.bursts } };

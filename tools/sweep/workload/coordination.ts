@@ -1,6 +1,7 @@
 import type { Clock } from "../../../runtime/index.js";
 import { ITEM_BYTES, type Entry } from "../../../kvraft/internal.js";
 import { ClientProcess } from "./client-process.js";
+import { EtcdLoad } from "./etcd/load.js";
 import { ExpiryLoad } from "./expiry-load.js";
 import { JobLoad } from "./job-load.js";
 import type { Mark } from "../marks.js";
@@ -33,7 +34,7 @@ export class Coordination implements WorkloadContext {
   #isCalm = false;
 
   constructor(sim: SimulatedCluster, hurried: Promise<void>) {
-    const { clients, expiryLoad, jobLoad, queueLoad, watchLoad, workers = [], watchers = [] } = sim.plan;
+    const { clients, etcdLoad, expiryLoad, jobLoad, queueLoad, watchLoad, workers = [], watchers = [] } = sim.plan;
     this.#sim = sim;
     this.clock = sim.clock;
     this.model = new ReferenceModel(sim.plan, this.fail);
@@ -48,6 +49,7 @@ export class Coordination implements WorkloadContext {
     if (queueLoad) this.#loads.push(new QueueLoad(this, queueLoad, Array.from({ length: queueLoad.clerks }, process)));
     if (watchLoad) this.#loads.push(new WatchLoad(this, watchLoad, process(), process()));
     if (jobLoad) this.#loads.push(new JobLoad(this, jobLoad, (wall) => new ClientProcess(sim, host++, 1, wall)));
+    if (etcdLoad) this.#loads.push(new EtcdLoad(this, sim, etcdLoad, process(), host));
   }
 
   readonly fail = (rule: Invariant, message: string): void => this.#sim.fail(rule, message);

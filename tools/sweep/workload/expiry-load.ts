@@ -3,7 +3,7 @@
 // Under faults nothing bounds how late a key may expire. So the restarts that must not prolong a TTL take place after healing,
 // when the time for which each leader serves is known.
 
-import { OpKind, type LeaderOp, type WriteOp } from "../../../kvraft/internal.js";
+import { OpKind, type Int64, type LeaderOp, type WriteOp } from "../../../kvraft/internal.js";
 import { EntryKind } from "../../../service/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { KvMachine } from "../cluster/machine.js";
@@ -33,7 +33,7 @@ export class ExpiryLoad implements ScaleLoad, ClusterObserver {
   readonly #plan: ExpiryPlan;
   readonly #process: ClientProcess;
   /** Names the deadline of each lease. Leases that one entry grants with the same TTL fall due together. */
-  readonly #deadlines = new Map<number, string>();
+  readonly #deadlines = new Map<Int64, string>();
   readonly #terms = new Map<number, Term>();
   #lastApplied = 0;
   #lastRevision = 0;

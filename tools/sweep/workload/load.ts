@@ -5,7 +5,7 @@ import type { Clerk, Transaction } from "../../../kvraft/internal.js";
 import { HistoryRecorder, MachineClock, type Host } from "../../../sim/internal.js";
 import type { HistoryEvent, HistoryStep, HistoryToken, HistoryValue } from "../../../sim/internal.js";
 import { HISTORY_NAMES, type ClientPlan, type Operation } from "../plan/load.js";
-import { hasCoordination } from "../plan/scale.js";
+import { ETCD_KEYS, hasCoordination } from "../plan/scale.js";
 import { ACCOUNTS, PASSING } from "../plan/workers.js";
 import type { ClerkMaker } from "../cluster/program.js";
 import type { Invariant } from "../invariant-list.js";
@@ -49,7 +49,8 @@ export class Load {
       },
     });
     if (sim.plan.hasRevisions === true && hasCoordination(sim.plan)) {
-      for (const prefix of OTHERS) this.history.invoke(this.nextProcess(), "others", prefix);
+      const prefixes = sim.plan.etcdLoad === undefined ? OTHERS : [...OTHERS, ETCD_KEYS];
+      for (const prefix of prefixes) this.history.invoke(this.nextProcess(), "others", prefix);
     }
     this.clients = sim.plan.clients.map((plan, number) => new Client(this, number, plan));
     sim.interventions.onOperation = (client, operation) => {

@@ -131,7 +131,7 @@ export class Watching {
 }
 
 /** Formats all that a client receives about a key. */
-export function describe(key: string, item: Entry | null): string {
+export function describe(key: string, item: Omit<Entry, "lease"> | null): string {
   if (item === null) return `${key} deleted`;
   return `${key} = ${JSON.stringify(item.value)} (${item.version}, ${item.created}, ${item.modified})`;
 }

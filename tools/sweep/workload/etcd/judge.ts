@@ -1,0 +1,122 @@
+// Compares the replies of etcd calls with the reference model.
+
+import { errorOfFailure, EtcdError } from "../../../../etcd/errors.js";
+import { Failure, isFailed, OpKind, StepKind } from "../../../../kvraft/internal.js";
+import type { Branches, EtcdOp, EtcdTxnResult, Failed, StepResult } from "../../../../kvraft/internal.js";
+import { isInRange, readRange, runTxn } from "../../invariants/model-etcd.js";
+import type { ModelStore } from "../../invariants/model-store.js";
+import { showData } from "../../invariants/reference-model.js";
+import { WHOLE_HISTORY_BYTES } from "../../plan/scale.js";
+import type { WorkloadContext } from "../context.js";
+import { stepsOf } from "./draw.js";
+
+export type Reply = number | EtcdTxnResult | EtcdError;
+
+/** The oldest state that a read may see. */
+export interface Floor {
+  readonly revision: number;
+  readonly compacted: number;
+}
+
+export class Judge {
+  readonly #all: WorkloadContext;
+  readonly #store: ModelStore;
+  readonly #keepsAll: boolean;
+  /** The commands that the model has applied, in order. A reply claims one, which then becomes null. */
+  readonly #applied: ({ readonly op: string; readonly result: number | EtcdTxnResult | Failed } | null)[] = [];
+
+  constructor(all: WorkloadContext, historyBytes: number) {
+    this.#all = all;
+    this.#store = all.model.store;
+    this.#keepsAll = historyBytes >= WHOLE_HISTORY_BYTES;
+    this.#store.onEtcd = (op, result) => this.#applied.push({ op: showData(op), result });
+  }
+
+  /** The highest revision at which a server may say that its history begins. */
+  get oldest(): number {
+    const { compacted, rememberedFrom, revision } = this.#store;
+    return this.#keepsAll ? Math.max(compacted, rememberedFrom) : revision + 1;
+  }
+
+  /**
+   * Whether the services would submit this command unchanged. They refuse a transaction that may write a key twice, and replace a
+   * revision that their replica lacks.
+   */
+  isServable(op: EtcdOp): boolean {
+    if (op[0] !== OpKind.etcdTxn) return true;
+    const oldest = this.#keepsAll ? this.#store.rememberedFrom : Infinity;
+    return [op[2], op[3]].every((branch) => {
+      const steps = stepsOf([[], branch, []]);
+      const writers = (key: string): number =>
+        steps.filter((step) =>
+          step[0] === StepKind.put ? step[1] === key : step[0] === StepKind.delete && isInRange(key, step[1], step[2]),
+        ).length;
+      return steps.every((step) =>
+        step[0] === StepKind.put
+          ? writers(step[1]) === 1
+          : step[0] !== StepKind.range || (step[4] || Infinity) >= oldest,
+      );
+    });
+  }
+
+  /** Call this before a write. It returns the check of the reply, which must be that of an equal command applied in between. */
+  expectWrite(op: EtcdOp, isServed: boolean): (reply: Reply) => void {
+    const [from, shown] = [this.#applied.length, showData(op)];
+    return (reply) => {
+      const candidates = this.#applied.slice(from).filter((one) => one?.op === shown);
+      const expected = candidates.map((one) => {
+        const { result } = one!;
+        const isTxn = op[0] === OpKind.etcdTxn && typeof result !== "number" && !isFailed(result);
+        return show(isServed && isTxn ? this.#asServed([op[1], op[2], op[3]], result) : result);
+      });
+      const at = expected.indexOf(show(reply));
+      if (at >= 0) this.#applied[this.#applied.indexOf(candidates[at]!)] = null;
+      else
+        this.#all.fail(
+          "etcdWrites",
+          `${shown} returns ${show(reply)}, and not ${expected[0] ?? "before it is applied"}`,
+        );
+    };
+  }
+
+  checkRead(txn: Branches, floor: Floor, reply: EtcdTxnResult | EtcdError): void {
+    const store = this.#store;
+    const fail = (why: string): void => this.#all.fail("etcdReads", `${showData(txn)} returns ${show(reply)}, ${why}`);
+    if (reply instanceof EtcdError) {
+      const revisions = stepsOf(txn).flatMap((step) => (step[0] === StepKind.range && step[4] > 0 ? [step[4]] : []));
+      const isCompacted = show(reply) === show({ failure: Failure.compacted });
+      const isFuture = show(reply) === show({ failure: Failure.futureRevision });
+      if (isCompacted) this.#all.mark("etcdReadCompacted");
+      if (revisions.some((at) => (isCompacted && at < this.oldest) || (isFuture && at > floor.revision))) return;
+      return fail(`although revisions ${this.oldest} to ${floor.revision} can be read`);
+    }
+    const [revision] = reply;
+    if (revision < Math.max(1, floor.revision) || revision > store.revision) {
+      return fail(`but was sent after revision ${floor.revision} of ${store.revision}`);
+    }
+    const rows = (at: number) => store.rowsAt(at || revision);
+    const writes = { hasLease: () => false, put: () => {}, delete: () => {} };
+    const expected = runTxn({ revision: () => revision, compacted: floor.compacted, rows, ...writes }, txn);
+    const shown = show(isFailed(expected) ? expected : this.#asServed(txn, expected));
+    if (shown !== show(reply)) fail(`and not ${shown}`);
+  }
+
+  /** Returns a result as the KV service reports it: with the ranges at earlier revisions, and without nested revisions. */
+  #asServed([, success, failure]: Branches, [revision, succeeded, results]: EtcdTxnResult): EtcdTxnResult {
+    const served = (succeeded ? success : failure).map((step, i): StepResult => {
+      const result = results[i] as StepResult;
+      if (step[0] === StepKind.txn) {
+        const [, ...rest] = this.#asServed([step[1], step[2], step[3]], result as EtcdTxnResult);
+        return [0, ...rest];
+      }
+      const isOld = step[0] === StepKind.range && result[1] === null;
+      return isOld ? [result[0], ...readRange(this.#store.rowsAt(step[4]), step)] : result;
+    });
+    return [revision, succeeded, served];
+  }
+}
+
+function show(reply: Reply | Failed): string {
+  if (reply instanceof EtcdError) return `"${reply.message}"`;
+  return isFailed(reply) ? show(errorOfFailure(reply.failure)) : showData(reply);
+}
