@@ -211,9 +211,16 @@ export type ReadResult = readonly [value: Value, version: number] | null;
 export type EntryResult = readonly [revision: number, row: KeyValue | null, ttlMs?: number, lease?: number];
 /**
  * One page of a list, and the revision at which it was read. From cluster version 2 on, a full page at the latest revision also has
- * the number of keys in the whole span.
+ * the number of keys in the whole span (0 means unknown). A server of that version sets `isByteOrder` if a bound or the page's last
+ * key `dependsOnOrder`, so that a client notices when the order changes between two pages.
  */
-export type ListResult = readonly [revision: number, rows: readonly KeyValue[], hasMore: boolean, total?: number];
+export type ListResult = readonly [
+  revision: number,
+  rows: readonly KeyValue[],
+  hasMore: boolean,
+  total?: number,
+  isByteOrder?: true,
+];
 /** One change to a key. A tuple with only the key means that it was deleted. */
 export type ChangeRow = KeyValue | readonly [key: string];
 export type RevisionRow = readonly [revision: number, ...changes: ChangeRow[]];

@@ -8,10 +8,8 @@ import { isWellFormed, mustBe } from "../runtime/index.js";
 import type { ByteString } from "./etcd-commands.js";
 
 const NOT_ASCII = /[\u0080-\uffff]/;
-/** The escape of a byte is this high surrogate, followed by `LOW_SURROGATE` plus the byte. */
+/** The first UTF-16 code unit of every escape character. */
 const HIGH_SURROGATE = "\udbff";
-const LOW_SURROGATE = 0xde00;
-const ESCAPE_RUNS = /[\u{10fe80}-\u{10feff}]+/gu;
 /** The first three of the four bytes of an escape character. */
 const ESCAPE_START = /\xf4\x8f[\xba\xbb]/;
 /** The lead bytes of U+E000 to U+FFFF, and the last byte of an escape character. */
@@ -48,14 +46,18 @@ export function utf16LengthOf(key: string): number {
 /** Returns the bytes that a Clerk's key, prefix or bound stands for from cluster version 2 on. */
 export function toByteString(text: string): ByteString {
   if (!text.includes(HIGH_SURROGATE)) return utf8Of(text);
-  const parts: ByteString[] = [];
-  let end = 0;
-  for (const { 0: run, index } of text.matchAll(ESCAPE_RUNS)) {
-    const bytes = unescaped(run);
-    parts.push(utf8Of(text.slice(end, index)), needsEscapes(bytes) ? bytes.toString("latin1") : utf8Of(run));
-    end = index + run.length;
+  const utf8 = Buffer.from(text);
+  // The zeros after a run keep `needsEscapes` from reading a character that reaches beyond it.
+  const bytes = Buffer.alloc(utf8.length);
+  let length = 0;
+  for (let at = 0; at < utf8.length;) {
+    const start = at;
+    const runStart = length;
+    for (; isEscapeAt(utf8, at); at += 4) bytes[length++] = unescapedAt(utf8, at);
+    if (at === start) bytes[length++] = utf8[at++] as number;
+    else if (!needsEscapes(bytes, runStart, length)) length = runStart + utf8.copy(bytes, runStart, start, at);
   }
-  return parts.join("") + utf8Of(text.slice(end));
+  return bytes.toString("latin1", 0, length);
 }
 
 /** Returns the text by which the Clerk names a stored key. It is the inverse of `toByteString` and of `toVersion1Key`. */
@@ -68,44 +70,49 @@ export function fromByteString(key: ByteString): string {
 }
 
 function decodeWithEscapes(bytes: Buffer): string {
-  // No byte grows to more than one surrogate pair.
-  const text = Buffer.allocUnsafe(4 * bytes.length);
+  const utf8 = Buffer.allocUnsafe(4 * bytes.length);
   let length = 0;
-  for (let at = 0, end = 0; at < bytes.length; at = end) {
-    const isOrdinary = ordinaryLength(bytes, at) > 0;
-    if (isOrdinary) while (ordinaryLength(bytes, end) > 0) end += ordinaryLength(bytes, end);
-    else while (end < bytes.length && ordinaryLength(bytes, end) === 0) end++;
-    if (isOrdinary || (bytes[at] === 0xf4 && !needsEscapes(bytes.subarray(at, end)))) {
-      while (at < end) text[length++] = bytes[at++] as number;
-    } else while (at < end) length = text.writeUInt32BE(escapeOf(bytes[at++] as number), length);
+  for (let at = 0; at < bytes.length;) {
+    const ordinary = ordinaryLength(bytes, at);
+    let end = at + (ordinary || 1);
+    if (ordinary === 0) while (end < bytes.length && ordinaryLength(bytes, end) === 0) end++;
+    for (const isEscaped = ordinary === 0 && needsEscapes(bytes, at, end); at < end; at++) {
+      const byte = bytes[at] as number;
+      if (isEscaped) {
+        utf8[length++] = 0xf4;
+        utf8[length++] = 0x8f;
+        utf8[length++] = 0xb8 + (byte >> 6);
+      }
+      utf8[length++] = isEscaped ? byte & 0xbf : byte;
+    }
   }
-  return text.toString("utf8", 0, length);
+  return utf8.toString("utf8", 0, length);
 }
 
-/** Returns the four UTF-8 bytes of a byte's escape character as one number. */
-function escapeOf(byte: number): number {
-  return 0xf48fb880 + ((byte >> 6) << 8) + (byte & 0x3f);
+/** Whether the UTF-8 of an escape character begins at a position. */
+function isEscapeAt(bytes: Uint8Array, at: number): boolean {
+  if (at + 4 > bytes.length || bytes[at] !== 0xf4 || bytes[at + 1] !== 0x8f) return false;
+  return ((bytes[at + 2] as number) | 1) === 0xbb && (bytes[at + 3] as number) >> 6 === 2;
 }
 
-/** Returns the bytes that a run of escape characters would stand for. */
-function unescaped(run: string): Buffer {
-  const bytes = Buffer.allocUnsafe(run.length / 2);
-  for (let i = 0; i < bytes.length; i++) bytes[i] = run.charCodeAt(2 * i + 1) - LOW_SURROGATE;
-  return bytes;
+/** Returns the byte that the escape character at a position stands for. */
+function unescapedAt(bytes: Uint8Array, at: number): number {
+  return (((bytes[at + 2] as number) & 1) << 6) | (bytes[at + 3] as number);
 }
 
 /**
- * Whether a run of bytes is written as escapes. It must hold no ordinary character. The UTF-8 of escape characters is escaped too
- * if those characters already stand for other bytes.
+ * Whether a non-empty run of bytes is written as escapes. It must hold no ordinary character. The UTF-8 of escape characters is
+ * escaped too, if those characters already stand for other bytes.
  */
-function needsEscapes(bytes: Buffer): boolean {
-  for (let at = 0; at < bytes.length; at++) if (ordinaryLength(bytes, at) > 0) return false;
-  const run = decodeUtf8(bytes);
-  return run === undefined || needsEscapes(unescaped(run));
+function needsEscapes(bytes: Uint8Array, from: number, to: number): boolean {
+  for (let at = from; at < to; at++) if (ordinaryLength(bytes, at) > 0) return false;
+  for (let at = from; at < to; at += 4) if (!isEscapeAt(bytes, at)) return true;
+  const inner = new Uint8Array((to - from) / 4).map((_, i) => unescapedAt(bytes, from + 4 * i));
+  return needsEscapes(inner, 0, inner.length);
 }
 
 /** Returns the length of the UTF-8 character at a position, or 0 if there is none or it is an escape character. */
-function ordinaryLength(bytes: Buffer, at: number): number {
+function ordinaryLength(bytes: Uint8Array, at: number): number {
   const lead = bytes[at] ?? 0xff;
   if (lead < 0x80) return 1;
   if (lead < 0xc2 || lead > 0xf4) return 0;
@@ -130,6 +137,11 @@ export function toVersion1Key(text: string): string {
   return utf8Of(text).replace(SHIFTED_BYTES, (byte) => String.fromCharCode(0x100 + byte.charCodeAt(0)));
 }
 
+/** Whether UTF-16 order and byte order can disagree on which keys come before this text. */
+export function dependsOnOrder(text: string): boolean {
+  return /[\ud800-\uffff]/.test(text);
+}
+
 /** Whether a stored key has a form that only cluster version 1 uses. */
 export function isVersion1Key(key: string): boolean {
   return SHIFTED.test(key);
@@ -137,7 +149,7 @@ export function isVersion1Key(key: string): boolean {
 
 /** Returns the form that a key of cluster version 1 has in cluster version 2. */
 export function upgradedKey(key: string): ByteString {
-  return toByteString(fromByteString(key));
+  return ESCAPE_START.test(key) ? toByteString(fromByteString(key)) : Buffer.from(key, "latin1").toString("latin1");
 }
 
 /**

@@ -10,7 +10,7 @@ export interface KvCallOptions extends CallOptions {
   readonly onRevision?: ((revision: number) => void) | undefined;
 }
 
-/** Options that narrow a read of the keys with a prefix. */
+/** Options that narrow a read of the keys with a prefix. Keys are ordered by their UTF-8 bytes (by UTF-16 in cluster version 1). */
 export interface RangeOptions {
   /** Maximum number of entries. Default: all. */
   readonly limit?: number;

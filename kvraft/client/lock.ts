@@ -133,7 +133,8 @@ export class LockQueue {
       // Start the next page after the keys of a nested lock (such as "a/b" under "a"), which do not count for this one.
       const { key } = entries.at(-1) as Entry;
       const slash = key.indexOf("/", this.#prefix.length);
-      after = slash < 0 ? key : `${key.slice(0, slash)}/\uffff`;
+      // U+10FFFF sorts last in byte order. Keys that sort after it in either order are read again, with a larger limit.
+      after = slash < 0 ? key : `${key.slice(0, slash)}/\u{10ffff}`;
     }
   }
 

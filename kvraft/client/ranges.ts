@@ -9,6 +9,7 @@ import type { ServiceCallOptions } from "../../service/internal.js";
 import { QueryKind, type Compacted, type KeyValue, type ListResult, type Span } from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
 import { CompactedError } from "../errors.js";
+import { dependsOnOrder } from "../keys.js";
 import { checkCount, checkKey } from "./arguments.js";
 import type { ListOptions, RangeOptions } from "./call-options.js";
 import { callOf, remainingOf, type StoreClient } from "./calls.js";
@@ -26,6 +27,14 @@ export interface Range {
 /** Returns the smallest string that is greater than `key`. */
 export function keyAfter(key: string): string {
   return `${key}\0`;
+}
+
+/**
+ * Whether the cluster has changed from UTF-16 order to byte order between two pages, so that the second one could skip or repeat keys.
+ * `from` and `to` are the second page's bounds.
+ */
+export function hasOrderChanged(previous: ListResult | undefined, page: ListResult, from: string, to: string): boolean {
+  return previous !== undefined && previous[4] !== page[4] && (dependsOnOrder(from) || dependsOnOrder(to));
 }
 
 /** @throws InvalidArgumentError */
@@ -47,6 +56,7 @@ class PageReader {
   readonly #at: number | undefined;
   #from: string;
   #count = 0;
+  #previous: ListResult | undefined;
   /** The number of keys in the range, if the first page had it. */
   #total: number | undefined;
   /** Set once the revision has been compacted, and thrown if a key turns out to have changed. */
@@ -83,10 +93,13 @@ class PageReader {
       throw new InvalidArgumentError(
         `${this.#name} cannot read at ${this.revision}: the store is at revision ${revision}`,
       );
+    if (hasOrderChanged(this.#previous, result, this.#from, span[2]))
+      throw new CompactedError(this.#name, this.revision, this.revision + 1);
+    this.#previous = result;
     // In the query 0 means the latest revision, but the caller means revision 0: the empty store.
     this.more = more && this.#at !== 0;
     if (this.#at === 0) return [];
-    if (this.#count === 0) [this.revision, this.#total] = [revision, total];
+    if (this.#count === 0) [this.revision, this.#total] = [revision, total || undefined];
     if (more) this.#from = keyAfter((page.at(-1) as KeyValue)[0]);
     if (this.#compacted !== undefined) return this.#unchanged(page, this.#compacted);
     this.#count += page.length;

@@ -12,10 +12,11 @@ import type {
   Value,
 } from "../commands.js";
 import { entryOf, entryWithLease, type Entry } from "../entry.js";
+import { dependsOnOrder, toByteString } from "../keys.js";
 import { checkArguments, checkKey, checkSurplus, checkValue, isArrayCallback, Known } from "./arguments.js";
 import type { RangeOptions } from "./call-options.js";
 import { textOf } from "./calls.js";
-import { keyAfter, rangeOf } from "./ranges.js";
+import { hasOrderChanged, keyAfter, rangeOf } from "./ranges.js";
 import type { TransactionOrder } from "./transaction-order.js";
 import { ownOf, putOf, type Lifetime } from "./values.js";
 
@@ -155,17 +156,20 @@ class Attempt implements Transaction {
     this.#check(prefix);
     checkArguments("tx.list", options, Known.listStep, surplus);
     const { span, limit, keysOnly } = rangeOf(prefix, options);
-    const [, from, to] = span;
-    const isInSpan = (key: string): boolean => key.startsWith(prefix) && key >= from && (to === "" || key < to);
-    const written = [...this.#writes.values()].filter(([, key]) => isInSpan(key));
+    // A transaction that lists and writes commits only from cluster version 2 on, so its writes are merged in byte order.
+    const [start, from, to] = span.map(toByteString) as [string, string, string];
+    const isInSpan = (key: string): boolean => key.startsWith(start) && key >= from && (to === "" || key < to);
+    const written = [...this.#writes.values()].filter(([, key]) => isInSpan(toByteString(key)));
     // Each buffered write may delete one of the stored keys, and one further key decides `more`.
     const stored = await this.#readRange(span, limit && limit + written.length + 1, keysOnly);
-    const byKey = new Map(stored.map((row) => [row[0], entryOf(row)]));
+    const byKey = new Map(stored.map((row) => [toByteString(row[0]), entryOf(row)]));
     for (const op of written) {
-      if (op[0] === OpKind.put) byKey.set(op[1], afterPut(op[1], keysOnly ? "" : op[2], byKey.get(op[1])));
-      else byKey.delete(op[1]);
+      const bytes = toByteString(op[1]);
+      if (op[0] === OpKind.put) byKey.set(bytes, afterPut(op[1], keysOnly ? "" : op[2], byKey.get(bytes)));
+      else byKey.delete(bytes);
     }
-    const entries = [...byKey.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+    const keys = written.length === 0 ? [...byKey.keys()] : [...byKey.keys()].sort();
+    const entries = keys.map((key) => byKey.get(key) as Entry);
     const more = limit > 0 && entries.length > limit;
     return { entries: more ? entries.slice(0, limit) : entries, more };
   }
@@ -174,22 +178,23 @@ class Attempt implements Transaction {
   async #readRange([prefix, from, to]: Span, limit: number, keysOnly: boolean): Promise<KeyValue[]> {
     const rows: KeyValue[] = [];
     let [next, more] = [from, true];
+    let previous: ListResult | undefined;
+    let isByteOrder = true;
     while (more && rows.length < (limit || Infinity)) {
       const span: Span = [prefix, next, to];
       const page = await this.#read(prefix, (at) => this.#host.list(span, limit && limit - rows.length, keysOnly, at));
+      if (hasOrderChanged(previous, page, next, to)) throw this.#conflict("the order of keys has changed");
+      previous = page;
       for (const row of page[1]) rows.push(row);
       more = page[2];
-      if (more) next = keyAfter((rows.at(-1) as KeyValue)[0]);
+      const bounds = [next, to];
+      if (more) bounds.push((next = keyAfter((rows.at(-1) as KeyValue)[0])));
+      if (page[4] !== true && bounds.some(dependsOnOrder)) isByteOrder = false;
     }
     const end = more ? next : to;
-    this.#ranges.set(JSON.stringify([prefix, from, end]), [
-      prefix,
-      RANGE,
-      rows.length,
-      this.#revision as number,
-      from,
-      end,
-    ]);
+    // The commit checks the bounds in byte order. If they were read in another, an impossible count makes the transaction run again.
+    const count = isByteOrder ? rows.length : Number.MAX_SAFE_INTEGER;
+    this.#ranges.set(JSON.stringify([prefix, from, end]), [prefix, RANGE, count, this.#revision as number, from, end]);
     return rows;
   }
 

@@ -9,12 +9,15 @@ import {
   revisionOf,
   type QueryResult,
   type ChangesResult,
+  type Compacted,
   type LeaseTtlResult,
+  type ListResult,
   type Query,
   type WriteOp,
   type WriteResult,
 } from "../commands.js";
 import type { Int64 } from "../etcd-commands.js";
+import { dependsOnOrder } from "../keys.js";
 import { checkSurplus, isArrayCallback } from "../client/arguments.js";
 import { KvStore } from "../store/kv-store.js";
 import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
@@ -171,6 +174,8 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     if (query[0] === QueryKind.readIndex) return this.#readIndex();
     if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[1]);
     const result = this.#store.query(query);
+    if (query[0] === QueryKind.list && this.versions.cluster >= 2)
+      return withOrder(result as ListResult | Compacted, query[2], query[3]);
     return isProbe(query) && this.versions.cluster >= 2
       ? ([...(result as ChangesResult), HAS_STREAMS] as never)
       : result;
@@ -247,6 +252,12 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
       if (this.#store.watchers.size > 0) this.#startIdleTimer();
     }, IDLE_POLL_MS);
   }
+}
+
+/** Marks a page as being in byte order, if the order matters for its bounds or for those of the next page. */
+function withOrder(page: ListResult | Compacted, from: string, to: string): ListResult | Compacted {
+  if (page.length === 1 || ![from, to, page[1].at(-1)?.[0] ?? ""].some(dependsOnOrder)) return page;
+  return [page[0], page[1], page[2], page[3] ?? 0, true];
 }
 
 /** Whether a query asks for the revision at which a watch begins. */

@@ -5,7 +5,7 @@ import { fromByteString } from "../keys.js";
 
 /** A stored key with its value and metadata. */
 export interface Item {
-  /** Inside the store this is the key's bytes, one character each (see keys.ts). `KvStore.entries` converts it to text. */
+  /** Inside the store this is the key's bytes, one character each (see keys.ts). */
   readonly key: string;
   value: Value;
   /** The size of the value, counting a string as UTF-8. */
@@ -19,6 +19,11 @@ export interface Item {
   modified: number;
   /** The id of the lease that the key is attached to, or 0 for none. */
   lease: Int64;
+}
+
+/** An item as `KvStore.entries` shows it: its key is text, and a lease id beyond 2^53, which only etcd's clients choose, is rounded. */
+export interface PublicItem extends Readonly<Item> {
+  readonly lease: number;
 }
 
 /** The estimated memory overhead per key. All replicas enforce the store's limit with it, so it must never change. */

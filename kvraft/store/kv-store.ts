@@ -11,7 +11,7 @@ import { fromByteString } from "../keys.js";
 import { Changeset, isRemoval, type Step } from "./changeset.js";
 import { Fanout } from "./fanout.js";
 import { History } from "./history.js";
-import type { Item } from "./items.js";
+import type { PublicItem } from "./items.js";
 import { Keyspace } from "./keyspace.js";
 import type { Granted, Leases } from "./leases.js";
 import type { LockQueues } from "./lock-queues.js";
@@ -101,10 +101,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
   }
 
   /** Iterates over all items in key order. The store must not be modified during the iteration. */
-  *entries(): Iterable<Readonly<Item>> {
+  *entries(): Iterable<PublicItem> {
     for (const item of this.#keys.items.from()) {
       const key = fromByteString(item.key);
-      yield key === item.key ? item : { ...item, key };
+      const isSame = key === item.key && typeof item.lease === "number";
+      yield isSame ? (item as PublicItem) : { ...item, key, lease: Number(item.lease) };
     }
   }
 

@@ -154,13 +154,14 @@ export class Leases {
     return lease.isOwn && lease.keyCount === 0 ? this.take(lease.id) : undefined;
   }
 
-  all(): Iterable<readonly [id: Int64, lease: Granted]> {
-    return this.#table.map((lease) => [lease.id, lease]);
+  /** Returns all leases with their ids. An id beyond 2^53 is rounded here, and exact in `lease.id`. */
+  all(): Iterable<readonly [id: number, lease: Granted]> {
+    return this.#table.map((lease) => [Number(lease.id), lease]);
   }
 
-  /** Returns all leases as rows, sorted by id. */
-  rows(): LeaseRow[] {
-    return this.#table.map(({ id, ttlMs, isOwn }): LeaseRow => [id, ttlMs, isOwn]).sort(([a], [b]) => (a < b ? -1 : 1));
+  /** Returns all leases as rows, sorted by id. An id beyond 2^53 is rounded. */
+  rows(): (readonly [id: number, ttlMs: number, isOwn: boolean])[] {
+    return this.#table.map(({ id, ttlMs, isOwn }) => [Number(id), ttlMs, isOwn] as const).sort(([a], [b]) => a - b);
   }
 
   /** Returns a copy of the list of all leases. */

@@ -66,9 +66,7 @@ export function entryAt(view: StoreView, text: string, at: number): QueryResult 
   const row = item && rowOf(item, view.unknown);
   const lease = item === null || item.lease === 0 || view.clusterVersion < 2 ? undefined : view.leases.get(item.lease);
   if (lease === undefined) return [revision, row];
-  // A dedicated lease has no owner to protect it, so its id stays secret: a reader could attach a key that a lock's holder may not
-  // write, and so stop its keep-alives.
-  // The Clerk also cannot name a lease for which an etcd client has chosen a negative or a 64-bit id.
+  // The id is left out if the lease is dedicated to this key, or if an etcd client has chosen one that the Clerk cannot name.
   const { id, isOwn, ttlMs } = lease;
   return isOwn || typeof id !== "number" || id < 0 ? [revision, row, ttlMs] : [revision, row, ttlMs, id];
 }

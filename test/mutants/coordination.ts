@@ -103,7 +103,7 @@ const leaseMutants: readonly Mutant[] = [
     "lease-outlives-its-key",
     "a rewritten key is deleted when its first lease expires",
     400,
-    [KEYSPACE, "      this.leases.detach(own.lease, own.key);\n", ""],
+    [KEYSPACE, "      this.leases.detachStored(own.lease, own.key);\n", ""],
     [WRITER, "item?.lease === lease", "item !== undefined"],
   ),
   seen("put-keeps-the-lease", "a key with a TTL expires although it was rewritten without one", 400, [

@@ -94,7 +94,7 @@ export const restoreMutants: readonly Mutant[] = [
   {
     name: "restore-repeats-jobs",
     bug: "skipMissedJobs keeps the progress of jobs",
-    edits: [[REBASE, "!dropped.has(item.key)", '!dropped.has("")']],
+    edits: [[REBASE, "!dropped.has(fromByteString(item.key))", '!dropped.has("")']],
     scripts: stories,
     note,
   },

@@ -11,6 +11,7 @@ import { diskMutants } from "./disk.js";
 import { electionMutants } from "./elections.js";
 import { etcdSweepMutants } from "./etcd-sweep.js";
 import { jobMutants, orderMutants } from "./jobs-and-order.js";
+import { keyMutants } from "./keys.js";
 import { largeLeaseMutants } from "./large-leases.js";
 import { memberChangeMutants } from "./member-changes.js";
 import { memberSweepMutants } from "./member-sweep.js";
@@ -68,6 +69,7 @@ export const mutants: readonly Mutant[] = [
   ...upgradeMutants,
   ...streamMutants,
   ...largeLeaseMutants,
+  ...keyMutants,
   ...stressMutants,
   ...registerMutants,
   ...paxosMutants,

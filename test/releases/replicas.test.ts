@@ -6,19 +6,22 @@ import { expect, test } from "vitest";
 
 import { KvStore } from "../../kvraft/index.js";
 import { SeededRandom } from "../../runtime/index.js";
+import { randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
 import { randomQuery, randomWrites } from "../harness/random-writes.js";
 import { latest } from "./build.js";
 
 const copyOf = (store: KvStore): Uint8Array[] => Array.from(store.snapshot(), (part) => new Uint8Array(part));
 
+async function releasedStore(): Promise<KvStore> {
+  const url = pathToFileURL(join(latest.directory, "dist/kvraft/index.js")).href;
+  return new ((await import(url)) as { KvStore: typeof KvStore }).KvStore();
+}
+
 test.each([2, 3, 4, 6])(
   "the latest release's store and the current one stay equal in cluster version 1 (seed %i)",
   async (seed) => {
-    const released = (await import(pathToFileURL(join(latest.directory, "dist/kvraft/index.js")).href)) as {
-      KvStore: typeof KvStore;
-    };
     const random = new SeededRandom(seed);
-    const stores = [new released.KvStore(), new KvStore()] as const;
+    const stores = [await releasedStore(), new KvStore()] as const;
     stores[1].onWork = () => {};
     const limits = {
       valueBytes: 200,
@@ -39,6 +42,28 @@ test.each([2, 3, 4, 6])(
       const snapshots = stores.map(copyOf).reverse();
       for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);
       expect([stores[1].bytes, stores[1].leases.size]).toEqual([stores[0].bytes, stores[0].leases.size]);
+    }
+  },
+);
+
+test.each([1, 2])(
+  "keys of all planes have the latest release's order and size in cluster version 1 (seed %i)",
+  async (seed) => {
+    const random = new SeededRandom(seed);
+    const stores = [await releasedStore(), new KvStore()] as const;
+    const limits = { valueBytes: 200, stateBytes: seed === 1 ? Infinity : 100_000, keys: Infinity, historyBytes: 1e9 };
+    for (let round = 0; round < 600; round++) {
+      for (const op of randomKeyWrites(random)) {
+        const [was, is] = stores.map((store) => store.apply(op, { rules: 1, limits }));
+        expect(is, JSON.stringify(op)).toEqual(was);
+      }
+      const query = randomKeyQuery(random, stores[0].revision);
+      expect(stores[1].query(query), JSON.stringify(query)).toEqual(stores[0].query(query));
+      if (round % 200 !== 199) continue;
+      const snapshots = stores.map(copyOf).reverse();
+      const [was, is] = stores.map((store) => [store.bytes, Array.from(store.entries(), ({ key }) => key)]);
+      expect(is).toEqual(was);
+      for (const [i, store] of stores.entries()) await store.restore(snapshots[i]!);
     }
   },
 );
