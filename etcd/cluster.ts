@@ -113,6 +113,8 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
         clientUrls: clientUrl === undefined ? [] : [clientUrl],
         isLearner: !isVoter,
       }));
+      // A joining node has no list yet, and a client would replace its endpoints with an empty one.
+      if (members.length === 0) throw etcdError("noLeader");
       // As in etcd, this header has no revision.
       return { header: replica.header(0), members };
     },

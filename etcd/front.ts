@@ -110,7 +110,7 @@ export async function openFront(options: FrontOptions): Promise<Front> {
     get watches() {
       return watches.size;
     },
-    calls: () => Object.fromEntries(Array.from(counts, ([method, byStatus]) => [method, named(byStatus)])),
+    calls: () => Object.fromEntries(Array.from(counts, ([method, byStatus]) => [capitalized(method), named(byStatus)])),
     close: (timeoutMs) => (closing ??= listener.close(timeoutMs).finally(stop)),
   };
 }
@@ -141,6 +141,11 @@ function cached<T>(source: () => string, compute: (text: string) => T): () => T 
 function named(byStatus: readonly number[]): Record<string, number> {
   const entries = byStatus.flatMap((count, status) => [[STATUS_NAMES.get(status) ?? String(status), count] as const]);
   return Object.fromEntries(entries);
+}
+
+/** Turns the name of a service's method into gRPC's, such as "LeaseGrant". */
+function capitalized(name: string): string {
+  return name.charAt(0).toUpperCase() + name.slice(1);
 }
 
 function snakeCase(name: string): string {

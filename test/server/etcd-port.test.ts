@@ -39,7 +39,7 @@ describe("a node's port for etcd's API", () => {
     expect(node.status().etcd).toMatchObject({ url: `http://127.0.0.1:${port}`, group: "other", watches: 0 });
     await node.metrics();
     const metrics = await node.metrics();
-    expect(metrics).toMatch(/^kvraft_etcd_calls_total\{group="other",method="[\w./]*Put",status="ok"\} 1$/m);
+    expect(metrics).toMatch(/^kvraft_etcd_calls_total\{group="other",method="Put",status="ok"\} 1$/m);
     expect(metrics).toMatch(/^kvraft_etcd_calls_total\{.*Put",status="invalid_argument"\} 1$/m);
     expect(metrics).toMatch(/^kvraft_etcd_connections\{group="other"\} [1-9]/m);
   });
@@ -84,10 +84,11 @@ describe("a node's port for etcd's API", () => {
     await restore(await collect(old.node(1).backup()), { dataDir, nodes });
     const first = await cluster.start(1, { nodes });
     await cluster.start(2, { join: true });
+    expect(await listOn(cluster, 2)).toMatchObject({ code: 14 });
     await first.members.add(addresses[1]!, { learner: true });
     const list = await until(WAIT_MS, "node 2 is listed", async () => {
       const found = await listOn(cluster, 2);
-      return found.members[1]?.isLearner === true && found;
+      return "members" in found && found.members[1]?.isLearner === true && found;
     });
     expect(list.members).toMatchObject([{ name: "node-1" }, { name: "node-2", clientURLs: [cluster.url(2)] }]);
     expect(list.header.cluster_id).toBe((await listOn(cluster, 1)).header.cluster_id);
