@@ -3,7 +3,7 @@
 import type { Clock } from "../../runtime/index.js";
 import type { Memory } from "../../transport/index.js";
 
-/** A call with buffers that ending it would free. */
+/** A call or connection with buffers that ending it would free. */
 export interface Evictable {
   /** Returns the eviction score: the size of the buffers multiplied by their age in milliseconds. */
   costAt(nowMs: number): number;
@@ -23,6 +23,7 @@ export class Budget {
   readonly #calls: () => Iterable<Evictable>;
   readonly #evictOthers: () => void;
   #bufferedBytes = 0;
+  #reservedBytes = 0;
   #isShedding = false;
 
   constructor(memory: Memory, clock: Clock, calls: () => Iterable<Evictable>) {
@@ -41,16 +42,22 @@ export class Budget {
     return this.#memory.bytes > this.#memory.maxBytes;
   }
 
-  /** Charges memory that eviction cannot free. Returns false, and charges nothing, if there is no room even after eviction. */
+  /**
+   * Charges memory that eviction cannot free, which may take half of the budget. Returns false, and charges nothing, if there is no
+   * room even after eviction.
+   */
   reserve(bytes: number): boolean {
+    if (this.#reservedBytes + bytes > this.maxBytes / 2) return false;
     // This memory must not push out the transport's clients, so only this port's buffers make room for it.
     if (this.#memory.bytes + bytes > this.maxBytes) this.shed(bytes);
     if (this.#memory.bytes + bytes > this.maxBytes) return false;
+    this.#reservedBytes += bytes;
     this.#memory.change(bytes);
     return true;
   }
 
   release(bytes: number): void {
+    this.#reservedBytes -= bytes;
     this.#memory.change(-bytes);
   }
 

@@ -2,12 +2,13 @@ import type { X509Certificate } from "node:crypto";
 import type { ServerHttp2Session } from "node:http2";
 import type { Socket } from "node:net";
 
-import type { Clock } from "../../runtime/index.js";
-import type { Exchange } from "./exchange.js";
-import type { WireLimits } from "./limits.js";
+import type { Evictable } from "./budget.js";
+import type { Exchange, Host } from "./exchange.js";
+import { CALL_BYTES } from "./limits.js";
+import type { Link } from "./links.js";
 
 /** A client's connection and its open calls. */
-export class Connection {
+export class Connection implements Evictable {
   /** The TCP socket, also below TLS. */
   readonly socket: Socket;
   readonly address: string;
@@ -21,23 +22,49 @@ export class Connection {
   /** Whether a call on this connection has passed `identify`. */
   hasAuthenticated = false;
   idleSinceMs: number;
-  readonly #clock: Clock;
+  readonly #host: Host;
+  /** The unfinished responses that belong to no call, such as refusals, and the time since which none of them has finished. */
+  readonly #replies = new Set<Link>();
+  #repliesSinceMs = 0;
 
-  constructor(socket: Socket, isTls: boolean, clock: Clock) {
+  constructor(socket: Socket, isTls: boolean, host: Host) {
     this.socket = socket;
     this.address = socket.remoteAddress ?? "";
     this.isPlainLoopback = !isTls && /^(::1$|(::ffff:)?127\.)/.test(socket.localAddress ?? "");
-    this.#clock = clock;
-    this.idleSinceMs = clock.now();
+    this.#host = host;
+    this.idleSinceMs = host.clock.now();
   }
 
   readonly onCallClosed = (call: Exchange): void => {
     this.calls.delete(call);
-    if (this.calls.size === 0) this.idleSinceMs = this.#clock.now();
+    if (this.calls.size === 0) this.idleSinceMs = this.#host.clock.now();
   };
 
+  /** Charges a request that is not a call until its response is complete, which a client that does not read can delay. */
+  trackReply(link: Link): void {
+    const { budget, clock } = this.#host;
+    if (this.#replies.size === 0) this.#repliesSinceMs = clock.now();
+    this.#replies.add(link);
+    link.onClose(() => {
+      if (!this.#replies.delete(link)) return;
+      this.#repliesSinceMs = clock.now();
+      budget.changeBuffered(-CALL_BYTES);
+    });
+    budget.changeBuffered(CALL_BYTES);
+  }
+
+  costAt(nowMs: number): number {
+    return this.#replies.size * CALL_BYTES * (nowMs - this.#repliesSinceMs);
+  }
+
+  evict(): void {
+    this.destroy();
+  }
+
   /** Enforces the timeouts. An idle HTTP/2 connection stays open, as gRPC clients expect. */
-  check(nowMs: number, isLeaderLost: boolean, { handshakeMs, idleMs }: WireLimits): void {
+  check(nowMs: number, isLeaderLost: boolean): void {
+    const { handshakeMs, idleMs, stallMs } = this.#host.limits;
+    if (this.#replies.size > 0 && nowMs - this.#repliesSinceMs >= stallMs) return this.destroy();
     for (const call of this.calls) call.check(nowMs, isLeaderLost);
     const timeoutMs = !this.isEstablished ? handshakeMs : this.session === undefined ? idleMs : Infinity;
     if (this.calls.size === 0 && nowMs - this.idleSinceMs >= timeoutMs) this.destroy();
@@ -45,6 +72,8 @@ export class Connection {
 
   destroy(): void {
     for (const call of this.calls) call.close();
+    this.#host.budget.changeBuffered(-this.#replies.size * CALL_BYTES);
+    this.#replies.clear();
     this.session?.destroy();
     this.socket.destroy();
   }

@@ -13,31 +13,36 @@ export interface MessageLimits {
   readonly bytes: number;
   /** Maximum elements of all repeated fields together. */
   readonly elements: number;
-  /** Maximum fields, including unknown and duplicate ones. */
+  /** Maximum protobuf fields, including unknown and duplicate ones. */
   readonly fields: number;
+  /** Maximum JSON values. `JSON.parse` is slow on many distinct names, so this limit is lower. */
+  readonly jsonValues: number;
 }
 
-/** The largest step of a transaction has 15 fields: a range, and the two that wrap it. */
+/** The slowest request within these limits takes about 20 ms to decode. */
 export const REQUEST_LIMITS: MessageLimits = {
   bytes: MAX_REQUEST_BYTES,
   elements: MAX_TXN_STEPS,
-  fields: 16 * MAX_TXN_STEPS,
+  fields: 8 * MAX_TXN_STEPS,
+  jsonValues: 3 * MAX_TXN_STEPS,
 };
 
 /** The limits for the one request that is read before the caller has authenticated. */
-export const LOGIN_LIMITS: MessageLimits = { bytes: 8192, elements: 0, fields: 64 };
+export const LOGIN_LIMITS: MessageLimits = { bytes: 8192, elements: 0, fields: 64, jsonValues: 64 };
 
 /** Each level of transactions nests two messages. The rest is for the header and keys of a response. */
 export const MAX_DEPTH = 2 * MAX_TXN_DEPTH + 2;
 
 /** Builds the messages of one request, and counts them against the limits. */
 export class Builder {
+  /** The number of fields so far. */
+  fields = 0;
   #elements: number;
-  #fields: number;
+  readonly #maxFields: number;
 
   constructor(limits: MessageLimits) {
     this.#elements = limits.elements;
-    this.#fields = limits.fields;
+    this.#maxFields = limits.fields;
   }
 
   create(type: Type, depth: number): Message {
@@ -46,7 +51,7 @@ export class Builder {
   }
 
   countField(): void {
-    if (--this.#fields < 0) throw etcdError("tooManyOps");
+    if (++this.fields > this.#maxFields) throw etcdError("tooManyOps");
   }
 
   /** Sets a field, or appends to a repeated one. The last member of a oneof wins. */

@@ -47,8 +47,9 @@ export interface Admitted {
   readonly onClose: (exchange: Exchange) => void;
 }
 
-/** The work of handling a request, besides decoding its bytes. */
+/** The work of handling a request and of decoding one of its fields, in the units of slices.ts. */
 const REQUEST_WORK = 512;
+const FIELD_WORK = 32;
 /** HTTP/2's flow control window, which a client can fill while its stream is paused. */
 const WINDOW_BYTES = 64 << 10;
 const CANCELLED = new EtcdError(Status.cancelled, "context canceled");
@@ -134,6 +135,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
     if (!this.#wantsRequests) return;
     if (this.method.isStream && this.#deframer.isEmpty) this.#inputSinceMs = this.#host.clock.now();
     this.#deframer.push(chunk);
+    this.#host.decoding.spend(chunk.length);
     if (!this.#isDelivering) return this.#deliver();
     this.#pauseBody(true);
     this.#charge();
@@ -163,18 +165,28 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   /** Returns false if there is no complete request. */
   #deliverOne(): boolean {
     const deframer = this.#deframer;
-    const request = deframer.next();
+    const request = this.#decodeNext();
     if (request === undefined) {
       if (this.#hasBodyEnded) this.#onRequestsEnd();
       return false;
     }
-    this.#host.decoding.spend(deframer.lastBytes + REQUEST_WORK);
     if (this.#inbound === undefined) this.#runUnary(request, deframer.lastBytes);
     else {
       if (!deframer.isEmpty) this.#inputSinceMs = this.#host.clock.now();
       this.#inbound.onRequest(request);
     }
     return true;
+  }
+
+  /** Charges the pacer for invalid requests too, which can take as long as valid ones. */
+  #decodeNext(): object | undefined {
+    const deframer = this.#deframer;
+    try {
+      return deframer.next();
+    } finally {
+      const { lastBytes, lastFields } = deframer;
+      if (lastBytes > 0) this.#host.decoding.spend(REQUEST_WORK + lastBytes + lastFields * FIELD_WORK);
+    }
   }
 
   #onRequestsEnd(): void {
@@ -317,7 +329,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   }
 
   get #inputBytes(): number {
-    return this.#deframer.heldBytes + (this.#isBodyPaused && this.#wantsRequests ? WINDOW_BYTES : 0);
+    return this.#deframer.retain() + (this.#isBodyPaused && this.#wantsRequests ? WINDOW_BYTES : 0);
   }
 
   #charge(): void {

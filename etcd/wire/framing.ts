@@ -1,7 +1,7 @@
 // Splits a request body, which arrives in arbitrary chunks, into messages. The limits are checked while the bytes arrive.
 
 import { etcdError, EtcdError, Status } from "../errors.js";
-import { MAX_DEPTH, type MessageLimits } from "./decoding.js";
+import { Builder, MAX_DEPTH, type MessageLimits } from "./decoding.js";
 import { decodeJson, invalidJson } from "./json-decode.js";
 import { decodeProtobuf } from "./protobuf-decode.js";
 import { FRAME_HEADER_BYTES } from "./protobuf-encode.js";
@@ -11,21 +11,25 @@ const NO_BYTES: Buffer = Buffer.alloc(0);
 
 /** The bytes that have not been decoded yet. Messages that arrive whole are decoded from their chunk without a copy. */
 export abstract class Deframer {
-  /** The encoded size of the message that `next` returned last. */
+  /** The encoded size of the message that the last call of `next` has decoded, or 0, and its number of fields or values. */
   lastBytes = 0;
+  lastFields = 0;
   protected readonly type: Type;
   protected readonly limits: MessageLimits;
   protected bytes = NO_BYTES;
   protected start = 0;
   protected end = 0;
+  /** Whether `bytes` is a chunk, which may be a small part of a network buffer. */
+  #isBorrowed = false;
 
   constructor(type: Type, limits: MessageLimits) {
     this.type = type;
     this.limits = limits;
   }
 
-  /** The size of the buffer, for the memory budget. */
-  get heldBytes(): number {
+  /** Prepares to wait for more bytes, and returns the size of the buffer. It copies a chunk, so as not to pin what is around it. */
+  retain(): number {
+    if (this.#isBorrowed) this.#moveTo(this.end - this.start);
     return this.bytes.length;
   }
 
@@ -34,19 +38,22 @@ export abstract class Deframer {
   }
 
   push(chunk: Buffer): void {
-    if (this.isEmpty) return this.#use(chunk, chunk.length);
-    if (this.end + chunk.length > this.bytes.length) {
-      const larger = Buffer.allocUnsafe(2 * (this.end - this.start) + chunk.length);
-      this.#use(larger, this.bytes.copy(larger, 0, this.start, this.end));
-    }
+    if (this.isEmpty) return this.#use(chunk, chunk.length, true);
+    if (this.end + chunk.length > this.bytes.length) this.#moveTo(2 * (this.end - this.start) + chunk.length);
     this.end += chunk.copy(this.bytes, this.end);
   }
 
   clear(): void {
-    this.#use(NO_BYTES, 0);
+    this.#use(NO_BYTES, 0, false);
   }
 
-  #use(bytes: Buffer, end: number): void {
+  #moveTo(capacity: number): void {
+    const bytes = Buffer.allocUnsafeSlow(capacity);
+    this.#use(bytes, this.bytes.copy(bytes, 0, this.start, this.end), false);
+  }
+
+  #use(bytes: Buffer, end: number, isBorrowed: boolean): void {
+    this.#isBorrowed = isBorrowed;
     this.bytes = bytes;
     this.start = 0;
     this.end = end;
@@ -66,6 +73,7 @@ export abstract class Deframer {
 
 export class GrpcDeframer extends Deframer {
   next(): Message | undefined {
+    this.lastBytes = 0;
     const { bytes, start } = this;
     if (this.end - start < FRAME_HEADER_BYTES) return undefined;
     if (bytes[start] === 1) {
@@ -77,7 +85,12 @@ export class GrpcDeframer extends Deframer {
     const end = start + FRAME_HEADER_BYTES + length;
     if (end > this.end) return undefined;
     this.consume((this.lastBytes = end - start));
-    return decodeProtobuf(this.type, bytes, this.limits, start + FRAME_HEADER_BYTES, end);
+    const builder = new Builder(this.limits);
+    try {
+      return decodeProtobuf(this.type, builder, bytes, start + FRAME_HEADER_BYTES, end);
+    } finally {
+      this.lastFields = builder.fields;
+    }
   }
 
   truncated(): EtcdError {
@@ -85,10 +98,9 @@ export class GrpcDeframer extends Deframer {
   }
 }
 
-const codeOf = (character: string): number => character.charCodeAt(0);
 const [QUOTE, BACKSLASH, COMMA, MINUS, ZERO, NINE] = [34, 92, 44, 45, 48, 57] as const;
-const [OPEN_OBJECT, CLOSE_OBJECT, OPEN_ARRAY, CLOSE_ARRAY] = Array.from("{}[]", codeOf);
-const WHITESPACE = new Set(Array.from(" \t\r\n", codeOf));
+const [OPEN_OBJECT, CLOSE_OBJECT, OPEN_ARRAY, CLOSE_ARRAY] = [123, 125, 91, 93] as const;
+const isWhitespace = (byte: number | undefined): boolean => byte === 32 || byte === 10 || byte === 13 || byte === 9;
 /** An integer with this many characters may not be a safe integer. */
 const LONG_INTEGER = 16;
 /** JSON nests three levels for two messages: a transaction, its array of steps, and a step. */
@@ -110,8 +122,11 @@ export class JsonDeframer extends Deframer {
   #quotes: number[] = [];
 
   next(): Message | undefined {
+    this.lastBytes = 0;
     if (this.#scanned === 0) {
-      while (!this.isEmpty && WHITESPACE.has(this.bytes[this.start] as number)) this.consume(1);
+      let at = this.start;
+      while (at < this.end && isWhitespace(this.bytes[at])) at++;
+      this.consume(at - this.start);
       if (this.isEmpty) return undefined;
       if (this.bytes[this.start] !== OPEN_OBJECT) throw invalidJson("a request must be an object");
     }
@@ -120,6 +135,7 @@ export class JsonDeframer extends Deframer {
     if (!isComplete) return undefined;
     const text = this.#text();
     this.consume((this.lastBytes = this.#scanned));
+    this.lastFields = this.#values;
     this.#scanned = this.#values = 0;
     return decodeJson(this.type, parse(text), this.limits);
   }
@@ -153,7 +169,7 @@ export class JsonDeframer extends Deframer {
     else if (byte === CLOSE_OBJECT || byte === CLOSE_ARRAY) this.#depth--;
     else if (byte === COMMA || byte === OPEN_OBJECT || byte === OPEN_ARRAY) {
       if (byte !== COMMA) this.#depth++;
-      if (++this.#values > this.limits.fields || this.#depth > MAX_JSON_DEPTH) throw etcdError("tooManyOps");
+      if (++this.#values > this.limits.jsonValues || this.#depth > MAX_JSON_DEPTH) throw etcdError("tooManyOps");
     }
   }
 
@@ -161,7 +177,7 @@ export class JsonDeframer extends Deframer {
   #noteLongDigits(from: number, to: number, following: number): void {
     const neighbors = String.fromCharCode(this.bytes[this.start + from - 1] as number, following);
     if (/[.eE+]/.test(neighbors)) return;
-    if (++this.#values > this.limits.fields) throw etcdError("tooManyOps");
+    if (++this.#values > this.limits.jsonValues) throw etcdError("tooManyOps");
     this.#quotes.push(from, to);
   }
 

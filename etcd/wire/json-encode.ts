@@ -1,7 +1,7 @@
 // Encodes messages as etcd's JSON gateway does: 64-bit integers as strings, bytes in base64, enums by name, and no defaults.
 
 import type { Int64 } from "../../kvraft/internal.js";
-import { isDefault, Kind, type Field, type Message, type Type } from "./schema.js";
+import { isDefault, Kind, TYPES, type Field, type Message, type Type } from "./schema.js";
 import { ELEMENT_WORK, isLarge, SLICE_WORK, type Slices } from "./slices.js";
 
 /** Returns a message's JSON between `before` and `after`, or its slices if it is large. */
@@ -20,10 +20,20 @@ function messageText(type: Type, message: Message): string {
     const value = message[field.property];
     if (isAbsent(field, value)) continue;
     text += `${text === "" ? "" : ","}"${field.name}":`;
-    if (field.isRepeated) text += `[${(value as unknown[]).map((item) => valueText(field, item)).join()}]`;
-    else text += valueText(field, value);
+    text += field.isRepeated ? listText(field, value as unknown[]) : valueText(field, value);
   }
   return `{${text}}`;
+}
+
+/** The watchers of a change get the same array of events, one after another. */
+let lastEvents: unknown;
+let lastEventsText = "";
+
+function listText(field: Field, items: readonly unknown[]): string {
+  if (items === lastEvents) return lastEventsText;
+  const text = `[${items.map((item) => valueText(field, item)).join()}]`;
+  if (field.type === TYPES.WatchEvent) [lastEvents, lastEventsText] = [items, text];
+  return text;
 }
 
 function valueText({ kind, type, names }: Field, value: unknown): string {

@@ -1,11 +1,16 @@
 /** The limits of the port. Times are in milliseconds. */
 export const WIRE_LIMITS = {
-  /** Maximum connections. At the limit, a new one replaces one that has never authenticated, or else the longest idle one. */
+  /**
+   * Maximum connections, or fewer if they would take more than a quarter of the memory budget. At the limit, a new one replaces one
+   * that has never authenticated, or else the longest idle one.
+   */
   maxConnections: 2048,
   /** Maximum concurrent calls and streams on one connection. gRPC clients queue further ones. */
   maxCallsPerConnection: 4096,
   /** Maximum concurrent calls and streams in all. Further ones fail with "too many requests". */
   maxCalls: 16_384,
+  /** Maximum concurrent calls of Authenticate, so that unauthenticated clients cannot use up `maxCalls`. */
+  maxLogins: 1024,
   /** The timeout for the TLS handshake, and the HTTP/2 preface or the headers of the first HTTP/1.1 request. */
   handshakeMs: 10_000,
   /** An HTTP/1.1 connection without a call is closed after this time. */

@@ -81,10 +81,11 @@ class Listener implements WireServer {
   constructor(options: ListenOptions) {
     const { services, clock, memory, onCall, tls, names = [] } = options;
     const limits = { ...WIRE_LIMITS, ...options.limits };
+    limits.maxConnections = Math.min(limits.maxConnections, Math.ceil(memory.maxBytes / 4 / CONNECTION_BYTES));
     this.#options = options;
     this.#tls = tls && this.#createTls(tls);
     const logger = (this.#logger = new RateLimitedLogger(options.logger, clock));
-    const budget = new Budget(memory, clock, () => this.#calls());
+    const budget = new Budget(memory, clock, () => [...this.#calls(), ...this.#connections.values()]);
     const pacers = { decoding: new Pacer(), encoding: new Pacer() };
     this.#host = { services, clock, logger, limits, budget, onCall, calls: 0, ...pacers };
     this.#router = new Router(this.#host, options.hasLeader, [options.host, ...names]);
@@ -145,7 +146,7 @@ class Listener implements WireServer {
     socket.on("error", ignore);
     if (socket.remoteAddress === undefined || !this.#makeRoom()) return void socket.destroy();
     const id = idOf(socket);
-    const connection = new Connection(socket, this.#tls !== undefined, clock);
+    const connection = new Connection(socket, this.#tls !== undefined, this.#host);
     this.#connections.set(id, connection);
     socket.once("close", () => {
       if (this.#connections.get(id) === connection) this.#connections.delete(id);
@@ -198,7 +199,9 @@ class Listener implements WireServer {
 
   #route(link: Link, connection: Connection): void {
     try {
-      this.#router.route(link, connection);
+      // A parser may still deliver requests after its connection has been evicted.
+      if (connection.socket.destroyed) link.reset();
+      else this.#router.route(link, connection);
     } catch (error) {
       this.#logger.error({ err: error }, "an etcd request could not be handled");
       link.reset();
@@ -211,14 +214,14 @@ class Listener implements WireServer {
 
   /** Runs while there are connections. */
   readonly #sweep = (): void => {
-    const { clock, limits, budget } = this.#host;
+    const { clock, budget } = this.#host;
     const { hasLeader, leaderLossMs = 3000 } = this.#options;
     const nowMs = clock.now();
     const isIdle = this.#connections.size === 0;
     this.#timer = isIdle ? undefined : clock.setTimeout(this.#sweep, SWEEP_MS);
     this.#leaderlessSinceMs = isIdle || hasLeader() ? undefined : (this.#leaderlessSinceMs ?? nowMs);
     const isLeaderLost = nowMs - (this.#leaderlessSinceMs ?? Infinity) >= leaderLossMs;
-    for (const connection of this.#connections.values()) connection.check(nowMs, isLeaderLost, limits);
+    for (const connection of this.#connections.values()) connection.check(nowMs, isLeaderLost);
     if (budget.isExceeded) budget.shed();
   };
 

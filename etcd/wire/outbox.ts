@@ -14,6 +14,8 @@ import { countElements, SLICE_WORK, type Pacer, type Slices } from "./slices.js"
 const HIGH_WATER_BYTES = 256 << 10;
 /** An estimate of the memory that a queued buffer, or an element of a message that awaits encoding, takes besides its bytes. */
 const OBJECT_BYTES = 128;
+/** Small buffers pin slabs of Node's buffer pool. If this many wait for a slow client, they are merged into one outside the pool. */
+const MAX_POOLED_BUFFERS = 16;
 
 export interface OutboxOwner {
   /** Reports a change of `Outbox.bytes`. `isProgress` says that the client has kept up so far. */
@@ -37,6 +39,8 @@ export class Outbox {
   readonly #owner: OutboxOwner;
   #queue: (Buffer | LargeMessage)[] = [];
   #writingBytes = 0;
+  /** The number of buffers at the end of the queue that have not been merged. */
+  #pooled = 0;
   /** Whether a write is in flight or `#pump` is scheduled. */
   #isBusy = false;
   #hasBegun = false;
@@ -61,11 +65,13 @@ export class Outbox {
       const elements = countElements(this.#method.response, message as Message);
       const bytes = Math.min(SLICE_WORK + elements * OBJECT_BYTES, maxBytes);
       this.#queue.push({ slices: encoded, bytes });
+      this.#pooled = 0;
       this.bytes += bytes;
       this.#isBehind = true;
     } else if (this.#method.isStream) {
       this.#queue.push(encoded);
       this.bytes += encoded.length + OBJECT_BYTES;
+      if (this.#writingBytes > 0 && ++this.#pooled === MAX_POOLED_BUFFERS) this.#mergePooled();
       this.#isBehind ||= this.bytes >= HIGH_WATER_BYTES;
     } else {
       this.#state = "ended";
@@ -78,6 +84,15 @@ export class Outbox {
     }
     this.#owner.onQueued(wasEmpty);
     return !this.#isBehind;
+  }
+
+  #mergePooled(): void {
+    const buffers = this.#queue.splice(-this.#pooled) as Buffer[];
+    const merged = Buffer.allocUnsafeSlow(buffers.reduce((sum, { length }) => sum + length, 0));
+    buffers.reduce((at, buffer) => at + buffer.copy(merged, at), 0);
+    this.#queue.push(merged);
+    this.bytes -= (buffers.length - 1) * OBJECT_BYTES;
+    this.#pooled = 0;
   }
 
   /** Ends the response after the queued messages. */
@@ -123,6 +138,7 @@ export class Outbox {
   #writeSmall(): void {
     const large = this.#queue.findIndex((entry) => !Buffer.isBuffer(entry));
     const batch = this.#queue.splice(0, large < 0 ? Infinity : large) as Buffer[];
+    if (large < 0) this.#pooled = 0;
     const bytes = batch.length === 1 ? (batch[0] as Buffer) : Buffer.concat(batch);
     this.#write(bytes, bytes.length + batch.length * OBJECT_BYTES);
   }

@@ -5,25 +5,19 @@ import protobuf, { type Long, type Reader } from "protobufjs/light.js";
 
 import type { Int64 } from "../../kvraft/internal.js";
 import { EtcdError, Status } from "../errors.js";
-import { Builder, integerOf, valueOf, type MessageLimits } from "./decoding.js";
+import { integerOf, valueOf, type Builder } from "./decoding.js";
 import { Kind, type Field, type Message, type Type } from "./schema.js";
 
 const LENGTH_DELIMITED = 2;
 const START_GROUP = 3;
 
 /** Decodes the bytes from `start` to before `end`. The result does not refer to `bytes`. @throws EtcdError */
-export function decodeProtobuf(
-  type: Type,
-  bytes: Buffer,
-  limits: MessageLimits,
-  start = 0,
-  end = bytes.length,
-): Message {
+export function decodeProtobuf(type: Type, builder: Builder, bytes: Buffer, start: number, end: number): Message {
   const reader = new protobuf.Reader(bytes);
   reader.pos = start;
   reader.len = end;
   try {
-    return readMessage(reader, type, new Builder(limits), 1);
+    return readMessage(reader, type, builder, 1);
   } catch (error) {
     if (error instanceof EtcdError) throw error;
     throw new EtcdError(Status.internal, `grpc: error unmarshalling request: ${(error as Error).message}`);

@@ -6,7 +6,7 @@
 
 import type { Int64 } from "../../kvraft/internal.js";
 import { EtcdError, Status } from "../errors.js";
-import { isDefault, Kind, NO_ITEMS, type Field, type Message, type Type } from "./schema.js";
+import { isDefault, Kind, NO_ITEMS, TYPES, type Field, type Message, type Type } from "./schema.js";
 import { ELEMENT_WORK, isLarge, SLICE_WORK, type Slices } from "./slices.js";
 
 export const FRAME_HEADER_BYTES = 5;
@@ -62,8 +62,27 @@ function writeMessage(type: Type, message: Message): void {
     const value = message[field.property];
     if (isDefault(value)) continue;
     if (!field.isRepeated) writeField(field, value);
+    else if (field.type === TYPES.WatchEvent) writeEvents(field, value as unknown[]);
     else for (const item of value as unknown[]) writeField(field, item);
   }
+}
+
+/** The watchers of a change get the same array of events, one after another. Its encoding is cached from the second one on. */
+let lastEvents: unknown;
+let lastEventBytes: Uint8Array | undefined;
+
+function writeEvents(field: Field, events: readonly unknown[]): void {
+  if (events === lastEvents && lastEventBytes !== undefined) return writeBytes(lastEventBytes);
+  const start = at;
+  for (const event of events) writeField(field, event);
+  lastEventBytes = events === lastEvents ? Buffer.from(out.subarray(start, at)) : undefined;
+  lastEvents = events;
+}
+
+function writeBytes(bytes: Uint8Array): void {
+  reserve(bytes.length);
+  out.set(bytes, at);
+  at += bytes.length;
 }
 
 function writeField({ tag, kind, type }: Field, value: unknown): void {
@@ -74,11 +93,8 @@ function writeField({ tag, kind, type }: Field, value: unknown): void {
   else if (kind < Kind.key) writeInteger(value as Int64);
   else if (typeof value === "string") writeString(value, kind === Kind.key);
   else {
-    const bytes = value as Uint8Array;
-    writeVarint(bytes.length);
-    reserve(bytes.length);
-    out.set(bytes, at);
-    at += bytes.length;
+    writeVarint((value as Uint8Array).length);
+    writeBytes(value as Uint8Array);
   }
 }
 

@@ -29,6 +29,7 @@ export class Router {
   readonly #names: ReadonlySet<string>;
   /** The health check in progress. Probes need no authentication, so concurrent ones share it. */
   #health: Promise<boolean> | undefined;
+  #logins = 0;
 
   constructor(host: Host, hasLeader: () => boolean, names: readonly string[]) {
     this.#host = host;
@@ -42,16 +43,18 @@ export class Router {
     }
     const [path = ""] = link.path.split("?", 1);
     const refusal = this.#browserRefusal(link, connection);
+    const isApi = /^\/v3(beta)?\//.test(path);
+    if (refusal === undefined && isApi && link.verb === "POST") {
+      return this.#call(link, connection, GATEWAY, BY_JSON_PATH.get(path));
+    }
+    connection.trackReply(link);
     if (refusal !== undefined) return refuse(link, 403, Status.permissionDenied, refusal);
     if (path === "/version" || path === "/health") {
       if (link.verb !== "GET" && link.verb !== "HEAD") return refuseVerb(link, "GET, HEAD");
       return path === "/version" ? replyJson(link, 200, VERSIONS) : this.#replyHealth(link);
     }
-    if (!/^\/v3(beta)?\//.test(path)) {
-      return refuse(link, 404, Status.notFound, "not found; the paths are /v3/..., /version and /health");
-    }
-    if (link.verb !== "POST") return refuseVerb(link, "POST");
-    this.#call(link, connection, GATEWAY, BY_JSON_PATH.get(path));
+    if (isApi) refuseVerb(link, "POST");
+    else refuse(link, 404, Status.notFound, "not found; the paths are /v3/..., /version and /health");
   }
 
   /**
@@ -91,6 +94,7 @@ export class Router {
       const name = method?.name ?? "unknown";
       const error = publicError(thrown, name, this.#host.logger);
       protocol.refuse(link, error, method?.isStream ?? false);
+      connection.trackReply(link);
       return this.#host.onCall?.(name, error.status, 0);
     }
     connection.calls.add(exchange);
@@ -104,11 +108,10 @@ export class Router {
     if (this.isClosing) throw etcdError("stopped");
     const token = protocol.metadata(headers, "token") ?? headers.authorization;
     const credentials = { token, certificate: connection.certificate, address: connection.address };
-    let rights = NO_RIGHTS;
-    if (method.name !== "authenticate") {
-      rights = host.services.identify(credentials);
-      connection.hasAuthenticated = true;
-    }
+    const isLogin = method.name === "authenticate";
+    if (isLogin && this.#logins >= host.limits.maxLogins) throw etcdError("tooManyRequests");
+    const rights = isLogin ? NO_RIGHTS : host.services.identify(credentials);
+    connection.hasAuthenticated ||= !isLogin;
     const requiresLeader = protocol.metadata(headers, "hasleader") === "true";
     if (requiresLeader && !this.#hasLeader()) throw etcdError("noLeader");
     const timeout = headers["grpc-timeout"] as string | undefined;
@@ -123,8 +126,17 @@ export class Router {
     if (host.calls >= maxCalls || connection.calls.size >= maxCallsPerConnection || !host.budget.reserve(CALL_BYTES)) {
       throw etcdError("tooManyRequests");
     }
-    const onClose = connection.onCallClosed;
+    const onClose = isLogin ? this.#countLogin(connection) : connection.onCallClosed;
     return new Exchange(host, { link, protocol, method, credentials, rights, requiresLeader, timeoutMs, onClose });
+  }
+
+  /** Counts a call of Authenticate, and returns the function to call when it closes. */
+  #countLogin(connection: Connection): (call: Exchange) => void {
+    this.#logins++;
+    return (call) => {
+      this.#logins--;
+      connection.onCallClosed(call);
+    };
   }
 }
 

@@ -27,7 +27,7 @@ export type RequestOf<N extends MethodName> = Loose<Shapes<N>[0]>;
 export type ResponseOf<N extends MethodName> = Shapes<N>[1];
 
 export const PROTOCOLS = ["grpc", "json"] as const;
-export const NO_LIMITS = { bytes: Infinity, elements: Infinity, fields: Infinity };
+export const NO_LIMITS = { bytes: Infinity, elements: Infinity, fields: Infinity, jsonValues: Infinity };
 
 export interface EtcdCallOptions {
   readonly token?: string | undefined;
