@@ -1,7 +1,6 @@
 // Validates the settings of a node's port for etcd's API.
 
 import { mustBe, type Check } from "../runtime/index.js";
-import { addressText } from "./address-text.js";
 import { ConfigError } from "./config-error.js";
 
 export interface EtcdSettings {
@@ -22,7 +21,7 @@ export interface ResolvedEtcd extends Address {
   readonly group: string;
 }
 
-const isWildcard = (host: string): boolean => ["0.0.0.0", "::", "[::]"].includes(host);
+export const isWildcard = (host: string): boolean => ["0.0.0.0", "::", "[::]"].includes(host);
 
 /** Validates a URL as etcd advertises it: a scheme, a host and a port. */
 export const clientUrl: Check<string> = (value, field) => {
@@ -56,10 +55,4 @@ export function resolveEtcd(
     throw new ConfigError("etcdPort", `etcdPort ${port} is already used by ${name}; choose another port, such as 2379`);
   }
   return { host, port, url, group };
-}
-
-/** Returns the URL to advertise for a port that was bound as `port`. `nodeHost` is the node's own advertised host. */
-export function advertisedUrl(etcd: ResolvedEtcd, port: number, nodeHost: string, hasTls: boolean): string {
-  const host = isWildcard(etcd.host) ? nodeHost : etcd.host;
-  return etcd.url ?? `${hasTls ? "https" : "http"}://${addressText({ host, port })}`;
 }

@@ -6,7 +6,7 @@ import { addressText } from "./address-text.js";
 import { awaitName } from "./await-name.js";
 import { LOOPBACK, type ResolvedNode } from "./config.js";
 import { authHostOf } from "./etcd-auth.js";
-import { advertisedUrl, type ResolvedEtcd } from "./etcd-config.js";
+import { isWildcard, type ResolvedEtcd } from "./etcd-config.js";
 import { EtcdMembers } from "./etcd-members.js";
 import type { EtcdPort, NodeParts } from "./node-parts.js";
 import { UnsafeBindError, type Memory } from "../transport/index.js";
@@ -70,4 +70,10 @@ export async function loadEtcdPort(
       },
     };
   };
+}
+
+/** Returns the URL to advertise for a port that was bound as `port`. `nodeHost` is the node's own advertised host. */
+export function advertisedUrl(etcd: ResolvedEtcd, port: number, nodeHost: string, hasTls: boolean): string {
+  const host = isWildcard(etcd.host) ? nodeHost : etcd.host;
+  return etcd.url ?? `${hasTls ? "https" : "http"}://${addressText({ host, port })}`;
 }

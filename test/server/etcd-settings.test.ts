@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 
 import { resolveNode } from "../../server/config.js";
 import { combine, unknownVariables } from "../../server/config-sources.js";
-import { advertisedUrl } from "../../server/etcd-config.js";
+import { advertisedUrl } from "../../server/etcd-port.js";
 import { openStore } from "../../server/index.js";
 import { nodeSettings } from "../../server/settings.js";
 import { configErrorOf } from "../harness/nodes.js";
