@@ -8,6 +8,7 @@ import { onAbort } from "../runtime/index.js";
 import { CompareResult, CompareTarget, OpKind, SortOrder, SortTarget, StepKind } from "../kvraft/internal.js";
 import type { ByteString, EtcdCompare, Int64 } from "../kvraft/internal.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
+import { isEtcdError } from "./kv-errors.js";
 import { kvService } from "./kv.js";
 import { leaseService } from "./leases.js";
 import { EventType, FilterType } from "./messages.js";
@@ -200,7 +201,7 @@ class Queues {
         await this.#replica.write([OpKind.etcdTxn, [isUnchanged], [[StepKind.delete, key, "", false]], []]);
         return;
       } catch (error) {
-        if ((error as Error).message !== etcdError("timeout").message) return;
+        if (!isEtcdError(error, "timeout")) return;
       }
     }
   }

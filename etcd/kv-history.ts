@@ -7,6 +7,7 @@
 import { isFailed, OpKind, readTxn, StepKind } from "../kvraft/internal.js";
 import type { Branches, EtcdStep, EtcdTxnResult, RangeResult, RangeStep } from "../kvraft/internal.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
+import { isEtcdError } from "./kv-errors.js";
 import type { Replica } from "./replica.js";
 
 export function atRevision(step: RangeStep, revision: number): RangeStep {
@@ -48,7 +49,7 @@ async function submit(replica: Replica, txn: Branches, oldRanges: readonly Range
   try {
     return await replica.write<EtcdTxnResult>([OpKind.etcdTxn, txn[0], txn[1].map(replaced), txn[2].map(replaced)]);
   } catch (error) {
-    const isFuture = error instanceof EtcdError && error.message === etcdError("futureRevision").message;
+    const isFuture = isEtcdError(error, "futureRevision");
     throw isFuture && oldRanges.every((step) => step[4] <= replica.store.revision) ? etcdError("compacted") : error;
   }
 }

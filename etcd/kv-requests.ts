@@ -58,11 +58,13 @@ export class ParsedTxn {
   readonly compares: EtcdCompare[] = [];
   readonly ranges: RangeStep[] = [];
   readonly writes: (PutStep | DeleteStep)[] = [];
+  readonly #compacted: () => number;
   #size = 0;
   #serializableRanges = 0;
 
-  /** @throws EtcdError if the request is invalid. */
-  constructor(request: M.TxnRequest) {
+  /** `compacted` returns the revision of the last compaction. @throws EtcdError if the request is invalid. */
+  constructor(request: M.TxnRequest, compacted = (): number => -1) {
+    this.#compacted = compacted;
     this.branches = this.#branchesOf(request, MAX_TXN_OPS, 1);
     if (this.writes.length < 2) return;
     checkDuplicates(this.branches[1]);
@@ -92,7 +94,9 @@ export class ParsedTxn {
     // This is etcd's error for an empty step.
     if (requestRange === null) throw etcdError("keyNotFound");
     if (requestRange.serializable) this.#serializableRanges++;
-    return pushed(this.ranges, rangeStepOf(requestRange));
+    // Inside a transaction, etcd counts a negative revision as older than the last compaction, and so is revision 1.
+    const isCompacted = requestRange.revision < 0 && this.#compacted() > 1;
+    return pushed(this.ranges, rangeStepOf(isCompacted ? { ...requestRange, revision: 1 } : requestRange));
   }
 }
 

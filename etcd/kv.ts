@@ -6,6 +6,7 @@ import { OpKind, PutFlag, RangeFlag, StepKind } from "../kvraft/internal.js";
 import type { ByteString, DeleteResult, DeleteStep, EtcdTxnResult, Int64, PutResult } from "../kvraft/internal.js";
 import type { PutStep, RangeResult, RangeStep } from "../kvraft/internal.js";
 import { etcdError, EtcdError, Status } from "./errors.js";
+import { isEtcdError } from "./kv-errors.js";
 import { atRevision, writeWithOldRanges } from "./kv-history.js";
 import { deleteStepOf, ParsedTxn, putStepOf, rangeStepOf } from "./kv-requests.js";
 import { putResponseOf, ResponseBuilder } from "./kv-responses.js";
@@ -18,6 +19,7 @@ const MAX_TXN_ROWS = 500_000;
 const MIN_CHANGE_BYTES = 100;
 
 export function kvService(replica: Replica): KvService {
+  const compacted = (): number => replica.store.view.compacted;
   return {
     async range(request, { rights }) {
       const step = rangeStepOf(request);
@@ -32,8 +34,16 @@ export function kvService(replica: Replica): KvService {
       const step = putStepOf(request);
       checkWrite(call.rights, step);
       if (step[3] !== 0) await call.rights.checkLease("write", step[3], call, [step[1]]);
-      const [revision, , results] = await replica.write<EtcdTxnResult>([OpKind.etcdTxn, [], [step], []]);
-      return putResponseOf(replica.header(revision), results[0] as PutResult);
+      try {
+        const [revision, , results] = await replica.write<EtcdTxnResult>([OpKind.etcdTxn, [], [step], []]);
+        return putResponseOf(replica.header(revision), results[0] as PutResult);
+      } catch (error) {
+        if (step[3] === 0 || !isEtcdError(error, "keyNotFound")) throw error;
+        // If both are missing, etcd names the key in a transaction but the lease in a single put.
+        do await replica.linearize();
+        while (replica.server.isRestoring);
+        throw replica.store.leaseOf(step[3]) === undefined ? etcdError("leaseNotFound") : error;
+      }
     },
 
     async deleteRange(request, { rights }) {
@@ -45,7 +55,7 @@ export function kvService(replica: Replica): KvService {
     },
 
     async txn(request, call) {
-      const txn = new ParsedTxn(request);
+      const txn = new ParsedTxn(request, compacted);
       const { rights } = call;
       for (const [key, rangeEnd] of txn.compares) rights.check("read", key, rangeEnd);
       for (const [, key, rangeEnd] of txn.ranges) rights.check("read", key, rangeEnd);

@@ -4,7 +4,8 @@
 import { Queue } from "../runtime/index.js";
 import { MAX_TTL_MS, OpKind, QueryKind } from "../kvraft/internal.js";
 import type { ByteString, Int64, LeaseTtlResult } from "../kvraft/internal.js";
-import { etcdError, EtcdError } from "./errors.js";
+import { etcdError } from "./errors.js";
+import { isEtcdError } from "./kv-errors.js";
 import type * as M from "./messages.js";
 import type { Replica } from "./replica.js";
 import type { Call, Inbound, LeaseService, Outbound } from "./rpc.js";
@@ -29,8 +30,7 @@ export function leaseService(replica: Replica): LeaseService {
           const revision = await replica.write<number>([OpKind.etcdGrant, id, ttl * 1000, rights.user]);
           return { header: replica.header(revision), id, ttl };
         } catch (error) {
-          const exists = error instanceof EtcdError && error.message === etcdError("leaseExists").message;
-          if (!exists || request.id !== 0) throw error;
+          if (request.id !== 0 || !isEtcdError(error, "leaseExists")) throw error;
         }
       }
     },

@@ -48,6 +48,9 @@ describe("the KV service", () => {
       const old = responses[1]?.responseTxn?.responses?.[1]?.responseRange;
       expect(old).toMatchObject({ header: { revision: 3 }, kvs: [{ value: "old" }], count: 1 });
       expect(responses[2]?.responseRange?.kvs).toMatchObject([{ value: "new" }]);
+      const lacksBoth = put("b", "", { ignoreValue: true, lease: 9 });
+      await expect(kv.put(lacksBoth, call)).rejects.toThrow("requested lease not found");
+      await expect(kv.txn(txn([lacksBoth]), call)).rejects.toThrow("key not found");
     }),
   );
 
@@ -76,7 +79,10 @@ describe("the KV service", () => {
         await kv.compact({ revision: i + 2, physical: false }, call);
         await expect(kv.range(range("a", { revision: i + 1, serializable: true }), call)).rejects.toThrow(COMPACTED);
       }
-      await expect(kvService(replica(0)).compact({ revision: -1, physical: false }, call)).rejects.toThrow(COMPACTED);
+      const [kv, negative] = [kvService(replica(2)), range("a", { revision: -1 })];
+      expect((await kv.range(negative, call)).count).toBe(1);
+      await expect(kv.txn(txn([negative]), call)).rejects.toThrow(COMPACTED);
+      await expect(kv.compact({ revision: -1, physical: false }, call)).rejects.toThrow(COMPACTED);
     }),
   );
 
@@ -146,7 +152,11 @@ describe("the KV service", () => {
 
   test("refuses a transaction whose ranges hold too many keys together", async () => {
     const store = { size: 100_000, historyBytes: 0, view: { compacted: -1, history: { oldest: 1 }, revision: 1 } };
-    const read = vi.fn(([, steps]: Branches) => [1, true, steps.map(() => [1, [], false, store.size])]);
+    const read = vi.fn<(txn: Branches) => unknown>(([, steps]) => [
+      1,
+      true,
+      steps.map(() => [1, [], false, store.size]),
+    ]);
     const kv = kvService({ store, read, linearize: () => {}, header: () => ({}) } as unknown as Replica);
     const all = (limit: number): TxnRequest => txn(Array(6).fill(range("\0", { rangeEnd: "\0", limit })));
     await kv.txn(all(1000), call);
@@ -156,7 +166,7 @@ describe("the KV service", () => {
 
   test("converts 100,000 keys in slices", async () => {
     const rows = Array.from({ length: 100_000 }, (_, i): EtcdRow => ["k", "", i, i, 1, 0]);
-    const [builder, pause] = [new ResponseBuilder(), vi.fn(() => Promise.resolve())];
+    const [builder, pause] = [new ResponseBuilder(), vi.fn<Replica["pause"]>(() => Promise.resolve())];
     const response = builder.range({}, [1, rows, false, rows.length]);
     const { kvs = [] } = await builder.finish({ pause } as unknown as Replica, response);
     expect([kvs.length, kvs.every((kv, i) => kv.modRevision === i), pause.mock.calls.length]).toEqual([

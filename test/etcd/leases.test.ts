@@ -113,7 +113,7 @@ describe("the Lease service", () => {
   );
 
   test("lists many leases and keys in slices", async () => {
-    const [store, count, pause] = [new KvStore(), soakCount(40_000), vi.fn(() => Promise.resolve())];
+    const [store, count, pause] = [new KvStore(), soakCount(40_000), vi.fn<Replica["pause"]>(() => Promise.resolve())];
     const context = { rules: 2, limits: NO_LIMITS };
     for (let id = 1; id <= count; id++) {
       store.apply([OpKind.etcdGrant, id, 5000, ""], context);
