@@ -46,7 +46,7 @@ export const etcdAuthMutants: readonly Mutant[] = [
   mutant(
     "attached-to-anothers-lock",
     "a user attaches its key to the lease of a lock that it may not write",
-    ["kvraft/server/lease-guard.ts", "checked.has(id) ?", "true ?"],
+    ["kvraft/server/lease-guard.ts", "checked.has(id) ?", "checked.size >= 0 ?"],
     "test/kvraft/lease-guard.test.ts",
   ),
 ];
