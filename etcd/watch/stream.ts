@@ -324,9 +324,9 @@ export class WatchStream implements Inbound<WatchRequest>, WatchOwner {
   #sendProgress(): void {
     const { feed, replica, slice } = this.#host;
     const revision = feed.dispatched;
-    const isSynced = this.#lagging.size === 0 && this.#future.size === 0 && revision >= this.#floor;
+    if (this.#lagging.size > 0 || this.#future.size > 0 || revision < this.#floor) return this.#host.wake(this);
     const response = { header: replica.header(revision), watchId: NO_WATCH };
-    while (isSynced && this.#progressRequests > 0 && this.#outbox.hasRoom(0)) {
+    while (this.#progressRequests > 0 && this.#outbox.hasRoom(0)) {
       this.#progressRequests--;
       this.#outbox.push(response);
       if (slice.isOver) break;

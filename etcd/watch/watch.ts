@@ -55,7 +55,8 @@ export class Watch implements Subscriber, Sender {
    */
   denial(rights: Rights): string | undefined {
     try {
-      return void rights.check("read", this.from, this.#rangeEnd);
+      rights.check("read", this.from, this.#rangeEnd);
+      return undefined;
     } catch (error) {
       if (!(error instanceof EtcdError) || error.status === Status.unavailable) throw error;
       // etcd sends the text of a gRPC error, which its Go client compares to decide whether to authenticate again.

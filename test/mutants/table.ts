@@ -33,6 +33,7 @@ import { stallMutants } from "./stalls.js";
 import { reconcilerMutants, stopSignMutants } from "./stop-sign.js";
 import { strangerMutants } from "./unauthenticated.js";
 import { streamMutants } from "./streams.js";
+import { etcdWatchMutants } from "./etcd-watch.js";
 import { upgradeMutants } from "./upgrades.js";
 import { stressMutants } from "./stress.js";
 
@@ -68,6 +69,7 @@ export const mutants: readonly Mutant[] = [
   ...deploymentMutants,
   ...upgradeMutants,
   ...streamMutants,
+  ...etcdWatchMutants,
   ...largeLeaseMutants,
   ...keyMutants,
   ...stressMutants,
