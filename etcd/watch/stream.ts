@@ -19,7 +19,7 @@ import { Outbox } from "./outbox.js";
 import { Watch, type WatchOwner } from "./watch.js";
 
 /** The interval of progress notifications. It keeps the resume points of idle watches inside the bounded history. */
-export const PROGRESS_INTERVAL_MS = 5000;
+const PROGRESS_INTERVAL_MS = 5000;
 /** A stream that waits for a restore, for memory or for a future revision checks again after this time. */
 const RETRY_MS = 100;
 /** The bounds of the size at which a page of the history ends. Between them it depends on the free memory. */

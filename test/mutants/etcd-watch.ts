@@ -24,7 +24,7 @@ export const etcdWatchMutants: readonly Mutant[] = [
     "if (next <= revision && batch",
     "if (next > 0 && batch",
   ]),
-  tested("etcd-progress-overtakes", "a progress response overtakes the events in the backlog", "model", [
+  tested("etcd-progress-overtakes", "a progress response overtakes the events in the backlog", "load", [
     FEED,
     "first === undefined ? this.#store.revision : first.revision - 1",
     "first === undefined ? this.#store.revision : this.#seen",

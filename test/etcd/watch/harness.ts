@@ -105,6 +105,7 @@ export class Node {
   };
   readonly runtime: Runtime;
   readonly memory: Memory;
+  readonly replica: Replica;
   readonly service: Watches;
   readonly #historyBytes: number;
 
@@ -114,8 +115,8 @@ export class Node {
     this.runtime = runtime;
     this.memory = new Memory(memoryBytes);
     this.#historyBytes = historyBytes;
-    const replica = new Replica({ server, client, runtime, clusterId: () => 7, memberId: 1 });
-    this.service = watchService(replica, { memory: this.memory, maxWatches });
+    this.replica = new Replica({ server, client, runtime, clusterId: () => 7, memberId: 1 });
+    this.service = watchService(this.replica, { memory: this.memory, maxWatches });
     this.apply(txn());
   }
 

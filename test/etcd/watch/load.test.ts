@@ -63,6 +63,21 @@ describe("the range tree", () => {
 
 describe("work in slices", () => {
   test(
+    "answers a progress request between two revisions of the backlog",
+    nodeStory(async (node) => {
+      await node.watch(...Array.from({ length: 5000 }, () => ({ key: "busy" })));
+      const client = await node.watch({ key: "k" });
+      node.apply(put("busy"));
+      client.requestProgress();
+      await node.replica.pause();
+      await node.replica.pause();
+      node.apply(put("k"));
+      await node.settle();
+      expect(client.lines()).toEqual(["-1 @2 progress", "0 @3 put k@3"]);
+    }),
+  );
+
+  test(
     "creates, notifies and removes many watches",
     nodeStory(async (node) => {
       const client = new Client(node.service);
