@@ -85,7 +85,7 @@ export function clusterService(replica: Replica, host: ClusterHost): ClusterServ
     if (replica.leader !== host.id) throw etcdError("notLeader");
     if (target?.isVoter !== true) throw etcdError("badLeaderTransferee");
     if (target.id === host.id) return;
-    await server.raft.transferLeadership?.(target.id).catch(rethrowAsEtcd);
+    await server.raft.transferLeadership(target.id).catch(rethrowAsEtcd);
     // The transfer ends when this node steps down. As in etcd, the response waits until the target has won its election.
     for (const deadline = clock.now() + REQUEST_TIMEOUT_MS; replica.leader !== target.id; await clock.sleep(POLL_MS)) {
       if (clock.now() >= deadline || server.raft.status().killed) throw etcdError("timeout");

@@ -353,7 +353,7 @@ export const nodeSettings = {
    * still needs a secret or TLS.
    */
   exposeMetrics: setting(boolean, false, "", "serve probes and metrics to other machines"),
-  /** The port of [etcd's v3 API](etcd.md), for gRPC and JSON; 0 picks a free one. Default: no such API. */
+  /** The port of etcd's v3 API, for gRPC and JSON; 0 picks a free one. Default: no such API. */
   etcdPort: setting(portNumber, undefined, "<port>", "port of etcd's v3 API (default: none)"),
   /**
    * The host that etcd's API listens on. A non-loopback host requires a secret or TLS, or `allowUnauthenticated`. With `tls`,

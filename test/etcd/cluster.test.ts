@@ -84,7 +84,7 @@ test(
     expect(query).toHaveBeenCalledTimes(2);
 
     const third = 3 - leader - follower;
-    await scene.replica(leader).server.raft.transferLeadership!(third);
+    await scene.replica(leader).server.raft.transferLeadership(third);
     await eventually(scene.runtime, () => query.mock.calls.length > 2, 1000);
     hasClients = false;
     await clock.sleep(1510);

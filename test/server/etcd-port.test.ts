@@ -61,7 +61,7 @@ describe("a node's port for etcd's API", () => {
       until(
         WAIT_MS,
         `node ${id} lists ${expected.join()}`,
-        async () => `${await urlsOn(cluster, id)}` === `${expected}`,
+        async () => (await urlsOn(cluster, id)).join() === expected.join(),
       );
     for (const id of [1, 2, 3]) await expectUrls(id, urls);
     await cluster.stop(3);
