@@ -114,12 +114,11 @@ test("a Paxos acceptor that was skipped is told to fetch the chosen values", () 
   announce(cluster);
   cluster.holdDisk(2);
   for (let i = 0; i < 3; i++) write(cluster, 30);
-  cluster.propose(0, "pending");
-  cluster.holdDisk(0);
   cluster.holdDisk(1);
-  cluster.releaseDisk(2);
+  cluster.propose(0, "pending");
+  cluster.releaseDisk(2, 1);
   cluster.deliverAll();
-  expect(cluster.commitIndex(2)).toBeGreaterThanOrEqual(3);
+  expect([cluster.commitIndex(0), cluster.commitIndex(2)]).toEqual([3, 3]);
 });
 
 test(
