@@ -2,9 +2,9 @@
 // them.
 //
 // A key that a lease's holder may not write would therefore take the lease away from it, and etcd's API shows the lease id of every
-// key. So attaching a key takes the right to write all keys of the lease too. That does not protect a lease without keys, so the
-// leader also records the owner with each grant, and refuses to attach a key that the owner may not write. Ownership itself gives no
-// right: it only decides which attachments are refused.
+// key. So the leader records the owner with each grant, and refuses to attach a key that the owner may not write. Ownership itself
+// gives no right, and users may share a lease. A lease that is dedicated to one key has no owner, so attaching to it takes the right
+// to that key.
 
 import type { Caller } from "../../labrpc/internal.js";
 import type { Guard } from "../../service/internal.js";
@@ -60,7 +60,8 @@ export function withLeases(guard: KvGuard, store: KvStore, isCurrent: () => bool
     for (const put of op[0] === OpKind.transaction ? [...op[2], ...op[3]] : [op]) {
       const id = leaseOfPut(put);
       if (id === undefined) continue;
-      const why = ofOwner(id, put[1] as string) ?? (checked.has(id) ? null : ofLease(caller, id));
+      const isShared = store.leases.get(id)?.isOwn !== true;
+      const why = isShared ? ofOwner(id, put[1] as string) : checked.has(id) ? null : ofLease(caller, id);
       if (why !== null) return why;
       checked.add(id);
     }

@@ -53,7 +53,7 @@ test("the owner of a lease survives a renewal and a snapshot, and no client can 
   expect(isWriteOp([OpKind.grant, 8, 1000, "a"])).toBe(false);
 });
 
-test("attaching a key takes the right to all keys of the lease, also of a dedicated one", () => {
+test("attaching a key to a dedicated lease takes the right to the key that it has", () => {
   const { store, state, guard } = scene();
   store.apply([OpKind.putFor, "a/lock", "", 8, 1000], BY);
   const attach = [OpKind.put, "b/1", "", 8] as const;

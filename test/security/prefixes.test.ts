@@ -135,9 +135,8 @@ describe("permissions hold for lists, watches, transactions, locks and leases", 
       await expect(clerk.put("b/1", "x", { ...LIMIT, lease })).rejects.toMatchObject(refused);
       await expect(clerk.transaction((tx) => tx.put("b/1", "x", { lease }), LIMIT)).rejects.toMatchObject(refused);
     }
-    await other.clerk.put("both/1", "x", { ...LIMIT, lease });
     await user.clerk.put("a/1", "x", { ...LIMIT, lease });
-    await expect(other.clerk.put("both/2", "x", { ...LIMIT, lease })).rejects.toMatchObject(DENIED);
+    await other.clerk.put("both/1", "x", { ...LIMIT, lease });
     await lease.release();
     expect((await owner.clerk.list("", LIMIT)).entries).toEqual([]);
   });
