@@ -20,7 +20,7 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 20
-      # .ci/run installs actionlint with micromamba.
+      # .ci/run installs actionlint and Kubernetes with micromamba.
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run
 

@@ -25,6 +25,8 @@ export interface ChildOptions {
   readonly input?: string;
   /** The user and group to run as. This needs root. */
   readonly user?: string;
+  /** The signal that it gets if the test's process dies. Default: KILL. TERM lets it stop its own children. */
+  readonly orphanSignal?: "KILL" | "TERM";
 }
 
 const running = new Set<Child>();
@@ -40,11 +42,11 @@ export class Child {
   readonly #process: ChildProcess;
 
   constructor(file: string, args: readonly string[], options: ChildOptions = {}) {
-    const { name = basename(file), cwd, env, input, user } = options;
+    const { name = basename(file), cwd, env, input, user, orphanSignal = "KILL" } = options;
     const setpriv = user === undefined ? findProgram("setpriv") : program("setpriv");
     const identity = user === undefined ? [] : [`--reuid=${user}`, `--regid=${user}`, "--init-groups"];
-    const wrapper = setpriv === undefined ? [] : [setpriv, ...identity, "--pdeathsig=KILL"];
-    const [command, ...rest] = [...wrapper, file, ...args];
+    const wrapper = setpriv === undefined ? [] : [setpriv, ...identity, `--pdeathsig=${orphanSignal}`];
+    const [command = file, ...rest] = [...wrapper, file, ...args];
     // The programs talk only to loopback, and must not pick up the user's own cluster or proxy from the environment.
     const inherited = Object.entries(process.env).filter(
       ([key]) => !/^(ETCD|KVRAFT|PATRONI|PG|KUBE)|_proxy$/i.test(key),

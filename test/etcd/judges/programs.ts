@@ -20,6 +20,7 @@ const INSTALL = {
   etcd: apt("etcd-server"),
   etcdctl: apt("etcd-client"),
   go: apt("golang-go"),
+  jq: apt("jq"),
   "kube-apiserver": KUBERNETES,
   kubectl: KUBERNETES,
   patroni: apt("patroni python3-etcd"),
@@ -55,9 +56,15 @@ export function pythonWith(module: string): string {
   return python;
 }
 
-/** Returns the GOPATH that holds etcd's sources, and their directory in it. */
-export function etcdSources(): { gopath: string; directory: string } {
+/** Returns the directory of etcd's sources. */
+export function etcdSources(): string {
   const directory = join(GOPATH, "src/go.etcd.io/etcd");
   if (!existsSync(join(directory, "clientv3"))) throw missing(directory, apt("golang-etcd-server-dev"));
-  return { gopath: GOPATH, directory };
+  return directory;
+}
+
+/** Returns the variables that make Go compile against etcd's sources, offline and without a C compiler. */
+export function goVariables(...gopathsBefore: readonly string[]): Record<string, string> {
+  const gopaths = [...gopathsBefore, GOPATH];
+  return { GO111MODULE: "off", GOFLAGS: "", CGO_ENABLED: "0", GOPATH: gopaths.join(delimiter) };
 }

@@ -1,0 +1,115 @@
+// Runs the integration tests of etcd's Go client against kvraft. They are copied from Debian's package into a temporary
+// GOPATH, in which go/integration takes the place of the package that starts etcd's servers. Each test runs
+// in a process of its own, and starts its own nodes.
+import { cpSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+import { beforeAll, expect, test } from "vitest";
+
+import { freePorts } from "../../harness/nodes.js";
+import { PROGRAM } from "../../harness/processes.js";
+import { Child, run, scratchDirectory } from "./children.js";
+import { etcdSources, goVariables, program } from "./programs.js";
+
+const FILES = ["kv", "txn", "lease", "watch", "watch_fragment", "namespace", "mirror", "leasing"];
+
+/** The tests of those files that do not run, and why. */
+const LEFT_OUT: Readonly<Record<string, string>> = {
+  TestKVLargeRequests: "it sets the server's request limit, which is fixed at etcd's default in kvraft",
+  TestConfigurableWatchProgressNotifyInterval:
+    "it sets the interval of progress notifications, which is fixed in kvraft",
+  TestKVForLearner: "it adds a learner through etcd's API, which does not change kvraft's members",
+  TestBalancerSupportLearner: "it adds a learner too",
+  TestLeaseKeepAliveHandleFailure: "etcd has disabled it",
+  TestTxnReadRetry: "etcd has disabled it",
+};
+
+/** The number of tests that etcd 3.4.23 has beside those. */
+const EXPECTED_TESTS = 123;
+
+/**
+ * These tests race against the wall clock: a lease of a few seconds must not expire, or a call must finish during a sleep.
+ * A stall of the machine fails them on etcd too, so they get more attempts. All other tests get one.
+ */
+const RACING = new Set([
+  "TestKVPutStoppedServerAndClose",
+  "TestLeaseKeepAliveCloseAfterDisconnectRevoke",
+  "TestLeaseKeepAliveFullResponseQueue",
+  "TestLeaseKeepAliveInitTimeout",
+  "TestLeaseKeepAliveNotFound",
+  "TestLeaseKeepAliveOneSecond",
+  "TestLeaseKeepAliveTTLTimeout",
+  "TestLeaseRenewLostQuorum",
+  "TestLeaseTimeToLive",
+  "TestLeasingReconnectOwnerRevoke",
+  "TestLeasingReconnectOwnerRevokeCompact",
+  "TestLeasingSessionExpire",
+  "TestLeasingSessionExpireCancel",
+  "TestV3LeaseFailureOverlap",
+  "TestWatchCancelOnServer",
+  "TestWatchEventType",
+]);
+const RETRIES = 3;
+
+/** These tests skip themselves if they lose a race of their own. */
+const MAY_SKIP = new Set(["TestLeaseRenewLostQuorum", "TestWatchResumeInitRev"]);
+
+const SHIM = "go.etcd.io/etcd/integration";
+
+const go = program("go");
+const etcd = etcdSources();
+const sources = FILES.map((name) => {
+  const file = `${name}_test.go`;
+  return { file, text: readFileSync(join(etcd, "clientv3/integration", file), "utf8") };
+});
+const found = sources.flatMap(({ text }) =>
+  [...text.matchAll(/^func (Test\w+)\(/gm)].map(([, name]) => name as string),
+);
+const names = found.filter((name) => !(name in LEFT_OUT));
+
+/**
+ * Makes two changes to a test file. The shim replaces two imports that would compile etcd's whole server, and each timeout
+ * whose only effect is to fail the test is extended.
+ */
+function adapt(source: string): string {
+  return source
+    .replace(/"go\.etcd\.io\/etcd\/(?:etcdserver\/api\/)?(embed|v3rpc)"/g, `$1 "${SHIM}"`)
+    .replace(/(?<=case <-time\.After\()(.*)(?=\):\n\s*t\.(?:Fatal|Error))/g, "integration.Generous($1)");
+}
+
+const directory = scratchDirectory();
+const binary = join(directory, "client.test");
+
+beforeAll(async () => {
+  cpSync(new URL("go/integration", import.meta.url), join(directory, "src", SHIM), { recursive: true });
+  const tests = join(directory, "src/tests");
+  cpSync(new URL("go/tests", import.meta.url), tests, { recursive: true });
+  for (const { file, text } of sources) writeFileSync(join(tests, file), adapt(text));
+  await run(go, ["test", "-c", "-vet=off", "-o", binary], { cwd: tests, env: goVariables(directory) });
+});
+
+test("etcd's sources have the expected tests", () => {
+  expect(names.length).toBeGreaterThanOrEqual(EXPECTED_TESTS);
+  expect(found).toEqual(expect.arrayContaining([...Object.keys(LEFT_OUT), ...RACING, ...MAY_SKIP]));
+});
+
+for (const name of names) {
+  test.concurrent(name, { retry: RACING.has(name) ? RETRIES : 0 }, async () => {
+    const electionTimeout = RACING.has(name) ? "400ms" : "1s";
+    const env = {
+      JUDGE_COMMAND: JSON.stringify([process.execPath, PROGRAM, "serve", `--election-timeout=${electionTimeout}`]),
+      JUDGE_PORTS: (await freePorts(9)).join(" "),
+      JUDGE_DIRECTORY: directory,
+    };
+    // The flag -test.short turns off only the search for leaked goroutines in the client, which has a deadline of 300 ms.
+    const child = new Child(binary, [`-test.run=^${name}$`, "-test.v", "-test.short", "-test.timeout=8m"], {
+      name,
+      env,
+    });
+    const how = await child.ended;
+    const verdict = new RegExp(`^--- (\\w+): ${name} `, "m").exec(child.stdout)?.[1];
+    const isFine = how === 0 && (verdict === "PASS" || (verdict === "SKIP" && MAY_SKIP.has(name)));
+    if (!isFine)
+      throw new Error(`${verdict ?? "no verdict"}, exit ${how}\n${child.stdout}\n${child.stderr.slice(0, 4000)}`);
+  });
+}

@@ -1,0 +1,165 @@
+// Package integration stands in for etcd's package of that name, so that etcd's client tests start kvraft nodes.
+// go-client.judge.ts passes the node's command, free ports and a directory in JUDGE_* variables.
+package integration
+
+import (
+	"context"
+	"math/rand"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/clientv3"
+)
+
+const (
+	// RequestWaitTimeout is the deadline of every wait. It only ends tests that hang.
+	RequestWaitTimeout = 90 * time.Second
+	ThroughProxy       = false
+	// DefaultMaxTxnOps is the limit that the tests take from etcd's embed package.
+	DefaultMaxTxnOps = 128
+)
+
+// Generous replaces a deadline after which a test fails. etcd's own deadlines are too short for a busy machine.
+func Generous(time.Duration) time.Duration { return RequestWaitTimeout }
+
+// The tests use these two to shorten etcd's interval of ten minutes. That of kvraft is short enough already.
+func GetProgressReportInterval() time.Duration { return 0 }
+func SetProgressReportInterval(time.Duration)  {}
+
+type ClusterConfig struct {
+	Size                        int
+	QuotaBackendBytes           int64
+	MaxRequestBytes             uint
+	ClientMaxCallSendMsgSize    int
+	ClientMaxCallRecvMsgSize    int
+	WatchProgressNotifyInterval time.Duration
+}
+
+type ClusterV3 struct {
+	Members []*Member
+	config  *ClusterConfig
+	clients []*clientv3.Client
+}
+
+// NewClusterV3 starts the nodes and one client for each, and returns once all of them serve reads.
+func NewClusterV3(t testing.TB, config *ClusterConfig) *ClusterV3 {
+	if limit := config.MaxRequestBytes; limit != 0 && limit != 3<<19 {
+		t.Fatalf("kvraft's request limit is 1.5 MiB, and cannot be set to %d", limit)
+	}
+	cluster := &ClusterV3{config: config}
+	directory, err := os.MkdirTemp(os.Getenv("JUDGE_DIRECTORY"), "cluster-")
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(directory) })
+	for i := 0; i < config.Size; i++ {
+		cluster.Members = append(cluster.Members, newMember(t, cluster, i, directory))
+	}
+	for _, member := range cluster.Members {
+		member.launch(t)
+	}
+	for _, member := range cluster.Members {
+		member.WaitOK(t)
+		client, err := clientv3.New(clientv3.Config{
+			Endpoints:          []string{member.GRPCAddr()},
+			MaxCallSendMsgSize: config.ClientMaxCallSendMsgSize,
+			MaxCallRecvMsgSize: config.ClientMaxCallRecvMsgSize,
+		})
+		must(t, err)
+		cluster.clients = append(cluster.clients, client)
+		// The tests expect a client that is already connected.
+		WaitClientV3(t, client)
+	}
+	return cluster
+}
+
+func (c *ClusterV3) Client(i int) *clientv3.Client { return c.clients[i] }
+func (c *ClusterV3) RandClient() *clientv3.Client  { return c.clients[rand.Intn(len(c.clients))] }
+
+// TakeClient leaves the closing of a client to the test.
+func (c *ClusterV3) TakeClient(i int) { c.clients[i] = nil }
+
+func (c *ClusterV3) Terminate(t testing.TB) {
+	for _, client := range c.clients {
+		if client != nil {
+			client.Close()
+		}
+	}
+	for _, member := range c.Members {
+		member.kill(t)
+		member.proxy.close()
+	}
+}
+
+// WaitLeader returns the index of the leader, once all running members agree on it.
+func (c *ClusterV3) WaitLeader(t testing.TB) (index int) {
+	eventually(t, "all running members have the same leader", func() bool {
+		leaders := map[string]bool{}
+		index = -1
+		for i, member := range c.running() {
+			status, err := member.status()
+			if err != nil {
+				return false
+			}
+			leaders[status.Leader] = true
+			if status.Leader == status.Header.MemberID {
+				index = i
+			}
+		}
+		return index >= 0 && len(leaders) == 1
+	})
+	return index
+}
+
+// awaitLeaderLoss returns once the running members know that there is no leader, if they are not a majority.
+// The tests of WithRequireLeader only sleep for that, and assume an election timeout of 100 ms.
+func (c *ClusterV3) awaitLeaderLoss(t testing.TB) {
+	running := c.running()
+	if !strings.Contains(t.Name(), "RequireLeader") || 2*len(running) > len(c.Members) {
+		return
+	}
+	for _, member := range running {
+		eventually(t, "a member has lost its leader", func() bool {
+			status, err := member.status()
+			return err == nil && status.Leader == ""
+		})
+	}
+}
+
+func (c *ClusterV3) running() map[int]*Member {
+	members := map[int]*Member{}
+	for i, member := range c.Members {
+		if member.process != nil {
+			members[i] = member
+		}
+	}
+	return members
+}
+
+// These two exist so that the tests of learners, which are left out, still compile.
+func (c *ClusterV3) AddAndLaunchLearnerMember(t testing.TB) { t.Fatal("learners are not supported") }
+func (c *ClusterV3) GetLearnerMembers() ([]*Member, error)  { return nil, nil }
+
+// WaitClientV3 returns once a read through kv succeeds.
+func WaitClientV3(t testing.TB, kv clientv3.KV) {
+	eventually(t, "a client can read", func() bool {
+		ctx, cancel := context.WithTimeout(context.Background(), RequestWaitTimeout)
+		defer cancel()
+		_, err := kv.Get(ctx, "/")
+		return err == nil
+	})
+}
+
+func eventually(t testing.TB, what string, holds func() bool) {
+	for deadline := time.Now().Add(RequestWaitTimeout); !holds(); time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+func must(t testing.TB, err error) {
+	if err != nil {
+		t.Fatal(err)
+	}
+}

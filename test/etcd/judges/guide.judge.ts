@@ -1,0 +1,114 @@
+// Runs the commands and programs of docs/etcd.md as printed, and compares their output with the page. Only the ports differ,
+// because the documented ones may belong to a real etcd on this machine. The tests run in order, and share one cluster.
+import { chmodSync, mkdirSync, writeFileSync } from "node:fs";
+import { delimiter, join } from "node:path";
+
+import { beforeAll, expect, test } from "vitest";
+
+import { readText } from "../../harness/documents.js";
+import { freePorts } from "../../harness/nodes.js";
+import { PROGRAM } from "../../harness/processes.js";
+import { Authority } from "../../transport/certificates.js";
+import { Child, eventually, program, run, scratchDirectory } from "./harness.js";
+import { etcdSources, goVariables, pythonWith } from "./programs.js";
+
+const [bash, go, python] = [program("bash"), program("go"), pythonWith("etcd3")];
+etcdSources();
+program("curl");
+program("etcdctl");
+
+const cwd = scratchDirectory();
+const env = {
+  PATH: [join(cwd, "bin"), process.env["PATH"]].join(delimiter),
+  ETCDCTL_DIAL_TIMEOUT: "60s",
+  ETCDCTL_COMMAND_TIMEOUT: "120s",
+};
+
+let page: string;
+let cluster: Child;
+
+/** Returns the code blocks of one language under a heading. */
+function blocks(heading: string, language: string): [string, ...string[]] {
+  const section = page.split(/^##+ /m).find((text) => text.startsWith(`${heading}\n`)) ?? "";
+  const [first, ...rest] = [...section.matchAll(new RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\`$`, "gm"))].map(
+    ([, code]) => code as string,
+  );
+  if (first === undefined) throw new Error(`docs/etcd.md has no ${language} block under "${heading}"`);
+  return [first, ...rest];
+}
+
+const shell = (script: string): Promise<string> => run(bash, ["-euo", "pipefail", "-c", script], { cwd, env });
+
+/** The page sets etcdctl's variables once, and later sections rely on them. */
+const withEtcdctl = (script: string): Promise<string> => shell(`${blocks("etcdctl", "bash")[0]}${script}`);
+
+async function consecutivePorts(count: number): Promise<number[]> {
+  const ports = await freePorts(count);
+  return ports.every((port, i) => port === (ports[0] as number) + i) ? ports : consecutivePorts(count);
+}
+
+beforeAll(async () => {
+  const ports = await consecutivePorts(3);
+  page = readText("docs/etcd.md").replace(/\b23(79|80|81)\b/g, (port) => String(ports[Number(port) - 2379]));
+  // This npx runs the working tree's build, and never asks the registry.
+  mkdirSync(join(cwd, "bin"));
+  writeFileSync(join(cwd, "bin/npx"), `#!/bin/sh\nshift\nexec "${process.execPath}" "${PROGRAM}" "$@"\n`);
+  chmodSync(join(cwd, "bin/npx"), 0o755);
+  const start = `exec ${blocks("Start", "bash")[0].trim()} --port 0`;
+  cluster = new Child(bash, ["-c", start], { name: "kvraft cluster", cwd, env, orphanSignal: "TERM" });
+  await cluster.prints("Ctrl-C stops it");
+  return () => cluster.kill("SIGTERM");
+});
+
+test("the etcdctl line that `kvraft cluster` prints", async () => {
+  const line = /etcd's client: (.*)/.exec(cluster.stdout)?.[1];
+  expect(line, cluster.stdout).toContain("etcdctl");
+  expect(await shell(line as string)).toBe("OK\n");
+});
+
+test("etcdctl", async () => {
+  expect(await withEtcdctl(blocks("etcdctl", "bash")[1] as string)).toBe(blocks("etcdctl", "text")[0]);
+});
+
+test("Python", async () => {
+  writeFileSync(join(cwd, "example.py"), blocks("Python", "python")[0]);
+  expect(await run(python, ["example.py"], { cwd })).toBe(blocks("Python", "text")[0]);
+});
+
+test("Go", async () => {
+  // Debian has etcd 3.4, whose client has an older import path.
+  const source = blocks("Go", "go")[0].replace("go.etcd.io/etcd/client/v3", "go.etcd.io/etcd/clientv3");
+  writeFileSync(join(cwd, "example.go"), source);
+  const output = await run(go, ["run", "example.go"], { cwd, env: goVariables() });
+  expect(output).toBe(blocks("Go", "text")[0]);
+});
+
+test("curl", async () => {
+  program("jq");
+  expect(await shell(blocks("curl", "bash")[0])).toBe(blocks("curl", "text")[0]);
+});
+
+test("users", async () => {
+  const [add, allowed, denied] = blocks("Users", "bash")[0].trim().split("\n") as [string, string, string];
+  await withEtcdctl(add);
+  // A new user can log in on a node once that node has applied the change.
+  expect(await eventually("the new user can write", () => withEtcdctl(allowed))).toBe("OK\n");
+  await expect(withEtcdctl(denied)).rejects.toThrow("etcdserver: permission denied");
+});
+
+test("TLS", async () => {
+  const authority = new Authority("judges");
+  const files = { node1: authority.issue("1", "127.0.0.1"), web: authority.issue("web") };
+  writeFileSync(join(cwd, "ca.pem"), authority.certificate);
+  for (const [name, { cert, key }] of Object.entries(files)) {
+    writeFileSync(join(cwd, `${name}.pem`), cert as string);
+    writeFileSync(join(cwd, `${name}.key`), key as string, { mode: 0o600 });
+  }
+  // The page's node uses the etcd port of the cluster above.
+  await cluster.kill("SIGTERM");
+  const [port] = await freePorts(1);
+  const [serve, put] = blocks("TLS", "bash") as [string, string];
+  const node = new Child(bash, ["-c", `exec ${serve.replace("7001", String(port))}`], { name: "node 1", cwd, env });
+  await node.prints("listens on");
+  expect(await node.until("a client with a certificate can write", () => shell(put))).toBe("OK\n");
+});

@@ -1,0 +1,90 @@
+import { generateKeyPairSync, randomUUID } from "node:crypto";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+import { freePorts } from "../../harness/nodes.js";
+import { Child, run, scratchDirectory } from "./children.js";
+import { program } from "./programs.js";
+
+export const NAMESPACE = "trial";
+
+/** A kube-apiserver on loopback, and a kubectl that is configured for it alone. */
+export class ApiServer {
+  readonly #programs = { server: program("kube-apiserver"), kubectl: program("kubectl") };
+  readonly #directory = scratchDirectory();
+  readonly #env = { KUBECONFIG: this.#path("config"), KUBECACHEDIR: this.#path("cache"), KUBERC: "off" };
+  #process: Child | undefined;
+
+  /** Starts the server, in place of a running one, and resolves once it is ready. */
+  async start(etcdUrls: readonly string[], flags: readonly string[]): Promise<void> {
+    await this.stop();
+    const [port] = await freePorts(1);
+    const url = `https://127.0.0.1:${port}`;
+    this.#writeCredentials(url);
+    this.#process = new Child(this.#programs.server, [
+      `--etcd-servers=${etcdUrls.join(",")}`,
+      "--bind-address=127.0.0.1",
+      "--advertise-address=127.0.0.1",
+      `--secure-port=${port}`,
+      "--endpoint-reconciler-type=none",
+      `--cert-dir=${this.#path("certs")}`,
+      `--token-auth-file=${this.#path("tokens.csv")}`,
+      // With RBAC the server exits unless it can create its default roles within 30 seconds, which a busy machine may miss.
+      "--authorization-mode=AlwaysAllow",
+      "--anonymous-auth=false",
+      `--service-account-issuer=${url}`,
+      `--service-account-key-file=${this.#path("accounts.key")}`,
+      `--service-account-signing-key-file=${this.#path("accounts.key")}`,
+      "--service-cluster-ip-range=10.0.0.0/24",
+      ...flags,
+    ]);
+    // Each kubectl takes a tenth of a second of CPU time, so it does not poll while the server is still loading.
+    const server = this.#process;
+    await server.until("kube-apiserver listens", () => server.stderr.includes("Serving securely"));
+    await this.ready();
+  }
+
+  async ready(): Promise<void> {
+    await this.#process?.until("kube-apiserver is ready", () => this.kubectl(["get", "--raw=/readyz"]));
+  }
+
+  async stop(): Promise<void> {
+    await this.#process?.kill();
+  }
+
+  /** Runs kubectl with `input` as JSON on its standard input, and returns its output. */
+  kubectl(args: readonly string[], input?: object): Promise<string> {
+    return run(this.#programs.kubectl, args, { env: this.#env, ...(input && { input: JSON.stringify(input) }) });
+  }
+
+  /** Starts a kubectl that keeps running, such as a watch. */
+  spawnKubectl(args: readonly string[]): Child {
+    return new Child(this.#programs.kubectl, args, { env: this.#env });
+  }
+
+  /** Sends one request to a path of the API, and returns the parsed response. */
+  async raw<T>(verb: "get" | "create" | "replace" | "delete", path: string, body?: object): Promise<T> {
+    const input = body === undefined ? [] : ["-f", "-", "--validate=false"];
+    return JSON.parse(await this.kubectl([verb, `--raw=${path}`, ...input], body)) as T;
+  }
+
+  #path(name: string): string {
+    return join(this.#directory, name);
+  }
+
+  #writeCredentials(server: string): void {
+    const token = randomUUID();
+    const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+    writeFileSync(this.#path("accounts.key"), privateKey.export({ type: "sec1", format: "pem" }));
+    writeFileSync(this.#path("tokens.csv"), `${token},admin,1,system:masters\n`);
+    const config = {
+      apiVersion: "v1",
+      kind: "Config",
+      "current-context": "trial",
+      users: [{ name: "admin", user: { token } }],
+      clusters: [{ name: "trial", cluster: { server, "certificate-authority": this.#path("certs/apiserver.crt") } }],
+      contexts: [{ name: "trial", context: { cluster: "trial", user: "admin", namespace: NAMESPACE } }],
+    };
+    writeFileSync(this.#path("config"), JSON.stringify(config));
+  }
+}

@@ -1,0 +1,3 @@
+import { kubernetesStory } from "./kubernetes.js";
+
+kubernetesStory({ engine: "raft", watchCache: true });
