@@ -54,6 +54,9 @@ const RETRIES = 3;
 /** These tests skip themselves if they lose a race of their own. */
 const MAY_SKIP = new Set(["TestLeaseRenewLostQuorum", "TestWatchResumeInitRev"]);
 
+/** This test starts seven clusters, one after another. It runs first, so that it does not finish long after the others. */
+const SLOWEST = "TestLeasingSessionExpireCancel";
+
 const SHIM = "go.etcd.io/etcd/integration";
 
 const go = program("go");
@@ -93,7 +96,7 @@ test("etcd's sources have the expected tests", () => {
   expect(found).toEqual(expect.arrayContaining([...Object.keys(LEFT_OUT), ...RACING, ...MAY_SKIP]));
 });
 
-for (const name of names) {
+for (const name of names.toSorted((a, b) => Number(b === SLOWEST) - Number(a === SLOWEST))) {
   test.concurrent(name, { retry: RACING.has(name) ? RETRIES : 0 }, async () => {
     const electionTimeout = RACING.has(name) ? "400ms" : "1s";
     const env = {
@@ -108,8 +111,10 @@ for (const name of names) {
     });
     const how = await child.ended;
     const verdict = new RegExp(`^--- (\\w+): ${name} `, "m").exec(child.stdout)?.[1];
-    const isFine = how === 0 && (verdict === "PASS" || (verdict === "SKIP" && MAY_SKIP.has(name)));
-    if (!isFine)
-      throw new Error(`${verdict ?? "no verdict"}, exit ${how}\n${child.stdout}\n${child.stderr.slice(0, 4000)}`);
+    if (how === 0 && (verdict === "PASS" || (verdict === "SKIP" && MAY_SKIP.has(name)))) return;
+    const report = `${verdict ?? "no verdict"}, exit ${how}\n${child.stdout}\n${child.stderr.slice(0, 4000)}`;
+    // vitest does not show the error of an attempt if a later one passes.
+    if (RACING.has(name)) console.warn(report);
+    throw new Error(report);
   });
 }

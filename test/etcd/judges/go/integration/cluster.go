@@ -39,16 +39,26 @@ type ClusterConfig struct {
 
 type ClusterV3 struct {
 	Members []*Member
+	t       testing.TB
 	config  *ClusterConfig
 	clients []*clientv3.Client
 }
 
+// withoutTest stands in if a test passes nil for itself. Any other method panics, which fails that test too.
+type withoutTest struct{ testing.TB }
+
+func (withoutTest) Name() string   { return "" }
+func (withoutTest) Cleanup(func()) {}
+
 // NewClusterV3 starts the nodes and one client for each, and returns once all of them serve reads.
 func NewClusterV3(t testing.TB, config *ClusterConfig) *ClusterV3 {
+	if t == nil {
+		t = withoutTest{}
+	}
 	if limit := config.MaxRequestBytes; limit != 0 && limit != 3<<19 {
 		t.Fatalf("kvraft's request limit is 1.5 MiB, and cannot be set to %d", limit)
 	}
-	cluster := &ClusterV3{config: config}
+	cluster := &ClusterV3{t: t, config: config}
 	directory, err := os.MkdirTemp(os.Getenv("JUDGE_DIRECTORY"), "cluster-")
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(directory) })
@@ -79,14 +89,14 @@ func (c *ClusterV3) RandClient() *clientv3.Client  { return c.clients[rand.Intn(
 // TakeClient leaves the closing of a client to the test.
 func (c *ClusterV3) TakeClient(i int) { c.clients[i] = nil }
 
-func (c *ClusterV3) Terminate(t testing.TB) {
+func (c *ClusterV3) Terminate(testing.TB) {
 	for _, client := range c.clients {
 		if client != nil {
 			client.Close()
 		}
 	}
 	for _, member := range c.Members {
-		member.kill(t)
+		member.kill(c.t)
 		member.proxy.close()
 	}
 }
