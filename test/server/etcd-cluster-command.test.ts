@@ -14,19 +14,16 @@ test("kvraft cluster names an etcd port that is taken", async () => {
   expect(await run(taken)).toMatchObject({ code: 2, err: expect.stringMatching(/a node already uses port/) as string });
 });
 
-// This test starts four processes.
-if (isFullSoak) {
-  test("kvraft cluster serves etcd's API, and in a later run on the same port without the flag", async () => {
-    const args = ["cluster", "--data-dir", scratch(), "--size", "1", "--port", "0"];
-    const urls = new Set<unknown>();
-    for (const flags of [["--etcd-port", "0"], []]) {
-      const program = new Program([...args, ...flags]);
-      const { etcd } = await program.event(({ event }) => event === "node");
-      urls.add(etcd);
-      expect(await (await fetch(`${etcd as string}/version`)).json()).toMatchObject({ etcdserver: "3.5.13" });
-      program.signal("SIGINT");
-      expect(await program.ended).toBe(0);
-    }
-    expect(urls.size).toBe(1);
-  });
-}
+test("kvraft cluster serves etcd's API, and in a later run on the same port without the flag", async () => {
+  const args = ["cluster", "--data-dir", scratch(), "--size", "1", "--port", "0"];
+  const urls = new Set<unknown>();
+  for (const flags of isFullSoak ? [["--etcd-port", "0"], []] : [["--etcd-port", "0"]]) {
+    const program = new Program([...args, ...flags]);
+    const { etcd } = await program.event(({ event }) => event === "node");
+    urls.add(etcd);
+    expect(await (await fetch(`${etcd as string}/version`)).json()).toMatchObject({ etcdserver: "3.5.13" });
+    program.signal("SIGINT");
+    expect(await program.ended).toBe(0);
+  }
+  expect(urls.size).toBe(1);
+});
