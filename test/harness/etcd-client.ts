@@ -17,14 +17,14 @@ import { encodeFrame } from "../../etcd/wire/protobuf-encode.js";
 import type { Slices } from "../../etcd/wire/slices.js";
 
 type Loose<T> = T extends Uint8Array ? T : T extends object ? { readonly [K in keyof T]?: Loose<T[K]> } : T;
-type Shapes<N extends MethodName> =
-  Services[N] extends Unary<infer Request, infer Response>
+type Shapes<Handler> =
+  Handler extends Unary<infer Request, infer Response>
     ? [Request, Response]
-    : Services[N] extends Stream<infer Request, infer Response>
+    : Handler extends Stream<infer Request, infer Response>
       ? [Request, Response]
       : never;
-export type RequestOf<N extends MethodName> = Loose<Shapes<N>[0]>;
-export type ResponseOf<N extends MethodName> = Shapes<N>[1];
+export type RequestOf<N extends MethodName> = Loose<Shapes<Services[N]>[0]>;
+export type ResponseOf<N extends MethodName> = Shapes<Services[N]>[1];
 
 export const PROTOCOLS = ["grpc", "json"] as const;
 export const NO_LIMITS = { bytes: Infinity, elements: Infinity, fields: Infinity, jsonValues: Infinity };
@@ -146,7 +146,7 @@ export class EtcdClient {
     const write = (bytes: Uint8Array | string): void => void opened.body.write(bytes);
     return {
       ...{ received, ended, write, pause: opened.pause, resume: opened.resume },
-      send: (request) => write(joined((isJson ? encodeJson : encodeFrame)(method.request, request as object))),
+      send: (request) => write(joined((isJson ? encodeJson : encodeFrame)(method.request, request))),
       end: () => void opened.body.end(),
       cancel: () => {
         receiver.onEnd(new EtcdError(Status.cancelled, "cancelled by the client"));

@@ -1,6 +1,6 @@
 import { isUtf8 } from "node:buffer";
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import protobuf from "protobufjs/light.js";
 import { describe, expect, test } from "vitest";
 

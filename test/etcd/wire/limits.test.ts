@@ -145,7 +145,10 @@ describe("connections", () => {
     const replyTo = async (...parts: string[]): Promise<string> => {
       const socket = open(port);
       const reply = once(socket, "data");
-      for (const part of parts) await Promise.all([socket.write(part), advance(0)]);
+      for (const part of parts) {
+        socket.write(part);
+        await advance(0);
+      }
       const [bytes] = (await reply) as [Buffer];
       socket.destroy();
       return bytes.toString("latin1");
