@@ -61,6 +61,11 @@ const KEEP_ALIVE_MS = 30_000;
 /** The flow control window of a whole HTTP/2 connection. The default of 64 KiB would let one upload delay all other calls. */
 const CONNECTION_WINDOW_BYTES = 4 << 20;
 const MAX_HEADER_BYTES = 16 << 10;
+/**
+ * Node closes a connection that cancels too many streams, as a defense against rapid reset attacks. Its default of 1000 at once and
+ * 33 per second is too low for a client whose calls all time out together. Node 20 ignores these options.
+ */
+const CANCELLATIONS = { streamResetBurst: 2 * WIRE_LIMITS.maxCallsPerConnection, streamResetRate: 2000 };
 
 class Listener implements WireServer {
   address = { host: "", port: 0 };
@@ -90,6 +95,7 @@ class Listener implements WireServer {
     this.#host = { services, clock, logger, limits, budget, onCall, calls: 0, ...pacers };
     this.#router = new Router(this.#host, options.hasLeader, [options.host, ...names]);
     this.#http2 = createHttp2Server({
+      ...CANCELLATIONS,
       // In megabytes. Beyond this limit Node refuses new streams, so the node's budget must be reached first.
       maxSessionMemory: Math.ceil(memory.maxBytes / 1e6) + 64,
       settings: { maxConcurrentStreams: limits.maxCallsPerConnection, maxHeaderListSize: MAX_HEADER_BYTES },

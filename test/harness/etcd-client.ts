@@ -1,9 +1,9 @@
 // A small client of etcd's API for tests, over gRPC or the JSON gateway. Messages have the shapes of etcd/messages.ts. A request may
 // leave out fields, and a response has them all, with null for an absent message.
 
-import { request as http1Request, type IncomingHttpHeaders, type OutgoingHttpHeaders } from "node:http";
+import { Agent, request as http1Request, type IncomingHttpHeaders, type OutgoingHttpHeaders } from "node:http";
 import { connect, constants, type ClientHttp2Session } from "node:http2";
-import { request as httpsRequest } from "node:https";
+import { Agent as HttpsAgent, request as httpsRequest } from "node:https";
 import type { Writable } from "node:stream";
 import type { ConnectionOptions } from "node:tls";
 
@@ -93,11 +93,13 @@ export class EtcdClient {
   token: string | undefined;
   readonly #options: EtcdClientOptions;
   readonly #open = new Set<Opened>();
+  readonly #agent: Agent;
   #session: ClientHttp2Session | undefined;
 
   constructor(options: EtcdClientOptions) {
     this.#options = options;
     this.token = options.token;
+    this.#agent = options.tls === undefined ? new Agent() : new HttpsAgent();
   }
 
   /** Makes a unary call. @throws EtcdError with the server's status and message. */
@@ -183,6 +185,7 @@ export class EtcdClient {
   close(): void {
     for (const opened of this.#open) opened.cancel();
     this.#session?.destroy();
+    this.#agent.destroy();
   }
 
   #headersOf({ token, requiresLeader, timeoutMs, headers }: EtcdCallOptions, isJson: boolean): OutgoingHttpHeaders {
@@ -196,7 +199,7 @@ export class EtcdClient {
 
   #request(method: string, path: string, headers: OutgoingHttpHeaders) {
     const { host = "127.0.0.1", port, tls } = this.#options;
-    const options = { host, port, method, path, headers: { connection: "keep-alive", ...headers }, agent: false };
+    const options = { host, port, method, path, headers: { connection: "keep-alive", ...headers }, agent: this.#agent };
     const request = tls === undefined ? http1Request(options) : httpsRequest({ ...tls, ...options });
     return request.on("close", () => request.socket?.destroy());
   }

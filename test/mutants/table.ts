@@ -2,6 +2,7 @@ import { backupMutants } from "./backup.js";
 import { callerMutants } from "./callers.js";
 import { etcdAuthMutants } from "./etcd-auth.js";
 import { etcdServiceMutants } from "./etcd-services.js";
+import { etcdWireMutants } from "./etcd-wire.js";
 import { commitNoticeMutants } from "./commit-notices.js";
 import { coordinationMutants } from "./coordination.js";
 import { defaultMutants } from "./defaults.js";
@@ -61,6 +62,7 @@ export const mutants: readonly Mutant[] = [
   ...callerMutants,
   ...etcdAuthMutants,
   ...etcdServiceMutants,
+  ...etcdWireMutants,
   ...diskMutants,
   ...nodeMutants,
   ...desiredMemberMutants,
