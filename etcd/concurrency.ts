@@ -7,8 +7,7 @@
 import { onAbort } from "../runtime/index.js";
 import { CompareResult, CompareTarget, OpKind, SortOrder, SortTarget, StepKind } from "../kvraft/internal.js";
 import type { ByteString, EtcdCompare, Int64 } from "../kvraft/internal.js";
-import { etcdError, EtcdError, Status } from "./errors.js";
-import { isEtcdError } from "./kv-errors.js";
+import { etcdError, EtcdError, Status, isEtcdError } from "./errors.js";
 import { kvService } from "./kv.js";
 import { leaseService } from "./leases.js";
 import { EventType, FilterType } from "./messages.js";

@@ -69,3 +69,8 @@ export function errorOfFailure(failure: Failure): EtcdError {
   const advice = "read large ranges outside of a write, or delete them in parts or without prev_kv";
   return new EtcdError(Status.resourceExhausted, `kvraft: this write reads too many keys or bytes; ${advice}`);
 }
+
+/** Whether an error is the one of etcd's own errors that has this name. */
+export function isEtcdError(error: unknown, name: keyof typeof ERRORS): boolean {
+  return error instanceof EtcdError && error.message === etcdError(name).message;
+}

@@ -6,8 +6,7 @@
 
 import { isFailed, OpKind, readTxn, StepKind } from "../kvraft/internal.js";
 import type { Branches, EtcdStep, EtcdTxnResult, RangeResult, RangeStep } from "../kvraft/internal.js";
-import { etcdError, EtcdError, Status } from "./errors.js";
-import { isEtcdError } from "./kv-errors.js";
+import { etcdError, EtcdError, Status, isEtcdError } from "./errors.js";
 import type { Replica } from "./replica.js";
 
 export function atRevision(step: RangeStep, revision: number): RangeStep {

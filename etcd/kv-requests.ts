@@ -12,6 +12,8 @@ import type * as M from "./messages.js";
 
 /** etcd's default for `--max-txn-ops`. A nested transaction gets what the longest list of its parent leaves of this number. */
 const MAX_TXN_OPS = 128;
+/** A key that is not UTF-8 is converted inside `apply` for the Clerk's watches, which takes a few milliseconds at this size. */
+const MAX_KEY_BYTES = 64 << 10;
 
 const isUpTo = (value: number, max: number): boolean => value >= 0 && value <= max;
 const orZero = (value: number): number => (value > 0 ? value : 0);
@@ -41,6 +43,7 @@ export function rangeStepOf(request: M.RangeRequest): RangeStep {
 
 export function putStepOf({ key, value, lease, prevKv, ignoreValue, ignoreLease }: M.PutRequest): PutStep {
   if (key === "") throw etcdError("emptyKey");
+  if (key.length > MAX_KEY_BYTES) throw etcdError("requestTooLarge");
   if (ignoreValue && value.length > 0) throw etcdError("valueProvided");
   if (ignoreLease && lease !== 0) throw etcdError("leaseProvided");
   const keeps = (ignoreValue ? PutFlag.ignoreValue : 0) | (ignoreLease ? PutFlag.ignoreLease : 0);

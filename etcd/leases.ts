@@ -4,8 +4,7 @@
 import { Queue } from "../runtime/index.js";
 import { MAX_TTL_MS, OpKind, QueryKind } from "../kvraft/internal.js";
 import type { ByteString, Int64, LeaseTtlResult } from "../kvraft/internal.js";
-import { etcdError } from "./errors.js";
-import { isEtcdError } from "./kv-errors.js";
+import { etcdError, isEtcdError } from "./errors.js";
 import type * as M from "./messages.js";
 import type { Replica } from "./replica.js";
 import type { Call, Inbound, LeaseService, Outbound } from "./rpc.js";

@@ -28,6 +28,8 @@ describe("the validation of a transaction", () => {
     ["a comparison without a key", txn([null], [], compare("")), NO_KEY],
     ["a range without a key", txn([range("", { sortOrder: 3 })]), NO_KEY],
     ["a delete without a key", txn([], [remove("", "\0")]), NO_KEY],
+    ["the longest key", txn([put("k".repeat(65_536))]), "none"],
+    ["a longer key", txn([put("k".repeat(65_537))]), "request is too large"],
     ["an empty step", txn([null, put("")]), "key not found"],
     ["an ignored value", txn([put("a", "x", { ignoreValue: true, ignoreLease: true, lease: 1 })]), "value is provided"],
     ["an ignored lease", txn([put("a", "x", { ignoreLease: true, lease: 1 })]), "lease is provided"],
