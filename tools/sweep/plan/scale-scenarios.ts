@@ -151,6 +151,7 @@ export function withEtcdLoad(random: Random, ordinary: Plan): Plan {
       // Reads and watches must wait while a snapshot is being restored.
       ...(ordinary.kv.snapshotPartMs !== undefined && { snapshotPartMs: 10 }),
     },
+    faults: ordinary.faults,
     // In some runs an etcd command is the first to reach the empty store.
     ...(chance(random, 0.3) && { clients: [] }),
     ...(keepsAll && { watchers: [watcher] }),
