@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 
+import { keyFromBytes } from "../../kvraft/index.js";
 import { cellOf } from "../../tools/cli/cells.js";
 import { parseTransaction } from "../../tools/cli/txn.js";
 import { kvraft } from "../harness/command-line.js";
@@ -12,8 +13,10 @@ const addressOf = ({ addresses: [first] }: TestNodes): Record<string, string> =>
 
 test("every short string comes back from its cell", () => {
   const decode = (cell: string): string =>
-    cell.replace(/\\([\\nt]|u00[\da-f]{2})/g, (escape) => JSON.parse(`"${escape}"`) as string);
-  const parts = ["", "\\", "n", "\n", "\t", "x", "u000d", "\r", " ", "(absent)"];
+    cell.replace(/\\(?:[\\nt]|u00[\da-f]{2}|U(0010fe[\da-f]{2}))/g, (escape, code?: string) =>
+      code === undefined ? (JSON.parse(`"${escape}"`) as string) : String.fromCodePoint(parseInt(code, 16)),
+    );
+  const parts = ["", "\\", "n", "\n", "\t", "x", "u000d", "\r", " ", "(absent)", "\u{10feff}", "U0010feff"];
   const texts = parts.flatMap((a) => parts.flatMap((b) => parts.flatMap((c) => parts.map((d) => a + b + c + d))));
   for (const isTable of [false, true]) {
     const isWrong = (text: string): boolean => {
@@ -23,6 +26,7 @@ test("every short string comes back from its cell", () => {
     expect(texts.filter(isWrong)).toEqual([]);
   }
   for (const text of ["C:\\data\\users", '{"a":"\\"b\\""}']) expect(cellOf(text)).toBe(text);
+  expect(cellOf(keyFromBytes(Uint8Array.of(0x61, 0x80, 0xff)))).toBe("a\\U0010fe80\\U0010feff");
 });
 
 test("the commands read and write bytes", async () => {
