@@ -27,6 +27,10 @@ export async function loadEtcdPort(
   const { openFront } = await import("../etcd/index.js");
   return async (parts) => {
     const { runtime, logger, identity } = parts;
+    if (config.maxClusterVersion === 1) {
+      const what = "etcdPort is set, but maxClusterVersion is 1: etcd's API refuses reads and writes";
+      logger.warn({ node: parts.id }, `${what} until that setting is removed from all nodes`);
+    }
     const group = parts.group(etcd.group);
     const others = new EtcdMembers(parts.peers, group.name, runtime.clock);
     const urlOf = ({ address }: Front): string => advertisedUrl(etcd, address.port, config.address.host, !!tls);

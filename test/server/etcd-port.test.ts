@@ -109,7 +109,12 @@ describe("a node's port for etcd's API", () => {
   });
 
   test("says why it cannot serve at cluster version 1", async () => {
-    const cluster = await EtcdNodes.start(1, { maxClusterVersion: 1 });
+    const warnings: string[] = [];
+    const ignore = (): void => {};
+    const warn = (_details: object, text: string): void => void warnings.push(text);
+    const logger = { debug: ignore, info: ignore, warn, error: ignore };
+    const cluster = await EtcdNodes.start(1, { maxClusterVersion: 1, logger });
+    expect(warnings).toContainEqual(expect.stringMatching(/etcdPort is set, but maxClusterVersion is 1/));
     for (const path of ["kv/put", "kv/range"]) {
       expect((await cluster.post(1, path, put("k")))["message"]).toMatch(/cluster version 2/);
     }
