@@ -69,6 +69,18 @@ export class Changeset {
     for (const removal of removals) for (const item of removal.from()) if (!this.pasts.has(item.key)) yield item;
   }
 
+  /** Returns the number of items that `removed` yields, with one search per bulk delete and individual change. */
+  countRemoved(): number {
+    let count = this.size - this.pasts.size;
+    for (const removal of this.removals) {
+      for (const key of this.pasts.keys()) {
+        const [item] = removal.from(key);
+        if (item?.key === key) count--;
+      }
+    }
+    return count;
+  }
+
   /** Returns a key's state before the whole revision. A key that seems new may have existed until a bulk delete earlier in it. */
   #firstPast(past: Past): Past {
     for (const removal of past.before === null ? this.removals : []) {

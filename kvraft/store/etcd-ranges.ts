@@ -6,6 +6,7 @@
 
 import { CompareResult, CompareTarget, RangeFlag, SortOrder, SortTarget, StepKind } from "../etcd-commands.js";
 import type { Branches, ByteString, EtcdCompare, EtcdRow, RangeStep } from "../etcd-commands.js";
+import { dependsOnOrder } from "../keys.js";
 import type { Value } from "../values.js";
 import type { Item } from "./items.js";
 
@@ -14,7 +15,8 @@ export type Work<T> = Generator<number, T, void>;
 /** The keys of a store at one revision. An empty `to` means unbounded. */
 export interface Keys {
   get(key: ByteString): Item | undefined;
-  from(key: ByteString): Iterable<Item>;
+  /** A null stands for a key that was skipped, so that a reader can pause within a long run of them. */
+  from(key: ByteString): Iterable<Item | null>;
   countIn(from: ByteString, to: ByteString): number;
 }
 
@@ -34,22 +36,27 @@ export function etcdRowOf({ key, value, created, modified, version, base, lease 
   return [key, keysOnly ? "" : value, created || 1, modified || 1, version - base, lease];
 }
 
-function itemsIn(keys: Keys, key: ByteString, rangeEnd: ByteString): Iterable<Item> {
+function itemsIn(keys: Keys, key: ByteString, rangeEnd: ByteString): Iterable<Item | null> {
   if (rangeEnd !== "") return upTo(keys.from(key), rangeEnd);
   const item = keys.get(key);
   return item === undefined ? [] : [item];
 }
 
-function* upTo(items: Iterable<Item>, rangeEnd: ByteString): Generator<Item> {
+function* upTo(items: Iterable<Item | null>, rangeEnd: ByteString): Generator<Item | null> {
   for (const item of items) {
-    if (rangeEnd !== "\0" && item.key >= rangeEnd) return;
+    if (item !== null && rangeEnd !== "\0" && item.key >= rangeEnd) return;
     yield item;
   }
 }
 
 const bytesOf = (value: Value): Uint8Array => (typeof value === "string" ? Buffer.from(value) : value);
-const compareValues = (a: Value, b: Value): number => (a === b ? 0 : Buffer.compare(bytesOf(a), bytesOf(b)));
 const compareOrdered = <T>(a: T, b: T): number => (a < b ? -1 : a > b ? 1 : 0);
+
+/** Compares in byte order. Most strings are in that order already, and encoding them would cost more than the comparison. */
+function compareValues(a: Value, b: Value): number {
+  const isSameOrder = typeof a === "string" && typeof b === "string" && !(dependsOnOrder(a) && dependsOnOrder(b));
+  return isSameOrder ? compareOrdered(a, b) : Buffer.compare(bytesOf(a), bytesOf(b));
+}
 
 // ---- comparisons ------------------------------------------------------------------------------------------------------------------
 
@@ -68,6 +75,10 @@ function* holds(keys: Keys, compare: EtcdCompare): Work<boolean> {
   const isValue = target === CompareTarget.value;
   let isEmpty = true;
   for (const item of itemsIn(keys, key, rangeEnd)) {
+    if (item === null) {
+      yield 1;
+      continue;
+    }
     isEmpty = false;
     yield 1 + (isValue ? (item.bytes + (operand as Value).length) / BYTES_PER_WORK : 0);
     const order = isValue
@@ -106,7 +117,7 @@ export function* readRange(keys: Keys, step: RangeStep): Work<[rows: EtcdRow[], 
   let rows: EtcdRow[] = [];
   let work = 0;
   for (const item of itemsIn(keys, key, rangeEnd)) {
-    if (passes(item, step) && rows.push(etcdRowOf(item, keysOnly && !needsSort)) === wanted) break;
+    if (item !== null && passes(item, step) && rows.push(etcdRowOf(item, keysOnly && !needsSort)) === wanted) break;
     if (++work % LUMP === 0) yield LUMP;
   }
   if (work > 1) yield work % LUMP;

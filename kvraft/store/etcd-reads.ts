@@ -7,15 +7,21 @@ import { Failure, StepKind } from "../etcd-commands.js";
 import type { Branches, ByteString, EtcdStep, EtcdTxnResult, Failed, RangeStep, StepResult } from "../etcd-commands.js";
 import { boundsOfRange, choosePath, readRange, type Keys, type Work } from "./etcd-ranges.js";
 import type { Past } from "./history.js";
+import type { VisibleItems } from "./item-map.js";
 import type { Item } from "./items.js";
 import { SortedList } from "./ordered-map.js";
 import type { StoreView } from "./reads.js";
 
 /** One slice visits this many keys, which takes a few milliseconds. */
-const SLICE_WORK = 8192;
+export const SLICE_WORK = 8192;
 /** Scanning a change of the history takes this fraction of the time for visiting a key. */
 const SCAN_WORK = 1 / 8;
 const SCAN_LUMP = 2048;
+
+/** Adds up the work of reads, in the units of `SLICE_WORK`. */
+export interface WorkMeter {
+  work: number;
+}
 
 /** The state that one read sees. */
 interface Source {
@@ -29,31 +35,46 @@ interface Source {
 
 /**
  * Runs a transaction that has only ranges and nested transactions. The generator yields between slices, and the caller may apply
- * commands in between. The read sees the store as it is at the first call of `next`.
+ * commands in between. The read sees the store as it is at the first call of `next`. `meter` counts the work of that call.
  */
-export function* readTxn(view: StoreView, txn: Branches): Generator<void, EtcdTxnResult | Failed, void> {
+export function* readTxn(
+  view: StoreView,
+  txn: Branches,
+  meter: WorkMeter = { work: 0 },
+): Generator<void, EtcdTxnResult | Failed, void> {
   const { compacted, history, items, revision } = view;
   const oldest = Math.max(compacted, history.oldest - 1);
   const first = rangesIn([...txn[1], ...txn[2]]).reduce(
     (min, step) => (step[4] >= oldest && step[4] > 0 ? Math.min(min, step[4]) : min),
     revision,
   );
-  const source = { keys: items, revision, oldest, changes: first < revision ? history.after(first) : [] };
-  const quick = slice(run(source, txn));
+  const source = { keys: keysOf(items), revision, oldest, changes: first < revision ? history.after(first) : [] };
+  meter.work += source.changes.length * SCAN_WORK;
+  const quick = slice(run(source, txn), meter);
   if (quick !== undefined) return quick;
-  for (const work = run({ ...source, keys: items.copy(revision) }, txn); ;) {
+  for (const work = run({ ...source, keys: keysOf(items.copy(revision)) }, txn); ;) {
     yield;
     const result = slice(work);
     if (result !== undefined) return result;
   }
 }
 
+/** Returns a view in which skipping the tombstones of a revoked lease counts as work. */
+function keysOf(items: VisibleItems): Keys {
+  return {
+    get: (key) => items.get(key),
+    from: (key) => items.scanFrom(key),
+    countIn: (from, to) => items.countIn(from, to),
+  };
+}
+
 /** Runs one slice, and returns the result if the work is done. */
-function slice<T>(work: Work<T>): T | undefined {
+function slice<T>(work: Work<T>, meter?: WorkMeter): T | undefined {
   for (let done = 0; done < SLICE_WORK;) {
     const next = work.next();
     if (next.done === true) return next.value;
     done += next.value + 1;
+    if (meter !== undefined) meter.work += next.value + 1;
   }
   return undefined;
 }
@@ -140,12 +161,12 @@ function completeText(changed: Changed, later: Item): void {
   changed.length = -1;
 }
 
-/** Merges the present items with the changed keys, which replace them. */
+/** Merges the present items with the changed keys, which replace them. Yields null for a key that did not exist yet. */
 function* merge(
-  present: Iterable<Item>,
+  present: Iterable<Item | null>,
   changed: Iterator<Changed, void>,
   itemOf: (changed: Changed) => Item | undefined,
-): Generator<Item> {
+): Generator<Item | null> {
   const items = present[Symbol.iterator]() as Iterator<Item, void>;
   let [item, other] = [items.next().value, changed.next().value];
   while (item !== undefined || other !== undefined) {
@@ -154,8 +175,7 @@ function* merge(
       item = items.next().value;
       continue;
     }
-    const then = itemOf(other);
-    if (then !== undefined) yield then;
+    yield itemOf(other) ?? null;
     if (item?.key === other.key) item = items.next().value;
     other = changed.next().value;
   }

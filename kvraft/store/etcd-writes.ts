@@ -9,10 +9,11 @@ import { EtcdKind, Failure, MAX_TXN_RESULT_BYTES, MAX_TXN_WORK, PutFlag, StepKin
 import type { Branches, DeleteStep, EtcdOp, EtcdRow, EtcdStep, EtcdTxnResult, Failed } from "../etcd-commands.js";
 import type { Int64, PutStep, RangeStep, StepResult, TxnStep } from "../etcd-commands.js";
 import type { Value } from "../values.js";
-import { boundsOfRange, choosePath, etcdRowOf, readRange, type Work } from "./etcd-ranges.js";
+import { boundsOfRange, choosePath, etcdRowOf, readRange, type Keys, type Work } from "./etcd-ranges.js";
 import { sizeOf, type Item } from "./items.js";
 import { MAX_EAGER_DELETES, type Keyspace } from "./keyspace.js";
 import type { WriteContext } from "./refusals.js";
+import { UntouchedKeys } from "./untouched-keys.js";
 
 /** The store, as an etcd command sees it. */
 export interface EtcdTarget {
@@ -50,6 +51,8 @@ export function applyEtcd(op: EtcdOp, context: WriteContext, store: EtcdTarget):
 }
 
 type SimpleStep = Exclude<EtcdStep, TxnStep>;
+/** A key that a dry run has put. */
+type Written = Pick<Item, "bytes" | "lease">;
 
 /** Unwinds a failed transaction. It is no `Error`, because capturing a stack would cost more than the command. */
 class Abort {
@@ -113,40 +116,61 @@ class Txn {
   }
 
   /**
-   * Undoing a large delete costs a step per key, so a step after one should not fail. This refuses such a step beforehand. It charges
-   * their reads as if nothing were deleted, and as if each returned everything that the transaction puts.
+   * Undoing deletes costs a step per key, so no step should fail after many keys are deleted. This dry run refuses such a step
+   * beforehand. It charges each read for the keys that earlier steps leave untouched, and for all that they put into its range.
    */
   #checkAfterLargeDelete(steps: readonly SimpleStep[]): void {
     const { items } = this.#keys;
-    const sizeOfDelete = ([, key, end]: DeleteStep): number => items.countIn(...boundsOfRange(key, end));
-    const deletes = steps.filter((step) => step[0] === StepKind.delete);
-    const isLarge = (step: DeleteStep): boolean =>
-      step[2] !== "" && this.#count(sizeOfDelete(step)) > MAX_EAGER_DELETES;
-    if (!deletes.some(isLarge)) return;
+    const isLarge = (): boolean => {
+      let count = 0;
+      const sizeOfDelete = ([, key, end]: DeleteStep): number => this.#count(items.countIn(...boundsOfRange(key, end)));
+      return steps.some(
+        (step) => step[0] === StepKind.delete && step[2] !== "" && (count += sizeOfDelete(step)) > MAX_EAGER_DELETES,
+      );
+    };
+    if (!isLarge()) return;
     const [work, bytes] = [this.#work, this.#bytes];
-    const puts = steps.filter((step) => step[0] === StepKind.put);
-    const putBytes = puts.reduce((sum, [, key, value]) => sum + bytesOfRow(key, value), 0);
-    for (const [i, step] of steps.entries()) {
-      if (step[0] === StepKind.put) this.#checkPutAfter(step, steps.slice(0, i));
-      else if (step[0] === StepKind.range) this.#rows(step);
-      else if (step[3]) this.#rows(rangeOf(step));
-      else this.#charge(WRITE_WORK * Math.min(this.#count(sizeOfDelete(step)), MAX_EAGER_DELETES), 0);
-      if (step[0] === StepKind.range || (step[0] === StepKind.delete && step[3])) this.#charge(puts.length, putBytes);
+    const untouched = new UntouchedKeys(items, () => this.#charge(WRITE_WORK, 0));
+    const written = new Map<string, Written>();
+    const read = (step: RangeStep): void => {
+      this.#rows(step, untouched);
+      this.#charge(written.size / 16, 0);
+      for (const [key, { bytes: valueBytes }] of written) {
+        if (isInRange(key, step[1], step[2])) this.#charge(1, bytesOfRow(key, "") + valueBytes);
+      }
+    };
+    for (const step of steps) {
+      if (step[0] === StepKind.put) {
+        written.set(step[1], this.#dryPut(step, untouched, written));
+        untouched.touch(...boundsOfRange(step[1], ""));
+      } else if (step[0] === StepKind.delete) {
+        const bounds = boundsOfRange(step[1], step[2]);
+        if (step[3]) read(rangeOf(step));
+        this.#chargeDelete(untouched, bounds);
+        untouched.touch(...bounds);
+        this.#charge(written.size / 16, 0);
+        for (const key of written.keys()) if (isInRange(key, step[1], step[2])) written.delete(key);
+      } else if (step[4] === 0) read(step);
     }
-    [this.#work, this.#bytes] = [work, bytes];
+    // The dry run neither sorts nor deletes the keys that are put, so the real run may take more work.
+    [this.#work, this.#bytes] = [work - MAX_TXN_WORK, bytes];
   }
 
-  #checkPutAfter([, key, value, lease, flags]: PutStep, earlier: readonly SimpleStep[]): void {
-    const item = this.#keys.items.get(key);
-    const isDeleted = (other: string): boolean =>
-      earlier.some((step) => step[0] === StepKind.delete && isInRange(other, step[1], step[2]));
-    this.#charge(WRITE_WORK + earlier.length / 16, 0);
-    if (isDeleted(key) && (flags & ~PutFlag.prevKv) !== 0) abort(Failure.keyNotFound);
-    if (isDeleted(key) && sizeOf(value) > this.#context.limits.valueBytes) abort(Failure.valueTooLarge);
+  /** Checks and charges a put as `#put` would after the earlier steps, and returns what it would write. */
+  #dryPut([, key, value, lease, flags]: PutStep, untouched: UntouchedKeys, written: Map<string, Written>): Written {
+    const stateOf = (other: string): Written | undefined => written.get(other) ?? untouched.get(other);
+    const old = stateOf(key);
+    if (old === undefined && (flags & ~PutFlag.prevKv) !== 0) abort(Failure.keyNotFound);
     // A lease that is dedicated to one key ends with that key.
     const granted = this.#keys.leaseOf(lease);
-    if (granted?.isOwn === true && isDeleted(granted.keyFrom("") ?? "")) abort(Failure.leaseNotFound);
-    if (item !== undefined && (flags & PutFlag.prevKv) !== 0) this.#charge(0, bytesOfRow(key, item.value));
+    if (granted?.isOwn === true && stateOf(granted.keyFrom("") ?? "")?.lease !== lease) abort(Failure.leaseNotFound);
+    const oldBytes = old?.bytes ?? 0;
+    if (sizeOf(value) > Math.max(this.#context.limits.valueBytes, oldBytes)) abort(Failure.valueTooLarge);
+    const keepsValue = (flags & PutFlag.ignoreValue) !== 0;
+    this.#charge(WRITE_WORK + (keepsValue ? oldBytes / 1024 : 0), 0);
+    if (old !== undefined && (flags & PutFlag.prevKv) !== 0) this.#charge(0, bytesOfRow(key, "") + oldBytes);
+    const keepsLease = (flags & PutFlag.ignoreLease) !== 0;
+    return { bytes: keepsValue ? oldBytes : sizeOf(value), lease: keepsLease ? (old as Written).lease : lease };
   }
 
   #run([, success, failure]: Branches, path: boolean[]): EtcdTxnResult {
@@ -179,13 +203,17 @@ class Txn {
   #delete(step: DeleteStep): StepResult {
     const previous = step[3] ? this.#rows(rangeOf(step))[0] : [];
     const bounds = boundsOfRange(step[1], step[2]);
-    this.#charge(WRITE_WORK * Math.min(this.#count(this.#keys.items.countIn(...bounds)), MAX_EAGER_DELETES), 0);
+    this.#chargeDelete(this.#keys.items, bounds);
     const deleted = this.#store.deleteRange(...bounds, this.#context);
     return [this.#store.revision(), deleted, previous];
   }
 
-  #rows(step: RangeStep): [rows: EtcdRow[], more: boolean, count: number] {
-    const result = this.#spend(readRange(this.#keys.items, step));
+  #chargeDelete(keys: Keys, bounds: readonly [from: string, to: string]): void {
+    this.#charge(WRITE_WORK * Math.min(this.#count(keys.countIn(...bounds)), MAX_EAGER_DELETES), 0);
+  }
+
+  #rows(step: RangeStep, keys: Keys = this.#keys.items): [rows: EtcdRow[], more: boolean, count: number] {
+    const result = this.#spend(readRange(keys, step));
     for (const [key, value] of result[0]) this.#charge(0, bytesOfRow(key, value));
     return result;
   }

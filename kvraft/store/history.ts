@@ -47,6 +47,14 @@ interface WholeText {
   readonly value: Item["value"];
 }
 
+/** The positions from `next` to `last` are reserved for the keys of a bulk delete, and have no records yet. */
+interface Reserved {
+  readonly revision: number;
+  readonly items: Iterator<Item>;
+  next: number;
+  readonly last: number;
+}
+
 /** A read of up to this many recent changes scans the undo log, which is faster than building the index by key. */
 const MAX_SCAN = 128;
 /** A read scans the undo log, instead of using the index by key, if that visits at most this many changes per matching key. */
@@ -60,8 +68,11 @@ const MAX_UNINDEXED = 4096;
 const MAX_COMPACTED = 65_536;
 
 export class History {
-  readonly #changes = new ChunkedArray<Past>(0);
+  readonly #changes = new ChunkedArray<Past | undefined>(0);
   #bytes = 0;
+  /** The reservations, oldest first, and the limit of bytes at the time of the newest change. */
+  #reserved: Reserved[] = [];
+  #maxBytes = Infinity;
   #index = new OrderedMap<KeyChanges>();
   /** The index by key covers the undo log up to this position. */
   #indexedTo = 0;
@@ -78,7 +89,50 @@ export class History {
   add(past: Past, maxBytes: number): void {
     this.#changes.set(this.#changes.last + 1, past);
     this.#bytes += past.bytes;
-    for (let count = 0; this.#bytes > maxBytes && count < MAX_COMPACTED; count++) {
+    this.#maxBytes = maxBytes;
+    this.#compact();
+  }
+
+  /**
+   * Adds the deletes of exactly `count` items in O(1). Their records are built, and count as bytes, when `fill` or a read gets
+   * to them.
+   */
+  reserve(revision: number, items: Iterator<Item>, count: number, maxBytes: number): void {
+    const { last } = this.#changes;
+    this.#reserved.push({ revision, items, next: last + 1, last: last + count });
+    this.#changes.set(last + count, undefined);
+    this.#maxBytes = maxBytes;
+  }
+
+  /** Builds up to `count` reserved records, and compacts to make room for them. Returns whether more are left. */
+  fill(count: number): boolean {
+    const [first] = this.#reserved;
+    if (first !== undefined) this.#fillTo(first, first.next + count - 1);
+    this.#compact();
+    return this.#reserved.length > 0;
+  }
+
+  #fillTo(reserved: Reserved, position: number): void {
+    for (const end = Math.min(position, reserved.last); reserved.next <= end; reserved.next++) {
+      const item = reserved.items.next().value as Item;
+      const past = pastOf(reserved.revision, item.key, item);
+      this.#changes.set(reserved.next, past);
+      this.#bytes += past.bytes;
+    }
+    if (reserved.next > reserved.last) this.#reserved = this.#reserved.filter((other) => other !== reserved);
+  }
+
+  /** Builds all reserved records from `position` on. */
+  #fillFrom(position: number): void {
+    for (const reserved of this.#reserved) if (reserved.last >= position) this.#fillTo(reserved, reserved.last);
+  }
+
+  #reservationOf(position: number): Reserved {
+    return this.#reserved.find(({ last }) => last >= position) as Reserved;
+  }
+
+  #compact(): void {
+    for (let count = 0; this.#bytes > this.#maxBytes && count < MAX_COMPACTED; count++) {
       if (count === MAX_UNINDEXED) this.#dropIndex();
       this.#compactFirst();
     }
@@ -102,7 +156,8 @@ export class History {
   /** Compacts everything, in one step. `revision` is the store's newest. */
   clear(revision: number): void {
     this.oldest = revision + 1;
-    if (this.#bytes === 0) return;
+    if (this.#bytes === 0 && this.#reserved.length === 0) return;
+    this.#reserved = [];
     this.#changes.clear(this.#changes.last);
     this.#bytes = 0;
     this.#dropIndex();
@@ -122,6 +177,9 @@ export class History {
   }
 
   #at(position: number): Past {
+    const past = this.#changes.at(position);
+    if (past !== undefined) return past;
+    this.#fillTo(this.#reservationOf(position), position);
     return this.#changes.at(position) as Past;
   }
 
@@ -161,7 +219,9 @@ export class History {
   /** Returns the position of the first change from `revision` on, which may be the one after the last. */
   #positionOf(revision: number): number {
     const { base, last } = this.#changes;
-    return bisect(base + 1, last + 1, (position) => this.#at(position).revision >= revision);
+    const revisionAt = (position: number): number =>
+      (this.#changes.at(position) ?? this.#reservationOf(position)).revision;
+    return bisect(base + 1, last + 1, (position) => revisionAt(position) >= revision);
   }
 
   /** Returns the position of the key's first change from `position` on, or 0 if there is none. */
@@ -203,6 +263,7 @@ export class History {
   *keysChangedAfter(revision: number, from: string): Generator<string> {
     const position = this.#positionOf(revision + 1);
     if (this.#isRecent(position)) {
+      this.#fillFrom(position);
       const keys = (this.#changes.slice(position, this.#changes.last) as Past[]).map(({ key }) => key);
       this.steps += keys.length;
       return yield* [...new Set(keys)].filter((key) => key >= from).sort();
@@ -265,12 +326,15 @@ export class History {
 
   /** Copies the changes after `revision`, oldest first. */
   after(revision: number): readonly Past[] {
-    return this.#changes.slice(this.#positionOf(revision + 1), this.#changes.last) as Past[];
+    const position = this.#positionOf(revision + 1);
+    this.#fillFrom(position);
+    return this.#changes.slice(position, this.#changes.last) as Past[];
   }
 
   /** Copies the newest changes that fit into `maxBytes`, oldest first. They are complete from revision `oldest` on. */
   newest(maxBytes: number): { readonly oldest: number; readonly changes: readonly Past[] } {
     const { base, last } = this.#changes;
+    this.#fillFrom(0);
     let first = this.#bytes <= maxBytes ? base + 1 : last + 1;
     for (let bytes = 0; first > base + 1; first--) {
       bytes += this.#at(first - 1).bytes;
@@ -287,7 +351,7 @@ function firstFrom({ first, positions }: KeyChanges, position: number): number {
 }
 
 /** Binary search: returns the first number from `low` on and before `high` for which `isReached` is true, or else `high`. */
-function bisect(low: number, high: number, isReached: (at: number) => boolean): number {
+export function bisect(low: number, high: number, isReached: (at: number) => boolean): number {
   let [from, to] = [low, high];
   while (from < to) {
     const middle = Math.floor((from + to) / 2);

@@ -50,7 +50,14 @@ export class VisibleItems {
 
   /** Yields the visible items with keys >= `key`. The map must not change during the iteration; snapshots never do. */
   from(key = ""): Generator<Item, void, undefined> {
-    return this.#hidden.size === 0 ? this.all.from(key) : this.#visibleFrom(key);
+    return this.#hidden.size === 0
+      ? this.all.from(key)
+      : (this.#visibleFrom(key, false) as Generator<Item, void, undefined>);
+  }
+
+  /** Like `from`, but also yields null for each hidden item that it visits. Replicas differ in those, so `apply` must not use it. */
+  scanFrom(key: string): Generator<Item | null, void, undefined> {
+    return this.#hidden.size === 0 ? this.all.from(key) : this.#visibleFrom(key, true);
   }
 
   /** Yields all items, and null for each hidden one, so that a reader can pause within a long run of them. */
@@ -62,11 +69,12 @@ export class VisibleItems {
     return item.lease !== 0 && this.#hidden.get(item.lease)?.some((list) => list.find(item.key) === item) === true;
   }
 
-  *#visibleFrom(key: string): Generator<Item, void, undefined> {
+  *#visibleFrom(key: string, yieldsNulls: boolean): Generator<Item | null, void, undefined> {
     let items = this.all.from(key);
     for (let run = 0, item = items.next().value; item !== undefined; item = items.next().value) {
       run = this.isHidden(item) ? run + 1 : 0;
       if (run === 0) yield item;
+      else if (yieldsNulls) yield null;
       if (run < MAX_RUN) continue;
       const next = this.#skipHiddenBlocks(item.key);
       if (next === null) return;

@@ -111,7 +111,7 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** @internal Does one slice of deferred work, which changes no result. Returns whether more is left. */
   work(): boolean {
-    return [this.fanout.work(), this.#keys.collect(SLICE_KEYS)].includes(true);
+    return [this.fanout.work(), this.#history.fill(SLICE_KEYS), this.#keys.collect(SLICE_KEYS)].includes(true);
   }
 
   /** @internal Whether the query is a list that might have to skip many tombstones, which are not purged yet. */
@@ -215,7 +215,8 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
       steps.pop();
     } else {
       const changes = new Changeset(this.#revision, steps.splice(0));
-      record(changes, this.view, historyBytes);
+      // The snapshots of cluster version 1 depend on when the history is compacted.
+      record(changes, this.view, historyBytes, this.#clusterVersion >= 2 && this.onWork !== undefined);
       publish(changes, this.fanout, this.view);
       this.listener?.onChanges(changes);
     }

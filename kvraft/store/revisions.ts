@@ -11,11 +11,21 @@ import { MAX_REVISION_CHANGES, type StoreView } from "./reads.js";
 /** The minimum size of one change in the history. */
 const MIN_CHANGE_BYTES = 100;
 
-/** Adds a revision to the history. If the revision is too large for the history or for a watch, all history is compacted. */
-export function record(changes: Changeset, { history, items }: StoreView, maxBytes: number): void {
+/** The history records a bulk delete of more keys than this in slices. */
+const MAX_EAGER_RECORDS = 4096;
+
+/**
+ * Adds a revision to the history. If the revision is too large for the history or for a watch, all history is compacted. If
+ * `mayDefer` is true, the caller must later call `History.fill`.
+ */
+export function record(changes: Changeset, { history, items }: StoreView, maxBytes: number, mayDefer: boolean): void {
   const { pasts, revision, size, span } = changes;
   if (Math.max(size, span) > MAX_REVISION_CHANGES || size * MIN_CHANGE_BYTES > maxBytes) return history.clear(revision);
-  for (const item of changes.removed()) history.add(pastOf(revision, item.key, item), maxBytes);
+  const removed = size - pasts.size;
+  // The last condition makes counting cheaper than recording, and keeps the count above 0.
+  const isDeferred = mayDefer && removed > MAX_EAGER_RECORDS && pasts.size * changes.removals.length < removed;
+  if (isDeferred) history.reserve(revision, changes.removed(), changes.countRemoved(), maxBytes);
+  else for (const item of changes.removed()) history.add(pastOf(revision, item.key, item), maxBytes);
   // A key that was created and deleted again has not changed.
   for (const past of pasts.values()) if (past.before !== null || items.get(past.key)) history.add(past, maxBytes);
 }

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 
 import { isWriteOp } from "../../kvraft/commands.js";
 import { CompareResult, CompareTarget, Failure, isFailed, KvStore, OpKind, PutFlag } from "../../kvraft/internal.js";
@@ -184,6 +184,78 @@ describe("large ranges", () => {
     });
     expect([largeDeletes, store.size]).toEqual([0, COUNT]);
     expect(store.txn(remove("k", "l"), put("a"))[2][0]).toEqual([COUNT + 1, COUNT, []]);
+  });
+});
+
+describe("work that is bounded per step", () => {
+  const keyOf = (i: number) => `k${String(i).padStart(6, "0")}`;
+
+  test("a step that would fail after many deletes is refused before the first", () => {
+    const store = filled(1000);
+    const large = "x".repeat(1 << 20);
+    store.txn(put("l", large));
+    store.run([OpKind.putFor, "own", "v", 7, 1000]);
+    const [all, firstKey] = [remove("k", "l"), range("k", "m", { limit: 1 })];
+    const fiveTimes = (step: EtcdStep) => Array.from({ length: 5 }, () => step);
+    const cases: [EtcdStep[], number][] = [
+      [[all, ...fiveTimes(firstKey)], Failure.readsTooMuch],
+      [[remove("k", keyOf(500)), remove(keyOf(500), "l"), ...fiveTimes(firstKey)], Failure.readsTooMuch],
+      [[all, put("l", "", 0, PutFlag.ignoreValue), ...fiveTimes(firstKey)], Failure.readsTooMuch],
+      [[all, put("own"), put("other", "v", 7)], Failure.leaseNotFound],
+    ];
+    const { items } = store.view;
+    const [cuts, deletes] = [vi.spyOn(items, "cut"), vi.spyOn(items, "delete")];
+    for (const [steps, failure] of cases) expect(store.txn(...steps)).toEqual({ failure });
+    expect([cuts.mock.calls.length, deletes.mock.calls.length]).toEqual([0, 0]);
+    // Keys that an earlier step deletes are not charged.
+    expect(store.txn(remove("k", "m"), ...fiveTimes(range("k", "m")))[2][5][3]).toBe(0);
+  });
+
+  test("the history records a bulk delete in slices, and reads see all of it meanwhile", () => {
+    const [eager, deferred] = [filled(5000), filled(5000)];
+    deferred.onWork = () => {};
+    for (const store of [eager, deferred]) {
+      store.txn(put(keyOf(1), "new"), remove("k", "\0"), put(keyOf(2), "again"));
+      store.txn(put(keyOf(3)));
+    }
+    expect(deferred.historyBytes).toBeLessThan(2000);
+    deferred.work();
+    expect(deferred.historyBytes).toBeLessThan(eager.historyBytes / 2);
+    const digest = (store: Store) =>
+      JSON.stringify([store.query([1, keyOf(4000), 5000]), store.read(range("k", "l", { at: 5000 }))]);
+    expect(digest(deferred) === digest(eager)).toBe(true);
+    expect(deferred.historyBytes).toBe(eager.historyBytes);
+  });
+
+  test("a read at an earlier revision counts the newer keys that it skips as work", () => {
+    const store = new Store();
+    store.txn(put("z"));
+    store.txn(...Array.from({ length: 1000 }, (_, i) => put(keyOf(i))));
+    const workOf = (flags: number) => {
+      const meter = { work: 0 };
+      readTxn(store.view, [[], [range("k", "\0", { at: 2, flags })], []], meter).next();
+      return meter.work;
+    };
+    expect(workOf(0) - workOf(RangeFlag.countOnly)).toBeGreaterThan(1000);
+  });
+
+  test("a read counts the tombstones of a revoked lease as work", () => {
+    const store = new Store();
+    store.onWork = () => {};
+    store.run([OpKind.etcdGrant, 1, 1000, ""]);
+    store.txn(...Array.from({ length: 2200 }, (_, i) => put(keyOf(i), "v", i % 50 === 0 ? 0 : 1)));
+    store.run([OpKind.etcdRevoke, 1]);
+    const meter = { work: 0 };
+    const { value } = readTxn(store.view, [[], [range("k", "l")], []], meter).next();
+    expect(value).toMatchObject({ 2: [{ 1: { length: 44 }, 3: 44 }] });
+    expect(meter.work).toBeGreaterThan(2000);
+  });
+
+  test("values sort by their bytes, also if UTF-16 disagrees", () => {
+    const store = new Store();
+    const values = ["a", "é", "\uffff", "😀"];
+    store.txn(...values.toReversed().map((value, i) => put(keyOf(i), value)));
+    expect(store.read(range("k", "l", { target: SortTarget.value }))[1].map((row: string[]) => row[1])).toEqual(values);
   });
 });
 
