@@ -6,8 +6,9 @@
 // has applied it, so other reads wait for the highest revision that this node has answered.
 
 import { KvraftError, Queue, type Runtime, type TimerHandle } from "../runtime/index.js";
-import { isFailed, OpKind, QueryKind, readTxn } from "../kvraft/internal.js";
+import { isFailed, MAX_TXN_WORK, OpKind, QueryKind, readTxn, SLICE_WORK, StepKind } from "../kvraft/internal.js";
 import type { Branches, EtcdOp, EtcdTxnResult, KVServer, KvStore, Query, StoreClient } from "../kvraft/internal.js";
+import { CHEAP_WORK, estimateWork, Semaphore } from "./admission.js";
 import { errorOfFailure, etcdError, EtcdError, Status } from "./errors.js";
 import type { Int64, ResponseHeader } from "./messages.js";
 
@@ -25,6 +26,8 @@ export const REQUEST_TIMEOUT_MS = 7000;
 const CALL_OPTIONS = { name: "the etcd call", timeoutMs: REQUEST_TIMEOUT_MS } as const;
 /** Waiting reads are checked for their timeout at this interval. */
 const SWEEP_MS = 250;
+/** Maximum reads in progress that take several slices. Each holds its rows so far, and perhaps a copy of the history. */
+const MAX_LARGE_READS = 4;
 
 /** A read that waits for this replica. */
 interface Waiter {
@@ -32,6 +35,13 @@ interface Waiter {
   readonly deadlineMs: number;
   readonly resolve: () => void;
   readonly reject: (error: Error) => void;
+}
+
+type Slices = ReturnType<typeof readTxn>;
+
+interface StartedRead {
+  readonly slices: Slices;
+  readonly next: ReturnType<Slices["next"]>;
 }
 
 export class Replica {
@@ -48,6 +58,11 @@ export class Replica {
   #timer: TimerHandle | undefined;
   /** The large reads that wait for their next slice. They take turns, so that together they block the thread for one slice. */
   readonly #paused = new Queue<() => void>();
+  /** The work of the reads that have started since the last pause for that reason, and the reads that wait to start. */
+  readonly #meter = { work: 0 };
+  readonly #starting = new Queue<() => void>();
+  readonly #largeReads = new Semaphore(MAX_LARGE_READS);
+  readonly #writeWork = new Semaphore(MAX_TXN_WORK);
   #isClosed = false;
 
   constructor(options: ReplicaOptions) {
@@ -70,10 +85,26 @@ export class Replica {
 
   /** Submits a command, and returns its result. @throws EtcdError, after which the command may still take effect if it timed out. */
   async write<T extends number | EtcdTxnResult>(op: EtcdOp): Promise<T> {
-    const result = await this.#options.client.submit(op, CALL_OPTIONS).catch(rethrowAsEtcd);
+    const work = op[0] === OpKind.etcdTxn ? estimateWork(this.store, [op[1], op[2], op[3]]) : 0;
+    const submitted = work < CHEAP_WORK ? this.#options.client.submit(op, CALL_OPTIONS) : this.#submitCostly(op, work);
+    const result = await submitted.catch(rethrowAsEtcd);
     if (isFailed(result)) throw errorOfFailure(result.failure);
     this.#answered = Math.max(this.#answered, typeof result === "number" ? result : (result as EtcdTxnResult)[0]);
     return result as T;
+  }
+
+  /** Waits for admission and then submits, both within one timeout. Earlier commands time out first, which ends the wait. */
+  async #submitCostly(op: EtcdOp, work: number): ReturnType<StoreClient["submit"]> {
+    const { clock } = this.runtime;
+    const deadlineMs = clock.now() + REQUEST_TIMEOUT_MS;
+    if (!this.#writeWork.tryAcquire(work)) await this.#writeWork.wait(work);
+    try {
+      const timeoutMs = Math.floor(deadlineMs - clock.now());
+      if (timeoutMs <= 0) throw etcdError("timeout");
+      return await this.#options.client.submit(op, { ...CALL_OPTIONS, timeoutMs });
+    } finally {
+      this.#writeWork.release(work);
+    }
   }
 
   /** Sends a query to the leader. An urgent one overtakes other calls, as a keep-alive must. @throws EtcdError */
@@ -107,16 +138,53 @@ export class Replica {
     await this.#until(() => this.store.revision >= revision);
   }
 
-  /** Runs a read-only transaction on this replica as it is now, in slices if it is large. @throws EtcdError */
+  /** Runs a read-only transaction at one revision of this replica, in slices if it is large. @throws EtcdError */
   async read(txn: Branches): Promise<EtcdTxnResult> {
-    while (this.server.isRestoring) await this.#until(() => true);
-    const slices = readTxn(this.store.view, txn);
-    for (let next = slices.next(); ; next = slices.next()) {
-      if (next.done !== true) await this.pause();
-      else if (isFailed(next.value)) throw errorOfFailure(next.value.failure);
-      else return next.value;
+    let hasSlot = false;
+    try {
+      for (;;) {
+        while (this.server.isRestoring) await this.#until(() => true);
+        const isOverBudget = this.#meter.work >= SLICE_WORK && !isPointRead(txn);
+        let read = isOverBudget ? await this.#startLater(txn) : this.#start(txn);
+        if (read === undefined) continue;
+        if (read.next.done !== true && !(hasSlot ||= this.#largeReads.tryAcquire(1))) {
+          // The read starts over, so that it holds no memory while it waits.
+          read = undefined;
+          await this.#largeReads.wait(1);
+          hasSlot = true;
+          continue;
+        }
+        for (let { next } = read; ; next = read.slices.next()) {
+          if (next.done !== true) await this.pause();
+          else if (isFailed(next.value)) throw errorOfFailure(next.value.failure);
+          else return next.value;
+        }
+      }
+    } finally {
+      if (hasSlot) this.#largeReads.release(1);
     }
   }
+
+  /** Runs the first slice of a read. Returns undefined while a snapshot is being restored. */
+  #start(txn: Branches): StartedRead | undefined {
+    if (this.server.isRestoring) return undefined;
+    const slices = readTxn(this.store.view, txn, isPointRead(txn) ? undefined : this.#meter);
+    return { slices, next: slices.next() };
+  }
+
+  /** Starts a read in a later turn. All reads behind one barrier resume together, and would otherwise add up their first slices. */
+  #startLater(txn: Branches): Promise<StartedRead | undefined> {
+    return new Promise((resolve) => {
+      this.#starting.push(() => resolve(this.#start(txn)));
+      if (this.#starting.length === 1) this.runtime.clock.setTimeout(this.#startSome, 0);
+    });
+  }
+
+  readonly #startSome = (): void => {
+    this.#meter.work = 0;
+    while (this.#starting.length > 0 && this.#meter.work < SLICE_WORK) this.#starting.shift()?.();
+    if (this.#starting.length > 0) this.runtime.clock.setTimeout(this.#startSome, 0);
+  };
 
   /** Yields to the event loop. One caller continues per turn, however many are waiting. */
   pause(): Promise<void> {
@@ -175,6 +243,12 @@ export class Replica {
     );
     this.#timer = this.#waiters.length === 0 ? undefined : clock.setTimeout(this.#sweep, SWEEP_MS);
   };
+}
+
+/** Whether a transaction only gets one key at the latest revision, which takes constant time. */
+function isPointRead([compares, success]: Branches): boolean {
+  const step = compares.length === 0 && success.length === 1 ? success[0] : undefined;
+  return step?.[0] === StepKind.range && step[2] === "" && step[4] === 0;
 }
 
 function rethrowAsEtcd(error: unknown): never {

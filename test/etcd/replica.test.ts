@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 
-import { OpKind, StepKind, type EtcdOp, type RangeStep } from "../../kvraft/internal.js";
+import { OpKind, StepKind, type EtcdOp, type RangeResult, type RangeStep } from "../../kvraft/internal.js";
 import type { Replica } from "../../etcd/replica.js";
 import { EntryKind } from "../../service/internal.js";
 import { etcdStory } from "../harness/etcd-story.js";
@@ -55,6 +55,38 @@ describe("a node's replica", () => {
       expect([undefined, old]).not.toContain(store.leases.get(7));
       await runtime.clock.sleep(1500);
       expect(store.leases.get(7)).toBeUndefined();
+    }),
+  );
+
+  test(
+    "spreads concurrent ranges over turns and costly writes over log entries, and lets cheap calls overtake them",
+    etcdStory(async ({ replica }) => {
+      const node = replica(0);
+      const puts = Array.from({ length: 200 }, (_, i) => [StepKind.put, `k${i}`, "v", 0, 0] as const);
+      await node.write([OpKind.etcdTxn, [], puts, []]);
+      await node.catchUp();
+      const order: string[] = [];
+      const reads = [15, 15, 15, 15, 45, 45, 45, 45, 45].map(async (count) => {
+        const [, , results] = await node.read([[], Array.from({ length: count }, () => all), []]);
+        order.push("range");
+        return (results.at(-1) as RangeResult)[3];
+      });
+      await node.read([[], [all.with(2, "") as unknown as RangeStep], []]);
+      await Promise.resolve();
+      expect(order.length).toBeLessThanOrEqual(3);
+      expect(new Set(await Promise.all(reads))).toEqual(new Set([200]));
+
+      const before = node.server.lastApplied;
+      const done: string[] = [];
+      const costly = Array.from({ length: 6 }, async () => {
+        await node.write([OpKind.etcdTxn, [["k", "l", 0, 0, 0]], Array.from({ length: 40 }, () => all), []]);
+        done.push("costly");
+      });
+      await node.write(put("cheap", ""));
+      expect(done.length).toBeLessThan(3);
+      await Promise.all(costly);
+      await node.linearize();
+      expect(node.server.lastApplied - before).toBeGreaterThanOrEqual(6);
     }),
   );
 

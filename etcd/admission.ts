@@ -1,0 +1,78 @@
+// Admission control for expensive etcd calls.
+//
+// The store bounds the work of one transaction, but the node's client batches many into one log entry, which `apply` runs in one
+// step. So a node keeps only about one transaction's maximum of estimated work in flight. Cheap calls never wait.
+
+import { Queue } from "../runtime/index.js";
+import { boundsOfRange, MAX_TXN_RESULT_BYTES, MAX_TXN_WORK, PutFlag, StepKind } from "../kvraft/internal.js";
+import type { Branches, ByteString, EtcdStep, KvStore } from "../kvraft/internal.js";
+
+/** A weighted semaphore that admits in FIFO order. A weight above the capacity is admitted alone. */
+export class Semaphore {
+  readonly #capacity: number;
+  readonly #waiting = new Queue<readonly [weight: number, admit: () => void]>();
+  #held = 0;
+
+  constructor(capacity: number) {
+    this.#capacity = capacity;
+  }
+
+  tryAcquire(weight: number): boolean {
+    if (this.#waiting.length > 0 || !this.#fits(weight)) return false;
+    this.#held += weight;
+    return true;
+  }
+
+  /** Waits in the queue. Call this only after `tryAcquire` has failed. */
+  wait(weight: number): Promise<void> {
+    return new Promise((admit) => this.#waiting.push([weight, admit]));
+  }
+
+  release(weight: number): void {
+    this.#held -= weight;
+    for (let next = this.#waiting.at(0); next !== undefined && this.#fits(next[0]); next = this.#waiting.at(0)) {
+      this.#waiting.shift();
+      this.#held += next[0];
+      next[1]();
+    }
+  }
+
+  #fits(weight: number): boolean {
+    return this.#held === 0 || this.#held + weight <= this.#capacity;
+  }
+}
+
+/** A command with less estimated work than this costs about as much as receiving it, and bypasses admission control. */
+export const CHEAP_WORK = 256;
+/** Deleting, sorting or returning a key takes about this many times as long as visiting it. */
+const KEY_WORK = 4;
+const BYTES_PER_WORK = MAX_TXN_RESULT_BYTES / MAX_TXN_WORK;
+
+/**
+ * Estimates the work of a transaction from this replica's keys, as an integer in the units of `MAX_TXN_WORK`. It counts both
+ * branches, and assumes that the keys of a range have the store's average size.
+ */
+export function estimateWork(store: KvStore, txn: Branches): number {
+  let work = 0;
+  const read = (key: ByteString, rangeEnd: ByteString): void => {
+    if (work >= MAX_TXN_WORK) return;
+    const { items } = store.view;
+    if (rangeEnd === "") work += (items.get(key)?.bytes ?? 0) / BYTES_PER_WORK;
+    else {
+      const averageBytes = store.bytes / Math.max(1, store.size);
+      work += items.countIn(...boundsOfRange(key, rangeEnd)) * (KEY_WORK + averageBytes / BYTES_PER_WORK);
+    }
+  };
+  const visit = (step: EtcdStep): void => {
+    work += KEY_WORK;
+    if (step[0] === StepKind.txn) {
+      for (const [key, rangeEnd] of step[1]) read(key, rangeEnd);
+      work += step[1].length;
+      step[2].forEach(visit);
+      step[3].forEach(visit);
+    } else if (step[0] !== StepKind.put) read(step[1], step[2]);
+    else if ((step[4] & (PutFlag.prevKv | PutFlag.ignoreValue)) !== 0) read(step[1], "");
+  };
+  visit([StepKind.txn, ...txn]);
+  return Math.min(Math.ceil(work), MAX_TXN_WORK);
+}
