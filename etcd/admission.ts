@@ -44,8 +44,8 @@ export class Semaphore {
 
 /** A command with less estimated work than this costs about as much as receiving it, and bypasses admission control. */
 export const CHEAP_WORK = 256;
-/** Deleting, sorting or returning a key takes about this many times as long as visiting it. */
-const KEY_WORK = 4;
+/** Deleting, sorting or returning a key takes up to this many times as long as visiting it. */
+const KEY_WORK = 8;
 const BYTES_PER_WORK = MAX_TXN_RESULT_BYTES / MAX_TXN_WORK;
 
 /**

@@ -29,8 +29,9 @@ export interface EtcdTarget {
 
 /** An upper bound on the bytes of a row in a result, without its key and value. */
 const ROW_BYTES = 48;
-/** Deleting or writing a key takes about this many times as long as visiting one. */
+/** Putting a key takes about this many times as long as visiting one, and deleting it in a range this many. */
 const WRITE_WORK = 4;
+const DELETE_WORK = 8;
 
 export function applyEtcd(op: EtcdOp, context: WriteContext, store: EtcdTarget): number | EtcdTxnResult | Failed {
   const { keys } = store;
@@ -209,7 +210,7 @@ class Txn {
   }
 
   #chargeDelete(keys: Keys, bounds: readonly [from: string, to: string]): void {
-    this.#charge(WRITE_WORK * Math.min(this.#count(keys.countIn(...bounds)), MAX_EAGER_DELETES), 0);
+    this.#charge(DELETE_WORK * Math.min(this.#count(keys.countIn(...bounds)), MAX_EAGER_DELETES), 0);
   }
 
   #rows(step: RangeStep, keys: Keys = this.#keys.items): [rows: EtcdRow[], more: boolean, count: number] {

@@ -211,6 +211,12 @@ describe("work that is bounded per step", () => {
     expect(store.txn(remove("k", "m"), ...fiveTimes(range("k", "m")))[2][5][3]).toBe(0);
   });
 
+  test("many deletes that are each too small to be lazy share the transaction's budget", () => {
+    const store = filled(6500);
+    const deletes = Array.from({ length: 13 }, (_, i) => remove(keyOf(500 * i), keyOf(500 * i + 500)));
+    expect(store.txn(...deletes)).toEqual({ failure: Failure.readsTooMuch });
+  });
+
   test("the history records a bulk delete in slices, and reads see all of it meanwhile", () => {
     const [eager, deferred] = [filled(5000), filled(5000)];
     deferred.onWork = () => {};
