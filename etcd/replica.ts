@@ -231,16 +231,21 @@ export class Replica {
 
   #wake(): void {
     if (this.#waiters.length === 0) return;
-    this.#waiters = this.#waiters.filter(({ isReady, resolve }) => !isReady() || void resolve());
+    this.#waiters = this.#waiters.filter(({ isReady, resolve }) => {
+      if (!isReady()) return true;
+      resolve();
+      return false;
+    });
   }
 
   readonly #sweep = (): void => {
     const { clock } = this.runtime;
     this.#wake();
     const now = clock.now();
-    this.#waiters = this.#waiters.filter(
-      ({ deadlineMs, reject }) => deadlineMs > now || void reject(etcdError("timeout")),
-    );
+    this.#waiters = this.#waiters.filter(({ deadlineMs, reject }) => {
+      if (deadlineMs <= now) reject(etcdError("timeout"));
+      return deadlineMs > now;
+    });
     this.#timer = this.#waiters.length === 0 ? undefined : clock.setTimeout(this.#sweep, SWEEP_MS);
   };
 }

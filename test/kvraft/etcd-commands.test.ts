@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test, vi } from "vitest";
 
 import { isWriteOp } from "../../kvraft/commands.js";
@@ -21,20 +21,23 @@ const range = (key: string, end = "", { limit = 0, at = 0, order = 0, target = 0
   ...([0, 0, 0, 0] as const),
 ];
 
+// eslint-disable-next-line typescript/no-explicit-any -- each test knows the shape of its results
+type Result = any;
+
 class Store extends KvStore {
   limits = { ...NO_LIMITS, historyBytes: 64 << 20 };
 
-  run(op: WriteOp): any {
-    expect(isWriteOp(op)).toBe(true);
+  run(op: WriteOp): Result {
+    if (!isWriteOp(op)) throw new Error("the check before the log refuses this command");
     return this.apply(op, { rules: 2, limits: this.limits });
   }
 
-  txn(...steps: EtcdStep[]): any {
+  txn(...steps: EtcdStep[]): Result {
     return this.run([OpKind.etcdTxn, [], steps, []]);
   }
 
   /** Reads a range, and calls `between` after each slice. */
-  read(step: RangeStep, between = () => {}): any {
+  read(step: RangeStep, between = () => {}): Result {
     const slices = readTxn(this.view, [[], [step], []]);
     for (let next = slices.next(); ; next = slices.next()) {
       if (next.done) return isFailed(next.value) ? next.value : next.value[2][0];
