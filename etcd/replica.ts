@@ -51,6 +51,8 @@ export class Replica {
   readonly #options: ReplicaOptions;
   /** The highest revision that a write has returned through this node. */
   #answered = 0;
+  /** A restarted node begins at its snapshot, so only its first barrier covers the writes that it answered before. */
+  #hasPassedBarrier = false;
   #beginning: Promise<unknown> | undefined;
   /** The ReadIndex query that has not been sent yet, so that further reads can join it. */
   #nextBarrier: Promise<void> | undefined;
@@ -129,10 +131,15 @@ export class Replica {
     if (!this.#hasBegun) await this.#begin();
     const index = await this.query<number>([QueryKind.readIndex]);
     await this.#until(() => this.server.lastApplied >= index);
+    this.#hasPassedBarrier = true;
   }
 
-  /** Resolves once this replica has applied every write that this node has answered. It needs no leader. @throws EtcdError */
+  /**
+   * Resolves once this replica has applied every write that this node has answered. Only the first call after a start needs a leader.
+   * @throws EtcdError
+   */
   async catchUp(): Promise<void> {
+    if (!this.#hasPassedBarrier) await this.linearize();
     if (!this.#hasBegun) await this.#begin();
     const revision = this.#answered;
     await this.#until(() => this.store.revision >= revision);

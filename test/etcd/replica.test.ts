@@ -36,6 +36,25 @@ describe("a node's replica", () => {
   );
 
   test(
+    "has applied its own writes after catchUp, also those from before a restart",
+    etcdStory(async ({ cluster, replica }) => {
+      const value = (i: number): string => `${i}`.padEnd(200);
+      for (let i = 1; i <= 10; i++) await replica(0).write(put("k", value(i)));
+      await replica(0).catchUp();
+      cluster.isolate(0);
+      await replica(1).write(put("k", "missed"));
+      cluster.shutdown(0);
+      cluster.start(0);
+      cluster.isolate(0);
+      expect(replica(0).store.revision).toBeGreaterThan(0);
+      await expect(replica(0).catchUp()).rejects.toThrow("etcdserver: request timed out");
+      cluster.heal();
+      await replica(0).catchUp();
+      expect(await rowsOf(replica(0))).toEqual([["k", "missed", 2, 12, 11, 0]]);
+    }),
+  );
+
+  test(
     "gives a lease its full TTL if its id is granted again right behind the old one's expiry",
     etcdStory(async ({ cluster, replica, runtime }) => {
       const leader = await cluster.leader();

@@ -100,6 +100,7 @@ export class Node {
   readonly server = {
     store: this.store,
     isRestoring: false,
+    lastApplied: 0,
     versions: { cluster: 2 },
     raft: { getState: () => ({ term: 1 }) },
   };
@@ -111,7 +112,7 @@ export class Node {
 
   constructor(runtime: Runtime, { historyBytes = 64 << 20, maxWatches = 1e6, memoryBytes = 256 << 20 }: NodeOptions) {
     const server = this.server as object as KVServer;
-    const client = {} as StoreClient;
+    const client = { query: () => Promise.resolve(0) } as object as StoreClient;
     this.runtime = runtime;
     this.memory = new Memory(memoryBytes);
     this.#historyBytes = historyBytes;
