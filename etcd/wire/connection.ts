@@ -19,6 +19,7 @@ export class Connection implements Evictable {
   session: ServerHttp2Session | undefined;
   /** Whether the HTTP/2 preface or the headers of an HTTP/1.1 request have arrived. */
   isEstablished = false;
+  isHttp2 = false;
   /** Whether a call on this connection has passed `identify`. */
   hasAuthenticated = false;
   idleSinceMs: number;
@@ -66,7 +67,7 @@ export class Connection implements Evictable {
     const { handshakeMs, idleMs, stallMs } = this.#host.limits;
     if (this.#replies.size > 0 && nowMs - this.#repliesSinceMs >= stallMs) return this.destroy();
     for (const call of this.calls) call.check(nowMs, isLeaderLost);
-    const timeoutMs = !this.isEstablished ? handshakeMs : this.session === undefined ? idleMs : Infinity;
+    const timeoutMs = !this.isEstablished ? handshakeMs : this.isHttp2 ? Infinity : idleMs;
     if (this.calls.size === 0 && nowMs - this.idleSinceMs >= timeoutMs) this.destroy();
   }
 

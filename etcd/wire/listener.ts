@@ -1,6 +1,6 @@
 // The port: it accepts connections, hands each to the HTTP/1.1 or the HTTP/2 server, and enforces the timeouts.
 //
-// Without TLS, a connection that begins with `PRI` is HTTP/2. With TLS, ALPN decides. Only the TCP server listens, so Node's own HTTP
+// Without TLS, the first bytes decide (preface.ts). With TLS, ALPN decides. Only the TCP server listens, so Node's own HTTP
 // timeouts do not run. One periodic sweep replaces them, and a timer for each call as well.
 
 import { createServer as createHttp1Server } from "node:http";
@@ -16,6 +16,7 @@ import { chooseVictim, Connection } from "./connection.js";
 import type { Exchange, Host, OnCall } from "./exchange.js";
 import { CONNECTION_BYTES, WIRE_LIMITS, type WireLimits } from "./limits.js";
 import { Http1Link, Http2Link, ignore, type Link } from "./links.js";
+import { readPreface } from "./preface.js";
 import { Router } from "./router.js";
 import { Pacer } from "./slices.js";
 
@@ -55,7 +56,6 @@ export async function listen(options: ListenOptions): Promise<WireServer> {
 
 const SWEEP_MS = 100;
 const CLOSE_POLL_MS = 5;
-const PREFACE = "PRI";
 /** TCP keep-alive probes start after this idle time. They detect clients that have vanished with an open watch. */
 const KEEP_ALIVE_MS = 30_000;
 /** The flow control window of a whole HTTP/2 connection. The default of 64 KiB would let one upload delay all other calls. */
@@ -160,7 +160,7 @@ class Listener implements WireServer {
       budget.release(CONNECTION_BYTES);
     });
     this.#timer ??= clock.setTimeout(this.#sweep, SWEEP_MS);
-    if (this.#tls === undefined) this.#sniff(socket, connection, Buffer.alloc(0));
+    if (this.#tls === undefined) this.#sniff(socket, connection);
     else this.#tls.emit("connection", socket);
   }
 
@@ -178,15 +178,14 @@ class Listener implements WireServer {
     return false;
   }
 
-  #sniff(socket: Socket, connection: Connection, earlier: Buffer): void {
-    socket.once("data", (chunk: Buffer) => {
-      const bytes = Buffer.concat([earlier, chunk]);
-      const start = bytes.toString("latin1", 0, PREFACE.length);
-      if (start !== PREFACE && PREFACE.startsWith(start)) return this.#sniff(socket, connection, bytes);
-      socket.pause().unshift(bytes);
-      if (start === PREFACE) return this.#serveHttp2(socket, connection);
-      this.#http1.emit("connection", socket);
-      socket.resume();
+  #sniff(socket: Socket, connection: Connection): void {
+    readPreface(socket, {
+      onAcknowledged: () => (connection.isEstablished = connection.isHttp2 = true),
+      onProtocol: (isHttp2) => {
+        if (isHttp2) return this.#serveHttp2(socket, connection);
+        this.#http1.emit("connection", socket);
+        socket.resume();
+      },
     });
   }
 
@@ -194,6 +193,7 @@ class Listener implements WireServer {
     // The server emits the session before `emit` returns.
     this.#http2.once("session", (session: ServerHttp2Session) => {
       connection.session = session;
+      connection.isHttp2 = true;
       session.on("stream", (stream, headers) => this.#route(new Http2Link(stream, headers), connection));
       session.once("remoteSettings", () => {
         connection.isEstablished = true;

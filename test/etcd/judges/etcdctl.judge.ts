@@ -10,9 +10,7 @@ const TIMEOUTS = ["--dial-timeout=60s", "--command-timeout=120s", "--keepalive-t
 let cluster: Cluster;
 let client: KvClient;
 
-/** With a scheme, `endpoint status` of etcdctl 3.4 sends the whole URL as `:authority`, which node:http2 refuses. */
-const endpoints = (): string[] => cluster.urls.map((url) => new URL(url).host);
-const argsOf = (args: readonly string[]): string[] => [`--endpoints=${endpoints().join(",")}`, ...TIMEOUTS, ...args];
+const argsOf = (args: readonly string[]): string[] => [`--endpoints=${cluster.urls.join(",")}`, ...TIMEOUTS, ...args];
 const etcdctl = (...args: string[]): Promise<string> => run(ETCDCTL, argsOf(args));
 const spawnEtcdctl = (...args: string[]): Child => new Child(ETCDCTL, argsOf(args));
 const json = async <T>(...args: string[]): Promise<T> => JSON.parse(await etcdctl(...args, "-w", "json")) as T;
@@ -163,8 +161,9 @@ describe.concurrent("etcdctl", () => {
         .map((line) => line.split(", "));
       return cells.filter((row) => row[4] === "true").length === 1 && cells;
     });
-    expect(rows.map(([endpoint]) => endpoint)).toEqual(endpoints());
+    expect(rows.map(([endpoint]) => endpoint)).toEqual(cluster.urls);
     expect(new Set(rows.map(([, id]) => id)).size).toBe(3);
     await etcdctl("endpoint", "health");
+    expect((await etcdctl("endpoint", "status", "--cluster")).trim().split("\n")).toHaveLength(3);
   });
 });

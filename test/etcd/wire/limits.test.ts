@@ -154,7 +154,9 @@ describe("connections", () => {
       return bytes.toString("latin1");
     };
     const SETTINGS_FRAME = 4;
-    expect((await replyTo("P", "R", "I * HTTP/2.0\r\n\r\nSM\r\n\r\n")).charCodeAt(3)).toBe(SETTINGS_FRAME);
+    expect((await replyTo("P", "R", "I * HTTP/2.0\r\n\r\nSM\r\n\r\n", "\0\0\0\x04\0\0\0\0\0")).charCodeAt(3)).toBe(
+      SETTINGS_FRAME,
+    );
     expect(await replyTo("P", "OST /v3/kv/put HTTP/1.0\r\n\r\n")).toContain("200 OK");
     for (const garbage of ["\x16\x03\x01 junk", "PRI and then something else entirely"]) {
       const socket = open(port).end(garbage);
