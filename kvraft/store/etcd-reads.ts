@@ -167,11 +167,11 @@ function* merge(
   changed: Iterator<Changed, void>,
   itemOf: (changed: Changed) => Item | undefined,
 ): Generator<Item | null> {
-  const items = present[Symbol.iterator]() as Iterator<Item, void>;
+  const items = present[Symbol.iterator]() as Iterator<Item | null, void>;
   let [item, other] = [items.next().value, changed.next().value];
   while (item !== undefined || other !== undefined) {
-    if (other === undefined || (item !== undefined && item.key < other.key)) {
-      yield item as Item;
+    if (other === undefined || item === null || (item !== undefined && item.key < other.key)) {
+      yield item ?? null;
       item = items.next().value;
       continue;
     }

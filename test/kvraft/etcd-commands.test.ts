@@ -258,6 +258,7 @@ describe("work that is bounded per step", () => {
     const { value } = readTxn(store.view, [[], [range("k", "l")], []], meter).next();
     expect(value).toMatchObject({ 2: [{ 1: { length: 44 }, 3: 44 }] });
     expect(meter.work).toBeGreaterThan(2000);
+    expect(store.read(range("k", "l", { at: 2 }))[1].length).toBe(2200);
   });
 
   test("values sort by their bytes, also if UTF-16 disagrees", () => {
