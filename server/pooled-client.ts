@@ -9,8 +9,8 @@ import { KV_SERVICE, sizeOf, VERSION_GATE, type StoreClient } from "../kvraft/in
 import type { Query, QueryResult, WriteOp, WriteResult } from "../kvraft/internal.js";
 import { BatcherPool, Client, type ClientOptions, type ServiceCallOptions } from "../service/internal.js";
 
-/** The number of request batchers. With fewer, calls wait for each other; with more, the batches get too small. */
-const BATCHERS = 8;
+/** With one batcher, all calls that arrive during a round trip share the next request. More batchers cost more CPU time. */
+const BATCHERS = 1;
 const MAX_IDLE_CLIENTS = 1024;
 /**
  * Commands of at least this size queue in a few clients. That bounds the bytes on the connection to the leader behind which a
