@@ -51,8 +51,8 @@ export class Replica {
   readonly #options: ReplicaOptions;
   /** The highest revision that a write has returned through this node. */
   #answered = 0;
-  /** A restarted node begins at its snapshot, so only its first barrier covers the writes that it answered before. */
-  #hasPassedBarrier = false;
+  /** A restarted node begins at its snapshot, so only its first barrier or write covers the writes that it answered before. */
+  #knowsAnswered = false;
   #beginning: Promise<unknown> | undefined;
   /** The ReadIndex query that has not been sent yet, so that further reads can join it. */
   #nextBarrier: Promise<void> | undefined;
@@ -91,6 +91,7 @@ export class Replica {
     const submitted = work < CHEAP_WORK ? this.#options.client.submit(op, CALL_OPTIONS) : this.#submitCostly(op, work);
     const result = await submitted.catch(rethrowAsEtcd);
     if (isFailed(result)) throw errorOfFailure(result.failure);
+    this.#knowsAnswered = true;
     this.#answered = Math.max(this.#answered, typeof result === "number" ? result : (result as EtcdTxnResult)[0]);
     return result as T;
   }
@@ -131,7 +132,7 @@ export class Replica {
     if (!this.#hasBegun) await this.#begin();
     const index = await this.query<number>([QueryKind.readIndex]);
     await this.#until(() => this.server.lastApplied >= index);
-    this.#hasPassedBarrier = true;
+    this.#knowsAnswered = true;
   }
 
   /**
@@ -139,7 +140,7 @@ export class Replica {
    * @throws EtcdError
    */
   async catchUp(): Promise<void> {
-    if (!this.#hasPassedBarrier) await this.linearize();
+    if (!this.#knowsAnswered) await this.linearize();
     if (!this.#hasBegun) await this.#begin();
     const revision = this.#answered;
     await this.#until(() => this.store.revision >= revision);

@@ -70,7 +70,7 @@ export class Http1Link implements Link {
   }
 }
 
-const WITH_TRAILERS = { waitForTrailers: true };
+const WITH_TRAILERS = { waitForTrailers: true, sendDate: false };
 
 export class Http2Link implements Link {
   readonly verb: string;
