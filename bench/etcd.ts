@@ -101,6 +101,12 @@ const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIter
     }
   },
   async *port(sides) {
+    // The common warm-up reaches only the leader's port.
+    const seconds = Number(options["warm-up"]) / 2;
+    for (const side of seconds > 0 ? sides : []) {
+      for (const mix of ["put", "get"] as const)
+        await side.measure({ mix, clients: PORT_CLIENTS, connections: 3, spread: true }, seconds);
+    }
     yield COLUMNS.with(-1, "nodes' CPU µs for one");
     for (const [who, connections, spread] of [
       ["one connection to the leader", 1, false],
