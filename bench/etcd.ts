@@ -107,7 +107,7 @@ const PARTS: Readonly<Record<string, (sides: readonly [Side, Side]) => AsyncIter
       for (const mix of ["put", "get"] as const)
         await side.measure({ mix, clients: PORT_CLIENTS, connections: 3, spread: true }, seconds);
     }
-    yield COLUMNS.with(-1, "nodes' CPU µs for one");
+    yield [...COLUMNS.slice(0, -1), "nodes' CPU µs for one"];
     for (const [who, connections, spread] of [
       ["one connection to the leader", 1, false],
       ["a connection each, to all nodes", PORT_CLIENTS, true],
