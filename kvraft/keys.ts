@@ -26,7 +26,7 @@ export function utf8Of(text: string): ByteString {
   return isAscii(text) ? text : Buffer.from(text).toString("latin1");
 }
 
-/** Decodes bytes if they are valid UTF-8, without using escapes. */
+/** @internal Decodes bytes if they are valid UTF-8, without using escapes. */
 export function decodeUtf8(bytes: Buffer): string | undefined {
   const text = bytes.toString();
   return text.includes("\ufffd") && !bytes.equals(Buffer.from(text)) ? undefined : text;
