@@ -20,7 +20,9 @@ const simulated: TestUserConfig = {
 };
 
 /** Each of these is one story of twenty seconds on real processes. CI runs them with the full soak, on both engines. */
-const FULL_SOAK_ONLY = ["crash-links", "crash-pause", "holders"].map((name) => `test/system/${name}.test.ts`);
+const FULL_SOAK_ONLY = ["crash-directory", "crash-disk", "crash-links", "crash-pause", "holders"].map(
+  (name) => `test/system/${name}.test.ts`,
+);
 
 /** The suites that `vitest --mode NAME` selects. */
 const SUITES: Readonly<Record<string, TestUserConfig>> = {
