@@ -61,7 +61,7 @@ export const etcdSweepMutants: readonly Mutant[] = [
     "history.changesFrom(next,",
     "history.changesFrom(Math.max(history.oldest, next - 1),",
   ]),
-  found("etcd-watch-ignores-snapshot", "a watch misses the revisions that arrive in a snapshot", 400, [
+  found("etcd-watch-skips-a-snapshot", "a watch misses the revisions that arrive in a snapshot", 400, [
     "etcd/watch/feed.ts",
     "if (revision > this.#seen) this.#skip(this.#seen + 1, revision);",
     "",
