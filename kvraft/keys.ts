@@ -26,8 +26,9 @@ export function utf8Of(text: string): ByteString {
   return isAscii(text) ? text : Buffer.from(text).toString("latin1");
 }
 
-/** @internal Decodes bytes if they are valid UTF-8, without using escapes. */
-export function decodeUtf8(bytes: Buffer): string | undefined {
+/** Decodes bytes if they are valid UTF-8, without using escapes. */
+export function decodeUtf8(key: ByteString): string | undefined {
+  const bytes = Buffer.from(key, "latin1");
   const text = bytes.toString();
   return text.includes("\ufffd") && !bytes.equals(Buffer.from(text)) ? undefined : text;
 }
@@ -66,7 +67,7 @@ export function fromByteString(key: ByteString): string {
   const bytes = Buffer.from(key, "latin1");
   // Latin-1 keeps the low byte of each character, which undoes the shift of cluster version 1.
   if (isVersion1Key(key)) return bytes.toString();
-  return (ESCAPE_START.test(key) ? undefined : decodeUtf8(bytes)) ?? decodeWithEscapes(bytes);
+  return (ESCAPE_START.test(key) ? undefined : decodeUtf8(key)) ?? decodeWithEscapes(bytes);
 }
 
 function decodeWithEscapes(bytes: Buffer): string {

@@ -63,8 +63,7 @@ const TIMED_LEASE_CELLS = 5;
 
 function cellOfKey(key: string): Value {
   if (isAscii(key)) return key;
-  const bytes = Buffer.from(key, "latin1");
-  return decodeUtf8(bytes) ?? bytes;
+  return decodeUtf8(key) ?? Buffer.from(key, "latin1");
 }
 
 function keyOfCell(cell: Value, clusterVersion: number): string {

@@ -2,8 +2,9 @@
 import { expect, test } from "vitest";
 
 import type { ChangeRow, ChangesResult, ListResult, RevisionRow, Span } from "../../kvraft/commands.js";
-import { keyFromBytes, keyToBytes, KvStore, OpKind, QueryKind, type WriteOp } from "../../kvraft/index.js";
+import { keyFromBytes, keyToBytes, KvStore, OpKind, type WriteOp } from "../../kvraft/index.js";
 import { rebasedSnapshot, StepKind } from "../../kvraft/internal.js";
+import { changesFrom } from "../../kvraft/store/reads.js";
 import { decode, SeededRandom } from "../../runtime/index.js";
 import { NO_LIMITS } from "../../service/index.js";
 import { randomKey, randomKeyQuery, randomKeyWrites } from "../harness/random-keys.js";
@@ -113,6 +114,11 @@ class Model {
 const flat = (page: readonly RevisionRow[]): unknown[] =>
   page.flatMap(([revision, ...rows]) => rows.map((row: ChangeRow) => [revision, row[0], row[1] ?? null]));
 
+function historyOf(store: KvStore, prefix: string, from = 1): RevisionRow[] {
+  const [next, page] = changesFrom(store.view, prefix, from) as ChangesResult;
+  return next > store.revision ? [...page] : [...page, ...historyOf(store, prefix, next)];
+}
+
 test.each(Array.from({ length: soakCount(8) }, (_, i) => i + 1))(
   "the store follows a model across the upgrade (seed %i)",
   (seed) => {
@@ -151,8 +157,7 @@ test.each(Array.from({ length: soakCount(8) }, (_, i) => i + 1))(
     const changesUnder = (prefix: string): unknown[] => model.log.filter(([, key]) => key.startsWith(prefix));
     for (const { prefix, seen } of watches) {
       expect(flat(seen)).toEqual(changesUnder(prefix));
-      for (const store of stores)
-        expect(flat((store.query([QueryKind.changes, prefix, 1]) as ChangesResult)[1])).toEqual(changesUnder(prefix));
+      for (const store of stores) expect(flat(historyOf(store, prefix))).toEqual(changesUnder(prefix));
     }
     for (const store of stores) while (store.work());
     const own = [...model.items.values()].filter(({ lease }) => lease > 3).length;
