@@ -143,7 +143,7 @@ function named(byStatus: readonly number[]): Record<string, number> {
   return Object.fromEntries(entries);
 }
 
-/** Turns the name of a service's method into gRPC's, such as "LeaseGrant". */
+/** Converts the name of a service's method to gRPC's, such as "LeaseGrant". */
 function capitalized(name: string): string {
   return name.charAt(0).toUpperCase() + name.slice(1);
 }

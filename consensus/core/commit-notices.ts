@@ -23,7 +23,7 @@ export class CommitNotices {
   #latest = 0;
   #latestAt = -Infinity;
 
-  /** Turns notices on until the given time, and makes `commitIndex` due at once. */
+  /** Enables notices until the given time, and makes `commitIndex` due at once. */
   request(until: number, commitIndex: number): void {
     this.until = Math.max(this.until, until);
     this.#due = this.#latest = commitIndex;

@@ -1,4 +1,4 @@
-// Turns the store's undo records into etcd's events.
+// Converts the store's undo records to etcd's events.
 
 import type { ByteString, Item, Past } from "../../kvraft/internal.js";
 import { EventType, FilterType, type KeyValue, type WatchCreateRequest, type WatchEvent } from "../messages.js";

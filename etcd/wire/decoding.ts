@@ -1,4 +1,4 @@
-// What the protobuf and JSON decoders share: the limits that bound their time, and the conventions of ../messages.ts.
+// The protobuf and JSON decoders share the limits that bound their time, and the conventions of ../messages.ts.
 
 import { isUtf8 } from "node:buffer";
 

@@ -21,7 +21,7 @@ import type { Pacer } from "./slices.js";
 /** Reports a finished call or stream with its gRPC status. A method that is not implemented has the name "unknown". */
 export type OnCall = (method: MethodName | "unknown", status: number, durationMs: number) => void;
 
-/** What all calls of a port share. */
+/** The state that all calls of a port share. */
 export interface Host {
   readonly services: Services;
   readonly clock: Clock;
@@ -76,7 +76,7 @@ export class Exchange implements Call, Outbound<object>, OutboxOwner, Evictable 
   #abortReason: EtcdError | undefined;
   #reservedBytes = CALL_BYTES;
   #bufferedBytes = 0;
-  /** When the incomplete request began to arrive, and when the client last kept up with the response. */
+  /** When the incomplete request began to arrive, and when the client last read part of the response. */
   #inputSinceMs: number;
   #outputSinceMs = 0;
   #wantsRequests = true;

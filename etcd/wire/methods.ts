@@ -65,7 +65,7 @@ for (const name of Object.keys(ROWS) as MethodName[]) {
   for (const path of jsonPaths) BY_JSON_PATH.set(`/v3/${path}`, method).set(`/v3beta/${path}`, method);
 }
 
-/** What to use instead of the other methods. The first pattern that matches the gRPC or JSON path applies. */
+/** The alternatives to the other methods. The first pattern that matches the gRPC or JSON path applies. */
 const ALTERNATIVES: readonly (readonly [RegExp, string])[] = [
   [/member\/?add$/i, "use `kvraft member add`"],
   [/member\/?remove$/i, "use `kvraft member remove`"],

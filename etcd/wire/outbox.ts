@@ -18,7 +18,7 @@ const OBJECT_BYTES = 128;
 const MAX_POOLED_BUFFERS = 16;
 
 export interface OutboxOwner {
-  /** Reports a change of `Outbox.bytes`. `isProgress` says that the client has kept up so far. */
+  /** Reports a change of `Outbox.bytes`. `isProgress` says that the client has read everything before it. */
   onQueued(isProgress: boolean): void;
   onDrain(): void;
   fail(error: unknown): void;

@@ -26,7 +26,7 @@ export const commitNoticeMutants: readonly Mutant[] = [
     "BUSY_MS = 20",
     "BUSY_MS = 0",
   ]),
-  mutant("notices-never-end", "one ReadIndex query turns commit notices on for ever", [
+  mutant("notices-never-end", "one ReadIndex query turns commit notices on forever", [
     NOTICES,
     "Math.max(this.until, until)",
     "until + Infinity",
