@@ -201,14 +201,16 @@ class Run {
   async #checkLeftOver(sim: SimulatedCluster): Promise<void> {
     const { clock, cluster, plan } = sim;
     const machines = sim.core.servers.map((server) => cluster.machine(server));
-    // The leader learns only by a timeout that a client with a watch stream has crashed.
-    const streamsEndAt = clock.now() + STREAM_TIMEOUT_MS;
-    while (clock.now() < streamsEndAt && machines.some(({ kv }) => kv?.status().watchers)) await clock.sleep(LOOK_MS);
+    const hasWatches = (): boolean => machines.some(({ kv }) => kv?.status().watchers);
+    // The leader learns only by a timeout that a stream's client has crashed, or that a late copy of a request has opened one.
+    let streamsEndAt = hasWatches() ? clock.now() + STREAM_TIMEOUT_MS : undefined;
+    while (clock.now() < (streamsEndAt ?? 0) && hasWatches()) await clock.sleep(LOOK_MS);
     for (let covered = -1, until = 0; ;) {
       // Slow snapshots may follow one another, and each leaves its predecessor to be removed.
       const before = covered;
       covered = machines.reduce((sum, { kv }) => sum + (kv?.raft.status().lastIncludedIndex ?? 0), 0);
       if (covered > before) until = clock.now() + LEFT_OVER_MS;
+      if (hasWatches()) until = Math.max(until, (streamsEndAt ??= clock.now() + STREAM_TIMEOUT_MS) + LEFT_OVER_MS);
       const left = leftOver(machines, plan);
       // A late message may have added to the log again.
       if (left === null && this.#isSettled(sim)) return;
