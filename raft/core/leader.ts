@@ -138,6 +138,7 @@ function onMismatch(state: RaftState, progress: FollowerProgress, message: Appen
   const isRepeated = progress.state === "replicate" && !progress.isInflight(message.seq);
   if (isRepeated && progress.inflightBytes > CHEAP_COPY_BYTES) return;
   if (progress.state === "probe" && message.index !== progress.nextIndex - 1) return;
+  progress.onRejected();
   const match = state.log.lastIndexWithTermAtMost(message.hintIndex, message.hintTerm);
   // Terms inside the snapshot are unknown. A nextIndex within it makes sendAppends switch to the snapshot.
   progress.becomeProbe(Math.min(match, message.hintIndex, message.index - 1) + 1);

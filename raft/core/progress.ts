@@ -2,6 +2,9 @@ import { assert } from "../../runtime/index.js";
 import { Progress, type InflightRequest } from "../../consensus/core/index.js";
 import type { Snapshot } from "./messages.js";
 
+/** Resending fewer messages than this is cheap, so their rejection does not shrink the window. */
+const COSTLY_REJECTION = 32;
+
 /**
  * The leader's view of one follower: nextIndex and matchIndex of Figure 2. In state "probe" the leader sends one append at a
  * time to find where the logs match, then switches to "replicate". Invariant: matchIndex < nextIndex.
@@ -10,9 +13,11 @@ export class FollowerProgress extends Progress {
   state: "probe" | "replicate" | "snapshot" = "probe";
   /** The snapshot being sent, in state "snapshot". */
   snapshot: Snapshot | null = null;
+  /** A congestion window in messages: additive increase with each acknowledgement, multiplicative decrease in `onRejected`. */
+  #window = Infinity;
 
   override canSend(maxMessages: number, maxBytes: number): boolean {
-    return this.deferred !== "everything" && super.canSend(maxMessages, maxBytes);
+    return this.deferred !== "everything" && super.canSend(Math.min(maxMessages, this.#window), maxBytes);
   }
 
   override sent(request: InflightRequest): void {
@@ -25,8 +30,14 @@ export class FollowerProgress extends Progress {
     if (this.state !== "snapshot") this.removeUpTo(index);
     if (index <= this.matchIndex) return false;
     this.matchIndex = index;
+    this.#window++;
     this.nextIndex = Math.max(this.nextIndex, index + 1);
     return true;
+  }
+
+  /** Call this before a rejection discards the messages in flight. A network that reorders them would waste most of each window. */
+  onRejected(): void {
+    if (this.inflightMessages >= COSTLY_REJECTION) this.#window = this.inflightMessages / 2;
   }
 
   becomeReplicate(): void {

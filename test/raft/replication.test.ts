@@ -253,3 +253,18 @@ test("late refusals of large appends that were sent again already cause no furth
   cluster.deliverAll();
   expect(cluster.commitIndex(0)).toBe(last);
 });
+
+test("a rejection halves a large window, and acknowledgements widen it again", () => {
+  const cluster = new CoreCluster(2, { config: { maxInflightMessages: 64, maxAppendBytes: 1 } }).begin();
+  for (let i = 0; i < 400; i++) cluster.propose(0, "x");
+  const windows = [progress(cluster, 1).inflightMessages];
+  // The first append is lost, so the follower rejects the others.
+  cluster.mail.shift();
+  while (cluster.mail.length > 0) {
+    for (const packet of cluster.take()) cluster.arrive(packet);
+    windows.push(progress(cluster, 1).inflightMessages);
+  }
+  expect([...new Set(windows)].slice(0, 3)).toEqual([64, 1, 33]);
+  expect(windows.slice(windows.indexOf(33))).toContain(64);
+  expect(cluster.committed(0)).toHaveLength(400);
+});
