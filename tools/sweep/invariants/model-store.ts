@@ -54,7 +54,7 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
   compacted = 0;
   /** Called with each of etcd's commands that is applied. */
   onEtcd: (op: EtcdOp, result: number | EtcdTxnResult | Failed) => void = () => {};
-  /** The state machine version of the last command. */
+  /** The state machine version in force. */
   rules = 0;
   #deletedVersion = 0;
   #leaseTerm = 0;
@@ -81,6 +81,10 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     }
     const found = [...items.values()].filter((item): item is Known => item !== null && item.key.startsWith(prefix));
     return found.toSorted((a, b) => (this.#precedes(a.key, b.key) ? -1 : 1));
+  }
+
+  onRules(rules: number): void {
+    this.rules = rules;
   }
 
   /** Keys sort by their bytes from cluster version 2 on. */
