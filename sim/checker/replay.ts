@@ -70,9 +70,12 @@ export class Replay {
   readonly #choices: Choice[] = [];
   /** The memo of dead-end configurations. */
   readonly #failed = new Set<string>();
+  readonly #othersMisfit: number;
   #last = 0;
 
-  constructor(operations: readonly Timed[]) {
+  /** With `triesOthersFirst`, the first guess for each revision is a client outside the history, so pending operations come late. */
+  constructor(operations: readonly Timed[], triesOthersFirst = false) {
+    this.#othersMisfit = triesOthersFirst ? -1 : 2.5;
     const answered = operations.filter(({ operation }) => operation.revision !== undefined);
     answered.sort((a, b) => (a.operation.revision as number) - (b.operation.revision as number));
     for (const timed of answered) this.#admit(timed, timed.operation.revision as number);
@@ -164,7 +167,8 @@ export class Replay {
       const misfit = this.#misfitOf(maker, revision);
       if (misfit !== undefined) ranked.push({ maker, misfit });
     }
-    if (this.#others.some(({ floor }) => floor < revision)) ranked.push({ maker: { kind: "other" }, misfit: 2.5 });
+    if (this.#others.some(({ floor }) => floor < revision))
+      ranked.push({ maker: { kind: "other" }, misfit: this.#othersMisfit });
     // Ties go to the latest call: an operation that has long been pending probably took effect long ago, or never will.
     return ranked.sort((a, b) => b.misfit - a.misfit || ageOf(b.maker) - ageOf(a.maker)).map(({ maker }) => maker);
   }

@@ -66,9 +66,7 @@ export function verifyRevisions(
   const timed = inRealTime(withoutOthers(operations));
   const wrong = outOfTime(timed) ?? madeTwice(timed);
   if (wrong !== undefined) return wrong;
-  const replay = new Replay(timed);
-  const verdict = replay.run(maxNodes, isExpired);
-  const { nodes } = replay;
+  const { replay, verdict, nodes } = search(timed, maxNodes, isExpired);
   if (verdict === "not-linearizable") return { nodes, ...explainReplay(replay.unexplained as Unexplained) };
   const explanation =
     verdict === "unknown"
@@ -183,4 +181,28 @@ function refuted(
   const explanation = [`Key ${JSON.stringify(key)}: ${reason}. ${claim}`, "", ...lines].join("\n");
   const ordered = [...operations.filter((one) => one !== culprit), culprit];
   return { verdict: "not-linearizable", nodes: 0, reason, key, operations: ordered, explanation };
+}
+
+/** The budgets of the first two attempts of `search`, which take about half a second and half a minute. */
+const FIRST_ATTEMPT_NODES = 20_000;
+const SECOND_ATTEMPT_NODES = 1_000_000;
+
+/**
+ * Backtracking with restarts. A wrong early guess can cost billions of steps, so a search that is stuck starts over with another
+ * order of guesses. Each order is a complete search, so any verdict holds.
+ */
+function search(
+  timed: readonly Timed[],
+  maxNodes: number,
+  isExpired: (() => boolean) | undefined,
+): { replay: Replay; verdict: Verdict; nodes: number } {
+  const hasOthers = timed.some(({ operation }) => operation.f === "others");
+  const budgets = hasOthers ? [FIRST_ATTEMPT_NODES, SECOND_ATTEMPT_NODES] : [];
+  for (let attempt = 0, nodes = 0; ; attempt++) {
+    const replay = new Replay(timed, attempt === 1);
+    const verdict = replay.run(Math.min(budgets[attempt] ?? Infinity, maxNodes - nodes), isExpired);
+    nodes += replay.nodes;
+    const isLast = attempt === budgets.length || nodes >= maxNodes || isExpired?.() === true;
+    if (verdict !== "unknown" || isLast) return { replay, verdict, nodes };
+  }
 }
