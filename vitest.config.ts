@@ -19,10 +19,14 @@ const simulated: TestUserConfig = {
   expect: { poll: { timeout: 20_000 } },
 };
 
-/** Each of these is one story of twenty seconds on real processes. CI runs them with the full soak, on both engines. */
-const FULL_SOAK_ONLY = ["crash-directory", "crash-disk", "crash-links", "crash-pause", "holders"].map(
-  (name) => `test/system/${name}.test.ts`,
-);
+/** Each of these takes ten to twenty seconds even at its smallest size. CI runs them with the full soak. */
+const FULL_SOAK_ONLY = [
+  ...["directory", "disk", "kill", "links", "pause"].map((name) => `test/system/crash-${name}.test.ts`),
+  "test/system/holders.test.ts",
+  "test/server/simulated/lost-files.test.ts",
+  "test/tools/sweep/nodes.test.ts",
+  "test/tools/sweep/stress.test.ts",
+];
 
 /** The suites that `vitest --mode NAME` selects. */
 const SUITES: Readonly<Record<string, TestUserConfig>> = {
