@@ -68,10 +68,10 @@ function messageOf(error: unknown): string {
  * for each seed (LAB_SEED, LAB_SEEDS); with LAB_TIME=real on the wall clock. It fails after 120 s of the run's time, and
  * after 60 s of real time where time is virtual.
  */
-export function runSuite(suite: Suite): void {
+export function runSuite(suite: Suite, engines: readonly Subject[] = ENGINES): void {
   const timeout = (REAL_LIMIT_MS + 2 * WATCHDOG_GRACE_MS) * settings.seeds.length;
   for (const labTest of suite.tests) {
-    for (const engine of ENGINES.filter((each) => concerns(labTest, each))) {
+    for (const engine of engines.filter((each) => concerns(labTest, each))) {
       // eslint-disable-next-line vitest/expect-expect, vitest/valid-title -- what is tested, and its name, come from the suite
       test(titleFor(engine, labTest.title), { timeout }, async ({ task }) => {
         await runSeeds(labTest, engine, relative(process.cwd(), task.file.filepath));

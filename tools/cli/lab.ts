@@ -6,6 +6,7 @@ import type { Command } from "commander";
 import { compileProgram, CompileError } from "../labs/own/compile.js";
 import { TestProcess } from "../labs/own/process.js";
 import { createProject } from "../labs/own/project.js";
+import { NEEDS, type Needs } from "../labs/own/subject.js";
 import { chooseTests, type Chosen } from "../labs/own/tests.js";
 import { SUITES } from "../labs/suites/index.js";
 import { InvalidArgumentError, setting, integer, boolean, type Resolved } from "../../runtime/index.js";
@@ -74,7 +75,7 @@ class LabRun {
   #paths: readonly string[];
 
   constructor(chosen: Chosen, file: string | undefined, flags: LabFlags, outside: Outside) {
-    const usual = chosen.part.startsWith("2") ? "raft.ts" : "kv.ts";
+    const usual = (NEEDS[chosen.part] as Needs).file;
     this.#chosen = chosen;
     this.#file = file ?? "";
     this.#entry = resolve(file ?? usual);

@@ -1,5 +1,6 @@
 /**
- * The interfaces that a student's own Raft and key/value server implement, and helpers for writing them.
+ * The interfaces that a student's solutions of the labs implement, helpers for writing them, and the shipped solutions on
+ * which a later lab can stand.
  * @module kvraft/labs
  */
 export { decode, encode } from "../../runtime/index.js";
@@ -9,3 +10,16 @@ export type { ClientEnd, Service } from "../../labrpc/internal.js";
 export type { ApplyMsg } from "../../consensus/index.js";
 export { Channel } from "./channel.js";
 export type { Clerk, ClerkOptions, KVServer, KVServerOptions, Persister, Raft, RaftOptions } from "./contract.js";
+export type {
+  GetResult,
+  KVSrv,
+  Lock,
+  PutResult,
+  Rsm,
+  RuntimeOptions,
+  StateMachine,
+  SubmitResult,
+  VersionedClerk,
+} from "./contract-2025.js";
+export { makeKVSrvClerk, startKVSrv } from "./shipped/kvsrv.js";
+export { makeRaft, makeRsm } from "./shipped/rsm.js";

@@ -1,14 +1,20 @@
 import type { LogOptions, ReplicatedLog } from "../../consensus/index.js";
 import { makeClerk, startKVServer } from "../../kvraft/internal.js";
+import type { ClientEnd } from "../../labrpc/internal.js";
 import { makePaxos } from "../../paxos/internal.js";
 import { makeRaft } from "../../raft/internal.js";
 import type { Persister } from "../../storage/index.js";
+import type { KVSrv, Lock, Rsm, RuntimeOptions, StateMachine, VersionedClerk } from "./contract-2025.js";
 import type { Clerk, ClerkOptions, KVServer, KVServerOptions, Raft, RaftOptions } from "./contract.js";
+import { adaptClerk } from "./shipped/kv.js";
+import { makeKVSrvClerk, startKVSrv } from "./shipped/kvsrv.js";
+import { makeLock } from "./shipped/lock.js";
+import { adaptRsm } from "./shipped/rsm.js";
 
-/** What the suites hand to a server beside the labs' own. Only the engines that ship use it. */
-interface Extras {
+/** The options that the suites pass to a server in addition to the labs' own. Only the shipped solutions use them. */
+export interface Extras {
   readonly persister: Persister;
-  /** Told once of a server that has stopped by itself. */
+  /** Called once if the server stops by itself. */
   readonly onFailure: (error: Error) => void;
 }
 
@@ -23,6 +29,17 @@ export interface Subject {
   make(options: RaftOptions & Extras): Raft;
   startKVServer(options: KVServerOptions & Extras): KVServer;
   makeClerk(servers: KVServerOptions["servers"], options: ClerkOptions): Clerk;
+  readonly solutions: Solutions;
+}
+
+/** The implementations of the labs after 3B, under the names that a student's files export. */
+export interface Solutions {
+  startKVSrv(options: RuntimeOptions): KVSrv;
+  makeKVSrvClerk(server: ClientEnd, options: RuntimeOptions): VersionedClerk;
+  makeLock(clerk: VersionedClerk, name: string, options: RuntimeOptions): Lock;
+  makeRsm<Op, Result>(options: KVServerOptions & Extras, machine: StateMachine<Op, Result>): Rsm<Op, Result>;
+  startKVRsm(options: KVServerOptions & Extras): KVServer;
+  makeKVRsmClerk(servers: readonly ClientEnd[], options: ClerkOptions): VersionedClerk;
 }
 
 /** How much a server may keep. */
@@ -55,6 +72,18 @@ function engineOf(name: LabEngine["name"], make: LabEngine["make"]): LabEngine {
   return {
     ...{ name, isRaft, fillsHoles: !isRaft, sizes: TIGHT_SIZES, make, makeClerk },
     startKVServer: (options) => startKVServer({ ...options, engine: make }),
+    solutions: shippedOn(make),
+  };
+}
+
+function shippedOn(engine: LabEngine["make"]): Solutions {
+  return {
+    startKVSrv,
+    makeKVSrvClerk,
+    makeLock,
+    makeRsm: (options, machine) => adaptRsm({ ...options, engine }, machine),
+    startKVRsm: (options) => startKVServer({ ...options, engine }),
+    makeKVRsmClerk: (servers, options) => adaptClerk(makeClerk(servers, options)),
   };
 }
 
@@ -66,5 +95,5 @@ export const ENGINES: readonly LabEngine[] = [RAFT, PAXOS];
 
 /** The labs' own title where Raft runs; Paxos stands beside the part: "basic agreement (2B, Paxos)". */
 export function titleFor(subject: Subject, title: string): string {
-  return subject.isRaft ? title : title.replaceAll(/\((\d[A-D])\)/g, `($1, ${subject.name})`);
+  return subject.isRaft ? title : title.replaceAll(/\((\d[A-D]|rsm|kv)\)/g, `($1, ${subject.name})`);
 }

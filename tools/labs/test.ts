@@ -10,7 +10,23 @@ export interface LabTest {
   readonly isRaftOnly: boolean;
 }
 
-export type Part = "2A" | "2B" | "2C" | "2D" | "3A" | "3B";
+/** The label of a suite. 2A to 4B are the course's labels of 2023; the others stand for the labs of 2025. */
+export type Part =
+  | "2A"
+  | "2B"
+  | "2C"
+  | "2D"
+  | "3A"
+  | "3B"
+  | "4A"
+  | "4B"
+  | "kvsrv"
+  | "lock"
+  | "rsm"
+  | "kv"
+  | "5A"
+  | "5B"
+  | "5C";
 
 /** The tests of one part, in the order in which they run. */
 export class Suite {

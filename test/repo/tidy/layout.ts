@@ -42,6 +42,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "consensus",
     "raft",
     "paxos",
+    "service",
     "kvraft",
     "sim",
     "tools/sweep",

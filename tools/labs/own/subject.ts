@@ -1,16 +1,36 @@
 import { errorOf } from "../../../runtime/index.js";
 import type { Part } from "../test.js";
-import { LAB_SIZES, type Subject } from "../subjects.js";
+import { LAB_SIZES, type Solutions, type Subject } from "../subjects.js";
 
 /** The file lacks a function that the tests call. Code `NO_SUBJECT`. */
 export class SubjectError extends errorOf("NO_SUBJECT") {}
 
-const NEEDED = { raft: ["makeRaft"], store: ["startKVServer", "makeClerk"] } as const;
+/** The file of a student's project that a part tests, and the functions that the file must export. */
+export interface Needs {
+  readonly file: string;
+  readonly exports: readonly (keyof Solutions | "makeRaft" | "startKVServer" | "makeClerk")[];
+}
 
-/** What a student's file exports, for the suites. @throws SubjectError */
+const RAFT: Needs = { file: "raft.ts", exports: ["makeRaft"] };
+const STORE: Needs = { file: "kv.ts", exports: ["startKVServer", "makeClerk"] };
+
+/** The parts that `kvraft lab` runs. A part that is missing here has no skeleton, and runs only on the shipped solution. */
+export const NEEDS: Readonly<Partial<Record<Part, Needs>>> = {
+  "2A": RAFT,
+  "2B": RAFT,
+  "2C": RAFT,
+  "2D": RAFT,
+  "3A": STORE,
+  "3B": STORE,
+  kvsrv: { file: "kvsrv.ts", exports: ["startKVSrv", "makeKVSrvClerk"] },
+  lock: { file: "lock.ts", exports: ["makeLock", "startKVSrv", "makeKVSrvClerk"] },
+  rsm: { file: "rsm.ts", exports: ["makeRsm"] },
+  kv: { file: "kvrsm.ts", exports: ["startKVRsm", "makeKVRsmClerk"] },
+};
+
+/** Turns the exports of a student's file into the subject of a part's tests. @throws SubjectError */
 export function subjectOf(exports: Readonly<Record<string, unknown>>, file: string, part: Part): Subject {
-  const names = part.startsWith("2") ? NEEDED.raft : NEEDED.store;
-  const missing = names.filter((name) => typeof exports[name] !== "function");
+  const missing = (NEEDS[part]?.exports ?? []).filter((name) => typeof exports[name] !== "function");
   if (missing.length > 0) {
     const found = Object.keys(exports).join(", ") || "nothing";
     throw new SubjectError(
@@ -18,5 +38,8 @@ export function subjectOf(exports: Readonly<Record<string, unknown>>, file: stri
     );
   }
   const { makeRaft, startKVServer, makeClerk } = exports as unknown as Subject & { makeRaft: Subject["make"] };
-  return { name: file, isRaft: true, fillsHoles: false, sizes: LAB_SIZES, make: makeRaft, startKVServer, makeClerk };
+  return {
+    ...{ name: file, isRaft: true, fillsHoles: false, sizes: LAB_SIZES },
+    ...{ make: makeRaft, startKVServer, makeClerk, solutions: exports as unknown as Solutions },
+  };
 }

@@ -1,4 +1,4 @@
-import type { Part, Suite } from "../test.js";
+import { type Part, Suite } from "../test.js";
 import { suite2A } from "./2a.js";
 import { suite2B } from "./2b.js";
 import { suite2C } from "./2c.js";
@@ -14,4 +14,13 @@ export const SUITES: Readonly<Record<Part, Suite>> = {
   "2D": suite2D,
   "3A": suite3A,
   "3B": suite3B,
+  "4A": new Suite("4A"),
+  "4B": new Suite("4B"),
+  kvsrv: new Suite("kvsrv"),
+  lock: new Suite("lock"),
+  rsm: new Suite("rsm"),
+  kv: new Suite("kv"),
+  "5A": new Suite("5A"),
+  "5B": new Suite("5B"),
+  "5C": new Suite("5C"),
 };

@@ -1,0 +1,17 @@
+import type { Clerk } from "../../../kvraft/internal.js";
+import type { VersionedClerk } from "../contract-2025.js";
+
+/** Puts kvraft's own clerk behind the lab's interface. Its session settles every put, so it never reports ErrMaybe. */
+export function adaptClerk(clerk: Pick<Clerk, "read" | "putIf">): VersionedClerk {
+  return {
+    async get(key) {
+      const found = await clerk.read(key);
+      return found ? { err: "OK", ...found } : { err: "ErrNoKey", value: "", version: 0 };
+    },
+    async put(key, value, version) {
+      const result = await clerk.putIf(key, value, version);
+      if (result.ok) return "OK";
+      return result.version === 0 ? "ErrNoKey" : "ErrVersion";
+    },
+  };
+}

@@ -1,0 +1,39 @@
+import { NotLeaderError } from "../../../consensus/index.js";
+import { makeRaft as makeProductRaft } from "../../../raft/internal.js";
+import { LeadershipLostError, Rsm as ProductRsm, StoppedError, type ServerOptions } from "../../../service/internal.js";
+import type { Persister } from "../../../storage/index.js";
+import type { Rsm, StateMachine, SubmitResult } from "../contract-2025.js";
+import type { KVServerOptions, Raft, RaftOptions } from "../contract.js";
+
+/** Starts the shipped solution of the labs 2A to 2D: kvraft's own Raft. It needs the persister that the tests pass. */
+export function makeRaft({ peers, me, persister, runtime }: RaftOptions): Raft {
+  return makeProductRaft({ peers, me, persister: persister as Persister, runtime });
+}
+
+/** Starts the shipped solution of the lab `rsm`, on the shipped Raft. It needs the persister that the tests pass. */
+export function makeRsm<Op, Result>(options: KVServerOptions, machine: StateMachine<Op, Result>): Rsm<Op, Result> {
+  const { servers, me, persister, maxRaftState, runtime } = options;
+  return adaptRsm({ servers, me, persister: persister as Persister, maxRaftState, runtime }, machine);
+}
+
+/** Starts kvraft's own replicated state machine behind the lab's interface. */
+export function adaptRsm<Op, Result>(options: ServerOptions, machine: StateMachine<Op, Result>): Rsm<Op, Result> {
+  const rsm = new ProductRsm<Op, Result>(
+    {
+      apply: (op) => machine.doOp(op),
+      snapshot: () => [machine.snapshot()],
+      restore: ([snapshot]) => machine.restore(snapshot as Uint8Array),
+    },
+    options,
+  );
+  const submit = async (op: Op): Promise<SubmitResult<Result>> => {
+    try {
+      return { err: "OK", result: await rsm.submit(op) };
+    } catch (error) {
+      const isRetriable = [NotLeaderError, LeadershipLostError, StoppedError].some((kind) => error instanceof kind);
+      if (isRetriable) return { err: "ErrWrongLeader" };
+      throw error;
+    }
+  };
+  return { raft: rsm.log, submit, kill: () => rsm.kill() };
+}
