@@ -24,6 +24,7 @@ const FULL_SOAK_ONLY = [
   ...["directory", "disk", "kill", "links", "pause"].map((name) => `test/system/crash-${name}.test.ts`),
   "test/system/holders.test.ts",
   "test/server/simulated/lost-files.test.ts",
+  "test/tools/labs/hand-in.test.ts",
   "test/tools/sweep/nodes.test.ts",
   "test/tools/sweep/stress.test.ts",
 ];

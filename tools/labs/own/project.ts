@@ -1,13 +1,13 @@
-import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
-import { basename, dirname, join, relative, resolve } from "node:path";
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { basename, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { InvalidArgumentError } from "../../../runtime/index.js";
+import { packPackage } from "./tarball.js";
 
 interface Manifest {
   readonly name: string;
   readonly version: string;
-  readonly dependencies?: Readonly<Record<string, string>>;
   readonly devDependencies?: Readonly<Record<string, string>>;
 }
 
@@ -15,6 +15,9 @@ const FILES = ["raft.ts", "kv.ts", "README.md"];
 
 /** The last major version that can be called from JavaScript, as `compileProgram` does. */
 const COMPILER = "^6.0.2";
+
+/** Keeps the student's registry, which may be a private mirror, out of package-lock.json. */
+const NPMRC = "omit-lockfile-registry-resolved=true\n";
 
 const TSCONFIG = {
   compilerOptions: {
@@ -29,8 +32,9 @@ const TSCONFIG = {
 };
 
 /**
- * Creates the project of a student and returns what to do next.
- * @throws InvalidArgumentError where no folder is named, or it holds something already.
+ * Creates the project of a student and returns what to do next. The project holds its own copy of this package, so it can be
+ * installed on any machine, and runs the same tests there.
+ * @throws InvalidArgumentError if no folder is named, or the folder is not empty.
  */
 export function createProject(folder: string | undefined): string {
   if (folder === undefined) throw new InvalidArgumentError("name the folder to create: kvraft lab init my-raft");
@@ -40,7 +44,10 @@ export function createProject(folder: string | undefined): string {
   }
   const home = packageFolder();
   const own = readManifest(home);
-  mkdirSync(target, { recursive: true });
+  const tarball = `vendor/${own.name}-${own.version}.tgz`;
+  const packed = packPackage(home);
+  mkdirSync(join(target, "vendor"), { recursive: true });
+  writeFileSync(join(target, tarball), packed);
   for (const file of FILES) {
     const text = readFileSync(join(home, "tools/labs/project", file), "utf8");
     writeFileSync(join(target, file), text.replace('"../index.js"', '"kvraft/labs"'));
@@ -54,12 +61,13 @@ export function createProject(folder: string | undefined): string {
     scripts: { test: "kvraft lab 2A", check: "tsc" },
     devDependencies: {
       "@types/node": own.devDependencies?.["@types/node"],
-      kvraft: originOf(home, own, target),
+      kvraft: `file:${tarball}`,
       typescript: COMPILER,
     },
   };
   writeFileSync(join(target, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
   writeFileSync(join(target, "tsconfig.json"), `${JSON.stringify(TSCONFIG, null, 2)}\n`);
+  writeFileSync(join(target, ".npmrc"), NPMRC);
   writeFileSync(join(target, ".gitignore"), "node_modules/\nkvraft-lab/\n");
   return `Created ${folder}. Next:\n\n  cd ${folder}\n  npm install\n  npx kvraft lab 2A\n\nThen write your Raft in raft.ts; README.md says how.`;
 }
@@ -73,18 +81,4 @@ function packageFolder(): string {
 
 function readManifest(folder: string): Manifest {
   return JSON.parse(readFileSync(join(folder, "package.json"), "utf8")) as Manifest;
-}
-
-/**
- * Where the new project gets this package from: the same place as the project that it is installed in. That may be a
- * version in a registry, a tarball or a folder; npx installs into such a project too. A checkout is used as it is.
- */
-function originOf(home: string, { name }: Manifest, target: string): string {
-  const modules = dirname(home);
-  const holder = dirname(modules);
-  const isInstalled = basename(modules) === "node_modules" && existsSync(join(holder, "package.json"));
-  const { dependencies, devDependencies } = isInstalled ? readManifest(holder) : ({} as Manifest);
-  const origin = dependencies?.[name] ?? devDependencies?.[name] ?? `file:${home}`;
-  if (!origin.startsWith("file:")) return origin;
-  return `file:${relative(realpathSync(target), resolve(realpathSync(holder), origin.slice("file:".length)))}`;
 }

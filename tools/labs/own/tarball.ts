@@ -1,0 +1,85 @@
+// Packs this package into an npm tarball, which `kvraft lab init` puts into a student's project.
+//
+// `npm pack` cannot do this. In an installed package it runs lifecycle scripts that are not shipped, and in a checkout it
+// rebuilds dist/ under the running program. The archive is plain ustar without times or owners, so equal files give equal bytes.
+import { execFileSync } from "node:child_process";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, posix } from "node:path";
+import { gzipSync } from "node:zlib";
+
+import { assert } from "../../../runtime/index.js";
+
+/** The files and folders that a student needs: the program, its types, the skeletons, the lessons and the manual. */
+const PACKED = ["LICENSE", "README.md", "kvraft.cjs", "dist", "docs", "examples/lessons", "tools/labs/project"];
+
+/** Only a checkout has this file. */
+const DECLARATIONS_CONFIG = "scripts/tsconfig.build.json";
+
+const BLOCK_BYTES = 512;
+const NAME_BYTES = 100;
+
+type File = readonly [path: string, content: Buffer];
+
+/** Returns the gzipped tarball of the package in the folder `home`, which may be an installed package or a built checkout. */
+export function packPackage(home: string): Buffer {
+  const files = new Map([manifestOf(home), ...PACKED.flatMap((path) => readTree(home, path)), ...declarationsOf(home)]);
+  const blocks = [...files].flatMap(([path, content]) => [
+    tarHeader(`package/${path}`, content.length),
+    content,
+    Buffer.alloc((BLOCK_BYTES - (content.length % BLOCK_BYTES)) % BLOCK_BYTES),
+  ]);
+  return gzipSync(Buffer.concat([...blocks, Buffer.alloc(2 * BLOCK_BYTES)]));
+}
+
+/** Returns package.json without its scripts, which need a checkout. npm would ask the student to approve `prepare`. */
+function manifestOf(home: string): File {
+  const { scripts: _, ...manifest } = JSON.parse(readFileSync(join(home, "package.json"), "utf8")) as {
+    scripts?: unknown;
+  };
+  return ["package.json", Buffer.from(`${JSON.stringify(manifest, null, 2)}\n`)];
+}
+
+/** Reads a file, or all files below a folder in the order of their names. */
+function readTree(root: string, path: string): File[] {
+  const full = join(root, path);
+  if (!statSync(full).isDirectory()) return [[path, readFileSync(full)]];
+  const names = readdirSync(full).sort();
+  return names.flatMap((name) => readTree(root, posix.join(path, name)));
+}
+
+/** Generates the type declarations of a checkout, whose incremental build has none or stale ones. */
+function declarationsOf(home: string): File[] {
+  if (!existsSync(join(home, DECLARATIONS_CONFIG))) return [];
+  const folder = mkdtempSync(join(tmpdir(), "kvraft-types-"));
+  try {
+    const tsc = ["node_modules/typescript/bin/tsc", "-p", DECLARATIONS_CONFIG, "--noCheck"];
+    execFileSync(process.execPath, [...tsc, "--outDir", join(folder, "dist")], { cwd: home });
+    return readTree(folder, "dist");
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+/** Returns the ustar header of a regular file. The offsets are those of POSIX. */
+function tarHeader(path: string, size: number): Buffer {
+  const header = Buffer.alloc(BLOCK_BYTES);
+  const octal = (value: number, offset: number, digits: number): void =>
+    void header.write(value.toString(8).padStart(digits, "0"), offset);
+  const name = posix.basename(path);
+  assert(Buffer.byteLength(name) <= NAME_BYTES, () => `the name of ${path} is too long for a tarball`);
+  header.write(name, 0);
+  octal(0o644, 100, 7);
+  octal(0, 108, 7);
+  octal(0, 116, 7);
+  octal(size, 124, 11);
+  octal(0, 136, 11);
+  // The checksum counts its own field as blanks. The "0" after it marks a regular file.
+  header.write("        0", 148);
+  header.write("ustar\u000000", 257);
+  header.write(posix.dirname(path), 345);
+  const checksum = header.reduce((sum, byte) => sum + byte, 0);
+  octal(checksum, 148, 6);
+  header[154] = 0;
+  return header;
+}
