@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 
-import { chromium, type Browser, type Page } from "playwright-core";
+import { chromium, type Browser, type BrowserContextOptions, type Page } from "playwright-core";
 
 const PLACES = ["/usr/bin/chromium", "/usr/bin/chromium-browser", "/usr/bin/google-chrome"];
 
@@ -52,9 +52,17 @@ export class Chromium {
   }
 
   /** Opens a page from a file. What it writes to the console as an error, and whatever it asks the network for, is kept. */
-  async open(html: string, hash = ""): Promise<{ page: Page; errors: string[]; requests: string[] }> {
+  async open(
+    html: string,
+    hash = "",
+    device: BrowserContextOptions = {},
+  ): Promise<{ page: Page; errors: string[]; requests: string[] }> {
     const url = this.save(html);
-    const page = await this.#browser.newPage({ viewport: { width: 1280, height: 800 }, colorScheme: "dark" });
+    const page = await this.#browser.newPage({
+      viewport: { width: 1280, height: 800 },
+      colorScheme: "dark",
+      ...device,
+    });
     const errors: string[] = [];
     const requests: string[] = [];
     page.on("pageerror", (error) => errors.push(String(error)));

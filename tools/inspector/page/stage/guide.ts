@@ -39,6 +39,8 @@ export class Guide {
     this.#isThere = true;
     this.#isAnswered = false;
     this.#draw();
+    // On a small screen the reader may have scrolled away from the picture or the caption.
+    for (const each of [this.#box, this.#box.closest("aside"), this.#box.closest("main")]) each?.scrollTo(0, 0);
     this.#box.querySelector<HTMLElement>("button.next")?.focus({ preventScroll: true });
   }
 
@@ -90,6 +92,7 @@ export class Guide {
   #answer(): void {
     this.#isAnswered = true;
     this.#draw();
+    this.#box.querySelector(".answer")?.scrollIntoView({ block: "nearest" });
     this.#box.querySelector<HTMLElement>("button.next")?.focus({ preventScroll: true });
   }
 }

@@ -42,6 +42,7 @@ interface LinkFigure {
 }
 
 interface ClientFigure {
+  readonly client: number;
   readonly asks: SVGTextElement;
   readonly group: SVGGElement;
 }
@@ -51,7 +52,7 @@ export class Picture {
   readonly #svg = byId("picture");
   readonly #press: (target: Target, at: Element) => void;
   readonly #dots: Dots;
-  #places = new Places(1, 1, 1, 0);
+  #places = new Places(1, 1, 1, []);
   #servers: readonly ServerFigure[] = [];
   #links: readonly LinkFigure[] = [];
   #clients: readonly ClientFigure[] = [];
@@ -62,14 +63,16 @@ export class Picture {
     this.#dots = new Dots((message, at) => press({ type: "message", message }, at));
   }
 
-  show(moment: Moment): void {
+  /** Draws a moment. During a lesson the viewer sends no requests, so the viewer's client, the last one, is left out. */
+  show(moment: Moment, isLesson: boolean): void {
     const { take, event, ms } = moment;
     const { clientWidth: width, clientHeight: height } = this.#svg;
     const { clients, servers } = take.plan;
-    const shape = `${width} ${height} ${servers} ${clients.length}`;
+    const shown = [...clients.keys()].slice(0, isLesson ? -1 : undefined);
+    const shape = `${width} ${height} ${servers} ${clients.length} ${shown.join()}`;
     if (shape !== this.#madeFor) {
       this.#madeFor = shape;
-      this.#places = new Places(width, height, servers, clients.length);
+      this.#places = new Places(width, height, servers, shown);
       this.#make(take);
     }
     const states = take.loaded.states.at(event);
@@ -81,7 +84,7 @@ export class Picture {
       this.#link(group, link, take, ms);
       group.style.display = link.some((server) => standings[server] === "outside") ? "none" : "";
     }
-    for (const [i, figure] of this.#clients.entries()) this.#client(figure, i, moment);
+    for (const figure of this.#clients) this.#client(figure, moment);
     this.#dots.show(moment, this.#places);
   }
 
@@ -93,7 +96,7 @@ export class Picture {
       Array.from({ length: links - a - 1 }, (_, i) => this.#makeLink([a, a + i + 1])),
     );
     this.#servers = places.servers.map((_, server) => this.#makeServer(server));
-    this.#clients = places.clients.map((_, client) => this.#makeClient(client, clientName(plan, client)));
+    this.#clients = [...places.clients.keys()].map((client) => this.#makeClient(client, clientName(plan, client)));
     this.#svg.replaceChildren(
       ...this.#links.map(({ group }) => group),
       ...this.#clients.map(({ group }) => group),
@@ -203,7 +206,7 @@ export class Picture {
 
   #makeClient(client: number, name: string): ClientFigure {
     const { width, height } = clientBox;
-    const { x, y } = this.#places.clients[client]!;
+    const { x, y } = this.#places.clients.get(client)!;
     const asks = svg("text", { class: "asks", y: 15 });
     const box = svg("rect", { x: -width / 2, y: -height / 2, width, height, rx: 12 });
     const group = svg(
@@ -213,10 +216,10 @@ export class Picture {
       svg("text", { class: "who", y: -9 }, name),
       asks,
     );
-    return { group, asks };
+    return { client, group, asks };
   }
 
-  #client({ asks, group }: ClientFigure, client: number, { ms, speed, take }: Moment): void {
+  #client({ asks, client, group }: ClientFigure, { ms, speed, take }: Moment): void {
     const { run } = take.loaded;
     const stays = Math.max(ANSWER_MS * Math.min(1, speed * 4), 60);
     const operation = run.operations.findLast((each) => each.client === -1 - client && run.timeAt(each.invoked) <= ms);
@@ -224,9 +227,8 @@ export class Picture {
     const endedMs = returned === null ? Infinity : run.timeAt(returned);
     const isOpen = operation !== undefined && endedMs > ms;
     const isFresh = operation !== undefined && !isOpen && ms - endedMs < stays;
-    const isPerson = client === take.plan.clients.length - 1;
     set(group, {
-      class: `client ${isOpen ? "waits" : isFresh ? (operation.outcome === "ok" ? "has" : "has unsure") : ""} ${isPerson ? "person" : ""}`,
+      class: `client ${isOpen ? "waits" : isFresh ? (operation.outcome === "ok" ? "has" : "has unsure") : ""}`,
     });
     if (operation === undefined || !(isOpen || isFresh)) return write(asks, "");
     const { answer, argument, f, key, outcome } = operation;

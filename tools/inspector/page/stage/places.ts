@@ -28,12 +28,14 @@ export class Places {
   /** Of a server. */
   readonly radius: number;
   readonly servers: readonly Point[];
-  readonly clients: readonly Point[];
+  /** The clients that are shown, by their numbers. */
+  readonly clients: ReadonlyMap<number, Point>;
   readonly isNarrow: boolean;
   /** How large signs are beside those of a large picture. */
   readonly scale: number;
 
-  constructor(width: number, height: number, servers: number, clients: number) {
+  constructor(width: number, height: number, servers: number, shownClients: readonly number[]) {
+    const clients = shownClients.length;
     this.width = width;
     this.height = height;
     this.isNarrow = width < 560;
@@ -47,18 +49,18 @@ export class Places {
     const [rx, ry] = [roomX / 2 - edge - GAP, roomY / 2 - edge - (this.isNarrow ? LABEL_HEIGHT / 2 : LABEL_HEIGHT)];
     const ring = ringOf(servers);
     // Wider than high, but no more than looks like a ring.
-    const [a, b] = [Math.min(rx, ry * 1.35), Math.min(ry, rx * 1.2)];
+    const [a, b] = [Math.min(rx, ry * (this.isNarrow ? 2.4 : 1.35)), Math.min(ry, rx * 1.2)];
     this.servers = ring.map(({ x, y }) => ({ x: left + roomX / 2 + a * x, y: roomY / 2 + b * y }));
-    this.clients = Array.from({ length: clients }, (_, client) =>
+    const slot = (client: number): Point =>
       this.isNarrow
         ? { x: (width * (client + 0.5)) / clients, y: height - CLIENT_HEIGHT / 2 - 4 }
-        : { x: CLIENT_WIDTH / 2 + 8, y: height / 2 + (client - (clients - 1) / 2) * (height / (clients + 0.6)) },
-    );
+        : { x: CLIENT_WIDTH / 2 + 8, y: height / 2 + (client - (clients - 1) / 2) * (height / (clients + 0.6)) };
+    this.clients = new Map(shownClients.map((client, i) => [client, slot(i)]));
   }
 
   /** Of an actor as records number them: clients are negative. */
   of(actor: number): Point {
-    return (actor >= 0 ? this.servers[actor] : this.clients[-1 - actor]) ?? { x: -99, y: -99 };
+    return (actor >= 0 ? this.servers[actor] : this.clients.get(-1 - actor)) ?? { x: -99, y: -99 };
   }
 
   /** A point of the way from one to another: `part` 0 at the edge of the first. Those who come the other way pass beside it. */

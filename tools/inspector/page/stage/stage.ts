@@ -121,6 +121,7 @@ export class Stage {
   #leaveLesson(): void {
     this.#guide?.leave();
     this.#guide = null;
+    this.#isDue = true;
   }
 
   #openScenario(change: Partial<Endless>): void {
@@ -335,7 +336,7 @@ export class Stage {
   #draw(moment: Moment, nowMs: number): void {
     const { ms, speed, take } = moment;
     const { isPlaying } = this.#player;
-    this.#picture.show(moment);
+    this.#picture.show(moment, this.#guide !== null);
     this.#panel.show(moment);
     this.#tell(moment, nowMs);
     this.#scrubber.max = String(Math.ceil(take.plan.chaosMs));

@@ -1,0 +1,73 @@
+/// <reference lib="dom" />
+import type { Locator } from "playwright-core";
+import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+
+import { lessonNames, readLesson, stageHtml } from "../../../tools/inspector/index.js";
+import { Chromium, drawn } from "./browser.js";
+import { buildPage } from "./bundles.js";
+
+let chromium: Chromium;
+let html: string;
+
+beforeAll(async () => {
+  chromium = await Chromium.start();
+  const lessons = Object.fromEntries(lessonNames().map((name) => [name, readLesson(name)]));
+  html = stageHtml({ lessons }, await buildPage());
+}, 120_000);
+afterEach(() => chromium.closePages());
+afterAll(() => chromium?.stop());
+
+/** Whether the element is on the screen from its top to its bottom, with nothing over it. Playwright's own checks scroll first. */
+function isOnScreen(locator: Locator): Promise<boolean> {
+  return locator.evaluate((element) => {
+    const { x, width, top, bottom } = element.getBoundingClientRect();
+    return [top + 2, bottom - 2].every((y) => element.contains(document.elementFromPoint(x + width / 2, y)));
+  });
+}
+
+test.each([
+  ...lessonNames().map((name) => ({ name, width: 390, height: 664 })),
+  { name: "figure-8", width: 320, height: 500 },
+  { name: "figure-8", width: 667, height: 320 },
+  { name: "lost-reply", width: 844, height: 340 },
+])("$name can be played to its end at $width x $height, without scrolling", async ({ name, width, height }) => {
+  const device = { viewport: { width, height }, isMobile: true, hasTouch: true };
+  const { page, errors } = await chromium.open(html, `#lesson=${name}`, device);
+  const lesson = page.locator("#stage-lesson");
+  const tap = async (label: string): Promise<void> => {
+    const button = page.getByRole("button", { name: label, exact: true });
+    await button.waitFor();
+    expect(await isOnScreen(button), label).toBe(true);
+    const box = (await button.boundingBox())!;
+    await page.touchscreen.tap(box.x + box.width / 2, box.y + box.height / 2);
+  };
+  await lesson.waitFor();
+  for (let i = 0; i < 3; i++) await tap("Faster");
+
+  const { steps } = readLesson(name);
+  for (const [i, { caption, question, answer }] of steps.entries()) {
+    await lesson.getByText(caption).waitFor();
+    await drawn(page);
+    expect(await isOnScreen(lesson.getByText(caption)), caption).toBe(true);
+    const pictureTop = (await page.locator("#picture").boundingBox())!.y;
+    expect(pictureTop).toBeGreaterThanOrEqual(0);
+    for (const server of await page.locator("#picture .server .body").all()) {
+      const { y, height: diameter } = (await server.boundingBox())!;
+      if (height > width) expect(y + diameter).toBeLessThan((await lesson.boundingBox())!.y);
+      expect(y).toBeGreaterThan(pictureTop);
+    }
+    if (question !== undefined && answer !== undefined) {
+      if (height >= 664) expect(await isOnScreen(lesson.getByText(question)), question).toBe(true);
+      await tap("Show the answer");
+      expect(await isOnScreen(lesson.getByText(answer)), answer).toBe(true);
+    }
+    if (i === steps.length - 1) {
+      await page.locator("#stage-logs").evaluate((logs) => logs.scrollIntoView());
+      expect(await isOnScreen(page.locator("#stage-logs")), "the logs, after scrolling").toBe(true);
+      await lesson.evaluate((box) => box.scrollIntoView());
+    }
+    await tap(i < steps.length - 1 ? "Continue" : "Finish");
+  }
+  await page.getByRole("heading", { name: "Lessons" }).waitFor();
+  expect(errors).toEqual([]);
+});
