@@ -15,6 +15,9 @@ const root = fileURLToPath(new URL("../../", import.meta.url));
 /** The program, which `test/harness/compiled.ts` has built of today's sources. */
 export const PROGRAM = join(root, "dist/tools/cli/main.js");
 
+/** The bundle from which `kvraft` runs short commands. It starts in less than half the time. */
+export const BUNDLED_PROGRAM = join(root, "dist/tools/cli/kvraft.cjs");
+
 export type Json = Readonly<Record<string, unknown>>;
 
 export interface ProgramOptions {

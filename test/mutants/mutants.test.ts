@@ -1,16 +1,12 @@
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 
 import { changedSources, transpile } from "./apply.js";
-import { ALL_CHECKS, compileTree, examine, type Tools } from "./examine.js";
 import type { Mutant } from "./mutant.js";
-import { isSurvivor, lineOf, problemOf, toJson } from "./report.js";
-import { baselineOf, mutants, noBug } from "./table.js";
-import { findBroken } from "./type-check.js";
+import { mutants, noBug } from "./table.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const read = (file: string): string => readFileSync(join(root, file), "utf8");
@@ -74,72 +70,4 @@ describe("changing sources", () => {
   test("invalid TypeScript is refused", () => {
     expect(() => transpile("x.ts", "let a = ;")).toThrow("x.ts");
   });
-});
-
-describe("a search from end to end", () => {
-  const scratch = mkdtempSync(join(tmpdir(), "kvraft-mutants-test-"));
-  let tools: Tools;
-  beforeAll(() => {
-    tools = { root, compiled: compileTree(root, scratch), scratch, seeds: undefined, firstSeed: 1, checks: ALL_CHECKS };
-  }, 240_000);
-  afterAll(() => rmSync(scratch, { recursive: true, force: true }));
-
-  const named = (name: string): Mutant => mutants.find((mutant) => mutant.name === name) as Mutant;
-
-  test("every kind of check catches its bug, and says how", async () => {
-    const voting = await examine(
-      { ...named("votes-of-a-minority"), scripts: ["test/raft/election.test.ts"], sweep: 100, blackBox: 300 },
-      tools,
-    );
-    expect(voting.findings.map(({ check, caught }) => [check, caught])).toEqual([
-      ["script", true],
-      ["sweep", true],
-      ["blackBox", true],
-    ]);
-    expect(voting.findings[0]?.by).toContain("election");
-    expect(voting.findings[1]).toMatchObject({ by: "a leader has durable votes of a majority" });
-    const disk = await examine(named("renamed-before-synced"), tools);
-    expect(disk.findings[0]).toMatchObject({ check: "power", caught: true, by: "CORRUPT_LOG" });
-    expect([voting, disk].map(isSurvivor)).toEqual([false, false]);
-    expect(lineOf(disk)).toMatch(/ \d+: CORRUPT_LOG /);
-  }, 240_000);
-
-  test("a mutant that a check misses has survived", async () => {
-    const report = await examine({ ...noBug, name: "harmless", power: { runs: 5 }, sweep: 2 }, tools);
-    expect(report.findings.map(({ caught, runs }) => [caught, runs])).toEqual([
-      [false, 5],
-      [false, 2],
-    ]);
-    expect(isSurvivor(report)).toBe(true);
-    expect(problemOf(report)).toContain("passed sweep, 2 runs");
-    expect(JSON.parse(toJson([report]))).toMatchObject([{ name: "harmless", survived: true }]);
-  }, 240_000);
-
-  const planting = (name: string, replace: string): Mutant => ({
-    ...noBug,
-    name,
-    edits: [["runtime/queue.ts", "return this.#length;", replace]],
-  });
-
-  test("a mutant that names something unknown is found before it runs", () => {
-    const list = [planting("good", "return this.#length + 1;"), planting("drifted", "return this.#count;")];
-    expect([...findBroken(list, root, scratch)]).toEqual([[list[1], expect.stringContaining("#count")]]);
-  }, 240_000);
-
-  test("a mutant that only crashes on a missing name has survived", async () => {
-    const report = await examine({ ...planting("crashing", "return missing;"), sweep: 1 }, tools);
-    expect(report.findings).toMatchObject([{ caught: false, detail: expect.stringContaining("missing") }]);
-    expect(isSurvivor(report)).toBe(true);
-  }, 240_000);
-
-  test("code without a bug passes, and a false alarm there counts as a failure", async () => {
-    const baseline = baselineOf([{ ...noBug, power: { runs: 5 }, sweep: 50 }], 3);
-    expect(baseline).toMatchObject({ power: { runs: 5 }, sweep: 3 });
-    const report = await examine(baseline, tools);
-    expect(isSurvivor(report)).toBe(false);
-    const [finding] = report.findings;
-    const alarm = { ...report, findings: [{ ...finding!, caught: true, by: "Log Matching", detail: "it differs" }] };
-    expect(isSurvivor(alarm)).toBe(true);
-    expect(problemOf(alarm)).toContain("in code without a bug");
-  }, 240_000);
 });

@@ -6,7 +6,7 @@ import { beforeEach, expect, onTestFinished, test } from "vitest";
 
 import { kvraft } from "../harness/command-line.js";
 import { TestNodes } from "../harness/nodes.js";
-import { PROGRAM } from "../harness/processes.js";
+import { BUNDLED_PROGRAM } from "../harness/processes.js";
 import { needs } from "../harness/platform.js";
 
 let nodes: TestNodes;
@@ -24,7 +24,7 @@ interface Running {
 }
 
 function start(...args: string[]): Running {
-  const child = spawn(process.execPath, [PROGRAM, ...args], { env: { ...process.env, ...environment } });
+  const child = spawn(process.execPath, [BUNDLED_PROGRAM, ...args], { env: { ...process.env, ...environment } });
   onTestFinished(() => void child.kill("SIGKILL"));
   const ended = once(child, "close") as Running["ended"];
   return { child, ended, out: text(child.stdout), err: text(child.stderr) };

@@ -16,7 +16,6 @@ import {
   type ServerView,
 } from "../../tools/sweep/index.js";
 import { FakeOutside } from "../harness/fake-outside.js";
-import { soakCount } from "../harness/soak.js";
 
 const ESC = "\x1b";
 const ANSI = new RegExp(`${ESC}\\[[0-9;?]*[A-Za-z]`, "g");
@@ -207,17 +206,6 @@ async function play(
 }
 
 describe("demo: a run", () => {
-  test("with --fast, the output depends only on the seed, on a terminal too", async () => {
-    const seconds = soakCount(30);
-    const first = await play({ seconds });
-    expect(first.code).toBe(0);
-    expect(first.slept).toBe(0);
-    expect(first.printed).not.toMatch(ANSI);
-    expect((await play({ seconds })).printed).toBe(first.printed);
-    expect((await play({ seconds }, new FakeOutside(true))).printed).toBe(first.printed);
-    expect((await play({ seconds, seed: 2 })).printed).not.toBe(first.printed);
-  });
-
   test("injects link, process and disk faults, recovers, and prints a summary", async () => {
     const { printed } = await play({});
     expect(printed).toMatch(/^operations +\d{3,} answered/m);

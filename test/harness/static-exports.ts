@@ -1,0 +1,36 @@
+import type { Plugin } from "vitest/config";
+
+/**
+ * Runs at the end of a module. V8 optimizes lookups on an object that serves as a prototype, so the loop makes the exports
+ * object one. An export that is still undefined keeps its getter.
+ */
+const FOOTER = `
+;{
+  const exported = __vite_ssr_exports__;
+  for (const [name, value] of Object.entries(exported)) {
+    if (value !== undefined) Object.defineProperty(exported, name, { value, writable: true });
+  }
+  function Heir() {}
+  Heir.prototype = exported;
+  const heir = new Heir();
+  for (let i = 0; i < 20; i++) heir.missing;
+}`;
+
+/**
+ * Turns each module's exports into plain properties once it has run. Otherwise vitest calls a getter at every use of an
+ * imported name, and another one for each index file in between, which slows the simulator down.
+ */
+export function staticExports(): Plugin {
+  return {
+    name: "static-exports",
+    enforce: "post",
+    transform(code, id) {
+      if (!id.endsWith(".ts") || id.includes("/node_modules/")) return null;
+      if (/^export (?:let|var) /m.test(code))
+        throw new Error(
+          `${id} exports a variable, whose changes its importers would not see; export a function instead`,
+        );
+      return { code: code + FOOTER, map: null };
+    },
+  };
+}
