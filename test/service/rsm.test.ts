@@ -1,20 +1,17 @@
 import { describe, expect, test } from "vitest";
 
-import { LeadershipLostError, Rsm, splitChunks, StateMachineError, StoppedError } from "../../service/internal.js";
+import { type Rsm, splitChunks, StateMachineError } from "../../service/internal.js";
 import type { Replicated } from "../../service/index.js";
 import { NotLeaderError } from "../../raft/index.js";
-import type { Raft } from "../../raft/index.js";
 import { decode, encode, InvalidArgumentError } from "../../runtime/index.js";
 import type { Runtime } from "../../runtime/index.js";
-import { ENGINES, type LabEngine } from "../../tools/labs/subjects.js";
 import { FakeLog, rsmOn } from "../harness/fake-log.js";
 import { forSeeds } from "../harness/seeds.js";
-import { ServiceCluster } from "../../tools/labs/service-cluster.js";
-import { eventually, track } from "../harness/waiting.js";
+import { track } from "../harness/waiting.js";
 
 type CounterCommand = "inc" | "null" | "dec";
 
-/** The labs' test service. Nothing may ever execute a "dec". */
+/** A state machine that counts, and throws on a "dec". */
 class Counter implements Replicated<CounterCommand, number> {
   value = 0;
 
@@ -32,163 +29,6 @@ class Counter implements Replicated<CounterCommand, number> {
     this.value = decode(value!) as number;
   }
 }
-
-interface CounterNode {
-  readonly raft: Raft;
-  readonly rsm: Rsm<CounterCommand, number>;
-  readonly counter: Counter;
-  kill(): void;
-}
-
-type CounterCluster = ServiceCluster<CounterNode>;
-
-function counterCluster(runtime: Runtime, { make }: LabEngine, maxRaftState = -1): CounterCluster {
-  return new ServiceCluster<CounterNode>(runtime, 3, (context) => {
-    const counter = new Counter();
-    const rsm = new Rsm(counter, { ...context, maxRaftState, runtime, engine: make });
-    return { rsm, raft: rsm.log, counter, kill: () => rsm.kill() };
-  });
-}
-
-/** Submits to one server after the other until one accepts and applies it. */
-async function submitAnywhere(cluster: CounterCluster, command: CounterCommand, servers = [0, 1, 2]): Promise<number> {
-  const { clock } = cluster.runtime;
-  for (const end = clock.now() + 10_000; clock.now() < end; await clock.sleep(50)) {
-    for (const i of servers) {
-      try {
-        return await cluster.node(i).rsm.submit(command);
-      } catch (error) {
-        if (!(error instanceof NotLeaderError || error instanceof LeadershipLostError)) throw error;
-      }
-    }
-  }
-  throw new Error("no server accepted the command within 10 s");
-}
-
-async function checkCounter(cluster: CounterCluster, value: number, servers = 3): Promise<void> {
-  const equal = (): number => cluster.nodes.filter((node) => node?.counter.value === value).length;
-  await eventually(cluster.runtime, () => equal() >= servers, 10_000);
-}
-
-async function incs(cluster: CounterCluster, count: number): Promise<void> {
-  for (let i = 0; i < count; i++) await submitAnywhere(cluster, "inc");
-}
-
-const SEEDS = 20;
-
-describe.each(ENGINES)("the labs' rsm tests on $name", (engine) => {
-  test("rsm: basic (4A)", () =>
-    forSeeds(SEEDS, async (runtime) => {
-      const cluster = counterCluster(runtime, engine);
-      for (let i = 1; i <= 10; i++) {
-        expect(await submitAnywhere(cluster, "inc")).toBe(i);
-        await checkCounter(cluster, i);
-      }
-    }));
-
-  test("rsm: concurrent submit (4A)", () =>
-    forSeeds(SEEDS, async (runtime) => {
-      const cluster = counterCluster(runtime, engine);
-      const results = await Promise.all(Array.from({ length: 50 }, () => submitAnywhere(cluster, "inc")));
-      expect(new Set(results).size).toBe(50);
-      await checkCounter(cluster, 50);
-    }));
-
-  test("rsm: leader failure (4A)", () =>
-    forSeeds(SEEDS, async (runtime) => {
-      const cluster = counterCluster(runtime, engine);
-      await incs(cluster, 1);
-      const leader = await cluster.leader();
-      cluster.isolate(leader);
-      const others = [0, 1, 2].filter((i) => i !== leader);
-      expect(await submitAnywhere(cluster, "inc", others)).toBe(2);
-      await checkCounter(cluster, 2, 2);
-      cluster.heal();
-      await checkCounter(cluster, 2);
-    }));
-
-  test("rsm: leader partition (4A)", () =>
-    forSeeds(SEEDS, async (runtime) => {
-      const cluster = counterCluster(runtime, engine);
-      await incs(cluster, 1);
-      const leader = await cluster.leader();
-      cluster.isolate(leader);
-      const stuck = Array.from({ length: 100 }, () => track(cluster.node(leader).rsm.submit("dec")));
-      const others = [0, 1, 2].filter((i) => i !== leader);
-      const inc = submitAnywhere(cluster, "inc", others);
-      await runtime.clock.sleep(1000);
-      expect(stuck.filter((submit) => submit.settled)).toEqual([]);
-      expect(await inc).toBe(2);
-      cluster.heal();
-      await runtime.clock.sleep(1000);
-      for (const submit of stuck) expect(submit.error).toBeInstanceOf(LeadershipLostError);
-      await checkCounter(cluster, 2);
-    }));
-
-  test("rsm: restart (4A)", () =>
-    forSeeds(SEEDS, async (runtime) => {
-      const cluster = counterCluster(runtime, engine);
-      await incs(cluster, 100);
-      await checkCounter(cluster, 100);
-      cluster.shutdownAll();
-      await runtime.clock.sleep(1000);
-      cluster.startAll();
-      expect(await submitAnywhere(cluster, "inc")).toBe(101);
-      await checkCounter(cluster, 101);
-    }));
-
-  test("rsm: shutdown (4A)", () =>
-    forSeeds(SEEDS, async (runtime) => {
-      const cluster = counterCluster(runtime, engine);
-      const leader = await cluster.leader();
-      // Disconnect the leader, so that the submits are still pending at the shutdown.
-      if (runtime.random.next() < 0.5) cluster.isolate(leader);
-      const submits = Array.from({ length: 100 }, () => track(cluster.node(leader).rsm.submit("null")));
-      await runtime.clock.sleep(20);
-      cluster.shutdownAll();
-      await runtime.clock.sleep(0);
-      expect(submits.filter((submit) => !submit.settled)).toEqual([]);
-      const errors = submits.flatMap(({ error }) => (error === undefined ? [] : [error]));
-      expect(errors.filter((error) => !(error instanceof StoppedError))).toEqual([]);
-    }));
-
-  test("rsm: restart and submit (4A)", () =>
-    forSeeds(SEEDS, async (runtime) => {
-      const cluster = counterCluster(runtime, engine);
-      await incs(cluster, 100);
-      await checkCounter(cluster, 100);
-      cluster.shutdownAll();
-      await runtime.clock.sleep(1000);
-      cluster.startAll();
-      expect(await submitAnywhere(cluster, "inc")).toBe(101);
-
-      const leader = await cluster.leader();
-      const submits = Array.from({ length: 100 }, () => track(cluster.node(leader).rsm.submit("null")));
-      if (runtime.random.next() < 0.5) await runtime.clock.sleep(20);
-      cluster.shutdownAll();
-      await runtime.clock.sleep(1000);
-      expect(submits.filter((submit) => !submit.settled)).toEqual([]);
-      cluster.startAll();
-      expect(await submitAnywhere(cluster, "inc")).toBe(102);
-      await checkCounter(cluster, 102);
-    }));
-
-  test("rsm: creating and restoring snapshot (4C)", () =>
-    forSeeds(SEEDS, async (runtime) => {
-      const maxRaftState = 1000;
-      const cluster = counterCluster(runtime, engine, maxRaftState);
-      for (let i = 0; i < 100; i++) {
-        await submitAnywhere(cluster, "inc");
-        expect(cluster.logSize()).toBeLessThanOrEqual(2 * maxRaftState);
-      }
-      await checkCounter(cluster, 100);
-      expect(cluster.persisters.every((persister) => persister.snapshotSize() > 0)).toBe(true);
-      cluster.shutdownAll();
-      cluster.startAll();
-      expect(await submitAnywhere(cluster, "inc")).toBe(101);
-      await checkCounter(cluster, 101);
-    }));
-});
 
 /** One RSM on a log that the test moves by hand. */
 async function byHand(

@@ -1,16 +1,17 @@
 import type { ApplyMsg } from "../../consensus/index.js";
-import type { Network } from "../../labrpc/internal.js";
+import type { ClientEnd, Network } from "../../labrpc/internal.js";
 import { forkRandom, type Random } from "../../runtime/index.js";
 import { HistoryRecorder } from "../../sim/internal.js";
 import { shuffled } from "../sweep/index.js";
 import { Channel } from "./channel.js";
-import type { Clerk, KVServer } from "./contract.js";
+import type { Clerk, KVServer, Raft } from "./contract.js";
 import type { Journal } from "./journal.js";
 import { checkValue } from "./kv-checks.js";
 import { type Lab, LabError, type Meter } from "./lab.js";
 import { assertLinearizable } from "./linearizable.js";
 import { ServiceCluster } from "./service-cluster.js";
-import type { Sizes } from "./subjects.js";
+import type { Sizes, Subject } from "./subjects.js";
+import { type RecordedClerk, VersionedHistory } from "./versioned-history.js";
 
 export interface KVClusterOptions {
   servers: number;
@@ -71,46 +72,46 @@ export class LabClerk {
   }
 }
 
+/** Tells the journal what a server's Raft applies while `isCurrent`. The service, not the test, consumes `applyCh`. */
+export function journalApplied(lab: Lab, server: number, { applyCh }: Raft, isCurrent: () => boolean): void {
+  if (!(applyCh instanceof Channel)) return;
+  (applyCh as Channel<ApplyMsg>).onSend = (msg) => {
+    if (isCurrent()) lab.journal?.applied(server, msg);
+  };
+}
+
 /**
  * The labs' cluster of KV servers with its clerks. All servers run and reach each other at first. Partitions cut servers
  * from servers only: a clerk reaches both sides unless it was made for some servers only. Calls to servers that are down
  * or cut off fail within 0.1 s. Everything that the clerks do is checked for linearizability when the simulation has ended.
  */
-export class KVCluster implements Meter {
+export abstract class StoreCluster<C> implements Meter {
   readonly servers: number;
-  readonly #lab: Lab;
+  protected readonly lab: Lab;
   readonly #random: Random;
-  readonly #history: HistoryRecorder;
   readonly #cluster: ServiceCluster<KVServer>;
-  #operations = 0;
-  #clerks = 0;
 
-  constructor(lab: Lab, { servers: size, unreliable, maxRaftState = -1 }: KVClusterOptions) {
-    const { runtime, subject } = lab;
+  constructor(lab: Lab, options: KVClusterOptions, start: Subject["startKVServer"]) {
+    const { servers: size, unreliable, maxRaftState = -1 } = options;
+    const { runtime } = lab;
     const onFailure = (error: Error): void => lab.fail(error);
     this.servers = size;
-    this.#lab = lab;
+    this.lab = lab;
     this.#random = forkRandom(runtime.random, "clerk ends");
-    this.#history = new HistoryRecorder(lab.clock);
     this.#cluster = new ServiceCluster(runtime, size, (context) => {
-      const kv = subject.startKVServer({ ...context, maxRaftState, runtime, onFailure });
-      this.#listen(context.me, kv);
+      const kv = start({ ...context, maxRaftState, runtime, onFailure });
+      journalApplied(lab, context.me, kv.raft, () => this.#cluster.nodes[context.me] === kv);
       return kv;
     });
     this.#cluster.network.reliable(!unreliable);
     lab.addMeter(this);
     lab.watch(this.#cluster, this.servers);
-    lab.afterwards.push(() => assertLinearizable(this.#history.events));
   }
 
-  /** The service takes what its Raft applies; the journal learns of it on the way. */
-  #listen(server: number, kv: KVServer): void {
-    const { applyCh } = kv.raft;
-    if (!(applyCh instanceof Channel)) return;
-    (applyCh as Channel<ApplyMsg>).onSend = (msg) => {
-      if (this.#cluster.nodes[server] === kv) this.#lab.journal?.applied(server, msg);
-    };
-  }
+  /** Creates the subject's clerk on `ends`, and wraps it so that its operations are counted and recorded. */
+  protected abstract clerkOn(ends: readonly ClientEnd[]): C;
+
+  abstract operations(): number;
 
   get net(): Network {
     return this.#cluster.network;
@@ -153,12 +154,9 @@ export class KVCluster implements Meter {
   // ---- clerks
 
   /** A clerk with ends of its own to every server, in random order, of which those to `reachable` work. */
-  makeClerk(reachable: readonly number[] = this.all): LabClerk {
-    const number = this.#clerks++;
-    // Shuffled, so that no clerk can take a position for the number of a server.
-    const ends = this.#cluster.clientEnds(shuffled(this.#random, this.servers), reachable);
-    const clerk = this.#lab.subject.makeClerk(ends, { runtime: this.#lab.runtime });
-    return new LabClerk(clerk, this.#history, number, () => this.#operations++, this.#lab.journal);
+  makeClerk(reachable: readonly number[] = this.all): C {
+    // The order is shuffled, so that no clerk can take a position for the number of a server.
+    return this.clerkOn(this.#cluster.clientEnds(shuffled(this.#random, this.servers), reachable));
   }
 
   /** Lets all clerks reach every server. */
@@ -167,9 +165,9 @@ export class KVCluster implements Meter {
   }
 
   /** Runs `count` clients with a clerk each, until all have ended. */
-  async withClients<T>(count: number, client: (number: number, clerk: LabClerk) => Promise<T>): Promise<T[]> {
+  async withClients<T>(count: number, client: (number: number, clerk: C) => Promise<T>): Promise<T[]> {
     return Promise.all(
-      Array.from({ length: count }, (_, number) => this.#lab.spawn(() => client(number, this.makeClerk()))),
+      Array.from({ length: count }, (_, number) => this.lab.spawn(() => client(number, this.makeClerk()))),
     );
   }
 
@@ -177,11 +175,7 @@ export class KVCluster implements Meter {
 
   /** What the servers may keep. */
   get sizes(): Sizes {
-    return this.#lab.subject.sizes;
-  }
-
-  operations(): number {
-    return this.#operations;
+    return this.lab.subject.sizes;
   }
 
   /** The largest persisted Raft state, in bytes, without the snapshot. */
@@ -198,5 +192,47 @@ export class KVCluster implements Meter {
     for (const kv of this.#cluster.nodes) kv?.kill();
     this.net.cleanup();
     return Promise.resolve();
+  }
+}
+
+/** The store of 3A and 3B, with get, put and append. */
+export class KVCluster extends StoreCluster<LabClerk> {
+  readonly #history: HistoryRecorder;
+  #operations = 0;
+  #clerks = 0;
+
+  constructor(lab: Lab, options: KVClusterOptions) {
+    super(lab, options, (server) => lab.subject.startKVServer(server));
+    this.#history = new HistoryRecorder(lab.clock);
+    lab.afterwards.push(() => assertLinearizable(this.#history.events));
+  }
+
+  protected clerkOn(ends: readonly ClientEnd[]): LabClerk {
+    const { subject, runtime, journal } = this.lab;
+    const clerk = subject.makeClerk(ends, { runtime });
+    return new LabClerk(clerk, this.#history, this.#clerks++, () => this.#operations++, journal);
+  }
+
+  operations(): number {
+    return this.#operations;
+  }
+}
+
+/** The store of the lab `kv`, with get and versioned put. */
+export class VersionedCluster extends StoreCluster<RecordedClerk> {
+  readonly history: VersionedHistory;
+
+  constructor(lab: Lab, options: KVClusterOptions) {
+    super(lab, options, (server) => lab.subject.solutions.startKVRsm(server));
+    this.history = new VersionedHistory(lab);
+  }
+
+  protected clerkOn(ends: readonly ClientEnd[]): RecordedClerk {
+    const { subject, runtime } = this.lab;
+    return this.history.record(subject.solutions.makeKVRsmClerk(ends, { runtime }));
+  }
+
+  operations(): number {
+    return this.history.operations;
   }
 }

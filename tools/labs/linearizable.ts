@@ -5,8 +5,6 @@ import { LabError } from "./lab.js";
  * In the labs' model there is no absent key: each holds "" from the beginning, and a clerk's get cannot tell the two
  * apart. Ours knows absence, so the history is given one put of "" for each key before everything else; then "" is what
  * a get may find, and put and append mean the same in both models.
- *
- * A history that cannot be decided fails the test: a check that may say nothing is none.
  */
 export function assertLinearizable(events: readonly HistoryEvent[]): void {
   const keys = new Set(events.map((event) => event.key));
@@ -16,7 +14,12 @@ export function assertLinearizable(events: readonly HistoryEvent[]): void {
     { process, type: "invoke", f: "put", key, value: "", time: before },
     { process, type: "ok", f: "put", key, time: before },
   ]);
-  const result = checkLinearizable([...created, ...events]);
+  assertHistory([...created, ...events]);
+}
+
+/** Fails the test unless the history is linearizable. An undecided history fails too, although the course lets it pass. */
+export function assertHistory(events: readonly HistoryEvent[]): void {
+  const result = checkLinearizable(events);
   if (result.verdict !== "linearizable") {
     throw new LabError(
       `the history of ${events.length} events is ${result.verdict}: ${result.explanation}`,

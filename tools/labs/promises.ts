@@ -17,6 +17,17 @@ export const PROMISES = {
   exactlyOnce: "Each write takes effect exactly once, however often a clerk sends it (§8).",
   linearizable: "A read returns what the latest completed write left, whichever server answers (§8).",
   answers: "The store answers while a majority of its servers reach each other, and only then (§8).",
+  versions: "A put takes effect only at the key's current version, and raises that version by one (lab kvsrv).",
+  maybe:
+    "A put returns ErrMaybe if it was resent and then refused, and ErrVersion only if it had no effect (lab kvsrv).",
+  noSessions:
+    "The versioned store keeps nothing for each client: the version alone makes a put apply at most once (lab kvsrv).",
+  excludes: "Mutual exclusion: at most one client holds a lock at a time (lab lock).",
+  handsOver: "A free lock goes to a waiting client, also when puts return ErrMaybe (lab lock).",
+  executes:
+    "Every server executes each committed operation once and in log order, or restores a snapshot of them (lab rsm).",
+  submits:
+    "submit() returns the result of its own entry, or ErrWrongLeader after a new term, another entry or kill() (lab rsm).",
 } as const;
 
 export type Promised = keyof typeof PROMISES;

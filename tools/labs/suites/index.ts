@@ -5,6 +5,10 @@ import { suite2C } from "./2c.js";
 import { suite2D } from "./2d.js";
 import { suite3A } from "./3a.js";
 import { suite3B } from "./3b.js";
+import { suiteKvsrv } from "./kvsrv.js";
+import { suiteLock } from "./lock.js";
+import { suiteRsm } from "./rsm.js";
+import { suiteKv } from "./kv.js";
 
 /** The suites of MIT 6.824 by part, in the order in which students solve them. */
 export const SUITES: Readonly<Record<Part, Suite>> = {
@@ -16,10 +20,10 @@ export const SUITES: Readonly<Record<Part, Suite>> = {
   "3B": suite3B,
   "4A": new Suite("4A"),
   "4B": new Suite("4B"),
-  kvsrv: new Suite("kvsrv"),
-  lock: new Suite("lock"),
-  rsm: new Suite("rsm"),
-  kv: new Suite("kv"),
+  kvsrv: suiteKvsrv,
+  lock: suiteLock,
+  rsm: suiteRsm,
+  kv: suiteKv,
   "5A": new Suite("5A"),
   "5B": new Suite("5B"),
   "5C": new Suite("5C"),

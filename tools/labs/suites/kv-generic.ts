@@ -1,32 +1,12 @@
 import { forkRandom } from "../../../runtime/index.js";
 import { chance } from "../../sweep/index.js";
-import { checkAppends, checkSizes, marker } from "../kv-checks.js";
-import { KVCluster, type LabClerk } from "../kv-cluster.js";
+import { checkSizes } from "../kv-checks.js";
+import type { StoreCluster } from "../kv-cluster.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import type { Suite } from "../test.js";
+import type { GenericTest, Reader, Store, Workload } from "./kv-workloads.js";
 
-export interface GenericTest {
-  clients: number;
-  servers: number;
-  unreliable?: boolean;
-  crash?: boolean;
-  partitions?: boolean;
-  maxRaftState?: number;
-  randomKeys?: boolean;
-  /** See THINK_MS. */
-  thinkMs?: number;
-}
-
-const ITERATIONS = 3;
-const ITERATION_MS = 5000;
-
-/**
- * The labs' clients never pause; what holds them back is the time that the servers and the test itself compute. In
- * virtual time computing takes none, and on a reliable network neither does a call. So each client thinks for a random
- * time up to this after each operation, such that a test makes about as many operations as the labs' figures say, or
- * more: one client about a hundred a second, several about as many in all.
- */
-const THINK_MS = 20;
+const ROUNDS = 3;
 
 /** A title as the labs compose it. */
 function titleOf(test: GenericTest, part: string): string {
@@ -41,42 +21,8 @@ function titleOf(test: GenericTest, part: string): string {
   return `${parts.filter(Boolean).join(", ")} (${part})`;
 }
 
-/** Writes and reads one key of its own, or a random one of all, until told to stop. Returns the number of its writes. */
-async function client(
-  lab: Lab,
-  test: GenericTest,
-  number: number,
-  clerk: LabClerk,
-  stopped: () => boolean,
-): Promise<number> {
-  const random = forkRandom(lab.runtime.random, `client ${number}`);
-  const thinkMs = test.thinkMs ?? (test.unreliable ? THINK_MS : THINK_MS * Math.min(test.clients, 5));
-  let writes = 0;
-  let key = String(number);
-  let last = "";
-  if (!test.randomKeys) await clerk.put(key, last);
-  while (!stopped()) {
-    if (test.randomKeys) key = String(random.int(0, test.clients - 1));
-    const text = marker(number, writes);
-    if (chance(random, 0.5)) {
-      await clerk.append(key, text);
-      last += text;
-      writes++;
-    } else if (test.randomKeys && chance(random, 0.1)) {
-      await clerk.put(key, text);
-      writes++;
-    } else if (test.randomKeys) {
-      await clerk.get(key);
-    } else {
-      await clerk.check(key, last);
-    }
-    await lab.sleep(random.int(0, thinkMs));
-  }
-  return writes;
-}
-
 /** Divides the servers at random, again and again, until told to stop. */
-async function partitioner(lab: Lab, cluster: KVCluster, stopped: () => boolean): Promise<void> {
+async function partitioner(lab: Lab, cluster: StoreCluster<unknown>, stopped: () => boolean): Promise<void> {
   const random = forkRandom(lab.runtime.random, "partitioner");
   while (!stopped()) {
     const side = cluster.all.map(() => chance(random, 0.5));
@@ -88,17 +34,24 @@ async function partitioner(lab: Lab, cluster: KVCluster, stopped: () => boolean)
   }
 }
 
-async function iteration(lab: Lab, test: GenericTest, cluster: KVCluster, clerk: LabClerk): Promise<void> {
+async function round<C extends Reader>(
+  lab: Lab,
+  test: GenericTest,
+  store: Store<C>,
+  clerk: C,
+  ms: number,
+): Promise<void> {
+  const { cluster } = store;
   let stop = false;
   const stopped = (): boolean => stop;
-  const clients = cluster.withClients(test.clients, (number, own) => client(lab, test, number, own, stopped));
+  const clients = lab.spawn(() => store.runClients(test, stopped));
   let partitions = Promise.resolve();
   if (test.partitions) {
     // The clients get a second to begin without interruption.
     await lab.sleep(ELECTION_MS);
     partitions = lab.spawn(() => partitioner(lab, cluster, stopped));
   }
-  await lab.sleep(ITERATION_MS);
+  await lab.sleep(ms);
   stop = true;
   if (test.partitions) {
     await partitions;
@@ -112,35 +65,83 @@ async function iteration(lab: Lab, test: GenericTest, cluster: KVCluster, clerk:
     for (const i of cluster.all) cluster.startServer(i);
     cluster.connectAll();
   }
-  for (const [number, writes] of (await clients).entries()) {
-    const value = await clerk.get(String(number));
-    if (!test.randomKeys) checkAppends(number, value, writes);
-  }
+  const checkResults = await clients;
+  await checkResults(clerk);
   checkSizes(cluster, test.maxRaftState ?? -1);
 }
 
-/** The labs' GenericTest: clients write and read under the given faults, for three rounds on the same servers. */
-export function genericTest(suite: Suite, test: GenericTest): void {
+/** Adds the labs' GenericTest: clients write and read under the given faults, for three rounds on the same servers. */
+export function genericTest<C extends Reader>(suite: Suite, workload: Workload<C>, test: GenericTest): void {
   suite.test(titleOf(test, suite.part), async (lab) => {
-    const cluster = new KVCluster(lab, test);
-    const clerk = cluster.makeClerk();
-    for (let i = 0; i < ITERATIONS; i++) await iteration(lab, test, cluster, clerk);
+    const store = workload.start(lab, test);
+    const clerk = store.cluster.makeClerk();
+    for (let i = 0; i < ROUNDS; i++) await round(lab, test, store, clerk, workload.roundMs);
   });
 }
 
-/** Operations of one client, one after another, must not wait for the heartbeat: at least three to an interval. */
-export function speedTest(suite: Suite, maxRaftState: number): void {
+/** Adds the eight generic tests with partitions and restarts, without snapshots. */
+export function faultTests<C extends Reader>(suite: Suite, workload: Workload<C>): void {
+  genericTest(suite, workload, { clients: 1, servers: 5, partitions: true });
+  genericTest(suite, workload, { clients: 5, servers: 5, partitions: true });
+  genericTest(suite, workload, { clients: 1, servers: 5, crash: true });
+  genericTest(suite, workload, { clients: 5, servers: 5, crash: true });
+  genericTest(suite, workload, { clients: 5, servers: 5, unreliable: true, crash: true });
+  genericTest(suite, workload, { clients: 5, servers: 5, crash: true, partitions: true });
+  genericTest(suite, workload, { clients: 5, servers: 5, unreliable: true, crash: true, partitions: true });
+  genericTest(suite, workload, {
+    clients: 15,
+    servers: 7,
+    unreliable: true,
+    crash: true,
+    partitions: true,
+    randomKeys: true,
+  });
+}
+
+/** Adds the six generic tests with snapshots. */
+export function snapshotFaultTests<C extends Reader>(suite: Suite, workload: Workload<C>, maxRaftState: number): void {
+  // The labs' one client comes to about 400 operations a second in this test.
+  genericTest(suite, workload, { clients: 1, servers: 5, crash: true, maxRaftState, thinkMs: 5 });
+  genericTest(suite, workload, { clients: 20, servers: 5, crash: true, maxRaftState });
+  genericTest(suite, workload, { clients: 5, servers: 5, unreliable: true, maxRaftState });
+  genericTest(suite, workload, { clients: 5, servers: 5, unreliable: true, crash: true, maxRaftState });
+  genericTest(suite, workload, {
+    clients: 5,
+    servers: 5,
+    unreliable: true,
+    crash: true,
+    partitions: true,
+    maxRaftState,
+  });
+  genericTest(suite, workload, {
+    clients: 15,
+    servers: 7,
+    unreliable: true,
+    crash: true,
+    partitions: true,
+    maxRaftState,
+    randomKeys: true,
+  });
+}
+
+/** Adds a test that a client's consecutive writes do not wait for heartbeats: at least three must fit into one interval. */
+export function speedTest<C extends Reader>(
+  suite: Suite,
+  workload: Workload<C>,
+  name: string,
+  maxRaftState: number,
+): void {
   const operations = 1000;
   const limitMs = 100 / 3;
-  suite.test(`ops complete fast enough (${suite.part})`, async (lab) => {
-    const cluster = new KVCluster(lab, { servers: 3, maxRaftState });
-    const { clerk } = cluster.makeClerk();
-    // The first one waits for a leader.
-    await clerk.get("x");
+  suite.test(`${name} (${suite.part})`, async (lab) => {
+    const store = workload.start(lab, { servers: 3, maxRaftState });
+    const clerk = store.cluster.makeClerk();
+    // The first operation waits for a leader.
+    await clerk.get("first");
     const started = lab.clock.now();
-    for (let i = 0; i < operations; i++) await clerk.append("x", marker(0, i));
+    for (let i = 0; i < operations; i++) await store.writeNext(clerk, i);
     const each = (lab.clock.now() - started) / operations;
-    checkAppends(0, await clerk.get("x"), operations);
+    await store.checkWrites(clerk, operations);
     if (each > limitMs) {
       throw new LabError(`an operation took ${each.toFixed(1)} ms, expected at most ${limitMs.toFixed(1)} ms`);
     }

@@ -1,0 +1,4 @@
+import { suiteRsm } from "../tools/labs/suites/rsm.js";
+import { runSuite } from "./harness/runner.js";
+
+runSuite(suiteRsm);

@@ -1,0 +1,18 @@
+import { type Lab, LabError } from "./lab.js";
+import type { Promised } from "./promises.js";
+
+/** Awaits `task`. If that takes more than `ms` of the run's time, the test fails with the message that `complain` returns. */
+export async function within<T>(
+  lab: Lab,
+  ms: number,
+  task: Promise<T>,
+  complain: () => string,
+  broken?: Promised,
+): Promise<T> {
+  const timer = lab.clock.setTimeout(() => lab.fail(new LabError(complain(), broken)), ms);
+  try {
+    return await task;
+  } finally {
+    lab.clock.clearTimeout(timer);
+  }
+}

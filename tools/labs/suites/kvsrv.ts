@@ -1,0 +1,85 @@
+import { KVSrvCluster } from "../kvsrv-cluster.js";
+import { LabError } from "../lab.js";
+import { Race } from "../racing.js";
+import { Suite } from "../test.js";
+import { randomText } from "../values.js";
+import { VersionedHistory } from "../versioned-history.js";
+
+export const suiteKvsrv = new Suite("kvsrv");
+
+suiteKvsrv.test("one client and reliable put (kvsrv)", async (lab) => {
+  const clerk = new VersionedHistory(lab).record(new KVSrvCluster(lab).makeClerk());
+  await clerk.expectPut("k", "6.5840", 0, "OK");
+  await clerk.check("k", "6.5840", 1);
+  await clerk.expectPut("k", "too old", 0, "ErrVersion");
+  await clerk.expectPut("k", "too new", 2, "ErrVersion");
+  await clerk.check("k", "6.5840", 1);
+  await clerk.expectPut("y", "no such key", 1, "ErrNoKey");
+  await clerk.check("y", "", 0);
+  // A key with an empty value exists. The lock of the next lab depends on that.
+  await clerk.expectPut("k", "", 1, "OK");
+  await clerk.check("k", "", 2);
+});
+
+suiteKvsrv.test("many clients racing to put values to the same key (kvsrv)", async (lab) => {
+  const cluster = new KVSrvCluster(lab);
+  const history = new VersionedHistory(lab);
+  const race = new Race(lab, ["k"]);
+  const end = lab.clock.now() + 1000;
+  const clients = Array.from({ length: 10 }, (_, client) =>
+    lab.spawn(() => race.run(client, history.record(cluster.makeClerk()), 10, () => lab.clock.now() >= end)),
+  );
+  await Promise.all(clients);
+  await race.checkCount(history.record(cluster.makeClerk()), true);
+});
+
+// The course allows the heap to grow by 200 bytes for each of 100,000 clients. The encoded state has no noise, so far fewer
+// clients suffice. Its limit must be tighter too, because a client's session encodes in about ten bytes.
+suiteKvsrv.test("memory use with many put clients (kvsrv)", async (lab) => {
+  const clients = 2000;
+  const maxBytesPerClient = 1;
+  const cluster = new KVSrvCluster(lab);
+  const history = new VersionedHistory(lab);
+  const value = randomText(lab.random, 1000);
+  const put = (version: number): Promise<unknown> =>
+    history.record(cluster.makeClerk()).expectPut("k", value, version, "OK");
+  await put(0);
+  const before = cluster.server.snapshot().length;
+  if (!(before >= value.length)) {
+    throw new LabError(
+      `snapshot() returned ${before} bytes with a value of ${value.length} stored; encode the whole state`,
+    );
+  }
+  for (let version = 1; version <= clients; version++) await put(version);
+  const growth = cluster.server.snapshot().length - before;
+  if (growth > clients * maxBytesPerClient) {
+    const each = (growth / clients).toFixed(1);
+    throw new LabError(
+      `the server's state grew by ${each} bytes for each of ${clients} clients that overwrote one key, expected at most ${maxBytesPerClient}`,
+      "noSessions",
+    );
+  }
+});
+
+suiteKvsrv.test("one client, unreliable net (kvsrv)", async (lab) => {
+  const clerk = new VersionedHistory(lab).record(new KVSrvCluster(lab, { unreliable: true }).makeClerk());
+  let maybes = 0;
+  // One put in ten loses its reply. The course's 100 puts could all be lucky, which for 300 is as good as impossible.
+  const puts = 300;
+  for (let version = 0; version < puts; version++) {
+    const first = await clerk.put("k", `first at ${version}`, version);
+    let result = first;
+    if (first === "ErrMaybe") maybes++;
+    // The only client's put must have been applied, so the server refuses any further put at that version.
+    for (let again = 1; result === "ErrMaybe"; again++) {
+      if (again > 50) throw new LabError(`50 puts in a row at version ${version} returned ErrMaybe`, "maybe");
+      result = await clerk.put("k", `repeat ${again} at ${version}`, version);
+      if (result === "OK") {
+        const problem = `put(k) at version ${version} returned ErrMaybe although the server had not applied it`;
+        throw new LabError(`${problem}; resend a put until the server replies`, "maybe");
+      }
+    }
+    await clerk.check("k", `first at ${version}`, version + 1);
+  }
+  if (maybes === 0) throw new LabError(`none of ${puts} puts returned ErrMaybe, although replies were lost`, "maybe");
+});

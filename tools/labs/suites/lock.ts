@@ -1,0 +1,136 @@
+import type { VersionedClerk } from "../contract-2025.js";
+import { within } from "../deadline.js";
+import { KVSrvCluster } from "../kvsrv-cluster.js";
+import { type Lab, LabError } from "../lab.js";
+import { Suite } from "../test.js";
+
+export const suiteLock = new Suite("lock");
+
+const RUN_MS = 2000;
+const HOLD_MS = 10;
+/** A test fails if a lock that no client holds is not acquired within this time. */
+const STALL_MS = 10_000;
+/** One put in ten loses its reply, so this many handovers all but surely meet ErrMaybe in both acquire and release. */
+const MIN_ACQUISITIONS = 100;
+
+/** The test's record of one named lock. It fails the test as soon as two clients hold the lock. */
+class WatchedLock {
+  acquisitions = 0;
+  readonly #lab: Lab;
+  readonly #name: string;
+  #holder: number | null = null;
+  /** The latest put that returned ErrMaybe since the lock was last acquired. */
+  #doubt = "";
+
+  constructor(lab: Lab, name: string) {
+    this.#lab = lab;
+    this.#name = name;
+  }
+
+  /** Creates the handle of one client, with the subject's `makeLock`. */
+  handle(client: number, clerk: VersionedClerk): { acquire(): Promise<void>; release(): Promise<void> } {
+    const { subject, runtime } = this.#lab;
+    const lock = subject.solutions.makeLock(this.#observed(client, clerk), this.#name, { runtime });
+    return {
+      acquire: async () => {
+        await lock.acquire();
+        if (this.#holder !== null) {
+          const message = `client ${client} acquired the lock "${this.#name}" while client ${this.#holder} holds it`;
+          throw new LabError(`${message}${this.#doubt}`, "excludes");
+        }
+        this.#holder = client;
+        this.#doubt = "";
+        this.acquisitions++;
+      },
+      release: () => {
+        this.#holder = null;
+        const complain = (): string =>
+          `release() of client ${client} has not returned in ${STALL_MS / 1000} s${this.#doubt}`;
+        return within(this.#lab, STALL_MS, lock.release(), complain, "handsOver");
+      },
+    };
+  }
+
+  /** Awaits `acquiring`, which must succeed because the lock is free. */
+  whileFree(acquiring: Promise<void>): Promise<void> {
+    return within(this.#lab, STALL_MS, acquiring, () => this.stalled(), "handsOver");
+  }
+
+  stalled(): string {
+    return `no acquire() has returned in ${STALL_MS / 1000} s, although no client holds the lock "${this.#name}"${this.#doubt}`;
+  }
+
+  #observed(client: number, clerk: VersionedClerk): VersionedClerk {
+    return {
+      get: (key) => clerk.get(key),
+      put: async (key, value, version) => {
+        const result = await clerk.put(key, value, version);
+        if (result === "ErrMaybe") {
+          const call = `put(${key}, ${JSON.stringify(value)}, ${version})`;
+          this.#doubt = `. The ${call} of client ${client} returned ErrMaybe: read the key to learn whether it was applied`;
+        }
+        return result;
+      },
+    };
+  }
+}
+
+suiteLock.test("acquire and release (lock)", async (lab) => {
+  const cluster = new KVSrvCluster(lab);
+  const lock = new WatchedLock(lab, "l");
+  const [first, second] = [lock.handle(0, cluster.makeClerk()), lock.handle(1, cluster.makeClerk())];
+  await lock.whileFree(first.acquire());
+  const waiting = lab.spawn(() => second.acquire());
+  await lab.sleep(200);
+  await first.release();
+  await lock.whileFree(waiting);
+  await second.release();
+});
+
+suiteLock.test("one client holds two locks (lock)", async (lab) => {
+  const cluster = new KVSrvCluster(lab);
+  const [a, b] = [new WatchedLock(lab, "a"), new WatchedLock(lab, "b")];
+  const clerk = cluster.makeClerk();
+  const [ownA, ownB] = [a.handle(0, clerk), b.handle(0, clerk)];
+  await a.whileFree(ownA.acquire());
+  await b.whileFree(ownB.acquire());
+  const waitingForA = lab.spawn(() => a.handle(1, cluster.makeClerk()).acquire());
+  const waitingForB = lab.spawn(() => b.handle(2, cluster.makeClerk()).acquire());
+  await ownB.release();
+  await b.whileFree(waitingForB);
+  // Releasing one lock must not release the other.
+  await lab.sleep(200);
+  await ownA.release();
+  await a.whileFree(waitingForA);
+});
+
+function contentionTest(clients: number, unreliable: boolean): void {
+  const title = `${unreliable ? "unreliable net, " : ""}${clients === 1 ? "one lock client" : `${clients} lock clients`}`;
+  suiteLock.test(`${title} (lock)`, async (lab) => {
+    const cluster = new KVSrvCluster(lab, { unreliable });
+    const lock = new WatchedLock(lab, "l");
+    const end = lab.clock.now() + RUN_MS;
+    const minAcquisitions = unreliable ? MIN_ACQUISITIONS : 0;
+    const finished = new Set<number>();
+    for (let client = 0; client < clients; client++) {
+      const handle = lock.handle(client, cluster.makeClerk());
+      void lab.spawn(async () => {
+        while (lab.clock.now() < end || lock.acquisitions < minAcquisitions) {
+          await handle.acquire();
+          await lab.sleep(HOLD_MS);
+          await handle.release();
+          // Reliable calls take no time, so without a pause this client would always win the lock back.
+          await lab.sleep(lab.random.int(0, HOLD_MS));
+        }
+        finished.add(client);
+      });
+    }
+    for (let seen = 0, since = lab.clock.now(); finished.size < clients; await lab.sleep(100)) {
+      if (lock.acquisitions > seen) [seen, since] = [lock.acquisitions, lab.clock.now()];
+      // The extra second lets a release that hangs report itself first.
+      else if (lab.clock.now() - since > STALL_MS + 1000) throw new LabError(lock.stalled(), "handsOver");
+    }
+  });
+}
+
+for (const unreliable of [false, true]) for (const clients of [1, 10]) contentionTest(clients, unreliable);
