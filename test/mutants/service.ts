@@ -15,7 +15,7 @@ const WRITER = "kvraft/store/writer.ts";
 const reads = ["test/raft/reads.test.ts", "test/stories/reads.test.ts"];
 const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
 const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
-const machine = ["test/service/rsm.test.ts"];
+const machine = ["test/service/rsm.test.ts", "test/rsm.test.ts"];
 const limits = ["test/kvraft/limits.test.ts"];
 const NO_LIMITS = "the remaining capacity does not show in results on which all servers agree";
 

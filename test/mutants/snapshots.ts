@@ -8,7 +8,7 @@ const MAP = "kvraft/store/ordered-map.ts";
 const snapshots = ["test/raft/snapshot.test.ts", "test/raft/reconcile.test.ts", "test/stories/snapshots.test.ts"];
 const store = ["test/kvraft/store.test.ts", "test/kvraft/server.test.ts"];
 const clerks = ["test/kvraft/clerk-sessions.test.ts", "test/kvraft/clerk.test.ts"];
-const machine = ["test/service/rsm.test.ts"];
+const machine = ["test/service/rsm.test.ts", "test/rsm.test.ts"];
 
 const storeProperties = ["test/properties/store.test.ts"];
 const AT_ONCE = "the servers of the sweep read a snapshot to its end before they apply the next entry";

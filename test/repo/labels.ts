@@ -1,5 +1,5 @@
 /**
- * The labels that docs/testing.md gives to parts of the suite, and the files that hold all tests of each. To search the
+ * The labels that docs/labs.md and docs/testing.md give to parts of the suite, and the files that hold all tests of each. To search the
  * names of all tests for "2A" takes a minute, because every file must be loaded for that.
  */
 export const LABELS: Readonly<Record<string, readonly string[]>> = {
@@ -9,10 +9,13 @@ export const LABELS: Readonly<Record<string, readonly string[]>> = {
   "2D": ["test/2d.test.ts"],
   "3A": ["test/3a.test.ts"],
   "3B": ["test/3b.test.ts"],
+  kvsrv: ["test/kvsrv.test.ts"],
+  lock: ["test/lock.test.ts"],
+  rsm: ["test/rsm.test.ts"],
+  kv: ["test/kv.test.ts"],
   labrpc: ["test/labrpc/labrpc.test.ts", "test/labrpc/faults.test.ts"],
-  rsm: ["test/service/rsm.test.ts", "test/service/rsm-snapshots.test.ts"],
   checker: ["test/sim/checker.test.ts", "test/sim/checker-history.test.ts", "test/sim/checker-revisions.test.ts"],
-  Paxos: ["2a", "2b", "2c", "2d", "3a", "3b", "service/rsm"].map((name) => `test/${name}.test.ts`),
+  Paxos: ["2a", "2b", "2c", "2d", "3a", "3b", "rsm", "kv"].map((name) => `test/${name}.test.ts`),
 };
 
 /**

@@ -7,7 +7,7 @@ import { compileProgram, CompileError } from "../labs/own/compile.js";
 import { TestProcess } from "../labs/own/process.js";
 import { createProject } from "../labs/own/project.js";
 import { NEEDS, type Needs } from "../labs/own/subject.js";
-import { chooseTests, type Chosen } from "../labs/own/tests.js";
+import { chooseTests, OWN_SUITES, partsAfter, type Chosen } from "../labs/own/tests.js";
 import { SUITES } from "../labs/suites/index.js";
 import { InvalidArgumentError, setting, integer, boolean, type Resolved } from "../../runtime/index.js";
 import { addCommand, readFlags } from "./command.js";
@@ -31,9 +31,10 @@ const labFlags = {
 type LabFlags = Resolved<typeof labFlags>;
 
 const footer = `
-  kvraft lab init my-raft     create a project: a skeleton for your own Raft
+  kvraft lab init my-raft     create a project: a skeleton for each lab
   kvraft lab                  list all tests
   kvraft lab 2A               test raft.ts in this folder (3A and 3B: kv.ts)
+  kvraft lab kvsrv            a lab of 2025: kvsrv, lock, rsm, kv, 5A, 5B or 5C
   kvraft lab 2A src/raft.ts   test another file
   kvraft lab "basic agree"    run the tests whose name contains this
 
@@ -60,9 +61,7 @@ export function labCommand(program: Command, outside: Outside): void {
 }
 
 function listTests(): string {
-  return Object.values(SUITES)
-    .map(({ part, tests }) => [part, ...tests.map(({ title }) => `  ${title}`)].join("\n"))
-    .join("\n");
+  return OWN_SUITES.map(({ part, tests }) => [part, ...tests.map(({ title }) => `  ${title}`)].join("\n")).join("\n");
 }
 
 class LabRun {
@@ -154,12 +153,14 @@ function verdictLine(passed: number, { part, tests }: Chosen, file: string): str
   const count = tests.length;
   if (passed < count) return `${passed} of ${count} tests passed`;
   if (count < SUITES[part].tests.length) return count === 1 ? "passed" : `all ${count} tests passed`;
-  const parts = Object.keys(SUITES);
-  const next = parts[parts.indexOf(part) + 1];
+  // A project that an earlier release has created lacks the skeletons of some parts.
+  const next = file === "" ? partsAfter(part).filter((each) => existsSync((NEEDS[each] as Needs).file)) : [];
   const again = `npx kvraft lab ${part}${file && ` ${file}`} --seeds 20`;
   return [
     `${part} is done: all ${count} tests passed.`,
     `Rarer bugs need more seeds:      ${again}`,
-    ...(next === undefined || file !== "" ? [] : [`The next part:                   npx kvraft lab ${next}`]),
+    ...next.map(
+      (each, i) => `${(i === 0 ? "The next part:" : "Or, as in the course of 2025:").padEnd(33)}npx kvraft lab ${each}`,
+    ),
   ].join("\n");
 }

@@ -189,7 +189,7 @@ export class RecordedClerk implements VersionedClerk {
 
   /** Stores `value` whatever the key's version is. The first attempt uses `version`. */
   async overwrite(key: string, value: string, version: number): Promise<void> {
-    for (let tried = version; ; ) {
+    for (let tried = version; ;) {
       const result = await this.put(key, value, tried);
       if (result === "OK") return;
       const found = await this.get(key);

@@ -10,9 +10,10 @@ import {
   type Runtime,
   type Service,
 } from "../index.js";
+// To use the shipped Raft instead of yours, change "./raft.js" to "kvraft/labs".
 import { makeRaft } from "./raft.js";
 
-// The key/value service on top of your Raft (§8 of the paper). Parts: 3A the service, 3B snapshots. Finish 2D first.
+// The key/value service on top of your Raft (§8 of the paper). Parts: 3A the service, 3B snapshots.
 
 interface GetArgs {
   key: string;

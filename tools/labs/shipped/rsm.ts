@@ -1,19 +1,52 @@
-import { NotLeaderError } from "../../../consensus/index.js";
+import { type ApplyMsg, type LogOptions, NotLeaderError, type ReplicatedLog } from "../../../consensus/index.js";
 import { makeRaft as makeProductRaft } from "../../../raft/internal.js";
 import { LeadershipLostError, Rsm as ProductRsm, StoppedError, type ServerOptions } from "../../../service/internal.js";
 import type { Persister } from "../../../storage/index.js";
+import { Channel } from "../channel.js";
 import type { Rsm, StateMachine, SubmitResult } from "../contract-2025.js";
 import type { KVServerOptions, Raft, RaftOptions } from "../contract.js";
 
 /** Starts the shipped solution of the labs 2A to 2D: kvraft's own Raft. It needs the persister that the tests pass. */
 export function makeRaft({ peers, me, persister, runtime }: RaftOptions): Raft {
-  return makeProductRaft({ peers, me, persister: persister as Persister, runtime });
+  return makeVisibleRaft({ peers, me, persister: persister as Persister, runtime });
 }
 
 /** Starts the shipped solution of the lab `rsm`, on the shipped Raft. It needs the persister that the tests pass. */
 export function makeRsm<Op, Result>(options: KVServerOptions, machine: StateMachine<Op, Result>): Rsm<Op, Result> {
   const { servers, me, persister, maxRaftState, runtime } = options;
-  return adaptRsm({ servers, me, persister: persister as Persister, maxRaftState, runtime }, machine);
+  return adaptRsm(
+    { servers, me, persister: persister as Persister, maxRaftState, runtime, engine: makeVisibleRaft },
+    machine,
+  );
+}
+
+/** A channel that passes on the messages of another one, and reports each to `onSend`. */
+class Relay extends Channel<ApplyMsg> {
+  readonly #source: AsyncIterable<ApplyMsg>;
+
+  constructor(source: AsyncIterable<ApplyMsg>) {
+    super();
+    this.#source = source;
+  }
+
+  override async *[Symbol.asyncIterator](): AsyncGenerator<ApplyMsg, undefined> {
+    for await (const message of this.#source) {
+      this.onSend(message);
+      yield message;
+    }
+  }
+}
+
+/** Starts kvraft's Raft with a `Channel` as its applyCh. The report of a failed test can see only what such a channel carries. */
+function makeVisibleRaft(options: LogOptions): ReplicatedLog {
+  const raft = makeProductRaft(options);
+  const applyCh = new Relay(raft.applyCh);
+  return new Proxy(raft, {
+    get(target, name) {
+      const member: unknown = name === "applyCh" ? applyCh : Reflect.get(target, name);
+      return typeof member === "function" ? member.bind(target) : member;
+    },
+  });
 }
 
 /** Starts kvraft's own replicated state machine behind the lab's interface. */

@@ -64,22 +64,21 @@ suiteKvsrv.test("memory use with many put clients (kvsrv)", async (lab) => {
 suiteKvsrv.test("one client, unreliable net (kvsrv)", async (lab) => {
   const clerk = new VersionedHistory(lab).record(new KVSrvCluster(lab, { unreliable: true }).makeClerk());
   let maybes = 0;
-  // One put in ten loses its reply. The course's 100 puts could all be lucky, which for 300 is as good as impossible.
-  const puts = 300;
+  // One put in ten loses its reply. The course's 100 puts could all be lucky, which for 200 is as good as impossible.
+  const puts = 200;
   for (let version = 0; version < puts; version++) {
-    const first = await clerk.put("k", `first at ${version}`, version);
-    let result = first;
-    if (first === "ErrMaybe") maybes++;
-    // The only client's put must have been applied, so the server refuses any further put at that version.
-    for (let again = 1; result === "ErrMaybe"; again++) {
-      if (again > 50) throw new LabError(`50 puts in a row at version ${version} returned ErrMaybe`, "maybe");
-      result = await clerk.put("k", `repeat ${again} at ${version}`, version);
-      if (result === "OK") {
-        const problem = `put(k) at version ${version} returned ErrMaybe although the server had not applied it`;
-        throw new LabError(`${problem}; resend a put until the server replies`, "maybe");
-      }
+    const value = `value ${version}`;
+    const result = await clerk.put("k", value, version);
+    // This is the only client, and it resends until the server replies. So the put has been applied, whatever it returned.
+    if ((await clerk.get("k")).version === version) {
+      const problem = `put(k) at version ${version} returned ${result}, and the server has not applied it`;
+      throw new LabError(`${problem}; resend a put until the server replies`, "maybe");
     }
-    await clerk.check("k", `first at ${version}`, version + 1);
+    if (result === "ErrMaybe") {
+      maybes++;
+      await clerk.expectPut("k", "repeated", version, "ErrVersion", "ErrMaybe");
+    }
+    await clerk.check("k", value, version + 1);
   }
   if (maybes === 0) throw new LabError(`none of ${puts} puts returned ErrMaybe, although replies were lost`, "maybe");
 });

@@ -8,6 +8,8 @@ export const suiteLock = new Suite("lock");
 
 const RUN_MS = 2000;
 const HOLD_MS = 10;
+/** A handover on the unreliable network takes about 100 ms. After the course's 10 ms, a stolen lock would rarely still be held. */
+const LONG_HOLD_MS = 300;
 /** A test fails if a lock that no client holds is not acquired within this time. */
 const STALL_MS = 10_000;
 /** One put in ten loses its reply, so this many handovers all but surely meet ErrMaybe in both acquire and release. */
@@ -117,7 +119,7 @@ function contentionTest(clients: number, unreliable: boolean): void {
       void lab.spawn(async () => {
         while (lab.clock.now() < end || lock.acquisitions < minAcquisitions) {
           await handle.acquire();
-          await lab.sleep(HOLD_MS);
+          await lab.sleep(unreliable ? lab.random.int(HOLD_MS, LONG_HOLD_MS) : HOLD_MS);
           await handle.release();
           // Reliable calls take no time, so without a pause this client would always win the lock back.
           await lab.sleep(lab.random.int(0, HOLD_MS));
