@@ -19,11 +19,6 @@ const simulated: TestUserConfig = {
   isolate: false,
   // The default leaves one core idle, which is half of a small machine.
   maxWorkers: "100%",
-  // A simulation allocates mostly short-lived objects, so a larger young generation saves garbage collections. Threads
-  // refuse these flags.
-  execArgv: process.argv.some((arg) => /^(--pool=)?threads$/.test(arg))
-    ? []
-    : ["--min-semi-space-size=64", "--max-semi-space-size=64"],
   // These limits only end tests that hang, so they leave room for a machine that is several times slower.
   testTimeout: 120_000,
   hookTimeout: 60_000,
