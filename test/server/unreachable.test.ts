@@ -69,10 +69,13 @@ test("the client of a custom state machine waits for a leader, as the Clerk does
     snapshot: () => [],
     restore: () => {},
   };
-  const nodes = await TestNodes.prepare(1, { groups: [], stateMachines: { sum: machine } });
+  // A single node may elect itself before its start resolves. One of two has no leader until the other starts.
+  const nodes = await TestNodes.prepare(2, { groups: [], stateMachines: { sum: machine } });
   const node = await nodes.start(1);
   expect(node.leaderOf("sum")).toBeNull();
-  expect(await node.rsm("sum").read(() => "led")).toBe("led");
+  // Only the leader can read, so the second node's election timeout is long.
+  const [result] = await Promise.all([node.rsm("sum").read(() => "led"), nodes.start(2, { timeout: 30_000 })]);
+  expect(result).toBe("led");
 
   const more = await TestNodes.prepare(3, { groups: [], stateMachines: { sum: machine } });
   const lonely = await more.start(1);
