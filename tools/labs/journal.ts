@@ -2,6 +2,9 @@ import type { ApplyMsg } from "../../consensus/index.js";
 import type { CallObserver, ObservedCall, RemoteError } from "../../labrpc/internal.js";
 import type { Clock } from "../../runtime/index.js";
 import type { Raft } from "./contract.js";
+import type { Fact, Seen } from "./facts.js";
+
+export { nameOf, pathOf, type Fact } from "./facts.js";
 
 /** What a journal sees of a cluster. */
 export interface Watched {
@@ -21,28 +24,6 @@ export interface Sight {
   applied: number;
 }
 
-type Seen =
-  | { readonly type: "sent"; readonly call: ObservedCall }
-  | { readonly type: "arrived"; readonly call: ObservedCall }
-  | { readonly type: "answered"; readonly call: ObservedCall }
-  | { readonly type: "replied"; readonly call: ObservedCall; readonly reply: Uint8Array | RemoteError }
-  | { readonly type: "lost"; readonly call: ObservedCall; readonly why: string }
-  | { readonly type: "started"; readonly server: number }
-  | { readonly type: "crashed"; readonly server: number }
-  | { readonly type: "sides"; readonly sides: readonly number[] }
-  | { readonly type: "state"; readonly server: number; readonly term: number; readonly isLeader: boolean }
-  | { readonly type: "applied"; readonly server: number; readonly msg: ApplyMsg }
-  | {
-      readonly type: "invoked";
-      readonly client: number;
-      readonly f: string;
-      readonly key: string;
-      readonly value: string;
-    }
-  | { readonly type: "returned"; readonly invoked: Fact; readonly value: string };
-
-export type Fact = Seen & { readonly at: number };
-
 /**
  * What happened in a run, as far as it can be seen from outside: calls, states, commands applied. It keeps what there is
  * and describes nothing, so a run that passes loses no time by it.
@@ -52,6 +33,8 @@ export class Journal implements CallObserver {
   readonly servers: Sight[];
   /** A server that leads has been given a command. */
   hasCommands = false;
+  /** Called with each fact as soon as it is recorded. */
+  onFact: (fact: Fact) => void = () => {};
   readonly #clock: Clock;
   readonly #cluster: Watched;
 
@@ -70,6 +53,7 @@ export class Journal implements CallObserver {
   #note(seen: Seen): Fact {
     const fact = { ...seen, at: this.#clock.now() };
     this.facts.push(fact);
+    this.onFact(fact);
     return fact;
   }
 
@@ -125,6 +109,13 @@ export class Journal implements CallObserver {
     this.#note({ type: "applied", server, msg });
   }
 
+  /** Records that `start()` of a server has accepted a command at `index`. */
+  accepted(server: number, index: number): void {
+    this.look();
+    this.hasCommands = true;
+    this.#note({ type: "accepted", server, index });
+  }
+
   invoked(client: number, f: string, key: string, value: string): Fact {
     return this.#note({ type: "invoked", client, f, key, value });
   }
@@ -141,15 +132,4 @@ function stateOf(raft: Raft, before: Sight): { term: number; isLeader: boolean }
   } catch {
     return before;
   }
-}
-
-/** Servers and clients by the names that a cluster gives to their ends: "0>2#17", "c0>2#18". */
-export function pathOf(call: ObservedCall): { from: number; to: number; isClient: boolean } {
-  const [, client = "", from, to] = /^(c?)(\d+)>(\d+)/.exec(call.end.name) as RegExpExecArray;
-  return { from: Number(from), to: Number(to), isClient: client !== "" };
-}
-
-/** "RequestVote" of "Raft.RequestVote". */
-export function nameOf(call: ObservedCall): string {
-  return call.method.slice(call.method.lastIndexOf(".") + 1);
 }

@@ -1,20 +1,11 @@
 import type { Network } from "../../labrpc/internal.js";
 import { forkRandom, type Clock, type Random, type Runtime } from "../../runtime/index.js";
 import { Journal, type Watched } from "./journal.js";
-import type { Promised } from "./promises.js";
+import { LabError } from "./lab-error.js";
+import { SafetyMonitor } from "./safety.js";
 import { titleFor, type Subject } from "./subjects.js";
 
-/** A check of a lab test did not hold. */
-export class LabError extends Error {
-  override name = "LabError";
-  /** What every Raft or store promises, and this one did not keep. */
-  readonly broken: Promised | undefined;
-
-  constructor(message: string, broken?: Promised, options?: ErrorOptions) {
-    super(message, options);
-    this.broken = broken;
-  }
-}
+export { LabError };
 
 /** What a cluster reports for the line of a passed test, and how it is taken down. */
 export interface Meter {
@@ -98,12 +89,25 @@ export class Lab {
     return running;
   }
 
-  /** Writes down what the cluster does, where the run is to be told later. */
-  watch(cluster: Watched & { readonly network: Network }, size: number): void {
-    if (!this.#keepsJournal) return;
-    this.journal = new Journal(this.clock, cluster, size);
-    cluster.network.observe(this.journal);
-    this.journal.look();
+  /**
+   * If the run keeps a journal, records what the cluster does and checks Raft's safety rules after each event. Returns the
+   * cluster's journal, or null.
+   */
+  watch(cluster: Watched & { readonly network: Network }, size: number): Journal | null {
+    if (!this.#keepsJournal) return null;
+    const journal = new Journal(this.clock, cluster, size);
+    const monitor = new SafetyMonitor([...journal.servers.keys()]);
+    journal.onFact = (fact) => {
+      const violation = this.#over || !this.subject.isRaft ? null : monitor.check(fact);
+      if (violation === null) return;
+      // The report must show this cluster, even if the test has started another since.
+      this.journal = journal;
+      this.fail(violation);
+    };
+    this.journal = journal;
+    cluster.network.observe(journal);
+    journal.look();
+    return journal;
   }
 
   /** Waits on the run's clock. Once the run is over it throws, so that tasks left behind come to an end. */
@@ -142,6 +146,7 @@ export class Lab {
   }
 
   async finish(): Promise<void> {
+    this.journal?.look();
     this.#over = true;
     for (const meter of this.#meters) await meter.shutdown();
   }

@@ -2,9 +2,13 @@
 export const PROMISES = {
   elects: "A majority of servers that reach each other elects a leader, within 5 seconds (§5.2).",
   oneLeader: "Election Safety: a term has at most one leader (Figure 3, §5.2).",
+  oneVote: "A server votes for at most one candidate in a term, also across a restart (Figure 2: votedFor).",
+  termsGrow: "A server's term never decreases, also across a restart (Figure 2: currentTerm).",
+  staysLeader: "Without failures, heartbeats keep the followers from starting elections (§5.2).",
   needsMajority: "Only a server with the votes of a majority leads (§5.2).",
   sharesTerm: "Servers that exchange messages come to the same term (§5.1).",
   upToDate: "A server votes only for candidates whose log is at least as up-to-date as its own (§5.4.1).",
+  keepsCommitted: "Leader Completeness: every later leader has each committed entry in its log (Figure 3, §5.4).",
   sameLogs: "State Machine Safety: no two servers apply different commands at the same index (Figure 3).",
   inOrder: "A server applies each index once, in order, starting at 1 or after its snapshot (Figure 2: lastApplied).",
   agrees: "A majority of servers that reach each other commits what their leader is given (§5.3).",

@@ -2,6 +2,8 @@ import type { Network } from "../../labrpc/internal.js";
 import type { ApplyMsg } from "../../consensus/index.js";
 import { CommitRecord, encodeSnapshot, type Value } from "./commit-record.js";
 import type { Raft } from "./contract.js";
+import type { Interceptor } from "./interceptor.js";
+import type { Journal } from "./journal.js";
 import { type Lab, LabError, type Meter } from "./lab.js";
 import { ServiceCluster, type Node, type NodeContext } from "./service-cluster.js";
 
@@ -14,6 +16,8 @@ export interface RaftClusterOptions {
   unreliable?: boolean;
   /** Take snapshots while applying, and start from the persisted one. Default: no snapshots at all. */
   snapshots?: boolean;
+  /** Lets a directed scenario delay the servers' messages and timers. */
+  interceptor?: Interceptor;
 }
 
 const NOT_LEADING = { index: -1, term: 0, isLeader: false } as const;
@@ -30,17 +34,21 @@ export class RaftCluster implements Meter {
   readonly #record: CommitRecord;
   readonly #appliers: Promise<void>[] = [];
   readonly #cluster: ServiceCluster<Node>;
+  readonly #interceptor: Interceptor | undefined;
+  readonly #journal: Journal | null;
 
   constructor(lab: Lab, options: RaftClusterOptions) {
     this.servers = options.servers;
     this.#lab = lab;
     this.#snapshots = options.snapshots ?? false;
+    this.#interceptor = options.interceptor;
     this.#record = new CommitRecord(this.servers, lab.subject);
     this.#cluster = new ServiceCluster(lab.runtime, this.servers, (context) => this.#startNode(context));
     this.net.reliable(!options.unreliable);
     this.net.longDelays(true);
     lab.addMeter(this);
-    lab.watch(this.#cluster, this.servers);
+    this.#journal = lab.watch(this.#cluster, this.servers);
+    if (this.#journal) this.#interceptor?.report(this.net, this.#journal);
   }
 
   get net(): Network {
@@ -64,7 +72,8 @@ export class RaftCluster implements Meter {
     // The service loads its snapshot before Raft exists: what Raft then delivers must continue right after it.
     this.#check(this.#record.begin(me, this.#snapshots ? persister.readSnapshot() : null));
     const onFailure = (error: Error): void => this.#lab.fail(error);
-    const raft = this.#lab.subject.make({ peers, me, persister, runtime: this.#lab.runtime, onFailure });
+    const outside = this.#interceptor?.wrap(me, peers) ?? { peers, runtime: this.#lab.runtime };
+    const raft = this.#lab.subject.make({ ...outside, me, persister, onFailure });
     this.#appliers.push(this.#lab.spawn(() => this.#apply(me, raft)));
     return { raft, kill: () => raft.kill() };
   }
@@ -93,6 +102,11 @@ export class RaftCluster implements Meter {
     this.#cluster.connect(i, false);
   }
 
+  /** Connects these servers, and disconnects all others. */
+  connectOnly(members: readonly number[]): void {
+    for (const i of this.all) this.#cluster.connect(i, members.includes(i));
+  }
+
   isConnected(i: number): boolean {
     return this.#cluster.isConnected(i);
   }
@@ -101,7 +115,7 @@ export class RaftCluster implements Meter {
 
   async #apply(i: number, raft: Raft): Promise<void> {
     for await (const msg of raft.applyCh) {
-      if (this.#cluster.nodes[i]?.raft === raft) this.#lab.journal?.applied(i, msg);
+      if (this.#cluster.nodes[i]?.raft === raft) this.#journal?.applied(i, msg);
       if (this.#cluster.nodes[i]?.raft === raft) this.#check(this.#applied(i, raft, msg));
       // One message may be in flight while its server is killed; it still must not contradict anybody.
       else if (msg.type === "command") this.#check(this.#record.agrees(i, msg));
@@ -168,7 +182,7 @@ export class RaftCluster implements Meter {
   /** Proposes to server i; one that is down accepts nothing. */
   start(i: number, command: Value): { index: number; term: number; isLeader: boolean } {
     const started = this.#cluster.nodes[i]?.raft.start(command) ?? NOT_LEADING;
-    if (started.isLeader && this.#lab.journal) this.#lab.journal.hasCommands = true;
+    if (started.isLeader) this.#journal?.accepted(i, started.index);
     return started;
   }
 
@@ -245,6 +259,11 @@ export class RaftCluster implements Meter {
   /** The largest persisted Raft state, in bytes, without the snapshot. */
   logSize(): number {
     return this.#cluster.logSize();
+  }
+
+  /** Crashes all servers, so that a test can go on with another cluster. */
+  crashAll(): void {
+    for (const i of this.all) this.crash1(i);
   }
 
   async shutdown(): Promise<void> {

@@ -32,7 +32,7 @@ export function explain(error: unknown, places: readonly Place[], journal: Journ
   lines.push(...describePlaces(places));
   // An exception says by itself what is wrong.
   if (journal === null || places.length > 0) return lines;
-  const hints = hintsOf(journal);
+  const hints = hintsOf(journal, error);
   if (hints.length > 0) lines.push("", "  Look here first:", ...hints.map((hint) => `    - ${hint}`));
   lines.push("", `  The servers after ${seconds(journal.now)} s:`);
   lines.push(...journal.servers.map((sight, server) => `    S${server}  ${describeServer(sight, journal)}`));

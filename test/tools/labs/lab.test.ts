@@ -44,7 +44,7 @@ test("a new project fails, with instructions on how to begin", () => {
   expect(output).toContain("expected one leader, got none in 5 s");
   expect(output).toContain("Promise broken: A majority of servers that reach each other elects a leader");
   expect(output).toContain("No server has called another.");
-  expect(output).toContain("0 of 3 tests passed");
+  expect(output).toContain("0 of 7 tests passed");
   expect(output).not.toMatch(/at .*labs\//);
   expect(lab("init", "my-raft")).toMatchObject({ status: 2 });
 });

@@ -1,6 +1,7 @@
 import { ELECTION_MS, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
 import { Suite } from "../test.js";
+import { bareMajority, staleVotes, stableLeader, twoCandidates } from "./directed-elections.js";
 
 export const suite2A = new Suite("2A");
 
@@ -54,3 +55,9 @@ suite2A.test("multiple elections (2A)", async (lab) => {
   }
   await cluster.checkOneLeader();
 });
+
+// These tests are kvraft's own. The official ones above rarely or never provoke the mistakes that they catch.
+suite2A.test("extra: a leader stays until it is deposed (2A)", stableLeader);
+suite2A.test("extra: a bare majority elects, one server fewer does not (2A)", bareMajority);
+suite2A.test("extra: two candidates in one term (2A)", (lab) => twoCandidates(lab, "stays up"), { isRaftOnly: true });
+suite2A.test("extra: votes that arrive a term late (2A)", staleVotes, { isRaftOnly: true });

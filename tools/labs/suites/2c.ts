@@ -1,5 +1,6 @@
 import { chance } from "../../sweep/index.js";
 import type { Value } from "../commit-record.js";
+import { twoCandidates } from "./directed-elections.js";
 import { figure8 } from "./figure8.js";
 import { ELECTION_MS, type Lab, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
@@ -79,6 +80,14 @@ suite2C.test("partitioned leader and one follower crash, leader restarts (2C)", 
   await cluster.one(104, servers, true);
 });
 
+// The next two tests are kvraft's own. They precede the random ones, which rarely catch the same mistakes and explain less.
+suite2C.test("extra: a voter restarts between two candidates (2C)", (lab) => twoCandidates(lab, "restarts"), {
+  isRaftOnly: true,
+});
+
+// The steps depend on Raft's election rule. For Paxos, test/paxos/stories.test.ts covers the same situation.
+suite2C.test("extra: Figure 8, directed (2C)", figure8, { isRaftOnly: true });
+
 /** Mostly too short a time for anything to commit, sometimes long enough for an election. */
 async function pauseOfFigure8(lab: Lab): Promise<void> {
   await lab.sleep(chance(lab.random, 0.1) ? lab.random.int(0, ELECTION_MS / 2 - 1) : lab.random.int(0, 12));
@@ -106,10 +115,6 @@ suite2C.test("Figure 8 (2C)", async (lab) => {
   for (const i of cluster.all) if (!cluster.isRunning(i)) restart(cluster, i);
   await cluster.one(randomCommand(lab.random), servers, true);
 });
-
-// Its steps follow the terms of entries and Raft's rule on who may be elected. What Paxos does at the same places: it votes
-// anew for the value of the highest ballot, which test/paxos/stories.test.ts has.
-suite2C.test("Figure 8, directed (2C)", figure8, { isRaftOnly: true });
 
 suite2C.test("unreliable agreement (2C)", async (lab) => {
   const servers = 5;

@@ -1,5 +1,6 @@
 import { type Lab, LabError } from "../lab.js";
 import { RaftCluster } from "../raft-cluster.js";
+import { PERSIST_LOG } from "../safety.js";
 
 /** The entry of term 2 in the figure, the one of S5 in term 3, and those of the later leaders. */
 const OLD = 2;
@@ -22,13 +23,10 @@ interface Cast {
  * entries of earlier terms by counting their copies passes them; here it fails.
  */
 export async function figure8(lab: Lab): Promise<void> {
-  await figure8d(await upToC(lab));
+  const first = await upToC(lab);
+  await figure8d(first);
+  first.cluster.crashAll();
   await figure8e(await upToC(lab));
-}
-
-function only(cluster: RaftCluster, members: readonly number[]): void {
-  for (const i of cluster.all) cluster.disconnect(i);
-  for (const i of members) cluster.connect(i);
 }
 
 function propose(cluster: RaftCluster, i: number, command: number, expectedIndex: number): void {
@@ -44,7 +42,9 @@ async function untilStored(lab: Lab, cluster: RaftCluster, i: number, before: nu
     if (cluster.stateSize(i) > before) return;
     await lab.sleep(20);
   }
-  throw new LabError(`figure 8: server ${i} has not stored the entry that its leader has, after 2 s`, "persists");
+  throw new LabError(`figure 8: server ${i} has not stored the entry that its leader has, after 2 s`, "persists", {
+    hint: PERSIST_LOG,
+  });
 }
 
 function expectLog(cluster: RaftCluster, index: number, expected: number): void {
@@ -64,16 +64,13 @@ async function upToC(lab: Lab): Promise<Cast> {
   // (a) S1 leads and gets its entry to S2 only.
   const a = await cluster.checkOneLeader();
   const b = (a + 1) % 5;
-  only(cluster, [a, b]);
+  cluster.connectOnly([a, b]);
   const sizeOfB = cluster.stateSize(b);
   propose(cluster, a, OLD, 2);
   await untilStored(lab, cluster, b, sizeOfB);
 
   // (b) S1 crashes. S5 is elected by S3 and S4, and accepts another entry at index 2, which gets to nobody.
-  only(
-    cluster,
-    cluster.all.filter((i) => i !== a && i !== b),
-  );
+  cluster.connectOnly(cluster.all.filter((i) => i !== a && i !== b));
   cluster.crash1(a);
   const s5 = await cluster.checkOneLeader();
   cluster.disconnect(s5);
@@ -85,7 +82,7 @@ async function upToC(lab: Lab): Promise<Cast> {
   cluster.crash1(s5);
   cluster.start1(a);
   const sizeOfS3 = cluster.stateSize(s3);
-  only(cluster, [a, b, s3]);
+  cluster.connectOnly([a, b, s3]);
   const s1 = await cluster.checkOneLeader();
   if (s1 === s3) throw new LabError("figure 8: the server with the shorter log was elected", "upToDate");
   await untilStored(lab, cluster, s3, sizeOfS3);
@@ -103,7 +100,7 @@ async function upToC(lab: Lab): Promise<Cast> {
 async function figure8d({ cluster, s1, s2, s3, s4, s5 }: Cast): Promise<void> {
   cluster.crash1(s1);
   cluster.start1(s5);
-  only(cluster, [s3, s4, s5]);
+  cluster.connectOnly([s3, s4, s5]);
   const leader = await cluster.checkOneLeader();
   if (leader !== s5)
     throw new LabError(`figure 8 (d): server ${leader} was elected, whose log is out of date`, "upToDate");
@@ -123,7 +120,7 @@ async function figure8e({ cluster, s1, s2, s3, s4, s5 }: Cast): Promise<void> {
   expectLog(cluster, 2, OLD);
   cluster.crash1(s1);
   cluster.start1(s5);
-  only(cluster, [s3, s4, s5]);
+  cluster.connectOnly([s3, s4, s5]);
   const leader = await cluster.checkOneLeader();
   if (leader !== s3)
     throw new LabError(`figure 8 (e): server ${leader} was elected, whose log is out of date`, "upToDate");

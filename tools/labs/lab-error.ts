@@ -1,0 +1,16 @@
+import type { Promised } from "./promises.js";
+
+/** A check of a lab test did not hold. */
+export class LabError extends Error {
+  override name = "LabError";
+  /** The guarantee that the implementation has violated. */
+  readonly broken: Promised | undefined;
+  /** The likely mistake, if the failed check knows it. It replaces the hints that are derived from the journal. */
+  readonly hint: string | undefined;
+
+  constructor(message: string, broken?: Promised, options?: ErrorOptions & { readonly hint?: string }) {
+    super(message, options);
+    this.broken = broken;
+    this.hint = options?.hint;
+  }
+}

@@ -1,0 +1,200 @@
+// Checks Raft's safety rules on one group after each event of a run, as far as they can be observed from outside.
+//
+// A violation fails the student's test, so every check is conservative: it relies on getState(), on the messages that were
+// delivered and on what was applied, and it accuses only if no correct Raft could have behaved in that way. The hints are
+// best guesses at the cause.
+import { ballotsOf, Elections } from "./elections.js";
+import { pathOf, type Fact, type FactOf } from "./facts.js";
+import { LabError } from "./lab-error.js";
+
+interface Member {
+  term: number;
+  isLeader: boolean;
+  isUp: boolean;
+  /** The highest term in which the server has led or delivered a reply. It must have persisted that term. */
+  durableTerm: number;
+  boots: number;
+}
+
+/** A vote, or a victory that implies votes. */
+interface Choice {
+  readonly candidate: number;
+  /** By voter, how often it had been started at the time. */
+  readonly voters: ReadonlyMap<number, number>;
+}
+
+interface Committed {
+  readonly msg: Extract<FactOf<"applied">["msg"], { type: "command" }>;
+  /** The first server that applied the entry, and its term then. The entry was committed in that term or before. */
+  readonly server: number;
+  readonly inTerm: number;
+}
+
+export class SafetyMonitor {
+  readonly #elections: Elections;
+  readonly #members = new Map<number, Member>();
+  /** By term. */
+  readonly #leaders = new Map<number, Choice>();
+  /** By voter and term. */
+  readonly #votes = new Map<string, Choice>();
+  /** By index. */
+  readonly #committed = new Map<number, Committed>();
+
+  constructor(members: readonly number[]) {
+    this.#elections = new Elections(members);
+    for (const server of members) {
+      this.#members.set(server, { term: 0, isLeader: false, isUp: false, durableTerm: 0, boots: 0 });
+    }
+  }
+
+  /** Takes the next fact of the journal, and returns the violation that it shows, or null. */
+  check(fact: Fact): LabError | null {
+    if (!this.#elections.concerns(fact)) return null;
+    this.#elections.add(fact);
+    if (fact.type === "state") return this.#checkState(fact);
+    if (fact.type === "sent") return this.#checkRestored(pathOf(fact.call).from);
+    if (fact.type === "arrived") return this.#checkRestored(pathOf(fact.call).to);
+    if (fact.type === "answered") return this.#checkReply(fact);
+    if (fact.type === "accepted") return this.#checkAccepted(fact);
+    if (fact.type === "applied") return this.#checkApplied(fact);
+    if (fact.type === "started") this.#member(fact.server).boots++;
+    if (fact.type === "started" || fact.type === "crashed") {
+      Object.assign(this.#member(fact.server), { term: 0, isLeader: false, isUp: fact.type === "started" });
+    }
+    return null;
+  }
+
+  #member(server: number): Member {
+    return this.#members.get(server) as Member;
+  }
+
+  #choice(candidate: number, voters: readonly number[]): Choice {
+    return { candidate, voters: new Map(voters.map((voter) => [voter, this.#member(voter).boots])) };
+  }
+
+  #checkState({ server, term, isLeader }: FactOf<"state">): LabError | null {
+    const member = this.#member(server);
+    const before = { ...member };
+    Object.assign(member, { term, isLeader });
+    if (term < before.term) {
+      return new LabError(`S${server} went back from term ${before.term} to term ${term}`, "termsGrow", {
+        hint: "Adopt a message's term only if it is higher than currentTerm, and reject a request with a lower one (§5.1).",
+      });
+    }
+    if (!isLeader || this.#leaders.get(term)?.candidate === server) return null;
+    member.durableTerm = Math.max(member.durableTerm, term);
+    if (before.isLeader && this.#elections.campaigns.every((each) => each.candidate !== server || each.term !== term)) {
+      return new LabError(`S${server} leads term ${term}, in which it was never a candidate`, "needsMajority", {
+        hint: `S${server} led term ${before.term} and adopted term ${term}, but did not step down. A server that sees a higher term becomes a follower (§5.1).`,
+      });
+    }
+    return this.#checkVictory(server, term);
+  }
+
+  #checkVictory(server: number, term: number): LabError | null {
+    const voters = [server, ...this.#elections.possibleVoters(server, term)];
+    if (voters.length < this.#elections.quorum) {
+      const message = `S${server} leads term ${term} with at most ${voters.length} of ${this.#members.size} votes`;
+      return new LabError(message, "needsMajority", { hint: this.#explainMinority(server, term, voters) });
+    }
+    const second = this.#choice(server, voters);
+    const first = this.#leaders.get(term);
+    this.#leaders.set(term, second);
+    if (first === undefined) return this.#checkVote(server, term, server);
+    const message = `term ${term} has two leaders: S${first.candidate} and S${server}`;
+    // Two majorities always share a server.
+    const voter = voters.findLast((each) => first.voters.has(each)) as number;
+    const hint = `Count only the replies that grant a vote. ${explainSecondVote(voter, first, second)}`;
+    return new LabError(message, "oneLeader", { hint });
+  }
+
+  #explainMinority(server: number, term: number, voters: readonly number[]): string {
+    const { campaigns, quorum } = this.#elections;
+    const previous = campaigns.findLast((each) => each.candidate === server && each.term < term);
+    const ballots = previous === undefined || previous.isWon ? [] : ballotsOf(previous);
+    const stale = ballots.find(({ voter, isGranted }) => isGranted !== false && !voters.includes(voter));
+    return stale === undefined
+      ? `A majority of ${this.#members.size} servers is ${quorum}: require more than peers.length / 2 votes, and count each voter once.`
+      : `S${server} seems to have counted a stale vote, which S${stale.voter} gave in term ${stale.term}. After each await, check that the term is still that of the request, and count each election's votes afresh.`;
+  }
+
+  /** A server may load its state asynchronously, so its term is checked only when it takes part in a call. */
+  #checkRestored(server: number): LabError | null {
+    const { term, durableTerm, isUp } = this.#member(server);
+    if (!isUp || term >= durableTerm) return null;
+    return new LabError(`S${server} was in term ${durableTerm}, and restarted in term ${term}`, "termsGrow", {
+      hint: "Persist currentTerm whenever it changes, before you reply or request votes, and restore it in makeRaft.",
+    });
+  }
+
+  #checkReply({ call }: FactOf<"answered">): LabError | null {
+    const member = this.#member(pathOf(call).to);
+    member.durableTerm = Math.max(member.durableTerm, this.#elections.termOf(call) ?? 0);
+    const campaign = this.#elections.campaignOf(call);
+    const ballot = campaign?.requests.get(call);
+    if (!campaign || !ballot?.isCertain || !ballot.isGranted || ballot.term !== campaign.term) return null;
+    return this.#checkVote(ballot.voter, campaign.term, campaign.candidate);
+  }
+
+  #checkVote(voter: number, term: number, candidate: number): LabError | null {
+    const second = this.#choice(candidate, [voter]);
+    const first = this.#votes.get(`${voter} ${term}`) ?? second;
+    this.#votes.set(`${voter} ${term}`, first);
+    if (first.candidate === candidate) return null;
+    const message = `S${voter} voted for S${first.candidate} and for S${candidate} in term ${term}`;
+    return new LabError(message, "oneVote", { hint: explainSecondVote(voter, first, second) });
+  }
+
+  #checkAccepted({ server, index }: FactOf<"accepted">): LabError | null {
+    const { term, isLeader } = this.#member(server);
+    if (!isLeader) {
+      return new LabError(`S${server} accepted a command although it does not lead`, "needsMajority", {
+        hint: "On a follower or candidate, start() must leave the log alone and return isLeader: false.",
+      });
+    }
+    const committed = this.#committed.get(index);
+    // A deposed leader may reuse an index that its successor has committed.
+    if (committed === undefined || committed.inTerm > term) return null;
+    const message = `a committed entry is lost: S${committed.server} applied index ${index}, but S${server}, the leader of term ${term}, puts a new command there`;
+    const appends = "A leader only appends to its log, and start() returns the index of the new entry.";
+    return new LabError(message, "keepsCommitted", {
+      hint: committed.msg.term === term ? appends : this.#explainLoss(server),
+    });
+  }
+
+  #explainLoss(leader: number): string {
+    const hasRestarts = [...this.#members.values()].some(({ boots }) => boots > 1);
+    return hasRestarts
+      ? `The entry may have been lost in a restart. ${PERSIST_LOG}`
+      : `S${leader} was elected without the committed entry. ${UP_TO_DATE}`;
+  }
+
+  #checkApplied({ server, msg }: FactOf<"applied">): LabError | null {
+    if (msg.type !== "command") return null;
+    const first = this.#committed.get(msg.index) ?? { msg, server, inTerm: this.#member(server).term };
+    this.#committed.set(msg.index, first);
+    // Log Matching makes an entry's term its identity. Commands are not compared, because a service may modify its own.
+    if (first.msg.term === msg.term) return null;
+    const message = `at index ${msg.index}, S${first.server} applied an entry of term ${first.msg.term} and S${server} one of term ${msg.term}`;
+    const isMislabeled = first.msg.command === msg.command && msg.term === this.#member(server).term;
+    if (isMislabeled)
+      return new LabError(message, "sameLogs", { hint: "Send the entry's own term to applyCh, not currentTerm." });
+    if (!this.#member(server).isLeader) return new LabError(message, "sameLogs");
+    return new LabError(message, "keepsCommitted", { hint: this.#explainLoss(server) });
+  }
+}
+
+export const PERSIST_LOG =
+  "Persist the log after every change, both in start() and when a follower appends entries, and restore it in makeRaft.";
+
+export const UP_TO_DATE =
+  "Grant a vote only if the candidate's log is up-to-date: compare the terms of the last entries, and the lengths only if those are equal (§5.4.1).";
+
+function explainSecondVote(voter: number, first: Choice, second: Choice): string {
+  if (first.voters.get(voter) !== second.voters.get(voter)) {
+    return `S${voter} restarted between its two votes. Persist votedFor before you grant a vote, and restore it in makeRaft.`;
+  }
+  const rule =
+    "Grant a vote only if votedFor is null or that candidate. Set votedFor when you vote, and clear it only when the term rises.";
+  return first.candidate === 0 ? `${rule} The first vote was for S0, which \`!votedFor\` mistakes for no vote.` : rule;
+}
