@@ -219,7 +219,7 @@ const MISTAKES: Partial<Record<Part, readonly Mistake[]>> = {
     [
       "leaves the versions out of snapshots",
       "unreliable net, restarts, snapshots",
-      /as version \d+, but no client has called/,
+      /as version 7/,
       ["encode([...this.data])", "encode([...this.data].map(([key, { value }]) => [key, { value, version: 7 }]))"],
     ],
   ],

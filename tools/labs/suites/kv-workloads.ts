@@ -130,7 +130,9 @@ export const VERSIONED_PUTS: Workload<RecordedClerk> = {
       writeNext: async (clerk, i) => void (await clerk.expectPut("x", marker(0, i), i, "OK")),
       checkWrites: (clerk, count) => clerk.check("x", marker(0, count - 1), count),
       async runClients(test, stopped) {
-        await cluster.withClients(test.clients, (number, own) => race.run(number, own, thinkMsOf(test), stopped));
+        // A step is two operations, and the course's figures for this lab show half as many operations as those for 3A.
+        const thinkMs = 4 * thinkMsOf(test);
+        await cluster.withClients(test.clients, (number, own) => race.run(number, own, thinkMs, stopped));
         return async (clerk) => {
           await race.checkCount(clerk, !test.unreliable && !test.crash && !test.partitions);
           await clerk.expectPut("missing", "never stored", 1, "ErrNoKey");
