@@ -202,9 +202,9 @@ const MISTAKES: Partial<Record<Part, readonly Mistake[]>> = {
     ],
     [
       "refuses some puts at the right version",
-      "unreliable net, many",
+      "one client",
       /not-linearizable[^]*version of k/,
-      ["const op: Op =", 'if (this.runtime.random.int(0, 9) === 0) return "ErrVersion"; const op: Op ='],
+      ["const op: Op =", 'if (_key === "k" && _version === 5) return "ErrVersion"; const op: Op ='],
     ],
     [
       "caches gets in the clerk",

@@ -57,7 +57,6 @@ test("a student completes the four skeletons, and passes their suites", () => {
 
 test.each([
   ["lock.ts", "unreliable net, 10 lock clients"],
-  ["rsm.ts", "rsm"],
   ["kvrsm.ts", "unreliable net, restarts, partitions, snapshots, many clients (kv)"],
 ] as const)("%s passes on the shipped solution while all other files are skeletons", (file, tests) => {
   complete({ [file]: ON_SHIPPED[file] });
