@@ -63,7 +63,7 @@ export const MESSAGE_FIELDS = {
   "Register reply": ["status", "server", "results"],
   EndSession: ["session", "token"],
   "EndSession reply": ["status", "server", "results"],
-  other: ["content", "method"],
+  other: ["content", "method", "purpose"],
   "other reply": ["content", "method"],
   Prepare: ["ballot", "proposer", "seq", "from", "probe", "handover", "membersIndex"],
   "Prepare reply": ["ballot", "requestBallot", "probe", "granted", "commitIndex", "next", "votes", "membersIndex"],

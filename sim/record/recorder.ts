@@ -5,6 +5,7 @@ import type { HistoryEvent, HistoryFunction, HistoryValue } from "../history.js"
 import type { Entry, Snapshot } from "../../raft/internal.js";
 import {
   EventKind,
+  MESSAGE_KINDS,
   RECORD_FORMAT,
   RECORD_VERSION,
   ROLES,
@@ -146,6 +147,12 @@ export class RunRecorder {
     const kind = messageKind(method, replyTo >= 0, payload);
     const content = messageContent(kind, method, payload, this.#interner);
     return this.#add(EventKind.send, from, to, [kind, replyTo, ...content]);
+  }
+
+  /** @internal Records what a request is for, if the page does not know its protocol and would guess from the method's name. */
+  classify(message: number, purpose: "vote" | "replication"): void {
+    const data = this.#data[message] as unknown[];
+    if (MESSAGE_KINDS[data[0] as number] === "other") data.push(purpose);
   }
 
   deliver(message: number): void {

@@ -3,6 +3,7 @@ import { RemoteError, type ObservedCall } from "../../labrpc/internal.js";
 import { decode, encode, getOrMake } from "../../runtime/index.js";
 import { clientActor, describeData, RunRecorder, type HistoryFunction, type RunRecord } from "../../sim/internal.js";
 import { pathOf, type Fact, type Journal } from "./journal.js";
+import { Roles } from "./roles.js";
 
 const LONGEST = 200;
 
@@ -32,7 +33,7 @@ export function recordOf(journal: Journal, { title, seed, replay, text }: Ending
   const clients = journal.facts.map((fact) =>
     "call" in fact && pathOf(fact.call).isClient ? pathOf(fact.call).from : -1,
   );
-  const recording = new Recording({
+  const recording = new Recording(new Roles(journal), {
     ...{ title, seed, replay, servers: journal.servers.length },
     clients: clients.reduce((most, client) => Math.max(most, client), -1) + 1,
     describe: (command) => describeData(command, LONGEST),
@@ -49,20 +50,29 @@ class Recording {
   readonly #requests = new Map<ObservedCall, number>();
   readonly #replies = new Map<ObservedCall, number>();
   readonly #operations = new Map<Fact, number>();
-  readonly #states: { term: number; isLeader: boolean; applied: number }[];
+  readonly #roles: Roles;
+  /** By server, the highest index that it has applied since it started. */
+  readonly #applied: number[];
 
-  constructor(options: ConstructorParameters<typeof RunRecorder>[0]) {
+  constructor(roles: Roles, options: ConstructorParameters<typeof RunRecorder>[0]) {
     this.recorder = new RunRecorder(options);
-    this.#states = Array.from({ length: options.servers }, () => ({ term: 0, isLeader: false, applied: 0 }));
+    this.#roles = roles;
+    this.#applied = Array.from({ length: options.servers }, () => 0);
   }
 
   add(fact: Fact): void {
     const { recorder } = this;
     recorder.at(fact.at);
+    const changed = this.#roles.add(fact);
+    // A server votes before it replies, and counts a vote after the reply has arrived.
+    if (changed !== null && fact.type !== "answered") this.#step(changed);
     switch (fact.type) {
       case "sent": {
         const { call } = fact;
-        this.#requests.set(call, recorder.send(callerOf(call), pathOf(call).to, call.method, argsOf(call)));
+        const request = recorder.send(callerOf(call), pathOf(call).to, call.method, argsOf(call));
+        const purpose = this.#roles.purposeOf(call);
+        if (purpose !== undefined) recorder.classify(request, purpose);
+        this.#requests.set(call, request);
         break;
       }
       case "arrived":
@@ -76,12 +86,13 @@ class Recording {
       }
       case "answered":
         recorder.deliver(this.#replies.get(fact.call) ?? -1);
+        if (changed !== null) this.#step(changed);
         break;
       case "lost":
         recorder.drop(this.#replies.get(fact.call) ?? this.#requests.get(fact.call) ?? -1, fact.why);
         break;
       case "started":
-        this.#states[fact.server] = { term: 0, isLeader: false, applied: 0 };
+        this.#applied[fact.server] = 0;
         recorder.start(fact.server, { term: 0, votedFor: null, snapshot: null, entries: [] });
         break;
       case "crashed":
@@ -89,10 +100,6 @@ class Recording {
         break;
       case "sides":
         recorder.note(null, describeSides(fact.sides));
-        break;
-      case "state":
-        Object.assign(this.#states[fact.server]!, { term: fact.term, isLeader: fact.isLeader });
-        this.#step(fact.server);
         break;
       case "applied":
         this.#apply(fact);
@@ -107,12 +114,15 @@ class Recording {
       case "returned":
         recorder.return(this.#operations.get(fact.invoked)!, "ok", fact.value);
         break;
+      default:
+        // The other facts change at most a role, which has been recorded above.
+        break;
     }
   }
 
   /** The log of a server, as far as it can be seen from outside, is what it has applied. */
   #apply({ server, msg }: Extract<Fact, { type: "applied" }>): void {
-    this.#states[server]!.applied = msg.index;
+    this.#applied[server] = msg.index;
     const { index, term } = msg;
     if (msg.type === "snapshot") {
       this.#step(server, { snapshot: { index, term }, discardLog: true, firstIndex: 0, entries: [] });
@@ -124,10 +134,8 @@ class Recording {
   }
 
   #step(server: number, ...changes: NonNullable<Parameters<RunRecorder["step"]>[2]>): void {
-    const { term, isLeader, applied } = this.#states[server]!;
-    const role = isLeader ? "leader" : "follower";
-    const unknown = { votedFor: null, leader: null, votes: [] };
-    this.recorder.step(server, { ...unknown, role, term, commitIndex: applied, durableIndex: applied }, changes);
+    const applied = this.#applied[server]!;
+    this.recorder.step(server, { ...this.#roles.of(server), commitIndex: applied, durableIndex: applied }, changes);
   }
 }
 

@@ -31,13 +31,17 @@ export function classOf(run: Run, message: Message): MessageClass {
   return entriesOf(request).length > 0 ? "append" : "heartbeat";
 }
 
-/** Of a protocol that the page does not know: by the labs' names of methods. An append without entries holds an empty list. */
+/**
+ * Classifies a message of a protocol that the page does not know, by its recorded purpose or else by the labs' names of methods.
+ * An append without entries holds an empty list.
+ */
 function classOfOther(run: Run, message: Message): MessageClass {
   const request = message.request === null ? message : (run.messages[message.request] as Message);
   const method = run.text(fieldOf(request, "method") as number);
-  if (/vote/i.test(method)) return "vote";
+  const purpose = fieldOf(request, "purpose");
+  if (purpose === "vote" || /vote/i.test(method)) return "vote";
   if (/snapshot/i.test(method)) return "snapshot";
-  if (!/append|heartbeat/i.test(method)) return "client";
+  if (purpose !== "replication" && !/append|heartbeat/i.test(method)) return "client";
   return /\[\]|^\{[^[]*$/.test(run.text(fieldOf(request, "content") as number)) ? "heartbeat" : "append";
 }
 
