@@ -3,10 +3,11 @@
 export * from "./index.js";
 export { BatcherPool, type ChangingServers } from "./client/batcher-pool.js";
 export { WAITING_MS } from "./client/batcher.js";
-export { type Call, type Claim, type Span, endEarly } from "./client/call.js";
+export { type Call, type CallOwner, type CallQueue, type CallRouter, type Claim, type Span } from "./client/call.js";
+export { endEarly, fail, settle } from "./client/call.js";
 export { DISPOSE_TIMEOUT_MS, invalidOptions } from "./client/client.js";
 export { batchesIn, randomToken } from "./entries.js";
-export { Method } from "./messages.js";
+export { Method, type Denial } from "./messages.js";
 export { DEFAULT_MAX_PENDING_BYTES, Rsm } from "./server/rsm.js";
 export { DEFAULT_MAX_SESSIONS } from "./server/server.js";
 export { Sessions } from "./server/sessions.js";

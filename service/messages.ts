@@ -32,8 +32,11 @@ export const Status = {
   denied: 6,
 } as const;
 
-/** The index of a denied command or query in its request, and the reason. `isVersion` means that it needs a higher version. */
-export type Denial = readonly [index: number, why: string, isVersion?: boolean];
+/**
+ * The index of a denied command or query in its request, and the reason. `isVersion` means that it needs a higher version. With
+ * `code`, the service takes no such call from any caller. `hasMap` means that it holds a shard map, by which the client can route.
+ */
+export type Denial = readonly [index: number, why: string, isVersion?: boolean, code?: string, hasMap?: boolean];
 
 /**
  * The reply of every method. `server` is the id of the replying server. A client's endpoints may be in any order, so it needs

@@ -1,6 +1,6 @@
 import { forkRandom, getOrMake, InvalidArgumentError, type Runtime } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { bytesOf, type Call, type CallOwner } from "./call.js";
+import { bytesOf, type Call, type CallOwner, type CallRouter } from "./call.js";
 import { CommandBatcher } from "./command-batcher.js";
 import type { Servers } from "./copy.js";
 import { Failover, type FailoverOptions } from "./failover.js";
@@ -47,6 +47,8 @@ export interface BatcherPoolOptions {
    * version than is in force. A leader that runs older code could not recognize and refuse such a command itself.
    */
   readonly gate?: VersionGate | undefined;
+  /** @internal Creates the router that takes over all calls once a server says that it holds a shard map, or at once without `servers`. */
+  readonly makeRouter?: (() => CallRouter) | undefined;
 }
 
 /** Maximum bytes of calls in one request. A larger call gets its own request. */
@@ -74,10 +76,13 @@ export class BatcherPool {
   /** Idle batchers for long polls. The next long poll reuses one, together with its timers. */
   readonly #idlePollers: LongPoller[] = [];
   #roundRobin = 0;
+  /** @internal Once it is set, the pool's clients send all calls through it. */
+  router: CallRouter | undefined;
 
   constructor(options: BatcherPoolOptions, targetSize: number) {
     const { name, servers, runtime, maxBytes = Infinity, isBatching = true, onWaiting, gate } = options;
-    if (servers.length === 0) throw new InvalidArgumentError("a client needs at least one server");
+    if (servers.length === 0) this.router = options.makeRouter?.();
+    if (servers.length === 0 && !this.router) throw new InvalidArgumentError("a client needs at least one server");
     this.#runtime = runtime;
     this.#targetSize = targetSize;
     const methods = methodsOf(name);
@@ -90,6 +95,7 @@ export class BatcherPool {
       servers: serversOf(servers, { clock: runtime.clock, methods }),
       pollRetries: new RetryPacer(runtime.clock),
       spread: (queue) => this.#spread(queue),
+      redirect: (batcher) => this.#redirect(batcher, options.makeRouter),
       onWaiting,
       gate,
     };
@@ -158,13 +164,26 @@ export class BatcherPool {
   /** Ends the sessions and clears all timers. No call may be in flight. */
   async close(): Promise<void> {
     try {
-      await Promise.all(this.#commands.map((batcher) => batcher.leave()));
+      const closing = this.#commands.map((batcher) => batcher.leave());
+      await Promise.all(this.router === undefined ? closing : [...closing, this.router.close()]);
     } finally {
       for (const batcher of [...this.#commands, ...this.#queries, ...this.#urgent, ...this.#idlePollers.splice(0)])
         batcher.close();
       this.#options.servers.failover.close();
       this.#options.pollRetries.close();
     }
+  }
+
+  /**
+   * Hands the pending calls of all batchers to the router in one step, so that no later call can overtake them. A sharded service
+   * applies none of the copies that are still in flight. Each long poll follows when it is redirected itself.
+   */
+  #redirect(denied: Pick<Batcher, "takeAll">, makeRouter: BatcherPoolOptions["makeRouter"]): boolean {
+    const router = (this.router ??= makeRouter?.());
+    if (router === undefined) return false;
+    const batchers = [...this.#commands, ...this.#queries, ...this.#urgent, denied];
+    for (const call of batchers.flatMap((batcher) => batcher.takeAll())) router.add(call);
+    return true;
   }
 
   /**

@@ -7,56 +7,23 @@
 import pRetry from "p-retry";
 
 import { Backoff, describeLastReplies, Queue, MICROTASK } from "../../runtime/index.js";
-import type { Clock, LastReply, Random, Runtime, TimerHandle } from "../../runtime/index.js";
+import type { TimerHandle } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
 import { voteResult } from "../../consensus/index.js";
 import { bytesOf, endEarly, fail, type Call, type CallQueue } from "./call.js";
-import { Copy, type CopySender, type Servers } from "./copy.js";
+import type { BatcherOptions } from "./batcher-options.js";
+import { Copy, type CopySender } from "./copy.js";
 import { MAX_COMMANDS } from "../entries.js";
 import { StateMachineError } from "../errors.js";
-import { Status, type Method, type Reply } from "../messages.js";
-import type { RetryPacer } from "./retry-pacer.js";
-import type { StateMachine } from "../state-machine.js";
+import { Status, type Reply } from "../messages.js";
+
+export type { BatcherOptions, VersionGate, Waiting } from "./batcher-options.js";
 
 /** A batch of calls that is sent, and retried, as a unit. */
 export interface Request {
   calls: readonly Call[];
   /** The sequence number of the first command in its session, or 0 until the commands are numbered. */
   firstSeq: number;
-}
-
-/** The settings and state that all batchers of a pool share. */
-export interface BatcherOptions {
-  /** The full name of each method. */
-  readonly methods: Readonly<Record<keyof typeof Method, string>>;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly atTurnEnd: Runtime["atTurnEnd"];
-  /** Maximum bytes of one request. A single call may exceed it. */
-  readonly maxBytes: number;
-  readonly gate: VersionGate | undefined;
-  servers: Servers;
-  readonly pollRetries: RetryPacer;
-  /** Moves some commands of an overfull queue to other batchers. */
-  readonly spread: (queue: readonly Call[]) => void;
-  /** Called once for each request that has no reply after WAITING_MS, or after LONG_POLL_TIMEOUT_MS for a long poll. */
-  readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
-}
-
-/** The part of a state machine that tells which version a command needs. */
-export interface VersionGate extends Pick<StateMachine<never, unknown>, "minRules" | "followsClusterVersion"> {
-  /** The state machine version of a replica in the client's process. A leader of release 0.1.0 does not report its own. */
-  localRules?(): number;
-}
-
-/** Describes calls that have had no reply for some time. The client is still retrying them. */
-export interface Waiting {
-  readonly waitedMs: number;
-  /** A readable summary of each server's last reply. */
-  readonly reason: string;
-  readonly lastReplies: readonly LastReply[];
-  /** @deprecated Use `lastReplies`. */
-  readonly heard: readonly LastReply[];
 }
 
 /** The initial and minimum time that an attempt waits for one server before it tries another. Each timeout doubles it. */
@@ -186,6 +153,16 @@ export abstract class Batcher implements CallQueue {
   /** Fails all queued and in-flight calls with the error that `errorOf` returns. */
   abort(errorOf: (maybeApplied: boolean) => Error): void {
     for (const call of [...(this.#request?.calls ?? []), ...this.#queue]) if (!call.isOver) endEarly(call, errorOf);
+  }
+
+  /** @internal Gives up all pending calls without ending them, and returns them in order. */
+  takeAll(): Call[] {
+    const calls = [...(this.#request?.calls ?? []), ...this.#queue];
+    this.#queue.clear();
+    this.#queuedBytes = 0;
+    if (this.#request !== undefined) this.#request.calls = [];
+    this.onLimit();
+    return calls.filter((call) => !call.isOver && call.carrier === this);
   }
 
   /** Clears the batcher's timers. */
@@ -374,6 +351,7 @@ export abstract class Batcher implements CallQueue {
     const { key, target, servers } = copy;
     const nowMs = this.options.clock.now();
     servers.lastReplies.onReply(target, reply);
+    if (reply?.[0] === Status.denied && reply[2][0]?.[4] === true && this.options.redirect(this)) return;
     if (reply !== null && servers.route.target === target) {
       servers.route.learn(reply[1]);
       if (reply[0] === Status.notLeader && reply[2] === null) servers.route.noteUndecided();

@@ -1,8 +1,38 @@
+import type { LastReply } from "../../runtime/index.js";
+
 /** A queue that sends calls of one kind to the servers. */
 export interface CallQueue {
   add(call: Call): void;
   /** Called when one of the queue's calls is cancelled or times out. */
   onLimit(): void;
+  /** @internal True if a `CallRouter` has taken the call. */
+  readonly isRouted?: boolean;
+  /** @internal A queue that relays its call through another client says here whether that client has sent it. */
+  hasSent?(): boolean;
+  /** @internal A queue that relays its call through another client says here what the call is waiting for. */
+  lastReplies?(): readonly LastReply[];
+}
+
+/**
+ * @internal Relays calls to the groups of a sharded service, in place of a pool's batchers. It receives each call once the
+ * client's call order allows it, and must keep the order of one client's commands and `goesFirst` queries within a shard.
+ */
+export interface CallRouter extends CallQueue {
+  /** The number of shards, or undefined until the router has routed a call. */
+  readonly shardCount: number | undefined;
+  /** Returns the shard of a key, or undefined until the router has routed a call. */
+  shardOf(key: string): number | undefined;
+  close(): Promise<void>;
+}
+
+/** @internal The options of a call that a `CallRouter` reads. */
+export interface RoutingOptions {
+  readonly name?: string;
+  /** The number of the call's shard, or a key whose folder the call must stay within. Default: the call's first key. */
+  readonly route?: string | number | undefined;
+  readonly longPoll?: boolean;
+  readonly isUrgent?: boolean;
+  readonly goesFirst?: boolean;
 }
 
 /** The client that a call belongs to. It may share its batchers with other clients. */
@@ -11,6 +41,8 @@ export interface CallOwner {
   onOver(call: Call, error?: Error): void;
   /** Called when a query must be resent in its own request, because its result may take long or be too large for a batch. */
   onAlone(call: Call): void;
+  /** @internal Called when a router has taken a `goesFirst` query, which then need not hold back the calls of other shards. */
+  onRouted(): void;
   /** Offers the client another batcher for `count` unsent commands. Returns false if moving could reorder its commands. */
   moveTo(carrier: CallQueue, count: number): boolean;
 }
@@ -53,6 +85,8 @@ export interface Call {
   key: string | undefined;
   /** @internal */
   readonly span: Span | undefined;
+  /** @internal */
+  readonly options: RoutingOptions;
   /** @internal The call's position among all calls of its client. */
   readonly sequence: number;
   /** @internal The call's bookkeeping in `KeyOrder`, which orders a client's calls on the same key. */
@@ -83,7 +117,7 @@ export function fail(call: Call, error: Error): void {
 
 /** Cancels a pending call with the error that `errorOf` returns, and notifies its batcher. */
 export function endEarly(call: Call, errorOf: (maybeApplied: boolean) => Error): void {
-  fail(call, errorOf(call.wasSent));
+  fail(call, errorOf(call.carrier.hasSent?.() ?? call.wasSent));
   call.carrier.onLimit();
 }
 

@@ -8,7 +8,7 @@ import {
   type Clock,
   type LastReply,
 } from "../../runtime/index.js";
-import { endEarly, type Call, type CallOwner, type CallQueue, type Claim, type Span } from "./call.js";
+import { endEarly, type Call, type CallOwner, type CallQueue, type CallRouter, type Claim, type Span } from "./call.js";
 import type { CommandBatcher } from "./command-batcher.js";
 import { ClosedError } from "../errors.js";
 import { OrderBarrier, KeyOrder } from "./key-order.js";
@@ -39,6 +39,8 @@ export interface ServiceCallOptions extends CallOptions {
    * the client's earlier calls.
    */
   readonly claim?: Claim | undefined;
+  /** @internal See `RoutingOptions`. */
+  readonly route?: string | number | undefined;
   /** Marks a query that may wait forever. It is never batched, and it is cancelled when the client closes. */
   readonly longPoll?: boolean;
   /** @deprecated Use `longPoll`. */
@@ -70,10 +72,11 @@ const CLIENT_OPTIONS = [
   "gate",
   "sizeOf",
   "onClosed",
+  "makeRouter",
 ];
 /** The most frequent names come first, because every call is checked. */
 const SERVICE_CALL_OPTIONS = [
-  ...["name", "key", "span", "signal", "timeoutMs", "claim", "isTracked", "longPoll", "onBegin"],
+  ...["name", "key", "span", "signal", "timeoutMs", "claim", "isTracked", "longPoll", "onBegin", "route"],
   ...["isUrgent", "goesFirst", "waits", "isPart"],
 ];
 
@@ -85,10 +88,6 @@ export function invalidOptions(call: string, options: unknown, known: readonly s
   } catch (error) {
     return error as Error;
   }
-}
-
-function send(calls: readonly Call[]): void {
-  for (const call of calls) call.carrier.add(call);
 }
 
 /**
@@ -149,6 +148,11 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
     this.#ownsPool = pool === undefined;
   }
 
+  /** @internal The router that relays this client's calls, if the service has turned out to be sharded. */
+  get router(): CallRouter | undefined {
+    return this.#pool.router;
+  }
+
   /** Submits a command, and resolves to the result of applying it. */
   submit(command: C, options: ServiceCallOptions = {}): Promise<R> {
     if ((command ?? null) !== null) return this.#call(true, command, options);
@@ -192,7 +196,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
    * called when a later call has to wait for the operation, and must not call the client.
    */
   claim(onBlocking: () => void): Claim {
-    return this.#order.claim(++this.#sequence, onBlocking, send);
+    return this.#order.claim(++this.#sequence, onBlocking, this.#sendAll);
   }
 
   /** Resolves once no call is pending. */
@@ -249,6 +253,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
         bytes,
         key: options.key,
         span: options.span,
+        options,
         sequence: options.claim?.sequence ?? ++this.#sequence,
         ticket: undefined,
         resolve,
@@ -269,7 +274,7 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   #watchDeadline(call: Call, name: string, options: CallOptions): void {
     call.release = watchDeadline(this.#clock, name, options, (error) =>
-      endEarly(call, (maybeApplied) => error(maybeApplied, this.#lastReplies())),
+      endEarly(call, (maybeApplied) => error(maybeApplied, call.carrier.lastReplies?.() ?? this.#lastReplies())),
     );
   }
 
@@ -279,6 +284,10 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
    */
   #batcherFor(isCommand: boolean, bytes: number, { waits, longPoll = waits, isUrgent }: ServiceCallOptions): CallQueue {
     const pool = this.#pool;
+    if (pool.router !== undefined) {
+      if (isCommand) this.#commands++;
+      return pool.router;
+    }
     if (!isCommand) {
       if (isUrgent === true) return pool.forUrgent(bytes);
       return longPoll === true ? pool.forLongPoll() : (this.#queryBatcher = pool.forQuery(this.#queryBatcher, bytes));
@@ -296,8 +305,12 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
 
   /** Queues the call in its batcher once earlier calls with the same key allow it. */
   protected begin(call: Call): void {
-    if (this.#order.enter(call)) call.carrier.add(call);
+    if (this.#order.enter(call)) (this.#pool.router ?? call.carrier).add(call);
   }
+
+  readonly #sendAll = (calls: readonly Call[]): void => {
+    for (const call of calls) (this.#pool.router ?? call.carrier).add(call);
+  };
 
   readonly #owner: CallOwner = {
     onOver: (call, error) => {
@@ -307,8 +320,8 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
         if (error !== undefined && call.wasSent) this.#newestInDoubt = this.#newest;
         else if (error === undefined && call.number > this.#newestInDoubt) this.#newestInDoubt = 0;
       }
-      for (const next of this.#order.leave(call)) next.carrier.add(next);
-      if (this.#barrier !== undefined) for (const next of this.#barrier.open()) this.begin(next);
+      this.#sendAll(this.#order.leave(call));
+      this.#openBarrier();
       if (call.carrier instanceof LongPoller) this.#pool.free(call.carrier);
       this.#onFinished();
     },
@@ -316,17 +329,22 @@ export class Client<C, R, Q = never, A = unknown> implements AsyncDisposable {
       // A finished call needs no resending, and no longer blocks other calls on its key.
       if (call.isOver) return;
       // A query resent as a long poll may be waiting for this client's later command on its key, so it must not block that command.
-      for (const next of this.#order.leave(call)) next.carrier.add(next);
+      this.#sendAll(this.#order.leave(call));
       call.key = undefined;
-      call.carrier = this.#pool.forLongPoll();
+      call.carrier = this.#pool.router ?? this.#pool.forLongPoll();
       call.carrier.add(call);
     },
+    onRouted: () => this.#openBarrier(),
     moveTo: (batcher: CommandBatcher, count) => {
       if (count < this.#commands || this.#newestInDoubt > 0) return false;
       this.#commandBatcher = batcher;
       return true;
     },
   };
+
+  #openBarrier(): void {
+    if (this.#barrier !== undefined) for (const next of this.#barrier.open()) this.begin(next);
+  }
 
   #onFinished(): void {
     if (--this.#pending > 0 || this.#idleWaiters.length === 0) return;

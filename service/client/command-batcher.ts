@@ -182,9 +182,10 @@ export class CommandBatcher extends Batcher {
  * permission.
  */
 export function deny(calls: readonly Call[], denials: readonly Denial[], isCopy: boolean): void {
-  for (const [index, why, isVersion] of denials) {
-    const error = isVersion === true ? new VersionError(why) : new NotPermittedError(why);
-    error.maybeApplied = isCopy;
+  for (const [index, why, isVersion, code] of denials) {
+    const usual = isVersion === true ? VersionError : NotPermittedError;
+    const error = code === undefined ? new usual(why) : new KvraftError(code, why);
+    error.maybeApplied = isCopy && code === undefined;
     fail(calls[index] as Call, error);
   }
 }

@@ -344,12 +344,16 @@ export class OrderBarrier {
   open(): readonly Call[] {
     if (this.#calls.length === 0) return NONE;
     const released: Call[] = [];
-    for (let next = this.#calls.at(0); next !== undefined && (next.isOver || next.isHeld); next = this.#calls.at(0)) {
+    for (let next = this.#calls.at(0); next !== undefined && !isBlocking(next); next = this.#calls.at(0)) {
       this.#calls.shift();
-      if (next.isOver) continue;
+      if (next.isOver || !next.isHeld) continue;
       next.isHeld = false;
       released.push(next);
     }
     return released;
   }
+}
+
+function isBlocking(call: Call): boolean {
+  return !call.isOver && !call.isHeld && call.carrier.isRouted !== true;
 }

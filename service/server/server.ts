@@ -15,7 +15,7 @@ import { clusterTag, END_SESSION, EntryKind, NO_SESSION, REGISTER } from "../ent
 import { parseFields, parseList, parseRequest } from "../entries.js";
 import type { Check, Entry, Proof, RequestArgs, Slot } from "../entries.js";
 import { OverloadedError } from "../errors.js";
-import { LEAVE, Method, Status, type InFlightRequest, type Reply } from "../messages.js";
+import { LEAVE, Method, Status, type Denial, type InFlightRequest, type Reply } from "../messages.js";
 import { otherEnds } from "./member-ends.js";
 import { checkServiceOptions, maxVersionsOf, type Guard, type ServiceOptions } from "./options.js";
 import { QueryHandler } from "./queries.js";
@@ -257,6 +257,9 @@ export class ReplicatedService<C, R, Q, A> {
   /** @internal A hook with which the leader rewrites a caller's authorized commands before they go into the log. */
   protected annotate?(slots: readonly Slot<C>[], caller: Caller): readonly Slot<C>[];
 
+  /** @internal Returns the commands or queries of a request that the service takes from no caller, or null if there are none. */
+  protected screen?(list: readonly (Slot<C> | Q)[]): readonly Denial[] | null;
+
   /** Stops this server at once, like a crash. Everything that it has acknowledged is in its persister. */
   kill(): void {
     this.#rsm.kill();
@@ -264,10 +267,9 @@ export class ReplicatedService<C, R, Q, A> {
 
   /** Returns null if the caller may send all of these commands or queries, and otherwise the reply that refuses them. */
   #authorize(list: readonly (Slot<C> | Q)[], caller: Caller | undefined, areCommands: boolean): Reply | null {
-    const guard = this.#guard;
-    return guard === undefined || caller === undefined
-      ? null
-      : authorize(this.raft.id, guard, caller, list, areCommands);
+    const denials = this.screen?.(list) ?? null;
+    if (denials !== null) return [Status.denied, this.raft.id, denials];
+    return (this.#guard && caller && authorize(this.raft.id, this.#guard, caller, list, areCommands)) ?? null;
   }
 
   // ---- versions -----------------------------------------------------------------------------------------------------------

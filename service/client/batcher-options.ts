@@ -1,0 +1,45 @@
+import type { Clock, LastReply, Random, Runtime } from "../../runtime/index.js";
+import type { Call } from "./call.js";
+import type { Servers } from "./copy.js";
+import type { Method } from "../messages.js";
+import type { RetryPacer } from "./retry-pacer.js";
+import type { StateMachine } from "../state-machine.js";
+
+/** The settings and state that all batchers of a pool share. */
+export interface BatcherOptions {
+  /** The full name of each method. */
+  readonly methods: Readonly<Record<keyof typeof Method, string>>;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly atTurnEnd: Runtime["atTurnEnd"];
+  /** Maximum bytes of one request. A single call may exceed it. */
+  readonly maxBytes: number;
+  readonly gate: VersionGate | undefined;
+  servers: Servers;
+  readonly pollRetries: RetryPacer;
+  /** Moves some commands of an overfull queue to other batchers. */
+  readonly spread: (queue: readonly Call[]) => void;
+  /**
+   * @internal Called when a server tells a batcher that its service is sharded. Returns true if the pool's router has taken over
+   * the batcher's calls.
+   */
+  readonly redirect: (batcher: { takeAll(): Call[] }) => boolean;
+  /** Called once for each request that has no reply after WAITING_MS, or after LONG_POLL_TIMEOUT_MS for a long poll. */
+  readonly onWaiting?: ((waiting: Waiting) => void) | undefined;
+}
+
+/** The part of a state machine that tells which version a command needs. */
+export interface VersionGate extends Pick<StateMachine<never, unknown>, "minRules" | "followsClusterVersion"> {
+  /** The state machine version of a replica in the client's process. A leader of release 0.1.0 does not report its own. */
+  localRules?(): number;
+}
+
+/** Describes calls that have had no reply for some time. The client is still retrying them. */
+export interface Waiting {
+  readonly waitedMs: number;
+  /** A readable summary of each server's last reply. */
+  readonly reason: string;
+  readonly lastReplies: readonly LastReply[];
+  /** @deprecated Use `lastReplies`. */
+  readonly heard: readonly LastReply[];
+}
