@@ -124,6 +124,8 @@ export const Refused = {
   notInteger: 7,
   /** The result of an increment would not be a safe integer. */
   overflow: 8,
+  /** The store has become part of a sharded store, and takes only routed writes. */
+  sharded: 9,
 } as const;
 
 /** The result of a refused write. `wanted` is the number of bytes or keys that it would have reached, and `limit` the maximum. */

@@ -1,4 +1,4 @@
-import { KvraftError } from "../runtime/index.js";
+import { errorOf, KvraftError } from "../runtime/index.js";
 import { Refused, type Refusal } from "./commands.js";
 
 /** The value would exceed the cluster's size limit, so nothing was written. Code `VALUE_TOO_LARGE`. */
@@ -104,6 +104,9 @@ export class LeaseEndedError extends KvraftError {
   }
 }
 
+/** A call on a sharded store touches more than one folder, so nothing was done. Code `CROSS_FOLDER`. */
+export class CrossFolderError extends errorOf("CROSS_FOLDER") {}
+
 /** Converts the store's refusal of a write into an error. `key` is undefined if any of several keys may be the cause. */
 export function errorOfRefusal(call: string, key: string | undefined, [why, wanted, limit]: Refusal): KvraftError {
   switch (why) {
@@ -123,6 +126,11 @@ export function errorOfRefusal(call: string, key: string | undefined, [why, want
       return new NotIntegerError(call, key);
     case Refused.overflow:
       return new OverflowError(call, key);
+    case Refused.sharded:
+      return new KvraftError(
+        "SHARDED",
+        `${call}: the store has just become sharded, so nothing was written; try again`,
+      );
   }
 }
 
@@ -131,6 +139,6 @@ function valueOf(key: string | undefined): string {
 }
 
 /** Quotes a key for a message, truncated to 100 characters. */
-function show(key: string): string {
+export function show(key: string): string {
   return JSON.stringify(key.length > 100 ? `${key.slice(0, 100)}…` : key);
 }

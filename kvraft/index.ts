@@ -23,6 +23,7 @@ export type {
 } from "./commands.js";
 export {
   CompactedError,
+  CrossFolderError,
   LeaseEndedError,
   LockLostError,
   NotIntegerError,

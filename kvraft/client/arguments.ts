@@ -48,6 +48,7 @@ export const Known = {
   deleteRange: [...KEY, "from", "before"],
   deleteRangeStep: ["from", "before"],
   lease: [...CALL_OPTIONS, "ttlMs"],
+  openLease: [...CALL_OPTIONS, "ttlMs", "folder"],
   tryLock: [...CALL_OPTIONS, "ttlMs", "value"],
   watch: ["from", "progress", "signal"],
   observe: ["signal"],

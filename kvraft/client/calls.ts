@@ -14,6 +14,7 @@ export function callOf(
   callOptions: CallOptions | undefined,
   key?: string,
   span?: Span,
+  route?: string | number,
 ): ServiceCallOptions {
   // The locks on which contending transactions queue bypass the clerk's per-key call order. A transaction waits for its lock, so
   // the lock must not wait behind a later deleteRange, which waits for the transaction.
@@ -22,6 +23,7 @@ export function callOf(
     name,
     key: ordered,
     span,
+    route,
     signal: callOptions?.signal,
     timeoutMs: callOptions?.timeoutMs,
   } as ServiceCallOptions;

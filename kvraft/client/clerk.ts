@@ -7,7 +7,13 @@
 import { checkOptions, forkRandom, InvalidArgumentError, isCount, mustBe, randomBytes } from "../../runtime/index.js";
 import type { CallOptions, Random, Runtime } from "../../runtime/index.js";
 import type { ClientEnd } from "../../labrpc/internal.js";
-import { Client, VersionError, type BatcherPool, type ClientOptions } from "../../service/internal.js";
+import {
+  Client,
+  VersionError,
+  type BatcherPool,
+  type ClientOptions,
+  type ServiceCallOptions,
+} from "../../service/internal.js";
 import { JOBS, LOCKS, OpKind, QueryKind, VERSION_GATE } from "../commands.js";
 import type { EntryResult, ReadResult, Refusal, Value, WriteOp } from "../commands.js";
 import { entryWithLease, type Changes, type Entry } from "../entry.js";
@@ -18,7 +24,7 @@ import { checkArguments, checkCount, checkKey, checkSurplus, checkValue, closeOp
 import { Known, optionsAfter, sizeOf } from "./arguments.js";
 import type { KvCallOptions, ListOptions, PutOptions } from "./call-options.js";
 import { callOf, remainingOf, textOf, type StoreClient } from "./calls.js";
-import { ClientStream } from "./client-stream.js";
+import { ClientStreams } from "./client-streams.js";
 import { compare, type Comparison, type TxnOp, type TxnResult } from "./compare.js";
 import { Contention } from "./contention.js";
 import type { Clerk } from "./contract.js";
@@ -26,8 +32,9 @@ import { JobRunner, type EveryOptions, type Job, type JobRun } from "./every.js"
 import { openLease, type Lease, type LeaseOptions, type LeaseStore } from "./lease.js";
 import { LockQueue, runLocked, type HeldLock, type LockStore, type Lock, type LockOptions } from "./lock.js";
 import { observe, type Holder } from "./observe.js";
-import { list, scan } from "./ranges.js";
+import { list } from "./ranges.js";
 import { RenewedLeases } from "./renewed-leases.js";
+import { scan } from "./scan.js";
 import type { Transaction } from "./transaction.js";
 import { runTransaction, type Transactor } from "./transactor.js";
 import { fromJson, lifetimeOf, ownOf, putOf, toJson } from "./values.js";
@@ -48,12 +55,12 @@ export class KVClerk implements Clerk {
   #cachedStore: (LockStore & LeaseStore) | undefined;
   #transactor: Transactor | undefined;
 
-  /** `batchers` and `stream` are shared with other clerks. If they are omitted, the clerk creates its own. */
-  constructor(options: ClientOptions, batchers?: BatcherPool, stream?: ClientStream) {
+  /** `batchers` and `streams` are shared with other clerks. If they are omitted, the clerk creates its own. */
+  constructor(options: ClientOptions, batchers?: BatcherPool, streams?: ClientStreams) {
     this.#client = new Client({ ...options, sizeOf, gate: VERSION_GATE }, batchers);
     this.#runtime = { ...options.runtime, random: forkRandom(options.runtime.random, "clerk") };
     this.#leases = new RenewedLeases(options.runtime);
-    this.#watches = new Watches(this.#client, stream ?? new ClientStream(this.#client as never, this.#runtime));
+    this.#watches = new Watches(this.#client, streams ?? new ClientStreams(this.#client as never, this.#runtime));
   }
 
   /** Aborts a clerk's locks and leases. It is static, so that it is no method of the clerks that programs hold. */
@@ -217,7 +224,7 @@ export class KVClerk implements Clerk {
   }
 
   async lease(options: LeaseOptions = {}, ...surplus: unknown[]): Promise<Lease> {
-    checkArguments("lease", options, Known.lease, surplus);
+    checkArguments("lease", options, Known.openLease, surplus);
     return await openLease(this.#store, options);
   }
 
@@ -292,11 +299,11 @@ export class KVClerk implements Clerk {
       clock: this.#runtime.clock,
       leases: this.#leases,
       newLease: this.#newLease,
-      grant: async (lease, ttlMs, callOptions) => {
-        const result = await this.#client.submit([OpKind.grant, lease, ttlMs], callOf("lease", callOptions));
+      grant: async (lease, ttlMs, callOptions, route) => {
+        const result = await this.#client.submit([OpKind.grant, lease, ttlMs], leaseCall(callOptions, route));
         if (typeof result !== "number") throw errorOfRefusal("lease", undefined, result as Refusal);
       },
-      revoke: (lease, callOptions) => this.#client.submit([OpKind.revoke, lease], callOf("lease", callOptions)),
+      revoke: (lease, callOptions, route) => this.#client.submit([OpKind.revoke, lease], leaseCall(callOptions, route)),
       join: async (queue, key, value, lease, ttlMs, callOptions) => {
         const [created, ahead] = await this.#write(
           "lock",
@@ -305,9 +312,9 @@ export class KVClerk implements Clerk {
         );
         return { created, ahead };
       },
-      renew: (lease, callOptions) =>
+      renew: (lease, callOptions, route) =>
         this.#client.query([QueryKind.renewLease, lease], {
-          ...callOf("lease", callOptions),
+          ...leaseCall(callOptions, route),
           isUrgent: true,
         }) as Promise<number>,
       delete: (key, callOptions) => this.delete(key, callOptions),
@@ -389,6 +396,10 @@ export class KVClerk implements Clerk {
     options?.onRevision?.(revision);
     return [revision, effect];
   }
+}
+
+function leaseCall(options: CallOptions, route: string | undefined): ServiceCallOptions {
+  return callOf("lease", options, undefined, undefined, route);
 }
 
 function refuseWork(call: string, options: unknown, surplus: readonly unknown[]): void {

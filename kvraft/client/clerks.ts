@@ -10,7 +10,7 @@ import type { ClientEnd } from "../../labrpc/internal.js";
 import { Client, ClosedError, DISPOSE_TIMEOUT_MS, BatcherPool, type ClientOptions } from "../../service/internal.js";
 import { KVClerk, type ClerkOptions } from "./clerk.js";
 import { Known, sizeOf } from "./arguments.js";
-import { ClientStream } from "./client-stream.js";
+import { ClientStreams } from "./client-streams.js";
 import { VERSION_GATE } from "../commands.js";
 import type { Clerk } from "./contract.js";
 import { KV_SERVICE } from "../server/server.js";
@@ -25,16 +25,17 @@ export class Clerks implements AsyncDisposable {
   readonly #batchers: BatcherPool;
   /** Sends the queries of the watch stream, which all clerks share. */
   readonly #streamClient: Client<never, unknown, StreamQuery>;
-  readonly #stream: ClientStream;
+  readonly #streams: ClientStreams;
   readonly #open = new Set<KVClerk>();
   #closing: Promise<void> | undefined;
 
-  constructor(servers: readonly ClientEnd[], options: ClerkOptions) {
+  /** `makeRouter` is called if the servers hold a shard map, or at once if `servers` is empty. */
+  constructor(servers: readonly ClientEnd[], options: ClerkOptions, makeRouter?: ClientOptions["makeRouter"]) {
     checkOptions("Clerks", options, Known.clerk);
-    this.#options = { ...options, name: KV_SERVICE, servers, gate: VERSION_GATE };
+    this.#options = { ...options, name: KV_SERVICE, servers, gate: VERSION_GATE, makeRouter };
     this.#batchers = new BatcherPool(this.#options, BATCHERS);
     this.#streamClient = new Client({ ...this.#options, sizeOf }, this.#batchers);
-    this.#stream = new ClientStream(this.#streamClient, options.runtime);
+    this.#streams = new ClientStreams(this.#streamClient, options.runtime);
   }
 
   /**
@@ -44,7 +45,7 @@ export class Clerks implements AsyncDisposable {
   make(): Clerk {
     if (this.#closing !== undefined) throw new ClosedError();
     const onClosed = (): void => void this.#open.delete(clerk);
-    const clerk: KVClerk = new KVClerk({ ...this.#options, onClosed }, this.#batchers, this.#stream);
+    const clerk: KVClerk = new KVClerk({ ...this.#options, onClosed }, this.#batchers, this.#streams);
     this.#open.add(clerk);
     return clerk;
   }
@@ -55,7 +56,7 @@ export class Clerks implements AsyncDisposable {
    */
   onRestored(): void {
     this.#batchers.retireSessions();
-    this.#stream.forgetSupport();
+    this.#streams.plain.forgetSupport();
     for (const clerk of this.#open) KVClerk.loseLeases(clerk);
   }
 

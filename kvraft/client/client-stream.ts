@@ -60,8 +60,8 @@ export class ClientStream {
   isSupported = false;
   /** Each synced (caught-up) watch has received all its changes before this revision. */
   next = 0;
-  /** The bytes of changes that watches have received and their readers have not taken. */
-  unreadBytes = 0;
+  /** The shard that the stream follows, or undefined in a store without shards. */
+  readonly #shard: number | undefined;
   readonly #client: Client<never, unknown, StreamQuery>;
   readonly #runtime: Runtime;
   readonly #clock: Clock;
@@ -72,8 +72,10 @@ export class ClientStream {
   #probedAt = -Infinity;
   #progressAt = 0;
 
-  constructor(client: Client<never, unknown, StreamQuery>, runtime: Runtime) {
+  constructor(client: Client<never, unknown, StreamQuery>, runtime: Runtime, shard?: number) {
     this.#client = client;
+    this.#shard = shard;
+    this.isSupported = shard !== undefined;
     this.#runtime = runtime;
     this.#clock = runtime.clock;
   }
@@ -134,7 +136,9 @@ export class ClientStream {
     this.next = 0;
     const ended = new ClosedError();
     for (const call of session.calls) if (!call.isOver) endEarly(call, () => ended);
-    this.#client.query([StreamKind.unsubscribe, session.token, []], { timeoutMs: CLOSE_TIMEOUT_MS }).catch(() => {});
+    this.#client
+      .query([StreamKind.unsubscribe, session.token, []], { timeoutMs: CLOSE_TIMEOUT_MS, route: this.#shard })
+      .catch(() => {});
   }
 
   #reset(lost: Session): void {
@@ -159,7 +163,7 @@ export class ClientStream {
       session.calls.delete(sent as Call);
       return session === this.#session;
     };
-    this.#client.query(query, { ...options, onBegin }).then(
+    this.#client.query(query, { ...options, onBegin, route: this.#shard }).then(
       (result) => isCurrent() && onResult(result as never),
       (error: Error) => isCurrent() && onError(error),
     );

@@ -1,7 +1,14 @@
-import { InvalidArgumentError, KvraftError, within, type CallOptions, type Clock } from "../../runtime/index.js";
+import {
+  InvalidArgumentError,
+  KvraftError,
+  mustBe,
+  within,
+  type CallOptions,
+  type Clock,
+} from "../../runtime/index.js";
 import type { TimerHandle } from "../../runtime/index.js";
 import { ClosedError } from "../../service/internal.js";
-import { isTtl, MAX_TTL_MS } from "../commands.js";
+import { isText, isTtl, MAX_TTL_MS } from "../commands.js";
 import { LeaseEndedError } from "../errors.js";
 import type { RenewedLeases } from "./renewed-leases.js";
 
@@ -27,6 +34,8 @@ export interface Lease {
 export interface LeaseOptions extends CallOptions {
   /** The TTL in milliseconds, at least 100. If this process dies, the lease's keys expire after this time. Default: 10,000. */
   readonly ttlMs?: number;
+  /** The folder whose keys the lease may hold, such as "acme" for "acme/workers/7". A sharded store requires it. */
+  readonly folder?: string;
 }
 
 /** The store operations that keep-alives need. */
@@ -35,13 +44,13 @@ export interface KeepAliveStore {
   /** The leases that the clerk renews. Closing the clerk revokes them. */
   readonly leases: RenewedLeases;
   newLease(): number;
-  /** Resets a lease to its full TTL. Returns that TTL, or 0 if the lease has ended. */
-  renew(lease: number, options: CallOptions): Promise<number>;
+  /** Resets a lease to its full TTL. Returns that TTL, or 0 if the lease has ended. `route` is a key in the lease's folder. */
+  renew(lease: number, options: CallOptions, route: string | undefined): Promise<number>;
 }
 
 export interface LeaseStore extends KeepAliveStore {
-  grant(lease: number, ttlMs: number, options: CallOptions): Promise<void>;
-  revoke(lease: number, options: CallOptions): Promise<unknown>;
+  grant(lease: number, ttlMs: number, options: CallOptions, route: string | undefined): Promise<void>;
+  revoke(lease: number, options: CallOptions, route: string | undefined): Promise<unknown>;
 }
 
 export const DEFAULT_TTL_MS = 10_000;
@@ -64,17 +73,20 @@ export function checkTtl(ttlMs: unknown, min = 1): void {
 /** Grants a lease for any number of keys, and starts renewing it. */
 export async function openLease(
   store: LeaseStore,
-  { ttlMs = DEFAULT_TTL_MS, ...options }: LeaseOptions,
+  { ttlMs = DEFAULT_TTL_MS, folder: route, ...options }: LeaseOptions,
 ): Promise<Lease> {
   checkTtl(ttlMs, MIN_KEEP_ALIVE_TTL_MS);
+  if (route !== undefined && (!isText(route) || route.includes("/")))
+    throw mustBe("folder", 'the part of a key before its first "/"', route);
   return within(store.clock, "lease", options, async (callOptions) => {
     for (;;) {
       const lease: LeaseKeepAlive = new LeaseKeepAlive(store, {
         ttlMs,
-        end: (passed) => store.revoke(lease.id, passed),
+        route,
+        end: (passed) => store.revoke(lease.id, passed, route),
         lostError: () => new LeaseEndedError("lease"),
       });
-      await lease.begin((id) => store.grant(id, ttlMs, callOptions));
+      await lease.begin((id) => store.grant(id, ttlMs, callOptions, route));
       if (lease.isClosed) throw new ClosedError();
       if (await lease.confirm(callOptions)) return lease;
       // The reply came so late that the lease may have expired. Try again with a new lease.
@@ -85,6 +97,8 @@ export async function openLease(
 
 export interface KeepAliveOptions {
   readonly ttlMs: number;
+  /** A key in the lease's folder, by which a sharded store finds the lease. */
+  readonly route?: string | undefined;
   /** Revokes the lease on the servers. */
   readonly end: (callOptions: CallOptions) => Promise<unknown>;
   /** Creates the abort reason of the lease's `signal`. */
@@ -180,7 +194,7 @@ export class LeaseKeepAlive implements Lease {
     const sentAt = leases.now();
     // Null means that the keep-alive failed or timed out.
     const renewedMs = await this.#store
-      .renew(this.id, { timeoutMs: ttlMs, ...(signal && { signal }) })
+      .renew(this.id, { timeoutMs: ttlMs, ...(signal && { signal }) }, this.#options.route)
       .catch(() => null);
     if (this.#isReleased || this.#isLost) return;
     // After a process pause the reply can be handled before the overdue expiry timer. The owner must still learn of the loss.

@@ -198,6 +198,7 @@ export class Waiter extends LeaseKeepAlive implements Lock {
   constructor(store: LockStore, key: string, ttlMs: number) {
     super(store, {
       ttlMs,
+      route: key,
       end: (callOptions) => store.delete(key, callOptions),
       lostError: () => new LockLostError(key),
     });

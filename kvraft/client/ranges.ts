@@ -4,7 +4,7 @@
 // that was not modified since is still the same, and a key that was created since is skipped. The first page's count of the whole
 // range reveals a key that was deleted. So only a change to a key that has not been read yet fails the read.
 
-import { InvalidArgumentError, refusal, type CallOptions, type Clock } from "../../runtime/index.js";
+import { InvalidArgumentError, type CallOptions, type Clock } from "../../runtime/index.js";
 import type { ServiceCallOptions } from "../../service/internal.js";
 import { QueryKind, type Compacted, type KeyValue, type ListResult, type Span } from "../commands.js";
 import { entryOf, type Entry } from "../entry.js";
@@ -45,7 +45,7 @@ export function rangeOf(prefix: string, { limit = 0, after, before = "", keysOnl
   return { span: [prefix, after === undefined ? "" : keyAfter(after), before], limit, keysOnly };
 }
 
-class PageReader {
+export class PageReader {
   /** The revision that all pages show, or 0 before the first page of a read at the latest revision. */
   revision: number;
   /** Whether the range has keys beyond those that were read. */
@@ -144,23 +144,4 @@ export function list(
       return { entries, revision: reader.revision, more: reader.more };
     }
   });
-}
-
-/** Implements `Clerk.scan`. Each loop over the result reads the range anew. `timeoutMs` limits each page. */
-export function scan(client: StoreClient, prefix: string, options: ListOptions): AsyncIterable<Entry> {
-  rangeOf(prefix, options);
-  return {
-    async *[Symbol.asyncIterator](): AsyncGenerator<Entry, void> {
-      const reader = new PageReader(client, "scan", prefix, options);
-      for (let isFirst = true; !reader.isDone; isFirst = false) {
-        const rows = await reader.next(callOf("scan", options));
-        if (isFirst) options.onRevision?.(reader.revision);
-        for (const row of rows) {
-          const aborted = options.signal?.aborted === true ? refusal("scan", options) : undefined;
-          if (aborted !== undefined) throw aborted;
-          yield entryOf(row);
-        }
-      }
-    },
-  };
 }

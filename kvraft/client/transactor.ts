@@ -30,15 +30,28 @@ export function runTransaction<T>(
   const attempts = async (callOptions: CallOptions): Promise<T> => {
     const order = new TransactionOrder(clock, (onBlocking) => client.claim(onBlocking));
     const contender = new Contender(contention, order);
+    // In a sharded store, all reads and writes must stay within the folder of the first key that the transaction reads.
+    let route: string | undefined;
     const trackedCall = (key?: string, span?: Span): ServiceCallOptions =>
-      ({ name, key, span, claim: order.claim, isTracked: true, signal: callOptions.signal }) as ServiceCallOptions;
+      ({
+        name,
+        key,
+        span,
+        route,
+        claim: order.claim,
+        isTracked: true,
+        signal: callOptions.signal,
+      }) as ServiceCallOptions;
     const host: TransactionHost = {
-      read: (key, at) =>
-        client.query([QueryKind.entry, key, at], trackedCall(key)) as ReturnType<TransactionHost["read"]>,
-      list: (span, limit, keysOnly, at) =>
-        client.query([QueryKind.list, ...span, limit, keysOnly, at], trackedCall()) as ReturnType<
-          TransactionHost["list"]
-        >,
+      read: (key, at) => {
+        route ??= key;
+        return client.query([QueryKind.entry, key, at], trackedCall(key)) as ReturnType<TransactionHost["read"]>;
+      },
+      list: (span, limit, keysOnly, at) => {
+        route ??= span[0];
+        const page = client.query([QueryKind.list, ...span, limit, keysOnly, at], trackedCall());
+        return page as ReturnType<TransactionHost["list"]>;
+      },
       newLease,
       commit: async (conditions, ops) => {
         const op: WriteOp = [OpKind.transaction, conditions, ops, []];
@@ -54,7 +67,10 @@ export function runTransaction<T>(
         return result[0];
       },
       onReadOnly: (revision) => options.onRevision?.(revision),
-      beforeRetry: () => contender.beforeRetry(callOptions),
+      beforeRetry: () => {
+        route = undefined;
+        return contender.beforeRetry(callOptions);
+      },
       order,
       signal: callOptions.signal,
     };

@@ -6,6 +6,7 @@
 import { AbortError, InvalidArgumentError, onAbort, Queue } from "../../runtime/index.js";
 import { ClosedError, endEarly, type Call, type Client, type ServiceCallOptions } from "../../service/internal.js";
 import type { ClientStream, StreamListener } from "./client-stream.js";
+import type { ClientStreams } from "./client-streams.js";
 import { QueryKind, type ChangesResult, type Compacted, type Query, type RevisionRow } from "../commands.js";
 import { changesOf, type Changes } from "../entry.js";
 import { CompactedError } from "../errors.js";
@@ -33,13 +34,13 @@ const CHANGE_BYTES = 100;
 /** The watches and lock waiters of one clerk. */
 export class Watches {
   readonly client: Client<never, unknown, Query>;
-  readonly stream: ClientStream;
+  readonly streams: ClientStreams;
   readonly open = new Set<Watch>();
   isClosed = false;
 
-  constructor(client: Watches["client"], stream: ClientStream) {
+  constructor(client: Watches["client"], streams: ClientStreams) {
     this.client = client;
-    this.stream = stream;
+    this.streams = streams;
   }
 
   /** The watch begins at once, and not when its first item is requested. */
@@ -51,7 +52,7 @@ export class Watches {
   /** Returns the store's next revision, and finds out whether the cluster has streams. */
   async probe(prefix: string, options: ServiceCallOptions): Promise<number> {
     const [next, , flag] = (await this.client.query([QueryKind.changes, prefix, 0], options)) as readonly unknown[];
-    this.stream.onProbe(flag === HAS_STREAMS);
+    this.streams.plain.onProbe(flag === HAS_STREAMS);
     return next as number;
   }
 
@@ -60,8 +61,8 @@ export class Watches {
    * to null if the cluster has no streams.
    */
   async awaitPermit(key: string, created: number, permits: number, signal: AbortSignal): Promise<boolean | null> {
-    const { stream } = this;
-    if (stream.needsProbe) await this.probe(key, { name: "lock", signal });
+    if (this.streams.of(key).needsProbe) await this.probe(key, { name: "lock", signal });
+    const stream = this.streams.of(key);
     if (!stream.isSupported) return null;
     return new Promise((resolve, reject) => {
       const abort = (): void => reject(new AbortError("lock was aborted", false, signal.reason));
@@ -101,6 +102,7 @@ class Watch implements StreamListener {
   wasAccepted = false;
   readonly #owner: Watches;
   readonly #prefix: string;
+  #stream: ClientStream;
   /** The first revision that has not been received, or 0 before the starting point is known. See also `#position`. */
   #next: number;
   readonly #unread = new Queue<RevisionRow>();
@@ -125,6 +127,7 @@ class Watch implements StreamListener {
   constructor(owner: Watches, prefix: string, { from, progress = false, signal }: WatchOptions) {
     this.#owner = owner;
     this.#prefix = prefix;
+    this.#stream = owner.streams.of(prefix);
     this.#next = from === undefined ? 0 : Math.max(from, 1);
     this.wantsProgress = progress;
     this.#isTooLate = owner.isClosed;
@@ -133,7 +136,7 @@ class Watch implements StreamListener {
     else {
       this.#removeAbortListener = signal && onAbort(signal, () => this.#abort(signal));
       owner.open.add(this);
-      if (this.#next === 0 || owner.stream.needsProbe) this.#probe();
+      if (this.#next === 0 || this.#stream.needsProbe) this.#probe();
       else this.#fill();
     }
   }
@@ -183,19 +186,21 @@ class Watch implements StreamListener {
   /** A watch that has ended no longer counts against the stream's limit: its reader may never come back. */
   #count(bytes: number): void {
     this.#unreadBytes += bytes;
-    if (this.#error === undefined) this.#owner.stream.unreadBytes += bytes;
+    if (this.#error === undefined) this.#owner.streams.unreadBytes += bytes;
   }
 
   get #isFull(): boolean {
-    const limit = this.#owner.stream.unreadBytes < MAX_STREAM_BYTES ? MAX_WATCH_BYTES : GUARANTEED_BYTES;
+    const limit = this.#owner.streams.unreadBytes < MAX_STREAM_BYTES ? MAX_WATCH_BYTES : GUARANTEED_BYTES;
     return this.#unreadBytes >= limit;
   }
 
   /** Requests further changes, through the stream or by a long poll, unless a request is already active. */
   #fill(): void {
     if (this.#id !== 0 || this.#isQuerying || this.#error !== undefined) return;
-    if (this.#owner.stream.isSupported) this.#id = this.#owner.stream.subscribe(this);
-    else if (this.#owner.stream.claimProbe()) this.#probe();
+    // The probe may have revealed that the store is sharded.
+    this.#stream = this.#owner.streams.of(this.#prefix);
+    if (this.#stream.isSupported) this.#id = this.#stream.subscribe(this);
+    else if (this.#stream.claimProbe()) this.#probe();
     else this.#longPoll();
   }
 
@@ -245,7 +250,7 @@ class Watch implements StreamListener {
 
   /** The next revision that the watch needs. The stream advances all synced watches at once while their keys do not change. */
   get #position(): number {
-    return this.#isSynced ? Math.max(this.#next, this.#owner.stream.next) : this.#next;
+    return this.#isSynced ? Math.max(this.#next, this.#stream.next) : this.#next;
   }
 
   query(token: string, id: number, isResumed: boolean): SubscribeQuery {
@@ -278,14 +283,14 @@ class Watch implements StreamListener {
   }
 
   onProgress(): void {
-    const { next } = this.#owner.stream;
+    const { next } = this.#stream;
     if (this.#isQuiet && this.#isSynced && next >= this.#next && this.#unread.length === 0) this.#put([next - 1]);
     this.#isQuiet = true;
   }
 
   #unsubscribe(): void {
     this.#isSynced = false;
-    this.#owner.stream.unsubscribe(this.#id);
+    this.#stream.unsubscribe(this.#id);
     this.#id = 0;
   }
 
@@ -294,7 +299,7 @@ class Watch implements StreamListener {
   /** Ends the watch with an error, which the iterator throws after it has yielded the buffered changes. */
   onError(error: Error): void {
     if (this.#error !== undefined) return;
-    this.#owner.stream.unreadBytes -= this.#unreadBytes;
+    this.#owner.streams.unreadBytes -= this.#unreadBytes;
     this.#error = error;
     this.#owner.open.delete(this);
     this.#unsubscribe();

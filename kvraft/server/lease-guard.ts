@@ -21,6 +21,11 @@ export interface KvGuard extends Guard<WriteOp, Query> {
    * this method, leases have no owners, any caller may attach keys, and a keep-alive is checked key by key.
    */
   writablePrefix?(user: string, key: string): string | undefined;
+  /**
+   * Returns the reason why the caller may not move shards or change the shard map, or null if it is an operator. Default: only
+   * nodes, and callers that may write every key, are operators.
+   */
+  operator?(caller: Caller): string | null;
 }
 
 /** The denial does not name the key, which the caller may have no right to see. */

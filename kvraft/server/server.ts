@@ -1,40 +1,19 @@
-import { checkOptions, type Clock, type TimerHandle } from "../../runtime/index.js";
+import { checkOptions } from "../../runtime/index.js";
 import type { MemberOptions } from "../../consensus/index.js";
 import type { Caller } from "../../labrpc/internal.js";
 import { NO_LIMITS, ReplicatedService, type ServiceOptions, type StateLimits } from "../../service/internal.js";
-import {
-  isQuery,
-  isWriteOp,
-  QueryKind,
-  revisionOf,
-  type QueryResult,
-  type ChangesResult,
-  type Compacted,
-  type LeaseTtlResult,
-  type ListResult,
-  type Query,
-  type WriteOp,
-  type WriteResult,
-} from "../commands.js";
-import type { Int64 } from "../etcd-commands.js";
-import { dependsOnOrder } from "../keys.js";
+import { isQuery, isWriteOp, QueryKind } from "../commands.js";
+import type { QueryResult, Query, WriteOp, WriteResult } from "../commands.js";
 import { checkSurplus, isArrayCallback } from "../client/arguments.js";
 import { KvStore } from "../store/kv-store.js";
 import { withLeases, withOwners, type KvGuard } from "./lease-guard.js";
-import { LeaseExpiry } from "./lease-expiry.js";
 import { oldFormat } from "../store/old-format.js";
 import { DEFAULT_MAX_REPLY_BYTES } from "../store/reads.js";
-import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
-import { StreamHub, withStreams } from "./stream-hub.js";
-import { HAS_STREAMS, isForStream, isStreamQuery, type StreamQuery } from "../stream-protocol.js";
+import { isProbe, StoreHost, type HostLog } from "./store-host.js";
+import { StreamHub, withStreams, type StreamTotals } from "./stream-hub.js";
+import { isStreamQuery, type StreamQuery } from "../stream-protocol.js";
 
 export const KV_SERVICE = "KVServer";
-
-/** An idle long poll returns within twice this time, which must stay below LONG_POLL_TIMEOUT_MS in service/client/batcher.ts. */
-const IDLE_POLL_MS = 2000;
-
-/** A list that waits for the keys of a revoked lease to be purged starts over at this interval. */
-const PURGE_POLL_MS = 50;
 
 /** After a ReadIndex query, the leader tells its followers of every commit for this long. */
 const ANNOUNCE_COMMITS_MS = 5000;
@@ -59,8 +38,8 @@ export type KVServerOptions = MemberOptions &
     readonly maxWatches?: number | undefined;
   };
 
-/** The type makes the compiler check that this list is complete. */
-const OPTION_NAMES = Object.keys({
+/** @internal The type makes the compiler check that this list is complete. */
+export const OPTION_NAMES = Object.keys({
   ...{ servers: 0, me: 0, ids: 0, persister: 0, runtime: 0, engine: 0, config: 0, readMode: 0, guard: 0, watch: 0 },
   ...{ maxRaftState: 0, growsWithState: 0, maxLogEntries: 0, maxPendingBytes: 0, limits: 0, maxWatches: 0 },
   ...{ maxSessions: 0, sessionIdleMs: 0, maxClusterVersion: 0, clusterView: 0 },
@@ -88,55 +67,67 @@ export interface KVServerStatus {
   readonly pendingBytes: number;
 }
 
+/** @internal The means by which a subclass accepts and authorizes further kinds of commands and queries. */
+export interface Extension {
+  isCommand(command: unknown): boolean;
+  isQuery(query: unknown): boolean;
+  /** Wraps the guard of the plain store. */
+  guard(plain: NonNullable<Settings["guard"]>): NonNullable<Settings["guard"]>;
+}
+
 /** One server of a replicated key/value store. Register `raft.service` and `service` on the same labrpc Server. */
 export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, QueryResult> {
   readonly #store: KvStore;
-  readonly #clock: Clock;
-  readonly #expiry: LeaseExpiry;
-  readonly #streams: StreamHub;
-  readonly #hasOwners: boolean;
+  readonly #host: StoreHost;
+  /** @internal */
+  protected readonly hostLog: HostLog;
+  /** @internal */
+  protected readonly streamTotals: StreamTotals;
+  /** @internal Whether the leader records the caller as the owner of each lease. */
+  protected readonly hasOwners: boolean;
   /** The last term in which this server, as the leader, had applied all entries of earlier leaders. */
   #currentTerm = 0;
-  #idleTimer: TimerHandle | undefined;
-  #workTimer: TimerHandle | undefined;
-  #indexing: Promise<void> | undefined;
 
-  constructor(options: KVServerOptions, store = new KvStore(savedHistoryOf(options), maxReplyBytesOf(options))) {
-    const isCurrent = (): boolean => this.#currentTerm === this.raft.getState().term;
-    const guard = options.guard && withStreams(withLeases(options.guard, store, isCurrent));
-    const isValid = (query: unknown): boolean => isQuery(query) || isStreamQuery(query);
-    const checks = { isCommand: isWriteOp, isQuery: isValid, guard };
-    const streams = new StreamHub({ ...options, store });
+  constructor(
+    options: KVServerOptions,
+    store = new KvStore(savedHistoryOf(options), maxReplyBytesOf(options)),
+    extension?: Extension,
+  ) {
+    const plain = options.guard && withStreams(withLeases(options.guard, store, () => this.hasCaughtUpAsLeader));
+    const guard = plain && (extension?.guard(plain) ?? plain);
+    const checks = {
+      isCommand: (op: unknown): boolean => extension?.isCommand(op) === true || isWriteOp(op),
+      isQuery: (query: unknown): boolean =>
+        isQuery(query) || isStreamQuery(query) || extension?.isQuery(query) === true,
+      guard,
+    };
+    const totals = { watches: 0, queuedBytes: 0 };
+    const streams = new StreamHub({ ...options, store, totals });
     const { historyBytes = DEFAULT_HISTORY_BYTES, ...others } = options.limits ?? NO_LIMITS;
     const limits = { ...others, historyBytes };
     super({ ...options, ...checks, limits, name: KV_SERVICE, stateMachine: store, old: oldFormat });
-    const { clock } = options.runtime;
     this.#store = store;
-    this.#clock = clock;
-    this.#streams = streams;
-    this.#hasOwners = options.guard?.writablePrefix !== undefined;
-    this.#expiry = new LeaseExpiry({
-      clock,
-      leases: () => store.leases,
+    this.streamTotals = totals;
+    this.hasOwners = options.guard?.writablePrefix !== undefined;
+    this.hostLog = {
+      clock: options.runtime.clock,
       maxEntryBytes: maxReplyBytesOf(options),
       leadingTerm: () => (this.raft.getState().isLeader ? this.raft.getState().term : 0),
       clusterVersion: () => this.versions.cluster,
       readBarrier: () => this.read(() => null),
       propose: (op) => this.commit(op as WriteOp),
-    });
-    store.leases.listener = this.#expiry;
-    this.raft.onStateChange(() => {
-      this.#expiry.check();
-      if (!this.raft.getState().isLeader) this.releaseWatches();
-    });
-    this.#expiry.check();
+    };
+    this.#host = new StoreHost(streams, this.hostLog);
+    this.raft.onStateChange(() => this.#host.onStateChange());
     if (guard !== undefined) {
       this.raft.onStateChange(() => this.#catchUp());
       this.#catchUp();
     }
-    store.watchers.onFirst = () => this.#startIdleTimer();
-    store.onRestore = () => streams.reset();
-    store.onWork = store.fanout.onBacklog = () => this.#work();
+  }
+
+  /** @internal Whether this server leads and has applied all entries of earlier leaders. It is tracked only with a guard. */
+  get hasCaughtUpAsLeader(): boolean {
+    return this.#currentTerm === this.raft.getState().term;
   }
 
   /** @internal This server's replica of the store. */
@@ -148,65 +139,39 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     const { size: keys, bytes, historyBytes, revision, leases, watchers } = this.#store;
     const { entries: pendingEntries, bytes: pendingBytes } = this.pending;
     const { limits, sessions, lastApplied } = this;
-    const counts = { sessions, leases: leases.size, watchers: watchers.size + this.#streams.size };
+    const counts = { sessions, leases: leases.size, watchers: watchers.size + this.streamTotals.watches };
     return { keys, bytes, historyBytes, limits, revision, ...counts, lastApplied, pendingEntries, pendingBytes };
   }
 
   /** Completes all waiting watches with "no changes", so that their clients poll again and find the current leader. */
   releaseWatches(): void {
-    this.#store.watchers.releaseAll(this.#store.revision + 1);
-    this.#streams.closeAll();
+    this.#host.releaseWatches();
   }
 
   override kill(): void {
     super.kill();
-    this.#expiry.close();
-    this.#streams.stop();
-    for (const timer of [this.#idleTimer, this.#workTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
+    this.#host.close();
+    this.#host.streams.stop();
   }
 
   protected override answerQuery(
     query: Query | StreamQuery,
     caller: Caller | undefined,
   ): QueryResult | Promise<QueryResult> {
-    if (typeof query === "string") return this.#store.query(query);
-    if (isForStream(query)) return this.#streams.query(query, caller) as QueryResult | Promise<QueryResult>;
-    if (query[0] === QueryKind.readIndex) return this.#readIndex();
-    if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[1]);
-    const result = this.#store.query(query);
-    if (query[0] === QueryKind.list && this.versions.cluster >= 2)
-      return withOrder(result as ListResult | Compacted, query[2], query[3]);
-    return isProbe(query) && this.versions.cluster >= 2
-      ? ([...(result as ChangesResult), HAS_STREAMS] as never)
-      : result;
+    return query[0] === QueryKind.readIndex ? this.#readIndex() : this.#host.answer(query, caller);
   }
 
   protected override isHistoricalQuery(query: Query | StreamQuery): boolean {
-    return isForStream(query) ? this.#streams.isHistorical(query) : this.#store.isHistorical(query);
+    return this.#host.isHistorical(query);
   }
 
   protected override annotate(ops: readonly (WriteOp | null)[], caller: Caller): readonly (WriteOp | null)[] {
-    return this.#hasOwners && this.versions.cluster >= 2 ? withOwners(ops, caller) : ops;
+    return this.hasOwners && this.versions.cluster >= 2 ? withOwners(ops, caller) : ops;
   }
 
-  /**
-   * Returns a promise if the queries have to wait: a keep-alive for its log entry, a historical read for the history's index,
-   * or a list for tombstones to be purged.
-   */
   protected override prepare(queries: readonly Query[]): Promise<unknown> | null {
-    if (queries.some((query) => this.#store.isSlowToList(query))) return this.#clock.sleep(PURGE_POLL_MS);
-    let oldest = Infinity;
-    const leases: Int64[] = [];
-    for (const query of queries) {
-      if (typeof query === "string" || isForStream(query)) continue;
-      // The client learns from this reply whether the cluster version allows streams.
-      if (isProbe(query) && this.versions.rules === 0) return this.beginLog();
-      if (query[0] === QueryKind.renewLease) leases.push(query[1]);
-      else oldest = Math.min(oldest, revisionOf(query) || Infinity);
-    }
-    const renewing = leases.length === 0 ? null : this.#expiry.logRenewals(leases);
-    const isIndexed = oldest === Infinity || this.#store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;
-    return renewing ?? (isIndexed ? null : (this.#indexing ??= this.#indexHistory()));
+    // The client learns from the reply to a probe whether the cluster version allows streams.
+    return (queries.some(isProbe) ? this.beginLog() : null) ?? this.#host.prepare(queries);
   }
 
   protected override isUrgent(query: Query): boolean {
@@ -219,59 +184,20 @@ export class KVServer extends ReplicatedService<WriteOp, WriteResult, Query, Que
     return this.lastApplied;
   }
 
-  #timeToLive(id: Int64): LeaseTtlResult {
-    const lease = this.#store.leaseOf(id);
-    return lease === undefined ? null : [this.#expiry.remainingMs(lease), lease.ttlMs];
-  }
-
   #catchUp(): void {
     const { isLeader, term } = this.raft.getState();
     // A read barrier shows when a new leader has applied all earlier entries. It fails only if this server stops leading.
     if (isLeader && term !== this.#currentTerm) this.read(() => (this.#currentTerm = term)).catch(() => {});
   }
-
-  async #indexHistory(): Promise<void> {
-    do await this.#clock.sleep(0);
-    while (this.#store.history.index(MAX_INDEXED_AT_ONCE));
-    this.#indexing = undefined;
-  }
-
-  /** Runs the store's deferred work in slices, and yields to the event loop between them. */
-  #work(): void {
-    this.#workTimer ??= this.#clock.setTimeout(() => {
-      this.#workTimer = undefined;
-      if (this.#store.work()) this.#work();
-    }, 0);
-  }
-
-  /** Arms the timer that times out idle long polls, while there are any. It also frees the polls of clients that have disappeared. */
-  #startIdleTimer(): void {
-    this.#idleTimer ??= this.#clock.setTimeout(() => {
-      this.#idleTimer = undefined;
-      this.#store.watchers.turn(this.#store.revision + 1);
-      if (this.#store.watchers.size > 0) this.#startIdleTimer();
-    }, IDLE_POLL_MS);
-  }
 }
 
-/** Marks a page as being in byte order, if the order matters for its bounds or for those of the next page. */
-function withOrder(page: ListResult | Compacted, from: string, to: string): ListResult | Compacted {
-  if (page.length === 1 || ![from, to, page[1].at(-1)?.[0] ?? ""].some(dependsOnOrder)) return page;
-  return [page[0], page[1], page[2], page[3] ?? 0, true];
-}
-
-/** Whether a query asks for the revision at which a watch begins. */
-function isProbe(query: Exclude<Query, string>): boolean {
-  return query[0] === QueryKind.changes && query[2] === 0;
-}
-
-/** Returns how many bytes of history a snapshot keeps: all, unless `historyBytes` is unset and `maxRaftState` limits the log. */
-function savedHistoryOf({ limits, maxRaftState }: KVServerOptions): number {
+/** @internal Returns how many bytes of history a snapshot keeps: all, unless `historyBytes` is unset and `maxRaftState` limits the log. */
+export function savedHistoryOf({ limits, maxRaftState }: KVServerOptions): number {
   return limits?.historyBytes === undefined && maxRaftState > 0 ? SAVED_PER_LOG_BYTE * maxRaftState : Infinity;
 }
 
-/** Returns the reply size limit. Like a log entry, a reply must fit into one frame. */
-function maxReplyBytesOf({ config }: KVServerOptions): number {
+/** @internal Returns the reply size limit. Like a log entry, a reply must fit into one frame. */
+export function maxReplyBytesOf({ config }: KVServerOptions): number {
   return Math.min(config?.maxEntryBytes ?? Infinity, DEFAULT_MAX_REPLY_BYTES);
 }
 

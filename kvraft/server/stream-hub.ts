@@ -47,6 +47,14 @@ export interface StreamHubOptions {
   readonly runtime: Runtime;
   readonly guard?: KvGuard | undefined;
   readonly maxWatches?: number | undefined;
+  /** The hubs of one group's shards share their totals, so that the limits bound the group. */
+  readonly totals?: StreamTotals | undefined;
+}
+
+export interface StreamTotals {
+  /** The number of watches that all subscriptions count as toward `maxWatches`, those of closed streams included. */
+  watches: number;
+  queuedBytes: number;
 }
 
 interface Poll {
@@ -58,7 +66,7 @@ interface Poll {
 
 export class StreamHub implements StreamHost {
   readonly store: KvStore;
-  queuedBytes = 0;
+  readonly #totals: StreamTotals;
   readonly #runtime: Runtime;
   readonly #guard: KvGuard | undefined;
   readonly #maxWatches: number;
@@ -68,8 +76,6 @@ export class StreamHub implements StreamHost {
   /** Closed streams whose subscriptions are not all detached yet. */
   readonly #closed = new Queue<ServerStream>();
   readonly #queues: QueueIndexes;
-  /** The number of watches that all subscriptions count as toward `maxWatches`, those of closed streams included. */
-  #size = 0;
   /** The work done since the event loop last had control. */
   #spent = 0;
   #isScheduled = false;
@@ -79,10 +85,11 @@ export class StreamHub implements StreamHost {
   #workTimer: TimerHandle | undefined;
 
   /** @throws InvalidArgumentError */
-  constructor({ store, runtime, guard, maxWatches }: StreamHubOptions) {
+  constructor({ store, runtime, guard, maxWatches, totals = { watches: 0, queuedBytes: 0 } }: StreamHubOptions) {
     if (maxWatches !== undefined) integer(1)(maxWatches, "maxWatches");
     const fitting = Math.floor((runtime.heapBytes ?? Infinity) / HEAP_BYTES_PER_WATCH);
     this.store = store;
+    this.#totals = totals;
     this.#runtime = runtime;
     this.#guard = guard;
     this.#maxWatches = maxWatches ?? Math.min(DEFAULT_MAX_WATCHES, fitting);
@@ -90,7 +97,15 @@ export class StreamHub implements StreamHost {
   }
 
   get size(): number {
-    return this.#size;
+    return this.#totals.watches;
+  }
+
+  get queuedBytes(): number {
+    return this.#totals.queuedBytes;
+  }
+
+  set queuedBytes(bytes: number) {
+    this.#totals.queuedBytes = bytes;
   }
 
   /**
@@ -145,7 +160,7 @@ export class StreamHub implements StreamHost {
     if (!stream.subscriptions.delete(subscription.id)) return;
     stream.lagging.delete(subscription);
     subscription.detach();
-    this.#size -= subscription.weight;
+    this.#totals.watches -= subscription.weight;
   }
 
   #subscribe(key: string, known: ServerStream | undefined, query: SubscribeQuery): SubscribeResult {
@@ -159,9 +174,9 @@ export class StreamHub implements StreamHost {
         : new LockWaiter(stream, this.#queues, id, prefixOf(query), query[3], query[5]);
     // A resumed subscription may exceed `maxWatches`, because new subscriptions may have used up the limit during a failover.
     const limit = query.at(-1) === true ? 2 * this.#maxWatches : this.#maxWatches;
-    if (this.#size + subscription.weight > limit) return [0, this.#maxWatches];
+    if (this.#totals.watches + subscription.weight > limit) return [0, this.#maxWatches];
     if (known === undefined) this.#open(stream);
-    this.#size += subscription.weight;
+    this.#totals.watches += subscription.weight;
     stream.subscriptions.set(id, subscription);
     stream.lagging.add(subscription);
     this.onReady(stream);

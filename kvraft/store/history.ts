@@ -104,6 +104,12 @@ export class History {
     this.#maxBytes = maxBytes;
   }
 
+  /** Compacts the oldest changes beyond `maxBytes`. */
+  trim(maxBytes: number): void {
+    this.#maxBytes = maxBytes;
+    this.#compact();
+  }
+
   /** Builds up to `count` reserved records, and compacts to make room for them. Returns whether more are left. */
   fill(count: number): boolean {
     const [first] = this.#reserved;

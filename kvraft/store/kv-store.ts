@@ -114,6 +114,11 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     return [this.fanout.work(), this.#history.fill(SLICE_KEYS), this.#keys.collect(SLICE_KEYS)].includes(true);
   }
 
+  /** @internal Frees all deleted items at once, after which `bytes` is the same on every replica. */
+  collectAll(): void {
+    this.#keys.collect(Infinity);
+  }
+
   /** @internal Whether the query is a list that might have to skip many tombstones, which are not purged yet. */
   isSlowToList(query: Query): boolean {
     return this.#keys.items.hasHidden && isSlowToList(this.view, query);
@@ -228,18 +233,23 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
 
   /** Returns a copy-on-write snapshot of the current state. Chunks are encoded lazily, and writes may be applied in between. */
   snapshot(): Iterable<Uint8Array> {
+    return this.snapshotWith(this.#savedHistoryBytes);
+  }
+
+  /** @internal Like `snapshot`, with at most this many bytes of history. */
+  snapshotWith(historyBytes: number): Iterable<Uint8Array> {
     const { items, leases } = this.#keys;
-    const { oldest, changes } = this.#history.newest(this.#savedHistoryBytes);
+    const { oldest, changes } = this.#history.newest(historyBytes);
     const header = headerOf(this.#keys, this.#revision, oldest, this.#clusterVersion);
     return encodeChunks(header, leases.snapshot(), items.copy(this.#revision).scan(), changes);
   }
 
   restore(chunks: Iterable<Uint8Array>): void | Promise<void> {
-    const restored = new RestoredState();
+    const restored = this.beginRestore();
     if (chunks instanceof SnapshotChunks && chunks.areMany) return this.#restoreInSlices(chunks, restored);
     for (const chunk of chunks) restored.add(chunk);
     while (restored.finish());
-    this.#install(restored);
+    this.adopt(restored);
   }
 
   async #restoreInSlices(chunks: SnapshotChunks, restored: RestoredState): Promise<void> {
@@ -250,10 +260,16 @@ export class KvStore implements StateMachine<WriteOp, WriteResult, Query, QueryR
     this.leases.listener = listener;
     for await (const chunk of chunks) restored.add(chunk);
     while (restored.finish()) await chunks.pauseIfLong();
-    this.#install(restored);
+    this.adopt(restored);
   }
 
-  #install(restored: RestoredState): void {
+  /** @internal Returns the reader of a snapshot. A subclass whose snapshots have further chunks returns its own. */
+  protected beginRestore(): RestoredState {
+    return new RestoredState();
+  }
+
+  /** @internal Replaces the state with one that has been read completely. */
+  adopt(restored: RestoredState): void {
     const { listener } = this.leases;
     this.#keys = restored.keyspace;
     this.#history = restored.history;

@@ -1,0 +1,107 @@
+// `Clerk.scan`. In a sharded store, a scan of several folders is a k-way merge of one scan per shard, each at its own revision.
+
+import { refusal } from "../../runtime/index.js";
+import type { KeyValue } from "../commands.js";
+import { entryOf, type Entry } from "../entry.js";
+import { CrossFolderError } from "../errors.js";
+import { toByteString } from "../keys.js";
+import type { ListOptions } from "./call-options.js";
+import { callOf, type StoreClient } from "./calls.js";
+import { PageReader, rangeOf } from "./ranges.js";
+
+/** Each loop over the result reads the range anew. `timeoutMs` limits each page. */
+export function scan(client: StoreClient, prefix: string, options: ListOptions): AsyncIterable<Entry> {
+  rangeOf(prefix, options);
+  return {
+    async *[Symbol.asyncIterator](): AsyncGenerator<Entry, void> {
+      for await (const rows of pagesOf(client, prefix, options)) {
+        for (const row of rows) {
+          const aborted = options.signal?.aborted === true ? refusal("scan", options) : undefined;
+          if (aborted !== undefined) throw aborted;
+          yield entryOf(row);
+        }
+      }
+    },
+  };
+}
+
+async function* pagesOf(
+  client: StoreClient,
+  prefix: string,
+  options: ListOptions,
+): AsyncGenerator<readonly KeyValue[]> {
+  const reader = new PageReader(client, "scan", prefix, options);
+  try {
+    for (let isFirst = true; !reader.isDone; isFirst = false) {
+      const rows = await reader.next(callOf("scan", options));
+      if (isFirst) options.onRevision?.(reader.revision);
+      yield rows;
+    }
+  } catch (error) {
+    if (!(error instanceof CrossFolderError)) throw error;
+    if (options.at !== undefined || options.onRevision !== undefined)
+      throw new CrossFolderError(
+        "scan: folders have no common revision; scan one folder, or leave out at and onRevision",
+      );
+    yield* merge(client, prefix, options);
+  }
+}
+
+/** The position of a scan in one shard. */
+class Cursor {
+  /** The current key in the form that sorts as the store does. */
+  key = "";
+  #rows: readonly KeyValue[] = [];
+  #index = -1;
+  readonly #reader: PageReader;
+  readonly #read: () => Promise<readonly KeyValue[]>;
+
+  constructor(reader: PageReader, shard: number, options: ListOptions) {
+    this.#reader = reader;
+    this.#read = () => reader.next(callOf("scan", options, undefined, undefined, shard));
+  }
+
+  get row(): KeyValue {
+    return this.#rows[this.#index] as KeyValue;
+  }
+
+  /** Moves to the next row of the page. Returns false if there is none. */
+  advance(): boolean {
+    if (++this.#index >= this.#rows.length) return false;
+    this.key = toByteString(this.row[0]);
+    return true;
+  }
+
+  /** Moves to the first row of the next page. Returns false at the end of the shard. */
+  async turnPage(): Promise<boolean> {
+    while (!this.#reader.isDone) {
+      [this.#rows, this.#index] = [await this.#read(), -1];
+      if (this.advance()) return true;
+    }
+    return false;
+  }
+}
+
+async function* merge(client: StoreClient, prefix: string, options: ListOptions): AsyncGenerator<readonly KeyValue[]> {
+  const all = Array.from(
+    { length: client.router?.shardCount ?? 0 },
+    (_, shard) => new Cursor(new PageReader(client, "scan", prefix, options), shard, options),
+  );
+  const hasRows = await Promise.all(all.map((cursor) => cursor.turnPage()));
+  // The cursor with the lowest key is the last one.
+  const cursors = all.filter((_, shard) => hasRows[shard]).sort((a, b) => (a.key < b.key ? 1 : -1));
+  let left = options.limit || Infinity;
+  let rows: KeyValue[] = [];
+  for (let cursor = cursors.pop(); cursor !== undefined; cursor = cursors.pop()) {
+    rows.push(cursor.row);
+    if (--left === 0) break;
+    if (!cursor.advance()) {
+      yield rows;
+      rows = [];
+      if (!(await cursor.turnPage())) continue;
+    }
+    const { key } = cursor;
+    cursors.splice(cursors.findLastIndex((other) => other.key > key) + 1, 0, cursor);
+  }
+  yield rows;
+}

@@ -1,0 +1,137 @@
+// The parts of a server that belong to one store and are not replicated: lease expiry, watch streams, long polls and deferred work.
+// A key/value server has one `StoreHost`, and a shard server one more for each shard that it serves.
+
+import type { Clock, TimerHandle } from "../../runtime/index.js";
+import type { Caller } from "../../labrpc/internal.js";
+import { QueryKind, revisionOf } from "../commands.js";
+import type { ChangesResult, Compacted, LeaseTtlResult, ListResult, Query, QueryResult } from "../commands.js";
+import type { Int64 } from "../etcd-commands.js";
+import { dependsOnOrder } from "../keys.js";
+import type { KvStore } from "../store/kv-store.js";
+import { LeaseExpiry, type LeaseExpiryOptions } from "./lease-expiry.js";
+import { MAX_INDEXED_AT_ONCE } from "./server-stream.js";
+import type { StreamHub } from "./stream-hub.js";
+import { HAS_STREAMS, isForStream, type StreamQuery } from "../stream-protocol.js";
+
+/** An idle long poll returns within twice this time, which must stay below LONG_POLL_TIMEOUT_MS in service/client/batcher.ts. */
+const IDLE_POLL_MS = 2000;
+
+/** A list that waits for the keys of a revoked lease to be purged starts over at this interval. */
+const PURGE_POLL_MS = 50;
+
+/** The replicated log, as the host of a store needs it. */
+export type HostLog = Omit<LeaseExpiryOptions, "leases">;
+
+export class StoreHost {
+  readonly store: KvStore;
+  readonly streams: StreamHub;
+  readonly #log: HostLog;
+  readonly #clock: Clock;
+  readonly #expiry: LeaseExpiry;
+  #idleTimer: TimerHandle | undefined;
+  #workTimer: TimerHandle | undefined;
+  #indexing: Promise<void> | undefined;
+
+  constructor(streams: StreamHub, log: HostLog) {
+    const { store } = streams;
+    this.store = store;
+    this.streams = streams;
+    this.#log = log;
+    this.#clock = log.clock;
+    this.#expiry = new LeaseExpiry({ ...log, leases: () => store.leases });
+    store.leases.listener = this.#expiry;
+    this.#expiry.check();
+    store.watchers.onFirst = () => this.#startIdleTimer();
+    store.onRestore = () => streams.reset();
+    store.onWork = store.fanout.onBacklog = () => this.#work();
+  }
+
+  /** Call it whenever this server may have gained or lost leadership. */
+  onStateChange(): void {
+    this.#expiry.check();
+    if (this.#log.leadingTerm() === 0) this.releaseWatches();
+  }
+
+  /** Completes all waiting watches with "no changes", so that their clients poll again. */
+  releaseWatches(): void {
+    this.store.watchers.releaseAll(this.store.revision + 1);
+    this.streams.closeAll();
+  }
+
+  /** Stops expiring leases, and clears the timers. The hub is left to detach the streams that were closed. */
+  close(): void {
+    this.#expiry.close();
+    for (const timer of [this.#idleTimer, this.#workTimer]) if (timer !== undefined) this.#clock.clearTimeout(timer);
+  }
+
+  answer(query: Query | StreamQuery, caller: Caller | undefined): QueryResult | Promise<QueryResult> {
+    if (typeof query === "string") return this.store.query(query);
+    if (isForStream(query)) return this.streams.query(query, caller) as QueryResult | Promise<QueryResult>;
+    if (query[0] === QueryKind.leaseTtl) return this.#timeToLive(query[1]);
+    const result = this.store.query(query);
+    if (this.#log.clusterVersion() < 2) return result;
+    if (query[0] === QueryKind.list) return withOrder(result as ListResult | Compacted, query[2], query[3]);
+    return isProbe(query) ? ([...(result as ChangesResult), HAS_STREAMS] as never) : result;
+  }
+
+  isHistorical(query: Query | StreamQuery): boolean {
+    return isForStream(query) ? this.streams.isHistorical(query) : this.store.isHistorical(query);
+  }
+
+  /**
+   * Returns a promise if the queries have to wait: a keep-alive for its log entry, a historical read for the history's index,
+   * or a list for tombstones to be purged.
+   */
+  prepare(queries: readonly Query[]): Promise<unknown> | null {
+    if (queries.some((query) => this.store.isSlowToList(query))) return this.#clock.sleep(PURGE_POLL_MS);
+    let oldest = Infinity;
+    const leases: Int64[] = [];
+    for (const query of queries) {
+      if (typeof query === "string" || isForStream(query)) continue;
+      if (query[0] === QueryKind.renewLease) leases.push(query[1]);
+      else oldest = Math.min(oldest, revisionOf(query) || Infinity);
+    }
+    const renewing = leases.length === 0 ? null : this.#expiry.logRenewals(leases);
+    const isIndexed = oldest === Infinity || this.store.history.unindexedFor(oldest) <= MAX_INDEXED_AT_ONCE;
+    return renewing ?? (isIndexed ? null : (this.#indexing ??= this.#indexHistory()));
+  }
+
+  #timeToLive(id: Int64): LeaseTtlResult {
+    const lease = this.store.leaseOf(id);
+    return lease === undefined ? null : [this.#expiry.remainingMs(lease), lease.ttlMs];
+  }
+
+  async #indexHistory(): Promise<void> {
+    do await this.#clock.sleep(0);
+    while (this.store.history.index(MAX_INDEXED_AT_ONCE));
+    this.#indexing = undefined;
+  }
+
+  /** Runs the store's deferred work in slices, and yields to the event loop between them. */
+  #work(): void {
+    this.#workTimer ??= this.#clock.setTimeout(() => {
+      this.#workTimer = undefined;
+      if (this.store.work()) this.#work();
+    }, 0);
+  }
+
+  /** Arms the timer that times out idle long polls, while there are any. It also frees the polls of clients that have disappeared. */
+  #startIdleTimer(): void {
+    this.#idleTimer ??= this.#clock.setTimeout(() => {
+      this.#idleTimer = undefined;
+      this.store.watchers.turn(this.store.revision + 1);
+      if (this.store.watchers.size > 0) this.#startIdleTimer();
+    }, IDLE_POLL_MS);
+  }
+}
+
+/** Marks a page as being in byte order, if the order matters for its bounds or for those of the next page. */
+function withOrder(page: ListResult | Compacted, from: string, to: string): ListResult | Compacted {
+  if (page.length === 1 || ![from, to, page[1].at(-1)?.[0] ?? ""].some(dependsOnOrder)) return page;
+  return [page[0], page[1], page[2], page[3] ?? 0, true];
+}
+
+/** Whether a query asks for the revision at which a watch begins. */
+export function isProbe(query: Query): boolean {
+  return query[0] === QueryKind.changes && query[2] === 0;
+}
