@@ -115,6 +115,7 @@ const FOLDERS = [
   "service",
   "kvraft",
   "etcd",
+  "shards",
   "sim",
   "storage",
   "server",

@@ -20,6 +20,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   paxos: ["runtime", "labrpc", "storage", "consensus", "paxos/core", "paxos/registers"],
   service: ["runtime", "labrpc", "storage", "consensus", "raft"],
   kvraft: ["runtime", "labrpc", "consensus", "service"],
+  shards: ["runtime", "labrpc", "service", "kvraft"],
   sim: ["runtime", "labrpc", "raft", "service", "kvraft"],
   "tools/sweep": [
     "runtime",
@@ -33,6 +34,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "sim",
     "transport",
     "etcd",
+    "shards",
   ],
   "tools/inspector": ["runtime", "sim", "tools/sweep"],
   "tools/labs": [
@@ -44,13 +46,26 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "paxos",
     "service",
     "kvraft",
+    "shards",
     "sim",
     "tools/sweep",
     "tools/inspector",
   ],
   "tools/sweep/runner": ["tools/sweep", "tools/sweep/nodes"],
   etcd: ["runtime", "labrpc", "transport", "consensus", "service", "kvraft"],
-  server: ["etcd", "runtime", "labrpc", "transport", "consensus", "raft", "paxos", "service", "kvraft", "storage"],
+  server: [
+    "etcd",
+    "shards",
+    "runtime",
+    "labrpc",
+    "transport",
+    "consensus",
+    "raft",
+    "paxos",
+    "service",
+    "kvraft",
+    "storage",
+  ],
   /** The live page that a node serves; it looks like the inspector's. */
   scripts: [],
   "tools/dashboard": ["server", "tools/inspector"],
@@ -62,6 +77,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "labrpc",
     "transport",
     "kvraft",
+    "shards",
     "storage",
     "sim",
     "tools/sweep",
@@ -81,7 +97,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** The published modules that other modules import. Their index.ts is for users, and their internal.ts for this repository. */
-const HAS_INTERNAL_ENTRY = new Set(["labrpc", "raft", "paxos", "service", "kvraft", "sim", "server"]);
+const HAS_INTERNAL_ENTRY = new Set(["labrpc", "raft", "paxos", "service", "kvraft", "shards", "sim", "server"]);
 
 /** These programs import single files, so that their bundles stay small. */
 const MAY_IMPORT_ANY_FILE = new Set(["tools/cli", "tools/dashboard"]);

@@ -1,0 +1,69 @@
+import { KvraftError } from "../../runtime/index.js";
+import { BatcherPool, Client, type ChangingServers, type ClientOptions } from "../../service/internal.js";
+import { KV_SERVICE, sizeOf } from "../../kvraft/internal.js";
+import type { ShardGroup } from "../config.js";
+import type { GroupEnds, ShardOptions } from "../options.js";
+
+export type LinkOptions = Pick<ShardOptions, "endsOf" | "runtime" | "maxBytes" | "onWaiting">;
+
+/** A client of one group, whose commands and results are those of protocol.ts. */
+export type GroupClient = Client<unknown, unknown, unknown>;
+
+/** The number of request batchers per group, as in a store without shards. */
+const BATCHERS = 8;
+
+/** The connections and sessions of one process at one group. They survive a change of the group's addresses. */
+export class GroupLink {
+  readonly pool: BatcherPool;
+  #group: ShardGroup;
+  #ends: GroupEnds;
+  readonly #options: LinkOptions;
+  readonly #clientOptions: ClientOptions;
+
+  constructor(group: ShardGroup, options: LinkOptions, gate?: ClientOptions["gate"]) {
+    const { runtime, maxBytes, onWaiting } = options;
+    this.#group = group;
+    this.#options = options;
+    this.#ends = options.endsOf(group);
+    const servers = Object.assign([...this.#ends], { ids: (this.#ends as Partial<ChangingServers>).ids });
+    this.#clientOptions = { name: KV_SERVICE, servers, runtime, sizeOf };
+    this.pool = new BatcherPool({ ...this.#clientOptions, ...(maxBytes && { maxBytes }), onWaiting, gate }, BATCHERS);
+    this.#follow(this.#ends);
+  }
+
+  get name(): string {
+    return this.#group.name;
+  }
+
+  /** Creates a client whose commands keep their order. It needs no closing. */
+  newClient(): GroupClient {
+    return new Client(this.#clientOptions, this.pool);
+  }
+
+  /** Takes the group's addresses from a newer map. */
+  update(group: ShardGroup): void {
+    if (JSON.stringify(group) === JSON.stringify(this.#group)) return;
+    const old = this.#ends;
+    this.#group = group;
+    this.pool.servers = this.#ends = this.#options.endsOf(group);
+    this.#follow(this.#ends);
+    old.close?.().catch(ignoreExpected);
+  }
+
+  /** Ends the sessions, if the group replies, and closes the connections. No call may be pending. */
+  async close(): Promise<void> {
+    await this.pool.close().catch(ignoreExpected);
+    await this.#ends.close?.();
+  }
+
+  #follow(ends: GroupEnds): void {
+    (ends as Partial<ChangingServers>).onChange?.((changed) => {
+      if (this.#ends === ends) this.pool.servers = changed;
+    });
+  }
+}
+
+/** Ignores an error of this package, such as a timeout or a lost connection, and rethrows any other. */
+export function ignoreExpected(error: unknown): void {
+  if (!(error instanceof KvraftError)) throw error;
+}

@@ -1,0 +1,75 @@
+// The router's bookkeeping: its calls, their queues, and the groups that it has called.
+
+import type { LastReply } from "../../runtime/index.js";
+import type { Call, CallOwner, CallQueue } from "../../service/internal.js";
+import type { GroupClient, GroupLink } from "./group-link.js";
+
+interface RelayOwner {
+  add(call: Call): void;
+  cancel(relay: Relay): void;
+  describe(relay: Relay): readonly LastReply[];
+}
+
+/** One routed call. It is the carrier of that call, so that it learns when the call is cancelled. */
+export class Relay implements CallQueue {
+  readonly isRouted = true;
+  readonly call: Call;
+  /** The call's folder, or its shard if it names that. */
+  readonly place: string | number;
+  shard = -1;
+  /** The queue of a command or a `goesFirst` query. */
+  queue: ShardQueue | undefined;
+  /** While the call is with a group: that group, the call there, and the epoch that it names. */
+  target: Target | undefined;
+  inner: Call | undefined;
+  epoch = 0;
+  readonly #router: RelayOwner;
+
+  constructor(router: RelayOwner, call: Call, place: string | number) {
+    this.#router = router;
+    this.call = call;
+    this.place = place;
+  }
+
+  add(call: Call): void {
+    this.#router.add(call);
+  }
+
+  onLimit(): void {
+    this.#router.cancel(this);
+  }
+
+  hasSent(): boolean {
+    return this.inner?.wasSent === true;
+  }
+
+  lastReplies(): readonly LastReply[] {
+    return this.#router.describe(this);
+  }
+}
+
+/** The pending commands of one client for one shard, in order. A `goesFirst` query among them holds back those after it. */
+export class ShardQueue {
+  readonly relays = new Set<Relay>();
+  /** The number of commands that are with a group, and the epoch that all of them name. */
+  inFlight = 0;
+  epoch = 0;
+  /** Whether new commands must wait until none is in flight. */
+  isHeld = false;
+}
+
+/** A group that the router has called. */
+export class Target {
+  readonly link: GroupLink;
+  readonly clients = new WeakMap<CallOwner, GroupClient>();
+  readonly relays = new Set<Relay>();
+  longPolls = 0;
+  /** The ticks since the group's last reply. */
+  silentTicks = 0;
+  /** When the map first showed that the group has left. */
+  leftAt: number | undefined;
+
+  constructor(link: GroupLink) {
+    this.link = link;
+  }
+}

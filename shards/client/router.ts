@@ -1,0 +1,368 @@
+// Relays the calls of a clerk to the groups of a sharded store. It lies beneath the clerk's `Client`, which keeps the order of calls
+// on one key, the deadlines and the claims of transactions as in any store. Each group is reached through a further `Client`.
+//
+// Exactly once: sessions never move, so a write goes to another group only if it was never sent, or if its group has answered `moved`.
+// A timeout is no such proof. A query may go anywhere at any time.
+// In order: a client's writes to one shard form a queue. Once the shard has moved, later writes are held until all earlier ones have
+// their replies, and the refused ones are then sent again in order. A group that has refused a published epoch refuses it forever, so
+// no later write can have been applied there.
+
+import { describeLastReplies, getOrMake, InvalidArgumentError, MICROTASK } from "../../runtime/index.js";
+import type { LastReply, TimerHandle } from "../../runtime/index.js";
+import { ClosedError, endEarly, fail, settle, WAITING_MS } from "../../service/internal.js";
+import type { Call, CallOwner, CallRouter, ServiceCallOptions } from "../../service/internal.js";
+import type { ShardGroup } from "../config.js";
+import { GroupLeftError, NotShardedError } from "../errors.js";
+import { folderOf, hashFolder } from "../folders.js";
+import { groupsOf, type Placement } from "../map.js";
+import { LEAVE_GRACE_MS, type ShardOptions } from "../options.js";
+import { MAP_SHARD, Outcome, ShardKind } from "../protocol.js";
+import { CallFolders } from "./call-folder.js";
+import { Directory, type DirectoryOptions } from "./directory.js";
+import { GroupLink } from "./group-link.js";
+import { Relay, ShardQueue, Target } from "./relay.js";
+
+export interface RouterOptions extends Omit<ShardOptions, "map"> {
+  readonly read: DirectoryOptions["read"];
+  /** Sends every call to the shard map of the only group. */
+  readonly isMap?: boolean;
+  /** Called when the router closes, to release what `read` uses. */
+  readonly onClose?: () => Promise<void>;
+}
+
+const TICK_MS = 200;
+/** A silent group makes the client read the map after 1, 2 and 4 ticks, and then at this interval. */
+const SILENT_TICKS = 8;
+/** The interval if only long polls are waiting, which a healthy group holds for seconds. */
+const SILENT_POLL_TICKS = 25;
+
+/** Ends the inner call of a relay that must be sent again. It never reaches a caller. */
+const RECALLED = new Error("the shard has another owner");
+
+export class Router implements CallRouter {
+  readonly #options: RouterOptions;
+  readonly #folders = new CallFolders();
+  readonly #directory: Directory;
+  readonly #targets = new Map<string, Target>();
+  readonly #queues = new WeakMap<CallOwner, Map<number, ShardQueue>>();
+  /** The calls that came before the map was known, and the queries and queues whose shard has no usable owner. */
+  readonly #unplaced = new Set<Relay>();
+  readonly #waiting = new Set<Relay | ShardQueue>();
+  /** For each shard, the epoch that its owner has refused. */
+  readonly #refused = new Map<number, number>();
+  readonly #closing = new Set<Promise<void>>();
+  #waitingTicks = 0;
+  #timer: TimerHandle | undefined;
+  /** The inner call that was begun last. One callback for all calls saves a closure for each. */
+  #begun: Call | undefined;
+  readonly #plain: ServiceCallOptions = { onBegin: (call) => void (this.#begun = call) };
+  readonly #longPoll: ServiceCallOptions = { ...this.#plain, longPoll: true };
+  readonly #urgent: ServiceCallOptions = { ...this.#plain, isUrgent: true };
+
+  constructor(options: RouterOptions) {
+    this.#options = options;
+    const { runtime, read } = options;
+    this.#directory = new Directory({
+      runtime,
+      read,
+      onRead: () => this.#onMap(),
+      onError: (e) => this.#failWaiting(e),
+    });
+  }
+
+  get shardCount(): number | undefined {
+    return this.#directory.view?.placements.length;
+  }
+
+  shardOf(key: string): number | undefined {
+    return this.shardCount === undefined ? undefined : this.#shardAt(folderOf(key));
+  }
+
+  add(call: Call): void {
+    let relay: Relay;
+    try {
+      relay = new Relay(this, call, this.#folders.of(call));
+    } catch (error) {
+      // The client may be in the middle of releasing calls in order, which ending one now would disturb.
+      void MICROTASK.then(() => fail(call, error as Error));
+      return;
+    }
+    call.carrier = relay;
+    this.#timer ??= this.#options.runtime.clock.setTimeout(this.#tick, TICK_MS);
+    if (this.#directory.view !== null) this.#place(relay);
+    else {
+      this.#unplaced.add(relay);
+      this.#directory.refresh();
+    }
+    if (call.options.goesFirst === true) call.owner.onRouted();
+  }
+
+  /** The router is the carrier only of calls that their client still holds back, so it has nothing to cancel. */
+  onLimit(): void {}
+
+  cancel(relay: Relay): void {
+    if (relay.inner === undefined) this.#finish(relay);
+    else if (!relay.inner.isOver) endEarly(relay.inner, () => RECALLED);
+  }
+
+  /** Says what a call is waiting for. */
+  describe({ shard, target }: Pick<Relay, "shard" | "target">): readonly LastReply[] {
+    const placement = this.#directory.view?.placements[shard];
+    if (placement === undefined) return [{ server: "the shard map", said: "no configuration has been read from it" }];
+    const { owner, to, problem } = placement;
+    const asked = target ?? (to === null ? this.#targets.get(owner?.name ?? "") : undefined);
+    const replies = asked?.link.pool.lastReplies.describe(this.#options.runtime.clock.now()) ?? [];
+    if (this.#options.isMap === true) return replies;
+    const place = owner === null ? 'no group has it yet; see "kvraft shards"' : `it is in group ${owner.name}`;
+    const said = to === null ? place : `it is moving to group ${to.name}${problem === null ? "" : ` (${problem})`}`;
+    return [{ server: `shard ${shard}`, said }, ...replies];
+  }
+
+  async close(): Promise<void> {
+    if (this.#timer !== undefined) this.#options.runtime.clock.clearTimeout(this.#timer);
+    this.#directory.stop();
+    this.#failWaiting(new ClosedError());
+    for (const target of this.#targets.values()) this.#closeTarget(target);
+    await Promise.all([...this.#closing, this.#options.onClose?.()]);
+  }
+
+  // ---- sending ------------------------------------------------------------------------------------------------------------
+
+  #shardAt(place: string | number): number {
+    return typeof place === "number" ? place : (this.#options.shardOf ?? hashFolder)(place, this.shardCount as number);
+  }
+
+  #place(relay: Relay): void {
+    const { call } = relay;
+    const shard = (relay.shard = this.#shardAt(relay.place));
+    if (!call.isCommand && call.options.goesFirst !== true) return this.#sendQuery(relay);
+    let queues = this.#queues.get(call.owner);
+    if (queues === undefined) this.#queues.set(call.owner, (queues = new Map<number, ShardQueue>()));
+    const queue = (relay.queue = getOrMake(queues, shard, newQueue));
+    queue.relays.add(relay);
+    const placement = this.#usable(shard);
+    const mayFollow = !queue.isHeld && (queue.inFlight === 0 || queue.epoch === placement?.epoch);
+    if (call.isCommand && mayFollow && placement !== undefined) return this.#send(relay, placement);
+    queue.isHeld = true;
+    if (call.isCommand) this.#flush(queue);
+    else this.#sendQuery(relay);
+  }
+
+  /** Returns a shard's placement, unless it has no owner or that owner has refused it. */
+  #usable(shard: number): Placement | undefined {
+    const placement = this.#directory.view?.placements[shard];
+    return placement?.owner && placement.epoch !== this.#refused.get(shard) ? placement : undefined;
+  }
+
+  #sendQuery(relay: Relay): void {
+    const placement = this.#usable(relay.shard);
+    if (placement === undefined) this.#wait(relay);
+    else this.#send(relay, placement);
+  }
+
+  /** Sends the commands of a held queue in order, once all earlier ones have their replies. */
+  #flush(queue: ShardQueue): void {
+    if (!queue.isHeld || queue.inFlight > 0) return;
+    for (const relay of queue.relays) {
+      if (!relay.call.isCommand) return;
+      const placement = this.#usable(relay.shard);
+      if (placement === undefined) return this.#wait(queue);
+      // A call that has just been cancelled is about to leave the queue.
+      if (!relay.call.isOver) this.#send(relay, placement);
+    }
+    queue.isHeld = false;
+  }
+
+  #wait(waiter: Relay | ShardQueue): void {
+    this.#waiting.add(waiter);
+    this.#directory.refresh();
+  }
+
+  #send(relay: Relay, { owner, epoch }: Placement): void {
+    const { call, queue } = relay;
+    let target = this.#targets.get((owner as ShardGroup).name);
+    try {
+      target ??= this.#openTarget(owner as ShardGroup);
+    } catch (error) {
+      void MICROTASK.then(() => this.#end(relay, error as Error));
+      return;
+    }
+    let client = target.clients.get(call.owner);
+    if (client === undefined) target.clients.set(call.owner, (client = target.link.newClient()));
+    const routed = [ShardKind.routed, this.#options.isMap === true ? MAP_SHARD : relay.shard, epoch, call.what];
+    const { longPoll, isUrgent } = call.options;
+    const options = longPoll === true ? this.#longPoll : isUrgent === true ? this.#urgent : this.#plain;
+    const result = call.isCommand ? client.submit(routed, options) : client.query(routed, options);
+    relay.inner = this.#begun;
+    relay.target = target;
+    relay.epoch = epoch;
+    this.#begun = undefined;
+    if (target.relays.size === 0) target.silentTicks = 0;
+    target.relays.add(relay);
+    if (longPoll === true) target.longPolls++;
+    if (call.isCommand && queue !== undefined) {
+      queue.inFlight++;
+      queue.epoch = epoch;
+    }
+    result.then(
+      (value) => this.#onResult(relay, value),
+      (error: Error) => this.#onError(relay, error),
+    );
+  }
+
+  // ---- replies ------------------------------------------------------------------------------------------------------------
+
+  #onResult(relay: Relay, result: unknown): void {
+    this.#leaveTarget(relay).silentTicks = 0;
+    if (typeof result !== "string") {
+      this.#finish(relay);
+      return settle(relay.call, result);
+    }
+    if (result !== Outcome.moved) return this.#end(relay, errorOfOutcome(result, relay.shard));
+    if (this.#directory.view?.placements[relay.shard]?.epoch === relay.epoch)
+      this.#refused.set(relay.shard, relay.epoch);
+    this.#resend(relay);
+  }
+
+  #onError(relay: Relay, error: Error): void {
+    this.#leaveTarget(relay);
+    if (error === RECALLED) this.#resend(relay);
+    else this.#end(relay, error);
+  }
+
+  #leaveTarget(relay: Relay): Target {
+    const target = relay.target as Target;
+    relay.target = relay.inner = undefined;
+    target.relays.delete(relay);
+    if (relay.call.options.longPoll === true) target.longPolls--;
+    if (relay.call.isCommand) (relay.queue as ShardQueue).inFlight--;
+    if (target.leftAt !== undefined && target.relays.size === 0) this.#closeTarget(target);
+    return target;
+  }
+
+  #resend(relay: Relay): void {
+    if (relay.call.isOver) return this.#finish(relay);
+    if (!relay.call.isCommand) return this.#sendQuery(relay);
+    const queue = relay.queue as ShardQueue;
+    queue.isHeld = true;
+    this.#flush(queue);
+  }
+
+  #end(relay: Relay, error: Error): void {
+    this.#finish(relay);
+    fail(relay.call, error);
+  }
+
+  /** Forgets a call that is with no group, and lets the commands behind it go. */
+  #finish(relay: Relay): void {
+    const { queue } = relay;
+    if (this.#unplaced.size + this.#waiting.size > 0 && !this.#unplaced.delete(relay)) this.#waiting.delete(relay);
+    if (queue === undefined || !queue.relays.delete(relay)) return;
+    if (queue.relays.size > 0) return this.#flush(queue);
+    this.#waiting.delete(queue);
+    this.#queues.get(relay.call.owner)?.delete(relay.shard);
+  }
+
+  // ---- the map ------------------------------------------------------------------------------------------------------------
+
+  /** Acts on a map that has just been read. Returns whether calls are still waiting for an owner. */
+  #onMap(): boolean {
+    const { view } = this.#directory;
+    if (view === null) return this.#unplaced.size + this.#waiting.size > 0;
+    // A refusal holds while the shard moves. Without a move, the group may have been restored, so it is worth another try.
+    for (const [shard, epoch] of this.#refused) {
+      const placement = view.placements[shard];
+      if (placement?.epoch !== epoch || placement.to === null) this.#refused.delete(shard);
+    }
+    const groups = groupsOf(view);
+    for (const target of this.#targets.values()) {
+      const group = groups.get(target.link.name);
+      if (group !== undefined) target.link.update(group);
+      target.leftAt = group === undefined ? (target.leftAt ?? this.#options.runtime.clock.now()) : undefined;
+      this.#recall(target, view.placements);
+    }
+    for (const waiter of drain(this.#waiting)) {
+      if (waiter instanceof ShardQueue) this.#flush(waiter);
+      else this.#sendQuery(waiter);
+    }
+    for (const relay of drain(this.#unplaced)) this.#place(relay);
+    return this.#waiting.size > 0;
+  }
+
+  /** Takes back from a group the calls whose shard has left it, as far as that is safe. */
+  #recall(target: Target, placements: readonly Placement[]): void {
+    const { runtime, inDoubtMs = LEAVE_GRACE_MS } = this.#options;
+    const isOverdue = runtime.clock.now() - (target.leftAt ?? Infinity) >= inDoubtMs;
+    for (const { call, inner, shard, epoch } of target.relays) {
+      if (inner === undefined || inner.isOver || placements[shard]?.epoch === epoch) continue;
+      if (!call.isCommand || !inner.wasSent) endEarly(inner, () => RECALLED);
+      else if (isOverdue) endEarly(inner, () => new GroupLeftError(call.options.name ?? "the call", target.link.name));
+    }
+    if (target.leftAt !== undefined && target.relays.size === 0) this.#closeTarget(target);
+  }
+
+  #failWaiting(error: Error): void {
+    const waiting = [...this.#waiting].flatMap((each) => (each instanceof ShardQueue ? [...each.relays] : each));
+    // The last call ends first, so that none of the others is sent when the one before it leaves the queue.
+    for (const relay of [...this.#unplaced, ...waiting].reverse())
+      if (relay.target === undefined) this.#end(relay, error);
+  }
+
+  #openTarget(group: ShardGroup): Target {
+    const target = new Target(new GroupLink(group, this.#options));
+    this.#targets.set(group.name, target);
+    return target;
+  }
+
+  #closeTarget({ link }: Target): void {
+    if (this.#targets.get(link.name)?.link !== link) return;
+    this.#targets.delete(link.name);
+    const closing = link.close().finally(() => this.#closing.delete(closing));
+    this.#closing.add(closing);
+  }
+
+  /** Reads the map again if a group is silent, because it may have been switched off after its shards left. */
+  readonly #tick = (): void => {
+    const [waiter] = this.#unplaced.size > 0 ? this.#unplaced : this.#waiting;
+    let isBusy = waiter !== undefined;
+    this.#waitingTicks = isBusy ? this.#waitingTicks + 1 : 0;
+    if (waiter !== undefined && this.#waitingTicks === WAITING_MS / TICK_MS) this.#reportWaiting(waiter);
+    for (const target of this.#targets.values()) {
+      if (target.relays.size === 0) continue;
+      isBusy = true;
+      const ticks = target.silentTicks++;
+      const hasRequests = target.relays.size > target.longPolls;
+      const isDue = hasRequests
+        ? ticks % SILENT_TICKS === 0 || SILENT_TICKS % ticks === 0
+        : ticks % SILENT_POLL_TICKS === 0;
+      if (ticks > 0 && isDue) this.#directory.refresh();
+    }
+    this.#timer = isBusy ? this.#options.runtime.clock.setTimeout(this.#tick, TICK_MS) : undefined;
+    if (!isBusy) this.#directory.stop();
+  };
+
+  #reportWaiting(waiter: Relay | ShardQueue): void {
+    const [relay] = waiter instanceof ShardQueue ? waiter.relays : [waiter];
+    const lastReplies = this.describe(relay as Relay);
+    const reason = describeLastReplies(lastReplies);
+    this.#options.onWaiting?.({ waitedMs: WAITING_MS, reason, lastReplies, heard: lastReplies });
+  }
+}
+
+const newQueue = (): ShardQueue => new ShardQueue();
+
+function drain<T>(set: Set<T>): T[] {
+  const all = [...set];
+  set.clear();
+  return all;
+}
+
+function errorOfOutcome(outcome: string, shard: number): Error {
+  if (outcome === Outcome.noMap)
+    return new NotShardedError(
+      'this group holds no shard map; connect to the one that does, or run "kvraft shards init"',
+    );
+  return new InvalidArgumentError(
+    `the servers do not put this key into shard ${shard}; use the same shardOf as they do`,
+  );
+}

@@ -1,0 +1,26 @@
+import { errorOf, KvraftError } from "../runtime/index.js";
+
+/** The code with which a group of a sharded store denies a call that was not routed. */
+export const SHARDED = "SHARDED";
+
+/** The group holds no shard map, or the map has no first configuration. Code `NOT_SHARDED`. */
+export class NotShardedError extends errorOf("NOT_SHARDED") {}
+
+/** The map already has a first configuration. Code `ALREADY_SHARDED`. */
+export class AlreadyShardedError extends errorOf("ALREADY_SHARDED") {}
+
+/** The group has keys of its own, belongs to another sharded store, or has joined under another name. Code `GROUP_IN_USE`. */
+export class GroupInUseError extends errorOf("GROUP_IN_USE") {}
+
+/** A shard cannot move, for example because its target has no capacity. The shard is intact. Code `MOVE_BLOCKED`. */
+export class MoveBlockedError extends errorOf("MOVE_BLOCKED") {}
+
+/** A write was sent to a group that has left the store and no longer replies, so its outcome is unknown. Code `GROUP_LEFT`. */
+export class GroupLeftError extends KvraftError {
+  override maybeApplied = true;
+
+  constructor(call: string, group: string) {
+    const what = `group ${JSON.stringify(group)} left the store before it replied`;
+    super("GROUP_LEFT", `${call}: ${what}; read the key to find out whether this write was applied`);
+  }
+}

@@ -1,0 +1,13 @@
+// The entry point for other modules of this repository. Unlike index.ts, it is not published.
+
+export * from "./index.js";
+export { makeMapClerk, makeRouter } from "./client/clerk.js";
+export { checkGroup, DEFAULT_SHARDS, MAX_SHARDS } from "./config.js";
+export { SHARDED } from "./errors.js";
+export { groupsOf, targetOf } from "./map.js";
+export { createMap } from "./mover/groups.js";
+export { LEAVE_GRACE_MS } from "./options.js";
+export { isShardCall, MAP_SHARD, Outcome, ShardKind, type ShardCommand, type ShardQuery } from "./protocol.js";
+export { GroupStore } from "./server/group-store.js";
+export { ShardServer as NodeShardServer } from "./server/server.js";
+export type { Slot } from "./server/slot.js";

@@ -1,0 +1,199 @@
+// The shard map: the layout of its keys in an ordinary store, and the conditional writes that change them.
+//
+// A configuration is a goal, and a placement is a fact: the owner and the epoch that clients may use, and the target of a move that
+// has begun. One `list` reads all that a client or a mover needs, at one revision. Every write compares the versions that it was
+// based on, so movers and controllers need no lock.
+
+import type { CallOptions } from "../runtime/index.js";
+import type { Clerk, Comparison, Entry, TxnOp } from "../kvraft/internal.js";
+import type { ShardConfig, ShardGroup } from "./config.js";
+import { NotShardedError } from "./errors.js";
+
+/** All keys of the map are in this folder. */
+export const MAP_FOLDER = "map";
+export const STATE = `${MAP_FOLDER}/state/`;
+export const STORE_KEY = `${STATE}store`;
+export const CONFIG_KEY = `${STATE}config`;
+const CURRENT_KEY = `${STATE}current`;
+/** While this key exists, no move begins. It has a lease. */
+export const PAUSE_KEY = `${STATE}paused`;
+export const PLACEMENTS = `${STATE}shards/`;
+const PROBLEMS = `${STATE}problems/`;
+export const LEFTOVERS = `${STATE}leftovers/`;
+export const CONFIGS = `${MAP_FOLDER}/configs/`;
+
+/** The facts about a sharded store that never change. */
+export interface StoreIdentity {
+  readonly id: string;
+  /** Every shard's revisions and versions begin above this number. */
+  readonly floor: number;
+  /** The address of the map, for the error messages of the other groups. */
+  readonly address: string;
+}
+
+/** Where one shard is. */
+export interface Placement {
+  readonly shard: number;
+  /** The group that clients may call, or null before the shard has been created. */
+  readonly owner: ShardGroup | null;
+  /** The number of owners that the shard has had. */
+  readonly epoch: number;
+  /** The target of the move that has begun, or null. A move that has begun cannot be cancelled. */
+  readonly to: ShardGroup | null;
+  /** The reason why the shard's move makes no progress, as the background mover last recorded it, or null. */
+  readonly problem: string | null;
+}
+
+/** A frozen copy that a former owner has yet to drop. It delays no later move. */
+export interface Leftover {
+  readonly shard: number;
+  readonly epoch: number;
+  readonly group: ShardGroup;
+}
+
+/** The whole map at one revision. */
+export interface ShardMapState {
+  readonly revision: number;
+  readonly store: StoreIdentity;
+  /** The newest configuration. */
+  readonly config: ShardConfig;
+  /** The number of the newest configuration that all shards have reached, or else of the first one. */
+  readonly current: number;
+  /** Whether a backup keeps moves from beginning. */
+  readonly isPaused: boolean;
+  readonly placements: readonly Placement[];
+  readonly leftovers: readonly Leftover[];
+}
+
+type StoredPlacement = Pick<Placement, "owner" | "epoch" | "to">;
+const UNPLACED: StoredPlacement = { owner: null, epoch: 0, to: null };
+
+/** Returns the group that a shard is moving to or should move to, or null if it is where it belongs. */
+export function targetOf({ config }: ShardMapState, { shard, owner, to }: Placement): ShardGroup | null {
+  const name = config.shards[shard];
+  return to ?? (name === owner?.name ? null : (config.groups.find((group) => group.name === name) ?? null));
+}
+
+/** Returns the groups that are in the newest configuration, or still own or receive a shard, by name. */
+export function groupsOf({
+  config,
+  placements,
+}: Pick<ShardMapState, "config" | "placements">): Map<string, ShardGroup> {
+  const groups = [...config.groups, ...placements.flatMap(({ owner, to }) => [owner ?? [], to ?? []].flat())];
+  return new Map(groups.map((group) => [group.name, group]));
+}
+
+const parse = <T>(entry: Entry | null | undefined): T | undefined =>
+  entry ? (JSON.parse(String(entry.value)) as T) : undefined;
+const put = (key: string, value: unknown): TxnOp => ["put", key, JSON.stringify(value)];
+/** The condition that a key has not been written since a state was read. Only the pause is ever deleted. */
+const unchanged = (key: string, { revision }: ShardMapState): Comparison => [key, "modified", "<", revision + 1];
+
+export class ShardMap {
+  readonly clerk: Clerk;
+
+  constructor(clerk: Clerk) {
+    this.clerk = clerk;
+  }
+
+  /** Reads the map. Returns null if it has no first configuration. */
+  async tryRead(options: CallOptions): Promise<ShardMapState | null> {
+    const { entries, revision } = await this.clerk.list(STATE, options);
+    const byKey = new Map(entries.map((entry) => [entry.key, entry]));
+    const config = parse<ShardConfig>(byKey.get(CONFIG_KEY));
+    if (config === undefined) return null;
+    // The newest configuration has the current addresses of a group. A group that has left keeps those with which it was recorded.
+    const newest = new Map(config.groups.map((group) => [group.name, group]));
+    const resolve = (group: ShardGroup): ShardGroup => newest.get(group.name) ?? group;
+    const placements = config.shards.map((_, shard): Placement => {
+      const { owner, epoch, to } = parse<StoredPlacement>(byKey.get(PLACEMENTS + shard)) ?? UNPLACED;
+      const problem = parse<string>(byKey.get(PROBLEMS + shard)) ?? null;
+      return { shard, owner: owner && resolve(owner), epoch, to: to && resolve(to), problem };
+    });
+    const leftovers = entries.flatMap((entry) =>
+      entry.key.startsWith(LEFTOVERS) ? (parse<Leftover>(entry) ?? []) : [],
+    );
+    return {
+      ...{ revision, config, placements, isPaused: byKey.has(PAUSE_KEY) },
+      store: parse(byKey.get(STORE_KEY)) as StoreIdentity,
+      current: parse(byKey.get(CURRENT_KEY)) as number,
+      leftovers: leftovers.map((leftover) => ({ ...leftover, group: resolve(leftover.group) })),
+    };
+  }
+
+  /** @throws NotShardedError */
+  async read(options: CallOptions): Promise<ShardMapState> {
+    const state = await this.tryRead(options);
+    if (state !== null) return state;
+    throw new NotShardedError('the shard map has no configuration yet; run "kvraft shards init"');
+  }
+
+  async configAt(number: number, options: CallOptions): Promise<ShardConfig | undefined> {
+    return parse(await this.clerk.entry(CONFIGS + number, options));
+  }
+
+  /** Stores the first configuration. Returns false if there is one. */
+  async create(config: ShardConfig, id: string, address: string, options: CallOptions): Promise<boolean> {
+    const { revision: floor } = await this.clerk.list(STATE, { ...options, limit: 1 });
+    const store: StoreIdentity = { id, floor, address };
+    const ops = [put(STORE_KEY, store), put(CURRENT_KEY, config.number), ...putConfig(config)];
+    return this.#write([[CONFIG_KEY, "version", "=", 0]], ops, options);
+  }
+
+  /** Stores the configuration that follows the one in `state`. Returns false if another one was stored first. */
+  propose(state: ShardMapState, config: ShardConfig, options: CallOptions): Promise<boolean> {
+    return this.#write([unchanged(CONFIG_KEY, state)], putConfig(config), options);
+  }
+
+  /** Records that all shards have reached the configuration in `state`, unless there is a newer one. */
+  markCurrent(state: ShardMapState, options: CallOptions): Promise<boolean> {
+    return this.#write([unchanged(CONFIG_KEY, state)], [put(CURRENT_KEY, state.config.number)], options);
+  }
+
+  /**
+   * Records the target of a move. The configuration must still be the newest, or a slow mover could send the shard to a group that
+   * has left and is about to be switched off.
+   */
+  begin(
+    state: ShardMapState,
+    { shard, owner, epoch }: Placement,
+    to: ShardGroup,
+    options: CallOptions,
+  ): Promise<boolean> {
+    const key = PLACEMENTS + shard;
+    const conditions: Comparison[] = [
+      unchanged(key, state),
+      unchanged(CONFIG_KEY, state),
+      [PAUSE_KEY, "version", "=", 0],
+    ];
+    return this.#write(conditions, [put(key, { owner, epoch, to }), ["delete", PROBLEMS + shard]], options);
+  }
+
+  /** Makes the target of a move the owner, and records the old owner's copy as a leftover. Returns false if that has been done. */
+  async publish({ shard, epoch }: Placement, options: CallOptions): Promise<boolean> {
+    const key = PLACEMENTS + shard;
+    const entry = await this.clerk.entry(key, options);
+    const { owner, to, ...stored } = parse<StoredPlacement>(entry) ?? UNPLACED;
+    if (entry === null || stored.epoch !== epoch || to === null) return false;
+    const ops: TxnOp[] = [put(key, { owner: to, epoch: epoch + 1, to: null }), ["delete", PROBLEMS + shard]];
+    if (owner !== null) ops.push(put(`${LEFTOVERS}${shard}/${epoch}`, { shard, epoch, group: owner }));
+    return this.#write([[key, "version", "=", entry.version]], ops, options);
+  }
+
+  async forget({ shard, epoch }: Leftover, options: CallOptions): Promise<void> {
+    await this.clerk.delete(`${LEFTOVERS}${shard}/${epoch}`, options);
+  }
+
+  /** Records why a shard does not move, unless it has made progress since `state` was read. */
+  async report(state: ShardMapState, shard: number, problem: string, options: CallOptions): Promise<void> {
+    await this.#write([unchanged(PLACEMENTS + shard, state)], [put(PROBLEMS + shard, problem)], options);
+  }
+
+  async #write(conditions: readonly Comparison[], ops: readonly TxnOp[], options: CallOptions): Promise<boolean> {
+    return (await this.clerk.compare(conditions, ops, [], options)).ok;
+  }
+}
+
+function putConfig(config: ShardConfig): TxnOp[] {
+  return [put(CONFIG_KEY, config), put(CONFIGS + config.number, config)];
+}

@@ -1,0 +1,273 @@
+// The mover is a reconciler: it reads the map, derives the jobs that would bring the shards closer to the newest configuration, starts
+// those that are not running, and aborts those that the map no longer calls for. It keeps no state that matters, and needs no lock.
+//
+// Each pair of groups copies one shard at a time, which keeps every pause short, and pairs do not wait for each other. So a dead group
+// holds up only the shards that it owns or should receive. A move's requests have no timeout: only a change of the map ends them.
+
+import { Backoff, forkRandom, getOrMake, KvraftError, onAbort, type TimerHandle } from "../../runtime/index.js";
+import { ignoreExpected } from "../client/group-link.js";
+import type { ShardGroup } from "../config.js";
+import { groupsOf, ShardMap, STATE, targetOf, type Leftover, type Placement, type ShardMapState } from "../map.js";
+import type { ShardOptions } from "../options.js";
+import { ShardKind } from "../protocol.js";
+import { Groups } from "./groups.js";
+import { Move, type MoveContext, type MoveEvent } from "./move.js";
+
+export interface MoverOptions {
+  readonly signal?: AbortSignal | undefined;
+  readonly onEvent?: ((event: MoveEvent) => void) | undefined;
+  /**
+   * The mover ends once this configuration or a later one is current, and throws if a move is blocked. Without it, the mover runs
+   * until it is aborted, and records the problems of blocked moves in the map.
+   */
+  readonly until?: number | undefined;
+}
+
+/** While jobs are running, the map is read at this interval, in case another mover or a new configuration has made them obsolete. */
+const POLL_MS = 500;
+/** A group counts as silent after one to two of these intervals. */
+const SILENCE_MS = 1500;
+/** New shards are empty, so a group can create many at once. */
+const CREATIONS_PER_GROUP = 16;
+const DROP_TIMEOUT_MS = 2000;
+/** A background mover forgets the leftover of a group that has left after this many failures: it has been switched off. */
+const MAX_DROP_FAILURES = 30;
+const INITIAL_BACKOFF_MS = 10;
+const MAX_BACKOFF_MS = 2000;
+/** These errors do not pass by themselves. */
+const PERMANENT = ["MOVE_BLOCKED", "GROUP_IN_USE", "NOT_PERMITTED", "REFUSED", "VERSION_TOO_LOW", "INVALID_ARGUMENT"];
+const CLOSED = ["CLOSED", "STOPPED"];
+
+/** One move or drop. It lasts, through any number of tries, for as long as the map calls for it. */
+class Job {
+  readonly stop = new AbortController();
+  readonly backoff: Backoff;
+  isRunning = false;
+  failures = 0;
+  move: Move | undefined;
+  problem: string | undefined;
+
+  constructor(backoff: Backoff) {
+    this.backoff = backoff;
+  }
+}
+
+/** Makes one try. */
+type Work = (job: Job) => Promise<void>;
+
+export class Mover {
+  readonly #options: ShardOptions & MoverOptions;
+  readonly #context: MoveContext;
+  readonly #jobs = new Map<string, Job>();
+  readonly #stop = new AbortController();
+  #state: ShardMapState | undefined;
+  #failure: { readonly error: unknown } | undefined;
+  #isStale = false;
+  #wake: (() => void) | undefined;
+  #silenceCheckedAt = 0;
+
+  constructor(options: ShardOptions & MoverOptions) {
+    this.#options = options;
+    const groups = new Groups({ endsOf: (group) => options.endsOf(group), runtime: options.runtime });
+    const emit = (event: MoveEvent): void => options.onEvent?.(event);
+    this.#context = { map: new ShardMap(options.map), groups, reservations: new Map(), emit };
+  }
+
+  /** @throws AbortError once `signal` is aborted. */
+  async run(): Promise<void> {
+    const { signal: outer, until } = this.#options;
+    const { signal } = this.#stop;
+    const stop = (): void => {
+      this.#stop.abort(outer?.reason);
+      this.#onChange();
+    };
+    if (outer?.aborted === true) stop();
+    const release = outer && onAbort(outer, stop);
+    if (until === undefined) this.#watch().catch((error: unknown) => this.#fail(error));
+    try {
+      for (;;) {
+        this.#isStale = false;
+        const state = await this.#read(signal);
+        if (state !== null && this.#reconcile((this.#state = state))) return;
+        await this.#pause(this.#jobs.size > 0 || until !== undefined || state === null ? POLL_MS : Infinity);
+        if (this.#failure !== undefined) throw this.#failure.error;
+      }
+    } finally {
+      release?.();
+      this.#stop.abort();
+      for (const job of this.#jobs.values()) job.stop.abort();
+      await this.#context.groups.close();
+    }
+  }
+
+  /** Returns null if a background mover should try again later. */
+  async #read(signal: AbortSignal): Promise<ShardMapState | null> {
+    const { map } = this.#context;
+    if (this.#options.until !== undefined) return map.read({ signal });
+    return map.tryRead({ signal }).catch((error: unknown) => {
+      if (signal.aborted || !(error instanceof KvraftError) || CLOSED.includes(error.code)) throw error;
+      return null;
+    });
+  }
+
+  /** Wakes a background mover with each change of the map. */
+  async #watch(): Promise<void> {
+    const { map, runtime } = this.#options;
+    const { signal } = this.#stop;
+    while (!signal.aborted) {
+      try {
+        // The first notice of progress covers the changes that were made before the watch began.
+        let isFirst = true;
+        for await (const { changes } of map.watch(STATE, { signal, progress: true })) {
+          if (isFirst || changes.length > 0) this.#onChange();
+          isFirst = false;
+        }
+      } catch (error) {
+        ignoreExpected(error);
+      }
+      this.#onChange();
+      if (!signal.aborted) await runtime.clock.sleep(POLL_MS);
+    }
+  }
+
+  #onChange(): void {
+    this.#isStale = true;
+    this.#wake?.();
+  }
+
+  #fail(error: unknown): void {
+    this.#failure ??= { error };
+    this.#onChange();
+  }
+
+  async #pause(ms: number): Promise<void> {
+    const { clock } = this.#options.runtime;
+    if (this.#isStale) return;
+    let timer: TimerHandle | undefined;
+    await new Promise<void>((resolve) => {
+      this.#wake = resolve;
+      if (ms < Infinity) timer = clock.setTimeout(resolve, ms);
+    });
+    if (timer !== undefined) clock.clearTimeout(timer);
+  }
+
+  // ---- jobs ---------------------------------------------------------------------------------------------------------------
+
+  /** Starts and aborts jobs. Returns true if a mover with a goal has reached it. */
+  #reconcile(state: ShardMapState): boolean {
+    const { groups, map, reservations } = this.#context;
+    const { until, runtime } = this.#options;
+    const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
+    // The first configuration is current from the start, before its shards have been created.
+    const hasArrived = until !== undefined && state.current >= until && (isSettled || state.config.number > until);
+    const wanted = new Map(hasArrived ? [] : this.#moves(state));
+    if (isSettled && state.current < state.config.number)
+      wanted.set(
+        `current ${state.config.number}`,
+        async ({ stop }) => void (await map.markCurrent(state, { signal: stop.signal })),
+      );
+    for (const leftover of state.leftovers)
+      wanted.set(JSON.stringify(leftover), (job) => this.#drop(state, leftover, job));
+    for (const [key, job] of this.#jobs) {
+      if (wanted.has(key)) continue;
+      job.stop.abort();
+      this.#jobs.delete(key);
+    }
+    // A leftover that cannot be dropped now is left to the next mover.
+    if (hasArrived && [...wanted.keys()].every((key) => (this.#jobs.get(key)?.failures ?? 0) > 0)) return true;
+    const known = groupsOf(state);
+    for (const { group } of state.leftovers) known.set(group.name, group);
+    groups.retain(known);
+    for (const [shard, { to }] of reservations) {
+      const placement = state.placements[shard] as Placement;
+      if ((targetOf(state, placement) ?? placement.owner)?.name !== to) reservations.delete(shard);
+    }
+    for (const [key, work] of wanted) {
+      const backoff = (): Backoff =>
+        new Backoff(forkRandom(runtime.random, "mover"), INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
+      const job = getOrMake(this.#jobs, key, () => new Job(backoff()));
+      if (!job.isRunning) void this.#try(job, work);
+    }
+    this.#reportSilence();
+    return false;
+  }
+
+  /** Returns the next moves of each pair of groups. Those that have begun come first, because their shards may be frozen. */
+  #moves(state: ShardMapState): [key: string, work: Work][] {
+    const perPair = new Map<string, number>();
+    const begun = state.placements.filter(({ to }) => to !== null);
+    const others = state.isPaused ? [] : state.placements.filter(({ to }) => to === null);
+    return [...begun, ...others].flatMap((placement): [string, Work][] => {
+      const { shard, epoch, owner } = placement;
+      const to = targetOf(state, placement);
+      if (to === null) return [];
+      const pair = `${owner?.name ?? ""} ${to.name}`;
+      const key = JSON.stringify([shard, epoch, owner, to]);
+      const work: Work = (job) => (job.move = new Move(this.#context, state, placement, to, job.stop.signal)).run();
+      // A shard that does not fit its target must not keep the pair's other shards from moving.
+      if (placement.to === null && (this.#jobs.get(key)?.failures ?? 0) > 0) return [[key, work]];
+      const count = (perPair.get(pair) ?? 0) + 1;
+      perPair.set(pair, count);
+      return count > (owner === null ? CREATIONS_PER_GROUP : 1) ? [] : [[key, work]];
+    });
+  }
+
+  async #drop(state: ShardMapState, leftover: Leftover, { stop: { signal }, failures }: Job): Promise<void> {
+    const { emit, groups, map } = this.#context;
+    const { shard, epoch, group } = leftover;
+    try {
+      const drop = [ShardKind.drop, [state.store.id, group.name], shard, epoch] as const;
+      await groups.submit(group, drop, { signal, timeoutMs: DROP_TIMEOUT_MS });
+      emit({ step: "dropped", shard, epoch, from: group.name, to: null });
+    } catch (error) {
+      const isHopeless = this.#options.until !== undefined || failures >= MAX_DROP_FAILURES;
+      if (!isHopeless || groupsOf(state).has(group.name) || !(error instanceof KvraftError)) throw error;
+    }
+    await map.forget(leftover, { signal });
+  }
+
+  /** Tries a job once. The next reconciliation sees whether it has succeeded, and otherwise tries it again after a backoff. */
+  async #try(job: Job, work: Work): Promise<void> {
+    const { runtime, until } = this.#options;
+    job.isRunning = true;
+    try {
+      await work(job);
+    } catch (error) {
+      if (job.stop.signal.aborted) return;
+      if (!(error instanceof KvraftError)) return this.#fail(error);
+      if (until !== undefined && job.move !== undefined && PERMANENT.includes(error.code)) return this.#fail(error);
+      job.failures++;
+      this.#report(job, error.message);
+    }
+    this.#onChange();
+    await runtime.clock.sleep(job.backoff.next());
+    job.isRunning = false;
+    if (!job.stop.signal.aborted) this.#onChange();
+  }
+
+  #reportSilence(): void {
+    const now = this.#options.runtime.clock.now();
+    if (now - this.#silenceCheckedAt < SILENCE_MS) return;
+    this.#silenceCheckedAt = now;
+    for (const job of this.#jobs.values()) {
+      const group = job.move?.silentGroup();
+      if (group !== undefined) this.#report(job, silenceOf(group));
+    }
+  }
+
+  /** Reports a move's problem once, until it has another. */
+  #report(job: Job, problem: string): void {
+    const { move, stop } = job;
+    if (move === undefined || job.problem === problem) return;
+    job.problem = problem;
+    move.emit("blocked", { problem });
+    if (this.#options.until !== undefined) return;
+    this.#context.map
+      .report(this.#state as ShardMapState, move.shard, problem, { signal: stop.signal })
+      .catch(ignoreExpected);
+  }
+}
+
+function silenceOf({ name, servers }: ShardGroup): string {
+  return `group ${name} at ${servers.join(",")} does not reply; start a majority of its nodes`;
+}

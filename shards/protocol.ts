@@ -1,0 +1,170 @@
+// The commands and queries that a key/value group takes in addition to its own, from cluster version 2 on.
+//
+// A routed call wraps an ordinary write or query, and names a shard and its epoch: the number of times that the shard has been
+// installed. The other kinds are the mover's. Each may be repeated by any mover at any time. The kinds continue the numbering of
+// `OpKind` and `QueryKind`, and are part of the log format.
+
+import { isCount } from "../runtime/index.js";
+import { isQuery, isStreamQuery, isWriteOp, OpKind, QueryKind } from "../kvraft/internal.js";
+import type { Query, StreamQuery, WriteOp } from "../kvraft/internal.js";
+import { MAX_SHARDS } from "./config.js";
+
+export const ShardKind = {
+  routed: 20,
+  createMap: 21,
+  enroll: 22,
+  freeze: 23,
+  install: 24,
+  drop: 25,
+  report: 26,
+  export: 27,
+} as const;
+
+/** The shard number and the epoch under which a group keeps the shard map. The map never moves. */
+export const MAP_SHARD = -1;
+export const MAP_EPOCH = 1;
+
+/** The id of a sharded store, and a group's name in it. A group refuses the commands of any other store or name. */
+export type Member = readonly [store: string, name: string];
+
+export type Routed<T> = readonly [kind: typeof ShardKind.routed, shard: number, epoch: number, inner: T];
+
+/**
+ * One part of a shard's export, which `source` identifies. Exports of different leaders may differ in their history, so a target
+ * takes the parts of one export only. Another export replaces it only from offset 0, and with a higher `attempt`.
+ */
+export type Install = readonly [
+  kind: typeof ShardKind.install,
+  member: Member,
+  shard: number,
+  epoch: number,
+  attempt: number,
+  source: string,
+  offset: number,
+  bytes: Uint8Array,
+  isLast: boolean,
+];
+
+export type AdminCommand =
+  /** Makes an empty key/value group the holder of a shard map. */
+  | readonly [kind: typeof ShardKind.createMap]
+  /** Makes an empty key/value group a member of a store with `count` shards. `mapAddress` is for error messages. */
+  | readonly [kind: typeof ShardKind.enroll, member: Member, count: number, mapAddress: string]
+  /** Ends all reads, writes, keep-alives and expiries of a shard at this epoch, forever. */
+  | readonly [kind: typeof ShardKind.freeze, member: Member, shard: number, epoch: number]
+  | Install
+  /** Deletes a frozen shard. The group keeps the epoch forever. */
+  | readonly [kind: typeof ShardKind.drop, member: Member, shard: number, epoch: number];
+
+export type ShardCommand = Routed<WriteOp> | AdminCommand;
+
+export type ShardQuery =
+  | Routed<Query | StreamQuery>
+  /** Returns a `GroupReport`. */
+  | readonly [kind: typeof ShardKind.report]
+  /** Returns an `ExportPart` of a frozen shard. */
+  | readonly [kind: typeof ShardKind.export, shard: number, epoch: number, offset: number, maxBytes: number];
+
+/** The results that are strings. No result of a plain store is one. */
+export const Outcome = {
+  /** The command has taken effect, now or earlier. */
+  done: "done",
+  /** The group does not serve the shard at this epoch. If the map has published the epoch, it never will again. */
+  moved: "moved",
+  /** A key of the call belongs to another shard. */
+  misplaced: "misplaced",
+  noMap: "noMap",
+  /** The group has keys of its own, or is another store's or has another name. */
+  inUse: "inUse",
+  /** The command contradicts the shard's state in this group, and has changed nothing. */
+  conflict: "conflict",
+  /** The target is receiving another export, so this attempt must start over. */
+  superseded: "superseded",
+  /** The parts are not a snapshot. The target has discarded them. */
+  damaged: "damaged",
+} as const;
+export type Outcome = (typeof Outcome)[keyof typeof Outcome];
+
+/** The result of `install`: an outcome, or the offset of the next part that the target needs. */
+export type InstallResult = Outcome | number;
+
+export type ExportPart = readonly [source: string, bytes: Uint8Array, isLast: boolean];
+
+/** A shard passes through these states in a group, in this order, within one epoch. */
+export type ShardState = "arriving" | "serving" | "frozen" | "gone";
+
+/** One shard in a group, as its leader reports it. */
+export interface ShardReport {
+  readonly shard: number;
+  readonly epoch: number;
+  readonly state: ShardState;
+  readonly keys: number;
+  /** The estimated memory of the keys and values. While the shard arrives, the bytes received. */
+  readonly bytes: number;
+  /** The shard's revision. It rises by one with each write, so two reports give the write rate. */
+  readonly revision: number;
+  /** The queries that this server has answered since the shard arrived or the server started. */
+  readonly reads: number;
+  /** The attempt that is being installed, or 0. */
+  readonly attempt: number;
+}
+
+export interface GroupReport {
+  readonly member: Member | null;
+  /** Null if the group holds no shard map. Otherwise the id of the map's store, or "" before its first configuration. */
+  readonly mapOf: string | null;
+  /** Whether the group has keys or leases that belong to no shard. */
+  readonly hasPlainData: boolean;
+  /** The capacity that is left within `maxStateBytes` and `maxKeys`. Null means no limit. */
+  readonly freeBytes: number | null;
+  readonly freeKeys: number | null;
+  /** The largest part that the group's log takes. */
+  readonly partBytes: number;
+  readonly shards: readonly ShardReport[];
+}
+
+/** Returns whether a validated command or query is one of this file. */
+export function isShardCall(what: unknown): what is ShardCommand | ShardQuery {
+  return typeof what !== "string" && (what as ShardCommand)[0] >= ShardKind.routed;
+}
+
+const MAX_TEXT_LENGTH = 4096;
+
+const isShard = (value: unknown): boolean => isCount(value) && value < MAX_SHARDS;
+const isEpoch = (value: unknown): boolean => isCount(value) && value > 0;
+const isText = (value: unknown): boolean => typeof value === "string" && value.length <= MAX_TEXT_LENGTH;
+const isMember = (value: unknown): boolean => Array.isArray(value) && value.length === 2 && value.every(isText);
+const isBytes = (value: unknown): boolean => value instanceof Uint8Array;
+const isFlag = (value: unknown): boolean => typeof value === "boolean";
+const isShardOrMap = (value: unknown): boolean => isShard(value) || value === MAP_SHARD;
+/** A shard takes neither etcd's commands nor its ReadIndex, because etcd's API has one revision for all keys. */
+const isInnerCommand = (op: unknown): boolean => isWriteOp(op) && (op as WriteOp)[0] <= OpKind.increment;
+const isInnerQuery = (query: unknown): boolean =>
+  isQuery(query) ? (query as Query)[0] !== QueryKind.readIndex : isStreamQuery(query);
+
+type Fields = ReadonlyMap<unknown, readonly ((value: unknown) => boolean)[]>;
+
+const COMMAND_FIELDS: Fields = new Map([
+  [ShardKind.routed, [isShardOrMap, isEpoch, isInnerCommand]],
+  [ShardKind.createMap, []],
+  [ShardKind.enroll, [isMember, (count: unknown) => isEpoch(count) && (count as number) <= MAX_SHARDS, isText]],
+  [ShardKind.freeze, [isMember, isShard, isEpoch]],
+  [ShardKind.install, [isMember, isShard, isEpoch, isEpoch, isText, isCount, isBytes, isFlag]],
+  [ShardKind.drop, [isMember, isShard, isEpoch]],
+]);
+
+const QUERY_FIELDS: Fields = new Map([
+  [ShardKind.routed, [isShardOrMap, isEpoch, isInnerQuery]],
+  [ShardKind.report, []],
+  [ShardKind.export, [isShard, isEpoch, isCount, isEpoch]],
+]);
+
+function hasFields(what: unknown, kinds: Fields): boolean {
+  if (!Array.isArray(what) || !(what[0] >= ShardKind.routed)) return false;
+  const fields = kinds.get(what[0]);
+  return fields?.length === what.length - 1 && fields.every((isValid, i) => isValid(what[i + 1]));
+}
+
+export const isShardCommand = (command: unknown): boolean => hasFields(command, COMMAND_FIELDS);
+
+export const isShardQuery = (query: unknown): boolean => hasFields(query, QUERY_FIELDS);

@@ -1,0 +1,210 @@
+// The state machine of a key/value group that can hold shards. Until the group is enrolled or given a map, it is the plain `KvStore`,
+// with the same results and snapshots. After that the plain store stays empty, and each shard is a whole `KvStore` in a slot.
+//
+// Whether a write has reached the right group is decided here, in `apply`, and never before the log. The result `moved` then stays
+// in the client's session like any other, and a retry of a write that was applied before the freeze gets its first result.
+
+import { highestNumberOf, KvStore, OpKind, Refused, touchedByWrite } from "../../kvraft/internal.js";
+import type { RestoredState, WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
+import { folderOf, hashFolder, type ShardOf } from "../folders.js";
+import { STORE_KEY } from "../map.js";
+import { MAP_EPOCH, MAP_SHARD, Outcome, ShardKind } from "../protocol.js";
+import type { AdminCommand, Install, InstallResult, Member, Routed, ShardCommand } from "../protocol.js";
+import { groupSnapshot, RestoredGroup } from "./group-snapshot.js";
+import type { Enrollment, Slot } from "./slot.js";
+import { Arrival, emptySnapshot } from "./transfer.js";
+import { Usage } from "./usage.js";
+
+/** The map has only a short history, and no other limit: an operator must be able to move shards out of a full group. */
+const MAP_LIMITS = { valueBytes: Infinity, stateBytes: Infinity, keys: Infinity, historyBytes: 256 << 10 };
+
+export class GroupStore extends KvStore {
+  enrollment: Enrollment | null = null;
+  /** Called after a change of the slots or the enrollment, while it is still being applied. A log entry changes at most one slot. */
+  onSlots: ((changed?: Slot) => void) | undefined;
+  readonly usage = new Usage();
+  readonly #slots = new Map<number, Slot>();
+  readonly #newStore: () => KvStore;
+  readonly #shardOf: ShardOf;
+
+  constructor(savedHistoryBytes?: number, maxReplyBytes?: number, shardOf: ShardOf = hashFolder) {
+    super(savedHistoryBytes, maxReplyBytes);
+    this.#newStore = () => new KvStore(savedHistoryBytes, maxReplyBytes);
+    this.#shardOf = shardOf;
+  }
+
+  /** The slot of each shard that the group has or had. The map's is `MAP_SHARD`. */
+  get slots(): ReadonlyMap<number, Slot> {
+    return this.#slots;
+  }
+
+  /** Whether the group is part of a sharded store, and so takes no plain calls. */
+  get isSharded(): boolean {
+    return this.enrollment !== null || this.#slots.size > 0;
+  }
+
+  /** Null if the group holds no map. Otherwise the id of the map's store, or "" before its first configuration. */
+  get mapOf(): string | null {
+    const map = this.#slots.get(MAP_SHARD)?.store;
+    if (map === undefined) return null;
+    // An operator can write any value to the key, and `apply` must not throw.
+    return /"id":"([^"]*)"/.exec(String(map.query(STORE_KEY)?.[0]))?.[1] ?? "";
+  }
+
+  get hasPlainData(): boolean {
+    // A lease that is dedicated to a deleted key lasts until the garbage collection, whose timing differs between replicas.
+    if (this.size === 0) this.collectAll();
+    return this.size > 0 || this.leases.size > 0;
+  }
+
+  /** Returns a shard's store if the group serves it at exactly this epoch. */
+  serving(shard: number, epoch: number): KvStore | undefined {
+    const slot = this.#slots.get(shard);
+    return slot?.state === "serving" && slot.epoch === epoch ? slot.store : undefined;
+  }
+
+  /** Returns why the group does not serve a shard. */
+  absenceOf(shard: number): Outcome {
+    return shard === MAP_SHARD ? Outcome.noMap : Outcome.moved;
+  }
+
+  isInShard(key: string, shard: number): boolean {
+    return shard === MAP_SHARD || this.#shardOf(folderOf(key), (this.enrollment as Enrollment).count) === shard;
+  }
+
+  override apply(op: WriteOp | ShardCommand, context: WriteContext): WriteResult {
+    if (op[0] < ShardKind.routed) return this.isSharded ? [Refused.sharded, 0, 0] : super.apply(op as WriteOp, context);
+    // The base class declares only the results of plain writes.
+    if (op[0] === ShardKind.routed) return this.#applyRouted(op, context) as WriteResult;
+    return this.#applyAdmin(op as AdminCommand, context) as WriteResult;
+  }
+
+  #applyRouted([, shard, epoch, op]: Routed<WriteOp>, context: WriteContext): WriteResult | Outcome {
+    const store = this.serving(shard, epoch);
+    if (store === undefined) return this.absenceOf(shard);
+    if (shard === MAP_SHARD) return store.apply(op, { rules: context.rules, limits: MAP_LIMITS });
+    return this.#belongs(op, shard) ? this.usage.apply(store, op, context) : Outcome.misplaced;
+  }
+
+  #belongs(op: WriteOp, shard: number): boolean {
+    if (op[0] !== OpKind.transaction) return typeof op[1] !== "string" || this.isInShard(op[1], shard);
+    const { read, write } = touchedByWrite(op);
+    return [...read, ...write].every((key) => this.isInShard(key, shard));
+  }
+
+  #applyAdmin(op: AdminCommand, context: WriteContext): InstallResult {
+    if (op[0] === ShardKind.createMap) return this.#createMap();
+    if (op[0] === ShardKind.enroll) return this.#enroll({ member: op[1], count: op[2], mapAddress: op[3] });
+    if (!this.#isMember(op[1])) return Outcome.inUse;
+    if (op[2] >= (this.enrollment as Enrollment).count) return Outcome.conflict;
+    if (op[0] === ShardKind.install) return this.#install(op, context);
+    return op[0] === ShardKind.freeze ? this.#freeze(op[2], op[3]) : this.#drop(op[2], op[3]);
+  }
+
+  #isMember([store, name]: Member): boolean {
+    return this.enrollment?.member[0] === store && this.enrollment.member[1] === name;
+  }
+
+  #createMap(): Outcome {
+    if (this.#slots.has(MAP_SHARD)) return Outcome.done;
+    if (this.enrollment !== null || this.hasPlainData) return Outcome.inUse;
+    // The map, and through it every shard, begins above the plain store's revisions, so that no fencing token goes back.
+    const store = this.#newStore();
+    void store.restore(emptySnapshot(highestNumberOf(this)));
+    this.#set(MAP_SHARD, { epoch: MAP_EPOCH, state: "serving", store });
+    return Outcome.done;
+  }
+
+  #enroll(enrollment: Enrollment): Outcome {
+    if (this.enrollment !== null) return this.#isMember(enrollment.member) ? Outcome.done : Outcome.inUse;
+    const [store] = enrollment.member;
+    if (this.hasPlainData || (this.mapOf ?? store) !== store) return Outcome.inUse;
+    this.enrollment = enrollment;
+    this.onSlots?.();
+    return Outcome.done;
+  }
+
+  #freeze(shard: number, epoch: number): Outcome {
+    const slot = this.#slots.get(shard);
+    if (slot === undefined || slot.epoch < epoch) return Outcome.conflict;
+    if (slot.epoch > epoch || slot.state === "gone") return Outcome.moved;
+    if (slot.state === "arriving") return Outcome.conflict;
+    if (slot.state === "serving") this.#set(shard, { ...slot, state: "frozen" });
+    return Outcome.done;
+  }
+
+  #install(op: Install, context: WriteContext): InstallResult {
+    const [, , shard, epoch, attempt, source, offset, bytes, isLast] = op;
+    const slot = this.#slots.get(shard);
+    // A late copy must not lay old content over newer writes, or revive a shard that has left.
+    if (slot !== undefined && (slot.epoch > epoch || (slot.epoch === epoch && slot.state !== "arriving")))
+      return Outcome.done;
+    // Neither may an install replace the only copy: one that is serving, or the source of this very move.
+    if (slot?.state === "serving" || (slot?.state === "frozen" && slot.epoch === epoch - 1)) return Outcome.conflict;
+    let arrival = slot?.epoch === epoch ? slot.arrival : undefined;
+    if (arrival?.source !== source) {
+      if (offset > 0 || attempt <= (arrival?.attempt ?? 0)) return Outcome.superseded;
+      arrival = new Arrival(attempt, source);
+      this.#set(shard, { epoch, state: "arriving", arrival });
+    }
+    if (offset !== arrival.received) return arrival.received;
+    let restored: RestoredState | null = null;
+    try {
+      arrival.add(bytes);
+      if (!isLast) return arrival.received;
+      restored = arrival.finish();
+    } catch {
+      // Decoding is deterministic, so every replica discards these parts. Throwing would stop them all.
+    }
+    if (restored === null) {
+      this.#set(shard, { epoch, state: "arriving", arrival: new Arrival(arrival.attempt, "") });
+      return Outcome.damaged;
+    }
+    this.#set(shard, { epoch, state: "serving", store: this.#storeOf(restored) });
+    this.usage.trimHistory(context.limits.historyBytes ?? 0);
+    return Outcome.done;
+  }
+
+  #drop(shard: number, epoch: number): Outcome {
+    const slot = this.#slots.get(shard);
+    if (slot === undefined || slot.epoch > epoch || slot.state === "gone") return Outcome.done;
+    if (slot.epoch < epoch || slot.state !== "frozen") return Outcome.conflict;
+    this.#set(shard, { epoch, state: "gone" });
+    return Outcome.done;
+  }
+
+  #set(shard: number, slot: Slot, isRestore = false): void {
+    const old = this.#slots.get(shard)?.store;
+    if (old !== undefined) this.usage.delete(old);
+    if (slot.store !== undefined && shard !== MAP_SHARD) this.usage.add(slot.store);
+    this.#slots.set(shard, slot);
+    if (!isRestore) this.onSlots?.(slot);
+  }
+
+  #storeOf(restored: RestoredState): KvStore {
+    const store = this.#newStore();
+    store.adopt(restored);
+    return store;
+  }
+
+  // ---- snapshots ----------------------------------------------------------------------------------------------------------
+
+  override snapshot(): Iterable<Uint8Array> {
+    return this.isSharded ? groupSnapshot(super.snapshot(), this.enrollment, this.#slots) : super.snapshot();
+  }
+
+  /** The heap may not hold all shards twice, so the old ones go first. */
+  protected override beginRestore(): RestoredState {
+    for (const { store } of this.#slots.values()) if (store !== undefined) this.usage.delete(store);
+    this.#slots.clear();
+    this.onSlots?.();
+    return new RestoredGroup();
+  }
+
+  override adopt(restored: RestoredGroup): void {
+    super.adopt(restored);
+    this.enrollment = restored.enrollment;
+    for (const [shard, slot] of restored.slots((each) => this.#storeOf(each))) this.#set(shard, slot, true);
+    this.onSlots?.();
+  }
+}

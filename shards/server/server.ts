@@ -1,0 +1,281 @@
+// One server of a key/value group that can hold shards. The replicated part is `GroupStore`. This file adds what only the leader
+// needs: a `StoreHost` for each shard that is serving, the exports of frozen shards, and the denial of calls that were not routed.
+
+import { checkOptions, KvraftError, type TimerHandle } from "../../runtime/index.js";
+import type { Caller } from "../../labrpc/internal.js";
+import { CLUSTER_VERSION, randomToken, type Denial } from "../../service/internal.js";
+import { KV_SERVER_OPTIONS, KVServerBase, maxReplyBytesOf, OpKind, QueryKind } from "../../kvraft/internal.js";
+import { savedHistoryOf, StoreHost, StreamHub, StreamKind, withOwners } from "../../kvraft/internal.js";
+import type { KVServerOptions, KVServerStatus, KvStore, Query, QueryResult } from "../../kvraft/internal.js";
+import type { StreamQuery, WriteOp } from "../../kvraft/internal.js";
+import { SHARDED } from "../errors.js";
+import type { ShardOf } from "../folders.js";
+import { isShardCall, isShardCommand, isShardQuery, MAP_SHARD, Outcome, ShardKind } from "../protocol.js";
+import type { ExportPart, GroupReport, Routed, ShardCommand, ShardQuery, ShardReport } from "../protocol.js";
+import { GroupStore } from "./group-store.js";
+import { withShards } from "./guard.js";
+import type { Slot } from "./slot.js";
+import { Export } from "./transfer.js";
+
+/** The options of `startShardServer`. */
+export type ShardServerOptions = KVServerOptions & {
+  /** Chooses the shard of a folder. All servers and clients of a store must use the same function. Default: FNV-1a. */
+  readonly shardOf?: ShardOf | undefined;
+};
+
+/** A part of this size takes a few milliseconds to encode and to install, so other shards of both groups hardly wait. */
+const PART_BYTES = 256 << 10;
+
+type AnyQuery = Query | StreamQuery | ShardQuery;
+
+/** A shard that this server serves. */
+interface Hosted {
+  readonly host: StoreHost;
+  reads: number;
+}
+
+/** One server of a group of a sharded store. Register `raft.service` and `service` on the same labrpc Server. */
+export class ShardServer extends KVServerBase {
+  /** @internal This server's replica of the group. */
+  readonly group: GroupStore;
+  readonly #options: ShardServerOptions;
+  readonly #hosted = new Map<number, Hosted>();
+  /** The hub of each shard that has last stopped serving. It may still be detaching its streams. */
+  readonly #retired = new Map<number, StreamHub>();
+  /** An export is freed with its store, or when this server stops leading. */
+  #exports = new WeakMap<KvStore, Export>();
+  #snapshotTimer: TimerHandle | undefined;
+  /** @internal Called after the shards or the map of this replica have come or gone, while an entry is still being applied. */
+  onShards: (() => void) | undefined;
+
+  /** @internal Use `startShardServer`. */
+  constructor({ shardOf, ...options }: ShardServerOptions) {
+    const group = new GroupStore(savedHistoryOf(options), maxReplyBytesOf(options), shardOf);
+    const isCurrent = (): boolean => this.hasCaughtUpAsLeader;
+    super(options, group, {
+      isCommand: isShardCommand,
+      isQuery: isShardQuery,
+      guard: (plain) => (options.guard === undefined ? plain : withShards(plain, options.guard, group, isCurrent)),
+    });
+    this.group = group;
+    this.#options = options;
+    group.onSlots = (changed) => this.#onSlots(changed);
+    this.#onSlots();
+    this.raft.onStateChange(() => {
+      for (const { host } of this.#hosted.values()) host.onStateChange();
+      if (!this.raft.getState().isLeader) this.#exports = new WeakMap();
+    });
+  }
+
+  /** Returns the shards that this server's replica has or had, by number. A follower's may be out of date. */
+  shards(): ShardReport[] {
+    const slots = [...this.group.slots].filter(([shard]) => shard !== MAP_SHARD).sort(([a], [b]) => a - b);
+    return slots.map(([shard, { epoch, state, store, arrival }]) => ({
+      ...{ shard, epoch, state, keys: store?.size ?? 0, bytes: store?.bytes ?? arrival?.received ?? 0 },
+      ...{ revision: store?.revision ?? 0, reads: this.#hosted.get(shard)?.reads ?? 0, attempt: arrival?.attempt ?? 0 },
+    }));
+  }
+
+  /** In a group with shards, the figures are sums over them. */
+  override status(): KVServerStatus {
+    const status = { ...super.status() };
+    for (const [shard, { store }] of this.group.slots) {
+      if (store === undefined || shard === MAP_SHARD) continue;
+      status.keys += store.size;
+      status.bytes += store.bytes;
+      status.historyBytes += store.historyBytes;
+      status.revision += store.revision;
+      status.leases += store.leases.size;
+      status.watchers += store.watchers.size;
+    }
+    return status;
+  }
+
+  override releaseWatches(): void {
+    super.releaseWatches();
+    for (const { host } of this.#hosted.values()) host.releaseWatches();
+  }
+
+  override kill(): void {
+    super.kill();
+    this.group.onSlots = undefined;
+    for (const { host } of this.#hosted.values()) {
+      host.close();
+      host.streams.stop();
+    }
+    for (const streams of this.#retired.values()) streams.stop();
+    if (this.#snapshotTimer !== undefined) this.#options.runtime.clock.clearTimeout(this.#snapshotTimer);
+  }
+
+  // ---- hosts --------------------------------------------------------------------------------------------------------------
+
+  #onSlots(changed?: Slot): void {
+    const { slots, isSharded } = this.group;
+    for (const [shard, { host }] of this.#hosted) {
+      const slot = slots.get(shard);
+      if (slot?.state === "serving" && slot.store === host.store) continue;
+      // A frozen shard's leases must not expire here. Its watches ask again, and learn that it has moved.
+      host.close();
+      host.releaseWatches();
+      this.#hosted.delete(shard);
+      this.#retired.set(shard, host.streams);
+    }
+    for (const [shard, { epoch, state, store }] of slots) {
+      if (state === "serving" && !this.#hosted.has(shard))
+        this.#hosted.set(shard, { host: this.#newHost(shard, epoch, store as KvStore), reads: 0 });
+    }
+    if (isSharded) super.releaseWatches();
+    // A new shard, at epoch 1, is empty.
+    if (changed?.state === "gone" || (changed?.state === "serving" && changed.epoch > 1)) this.#snapshotSoon();
+    this.onShards?.();
+  }
+
+  #newHost(shard: number, epoch: number, store: KvStore): StoreHost {
+    const { runtime, maxWatches, guard } = this.#options;
+    const totals = this.streamTotals;
+    const streams = new StreamHub({
+      store,
+      runtime,
+      maxWatches,
+      totals,
+      guard: shard === MAP_SHARD ? undefined : guard,
+    });
+    const propose = (op: unknown): Promise<unknown> => this.commit([ShardKind.routed, shard, epoch, op] as never);
+    return new StoreHost(streams, { ...this.hostLog, propose });
+  }
+
+  /**
+   * Takes a snapshot after an install or a drop. Otherwise an idle group would keep the installed shard in its log as well, and the
+   * dropped one in its last snapshot. It waits for a timer, because the entry is still being applied.
+   */
+  #snapshotSoon(): void {
+    const { maxRaftState, runtime } = this.#options;
+    if (maxRaftState < 0) return;
+    this.#snapshotTimer ??= runtime.clock.setTimeout(() => {
+      this.#snapshotTimer = undefined;
+      if (this.isRestoring) return;
+      this.snapshot().catch((error: unknown) => {
+        // The log reports a full or failed disk itself, and takes a snapshot later.
+        if (!(error instanceof KvraftError)) throw error;
+      });
+    }, 0);
+  }
+
+  #hostedAt([, shard, epoch]: Routed<unknown>): Hosted | undefined {
+    return this.group.serving(shard, epoch) && this.#hosted.get(shard);
+  }
+
+  // ---- requests -----------------------------------------------------------------------------------------------------------
+
+  protected override screen(list: readonly unknown[]): readonly Denial[] | null {
+    if (!this.group.isSharded || !list.some(isPlain)) return null;
+    const { enrollment, slots } = this.group;
+    const hasMap = slots.has(MAP_SHARD);
+    const why = hasMap
+      ? "this store is sharded, and this client cannot route its calls; use connect() of a release with shards"
+      : `this group holds shards as "${enrollment?.member[1]}"; connect to the cluster with the shard map instead` +
+        (enrollment?.mapAddress ? ` (${enrollment.mapAddress})` : "");
+    return list.flatMap((what, index): Denial[] => (isPlain(what) ? [[index, why, false, SHARDED, hasMap]] : []));
+  }
+
+  protected override annotate(ops: readonly (WriteOp | null)[], caller: Caller): readonly (WriteOp | null)[] {
+    const annotated = super.annotate(ops, caller) as readonly (WriteOp | ShardCommand | null)[];
+    if (!this.hasOwners || !annotated.some(isRoutedGrant)) return annotated as readonly (WriteOp | null)[];
+    return annotated.map((op) =>
+      isRoutedGrant(op) ? op.with(3, withOwners([op[3]], caller)[0] as WriteOp) : op,
+    ) as never;
+  }
+
+  protected override prepare(queries: readonly AnyQuery[]): Promise<unknown> | null {
+    if (!this.group.isSharded)
+      return super.prepare((queries.some(isShardCall) ? queries.filter(isPlain) : queries) as readonly Query[]);
+    // A new leader may learn only from the read barrier that the group is sharded. The retry screens the queries again.
+    if (queries.some(isPlain)) return Promise.resolve();
+    const waits: Promise<unknown>[] = [];
+    for (const query of queries as readonly ShardQuery[]) {
+      if (query[0] !== ShardKind.routed || typeof query[3] === "string") continue;
+      const wait = this.#hostedAt(query)?.host.prepare([query[3] as Query]) ?? null;
+      if (wait !== null) waits.push(wait);
+    }
+    return waits.length === 0 ? null : Promise.all(waits);
+  }
+
+  protected override isHistoricalQuery(query: AnyQuery): boolean {
+    if (!isShardCall(query)) return super.isHistoricalQuery(query);
+    return query[0] === ShardKind.routed && this.#hostedAt(query)?.host.isHistorical(query[3]) === true;
+  }
+
+  protected override isUrgent(query: AnyQuery): boolean {
+    return super.isUrgent((query[0] === ShardKind.routed ? query[3] : query) as Query);
+  }
+
+  protected override answerQuery(query: AnyQuery, caller: Caller | undefined): QueryResult | Promise<QueryResult> {
+    if (!isShardCall(query)) return super.answerQuery(query, caller);
+    // The base class declares only the results of plain queries.
+    if (query[0] === ShardKind.report) return this.#report() as never;
+    if (query[0] === ShardKind.export) return this.#export(query[1], query[2], query[3], query[4]) as never;
+    const hosted = this.#hostedAt(query);
+    if (hosted === undefined) return this.group.absenceOf(query[1]) as never;
+    const key = keyOf(query[3]);
+    if (key !== undefined && !this.group.isInShard(key, query[1])) return Outcome.misplaced as never;
+    if (key !== undefined || query[3][0] === QueryKind.list) hosted.reads++;
+    return hosted.host.answer(query[3], caller);
+  }
+
+  #report(): GroupReport {
+    const { enrollment, mapOf, hasPlainData, usage } = this.group;
+    usage.refresh();
+    const free = (limit: number, used: number): number | null => (limit === Infinity ? null : limit - used);
+    return {
+      ...{ member: enrollment?.member ?? null, mapOf, hasPlainData, partBytes: this.#partBytes, shards: this.shards() },
+      freeBytes: free(this.limits.stateBytes, usage.bytes),
+      freeKeys: free(this.limits.keys, usage.keys),
+    };
+  }
+
+  get #partBytes(): number {
+    return Math.min(PART_BYTES, maxReplyBytesOf(this.#options) >> 1);
+  }
+
+  #export(shard: number, epoch: number, offset: number, maxBytes: number): ExportPart | Outcome {
+    const slot = this.group.slots.get(shard);
+    if (slot?.state !== "frozen" || slot.epoch !== epoch) return Outcome.moved;
+    const store = slot.store as KvStore;
+    let stream = this.#exports.get(store);
+    if (stream === undefined) {
+      // The export has the whole history, so that watches can resume at the new owner.
+      stream = new Export(randomToken(this.#options.runtime), store.snapshotWith(Infinity));
+      this.#exports.set(store, stream);
+    }
+    return stream.read(offset, Math.min(maxBytes, this.#partBytes));
+  }
+}
+
+function isPlain(what: unknown): boolean {
+  return what !== null && !isShardCall(what);
+}
+
+function isRoutedGrant(op: WriteOp | ShardCommand | null): op is Routed<WriteOp> {
+  return op?.[0] === ShardKind.routed && op[3][0] === OpKind.grant;
+}
+
+/** Returns the key or the prefix that binds a query to one shard. A list has none, because a scan sends it to all shards. */
+function keyOf(query: Query | StreamQuery): string | undefined {
+  if (typeof query === "string") return query;
+  if (query[0] === QueryKind.entry || query[0] === QueryKind.changes) return query[1];
+  return query[0] === StreamKind.watch || query[0] === StreamKind.awaitPermit ? query[3] : undefined;
+}
+
+/**
+ * Starts server `me` of a group that can hold shards, from the state in its persister. Until a `ShardController` gives the group
+ * its first shard, it is an ordinary key/value store. Start all servers of a group with this function. `limits` and `maxWatches`
+ * bound the whole group.
+ * @throws InvalidArgumentError if a setting is invalid.
+ * @throws StateMachineError if the stored snapshot cannot be restored.
+ */
+export function startShardServer(options: ShardServerOptions): ShardServer {
+  checkOptions("startShardServer", options, [...KV_SERVER_OPTIONS, "shardOf"]);
+  // No earlier release has this function, so the group need not wait until all its servers have confirmed the cluster version.
+  const reached = Math.min(options.maxClusterVersion ?? CLUSTER_VERSION, CLUSTER_VERSION);
+  return new ShardServer({ clusterView: { isNew: () => true, reachedVersion: () => reached }, ...options });
+}

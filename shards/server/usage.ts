@@ -1,0 +1,93 @@
+// Shares a group's size limits among the stores of its shards.
+//
+// A store's `bytes` includes deleted items until they are garbage-collected, which replicas do at different times. So the totals
+// here are upper bounds. A write that fits under them would also fit under the exact totals. Before a write is refused, all garbage
+// is collected, which makes the refusal the same on every replica. The history is not part of any result, and may differ.
+
+import { Refused, type KvStore, type Refusal } from "../../kvraft/internal.js";
+import type { WriteContext, WriteOp, WriteResult } from "../../kvraft/internal.js";
+
+/** When the histories exceed their limit, the longest is cut by this further fraction of it, so that few writes search for it. */
+const TRIM_FRACTION = 1 / 256;
+
+interface Counts {
+  bytes: number;
+  keys: number;
+  historyBytes: number;
+}
+
+export class Usage implements Counts {
+  bytes = 0;
+  keys = 0;
+  historyBytes = 0;
+  /** The part of the totals that each store has contributed. */
+  readonly #counted = new Map<KvStore, Counts>();
+
+  add(store: KvStore): void {
+    const counts = { bytes: 0, keys: 0, historyBytes: 0 };
+    this.#counted.set(store, counts);
+    this.#recount(store, counts);
+  }
+
+  delete(store: KvStore): void {
+    const counts = this.#counted.get(store);
+    if (counts === undefined) return;
+    this.#recount({ bytes: 0, size: 0, historyBytes: 0 }, counts);
+    this.#counted.delete(store);
+  }
+
+  /** Brings the totals up to date with the garbage collection so far. */
+  refresh(): void {
+    for (const [store, counts] of this.#counted) this.#recount(store, counts);
+  }
+
+  /** Applies a write to one store, within what the other stores leave of the group's limits. */
+  apply(store: KvStore, op: WriteOp, context: WriteContext): WriteResult {
+    const counts = this.#counted.get(store) as Counts;
+    let result = this.#applyWithin(store, counts, op, context);
+    if (isRefusal(result, Refused.stateBytes)) {
+      for (const each of this.#counted.keys()) each.collectAll();
+      this.refresh();
+      result = this.#applyWithin(store, counts, op, context);
+    }
+    this.#recount(store, counts);
+    this.trimHistory(context.limits.historyBytes ?? 0);
+    if (isRefusal(result, Refused.stateBytes)) return withOthers(result, this.bytes - counts.bytes);
+    return isRefusal(result, Refused.keys) ? withOthers(result, this.keys - counts.keys) : result;
+  }
+
+  /** Compacts the longest histories until all fit into `maxBytes`. A busy shard thus cannot push a quiet one's changes out. */
+  trimHistory(maxBytes: number): void {
+    for (let left = this.#counted.size; this.historyBytes > maxBytes && left > 0; left--) {
+      const [store, counts] = [...this.#counted].reduce((a, b) => (b[1].historyBytes > a[1].historyBytes ? b : a));
+      const wanted = counts.historyBytes - (this.historyBytes - maxBytes) - maxBytes * TRIM_FRACTION;
+      store.history.trim(Math.max(wanted, (maxBytes * (1 - TRIM_FRACTION)) / this.#counted.size));
+      this.#recount(store, counts);
+    }
+  }
+
+  #applyWithin(store: KvStore, own: Counts, op: WriteOp, { rules, limits }: WriteContext): WriteResult {
+    const stateBytes = limits.stateBytes - (this.bytes - own.bytes);
+    const keys = limits.keys - (this.keys - own.keys);
+    const { valueBytes, historyBytes = 0 } = limits;
+    return store.apply(op, { rules, limits: { valueBytes, stateBytes, keys, historyBytes } });
+  }
+
+  #recount({ bytes, size, historyBytes }: Pick<KvStore, "bytes" | "size" | "historyBytes">, counts: Counts): void {
+    this.bytes += bytes - counts.bytes;
+    this.keys += size - counts.keys;
+    this.historyBytes += historyBytes - counts.historyBytes;
+    counts.bytes = bytes;
+    counts.keys = size;
+    counts.historyBytes = historyBytes;
+  }
+}
+
+function isRefusal(result: WriteResult, why: Refusal[0]): result is Refusal {
+  return Array.isArray(result) && result.length === 3 && result[0] === why;
+}
+
+/** Restates a store's refusal in terms of the whole group. */
+function withOthers([why, wanted, limit]: Refusal, others: number): Refusal {
+  return [why, wanted + others, limit + others];
+}
