@@ -77,11 +77,13 @@ export function findCallsWithOptions(): Map<string, string[]> {
       : (symbol.flags & ts.SymbolFlags.Value) !== 0);
 
   for (const file of files) {
+    // The labs' shipped solutions share their names with other exports.
+    const prefix = file.endsWith("tools/labs/index.ts") ? "labs." : "";
     const module = checker.getSymbolAtLocation(program.getSourceFile(file) as ts.SourceFile) as ts.Symbol;
     for (const symbol of checker.getExportsOfModule(module).filter(isValue)) {
       if (symbol.name.endsWith("Error")) continue;
       const type = typeOf(symbol);
-      for (const signature of type.getCallSignatures()) visitCall(symbol.name, signature);
+      for (const signature of type.getCallSignatures()) visitCall(prefix + symbol.name, signature);
       for (const signature of type.getConstructSignatures()) visitCall(`new ${symbol.name}`, signature);
       visitType(type);
     }

@@ -8,6 +8,7 @@ import type { Runtime } from "../../runtime/index.js";
 import * as server from "../../server/index.js";
 import * as service from "../../service/index.js";
 import * as sim from "../../sim/index.js";
+import * as labs from "../../tools/labs/index.js";
 
 /** Options that are wrong on purpose. */
 type Wrong = never;
@@ -137,6 +138,13 @@ export const TABLE: Record<string, Row> = {
     ask: [1],
     close: [],
   }),
+
+  "labs.makeRaft": withRequired(ofLog, labs.makeRaft),
+  "labs.makeRsm": withRequired(ofServer, (options) => labs.makeRsm(options, { ...machine(), doOp: nothing })),
+  "labs.startKVSrv": withRequired(onlyRuntime, labs.startKVSrv),
+  "labs.makeKVSrvClerk": withRequired(onlyRuntime, (options, runtime) =>
+    labs.makeKVSrvClerk(ends(runtime)[0]!, options),
+  ),
 
   simulate: withRequired(
     () => ({ seed: 1 }),

@@ -1,5 +1,5 @@
 import { makeService, type ClientEnd } from "../../../labrpc/internal.js";
-import { encode } from "../../../runtime/index.js";
+import { checkOptions, encode } from "../../../runtime/index.js";
 import type { GetResult, KVSrv, PutResult, RuntimeOptions, VersionedClerk } from "../contract-2025.js";
 
 interface PutArgs {
@@ -11,7 +11,8 @@ interface PutArgs {
 const RETRY_MS = 100;
 
 /** Starts the shipped solution of the lab `kvsrv`. It keeps no sessions: the version alone makes a put apply at most once. */
-export function startKVSrv(_options: RuntimeOptions): KVSrv {
+export function startKVSrv(options: RuntimeOptions): KVSrv {
+  checkOptions("startKVSrv", options, ["runtime"]);
   const data = new Map<string, { readonly value: string; readonly version: number }>();
   const service = makeService("KVSrv", {
     Get: ({ key }: { key: string }): GetResult => {
@@ -29,7 +30,9 @@ export function startKVSrv(_options: RuntimeOptions): KVSrv {
 }
 
 /** Creates a clerk for the server that the shipped `startKVSrv` starts. */
-export function makeKVSrvClerk(server: ClientEnd, { runtime }: RuntimeOptions): VersionedClerk {
+export function makeKVSrvClerk(server: ClientEnd, options: RuntimeOptions): VersionedClerk {
+  checkOptions("makeKVSrvClerk", options, ["runtime"]);
+  const { runtime } = options;
   const call = async <Reply extends object>(method: string, args: object): Promise<[Reply, isResent: boolean]> => {
     for (let isResent = false; ; isResent = true) {
       const reply = await server.call<Reply>(method, args);

@@ -1,18 +1,25 @@
 import { type ApplyMsg, type LogOptions, NotLeaderError, type ReplicatedLog } from "../../../consensus/index.js";
 import { makeRaft as makeProductRaft } from "../../../raft/internal.js";
+import { checkOptions } from "../../../runtime/index.js";
 import { LeadershipLostError, Rsm as ProductRsm, StoppedError, type ServerOptions } from "../../../service/internal.js";
 import type { Persister } from "../../../storage/index.js";
 import { Channel } from "../channel.js";
 import type { Rsm, StateMachine, SubmitResult } from "../contract-2025.js";
 import type { KVServerOptions, Raft, RaftOptions } from "../contract.js";
 
+/** The tests also pass `onFailure`, and a student's code may hand its options on unchanged. */
+const SERVER_OPTIONS = ["me", "persister", "runtime", "onFailure"];
+
 /** Starts the shipped solution of the labs 2A to 2D: kvraft's own Raft. It needs the persister that the tests pass. */
-export function makeRaft({ peers, me, persister, runtime }: RaftOptions): Raft {
+export function makeRaft(options: RaftOptions): Raft {
+  checkOptions("makeRaft", options, ["peers", ...SERVER_OPTIONS]);
+  const { peers, me, persister, runtime } = options;
   return makeVisibleRaft({ peers, me, persister: persister as Persister, runtime });
 }
 
 /** Starts the shipped solution of the lab `rsm`, on the shipped Raft. It needs the persister that the tests pass. */
 export function makeRsm<Op, Result>(options: KVServerOptions, machine: StateMachine<Op, Result>): Rsm<Op, Result> {
+  checkOptions("makeRsm", options, ["servers", "maxRaftState", ...SERVER_OPTIONS]);
   const { servers, me, persister, maxRaftState, runtime } = options;
   return adaptRsm(
     { servers, me, persister: persister as Persister, maxRaftState, runtime, engine: makeVisibleRaft },
