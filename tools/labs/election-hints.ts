@@ -1,6 +1,6 @@
 // Finds the likely reason why a group has no leader, or keeps changing it. Each function matches one usual mistake by its
 // symptom in the recent elections, and the first match wins.
-import { ballotsOf, Elections, type Campaign } from "./elections.js";
+import { ballotsOf, Elections, type Ballot, type Campaign } from "./elections.js";
 import { ofType, pathOf } from "./facts.js";
 import type { Journal } from "./journal.js";
 import type { Promised } from "./promises.js";
@@ -17,7 +17,7 @@ interface Evidence {
   readonly members: readonly number[];
   readonly elections: Elections;
   readonly recent: readonly Campaign[];
-  /** The recent campaigns that failed although they had time. Empty if any recent campaign succeeded. */
+  /** The campaigns since the last victory that failed although they had time. Empty if the group has a leader. */
   readonly failed: readonly Campaign[];
 }
 
@@ -27,7 +27,7 @@ export function electionHint(journal: Journal, broken: Promised | undefined): st
   const elections = new Elections(members, journal.facts);
   const recent = elections.campaigns.filter(({ at }) => at >= journal.now - RECENT_MS);
   const hasLeader = members.some((i) => journal.servers[i]!.isLeader && reachesMajority(journal, i));
-  const failed = hasLeader || recent.some(({ isWon }) => isWon) ? [] : recent;
+  const failed = hasLeader ? [] : recent.slice(recent.findLastIndex(({ isWon }) => isWon) + 1);
   const hadTime = ({ at, endedAt }: Campaign): boolean => (endedAt ?? journal.now) - at >= FAIR_CHANCE_MS;
   const evidence = { journal, members, elections, recent, failed: failed.filter(hadTime) };
   const checks = [sameTerm, ignoredTerm, deposedLeaders, oneByOne, uncountedVotes, simultaneous, refusedVotes];
@@ -42,6 +42,10 @@ export function electionHint(journal: Journal, broken: Promised | undefined): st
 export function reachesMajority({ servers }: Journal, server: number): boolean {
   const near = servers.filter(({ raft, side }) => raft !== null && side === servers[server]!.side);
   return near.length > servers.length / 2;
+}
+
+function timelyBallots(campaign: Campaign): Ballot[] {
+  return ballotsOf(campaign).filter(({ isLate }) => !isLate);
 }
 
 function sameTerm({ journal, members, elections }: Evidence): string | null {
@@ -91,7 +95,7 @@ function oneByOne({ members, failed }: Evidence): string | null {
 }
 
 function uncountedVotes({ members, elections, failed }: Evidence): string | null {
-  const votesOf = (campaign: Campaign): number => ballotsOf(campaign).filter(({ isGranted }) => isGranted).length;
+  const votesOf = (campaign: Campaign): number => timelyBallots(campaign).filter(({ isGranted }) => isGranted).length;
   const best = failed.toSorted((a, b) => votesOf(a) - votesOf(b)).at(-1);
   if (best === undefined || votesOf(best) + 1 < elections.quorum) return null;
   const fact = `S${best.candidate} had ${votesOf(best) + 1} of ${members.length} votes in term ${best.term}, including its own, and did not become leader.`;
@@ -111,14 +115,18 @@ function simultaneous({ failed }: Evidence): string | null {
 function refusedVotes({ journal, elections, failed }: Evidence): string | null {
   const refused = failed.filter((campaign) => {
     const hasRival = elections.campaigns.some((other) => other !== campaign && other.term === campaign.term);
-    return !hasRival && ballotsOf(campaign).filter(({ term }) => term === campaign.term).length + 1 >= elections.quorum;
+    return (
+      !hasRival && timelyBallots(campaign).filter(({ term }) => term === campaign.term).length + 1 >= elections.quorum
+    );
   });
   if (refused.length < REPEATED) return null;
   const { candidate, term } = refused.at(-1)!;
   const causes = ["Reset votedFor to null whenever the term rises (§5.1)."];
   if (journal.hasCommands) causes.push("A candidate whose log equals the voter's is up-to-date (§5.4.1).");
-  if (refused.some((campaign) => ballotsOf(campaign).some(({ isGranted }) => isGranted === null))) {
-    causes.push("Also `await` each call, and count the candidate's own vote.");
+  if (refused.some((campaign) => timelyBallots(campaign).some(({ isGranted }) => isGranted === null))) {
+    causes.push(
+      "If the votes were granted: `await` each call, count the candidate's own vote, and count each reply when it arrives.",
+    );
   }
   return `S${candidate} was the only candidate of term ${term} and reached a majority, but was not elected. ${causes.join(" ")}`;
 }

@@ -18,6 +18,8 @@ export interface Ballot {
   readonly isCertain: boolean;
   /** True once the reply has reached the candidate. */
   isDelivered: boolean;
+  /** True if the reply arrived only after the campaign had ended. */
+  isLate: boolean;
 }
 
 /** One server's attempt to be elected in one term. */
@@ -80,8 +82,9 @@ export class Elections {
     } else if (fact.type === "answered") {
       const { from, to } = pathOf(fact.call);
       this.#hear(from, to, fact.call);
-      const ballot = this.campaignOf(fact.call)?.requests.get(fact.call);
-      if (ballot) ballot.isDelivered = true;
+      const campaign = this.campaignOf(fact.call);
+      const ballot = campaign?.requests.get(fact.call);
+      if (campaign && ballot) Object.assign(ballot, { isDelivered: true, isLate: campaign.endedAt !== null });
     }
   }
 
@@ -139,7 +142,13 @@ export class Elections {
     const { term } = this.#member(voter);
     this.#terms.set(call, term);
     if (!(reply instanceof Uint8Array)) return;
-    this.campaignOf(call)?.requests.set(call, { voter, term, ...readVote(decode(reply)), isDelivered: false });
+    this.campaignOf(call)?.requests.set(call, {
+      voter,
+      term,
+      ...readVote(decode(reply)),
+      isDelivered: false,
+      isLate: false,
+    });
   }
 
   #hear(server: number, peer: number, call: ObservedCall): void {

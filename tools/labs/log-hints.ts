@@ -23,6 +23,8 @@ const CAUSES: Partial<Record<Promised, string>> = {
 
 /** Returns a hint about the log of a failed run, or null. */
 export function logHint(journal: Journal, broken: Promised | undefined): string | null {
+  // Under a service, the test does not call start() itself, and the same guarantees are more often broken by the service.
+  if (!journal.hasCommands && broken !== "agrees" && broken !== "sameLogs") return null;
   if (broken === "inOrder" || broken === "indices") return wrongIndex(journal);
   if (broken === "sameLogs") return divergence(journal);
   if (broken === "agrees") return noProgress(journal);

@@ -29,9 +29,11 @@ export function messageOf(error: unknown): string {
 export function explain(error: unknown, places: readonly Place[], journal: Journal | null): string[] {
   const broken = error instanceof LabError ? error.broken : undefined;
   const lines = broken === undefined ? [] : ["", `  Promise broken: ${PROMISES[broken]}`];
-  lines.push(...describePlaces(places));
+  // A check can fail while the student's code is on the stack, but that line only revealed the violation.
+  const isThrown = places.length > 0 && !(error instanceof LabError && error.cause === undefined);
+  if (isThrown) lines.push(...describePlaces(places));
   // An exception says by itself what is wrong.
-  if (journal === null || places.length > 0) return lines;
+  if (journal === null || isThrown) return lines;
   const hints = hintsOf(journal, error);
   if (hints.length > 0) lines.push("", "  Look here first:", ...hints.map((hint) => `    - ${hint}`));
   lines.push("", `  The servers after ${seconds(journal.now)} s:`);

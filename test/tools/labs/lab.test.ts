@@ -55,6 +55,16 @@ test("the bundled Raft passes when given as a file", () => {
   expect(status).toBe(0);
 });
 
+test("a safety violation is explained with its hint, although the student's code was running", () => {
+  const correct = readFileSync(join(ROOT, "test/tools/labs/student-raft.ts"), "utf8");
+  const source = correct.replace("../../../tools/labs/index.js", "kvraft/labs");
+  writeFileSync(join(folder, "raft.ts"), source.replace(" || this.currentTerm !== args.term) return;", ") return;"));
+  const { status, output } = lab("a term late");
+  expect(status).toBe(1);
+  expect(output).toContain("FAILED: S0 leads term 2 with at most 1 of 3 votes");
+  expect(output).toMatch(/Look here first:\n.*stale vote/);
+});
+
 test("an exception names the student's own line", () => {
   const { output } = labOf("2A", "await clock.sleep(random.int(50, 350));", "await clock.sleep(Date.now());");
   expect(output).toContain("use runtime.clock.now() instead");

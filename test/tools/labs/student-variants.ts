@@ -9,7 +9,7 @@ import { LAB_SIZES, RAFT, type Subject } from "../../../tools/labs/subjects.js";
 /** Replaces a piece of the student's Raft, which must occur exactly once. */
 export type Edit = readonly [from: string, to: string];
 
-const SOURCE = readFileSync(new URL("student-raft.ts", import.meta.url), "utf8").replace(
+const SOURCE = readFileSync(new URL("./student-raft.ts", import.meta.url), "utf8").replace(
   /import \{[^}]*\} from .*/,
   "",
 );
@@ -115,6 +115,22 @@ export function oneWay(make: Subject["make"]): Subject["make"] {
   };
 }
 
+const TIMER_DRIVEN: readonly Edit[] = [
+  ["this.requestVote(args),", "this.runtime.clock.sleep(2).then(() => this.requestVote(args)),"],
+  ["this.appendEntries(args),", "this.runtime.clock.sleep(2).then(() => this.appendEntries(args)),"],
+  ["    while (this.lastApplied < this.commitIndex) {", "} apply() { while (this.lastApplied < this.commitIndex) {"],
+  ["await clock.sleep(20);", "this.apply(); await clock.sleep(20);"],
+  [
+    "for (const peer of this.others) void this.replicate(peer);",
+    `const busy = (this.busy ??= new Set());
+    for (const peer of this.others.filter((each) => !busy.has(each))) {
+      busy.add(peer);
+      const timeout = this.runtime.clock.sleep(150);
+      void Promise.race([this.replicate(peer), timeout]).then(() => busy.delete(peer));
+    }`,
+  ],
+];
+
 /** Correct solutions of different shapes, none of which may be accused of anything. */
 export const CORRECT: Readonly<Record<string, () => Subject>> = {
   "Figure 2's names": () => studentOf(compile(SOURCE)),
@@ -136,5 +152,6 @@ export const CORRECT: Readonly<Record<string, () => Subject>> = {
         ]),
       ),
     ),
+  "timers in handlers and applier, one call in flight": () => studentOf(compile(edited(TIMER_DRIVEN))),
   "the shipped Raft": () => RAFT,
 };

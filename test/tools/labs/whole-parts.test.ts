@@ -12,8 +12,10 @@ test.each(MISTAKES)("the first failure of its part names the mistake: $name", as
   });
 });
 
-test.each(Object.entries(CORRECT))("a correct solution passes all parts of lab 2: %s", async (_, subject) => {
+const SHAPES = ["Figure 2's names", "pre-vote in the current term", "one-way messages"];
+
+test.each(SHAPES)("a correct solution passes the tests of lab 2: %s", async (shape) => {
   // The churn tests and the unreliable Figure 8 take up to ten seconds if a Raft saves its whole log for each entry.
   const tests = RAFT_TESTS.filter(({ title }) => !/churn|Figure 8 \(unreliable/.test(title));
-  expect(await firstFailure(tests, subject())).toBeNull();
+  expect(await firstFailure(tests, CORRECT[shape]!())).toBeNull();
 });

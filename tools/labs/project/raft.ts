@@ -11,6 +11,7 @@ import {
 } from "../index.js";
 
 // Keep the Raft paper beside you (https://raft.github.io/raft.pdf): Figure 2 is the specification of everything here.
+// The tests check Raft's safety rules after every message. You may rename the RPCs and their fields.
 // Parts: 2A elections, 2B the log, 2C persistence, 2D snapshots. Run `npx kvraft lab 2A` after each change.
 
 /** One entry of the log. */
@@ -86,9 +87,9 @@ class RaftServer implements Raft {
   async ticker(): Promise<void> {
     const { clock, random } = this.runtime;
     while (!this.isKilled) {
-      // TODO 2A: no word from a leader for an election timeout? Then stand for election (§5.2). Ask all peers at once:
+      // TODO 2A: no word from a leader for an election timeout? Then start an election (§5.2). Ask all peers at once:
       //   const reply = await this.peers[i].call<RequestVoteReply>("Raft.RequestVote", args);
-      // `reply` is null where no answer came. After each `await` the term may be another one: check before you go on.
+      // `reply` is null if none arrived. The term may change during any `await`, so check it before you go on.
       await clock.sleep(random.int(50, 350));
     }
   }

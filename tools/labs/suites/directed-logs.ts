@@ -35,10 +35,11 @@ export async function lateAppends(lab: Lab): Promise<void> {
   const leader = await cluster.checkOneLeader();
   const [follower, other] = [(leader + 1) % 3, (leader + 2) % 3];
   // The third server falls behind, so that only the follower can succeed the leader.
-  interceptor.pause(follower, other);
+  interceptor.pause(other);
   cluster.disconnect(other);
   await cluster.one(102, 2, true);
 
+  interceptor.pause(follower);
   interceptor.route = (from, to) => (from === leader && to === follower ? "timeOut" : "deliver");
   cluster.start(leader, 103);
   await lab.sleep(ELECTION_MS / 5);
