@@ -7,6 +7,7 @@ const LEASES = "kvraft/store/leases.ts";
 const LOCK = "kvraft/client/lock.ts";
 const READS = "kvraft/store/reads.ts";
 const SERVER = "kvraft/server/server.ts";
+const HOST = "kvraft/server/store-host.ts";
 const WRITER = "kvraft/store/writer.ts";
 const STORE = "kvraft/store/kv-store.ts";
 const TRANSACTION = "kvraft/client/transaction.ts";
@@ -49,12 +50,12 @@ const watchMutants: readonly Mutant[] = [
     "if (node.value !== undefined && node.prefix !== key) visit(",
   ]),
   seen("progress-runs-ahead", "an idle watch reports progress up to a future revision", 400, [
-    SERVER,
-    "turn(this.#store.revision + 1)",
-    "turn(this.#store.revision + 2)",
+    HOST,
+    "turn(this.store.revision + 1)",
+    "turn(this.store.revision + 2)",
   ]),
   seen("watchers-stay", "the long polls of departed watchers are kept forever", 400, [
-    SERVER,
+    HOST,
     "    store.watchers.onFirst = () => this.#startIdleTimer();\n",
     "",
   ]),

@@ -40,8 +40,8 @@ export const streamMutants: readonly Mutant[] = [
   ]),
   tested("unlimited-watches", "the leader accepts watches beyond maxWatches", [
     HUB,
-    "this.#size + subscription.weight > limit",
-    "this.#size < 0",
+    "this.#totals.watches + subscription.weight > limit",
+    "this.#totals.watches < 0",
   ]),
   tested(
     "stream-ignores-permissions",

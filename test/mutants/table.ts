@@ -4,6 +4,7 @@ import { etcdAuthMutants } from "./etcd-auth.js";
 import { etcdServiceMutants } from "./etcd-services.js";
 import { etcdWireMutants } from "./etcd-wire.js";
 import { commitNoticeMutants } from "./commit-notices.js";
+import { shardMutants } from "./shards.js";
 import { coordinationMutants } from "./coordination.js";
 import { defaultMutants } from "./defaults.js";
 import { deploymentMutants } from "./deployment.js";
@@ -48,6 +49,7 @@ export const mutants: readonly Mutant[] = [
   ...serviceMutants,
   ...sharingMutants,
   ...commitNoticeMutants,
+  ...shardMutants,
   ...routingMutants,
   ...coordinationMutants,
   ...orderMutants,
