@@ -35,6 +35,8 @@ const TICK_MS = 200;
 const SILENT_TICKS = 8;
 /** The interval if only long polls are waiting, which a healthy group holds for seconds. */
 const SILENT_POLL_TICKS = 25;
+/** The pause before a call goes again to a group that has refused it, although the map shows no move. */
+const REFUSED_MS = 100;
 
 /** Ends the inner call of a relay that must be sent again. It never reaches a caller. */
 const RECALLED = new Error("the shard has another owner");
@@ -48,8 +50,8 @@ export class Router implements CallRouter {
   /** The calls that came before the map was known, and the queries and queues whose shard has no usable owner. */
   readonly #unplaced = new Set<Relay>();
   readonly #waiting = new Set<Relay | ShardQueue>();
-  /** For each shard, the epoch that its owner has refused. */
-  readonly #refused = new Map<number, number>();
+  /** For each shard, the epoch that its owner has refused, and when. */
+  readonly #refused = new Map<number, { readonly epoch: number; readonly at: number }>();
   readonly #closing = new Set<Promise<void>>();
   #waitingTicks = 0;
   #timer: TimerHandle | undefined;
@@ -151,7 +153,7 @@ export class Router implements CallRouter {
   /** Returns a shard's placement, unless it has no owner or that owner has refused it. */
   #usable(shard: number): Placement | undefined {
     const placement = this.#directory.view?.placements[shard];
-    return placement?.owner && placement.epoch !== this.#refused.get(shard) ? placement : undefined;
+    return placement?.owner && placement.epoch !== this.#refused.get(shard)?.epoch ? placement : undefined;
   }
 
   #sendQuery(relay: Relay): void {
@@ -220,7 +222,7 @@ export class Router implements CallRouter {
     }
     if (result !== Outcome.moved) return this.#end(relay, errorOfOutcome(result, relay.shard));
     if (this.#directory.view?.placements[relay.shard]?.epoch === relay.epoch)
-      this.#refused.set(relay.shard, relay.epoch);
+      this.#refused.set(relay.shard, { epoch: relay.epoch, at: this.#options.runtime.clock.now() });
     this.#resend(relay);
   }
 
@@ -270,9 +272,10 @@ export class Router implements CallRouter {
     const { view } = this.#directory;
     if (view === null) return this.#unplaced.size + this.#waiting.size > 0;
     // A refusal holds while the shard moves. Without a move, the group may have been restored, so it is worth another try.
-    for (const [shard, epoch] of this.#refused) {
+    const now = this.#options.runtime.clock.now();
+    for (const [shard, { epoch, at }] of this.#refused) {
       const placement = view.placements[shard];
-      if (placement?.epoch !== epoch || placement.to === null) this.#refused.delete(shard);
+      if (placement?.epoch !== epoch || (placement.to === null && now - at >= REFUSED_MS)) this.#refused.delete(shard);
     }
     const groups = groupsOf(view);
     for (const target of this.#targets.values()) {
