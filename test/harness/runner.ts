@@ -41,7 +41,13 @@ async function runSeeds(labTest: LabTest, subject: Subject, file: string): Promi
       outcomes.push(await runTest(labTest, subject, { seed, time, realLimitMs: REAL_LIMIT_MS }));
     } catch (error) {
       failures.push({ seed, error });
-      print([`Test: ${name} ...`, `  ... FAILED with seed ${seed}: ${messageOf(error)}`, `  again: ${replay}`]);
+      const details = error instanceof LabError ? error.details.map((line) => `  ${line}`) : [];
+      print([
+        `Test: ${name} ...`,
+        `  ... FAILED with seed ${seed}: ${messageOf(error)}`,
+        ...details,
+        `  again: ${replay}`,
+      ]);
     } finally {
       unwatch();
     }

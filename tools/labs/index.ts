@@ -21,5 +21,8 @@ export type {
   SubmitResult,
   VersionedClerk,
 } from "./contract-2025.js";
+export type { ShardConfig, ShardGroup } from "../../shards/internal.js";
+export { FIRST_GROUP, ownerOf, SHARD_COUNT, shardOfKey } from "./shards/contract.js";
+export type { ShardClientOptions, ShardCtrler, ShardGroupOptions } from "./shards/contract.js";
 export { makeKVSrvClerk, startKVSrv } from "./shipped/kvsrv.js";
 export { makeRaft, makeRsm } from "./shipped/rsm.js";

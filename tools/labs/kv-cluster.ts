@@ -73,7 +73,12 @@ export class LabClerk {
 }
 
 /** Tells the journal what a server's Raft applies while `isCurrent`. The service, not the test, consumes `applyCh`. */
-export function journalApplied(lab: Lab, server: number, { applyCh }: Raft, isCurrent: () => boolean): void {
+export function journalApplied(
+  lab: Pick<Lab, "journal">,
+  server: number,
+  { applyCh }: Raft,
+  isCurrent: () => boolean,
+): void {
   if (!(applyCh instanceof Channel)) return;
   (applyCh as Channel<ApplyMsg>).onSend = (msg) => {
     if (isCurrent()) lab.journal?.applied(server, msg);

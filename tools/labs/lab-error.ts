@@ -7,6 +7,8 @@ export class LabError extends Error {
   readonly broken: Promised | undefined;
   /** The likely mistake, if the failed check knows it. It replaces the hints that are derived from the journal. */
   readonly hint: string | undefined;
+  /** Lines about the state of the run that reports print below the message, such as a shard's owners. */
+  readonly details: string[] = [];
 
   constructor(message: string, broken?: Promised, options?: ErrorOptions & { readonly hint?: string }) {
     super(message, options);

@@ -54,6 +54,8 @@ export class Lab {
   readonly remarks: string[] = [];
   /** Checks for which the simulation must have ended: they may take real time. */
   readonly afterwards: (() => void)[] = [];
+  /** Functions that return the `details` of a failure. */
+  readonly describers: ((error: LabError) => string[])[] = [];
   readonly figures: Figures[] = [];
   /** Of the cluster that was started last; null unless the run is to be told. */
   journal: Journal | null = null;

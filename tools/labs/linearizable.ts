@@ -1,6 +1,17 @@
 import { checkLinearizable, type HistoryEvent } from "../../sim/internal.js";
 import { LabError } from "./lab.js";
 
+/** The operations on one key cannot be put in order. */
+export class NotLinearizableError extends LabError {
+  /** The key as the history names it. */
+  readonly key: string;
+
+  constructor(message: string, key: string) {
+    super(message, "linearizable");
+    this.key = key;
+  }
+}
+
 /**
  * In the labs' model there is no absent key: each holds "" from the beginning, and a clerk's get cannot tell the two
  * apart. Ours knows absence, so the history is given one put of "" for each key before everything else; then "" is what
@@ -21,9 +32,7 @@ export function assertLinearizable(events: readonly HistoryEvent[]): void {
 export function assertHistory(events: readonly HistoryEvent[]): void {
   const result = checkLinearizable(events);
   if (result.verdict !== "linearizable") {
-    throw new LabError(
-      `the history of ${events.length} events is ${result.verdict}: ${result.explanation}`,
-      "linearizable",
-    );
+    const message = `the history of ${events.length} events is ${result.verdict}: ${result.explanation}`;
+    throw new NotLinearizableError(message, result.key ?? "");
   }
 }

@@ -32,6 +32,8 @@ export function explain(error: unknown, places: readonly Place[], journal: Journ
   // A check can fail while the student's code is on the stack, but that line only revealed the violation.
   const isThrown = places.length > 0 && !(error instanceof LabError && error.cause === undefined);
   if (isThrown) lines.push(...describePlaces(places));
+  if (error instanceof LabError && error.details.length > 0)
+    lines.push("", ...error.details.map((line) => `  ${line}`));
   // An exception says by itself what is wrong.
   if (journal === null || isThrown) return lines;
   const hints = hintsOf(journal, error);

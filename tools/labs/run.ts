@@ -47,10 +47,13 @@ export async function runTest(test: LabTest, subject: Subject, options: RunOptio
   };
   try {
     await (time === "virtual" ? simulate({ seed, ...(onLab && { pace: BREATHE }) }, main) : main(realRuntime(seed)));
+    for (const check of lab!.afterwards) check();
+  } catch (error) {
+    if (error instanceof LabError) for (const describe of lab!.describers) error.details.push(...describe(error));
+    throw error;
   } finally {
     clearTimeout(guard);
   }
-  for (const check of lab!.afterwards) check();
   return { lines: [...headed(lab!), ...lab!.remarks.map((line) => `  ${line}`)], figures: lab!.figures };
 }
 

@@ -11,7 +11,18 @@ interface Manifest {
   readonly devDependencies?: Readonly<Record<string, string>>;
 }
 
-const FILES = ["raft.ts", "kv.ts", "kvsrv.ts", "lock.ts", "rsm.ts", "kvrsm.ts", "README.md"];
+const FILES = [
+  "raft.ts",
+  "kv.ts",
+  "kvsrv.ts",
+  "lock.ts",
+  "rsm.ts",
+  "kvrsm.ts",
+  "shardgrp.ts",
+  "shardctrler.ts",
+  "shardkv.ts",
+  "README.md",
+];
 
 /** The last major version that can be called from JavaScript, as `compileProgram` does. */
 const COMPILER = "^6.0.2";

@@ -13,6 +13,10 @@ export interface Needs {
 
 const RAFT: Needs = { file: "raft.ts", exports: ["makeRaft"] };
 const STORE: Needs = { file: "kv.ts", exports: ["startKVServer", "makeClerk"] };
+const SHARDS: Needs = {
+  file: "shardkv.ts",
+  exports: ["startShardGroup", "makeShardCtrler", "makeShardKVClerk", "startKVSrv"],
+};
 
 /** The parts that `kvraft lab` runs. A part that is missing here has no skeleton, and runs only on the shipped solution. */
 export const NEEDS: Readonly<Partial<Record<Part, Needs>>> = {
@@ -26,6 +30,9 @@ export const NEEDS: Readonly<Partial<Record<Part, Needs>>> = {
   lock: { file: "lock.ts", exports: ["makeLock", "startKVSrv", "makeKVSrvClerk"] },
   rsm: { file: "rsm.ts", exports: ["makeRsm"] },
   kv: { file: "kvrsm.ts", exports: ["startKVRsm", "makeKVRsmClerk"] },
+  "5A": SHARDS,
+  "5B": SHARDS,
+  "5C": SHARDS,
 };
 
 /** Turns the exports of a student's file into the subject of a part's tests. @throws SubjectError */

@@ -1,10 +1,15 @@
-import { type Part, Suite } from "../test.js";
+import type { Part, Suite } from "../test.js";
 import { suite2A } from "./2a.js";
 import { suite2B } from "./2b.js";
 import { suite2C } from "./2c.js";
 import { suite2D } from "./2d.js";
 import { suite3A } from "./3a.js";
 import { suite3B } from "./3b.js";
+import { suite4A } from "./4a.js";
+import { suite4B } from "./4b.js";
+import { suite5A } from "./5a.js";
+import { suite5B } from "./5b.js";
+import { suite5C } from "./5c.js";
 import { suiteKvsrv } from "./kvsrv.js";
 import { suiteLock } from "./lock.js";
 import { suiteRsm } from "./rsm.js";
@@ -18,13 +23,13 @@ export const SUITES: Readonly<Record<Part, Suite>> = {
   "2D": suite2D,
   "3A": suite3A,
   "3B": suite3B,
-  "4A": new Suite("4A"),
-  "4B": new Suite("4B"),
+  "4A": suite4A,
+  "4B": suite4B,
   kvsrv: suiteKvsrv,
   lock: suiteLock,
   rsm: suiteRsm,
   kv: suiteKv,
-  "5A": new Suite("5A"),
-  "5B": new Suite("5B"),
-  "5C": new Suite("5C"),
+  "5A": suite5A,
+  "5B": suite5B,
+  "5C": suite5C,
 };
