@@ -4,7 +4,7 @@ export * from "./index.js";
 export { makeMapClerk, makeRouter } from "./client/clerk.js";
 export { checkGroup, DEFAULT_SHARDS, MAX_SHARDS } from "./config.js";
 export { SHARDED } from "./errors.js";
-export { groupsOf, targetOf } from "./map.js";
+export { groupsOf, PLACEMENTS, targetOf } from "./map.js";
 export { createMap } from "./mover/groups.js";
 export { LEAVE_GRACE_MS } from "./options.js";
 export { isShardCall, MAP_SHARD, Outcome, ShardKind, type ShardCommand, type ShardQuery } from "./protocol.js";

@@ -10,6 +10,7 @@ export {
   MESSAGE_FIELDS,
   MESSAGE_KINDS,
   MessageRecorder,
+  type ShardFigures,
   type StepData,
   type StoreChange,
   checkRecord,

@@ -14,7 +14,9 @@ import {
   type WriteOp,
 } from "../../kvraft/internal.js";
 import { EntryKind, type Result, type Entry, type Slot } from "../../service/internal.js";
+import { isShardCall } from "../../shards/internal.js";
 import { quote } from "../describe.js";
+import { describeShardCall, describeShardResult } from "./shard-calls.js";
 
 /** Maximum number of characters of a value in a record. */
 export const LONGEST_VALUE = 400;
@@ -52,6 +54,7 @@ export function describeRequest(session: number, firstSeq: number, slots: readon
 
 function describeSlot(slot: Slot<WriteOp | LeaderOp>): string {
   if (slot === null) return "given up";
+  if (isShardCall(slot)) return describeShardCall(slot, describeSlot);
   switch (slot[0]) {
     case OpKind.put:
       return `put ${slot[1]} ${quote(textOf(slot[2]), LONGEST_VALUE)}`;
@@ -119,6 +122,7 @@ export function describeQueries(queries: readonly Query[]): string {
 
 function describeQuery(query: Query): string {
   if (typeof query === "string") return `read ${query}`;
+  if (isShardCall(query)) return describeShardCall(query, describeQuery);
   switch (query[0]) {
     case QueryKind.entry:
       return `read ${query[1]}${at(query[2])}`;
@@ -144,6 +148,8 @@ export function describeAnswers(answers: readonly Result[]): string {
 function describeAnswer(answer: Result): string {
   if (typeof answer === "number") return answer < 0 ? "absent" : `revision ${answer}`;
   const found = (answer instanceof Uint8Array ? decode(answer) : answer) as readonly unknown[] | null;
+  const ofShards = describeShardResult(found);
+  if (ofShards !== null) return ofShards;
   if (isFailed(found)) return "refused";
   return found === null ? "absent" : describeFound(found);
 }

@@ -89,6 +89,13 @@ export const MESSAGE_KINDS = Object.keys(MESSAGE_FIELDS) as MessageKind[];
 /** The server roles. A recorded run stores a role as its index in this list. */
 export const ROLES = ["follower", "precandidate", "candidate", "leader"] as const;
 
+/** The one shard of a sharded run, as a server knows it. */
+export interface ShardFigures {
+  /** In a group: "arriving", "serving", "frozen" or "gone". In the map: the published owner, such as "owner S1". */
+  readonly state: string;
+  readonly epoch: number;
+}
+
 /** A delta of a server's state; omitted fields are unchanged. The keys are short because a record has many deltas. */
 export interface StepData {
   /** Number of the role in ROLES. */
@@ -119,6 +126,8 @@ export interface StepData {
   m?: readonly number[];
   /** The learners in its member list. */
   n?: readonly number[];
+  /** The shard on this server. Only sharded runs record it. */
+  h?: ShardFigures;
   /** The input that triggered the step. */
   w?: string;
 }

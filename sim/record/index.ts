@@ -8,6 +8,7 @@ export {
   type IllegalOperation,
   type RecordedOutcome,
   type RunRecord,
+  type ShardFigures,
   type StepData,
   type StoreChange,
 } from "./format.js";

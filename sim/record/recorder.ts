@@ -12,6 +12,7 @@ import {
   type IllegalOperation,
   type RecordedOutcome,
   type RunRecord,
+  type ShardFigures,
   type StepData,
 } from "./format.js";
 import { findIllegal } from "./illegal.js";
@@ -97,6 +98,7 @@ export class RunRecorder {
   readonly #stores: readonly StoreReplica[];
   /** The last recorded state of each server. */
   readonly #last: StepData[];
+  readonly #lastShards = new Map<number, ShardFigures>();
   readonly #kind: number[] = [];
   readonly #time: number[] = [];
   readonly #seq: number[] = [];
@@ -173,6 +175,7 @@ export class RunRecorder {
   start(server: number, { term, votedFor, snapshot, entries }: StoredLog = NO_LOG): void {
     const store = this.#stores[server] as StoreReplica;
     store.clear();
+    this.#lastShards.delete(server);
     const base = snapshot?.index ?? 0;
     const durableIndex = base + entries.length;
     const nothing = { role: "follower", leader: null, votes: [] } as const;
@@ -218,6 +221,15 @@ export class RunRecorder {
   /** @internal Records the member list that a server now uses. */
   members(server: number, voters: readonly number[], learners: readonly number[]): void {
     this.#add(EventKind.step, server, 0, { m: voters, n: learners } satisfies StepData);
+  }
+
+  /** @internal Records the state of a shard on a server, if it has changed. Call it after `apply` and `restore`. */
+  shard(server: number, shard: number): void {
+    const h = (this.#stores[server] as StoreReplica).shard(shard);
+    const last = this.#lastShards.get(server);
+    if (h === null || (h.state === last?.state && h.epoch === last.epoch)) return;
+    this.#lastShards.set(server, h);
+    this.#add(EventKind.step, server, 0, { h } satisfies StepData);
   }
 
   apply(server: number, index: number, term: number, command: unknown): void {

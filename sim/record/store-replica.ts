@@ -1,7 +1,6 @@
 import { SnapshotBlob } from "../../runtime/index.js";
 import {
   fromByteString,
-  KvStore,
   OpKind,
   StepKind,
   touchedByWrite,
@@ -11,7 +10,8 @@ import {
   type WriteOp,
 } from "../../kvraft/internal.js";
 import { batchesIn, EntryKind, Sessions, SnapshotChunks } from "../../service/internal.js";
-import type { StoreChange } from "./format.js";
+import { GroupStore, isShardCall, PLACEMENTS, type Placement } from "../../shards/internal.js";
+import type { ShardFigures, StoreChange } from "./format.js";
 import type { Interner } from "./interner.js";
 import { textOf, type KvEntry } from "./describe.js";
 
@@ -20,7 +20,7 @@ import { textOf, type KvEntry } from "./describe.js";
  * retried request took effect.
  */
 export class StoreReplica {
-  #store = new KvStore();
+  #store = new GroupStore();
   #sessions = new Sessions(this.#store);
   readonly #interner: Interner;
 
@@ -30,18 +30,22 @@ export class StoreReplica {
 
   /** The server starts with nothing in memory. */
   clear(): void {
-    this.#store = new KvStore();
+    this.#store = new GroupStore();
     this.#sessions = new Sessions(this.#store);
   }
 
   apply(entry: KvEntry, index: number, term: number): StoreChange[] {
-    const keys = this.#writtenKeys(entry);
-    const before = keys.map((key) => this.#store.query(key));
+    const slots = entry[0] === EntryKind.plain ? [entry[1]] : batchesIn(entry).flatMap((batch) => batch[4]);
+    const ops = slots.filter((slot) => slot !== null);
+    // A whole shard may come or go with one entry, so all keys are compared.
+    const keys = ops.some(isShardCall) ? null : ops.flatMap((op) => [...this.#keysOf(op)]);
+    const before = this.#read(keys);
     this.#sessions.apply(entry, { index, term });
+    const after = this.#read(keys);
     const changes: StoreChange[] = [];
-    for (const [i, key] of keys.entries()) {
-      const old = before[i] ?? null;
-      const now = this.#store.query(key);
+    for (const key of new Set([...before.keys(), ...after.keys()])) {
+      const old = before.get(key) ?? null;
+      const now = after.get(key) ?? null;
       if (now === null ? old === null : old?.[1] === now[1] && old[0] === now[0]) continue;
       changes.push(this.#change(key, old, now));
     }
@@ -53,16 +57,30 @@ export class StoreReplica {
     // Without a runtime, the restore completes synchronously.
     void this.#sessions.restore(new SnapshotChunks(new SnapshotBlob([snapshot])));
     const cells: number[] = [];
-    for (const { key, value, version } of this.#store.entries()) {
+    for (const { key, value, version } of this.#entries()) {
       cells.push(this.#interner.text(key), this.#interner.text(textOf(value)), version);
     }
     return cells;
   }
 
-  /** Returns the distinct keys that the entry may write. */
-  #writtenKeys(entry: KvEntry): string[] {
-    const slots = entry[0] === EntryKind.plain ? [entry[1]] : batchesIn(entry).flatMap((batch) => batch[4]);
-    return [...new Set(slots.flatMap((slot) => (slot === null ? [] : [...this.#keysOf(slot)])))];
+  /** Returns this group's state of a shard, or the published owner if this store is the shard map. */
+  shard(shard: number): ShardFigures | null {
+    const slot = this.#store.slots.get(shard);
+    if (slot !== undefined) return { state: slot.state, epoch: slot.epoch };
+    const [stored = "{}"] = this.#store.query(PLACEMENTS + shard) ?? [];
+    const { owner, epoch } = JSON.parse(textOf(stored)) as Placement;
+    return owner ? { state: `owner ${owner.name}`, epoch } : null;
+  }
+
+  /** Reads these keys of the plain store. If `keys` is null, it reads all keys, including those of shards. */
+  #read(keys: readonly string[] | null): Map<string, ReadResult> {
+    if (keys !== null) return new Map(keys.map((key) => [key, this.#store.query(key)]));
+    return new Map([...this.#entries()].map(({ key, value, version }) => [key, [value, version]]));
+  }
+
+  *#entries(): ReturnType<GroupStore["entries"]> {
+    yield* this.#store.entries();
+    for (const { store } of this.#store.slots.values()) yield* store?.entries() ?? [];
   }
 
   /** For a range or a lease, yields only existing keys. Any others would have to be written by this same entry first. */

@@ -67,7 +67,16 @@ Examples:
 }
 
 /** The order in which to take the lessons; others come after them. */
-const COURSE = ["first-election", "split-vote", "write", "cut-off-leader", "figure-8", "snapshot", "lost-reply"];
+const COURSE = [
+  "first-election",
+  "split-vote",
+  "write",
+  "cut-off-leader",
+  "figure-8",
+  "snapshot",
+  "lost-reply",
+  "moving-shard",
+];
 
 function lessonsInOrder(): string[] {
   const names = lessonNames();

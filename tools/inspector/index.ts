@@ -7,7 +7,7 @@ export { inspectorHtml, InspectorMissingError } from "../../sim/internal.js";
 export { checkLesson, findMoments, momentsOf, planOfLesson, type Lesson, type Step } from "./lesson.js";
 export { lessonNames, readLesson, rehearse, reportLesson, type LessonReport, type Rehearsal } from "./lesson-files.js";
 export { recordLines } from "./lines.js";
-export { recordPlan, type RecordedRun, type RecordPlanOptions } from "./recording.js";
+export { recordPlan, runStagePlan, type RecordedRun, type RecordPlanOptions } from "./recording.js";
 
 /** What the live picture is made with. */
 export interface StageContent {

@@ -117,7 +117,8 @@ export async function reportLesson(lesson: Lesson): Promise<LessonReport> {
     // From then on the servers only come to rest.
     if (kind === EventKind.phase && eventText(run, event).includes("liveness")) break;
     const at = `${String(Math.round(run.timeAt(event))).padStart(6)} ms  `;
-    if (TOLD.has(kind) || told.has(event)) lines.push(at + eventText(run, event));
+    const isOfShard = kind === EventKind.step && run.step(event).h !== undefined;
+    if (TOLD.has(kind) || isOfShard || told.has(event)) lines.push(at + eventText(run, event));
     const number = events.indexOf(event);
     const step = lesson.steps[number];
     if (step) lines.push(`${at}** ${number + 1}. ${step.when}`);

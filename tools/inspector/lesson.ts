@@ -1,5 +1,6 @@
 import {
   allOf,
+  boolean,
   InvalidArgumentError,
   listOf,
   mustBe,
@@ -9,12 +10,13 @@ import {
   type Check,
 } from "../../runtime/index.js";
 import { quietConditions } from "../../sim/internal.js";
-import { checkPlan, ENGINE_NAMES, type Plan } from "../sweep/index.js";
+import { ENGINE_NAMES, type Plan } from "../sweep/index.js";
 import { SCRIPT_EVENTS, Script } from "./script-events.js";
 import { MOMENTS, type Moment } from "./moments.js";
 import type { Run } from "./page/run.js";
 import { States } from "./page/state.js";
 import { checkNames, readSentence, type Cast } from "./sentences.js";
+import { checkStagePlan, type StagePlan } from "./sharded-plan.js";
 
 /** One stop of a lesson. */
 export interface Step {
@@ -43,6 +45,8 @@ export interface Lesson {
   readonly servers: number;
   /** This many servers, from S0 on, begin the cluster. The others wait to be added. Default: all. */
   readonly members?: number;
+  /** If true, S0 holds the shard map, and every other server is a group of its own. The one shard begins on S1. */
+  readonly sharded?: boolean;
   /** Extra latency in ms for every message to or from a server, by server name. */
   readonly far?: Readonly<Record<string, number>>;
   /** Settings of the engine, beside those of `QUIET`. */
@@ -58,6 +62,8 @@ const CALM_MS = 3000;
 /** No lesson takes longer. */
 const MOST_MS = 50_000;
 const MOST_SERVERS = 7;
+/** The groups of a sharded lesson stand in one row, which must fit a phone. */
+const MOST_SHARDED_SERVERS = 4;
 
 /**
  * The protocol as the paper has it, without the shipped defaults that add messages (pre-vote) or end a leadership early
@@ -101,7 +107,7 @@ const fields = allOf(
     happens: listOf(scriptEvent, "pairs"),
     steps: listOf(step, "steps"),
   },
-  { engine: oneOf(ENGINE_NAMES), members: integer(1, MOST_SERVERS), far: distances, settings },
+  { engine: oneOf(ENGINE_NAMES), members: integer(1, MOST_SERVERS), sharded: boolean, far: distances, settings },
 );
 
 /** Returns a lesson that can be run. @throws InvalidArgumentError that names the field and says how to fix it */
@@ -121,8 +127,8 @@ export function checkLesson(value: unknown): Lesson {
 }
 
 /** The plan that shows the lesson. @throws InvalidArgumentError */
-export function planOfLesson(lesson: Lesson): Plan {
-  const { engine = "raft", far = {}, happens, servers, members = servers } = lesson;
+export function planOfLesson(lesson: Lesson): StagePlan {
+  const { engine = "raft", far = {}, happens, servers, members = servers, sharded = false } = lesson;
   integer(1, servers)(members, "members");
   const cast = castOf(lesson);
   const script = new Script();
@@ -135,9 +141,10 @@ export function planOfLesson(lesson: Lesson): Plan {
     if (problem !== undefined) throw new InvalidArgumentError(`${field}: "${what}" at ${atMs} ms, but ${problem}`);
   }
   for (const name of Object.keys(far)) checkNames(name, "far", cast);
+  checkSharding(lesson, script);
   const chaosMs = lastMs + CALM_MS;
   script.finish(chaosMs);
-  return checkPlan({
+  return checkStagePlan({
     seed: 1,
     ...(engine !== "raft" && { engine }),
     servers,
@@ -147,7 +154,9 @@ export function planOfLesson(lesson: Lesson): Plan {
     disk: { writeMs: [0, 0], syncMs: [0, 0], slowRate: 0, slowMs: [0, 0], blockBytes: 4096 },
     network: { ...quietConditions, delayMs: [DELAY_MS, DELAY_MS], noticeMs: [5 * DELAY_MS, 5 * DELAY_MS] },
     far: Object.entries(far).map(([name, delayMs]) => ({ server: Number(name.slice(1)), delayMs })),
-    clients: script.clients(cast.clients),
+    // The mover and the viewer are two more clients, which have no operations of their own.
+    clients: script.clients(cast.clients + (sharded ? 2 : 0)),
+    ...(sharded && { sharding: { mover: cast.clients, moves: script.moves } }),
     faults: script.faults,
     ...((members < servers || script.changes.length > 0) && {
       members: { first: members, changes: script.changes },
@@ -159,6 +168,22 @@ export function planOfLesson(lesson: Lesson): Plan {
     limits: { livenessMs: 10_000, eventsPerSecond: 20_000 },
     interventions: [],
   });
+}
+
+/** @throws InvalidArgumentError if the script does not fit the kind of store. */
+function checkSharding({ engine, members, servers, sharded }: Lesson, { changes, faults, moves }: Script): void {
+  if (sharded !== true) {
+    if (moves.length > 0) throw new InvalidArgumentError('this lesson moves a shard; add "sharded": true', "sharded");
+    return;
+  }
+  integer(3, MOST_SHARDED_SERVERS)(servers, "servers of a sharded lesson");
+  if (engine === "paxos") throw new InvalidArgumentError("a sharded lesson runs on Raft; leave out engine", "engine");
+  if (members !== undefined || changes.length > 0 || faults.some(({ kind }) => kind === "transfer")) {
+    throw new InvalidArgumentError(
+      "each group of a sharded lesson has one server; leave out members, changes of members and handovers",
+      "sharded",
+    );
+  }
 }
 
 /** Clients are those that something is said of. */

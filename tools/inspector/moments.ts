@@ -2,6 +2,7 @@ import { EventKind, MESSAGE_KINDS, ROLES } from "../../sim/internal.js";
 import type { Run } from "./page/run.js";
 import type { ServerState } from "./page/state.js";
 import { CLIENT, numbersOf, sentence, SERVER, SERVERS, WORD, type Sentence } from "./sentences.js";
+import { MAP_SERVER } from "./sharded-plan.js";
 
 /** The servers right after an event of a run. */
 export interface Scene {
@@ -138,6 +139,13 @@ export const MOMENTS: readonly Sentence<Moment>[] = [
   ),
 
   sentence("S2 restores a snapshot", `${SERVER} restores a snapshot`, (server) => onServer(EventKind.restore, server)),
+
+  sentence("the shard is frozen on S1", `the shard is (arriving|serving|frozen|gone) on ${SERVERS}`, (state, names) =>
+    each(names, (server) => server.shard?.state === state),
+  ),
+  sentence("the map names S2", `the map names ${SERVER}`, (owner) =>
+    each(`S${MAP_SERVER}`, (server) => server.shard?.state === `owner ${owner}`),
+  ),
 
   sentence("RequestVote from S0 to S1 leaves", `${MESSAGE} ${ENDS} leaves`, (name, from, to) =>
     ofMessage(EventKind.send, name, from, to),

@@ -19,10 +19,11 @@ import {
   storedLog,
   type Outcome,
   type Intervention,
-  type Plan,
   type ClusterEventOf,
   type ClusterObserver,
 } from "../sweep/index.js";
+import { SHARD, type StagePlan } from "./sharded-plan.js";
+import { runShardedPlan } from "./sharded-run.js";
 
 const WRITES: ReadonlySet<string> = new Set(["put", "append", "putIf", "putFor", "transaction"]);
 
@@ -38,11 +39,16 @@ export interface RecordedRun {
   readonly outcome: Outcome;
 }
 
+/** Runs a plan of the sweep or of any lesson. */
+export function runStagePlan(plan: StagePlan, options: RunOptions = {}): Promise<Outcome> {
+  return plan.sharding === undefined ? runPlan(plan, options) : runShardedPlan(plan, plan.sharding, options);
+}
+
 /** Runs a plan and writes down all of it. The run is the same as without. */
-export async function recordPlan(plan: Plan, options: RecordPlanOptions = {}): Promise<RecordedRun> {
+export async function recordPlan(plan: StagePlan, options: RecordPlanOptions = {}): Promise<RecordedRun> {
   const recorder = new PlanRecorder(plan, options);
   let history: readonly HistoryEvent[] = [];
-  const outcome = await runPlan(plan, {
+  const outcome = await runStagePlan(plan, {
     ...options,
     observers: [...recorder.observers, ...(options.observers ?? [])],
     onHistory: (events) => {
@@ -60,11 +66,11 @@ class PlanRecorder {
   /** The record's numbers of operations, by the simulation's. */
   readonly #operations = new Map<number, number>();
   readonly #title: string;
-  readonly #plan: Plan;
+  readonly #plan: StagePlan;
   /** What people have done while the run went on. */
   readonly #added: Intervention[] = [];
 
-  constructor(plan: Plan, options: RecordPlanOptions) {
+  constructor(plan: StagePlan, options: RecordPlanOptions) {
     this.#plan = plan;
     this.#title = options.title ?? `Seed ${plan.seed}`;
     this.#recorder = new RunRecorder({
@@ -77,6 +83,9 @@ class PlanRecorder {
     // Called first: what the others write down happens at the time of the event, under its number.
     const clock: ClusterObserver = { any: ({ atMs, seq }) => this.#recorder.at(atMs, seq) };
     this.observers = [clock, this.#network(), this.#servers(), this.#clients(), this.#clusterEvents()];
+    if (plan.sharding === undefined) return;
+    const look = ({ server }: { readonly server: number }): void => this.#recorder.shard(server, SHARD);
+    this.observers = [...this.observers, { started: look, applied: look, snapshotRestored: look }];
   }
 
   finish(outcome: Outcome, history: readonly HistoryEvent[]): RunRecord {

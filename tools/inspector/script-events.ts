@@ -1,5 +1,6 @@
 import type { Fault, MemberChange, Operation, Plan } from "../sweep/index.js";
 import { CLIENT, numbersOf, sentence, SERVER, SERVERS, WORD, type Sentence } from "./sentences.js";
+import { MAP_SERVER } from "./sharded-plan.js";
 
 /** Adds something to the plan of a lesson, at a time. Returns the reason, in words, where that makes no sense. */
 type ScriptEvent = (script: Script, atMs: number) => string | undefined | void;
@@ -16,6 +17,7 @@ export class Script {
   readonly faults: Fault[] = [];
   readonly changes: MemberChange[] = [];
   readonly electionTimeouts: { server: number; atMs: number }[] = [];
+  readonly moves: { server: number; atMs: number }[] = [];
   readonly #operations: { client: number; atMs: number; operation: Operation }[] = [];
   #open: Open[] = [];
 
@@ -121,6 +123,10 @@ export const SCRIPT_EVENTS: readonly Sentence<ScriptEvent>[] = [
   }),
   sentence("S0 is removed", `${SERVERS} (?:is|are) removed`, (servers) => (script, atMs) => {
     for (const server of numbersOf(servers)) script.changes.push({ type: "remove", atMs, server });
+  }),
+  sentence("the shard moves to S2", `the shard moves to ${SERVER}`, (server) => (script, atMs) => {
+    script.moves.push({ server: numberOf(server), atMs });
+    return numberOf(server) === MAP_SERVER ? `${server} holds the map, and cannot own the shard` : undefined;
   }),
   ...(
     [

@@ -31,3 +31,6 @@ export type { ScenarioName } from "./plan/scenarios.js";
 export { runPlan, runSeed, type RunOptions } from "./run.js";
 export { testOfPlan } from "./plan/test-text.js";
 export { keepGuard } from "../../sim/internal.js";
+export { Nemesis } from "./cluster/nemesis.js";
+export { SimulatedCluster } from "./cluster/simulated-cluster.js";
+export { Load } from "./workload/load.js";

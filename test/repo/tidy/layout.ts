@@ -21,7 +21,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
   service: ["runtime", "labrpc", "storage", "consensus", "raft"],
   kvraft: ["runtime", "labrpc", "consensus", "service"],
   shards: ["runtime", "labrpc", "service", "kvraft"],
-  sim: ["runtime", "labrpc", "raft", "service", "kvraft"],
+  sim: ["runtime", "labrpc", "raft", "service", "kvraft", "shards"],
   "tools/sweep": [
     "runtime",
     "labrpc",
@@ -36,7 +36,7 @@ const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "etcd",
     "shards",
   ],
-  "tools/inspector": ["runtime", "sim", "tools/sweep"],
+  "tools/inspector": ["runtime", "storage", "raft", "kvraft", "shards", "sim", "tools/sweep"],
   "tools/labs": [
     "runtime",
     "labrpc",

@@ -28,7 +28,7 @@ function isOnScreen(locator: Locator): Promise<boolean> {
 test.each([
   ...lessonNames().map((name) => ({ name, width: 390, height: 664 })),
   { name: "figure-8", width: 320, height: 500 },
-  { name: "figure-8", width: 667, height: 320 },
+  { name: "moving-shard", width: 667, height: 320 },
   { name: "lost-reply", width: 844, height: 340 },
 ])("$name can be played to its end at $width x $height, without scrolling", async ({ name, width, height }) => {
   const device = { viewport: { width, height }, isMobile: true, hasTouch: true };

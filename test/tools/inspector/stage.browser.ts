@@ -163,6 +163,25 @@ describe("the live visualizer", () => {
     expect(errors).toEqual([]);
   });
 
+  test("a sharded lesson shows the groups and their messages, and goes on when the user crashes a group", async () => {
+    const { page, errors } = await chromium.open(html, "#lesson=moving-shard&ms=1000");
+    await server(page, /^S1, group, shard serving, epoch 1, x=ab/).waitFor(LONG);
+    await slowly(page);
+    await stepTo(page, /S2 has the whole shard, and serves it at epoch 2/);
+    await server(page, /^S0, map, owner S1, epoch 1/).waitFor(LONG);
+    await server(page, /^S1, group, shard frozen/).waitFor(LONG);
+    await page.evaluate(() => (location.hash = "#lesson=moving-shard&ms=3060"));
+    await page.locator("#picture .dot").getByText("moved").waitFor(LONG);
+    await choose(page, /^S2, group/, "Crash");
+    await server(page, /^S2, group, down/).waitFor(LONG);
+    await choose(page, /^S2, group, down/, "Start again");
+    await press(page, "+", "+", "+", "+");
+    await server(page, /^S2, group, shard serving, epoch 2, x=abc$/).waitFor(LONG);
+    await press(page, "t");
+    await page.locator("#place").getByText(/event/).waitFor(LONG);
+    expect(errors).toEqual([]);
+  });
+
   test("a lesson that begins with a question waits for the answer, with all logs visible", async () => {
     const { page } = await chromium.open(html, "#lesson=first-election");
     await page.getByText("How does the cluster get one?").waitFor(LONG);

@@ -1,6 +1,7 @@
 import { recordPlan } from "../recording.js";
+import type { StagePlan } from "../sharded-plan.js";
 import type { RunRecord } from "../../../sim/internal.js";
-import { testOfPlan, type Action, type Intervention, type Link, type Outcome, type Plan } from "../../sweep/index.js";
+import { testOfPlan, type Action, type Intervention, type Link, type Outcome } from "../../sweep/index.js";
 import { load } from "./app.js";
 import type { Message, Run } from "./run.js";
 import type { Loaded } from "./scene.js";
@@ -15,7 +16,7 @@ export interface Change {
 /** A run that was run again in the page, with changes or without. */
 export interface Fork {
   readonly loaded: Loaded;
-  readonly plan: Plan;
+  readonly plan: StagePlan;
   readonly outcome: Outcome;
   readonly changes: readonly string[];
   /** First event that differs from the original's; null where none does. */
@@ -23,8 +24,8 @@ export interface Fork {
 }
 
 /** The record's plan; null where it has none, so that nothing can be run again. */
-export function planOf(record: RunRecord): Plan | null {
-  return record.plan as Plan | null;
+export function planOf(record: RunRecord): StagePlan | null {
+  return record.plan as StagePlan | null;
 }
 
 /**

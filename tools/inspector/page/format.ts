@@ -285,7 +285,7 @@ function logEnd(step: StepData): number {
 
 function stepText(step: StepData, run: Run): string {
   const words: string[] = [];
-  const { r, t, v, l, c, g, f, e = [], s, d, m, n = [] } = step;
+  const { r, t, v, l, c, g, f, e = [], s, d, m, n = [], h } = step;
   if (r !== undefined) words.push(r === 3 ? "becomes LEADER" : `becomes ${roleName(r)}`);
   if (t !== undefined) words.push(`term ${termNumber(t)}`);
   if (v !== undefined && v >= 0) words.push(`votes for S${v}`);
@@ -295,6 +295,7 @@ function stepText(step: StepData, run: Run): string {
   if (f !== undefined) words.push(appendText(run, f, e));
   if (m !== undefined) words.push(m.length === 0 ? "waits to be added" : `voters ${m.map((id) => `S${id}`).join(" ")}`);
   if (n.length > 0) words.push(`learners ${n.map((id) => `S${id}`).join(" ")}`);
+  if (h !== undefined) words.push(`shard: ${h.state}, epoch ${h.epoch}`);
   if (c !== undefined) words.push(`commit ${c}`);
   if (d !== undefined) words.push(`durable to ${d}`);
   return words.join(", ");

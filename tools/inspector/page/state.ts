@@ -1,4 +1,4 @@
-import { EventKind, ROLES, type StepData, type StoreChange } from "../../../sim/internal.js";
+import { EventKind, ROLES, type ShardFigures, type StepData, type StoreChange } from "../../../sim/internal.js";
 import type { Run } from "./run.js";
 
 export interface Stored {
@@ -22,6 +22,8 @@ export class ServerState {
   /** The voters in this server's member list, or null if the members of the run never change. */
   voters: readonly number[] | null = null;
   learners: readonly number[] = [];
+  /** Null if the run is not sharded, or this server has never had the shard. */
+  shard: ShardFigures | null = null;
   snapshotIndex = 0;
   snapshotTerm = 0;
   /** Numbers of entries, from snapshotIndex + 1 on. */
@@ -57,6 +59,7 @@ export class ServerState {
     if (step.c !== undefined) this.commit = step.c;
     if (step.d !== undefined) this.durable = step.d;
     if (step.g !== undefined) this.votes = step.g;
+    if (step.h !== undefined) this.shard = step.h;
     if (step.m !== undefined) [this.voters, this.learners] = [step.m, step.n ?? []];
     if (step.s !== undefined) this.#snapshot(step.s, step.st ?? 0, step.x === 1);
     if (step.f !== undefined) {
@@ -156,6 +159,7 @@ export class States {
         server.stop();
         server.isUp = true;
         server.store = new Map();
+        server.shard = null;
         server.applied = run.step(event).s ?? 0;
         server.change(run.step(event));
         return number;

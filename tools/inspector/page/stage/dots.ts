@@ -26,12 +26,15 @@ export class Dots {
     this.#press = press;
   }
 
-  show({ ms, speed, take }: Moment, places: Places): void {
+  show({ event, ms, speed, take }: Moment, places: Places): void {
     const { run } = take.loaded;
     const { messages } = run;
     const crossMs = Math.min(CROSS_MS * speed, MOST_CROSS_MS);
     const sentAt = (place: number): number => run.timeAt(messages[place]!.sent);
     const first = firstPlace(messages.length, (place) => sentAt(place) >= ms - take.longestMs - crossMs);
+    // A sharded run has few messages, and their labels tell its story.
+    const isSharded = take.plan.sharding !== undefined;
+    const scale = isSharded ? 1 : places.scale;
     const seen = new Set<Message>();
     for (let place = first; place < messages.length && sentAt(place) <= ms; place++) {
       const message = messages[place] as Message;
@@ -40,14 +43,16 @@ export class Dots {
       const tookMs = end === undefined ? take.longestMs : run.timeAt(end) - sentAt(place);
       const isGone = message.isLost && sinceMs > tookMs / 2 + LOST_AFTER_MS;
       if (sinceMs > (message.isLost ? tookMs / 2 + LOST_AFTER_MS + crossMs : tookMs)) continue;
+      // A request that has just arrived would cover the label of its reply.
+      if (isSharded && !message.isLost && end !== undefined && end <= event) continue;
       const part = message.isLost
         ? Math.min(0.5, sinceMs / (tookMs + 2 * LOST_AFTER_MS))
         : sinceMs / Math.max(tookMs, 1e-3);
-      const { x, y } = places.between(message.from, message.to, part);
+      const { x, y } = places.between(message.from, message.to, isSharded ? CROWDED + part * (1 - 2 * CROWDED) : part);
       const dot = this.#shown.get(message) ?? this.#make(message, take);
       seen.add(message);
-      dot.setAttribute("transform", `translate(${x.toFixed(1)} ${y.toFixed(1)}) scale(${places.scale})`);
-      dot.classList.toggle("lost", isGone);
+      dot.setAttribute("transform", `translate(${x.toFixed(1)} ${y.toFixed(1)}) scale(${scale})`);
+      dot.classList.toggle("lost", isGone || (isSharded && message.isLost));
       dot.classList.toggle("crowded", part < CROWDED || part > 1 - CROWDED);
     }
     for (const [message, dot] of this.#shown) {

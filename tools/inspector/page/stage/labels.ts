@@ -9,10 +9,29 @@ const OWN_ENTRIES: readonly (readonly [begin: string, label: string])[] = [
   ["reads", "no-op"],
   ["rules", "setup"],
   ["time", "setup"],
+  ["cluster version", "setup"],
+  ["enroll", "setup"],
 ];
+
+/** The mover's commands, and the queries that only a sharded store has. */
+const SHARD_CALLS: readonly (readonly [pattern: RegExp, label: string])[] = [
+  [/^freeze /, "freeze"],
+  [/^install /, "install"],
+  [/^drop /, "drop"],
+  [/^report /, "status?"],
+  [/^export /, "copy?"],
+  [/^(list|read) map\//, "map?"],
+  [/^transaction on .*map\/state\/paused/, "begin"],
+  [/^transaction on .*map\/state\/shards/, "publish"],
+  [/^(transaction on|delete) map\//, "map"],
+];
+
+const shardLabel = (text: string): string | undefined => SHARD_CALLS.find(([pattern]) => pattern.test(text))?.[1];
 
 /** An entry of the log in a few letters: "x=4". `isOwn`: it is the service's, and changes nothing that clients see. */
 export function entryLabel(text: string): { readonly label: string; readonly isOwn: boolean } {
+  const ofShards = shardLabel(text);
+  if (ofShards !== undefined) return { label: ofShards, isOwn: true };
   const [, kind, key, value = ""] = /^(put|append|delete) (\S+)(?: "(.*?)")?/.exec(text) ?? [];
   if (kind === "delete") return { label: `−${key}`, isOwn: false };
   if (kind !== undefined) return { label: `${key}${kind === "put" ? "=" : "+"}${value}`, isOwn: false };
@@ -39,12 +58,18 @@ export function messageLabel(run: Run, message: Message): string {
   if (name === "snapshot") return "snapshot";
   if (!isReply) {
     const text = run.text((fieldOf(message, "operations") as number | undefined) ?? -1);
-    const asked = /^read (\S+?);?(?= |$)/.exec(text)?.[1];
+    if (kind === "EndSession") return "leave";
+    const asked = shardLabel(text) === undefined ? /^read (\S+?);?(?= |$)/.exec(text)?.[1] : undefined;
     return asked === undefined ? (text === "" ? "join" : entryLabel(text).label) : `${asked}?`;
   }
   const status = Number(fieldOf(message, "status") ?? 0);
   if (status !== 0) return "not me";
-  const found = /^"(.*)" version/.exec(run.text((fieldOf(message, "results") as number | undefined) ?? -1))?.[1];
+  const results = run.text((fieldOf(message, "results") as number | undefined) ?? -1);
+  if (results === "moved") return results;
+  if (results.endsWith("of the shard")) return "shard";
+  const asked = messageLabel(run, run.messages[message.request] as Message);
+  if (asked === "map?" || asked === "status?") return asked.slice(0, -1);
+  const found = /^"(.*)" version/.exec(results)?.[1];
   return kind.startsWith("Ask") && found !== undefined ? found : "done";
 }
 

@@ -98,14 +98,16 @@ function serverChoices(server: number, { event, ms, take }: Moment): Choice[] {
     standingOf(take.loaded.states.at(event), server) === "outside"
       ? { text: "Add to the cluster", actions: [{ type: "addServer", server }] }
       : { text: "Remove from the cluster", actions: [{ type: "removeServer", server }] };
+  const isolation: Choice = isIsolated
+    ? { text: "Reconnect", actions: [{ type: "heal", links }] }
+    : { text: "Cut off from the others", actions: [{ type: "cut", links }] };
   const slow = (byMs: number): readonly Action[] => [{ type: "slow", server, byMs }];
   return [
     isUp
       ? { text: "Crash", actions: [{ type: "crash", server, power: false }] }
       : { text: "Start again", actions: [{ type: "restart", server }] },
-    isIsolated
-      ? { text: "Reconnect", actions: [{ type: "heal", links }] }
-      : { text: "Cut off from the others", actions: [{ type: "cut", links }] },
+    // The groups of a sharded store send no messages to each other.
+    ...(plan.sharding === undefined ? [isolation] : []),
     watch.isSlow(server, ms)
       ? { text: "Usual speed", actions: slow(0) }
       : { text: "Slow down", actions: slow(SLOW_MS) },

@@ -1,4 +1,5 @@
 import type { Plan } from "../../../sweep/index.js";
+import { MAP_SERVER, type StagePlan } from "../../sharded-plan.js";
 import { byId, el, fill } from "../dom.js";
 import type { Run } from "../run.js";
 import type { ServerState } from "../state.js";
@@ -29,25 +30,40 @@ export class Panel {
     ]);
     if (shown === this.#shown) return;
     this.#shown = shown;
-    const last = Math.max(columns, ...servers.map(({ lastIndex }) => lastIndex));
-    const indices = Array.from({ length: columns }, (_, i) => last - columns + 1 + i);
+    const endingAt = (last: number): number[] =>
+      Array.from({ length: columns }, (_, i) => Math.max(last - columns, 0) + 1 + i);
+    const indices = endingAt(Math.max(...servers.map(({ lastIndex }) => lastIndex)));
+    // Each group of a sharded store has a log of its own, so equal indices mean nothing.
+    const isOneLog = take.plan.sharding === undefined;
     this.#logs.style.setProperty("--row", `${ROW_HEIGHTS[servers.length] ?? 40}px`);
     this.#logs.classList.toggle("many", servers.length > 3);
     fill(
       this.#logs,
-      el("tr", {}, el("th", {}), ...indices.map((index) => el("th", { scope: "col" }, String(index)))),
-      ...servers.map((server, id) => rowOf(run, server, id, indices, take.plan)),
+      isOneLog
+        ? el("tr", {}, el("th", {}), ...indices.map((index) => el("th", { scope: "col" }, String(index))))
+        : null,
+      ...servers.map((server, id) =>
+        rowOf(run, server, id, isOneLog ? indices : endingAt(server.lastIndex), take.plan),
+      ),
     );
-    this.#showStores(run, servers);
+    this.#showStores(run, servers, take.plan);
   }
 
-  #showStores(run: Run, servers: readonly ServerState[]): void {
+  #showStores(run: Run, servers: readonly ServerState[], { sharding }: StagePlan): void {
     const names = new Map<string, number>();
-    for (const { store } of servers) for (const key of store.keys()) names.set(run.text(key), key);
+    // The picture shows what the shard map says; its own keys would hide those of the clients.
+    const holders = servers.filter((_, server) => sharding === undefined || server !== MAP_SERVER);
+    for (const { store } of holders) for (const key of store.keys()) names.set(run.text(key), key);
     const keys = [...names].sort(([a], [b]) => (a < b ? -1 : 1)).slice(-4);
     const newest = Math.max(0, ...servers.map(({ applied }) => applied));
-    const cell = ({ applied, isUp, store }: ServerState, key: number): HTMLElement =>
-      el("td", { class: isUp && applied === newest ? "" : "behind" }, isUp ? (store.get(key)?.value ?? "–") : "");
+    const isCurrent = ({ applied, shard }: ServerState): boolean =>
+      sharding === undefined ? applied === newest : shard?.state === "serving";
+    const cell = (server: ServerState, key: number): HTMLElement =>
+      el(
+        "td",
+        { class: server.isUp && isCurrent(server) ? "" : "behind" },
+        server.isUp ? (server.store.get(key)?.value ?? "–") : "",
+      );
     fill(
       this.#stores,
       el("tr", {}, el("th", {}), ...servers.map((_, id) => el("th", { scope: "col" }, `S${id}`))),

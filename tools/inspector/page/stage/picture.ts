@@ -4,6 +4,7 @@ import { standingOf, type ServerState, type Standing } from "../state.js";
 import { termPaint } from "../theme.js";
 import { roleName } from "../format.js";
 import { Dots } from "./dots.js";
+import { showGroup } from "./group.js";
 import { clientBox, Places } from "./places.js";
 import { clientName } from "./story.js";
 import { pressable, set, svg, write } from "./svg.js";
@@ -34,6 +35,8 @@ interface ServerFigure {
   readonly name: SVGTextElement;
   readonly term: SVGTextElement;
   readonly role: SVGTextElement;
+  /** A second line, which only the groups of a sharded store have. */
+  readonly detail: SVGTextElement;
 }
 
 interface LinkFigure {
@@ -67,18 +70,19 @@ export class Picture {
   show(moment: Moment, isLesson: boolean): void {
     const { take, event, ms } = moment;
     const { clientWidth: width, clientHeight: height } = this.#svg;
-    const { clients, servers } = take.plan;
+    const { clients, servers, sharding } = take.plan;
     const shown = [...clients.keys()].slice(0, isLesson ? -1 : undefined);
-    const shape = `${width} ${height} ${servers} ${clients.length} ${shown.join()}`;
+    const shape = `${width} ${height} ${servers} ${clients.length} ${shown.join()} ${sharding?.mover}`;
     if (shape !== this.#madeFor) {
       this.#madeFor = shape;
-      this.#places = new Places(width, height, servers, shown);
+      this.#places = new Places(width, height, servers, shown, sharding !== undefined);
       this.#make(take);
     }
     const states = take.loaded.states.at(event);
     const standings = states.map((_, server) => standingOf(states, server));
     for (const [i, figure] of this.#servers.entries()) {
-      this.#server(figure, i, states[i] as ServerState, standings[i] as Standing, moment);
+      if (sharding === undefined) this.#server(figure, i, states[i] as ServerState, standings[i] as Standing, moment);
+      else showGroup(figure, i, states[i] as ServerState, take.loaded.run);
     }
     for (const { group, link } of this.#links) {
       this.#link(group, link, take, ms);
@@ -91,13 +95,19 @@ export class Picture {
   #make({ plan }: Recording): void {
     const places = this.#places;
     set(this.#svg, { viewBox: `0 0 ${places.width} ${places.height}` });
-    const links = plan.servers;
+    this.#svg.classList.toggle("sharded", plan.sharding !== undefined);
+    const links = plan.sharding === undefined ? plan.servers : 0;
     this.#links = Array.from({ length: links }, (_, a) => a).flatMap((a) =>
       Array.from({ length: links - a - 1 }, (_, i) => this.#makeLink([a, a + i + 1])),
     );
-    this.#servers = places.servers.map((_, server) => this.#makeServer(server));
+    this.#servers = places.servers.map((_, server) => this.#makeServer(server, plan.sharding !== undefined));
     this.#clients = [...places.clients.keys()].map((client) => this.#makeClient(client, clientName(plan, client)));
+    // Groups have no links to each other, so the picture shows the routes of the clients instead.
+    const routes = (plan.sharding === undefined ? [] : [...places.clients.values()]).flatMap((from) =>
+      places.servers.map((to) => svg("line", { class: "route", x1: from.x, y1: from.y, x2: to.x, y2: to.y })),
+    );
     this.#svg.replaceChildren(
+      ...routes,
       ...this.#links.map(({ group }) => group),
       ...this.#clients.map(({ group }) => group),
       ...this.#servers.map(({ group }) => group),
@@ -107,7 +117,7 @@ export class Picture {
 
   // ---- servers --------------------------------------------------------------------------------------------------------
 
-  #makeServer(server: number): ServerFigure {
+  #makeServer(server: number, isGroup: boolean): ServerFigure {
     const { radius, servers } = this.#places;
     const { x, y } = servers[server]!;
     const timer = svg("circle", { class: "timer", r: radius + 9, pathLength: 100, transform: "rotate(-90)" });
@@ -118,8 +128,12 @@ export class Picture {
       transform: `translate(0 ${-radius - 2}) scale(${radius / 48})`,
     });
     const name = svg("text", { class: "name", y: -radius * 0.17, style: fontSize(radius * 0.7) }, `S${server}`);
-    const term = svg("text", { class: "term", y: radius * 0.45 });
-    const role = svg("text", { class: "role", y: radius + 30 });
+    const term = svg("text", { class: "term", y: radius * 0.45, style: fontSize(Math.max(12, radius * 0.36)) });
+    const role = svg("text", { class: "role", y: isGroup ? -radius - 34 : radius + 30 });
+    const detail = svg("text", { class: "detail", y: -radius - 15 });
+    // The two lines above a group must fit into its column.
+    const size = Math.max(12, Math.min(17, this.#places.width / servers.length / 9.5));
+    if (isGroup) for (const line of [role, detail]) set(line, { style: fontSize(size) });
     const group = svg(
       "g",
       { class: "server", transform: `translate(${x} ${y})` },
@@ -129,9 +143,10 @@ export class Picture {
       name,
       term,
       role,
+      detail,
     );
     pressable(group, () => this.#press({ type: "server", server }, group));
-    return { group, timer, body, crown, name, term, role };
+    return { group, timer, body, crown, name, term, role, detail };
   }
 
   #server(figure: ServerFigure, server: number, state: ServerState, standing: Standing, { ms, take }: Moment): void {

@@ -8,6 +8,10 @@ const CLIENT_HEIGHT = 58;
 /** Below each server stands its role, above a leader its crown. */
 const LABEL_HEIGHT = 34;
 const GAP = 16;
+/** Two lines above each group tell its state. */
+const CAPTION_HEIGHT = 50;
+/** In a taller picture, the groups and the clients do not move further apart. */
+const TALLEST_ROWS = 520;
 
 /** Points on a circle, the first at the top, moved and stretched so that they reach from -1 to 1 both ways. */
 function ringOf(count: number): Point[] {
@@ -21,7 +25,10 @@ function ringOf(count: number): Point[] {
   return xs.map((x, i) => ({ x, y: ys[i] as number }));
 }
 
-/** Where everybody stands in a picture of this size: servers in a ring, clients at the left, or below where it is narrow. */
+/**
+ * The positions in a picture of this size. Servers stand in a ring, with the clients at the left, or below if it is narrow.
+ * The groups of a sharded store stand in a row above the clients, because they only talk to clients.
+ */
 export class Places {
   readonly width: number;
   readonly height: number;
@@ -34,12 +41,22 @@ export class Places {
   /** How large signs are beside those of a large picture. */
   readonly scale: number;
 
-  constructor(width: number, height: number, servers: number, shownClients: readonly number[]) {
+  constructor(width: number, height: number, servers: number, shownClients: readonly number[], isRow = false) {
     const clients = shownClients.length;
     this.width = width;
     this.height = height;
     this.isNarrow = width < 560;
     this.scale = this.isNarrow ? 0.65 : 1;
+    if (isRow) {
+      this.radius = Math.max(26, Math.min(56, Math.min(width, height) * 0.1));
+      const margin = Math.max(0, (height - TALLEST_ROWS) / 2);
+      const [top, bottom] = [margin + CAPTION_HEIGHT + this.radius, height - margin - CLIENT_HEIGHT / 2 - 4];
+      this.servers = Array.from({ length: servers }, (_, i) => ({ x: (width * (i + 0.5)) / servers, y: top }));
+      this.clients = new Map(
+        shownClients.map((client, i) => [client, { x: (width * (i + 0.5)) / clients, y: bottom }]),
+      );
+      return;
+    }
     const left = this.isNarrow || clients === 0 ? 0 : CLIENT_WIDTH + GAP;
     const below = this.isNarrow && clients > 0 ? CLIENT_HEIGHT + GAP : 0;
     const [roomX, roomY] = [width - left, height - below];

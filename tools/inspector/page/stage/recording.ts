@@ -1,6 +1,7 @@
 import { checkLinearizable, type HistoryEvent } from "../../../../sim/internal.js";
-import type { Outcome, Plan } from "../../../sweep/index.js";
+import type { Outcome } from "../../../sweep/index.js";
 import { recordPlan } from "../../recording.js";
+import type { StagePlan } from "../../sharded-plan.js";
 import { load } from "../app.js";
 import type { Loaded } from "../scene.js";
 import { storyOf, type StoryEvent } from "./story.js";
@@ -29,7 +30,7 @@ export interface Moment {
 
 /** One recording of a plan, with all that the stage shows of it. */
 export class Recording {
-  readonly plan: Plan;
+  readonly plan: StagePlan;
   readonly loaded: Loaded;
   readonly watch: Watch;
   readonly outcome: Outcome;
@@ -40,7 +41,13 @@ export class Recording {
   readonly #history: readonly HistoryEvent[];
   #judged = { events: -1, verdict: null as Verdict | null };
 
-  private constructor(plan: Plan, loaded: Loaded, watch: Watch, outcome: Outcome, history: readonly HistoryEvent[]) {
+  private constructor(
+    plan: StagePlan,
+    loaded: Loaded,
+    watch: Watch,
+    outcome: Outcome,
+    history: readonly HistoryEvent[],
+  ) {
     this.plan = plan;
     this.loaded = loaded;
     this.watch = watch;
@@ -55,7 +62,7 @@ export class Recording {
   }
 
   /** Runs the plan in the page. */
-  static async record(plan: Plan, title: string): Promise<Recording> {
+  static async record(plan: StagePlan, title: string): Promise<Recording> {
     const watch = new Watch(plan.servers);
     let history: readonly HistoryEvent[] = [];
     const { record, outcome } = await recordPlan(plan, {

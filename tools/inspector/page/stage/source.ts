@@ -1,7 +1,8 @@
 import { forkRandom, SeededRandom } from "../../../../runtime/index.js";
 import { quietConditions } from "../../../../sim/internal.js";
-import { checkPlan, type EngineName, type Intervention, type Operation, type Plan } from "../../../sweep/index.js";
+import { type EngineName, type Intervention, type Operation, type Plan } from "../../../sweep/index.js";
 import { planOfLesson, type Lesson } from "../../lesson.js";
+import { checkStagePlan, type StagePlan } from "../../sharded-plan.js";
 
 /** A simulation that goes on for as long as people watch it. */
 export interface Endless {
@@ -42,14 +43,14 @@ const SETTINGS: Plan["raft"] = {
 };
 
 /** Returns the plan that runs a source for `forMs`. A longer plan starts with the same events. */
-export function planOf(source: Source, forMs: number, interventions: readonly Intervention[]): Plan {
+export function planOf(source: Source, forMs: number, interventions: readonly Intervention[]): StagePlan {
   const plan =
     source.type === "endless"
       ? endlessPlan(source, forMs)
       : source.type === "lesson"
         ? planOfLesson(source.lesson)
         : source.plan;
-  return checkPlan({ ...plan, clients: withPerson(plan.clients), interventions });
+  return checkStagePlan({ ...plan, clients: withPerson(plan.clients), interventions });
 }
 
 /** The last client belongs to the person who watches: it does only what it is told. */

@@ -1,6 +1,8 @@
 import { EventKind, type StepData } from "../../../../sim/internal.js";
 import { isClusterAction, type Plan, type ClusterAction } from "../../../sweep/index.js";
+import type { StagePlan } from "../../sharded-plan.js";
 import type { Run } from "../run.js";
+import { shardSentence } from "./group.js";
 import { termText } from "./terms.js";
 
 /** An event that the narrator describes, and at which stepping stops. */
@@ -28,7 +30,8 @@ interface Known {
   learners: readonly number[];
 }
 
-export function clientName(plan: Plan, client: number): string {
+export function clientName(plan: StagePlan, client: number): string {
+  if (client === plan.sharding?.mover) return "mover";
   return client === plan.clients.length - 1 ? "you" : `client ${client}`;
 }
 
@@ -39,7 +42,7 @@ export function storyOf(run: Run, plan: Plan): StoryEvent[] {
 
 class Narrator {
   readonly #run: Run;
-  readonly #plan: Plan;
+  readonly #plan: StagePlan;
   readonly #servers: readonly Known[];
   readonly #story: StoryEvent[] = [];
   readonly #actions: ClusterAction[];
@@ -86,6 +89,8 @@ class Narrator {
       case EventKind.resume:
         return `S${number} wakes up, and knows nothing of what it missed.`;
       case EventKind.step:
+        // The elections and commits of a group with one server would only distract from the shard.
+        if (this.#plan.sharding !== undefined) return shardSentence(number, run.step(event).h);
         return this.#step(number, run.step(event));
       case EventKind.snapshot:
         return `S${number} puts entries 1 to ${run.b[event]} into a snapshot, and drops them from its log.`;
@@ -150,6 +155,7 @@ class Narrator {
       votes: 0,
       lastIndex: (step.s ?? 0) + (step.e?.length ?? 0),
     });
+    if (ms < 1 && this.#plan.sharding !== undefined) return "The shard map and its groups start.";
     if (ms < 1) return `${this.#servers.length} servers start. Nobody leads yet.`;
     return `S${number} starts again, with ${termText(this.#plan, known.term)} and the log from its disk.`;
   }
