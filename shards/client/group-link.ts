@@ -9,8 +9,8 @@ export type LinkOptions = Pick<ShardOptions, "endsOf" | "runtime" | "maxBytes" |
 /** A client of one group, whose commands and results are those of protocol.ts. */
 export type GroupClient = Client<unknown, unknown, unknown>;
 
-/** The number of request batchers per group, as in a store without shards. */
-const BATCHERS = 8;
+/** The number of request batchers per group. A process's calls are spread over all groups, so more would make batches too small. */
+const BATCHERS = 2;
 
 /** The connections and sessions of one process at one group. They survive a change of the group's addresses. */
 export class GroupLink {
