@@ -25,6 +25,11 @@ export class Access {
     question: (caller, query) => this.#denial(caller, query, touchedByQuery),
     writablePrefix: (name, key) =>
       name === "" ? "" : this.#users.find(name)?.write.find((each) => key.startsWith(each)),
+    operator: (caller) => {
+      if (caller.role === "node" || this.#isOperator(caller)) return null;
+      this.logDenial(caller, "manage shards");
+      return `${nameOf(caller)} may not manage shards: that requires the operator role`;
+    },
   };
   readonly #users: UserStore;
   readonly #clock: Clock;
@@ -92,9 +97,14 @@ export class Access {
         throw new BusyError("this node has not caught up with the cluster's users; try again");
       await this.#clock.sleep(CATCH_UP_POLL_MS);
     }
-    if (caller.role === "operator" && this.#users.find(caller.name)?.role === "operator") return;
+    if (this.#isOperator(caller)) return;
     this.logDenial(caller, what);
     throw new NotPermittedError(`${nameOf(caller)} may not ${what}: that requires the operator role`);
+  }
+
+  /** A named user must still have the role with which it has connected. */
+  #isOperator({ role, name }: Caller): boolean {
+    return role === "operator" && (name === "" || this.#users.find(name)?.role === "operator");
   }
 
   /** Records a denied request in the audit log. The role of a caller that has failed to authenticate is unknown. */

@@ -1,9 +1,11 @@
 import { InvalidArgumentError, KvraftError } from "../runtime/index.js";
 import { makeService, type Service } from "../labrpc/internal.js";
 import { NotLeaderError } from "../raft/internal.js";
+import { checkGroup } from "../shards/internal.js";
 import type { Access } from "./access.js";
 import type { KnownPeer } from "./identity.js";
 import { describeRequest, isMemberRequest, type MemberRequest } from "./member-change.js";
+import type { Admission, AdmitRequest } from "./shards/protocol.js";
 import type { NodeStatus } from "./status.js";
 import type { Target } from "./system-state.js";
 import { describeChange, describeFailure, isUserCommand, type UserCommand, type UserRecord } from "./users.js";
@@ -21,6 +23,8 @@ export interface NodeActions {
   changeUsers(command: UserCommand): Promise<boolean>;
   /** Checks and stores a change of members, if this node leads the system group. */
   changeMembers(request: MemberRequest): Promise<MemberReply>;
+  /** Checks a group that should join a sharded store, and prepares it. */
+  admitGroup(request: AdmitRequest): Promise<Admission>;
   /** Returns the id of the group's leader, or null if none is known. */
   leaderOf(group: string): number | null;
   /** @throws NotLeaderError, TransferError */
@@ -41,6 +45,7 @@ export type AdminReply =
       readonly status: NodeStatus;
       readonly users?: readonly UserRecord[];
       readonly change?: MemberReply;
+      readonly admission?: Admission;
     }
   | { readonly ok: false; readonly code: string; readonly message: string; readonly leader: number | null };
 
@@ -57,7 +62,7 @@ export interface MeetReply {
 export function makeNodeService(node: NodeActions, access: Access): Service {
   const toReply = async (
     group: string | null,
-    act: () => Promise<{ users: readonly UserRecord[] } | { change: MemberReply } | void>,
+    act: () => Promise<{ users: readonly UserRecord[] } | { change: MemberReply } | { admission: Admission } | void>,
   ): Promise<AdminReply> => {
     try {
       const result = (await act()) ?? {};
@@ -93,6 +98,18 @@ export function makeNodeService(node: NodeActions, access: Access): Service {
       return toReply(null, async () => ({
         change: await access.operate(caller, describeRequest(args), act, { isCheap: true }),
       }));
+    },
+    AdmitGroup: (args: unknown, caller) => {
+      const [mapGroup, given, dryRun] = Array.isArray(args) ? (args as unknown[]) : [];
+      if (typeof mapGroup !== "string" || typeof dryRun !== "boolean")
+        throw new InvalidArgumentError("malformed request: expected a group name, a shard group and a boolean");
+      const group = checkGroup(given);
+      const what = `${dryRun ? "check" : "admit"} shard group ${group.name} at ${JSON.stringify(group.servers).slice(0, 500)}`;
+      // An admission waits for another cluster, so it passes through the queue of operator commands without holding it.
+      return toReply(null, async () => {
+        await access.operate(caller, `begin to ${what}`, () => Promise.resolve(), { isCheap: true });
+        return { admission: await node.admitGroup([mapGroup, group, dryRun]) };
+      });
     },
     ChangeUsers: (args: unknown, caller) => {
       if (!isUserCommand(args)) throw new InvalidArgumentError("malformed request: expected a user command");

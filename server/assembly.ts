@@ -34,6 +34,7 @@ import type { Sample } from "./load.js";
 import { OwnClients } from "./own-clients.js";
 import { addressText, Peers } from "./peers.js";
 import { USERS_GROUP } from "./settings.js";
+import { linkOptionsOf, startMovers } from "./shards/node-shards.js";
 import type { NodeStatus } from "./status.js";
 import { System } from "./system.js";
 import { SystemState } from "./system-state.js";
@@ -135,6 +136,7 @@ export class Assembly implements NodeParts {
       peers: this.peers,
       runtime: this.runtime,
       maxBytes: resolveLimits(this.#limits).maxClientFrameBytes,
+      link: linkOptionsOf(this),
       onWaiting: (group, waiting) => {
         this.logger.warn({ group, ...waiting }, "calls have no reply yet; still retrying");
         this.events.emit("waiting", { group, ...waiting });
@@ -197,6 +199,7 @@ export class Assembly implements NodeParts {
         this.http = await awaitName(waitFor(http), () => serveHttp(http));
       }
       this.system.start();
+      if (hasPort) startMovers(this);
       // Admission runs in the background, so that a caller who starts nodes one by one does not wait for the next node.
       if (hasPort) {
         joining.join(this.#shutdown.signal).catch((error: unknown) => {

@@ -1,5 +1,7 @@
 import type { Runtime, Sockets } from "../runtime/index.js";
 import type { Waiting } from "../service/internal.js";
+import type { ShardGroup } from "../shards/internal.js";
+import type { LinkOptions } from "./link.js";
 import { findCluster } from "./find-cluster.js";
 import type { Seeds } from "./seeds.js";
 import { clusterSettings, type ClusterConfig } from "./settings.js";
@@ -37,6 +39,14 @@ export const CLIENT_OPTIONS = [
   ...Object.keys(clusterSettings),
   ..."group connectTimeoutMs onWaiting logger runtime sockets limits".split(" "),
 ];
+
+/** Returns the options for a client of a group in any cluster, with the credentials of an existing client or node. */
+export function optionsForGroup(link: LinkOptions, group: Omit<ShardGroup, "name">): SeedOptions {
+  const { runtime, sockets, secret, tls, logger, limits } = link;
+  const { servers: nodes, clusterId = link.clusterId } = group;
+  const options = { nodes, group: group.group, clusterId, runtime, sockets, secret, tls, logger, limits };
+  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;
+}
 
 /** Adds the settings that the command line would find. A secret in `options` replaces one found in either form. */
 export function withFoundCluster(options: ClientSettings): SeedOptions {

@@ -1,9 +1,10 @@
-import { checkOptions, InvalidArgumentError, type Runtime } from "../runtime/index.js";
+import { checkOptions, InvalidArgumentError, KvraftError, type Runtime } from "../runtime/index.js";
 import type { AdminReply } from "./admin.js";
 import { USERS_GROUP } from "./settings.js";
+import { spreadUser, type UsersClient } from "./shards/store-users.js";
 import type { NodeStatus } from "./status.js";
-import { isUserCommand, removeUser, setUser, type UserRecord } from "./users.js";
-import { randomUserSecret, type Secret } from "../transport/index.js";
+import { isUserCommand, removeUser, setUser, type UserCommand, type UserRecord } from "./users.js";
+import { parseUserSecret, randomUserSecret, type Secret } from "../transport/index.js";
 
 /** The settings with which a user is added or updated. An existing user keeps those that are omitted. */
 export interface UserSettings {
@@ -27,6 +28,8 @@ interface Cluster {
   readonly ask: (method: string, args: unknown, timeoutMs: number) => Promise<AdminReply & { ok: true }>;
   /** Returns the statuses of the nodes that reply. */
   readonly statuses: () => Promise<readonly NodeStatus[]>;
+  /** Returns a new client of one of this cluster's key/value groups. */
+  readonly clientOf: (group: string) => UsersClient;
 }
 
 const DEFAULT_TIMEOUT_MS = 5000;
@@ -38,6 +41,9 @@ const PROPAGATION_TIMEOUT_MS = 1000;
 /**
  * Manages the users of a cluster. All calls throw RequestRefusedError with the node's code: NOT_PERMITTED if this client is not
  * an operator, NO_SUCH_USER, or NO_USERS if the cluster has neither a secret nor TLS.
+ *
+ * If the cluster holds a shard map, a change applies to all clusters of that store. If it misses one, the error names the group, and
+ * the call can be repeated.
  */
 export class ClusterUsers {
   readonly #cluster: Cluster;
@@ -49,7 +55,13 @@ export class ClusterUsers {
   /** Lists the users, sorted by name. */
   async list(options: Limit = {}): Promise<readonly UserRecord[]> {
     const timeoutMs = timeoutOf("users.list", options);
-    return (await this.#cluster.ask("Users", [], timeoutMs)).users ?? [];
+    return (await this.read(timeoutMs)).users;
+  }
+
+  /** @internal Returns the users of this cluster, and the status of the node that has listed them. */
+  async read(timeoutMs: number): Promise<{ users: readonly UserRecord[]; status: NodeStatus }> {
+    const { users = [], status } = await this.#cluster.ask("Users", [], timeoutMs);
+    return { users, status };
   }
 
   /**
@@ -59,38 +71,60 @@ export class ClusterUsers {
   async set(name: string, settings: UserSettings = {}, options: Limit = {}): Promise<string | null> {
     checkOptions("users.set", settings, USER_SETTINGS);
     const timeoutMs = timeoutOf("users.set", options);
-    const { runtime, secret: own } = this.#cluster;
-    const known = (await this.list({ timeoutMs })).find((user) => user.name === name);
+    const { runtime, secret: own, clientOf } = this.#cluster;
+    const { users, status } = await this.read(timeoutMs);
+    const known = users.find((user) => user.name === name);
     const { role = known?.role ?? "client", read = known?.read ?? [], write = known?.write ?? [] } = settings;
     const needsSecret = own !== undefined && name !== "default" && (settings.newSecret === true || !known?.verifier);
     const generated = needsSecret ? randomUserSecret(runtime, name, own) : null;
-    const command = setUser({ name, role, read, write, verifier: generated?.verifier ?? known?.verifier ?? null });
+    const record = { name, role, read, write, verifier: generated?.verifier ?? known?.verifier ?? null };
+    const command = setUser(record);
     if (!isUserCommand(command)) {
       throw new InvalidArgumentError(
         'a user needs a name of 1 to 64 letters, digits, ".", "_", "@" and "-", not only digits; the role "operator" or ' +
           '"client"; and at most 100 prefixes of keys to read and to write',
       );
     }
-    await this.#change(command, timeoutMs);
+    const change = { name, record, timeoutMs, needsAll: false };
+    // A call that fails cannot return its new secret. So this cluster gets the secret last, and a repeated call generates another.
+    if (generated !== null) await spreadUser({ ...change, needsAll: true }, [status], clientOf);
+    const statuses = await this.apply(command, timeoutMs);
+    // The map is read after the change, so a group that joins meanwhile is either in it or copies the new record. An operator who
+    // has replaced its own secret can no longer connect.
+    if (generated === null || parseUserSecret(own)?.name !== name) await spreadUser(change, statuses, clientOf);
     return generated?.secret ?? null;
   }
 
   /** Removes a user and closes its connections. */
   async remove(name: string, options: Limit = {}): Promise<void> {
-    await this.#change(removeUser(name), timeoutOf("users.remove", options));
+    const change = { name, record: null, timeoutMs: timeoutOf("users.remove", options), needsAll: false };
+    const { statuses, clientOf } = this.#cluster;
+    let changed: readonly NodeStatus[];
+    try {
+      changed = await this.apply(removeUser(name), change.timeoutMs);
+    } catch (error) {
+      // An earlier call may have missed another cluster of the store.
+      const isUnknown = error instanceof KvraftError && error.code === "NO_SUCH_USER";
+      if (isUnknown && (await spreadUser(change, await statuses(), clientOf))) return;
+      throw error;
+    }
+    await spreadUser(change, changed, clientOf);
   }
 
-  /** Submits a change, and waits until all reachable nodes have applied it. */
-  async #change(command: unknown, timeoutMs: number): Promise<void> {
+  /** @internal Changes this cluster alone, and waits until all reachable nodes have applied the change. Returns their statuses. */
+  async apply(command: UserCommand, timeoutMs: number): Promise<readonly NodeStatus[]> {
     const { ask, statuses, runtime } = this.#cluster;
-    await ask("ChangeUsers", command, timeoutMs);
+    const { status } = await ask("ChangeUsers", command, timeoutMs);
+    let all: readonly NodeStatus[] = [];
     const { clock } = runtime;
     const until = clock.now() + Math.min(timeoutMs, PROPAGATION_TIMEOUT_MS);
     for (let index = 0; clock.now() < until; await clock.sleep(POLL_INTERVAL_MS)) {
-      const groups = (await statuses()).flatMap(({ groups: each }) => each[USERS_GROUP] ?? []);
+      all = await statuses();
+      const groups = all.flatMap(({ groups: each }) => each[USERS_GROUP] ?? []);
       index ||= Math.max(0, ...groups.map(({ commitIndex }) => commitIndex));
-      if (groups.every(({ appliedIndex }) => appliedIndex >= index)) return;
+      if (groups.every(({ appliedIndex }) => appliedIndex >= index)) break;
     }
+    return [status, ...all];
   }
 }
 

@@ -13,9 +13,9 @@ import {
 } from "../runtime/index.js";
 import type { CallOptions, Runtime } from "../runtime/index.js";
 import { Clerks, type Clerk } from "../kvraft/internal.js";
-import { StoppedError, WAITING_MS, type Waiting } from "../service/internal.js";
+import { StoppedError, WAITING_MS, type ChangingServers, type Waiting } from "../service/internal.js";
 import { NODE_SERVICE, type AdminReply } from "./admin.js";
-import { CLIENT_OPTIONS, withFoundCluster } from "./client-options.js";
+import { CLIENT_OPTIONS, optionsForGroup, withFoundCluster } from "./client-options.js";
 import type { ClientOptions, ClientSettings, SeedOptions } from "./client-options.js";
 import { clientRoute } from "./backup/client-route.js";
 import { onlineBackup } from "./backup/online.js";
@@ -33,6 +33,8 @@ import { checkReadiness, stopVerdict, type StopVerdict } from "./readiness.js";
 import { Router } from "./router.js";
 import { resolveSeeds, type Seeds } from "./seeds.js";
 import { DEFAULT_GROUP, NODE_GROUP, type NodeAddress, type WithUnits } from "./settings.js";
+import { ClusterShards } from "./shards/cluster-shards.js";
+import { StoreRoutes } from "./shards/store-routes.js";
 import type { Sample } from "./load.js";
 import type { NodeStatus } from "./status.js";
 import { UnavailableError } from "./unavailable.js";
@@ -63,10 +65,13 @@ export class KvClient implements AsyncDisposable {
   readonly users: ClusterUsers;
   /** Lists the members of the cluster, and lets operators change them. */
   readonly members: ClusterMembers;
+  /** Makes the store sharded, and manages its groups and shards. */
+  readonly shards: ClusterShards<KvClient>;
   /** Owns all key/value clients (Clerks) on these connections: the default `clerk`, and those from `makeClerk`. */
   readonly #clerks: Clerks;
   readonly #discovery: Discovery;
   readonly #router: Router;
+  readonly #routes: StoreRoutes;
   readonly #group: string;
   readonly #runtime: Runtime;
   readonly #onWaiting: (waiting: Waiting) => void;
@@ -88,17 +93,28 @@ export class KvClient implements AsyncDisposable {
       logger.warn({ ...waiting }, "calls have no reply yet; still retrying");
       onWaiting?.(waiting);
     };
-    this.#discovery = new Discovery(seeds, { runtime, sockets, clusterId, secret, tls, logger, limits });
+    const link = { runtime, sockets, clusterId, secret, tls, logger, limits };
+    this.#discovery = new Discovery(seeds, link);
     this.#router = new Router(this.#discovery, runtime.clock);
-    const servers = this.#router.servers(group, this.#fatalError);
-    this.#clerks = new Clerks(servers, { runtime, onWaiting: this.#onWaiting });
+    const servers = (): ChangingServers => this.#router.servers(group, this.#fatalError);
+    const routes = (this.#routes = new StoreRoutes({ link, servers, onWaiting: this.#onWaiting }));
+    this.#clerks = new Clerks(servers(), { runtime, onWaiting: this.#onWaiting }, () =>
+      routes.router((isLost) => {
+        logger.warn({}, "a group was restored from a backup; this client's locks and leases in its shards are lost");
+        this.#clerks.loseLeases(isLost);
+      }),
+    );
     this.clerk = this.#clerks.make();
-    let restores = 0;
-    this.#discovery.onChange(() => {
-      if (restores === this.#discovery.restores) return;
-      restores = this.#discovery.restores;
+    this.#discovery.onRestored(() => {
       logger.warn({}, "the cluster was restored from a backup; all locks and leases of this client are lost");
       this.#clerks.onRestored();
+      routes.onRestored();
+    });
+    this.shards = new ClusterShards({
+      ...{ routes, group, clock: runtime.clock },
+      addresses: () => this.#discovery.members.map(addressText),
+      admit: async (request, timeoutMs) => (await this.#callAny("AdmitGroup", request, timeoutMs)).admission!,
+      connectTo: (other) => new KvClient(optionsForGroup(link, other)),
     });
     this.members = new ClusterMembers({
       clock: runtime.clock,
@@ -110,12 +126,8 @@ export class KvClient implements AsyncDisposable {
       secret,
       ask: (method, args, timeoutMs) => this.#callAny(method, args, timeoutMs),
       statuses: async () => (await this.statusOfAll(DEFAULT_TIMEOUT_MS)).flatMap(({ status }) => status ?? []),
+      clientOf: (other) => new KvClient(optionsForGroup(link, { servers: this.#discovery.addresses, group: other })),
     });
-  }
-
-  /** The connections that are known to lead to this cluster. */
-  get #ends(): TcpEnd[] {
-    return this.#discovery.links.flatMap(({ isTrusted, isRemoved, end }) => (isTrusted && !isRemoved ? [end] : []));
   }
 
   /**
@@ -126,9 +138,9 @@ export class KvClient implements AsyncDisposable {
   async ready(options: { timeoutMs?: number } = {}): Promise<void> {
     const timeoutMs = timeoutOf("ready", options);
     const refused = new AbortController();
-    const attempts = this.#ends.map((end) =>
+    const attempts = this.#discovery.trustedEnds.map((end) =>
       end.ready({ timeoutMs, signal: refused.signal }).catch((error: unknown) => {
-        if (refusalOf(this.#ends) !== null) refused.abort();
+        if (refusalOf(this.#discovery.trustedEnds) !== null) refused.abort();
         throw error;
       }),
     );
@@ -139,7 +151,7 @@ export class KvClient implements AsyncDisposable {
     try {
       await Promise.any(attempts);
     } catch {
-      throw refusalOf(this.#ends) ?? this.#unreachable();
+      throw refusalOf(this.#discovery.trustedEnds) ?? this.#unreachable();
     } finally {
       clock.clearTimeout(timer);
     }
@@ -159,10 +171,13 @@ export class KvClient implements AsyncDisposable {
   /** Returns the error with which calls should fail instead of retrying, or null. See `connectTimeoutMs`. */
   readonly #fatalError = (): Error | null => {
     if (this.#isClosed) return new StoppedError("the client was closed before this call completed");
-    if (this.#unreachableAt !== Infinity && this.#ends.some(wasReached)) {
+    if (this.#unreachableAt !== Infinity && this.#discovery.trustedEnds.some(wasReached)) {
       this.#unreachableAt = Infinity;
     }
-    return refusalOf(this.#ends) ?? (this.#runtime.clock.now() >= this.#unreachableAt ? this.#unreachable() : null);
+    return (
+      refusalOf(this.#discovery.trustedEnds) ??
+      (this.#runtime.clock.now() >= this.#unreachableAt ? this.#unreachable() : null)
+    );
   };
 
   /** Creates another Clerk on the same connections. Its calls are not ordered with those of other Clerks. */
@@ -283,6 +298,7 @@ export class KvClient implements AsyncDisposable {
   /** Ends this client's sessions and closes its connections. Calls still pending after a second fail with STOPPED. */
   async close(): Promise<void> {
     await this.#clerks[Symbol.asyncDispose]();
+    await this.#routes.close();
     this.#isClosed = true;
     await this.#discovery.close();
   }

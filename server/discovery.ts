@@ -9,11 +9,13 @@
 
 import type { Clock, TimerHandle } from "../runtime/index.js";
 import { RemoteError, type LongPoll } from "../labrpc/internal.js";
+import { addressText } from "./address-text.js";
 import { CurrentInstance } from "./instance.js";
 import { Link, type LinkOptions } from "./link.js";
 import { MEMBERS_SERVICE, type Member, type Membership } from "./members.js";
 import type { SeedAddress } from "./seeds.js";
 import { NODE_GROUP, type NodeAddress } from "./settings.js";
+import type { TcpEnd } from "../transport/index.js";
 
 const LIST = `${NODE_GROUP}/${MEMBERS_SERVICE}.List`;
 const POLL = `${NODE_GROUP}/${MEMBERS_SERVICE}.Poll`;
@@ -67,6 +69,31 @@ export class Discovery {
     this.#clock = options.runtime.clock;
     this.links = this.seeds = seeds.map((seed) => new Link(seed, true, options, this.#onLinkChange));
     this.#update();
+  }
+
+  /** The newest list of members that a node has sent, or null. */
+  get listed(): Membership | null {
+    return this.#listed;
+  }
+
+  /** The addresses with which another client can reach this cluster now. */
+  get addresses(): string[] {
+    return [...new Set(this.links.flatMap(({ isTrusted, address }) => (isTrusted ? addressText(address) : [])))];
+  }
+
+  /** The connections that are known to lead to this cluster. */
+  get trustedEnds(): TcpEnd[] {
+    return this.links.flatMap(({ isTrusted, isRemoved, end }) => (isTrusted && !isRemoved ? [end] : []));
+  }
+
+  /** Calls `listener` whenever the client has moved to a restored cluster. */
+  onRestored(listener: () => void): void {
+    let { restores } = this;
+    this.onChange(() => {
+      if (restores === this.restores) return;
+      restores = this.restores;
+      listener();
+    });
   }
 
   /** Whether no better member list is to be expected soon. */

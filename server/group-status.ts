@@ -1,6 +1,7 @@
 import type { KVServer, KVServerStatus } from "../kvraft/internal.js";
+import type { NodeShardServer } from "../shards/internal.js";
 import type { DurableStorage, RecoveryReport } from "../storage/index.js";
-import type { GroupStatus } from "./status.js";
+import type { GroupStatus, ShardingStatus } from "./status.js";
 
 /** Returns the fields of a group's status that come from its replicated log. */
 export function replicaStatus(
@@ -43,6 +44,24 @@ export function storeStatus({
   const maxBytes = limits.stateBytes === Infinity ? null : limits.stateBytes;
   const maxKeys = limits.keys === Infinity ? null : limits.keys;
   return { keys, maxKeys, bytes, maxBytes, historyBytes, revision, sessions };
+}
+
+export function shardingStatus(server: NodeShardServer): ShardingStatus {
+  const { enrollment, mapOf } = server.group;
+  const held = server.shards().filter(({ state }) => state !== "gone");
+  return {
+    store: enrollment?.member[0] ?? mapOf ?? "",
+    name: enrollment?.member[1] ?? null,
+    hasMap: mapOf !== null,
+    shards: held.map(({ shard, epoch, state, keys, bytes, revision }) => ({
+      shard,
+      epoch,
+      state,
+      keys,
+      bytes,
+      revision,
+    })),
+  };
 }
 
 export function describeRecovery({ cut, lostSnapshot }: RecoveryReport): string | null {

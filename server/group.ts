@@ -6,14 +6,14 @@ import { KvraftError, withDeadline } from "../runtime/index.js";
 import { makeService, Server, type ClientEnd, type Handler, type Service } from "../labrpc/internal.js";
 import type { ReplicatedLog } from "../consensus/index.js";
 import { Persister, type RaftConfig } from "../raft/internal.js";
-import { startKVServer, type KVServer } from "../kvraft/internal.js";
 import { startService } from "../service/internal.js";
 import type { Replicated, ReplicatedService } from "../service/internal.js";
+import { MAP_SHARD, NodeShardServer } from "../shards/internal.js";
 import { AnswerCounter, timedHandler } from "./answer-counter.js";
 import { watchDisk } from "./disk-watch.js";
 import { forwarding } from "./forward.js";
 import type { AnyStateMachine, GroupOptions } from "./group-options.js";
-import { describeRecovery, diskStatus, replicaStatus, storeStatus } from "./group-status.js";
+import { describeRecovery, diskStatus, replicaStatus, shardingStatus, storeStatus } from "./group-status.js";
 import { localEnd } from "./local-end.js";
 import { GroupWatch, timedDisk, type GroupObserver, type GroupWatcher } from "./observer.js";
 import { Resignation } from "./resignation.js";
@@ -52,7 +52,7 @@ export class Group {
   readonly name: string;
   readonly raft: ReplicatedLog;
   /** The key/value server, or null if the group has a custom state machine. */
-  readonly kv: KVServer | null;
+  readonly kv: NodeShardServer | null;
   /** The service of the custom state machine, or null in a key/value group. */
   readonly own: AnyService | null;
   /** The custom state machine, or undefined in a key/value group. */
@@ -73,6 +73,7 @@ export class Group {
   /** The last term in which this node started an election. */
   #electionTerm = 0;
   #stopDiskWatch = (): void => {};
+  readonly #shardListeners = new Set<() => void>();
   readonly #answered = { reads: new AnswerCounter(), writes: new AnswerCounter() };
 
   /** Opens the group's storage and starts it. @throws what openStorage throws; StateMachineError */
@@ -139,7 +140,10 @@ export class Group {
       ...(watch && { watch: <E, R>(state: Replicated<E, R>) => watch.state(state) }),
     };
     if (stateMachine === undefined) {
-      this.kv = startKVServer({ ...common, guard: options.guard, maxWatches: options.maxWatches });
+      this.kv = new NodeShardServer({ ...common, guard: options.guard, maxWatches: options.maxWatches });
+      this.kv.onShards = () => {
+        for (const listener of this.#shardListeners) listener();
+      };
       this.own = null;
       const service = observer === undefined ? this.kv.service : this.#timed(this.kv.service, observer);
       for (const server of [this.servers.peer, this.servers.client]) server.addService(service);
@@ -168,12 +172,22 @@ export class Group {
   }
 
   /** The group's replicated service: the key/value server, or the one that runs its custom state machine. */
-  get service(): KVServer | AnyService {
+  get service(): NodeShardServer | AnyService {
     return this.kv ?? (this.own as AnyService);
   }
 
   get isLeader(): boolean {
     return this.raft.getState().isLeader;
+  }
+
+  /** Whether this node's replica holds a shard map. */
+  get holdsMap(): boolean {
+    return this.kv?.group.slots.has(MAP_SHARD) === true;
+  }
+
+  /** Calls `listener` after the shards or the map of this replica have changed, while the log entry is still being applied. */
+  onShards(listener: () => void): void {
+    this.#shardListeners.add(listener);
   }
 
   /** The id of the leader, as far as this node knows. */
@@ -224,6 +238,7 @@ export class Group {
       snapshotBytes: this.#durable?.stats().snapshotBytes ?? this.#memory?.snapshotSize() ?? 0,
       disk: this.#durable && diskStatus(this.#durable, this.#options.dir as string),
       store: kv && storeStatus(kv.status()),
+      ...(kv?.group.isSharded && { sharding: shardingStatus(kv) }),
       answered: isMeasured ? { reads: reads.figures(), writes: writes.figures() } : null,
     };
   }

@@ -20,6 +20,9 @@ export type { Duration, Size, WithUnits } from "./settings.js";
 export { connect, KvClient, RequestRefusedError, UnavailableError, type ClientOptions } from "./connect.js";
 export type { ClientSettings, SeedOptions } from "./connect.js";
 export type { SeedAddress, Seeds } from "./seeds.js";
+export type { ClusterShards, KeyPlace, ShardChangeOptions, ShardJoinOptions } from "./shards/cluster-shards.js";
+export type { PlannedMove, ShardMove, ShardPlan, ShardProgress } from "./shards/plan.js";
+export type { ShardFigures, ShardGroupStatus, ShardsStatus, ShardStatus } from "./shards/store-status.js";
 export { connectTo, listen } from "./deprecated-transport.js";
 export type { ConnectOptions, ListenOptions, TcpEnd, TransportServer } from "./deprecated-transport.js";
 export type { GroupClient } from "./group-client.js";
@@ -44,7 +47,7 @@ export { PaxosClient, type PaxosClientOptions } from "./mypaxos/client.js";
 export type { PaxosConfig } from "./mypaxos/config.js";
 export { PaxosNode, startPaxosNode, type PaxosNodeEvents, type PaxosNodeOptions } from "./mypaxos/node.js";
 export type { Sample as NodeAnswer } from "./load.js";
-export type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, StoreStatus } from "./status.js";
+export type { EtcdStatus, GroupStatus, NodeStatus, PeerStatus, ShardingStatus, StoreStatus } from "./status.js";
 export { VersionError, type Waiting } from "../service/internal.js";
 export {
   CorruptLogError,

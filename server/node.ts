@@ -17,6 +17,8 @@ import { NodeMetrics } from "./metrics.js";
 import type { CloseOptions, NodeEvents, NodeOptions } from "./node-options.js";
 import { nodeStatus } from "./node-status.js";
 import { USERS_GROUP } from "./settings.js";
+import { admitOnNode } from "./shards/node-shards.js";
+import type { Admission, AdmitRequest } from "./shards/protocol.js";
 import type { NodeStatus } from "./status.js";
 import type { UserCommand, UserRecord } from "./users.js";
 
@@ -120,6 +122,11 @@ export class KvNode extends EventEmitter<NodeEvents> implements AsyncDisposable 
   /** @internal */
   changeMembers(request: MemberRequest): Promise<MemberReply> {
     return this.#parts.system.change(request);
+  }
+
+  /** @internal */
+  admitGroup(request: AdmitRequest): Promise<Admission> {
+    return admitOnNode(this.#parts, request, () => this.users());
   }
 
   /** @internal For operators; see `KvClient.users`. */

@@ -1,17 +1,27 @@
 import { closeWithin, getOrMake, InvalidArgumentError, type Runtime } from "../runtime/index.js";
 import type { ClientEnd } from "../labrpc/internal.js";
-import { makeClerk, type Clerk } from "../kvraft/internal.js";
-import { ClosedError, type ChangingServers, type ClientOptions, type Waiting } from "../service/internal.js";
+import { KV_SERVICE, KVClerk, type Clerk } from "../kvraft/internal.js";
+import {
+  ClosedError,
+  type CallRouter,
+  type ChangingServers,
+  type ClientOptions,
+  type Waiting,
+} from "../service/internal.js";
 import { GROUP_SERVICE, type Group } from "./group.js";
 import { GroupClient } from "./group-client.js";
+import type { LinkOptions } from "./link.js";
 import { withFailFast, untilClosed } from "./local-end.js";
 import type { Peers } from "./peers.js";
 import { PooledClient } from "./pooled-client.js";
+import { StoreRoutes } from "./shards/store-routes.js";
 
 export interface OwnClientsOptions {
   readonly peers: Peers;
   readonly runtime: Runtime;
   readonly maxBytes: number;
+  /** The node's own credentials, for the connections to the other clusters of a sharded store. */
+  readonly link: LinkOptions;
   readonly onWaiting: (group: string, waiting: Waiting) => void;
 }
 
@@ -21,6 +31,7 @@ export class OwnClients {
   readonly #clerks = new Map<string, Clerk>();
   readonly #groupClients = new Map<string, GroupClient<unknown, unknown, unknown>>();
   readonly #pooled = new Map<string, PooledClient>();
+  readonly #routes = new Map<string, StoreRoutes>();
   #isClosing = false;
   /** A flag that makes the clients' RPCs fail once the node has closed. It is set after pending calls have had time to finish. */
   readonly #owner = { name: "the node", isClosed: false };
@@ -34,7 +45,21 @@ export class OwnClients {
       if (group.kv === null) {
         throw new InvalidArgumentError(`group "${group.name}" is not a key/value group; use rsm("${group.name}")`);
       }
-      return makeClerk(this.#ends(group), this.#common(group));
+      const makeRouter = (): CallRouter => this.routesOf(group).router((isLost) => KVClerk.loseLeases(clerk, isLost));
+      const own = { name: KV_SERVICE, servers: this.#ends(group), makeRouter };
+      const clerk: KVClerk = new KVClerk({ ...this.#common(group), ...own });
+      return clerk;
+    });
+  }
+
+  /** Returns the routes to the sharded store whose map a group holds. */
+  routesOf(group: Group): StoreRoutes {
+    if (this.#owner.isClosed) throw new ClosedError();
+    return getOrMake(this.#routes, group.name, () => {
+      const { maxBytes, onWaiting } = this.#common(group);
+      // A call that is pending when the node begins to close may still need the map.
+      const servers = (): ChangingServers => this.#follow(group);
+      return new StoreRoutes({ link: this.#options.link, servers, maxBytes: maxBytes as number, onWaiting });
     });
   }
 
@@ -63,6 +88,7 @@ export class OwnClients {
     const clients = [...this.#clerks.values(), ...this.#groupClients.values(), ...this.#pooled.values()];
     await Promise.all(clients.map((client) => closeWithin(client, timeoutMs)));
     this.#owner.isClosed = true;
+    await Promise.all(Array.from(this.#routes.values(), (routes) => routes.close(0)));
   }
 
   /** Returns the options that all these clients share. They have the same request size limit as remote clients. */
@@ -71,9 +97,13 @@ export class OwnClients {
     return { runtime, maxBytes, onWaiting: (waiting) => onWaiting(name, waiting) };
   }
 
-  /** Returns the endpoints of this node and its peers, as a list that follows the members. */
   #ends(group: Group): ChangingServers {
     if (this.#isClosing) throw new ClosedError();
+    return this.#follow(group);
+  }
+
+  /** Returns the endpoints of this node and its peers, as a list that follows the members. */
+  #follow(group: Group): ChangingServers {
     const { peers } = this.#options;
     const ends = peers.endsOf(group.name);
     // Calls in flight keep their list, in which a node may have moved or left since.
@@ -84,8 +114,13 @@ export class OwnClients {
     const list = (): ChangingServers => {
       const others = peers.ids.map((id) => withFailFast(endOf(id), () => peers.refusal()));
       const servers = [group.localEnd, ...others].map((end) => untilClosed(end, this.#owner));
-      const onChange: ChangingServers["onChange"] = (listener) => peers.onChange(() => listener(list()));
-      return Object.assign(servers, { ids: [peers.myid, ...peers.ids], onChange });
+      const ids = [peers.myid, ...peers.ids];
+      const onChange: ChangingServers["onChange"] = (listener) => {
+        peers.onChange(() => listener(list()));
+        // The clerk of a shard map subscribes only with its first call.
+        if (String(ids.slice(1)) !== String(peers.ids)) listener(list());
+      };
+      return Object.assign(servers, { ids, onChange });
     };
     return list();
   }

@@ -99,8 +99,13 @@ export class Router {
       // The search for the leader starts at a node that is connected already.
       const ids = discovery.members.map(({ id }) => id);
       ids.sort((a, b) => Number(this.isDirect(b)) - Number(this.isDirect(a)));
-      const onChange: ChangingServers["onChange"] = (listener) => void listeners.push(listener);
-      return Object.assign(ids.length === 0 ? [anyNode] : ids.map(endOf), { ids, onChange });
+      const onChange: ChangingServers["onChange"] = (listener) => {
+        listeners.push(listener);
+        // The clerk of a shard map subscribes only with its first call.
+        if (servers !== current) listener(current);
+      };
+      const servers = Object.assign(ids.length === 0 ? [anyNode] : ids.map(endOf), { ids, onChange });
+      return servers;
     };
     let current = list();
     let { restores } = discovery;

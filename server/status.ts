@@ -1,5 +1,6 @@
 import type { DesiredMembers, MemberList } from "../consensus/index.js";
 import type { FollowerStatus, Role } from "../raft/internal.js";
+import type { ShardReport } from "../shards/internal.js";
 import { USERS_GROUP } from "./settings.js";
 import type { StorageStats } from "../storage/index.js";
 import type { EndState } from "../transport/index.js";
@@ -29,6 +30,17 @@ export interface Answered {
   readonly operations: number;
   /** A histogram with buckets up to 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000 ms, and above. */
   readonly latencies: readonly number[];
+}
+
+/** A key/value group's part in a sharded store, as this node's replica has it. */
+export interface ShardingStatus {
+  /** The id of the store. It is "" in the group with the map until `init` has finished. */
+  readonly store: string;
+  /** The name under which the group has joined, or null if it only holds the map. */
+  readonly name: string | null;
+  readonly hasMap: boolean;
+  /** The shards that the group serves, receives or has frozen. */
+  readonly shards: readonly Pick<ShardReport, "shard" | "epoch" | "state" | "keys" | "bytes" | "revision">[];
 }
 
 /** The status of one group on one node. Nodes are identified by their ids. */
@@ -77,6 +89,8 @@ export interface GroupStatus {
   readonly disk: (StorageStats & { readonly dir: string; readonly recovered: string | null }) | null;
   /** The status of the key/value store, or null if the group has a custom state machine. */
   readonly store: StoreStatus | null;
+  /** The group's shards. It is absent unless the group is part of a sharded store; then `store` has the sums over the shards. */
+  readonly sharding?: ShardingStatus;
   /** The client operations since the start, or null if latencies are not measured. */
   readonly answered: { readonly reads: Answered; readonly writes: Answered } | null;
 }

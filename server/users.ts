@@ -39,6 +39,11 @@ export const setUser = ({ name, role, read, write, verifier }: UserRecord): User
 ];
 export const removeUser = (name: string): UserCommand => [OpKind.remove, name];
 
+/** Whether two records give the same rights to the same secret. */
+export function isSameUser(user: UserRecord, other: UserRecord | undefined): boolean {
+  return other !== undefined && Buffer.compare(encode(setUser(user)), encode(setUser(other))) === 0;
+}
+
 /** The initial default user, which lets every authenticated client read and write all keys until an operator changes it. */
 const INITIAL_USER: UserRecord = { name: DEFAULT_USER, role: "client", verifier: null, read: [""], write: [""] };
 

@@ -5,7 +5,11 @@ import type { ShardGroup } from "./config.js";
 import type { ShardOf } from "./folders.js";
 
 /** The RPC endpoints of a group's servers. If the list has a `close` method, it is called when they are no longer needed. */
-export type GroupEnds = readonly ClientEnd[] & { close?(): Promise<void> };
+export type GroupEnds = readonly ClientEnd[] & {
+  close?(): Promise<void>;
+  /** @internal Registers a function to call after the group was restored from a backup, and so has lost its sessions. */
+  onRestored?(listener: () => void): void;
+};
 
 /** The options of `makeShardClerk` and `ShardController`. */
 export interface ShardOptions extends Pick<ClerkOptions, "maxBytes" | "onWaiting"> {

@@ -64,8 +64,8 @@ export class KVClerk implements Clerk {
   }
 
   /** Aborts a clerk's locks and leases. It is static, so that it is no method of the clerks that programs hold. */
-  static loseLeases(clerk: KVClerk): void {
-    clerk.#leases.loseAll();
+  static loseLeases(clerk: KVClerk, isLost?: (key: string) => boolean): void {
+    clerk.#leases.loseAll(isLost);
   }
 
   async get(key: string, options?: KvCallOptions, ...surplus: unknown[]): Promise<string> {

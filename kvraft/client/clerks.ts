@@ -60,6 +60,11 @@ export class Clerks implements AsyncDisposable {
     for (const clerk of this.#open) KVClerk.loseLeases(clerk);
   }
 
+  /** @internal Gives up the locks and leases in the shards of a group that was restored from a backup. */
+  loseLeases(isLost: (key: string) => boolean): void {
+    for (const clerk of this.#open) KVClerk.loseLeases(clerk, isLost);
+  }
+
   /** Closes all clerks, and then their sessions. */
   async close(options: CallOptions = {}): Promise<void> {
     checkOptions("close", options, CALL_OPTIONS);

@@ -129,6 +129,10 @@ export class LeaseKeepAlive implements Lease {
     this.id = store.newLease();
   }
 
+  get route(): string | undefined {
+    return this.#options.route;
+  }
+
   get signal(): AbortSignal {
     return this.#lost.signal;
   }

@@ -4,6 +4,8 @@ import type { Runtime, TimerHandle } from "../../runtime/index.js";
 const SUSPEND_POLL_MS = 100;
 
 export interface RenewedLease {
+  /** A key in the lease's folder, if it has one. */
+  readonly route?: string | undefined;
   close(): void;
   /** Called after a system suspend, which has delayed the lease's timers. */
   onResume(): void;
@@ -55,9 +57,9 @@ export class RenewedLeases {
     for (const lease of this.#leases) lease.close();
   }
 
-  /** Gives up all leases. One that an owner takes in response is kept. */
-  loseAll(): void {
-    for (const lease of Array.from(this.#live)) lease.lose();
+  /** Gives up all leases, or those whose route passes `isLost`. One that an owner takes in response is kept. */
+  loseAll(isLost: (route: string) => boolean = () => true): void {
+    for (const lease of Array.from(this.#live)) if (isLost(lease.route ?? "")) lease.lose();
   }
 
   warnOfArgument(): void {

@@ -4,12 +4,15 @@ import { ShardMap } from "../map.js";
 import { checkShardOptions, type GroupEnds, type ShardOptions } from "../options.js";
 import { MAP_EPOCH } from "../protocol.js";
 import type { MapView } from "./directory.js";
-import { Router } from "./router.js";
+import { Router, type RouterOptions } from "./router.js";
 
 type ClerkSettings = Pick<ShardOptions, "runtime" | "maxBytes" | "onWaiting">;
 
 /** Creates the router for the clerks of a sharded store. `onClose` is called when they close it. */
-export function makeRouter({ map: clerk, ...options }: ShardOptions, onClose?: () => Promise<void>): CallRouter {
+export function makeRouter(
+  { map: clerk, ...options }: ShardOptions & Pick<RouterOptions, "onRestored">,
+  onClose?: () => Promise<void>,
+): CallRouter {
   const map = new ShardMap(clerk);
   return new Router({ ...options, read: (signal) => map.tryRead({ signal }), ...(onClose && { onClose }) });
 }

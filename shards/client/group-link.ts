@@ -15,6 +15,8 @@ const BATCHERS = 2;
 /** The connections and sessions of one process at one group. They survive a change of the group's addresses. */
 export class GroupLink {
   readonly pool: BatcherPool;
+  /** Called after the group was restored from a backup. */
+  onRestored: (() => void) | undefined;
   #group: ShardGroup;
   #ends: GroupEnds;
   readonly #options: LinkOptions;
@@ -59,6 +61,10 @@ export class GroupLink {
   #follow(ends: GroupEnds): void {
     (ends as Partial<ChangingServers>).onChange?.((changed) => {
       if (this.#ends === ends) this.pool.servers = changed;
+    });
+    ends.onRestored?.(() => {
+      this.pool.retireSessions();
+      this.onRestored?.();
     });
   }
 }

@@ -28,6 +28,8 @@ export interface RouterOptions extends Omit<ShardOptions, "map"> {
   readonly isMap?: boolean;
   /** Called when the router closes, to release what `read` uses. */
   readonly onClose?: () => Promise<void>;
+  /** Called after a group was restored from a backup, with a test for the keys in that group's shards. */
+  readonly onRestored?: (isLost: (key: string) => boolean) => void;
 }
 
 const TICK_MS = 200;
@@ -313,6 +315,8 @@ export class Router implements CallRouter {
 
   #openTarget(group: ShardGroup): Target {
     const target = new Target(new GroupLink(group, this.#options));
+    const ownerOf = (key: string) => this.#directory.view?.placements[this.shardOf(key) as number]?.owner;
+    target.link.onRestored = () => this.#options.onRestored?.((key) => ownerOf(key)?.name === group.name);
     this.#targets.set(group.name, target);
     return target;
   }

@@ -1,0 +1,129 @@
+// The checks and preparations before a cluster's group enters the shard map. They run on a node of the map's cluster, with that
+// node's credentials: so they prove that the mover can work with the group, and an operator needs no account at the new cluster yet.
+// Each step can be repeated, and a refused group is left unchanged.
+
+import { InvalidArgumentError, KvraftError, type Clock } from "../../runtime/index.js";
+import { VersionError } from "../../service/internal.js";
+import { GroupInUseError, type GroupReport, type ShardGroup, type ShardMapState } from "../../shards/internal.js";
+import { DEFAULT_USER, RefusedError } from "../../transport/index.js";
+import type { KvClient } from "../connect.js";
+import { DEFAULT_GROUP } from "../settings.js";
+import { UnavailableError } from "../unavailable.js";
+import { isSameUser, removeUser, setUser, type UserRecord } from "../users.js";
+import { refusalBy } from "./group-connection.js";
+import type { Admission } from "./protocol.js";
+import type { StoreRoutes } from "./store-routes.js";
+
+export interface AdmissionContext {
+  readonly routes: StoreRoutes;
+  readonly clock: Clock;
+  /** Returns a new client of the group's cluster. */
+  readonly connectTo: (group: ShardGroup) => KvClient;
+  /** Returns the users of the map's cluster. It is null if the store has no authentication. */
+  readonly users: (() => Promise<readonly UserRecord[]>) | null;
+  readonly signal: AbortSignal;
+}
+
+const SHARDS_VERSION = 2;
+/** The limit for each step. A cluster that has just started needs a moment to elect its leaders and to raise its version. */
+const STEP_MS = 4000;
+const POLL_MS = 100;
+/** One request copies users for about this long, which keeps it within the RPC timeout. */
+const COPY_MS = 2000;
+
+/** Checks a group. Unless `dryRun` is set, it then enrolls the group and gives its cluster the store's users. */
+export async function admitGroup(context: AdmissionContext, given: ShardGroup, dryRun: boolean): Promise<Admission> {
+  const { routes, signal } = context;
+  const limits = { signal, timeoutMs: STEP_MS };
+  const controller = routes.controller();
+  const state = await controller.state(limits);
+  const connection = routes.open(given);
+  const client = context.connectTo(given);
+  try {
+    await checkNodes(client, given, context.clock);
+    const report = await controller.admit(given, { ...limits, dryRun: true });
+    checkShards(state, given, report);
+    const [own, theirs] = await Promise.all([context.users?.() ?? [], context.users ? client.users.list() : []]);
+    if (report.member === null && report.mapOf === null) checkUsers(given, own, theirs);
+    const group = { ...given, servers: connection.currentServers() };
+    if (dryRun) return { group, missingUsers: 0 };
+    await controller.admit(given, limits);
+    return { group, missingUsers: report.mapOf === null ? await copyUsers(client, own, theirs, context.clock) : 0 };
+  } catch (error) {
+    if (error instanceof RefusedError && !error.message.startsWith("group ")) throw refusalBy(given, error);
+    if (!(error instanceof KvraftError) || !["UNAVAILABLE", "TIMEOUT"].includes(error.code)) throw error;
+    const advice = "start a majority of its nodes, and give addresses that the nodes of this cluster can reach";
+    throw new UnavailableError(`${nameOf(given)} does not reply (${error.message}); ${advice}`);
+  } finally {
+    await Promise.all([client.close(), connection.close()]);
+  }
+}
+
+const nameOf = ({ name, servers }: ShardGroup): string => `group ${name} at ${servers.join(",")}`;
+
+/** Checks that the cluster has the key/value group, and that the group's log takes the commands for shards. */
+async function checkNodes(client: KvClient, given: ShardGroup, clock: Clock): Promise<void> {
+  const { group: name = DEFAULT_GROUP } = given;
+  await client.ready({ timeoutMs: STEP_MS });
+  for (const deadline = clock.now() + STEP_MS; ; await clock.sleep(POLL_MS)) {
+    const statuses = (await client.statusOfAll(STEP_MS / 4)).flatMap(({ status }) => status ?? []);
+    const groups = statuses.flatMap((status) =>
+      Object.hasOwn(status.groups, name) ? (status.groups[name] ?? []) : [],
+    );
+    if (statuses.length > 0 && !groups.some(({ kind }) => kind === "kv")) {
+      const known = Object.entries(statuses[0]?.groups ?? {}).flatMap(([each, { kind }]) =>
+        kind === "kv" ? each : [],
+      );
+      const what = `the cluster at ${given.servers.join(",")} has no key/value group ${JSON.stringify(name)}`;
+      throw new InvalidArgumentError(`${what}; it has ${known.join(", ") || "none"}`);
+    }
+    if (groups.some(({ clusterVersion = 1 }) => clusterVersion >= SHARDS_VERSION)) return;
+    const old = statuses.find(({ maxClusterVersion = 1 }) => maxClusterVersion < SHARDS_VERSION);
+    if (old === undefined && clock.now() < deadline) continue;
+    if (old === undefined && !groups.some(({ role }) => role === "leader"))
+      throw new UnavailableError("it has no leader");
+    const advice =
+      old === undefined
+        ? "start all its nodes, so that it can raise its version"
+        : `upgrade node ${old.id} and all others, and remove their maxClusterVersion`;
+    throw new VersionError(`${nameOf(given)} has cluster version 1, and shards need ${SHARDS_VERSION}; ${advice}`);
+  }
+}
+
+/** Refuses new addresses for a name unless they lead to the group that has that name's shards. */
+function checkShards({ placements }: ShardMapState, given: ShardGroup, { member, shards }: GroupReport): void {
+  const missing = placements.find(({ shard, owner, epoch, to }) =>
+    owner?.name === given.name
+      ? !shards.some((each) => each.shard === shard && each.epoch >= epoch)
+      : to?.name === given.name && member === null,
+  );
+  if (missing === undefined) return;
+  const what = `the name "${given.name}" belongs to the group with shard ${missing.shard}`;
+  throw new GroupInUseError(`${what}, which the cluster at ${given.servers.join(",")} lacks; choose another name`);
+}
+
+/** A new cluster's own users would gain access to the store's keys if they stayed, and lose their access if they were replaced. */
+function checkUsers(given: ShardGroup, own: readonly UserRecord[], theirs: readonly UserRecord[]): void {
+  const byName = new Map(own.map((user) => [user.name, user]));
+  const other = theirs.find((user) => user.name !== DEFAULT_USER && !isSameUser(user, byName.get(user.name)));
+  if (other === undefined) return;
+  const what = `${nameOf(given)} cannot join: its cluster has a user "${other.name}" of its own`;
+  throw new GroupInUseError(`${what}, and all clusters of a store share their users; remove that user there`);
+}
+
+/** Makes a cluster's users equal to the store's. Returns the number of changes that are left for the next request. */
+async function copyUsers(
+  client: KvClient,
+  own: readonly UserRecord[],
+  theirs: readonly UserRecord[],
+  clock: Clock,
+): Promise<number> {
+  const surplus = new Map(theirs.map((user) => [user.name, user]));
+  const changed = own.filter((user) => !isSameUser(user, surplus.get(user.name)));
+  for (const { name } of own) surplus.delete(name);
+  const commands = [...Array.from(surplus.keys(), removeUser), ...changed.map(setUser)];
+  const deadline = clock.now() + COPY_MS;
+  while (commands.length > 0 && clock.now() < deadline)
+    await client.users.apply(commands.shift() as (typeof commands)[number], STEP_MS);
+  return commands.length;
+}

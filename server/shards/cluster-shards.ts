@@ -1,0 +1,310 @@
+// An operator's view of a sharded store. A change checks its arguments, stores the next configuration by compare-and-swap, and then
+// only watches the map: the leader of the map's group moves the shards, so the caller may go away at any time.
+
+import { CALL_OPTIONS, checkOptions, InvalidArgumentError, KvraftError, mustBe, number } from "../../runtime/index.js";
+import { TimeoutError, withDeadline, within, type CallOptions, type Clock } from "../../runtime/index.js";
+import { RemoteError } from "../../labrpc/internal.js";
+import { checkGroup, firstConfig, folderOf, groupsOf, GroupInUseError, joinGroups } from "../../shards/internal.js";
+import { leaveGroups, moveShard, NotShardedError, shardOf, targetOf } from "../../shards/internal.js";
+import type { ShardConfig, ShardController, ShardGroup, ShardMapState } from "../../shards/internal.js";
+import { addressText } from "../address-text.js";
+import { resolveSeeds } from "../seeds.js";
+import { DEFAULT_GROUP } from "../settings.js";
+import { planOf, progressOf, type ShardPlan, type ShardProgress } from "./plan.js";
+import type { Admission, AdmitRequest } from "./protocol.js";
+import type { StoreRoutes } from "./store-routes.js";
+import { statusOf, type ShardsStatus } from "./store-status.js";
+
+/** The options of a change to a sharded store. If the call ends early, the mover still finishes a change that was stored. */
+export interface ShardChangeOptions extends CallOptions {
+  /** Runs the checks and returns the plan, but changes nothing. */
+  readonly dryRun?: boolean | undefined;
+  /** Whether to wait until the shards have moved. Default: true. */
+  readonly wait?: boolean | undefined;
+  /** Called while the call waits, whenever the progress has changed. */
+  readonly onProgress?: ((progress: ShardProgress) => void) | undefined;
+}
+
+export interface ShardJoinOptions extends ShardChangeOptions {
+  /** The key/value group within the joining cluster. Default: "kv". */
+  readonly group?: string | undefined;
+  /** The `clusterId` of the joining cluster, if it differs from that of the map's cluster. */
+  readonly clusterId?: string | undefined;
+}
+
+/** The place of a key in a sharded store. `to` is the target of a move that has begun. */
+export interface KeyPlace {
+  readonly folder: string;
+  readonly shard: number;
+  readonly owner: ShardGroup | null;
+  readonly epoch: number;
+  readonly to: ShardGroup | null;
+}
+
+/** @internal The parts of a client that `ClusterShards` needs. */
+export interface ShardsAccess<Client> {
+  readonly routes: StoreRoutes;
+  readonly clock: Clock;
+  /** The key/value group that holds the map. */
+  readonly group: string;
+  /** Returns the addresses of the client's cluster. */
+  readonly addresses: () => readonly string[];
+  readonly admit: (request: AdmitRequest, timeoutMs: number) => Promise<Admission>;
+  readonly connectTo: (group: ShardGroup) => Client;
+}
+
+const CHANGE_OPTIONS = [...CALL_OPTIONS, "dryRun", "wait", "onProgress"];
+const POLL_MS = 50;
+const DEFAULT_SAMPLE_MS = 1000;
+const ADMIT_TIMEOUT_MS = 20_000;
+
+/**
+ * Manages a sharded store through the cluster that holds its map. All users may call `status` and `where`; the other methods are for
+ * operators. All but `init` throw NotShardedError if the store is not sharded.
+ * @example
+ * await client.shards.init();
+ * await client.shards.join("east", "10.0.1.1:7001,10.0.1.2:7001,10.0.1.3:7001");
+ */
+export class ClusterShards<Client = unknown> {
+  readonly #access: ShardsAccess<Client>;
+
+  /** @internal */
+  constructor(access: ShardsAccess<Client>) {
+    this.#access = access;
+  }
+
+  /**
+   * Makes an empty store sharded, for good. `count` is the number of shards: 64 by default, at most 1,024, and fixed from now on. Calls
+   * of clerks wait until the first group has joined.
+   * @throws AlreadyShardedError; GroupInUseError if the store has keys; VersionError below cluster version 2.
+   */
+  async init(options: CallOptions & { readonly count?: number | undefined } = {}): Promise<void> {
+    checkOptions("shards.init", options, [...CALL_OPTIONS, "count"]);
+    const { count, ...limits } = options;
+    const { routes, clock, group, addresses } = this.#access;
+    const config = firstConfig(count);
+    await within(clock, "shards.init", limits, async (call) => {
+      await routes.createMap(group, call);
+      await this.controller().init(config, { ...call, mapAddress: addresses().join(",") });
+    });
+  }
+
+  /**
+   * Adds a key/value group of any cluster, and moves an even share of the shards to it. The group must be empty. Its cluster gets the
+   * users of the store. For a name that has joined, the call updates the addresses and the users, and waits for unfinished moves.
+   * @throws GroupInUseError or VersionError; UNAVAILABLE or REFUSED if the nodes of this cluster cannot connect to the group.
+   */
+  async join(name: string, servers: string | readonly string[], options: ShardJoinOptions = {}): Promise<ShardPlan> {
+    checkOptions("shards.join", options, [...CHANGE_OPTIONS, "group", "clusterId"]);
+    const { group = DEFAULT_GROUP, clusterId, ...others } = options;
+    const given = checkGroup({
+      ...{ name, servers: addressesOf(servers) },
+      ...(group !== DEFAULT_GROUP && { group }),
+      ...(clusterId !== undefined && { clusterId }),
+    });
+    let wasKnown: boolean | undefined;
+    let admitted: ShardGroup | undefined;
+    const next = async ({ config }: ShardMapState, call: CallOptions): Promise<ShardConfig> => {
+      const known = config.groups.find((each) => each.name === name);
+      wasKnown ??= known !== undefined;
+      if (known !== undefined && !wasKnown && !known.servers.some((each) => admitted?.servers.includes(each)))
+        throw new GroupInUseError(`another group has just joined as "${name}", at ${known.servers.join(",")}`);
+      const configWith = (joining: ShardGroup): ShardConfig => {
+        if (known === undefined) return joinGroups(config, [joining]);
+        if (textOf(known) === textOf(joining)) return config;
+        const groups = config.groups.map((each) => (each === known ? joining : each));
+        return { ...config, number: config.number + 1, groups };
+      };
+      // A configuration that is invalid must be refused before the group is enrolled.
+      configWith(given);
+      return configWith((admitted ??= await this.#admit(given, others.dryRun === true, call)));
+    };
+    // A user that changed during the admission may have been copied too early, and its operator did not see the group in the map yet.
+    return this.#change("shards.join", others, next, (call) => this.#admit(given, false, call));
+  }
+
+  /**
+   * Moves all shards of a group to the other groups, and takes the group out of the store. Keep it running for another 30 seconds,
+   * so that its clients get their last replies.
+   * @throws InvalidArgumentError if the group is unknown, or is the last one.
+   */
+  async leave(name: string, options: ShardChangeOptions = {}): Promise<ShardPlan> {
+    checkOptions("shards.leave", options, CHANGE_OPTIONS);
+    return this.#change("shards.leave", options, async ({ config }, call) => {
+      if (!hasGroup(config, name) && (await this.#hasLeft(name, config.number, call))) return config;
+      const next = leaveGroups(config, [name]);
+      if (next.groups.length > 0) return next;
+      throw new InvalidArgumentError(
+        `group "${name}" is the last one, and its shards need an owner; join another first`,
+      );
+    });
+  }
+
+  /** Moves one shard to a group. The next `join` or `leave` may move it again. @throws InvalidArgumentError */
+  async move(shard: number, name: string, options: ShardChangeOptions = {}): Promise<ShardPlan> {
+    checkOptions("shards.move", options, CHANGE_OPTIONS);
+    if (typeof name !== "string") throw mustBe("the name of the group", "a string", name);
+    return this.#change("shards.move", options, ({ config }) => {
+      const next = moveShard(config, shard, name);
+      return config.shards[shard] === name ? config : next;
+    });
+  }
+
+  /** Returns the owners, sizes and moves of all shards. The rates are measured over `sampleMs` (default 1000); with 0 they are null. */
+  async status(options: CallOptions & { readonly sampleMs?: number | undefined } = {}): Promise<ShardsStatus> {
+    checkOptions("shards.status", options, [...CALL_OPTIONS, "sampleMs"]);
+    const { sampleMs = DEFAULT_SAMPLE_MS, ...limits } = options;
+    number(0, 3_600_000)(sampleMs, "sampleMs");
+    const { clock } = this.#access;
+    return within(clock, "shards.status", limits, async (call) => {
+      const state = await this.#state(call);
+      const startedAtMs = clock.now();
+      const first = await this.controller().reports(state, call);
+      if (sampleMs === 0) return statusOf(state, first, null, 0);
+      await this.#sleep(startedAtMs + sampleMs - clock.now(), call);
+      const elapsedMs = clock.now() - startedAtMs;
+      const groups = first.flatMap(({ group, report }) => (report === null ? [] : group));
+      const living = { ...state, config: { ...state.config, groups }, placements: [] };
+      return statusOf(state, first, await this.controller().reports(living, call), elapsedMs);
+    });
+  }
+
+  /** Returns the shard and the group of a key, which need not exist. */
+  async where(key: string, options: CallOptions = {}): Promise<KeyPlace> {
+    checkOptions("shards.where", options, CALL_OPTIONS);
+    if (typeof key !== "string") throw mustBe("the key", "a string", key);
+    const { placements } = await this.#state(options);
+    const { shard, owner, epoch, to } = placements[shardOf(key, placements.length)] as (typeof placements)[number];
+    return { folder: folderOf(key), shard, owner, epoch, to };
+  }
+
+  /** @internal */
+  controller(): ShardController {
+    return this.#access.routes.controller();
+  }
+
+  /** @internal Returns whether the client's group holds a shard map with a configuration. */
+  async isSharded(options: CallOptions = {}): Promise<boolean> {
+    try {
+      await this.#state(options);
+      return true;
+    } catch (error) {
+      if (error instanceof NotShardedError) return false;
+      throw error;
+    }
+  }
+
+  /** @internal Returns the groups that are in the newest configuration, or still own or receive a shard. */
+  async groups(options: CallOptions): Promise<{ store: string; groups: ShardGroup[] }> {
+    const state = await this.#state(options);
+    return { store: state.store.id, groups: [...groupsOf(state).values()] };
+  }
+
+  /** @internal Returns a new client of a group's cluster, with this client's credentials. The caller must close it. */
+  connectTo(group: ShardGroup): Client {
+    return this.#access.connectTo(group);
+  }
+
+  async #state(call: CallOptions): Promise<ShardMapState> {
+    try {
+      return await this.controller().state(call);
+    } catch (error) {
+      // A release without shards takes the query for a malformed one.
+      if (!(error instanceof RemoteError && error.code === "HANDLER_FAILED")) throw error;
+      throw new NotShardedError(`this cluster runs a release without shards (${error.message}); upgrade all its nodes`);
+    }
+  }
+
+  /** `next` returns the configuration that should follow the newest, or the newest itself if it already has the change. */
+  #change(
+    name: string,
+    { dryRun = false, wait = true, onProgress, ...limits }: ShardChangeOptions,
+    next: (state: ShardMapState, call: CallOptions) => ShardConfig | Promise<ShardConfig>,
+    afterStoring?: (call: CallOptions) => Promise<unknown>,
+  ): Promise<ShardPlan> {
+    for (const [field, value] of Object.entries({ dryRun, wait }))
+      if (typeof value !== "boolean") throw mustBe(field, "true or false", value);
+    if (onProgress !== undefined && typeof onProgress !== "function")
+      throw mustBe("onProgress", "a function", onProgress);
+    let last: ShardProgress | undefined;
+    const work = async (call: CallOptions): Promise<ShardPlan> => {
+      const plan = await this.#store(next, dryRun, call, afterStoring);
+      if (dryRun || !wait) return plan;
+      for (; ; await this.#sleep(POLL_MS, call)) {
+        const state = await this.#state(call);
+        const progress = progressOf(state, plan);
+        if (JSON.stringify(last) !== JSON.stringify((last = progress))) onProgress?.(progress);
+        const isSettled = state.placements.every((placement) => targetOf(state, placement) === null);
+        if (state.current >= plan.config.number && (isSettled || state.config.number > plan.config.number)) return plan;
+      }
+    };
+    return within(this.#access.clock, name, limits, work).catch((error: unknown) => {
+      if (last === undefined || !(error instanceof KvraftError) || error.code !== "TIMEOUT") throw error;
+      const what = `${name}: ${last.done} of ${last.total} shards have moved within ${limits.timeoutMs} ms`;
+      const advice = "the change is stored, and the mover continues; repeat the call to wait again";
+      throw new TimeoutError([what, ...last.problems, advice].join("; "), true);
+    });
+  }
+
+  async #store(
+    next: (state: ShardMapState, call: CallOptions) => ShardConfig | Promise<ShardConfig>,
+    dryRun: boolean,
+    call: CallOptions,
+    afterStoring?: (call: CallOptions) => Promise<unknown>,
+  ): Promise<ShardPlan> {
+    const controller = this.controller();
+    for (;;) {
+      const state = await this.#state(call);
+      const config = await next(state, call);
+      // Only the sources of moves are asked for sizes, so that a dead group delays no other change.
+      const sources = new Set(planOf(state, config, []).moves.map(({ from }) => from));
+      const groups = [...groupsOf(state).values()].filter((group) => sources.has(group.name));
+      const samples = await controller.reports({ ...state, config: { ...config, groups }, placements: [] }, call);
+      const plan = planOf(state, config, samples);
+      if (dryRun || config === state.config) return plan;
+      if (!(await controller.propose(config, call))) continue;
+      await afterStoring?.(call);
+      return plan;
+    }
+  }
+
+  async #admit(given: ShardGroup, dryRun: boolean, call: CallOptions): Promise<ShardGroup> {
+    const { admit, clock, group: mapGroup } = this.#access;
+    for (;;) {
+      const reply = admit([mapGroup, given, dryRun], ADMIT_TIMEOUT_MS);
+      const { group, missingUsers } = await withDeadline(clock, "shards.join", call, reply);
+      if (missingUsers === 0) return group;
+    }
+  }
+
+  /** Tells a repeated `leave` from a mistyped name. */
+  async #hasLeft(name: string, newest: number, call: CallOptions): Promise<boolean> {
+    for (let each = newest - 1; each > 0; each--)
+      if (hasGroup(await this.controller().query(each, call), name)) return true;
+    return false;
+  }
+
+  /** Leaves no timer behind if the call is aborted. */
+  async #sleep(ms: number, call: CallOptions): Promise<void> {
+    const { clock } = this.#access;
+    let wake = (): void => {};
+    const slept = new Promise<void>((resolve) => (wake = resolve));
+    const timer = clock.setTimeout(wake, Math.max(0, ms));
+    await withDeadline(clock, "shards", call, slept).finally(() => clock.clearTimeout(timer));
+  }
+}
+
+const hasGroup = ({ groups }: ShardConfig, name: string): boolean => groups.some((group) => group.name === name);
+
+/** Returns a text that is equal for groups that differ only in the order of their addresses. */
+const textOf = ({ servers, group, clusterId }: ShardGroup): string =>
+  JSON.stringify([servers.toSorted(), group, clusterId]);
+
+/** Returns the addresses without node ids, because another node may take over an address. */
+function addressesOf(servers: unknown): string[] {
+  try {
+    return resolveSeeds(servers).map(addressText);
+  } catch (error) {
+    throw new InvalidArgumentError((error as Error).message.replaceAll("nodes", "servers"), "servers");
+  }
+}

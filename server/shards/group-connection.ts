@@ -1,0 +1,97 @@
+import { StoppedError } from "../../service/internal.js";
+import type { GroupEnds, ShardGroup } from "../../shards/internal.js";
+import { RefusedError } from "../../transport/index.js";
+import { addressText } from "../address-text.js";
+import { Discovery } from "../discovery.js";
+import type { LinkOptions } from "../link.js";
+import { refusalOf } from "../local-end.js";
+import { Router } from "../router.js";
+import { resolveSeeds } from "../seeds.js";
+import { DEFAULT_GROUP } from "../settings.js";
+
+/**
+ * Calls are retried for this long before a refusal fails them. Meanwhile their router reads the shard map again: the group may have
+ * left, and another cluster may have its addresses now.
+ */
+const REFUSAL_GRACE_MS = 1000;
+
+/** The connections to the cluster of one group of a sharded store. They follow its members, and never give up on a group that is down. */
+export class GroupConnection {
+  readonly group: ShardGroup;
+  readonly discovery: Discovery;
+  readonly #options: LinkOptions;
+  readonly #onClose: () => void;
+  readonly #restoreListeners: (() => void)[] = [];
+  #refusedSinceMs: number | undefined;
+  #closing: Promise<void> | undefined;
+
+  /** `options` has the credentials, and the `clusterId` for a group that names none. @throws ConfigError for a malformed address. */
+  constructor(group: ShardGroup, options: LinkOptions, onClose: () => void) {
+    const { clusterId = options.clusterId } = group;
+    this.group = group;
+    this.#options = options;
+    this.#onClose = onClose;
+    this.discovery = new Discovery(resolveSeeds(group.servers), { ...options, clusterId });
+    this.discovery.onRestored(() => this.onRestored());
+  }
+
+  /** Returns the endpoints of the group's servers. Closing them closes this connection. */
+  ends(): GroupEnds {
+    const router = new Router(this.discovery, this.#options.runtime.clock);
+    const servers = router.servers(this.group.group ?? DEFAULT_GROUP, this.#fatalError);
+    const onRestored = (listener: () => void): void => void this.#restoreListeners.push(listener);
+    return Object.assign(servers, { onRestored, close: () => this.close() });
+  }
+
+  /** Tells the users of the endpoints that the group has lost their sessions and leases. */
+  onRestored(): void {
+    for (const listener of this.#restoreListeners) listener();
+  }
+
+  /**
+   * Whether the group was given by the addresses that its members advertise, as far as the addresses that answer show. A load
+   * balancer or a tunnel is not such an address.
+   */
+  get usesAdvertised(): boolean {
+    const met = this.discovery.seeds.filter(({ end }) => end.state().node !== null);
+    return met.length > 0 && met.every(({ address, end }) => end.state().node?.advertised === addressText(address));
+  }
+
+  /** Returns the addresses that the map should have for the group: those of its members if `usesAdvertised`, else the given ones. */
+  currentServers(): readonly string[] {
+    const { servers } = this.group;
+    const { listed } = this.discovery;
+    if (listed === null || !this.usesAdvertised) return servers;
+    const members = listed.members.flatMap((member) => (member.port === 0 ? [] : addressText(member)));
+    // Until the members have changed, an address that is not among them cannot be that of a removed node.
+    const kept = listed.generation === 0 ? servers : servers.filter((address) => members.includes(address));
+    return members.length === 0 ? servers : [...new Set([...kept, ...members])];
+  }
+
+  close(): Promise<void> {
+    this.#onClose();
+    return (this.#closing ??= this.discovery.close());
+  }
+
+  readonly #fatalError = (): Error | null => {
+    if (this.#closing !== undefined)
+      return new StoppedError(`the connection to group ${this.group.name} was closed before this call completed`);
+    const refusal = refusalOf(this.discovery.trustedEnds);
+    const nowMs = this.#options.runtime.clock.now();
+    this.#refusedSinceMs = refusal === null ? undefined : (this.#refusedSinceMs ?? nowMs);
+    if (refusal === null || nowMs - (this.#refusedSinceMs as number) < REFUSAL_GRACE_MS) return null;
+    return refusalBy(this.group, refusal);
+  };
+}
+
+/** Adds the group and the remedy to the refusal of a connection. */
+export function refusalBy({ name, servers }: ShardGroup, { reason, message }: RefusedError): RefusedError {
+  const advice =
+    reason === "cluster"
+      ? `name the group's clusterId when it joins (--group-cluster-id)`
+      : "all clusters of a store need the same secret, TLS authority and users";
+  return new RefusedError(
+    reason,
+    `group ${name} at ${servers.join(",")} refuses the connection: ${message}; ${advice}`,
+  );
+}

@@ -1,0 +1,93 @@
+import { KvraftError, type Clock, type TimerHandle } from "../../runtime/index.js";
+import type { MoveEvent } from "../../shards/internal.js";
+import type { Logger } from "../../transport/index.js";
+import type { Group } from "../group.js";
+import { AddressKeeper } from "./address-keeper.js";
+import type { StoreRoutes } from "./store-routes.js";
+
+export interface NodeMoverOptions {
+  readonly group: Group;
+  readonly routes: () => StoreRoutes;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Stops the mover for good. */
+  readonly signal: AbortSignal;
+}
+
+/** A mover that has failed starts again after this time. */
+const RESTART_MS = 5000;
+
+/** Runs the background mover while this node leads a group that holds a shard map. In any other group it sets no timer. */
+export class NodeMover {
+  readonly #options: NodeMoverOptions;
+  #running: AbortController | undefined;
+  #timer: TimerHandle | undefined;
+
+  constructor(options: NodeMoverOptions) {
+    this.#options = options;
+  }
+
+  start(): void {
+    const { group, signal, clock } = this.#options;
+    // Both events can arrive while a log entry is being applied, so the mover starts from a timer.
+    const check = (): void => this.#checkIn(0);
+    group.raft.onStateChange(check);
+    group.onShards(check);
+    signal.addEventListener("abort", () => {
+      if (this.#timer !== undefined) clock.clearTimeout(this.#timer);
+      this.#running?.abort();
+    });
+    check();
+  }
+
+  get #isWanted(): boolean {
+    const { group } = this.#options;
+    return group.holdsMap && group.isLeader && group.failure === null;
+  }
+
+  #checkIn(ms: number): void {
+    const { clock, signal } = this.#options;
+    if (signal.aborted || this.#isWanted === (this.#running !== undefined)) return;
+    this.#timer ??= clock.setTimeout(() => {
+      this.#timer = undefined;
+      if (this.#isWanted) return void (this.#running ??= this.#start());
+      this.#running?.abort();
+      this.#running = undefined;
+    }, ms);
+  }
+
+  #start(): AbortController {
+    const { group, routes, clock, logger } = this.#options;
+    const stop = new AbortController();
+    const { signal } = stop;
+    const fields = { group: group.name };
+    logger.info(fields, "the shard mover has started");
+    signal.addEventListener("abort", () => logger.info(fields, "the shard mover has stopped"));
+    const keeper = new AddressKeeper(routes(), clock, logger);
+    const onEvent = (event: MoveEvent): void => {
+      logger[event.step === "blocked" ? "warn" : "info"]({ ...fields, ...event }, describeStep(event));
+      keeper.notice(event.to);
+    };
+    Promise.all([routes().controller().run({ signal, onEvent }), keeper.run(signal)]).catch((err: unknown) => {
+      if (signal.aborted && err instanceof KvraftError) return;
+      // A damaged map must not stop the node, which may also serve shards.
+      logger.error({ ...fields, err }, "the shard mover has failed, and will start again");
+      stop.abort();
+      if (this.#running === stop) this.#running = undefined;
+      this.#checkIn(RESTART_MS);
+    });
+    return stop;
+  }
+}
+
+function describeStep({ step, shard, from, to, problem }: MoveEvent): string {
+  const texts: Record<MoveEvent["step"], string> = {
+    recorded: from === null ? `is being created in group ${to}` : `begins to move from group ${from} to ${to}`,
+    frozen: `is frozen in group ${from}`,
+    installed: `is installed in group ${to}`,
+    published: `now belongs to group ${to}`,
+    dropped: `is deleted from group ${from}`,
+    blocked: `cannot move to group ${to}: ${problem}`,
+  };
+  return `shard ${shard} ${texts[step]}`;
+}

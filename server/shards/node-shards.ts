@@ -1,0 +1,39 @@
+// Connects a node's parts to its duties in a sharded store: the mover, and the admission of groups.
+
+import { optionsForGroup } from "../client-options.js";
+import { KvClient } from "../connect.js";
+import type { LinkOptions } from "../link.js";
+import type { NodeParts } from "../node-parts.js";
+import type { UserRecord } from "../users.js";
+import { admitGroup } from "./admission.js";
+import { NodeMover } from "./node-mover.js";
+import type { Admission, AdmitRequest } from "./protocol.js";
+
+/** Returns the settings with which a node calls other clusters. The node secret or a node's certificate makes it an operator there. */
+export function linkOptionsOf({ config: { clusterId, secret, tls }, transportOptions }: NodeParts): LinkOptions {
+  return { ...transportOptions, clusterId, secret, tls };
+}
+
+/** Lets each key/value group run a mover whenever it holds a shard map and this node leads it. */
+export function startMovers(parts: NodeParts): void {
+  const { runtime, logger, shutdown: signal } = parts;
+  for (const group of parts.listed.values()) {
+    if (group.kv === null) continue;
+    new NodeMover({ group, routes: () => parts.clients.routesOf(group), clock: runtime.clock, logger, signal }).start();
+  }
+}
+
+export function admitOnNode(
+  parts: NodeParts,
+  [mapGroup, group, dryRun]: AdmitRequest,
+  users: () => Promise<readonly UserRecord[]>,
+): Promise<Admission> {
+  const context = {
+    routes: parts.clients.routesOf(parts.group(mapGroup)),
+    clock: parts.runtime.clock,
+    connectTo: () => new KvClient(optionsForGroup(linkOptionsOf(parts), group)),
+    users: parts.users === null ? null : users,
+    signal: parts.shutdown,
+  };
+  return admitGroup(context, group, dryRun);
+}

@@ -1,0 +1,76 @@
+import { closeWithin } from "../../runtime/index.js";
+import type { Clerk } from "../../kvraft/internal.js";
+import { ClosedError, type CallRouter } from "../../service/internal.js";
+import { createMap, makeMapClerk, makeRouter, ShardController } from "../../shards/internal.js";
+import type { GroupEnds, ShardGroup, ShardOptions } from "../../shards/internal.js";
+import type { LinkOptions } from "../link.js";
+import { GroupConnection } from "./group-connection.js";
+
+export interface StoreRoutesOptions extends Pick<ShardOptions, "maxBytes" | "onWaiting"> {
+  /** The credentials and settings for the connections to other clusters. */
+  readonly link: LinkOptions;
+  /** Returns the endpoints of the group that may hold the shard map. */
+  readonly servers: () => GroupEnds;
+}
+
+const MAP_CLOSE_MS = 500;
+
+/** The routes of a client or a node to a shard map and to the groups in it. Nothing is opened before it is needed. */
+export class StoreRoutes {
+  readonly #options: StoreRoutesOptions;
+  readonly #connections = new Set<GroupConnection>();
+  readonly #mapRestoreListeners: (() => void)[] = [];
+  #map: Clerk | undefined;
+  #isClosed = false;
+
+  constructor(options: StoreRoutesOptions) {
+    this.#options = options;
+  }
+
+  /** Connects to a group's cluster. The connection is closed with these routes at the latest. @throws ClosedError */
+  open(group: ShardGroup): GroupConnection {
+    if (this.#isClosed) throw new ClosedError();
+    const onClose = (): void => void this.#connections.delete(connection);
+    const connection: GroupConnection = new GroupConnection(group, this.#options.link, onClose);
+    this.#connections.add(connection);
+    return connection;
+  }
+
+  controller(): ShardController {
+    return new ShardController(this.#shardOptions());
+  }
+
+  /** Creates the router of some clerks. `onRestored` gets a test for the keys whose leases a restored group has lost. */
+  router(onRestored: (isLost: (key: string) => boolean) => void): CallRouter {
+    return makeRouter({ ...this.#shardOptions(), onRestored });
+  }
+
+  /** Makes the group the holder of a shard map. @throws GroupInUseError, VersionError */
+  createMap(name: string, limits: Parameters<typeof createMap>[2]): Promise<void> {
+    const { link, servers } = this.#options;
+    return createMap({ name, servers: [] }, { runtime: link.runtime, endsOf: servers }, limits);
+  }
+
+  /** Handles a restore of the map's cluster. A backup covers the whole store, so all its groups have lost their sessions. */
+  onRestored(): void {
+    for (const listener of this.#mapRestoreListeners) listener();
+    for (const connection of this.#connections) connection.onRestored();
+  }
+
+  /** Closes all connections. Calls that still use them fail with STOPPED. */
+  async close(timeoutMs = MAP_CLOSE_MS): Promise<void> {
+    this.#isClosed = true;
+    const closing = Array.from(this.#connections, (connection) => connection.close());
+    if (this.#map !== undefined) closing.push(closeWithin(this.#map, timeoutMs));
+    await Promise.all(closing);
+  }
+
+  #shardOptions(): ShardOptions {
+    if (this.#isClosed) throw new ClosedError();
+    const { link, servers, ...given } = this.#options;
+    const settings = { ...given, runtime: link.runtime };
+    const onRestored = (listener: () => void): void => void this.#mapRestoreListeners.push(listener);
+    this.#map ??= makeMapClerk(Object.assign(servers(), { onRestored }), settings);
+    return { ...settings, map: this.#map, endsOf: (group) => this.open(group).ends() };
+  }
+}

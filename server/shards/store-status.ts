@@ -1,0 +1,101 @@
+// Pure functions that combine the shard map and two rounds of the groups' reports into the status of a sharded store.
+
+import { targetOf, type GroupSample, type ShardMapState, type ShardReport } from "../../shards/internal.js";
+
+/** Sizes and rates. Each is null if the group has not replied, and the rates are also null without a sample. */
+export interface ShardFigures {
+  readonly keys: number | null;
+  readonly bytes: number | null;
+  readonly writesPerSecond: number | null;
+  readonly readsPerSecond: number | null;
+}
+
+export interface ShardStatus extends ShardFigures {
+  readonly shard: number;
+  readonly owner: string | null;
+  readonly epoch: number;
+  /** The target of the move that has begun, or null. */
+  readonly to: string | null;
+  /** The group that the shard is moving to or should move to, or null if it is where it belongs. */
+  readonly target: string | null;
+  readonly problem: string | null;
+  /** Whether the shard takes at least 10 calls a second, and over four times the mean of the other shards. */
+  readonly isHot: boolean;
+}
+
+export interface ShardGroupStatus extends ShardFigures {
+  readonly name: string;
+  readonly servers: readonly string[];
+  /** The shards that the group owns. */
+  readonly shards: readonly number[];
+  /** Whether the group has left the newest configuration, but still owns or receives a shard. */
+  readonly isLeaving: boolean;
+  /** The reason why the group has not replied, or null. */
+  readonly error: string | null;
+}
+
+/** The status of a sharded store. */
+export interface ShardsStatus {
+  /** The number of the newest configuration, and of the newest that all shards have reached. */
+  readonly number: number;
+  readonly current: number;
+  /** Whether a backup keeps moves from beginning. */
+  readonly isPaused: boolean;
+  readonly groups: readonly ShardGroupStatus[];
+  readonly shards: readonly ShardStatus[];
+}
+
+const HOT_FACTOR = 4;
+const MIN_HOT_RATE = 10;
+const FIGURES = ["keys", "bytes", "writesPerSecond", "readsPerSecond"] as const;
+
+/** `later` has the reports that were requested `elapsedMs` after `first`, or is null if no rates are wanted. */
+export function statusOf(
+  state: ShardMapState,
+  first: readonly GroupSample[],
+  later: readonly GroupSample[] | null,
+  elapsedMs: number,
+): ShardsStatus {
+  const figures = state.placements.map(({ shard, owner, epoch }): ShardFigures => {
+    const find = (samples: readonly GroupSample[] | null): ShardReport | undefined => {
+      const { report } = samples?.find(({ group }) => group.name === owner?.name) ?? {};
+      return report?.shards.find((each) => each.shard === shard && each.epoch === epoch && each.state !== "gone");
+    };
+    const [before, after] = [find(first), find(later)];
+    const rate = (field: "revision" | "reads"): number | null => {
+      // Each server counts its own reads, so the count can fall when the leader changes.
+      const count = before && after ? after[field] - before[field] : -1;
+      return count < 0 ? null : Math.round((1000 * count) / elapsedMs);
+    };
+    const { keys = null, bytes = null } = after ?? before ?? {};
+    return { keys, bytes, writesPerSecond: rate("revision"), readsPerSecond: rate("reads") };
+  });
+  const loads = figures.map(({ writesPerSecond, readsPerSecond }) => (writesPerSecond ?? 0) + (readsPerSecond ?? 0));
+  const total = sum(loads);
+  const shards = state.placements.map((placement): ShardStatus => {
+    const { shard, owner, epoch, to, problem } = placement;
+    const load = loads[shard] as number;
+    const target = targetOf(state, placement)?.name ?? null;
+    return {
+      ...{ shard, owner: owner?.name ?? null, epoch, to: to?.name ?? null, target, problem: target && problem },
+      ...(figures[shard] as ShardFigures),
+      isHot: load >= MIN_HOT_RATE && load * (loads.length - 1) > HOT_FACTOR * (total - load),
+    };
+  });
+  const groups = first.map(({ group: { name, servers }, error }): ShardGroupStatus => {
+    const owned = shards.filter(({ owner }) => owner === name);
+    const totals = FIGURES.map((field) => {
+      const isKnown = error === null && (later !== null || field === "keys" || field === "bytes");
+      return [field, isKnown ? sum(owned.map((each) => each[field] ?? 0)) : null] as const;
+    });
+    return {
+      ...{ name, servers, shards: owned.map(({ shard }) => shard) },
+      ...(Object.fromEntries(totals) as Record<keyof ShardFigures, number | null>),
+      isLeaving: !state.config.groups.some((group) => group.name === name),
+      error,
+    };
+  });
+  return { number: state.config.number, current: state.current, isPaused: state.isPaused, groups, shards };
+}
+
+const sum = (numbers: readonly number[]): number => numbers.reduce((total, each) => total + each, 0);

@@ -1,0 +1,81 @@
+import { KvraftError } from "../../runtime/index.js";
+import { NotShardedError, type ShardGroup } from "../../shards/internal.js";
+import type { NodeStatus } from "../status.js";
+import { isSameUser, removeUser, setUser, type UserCommand, type UserRecord } from "../users.js";
+import type { ClusterShards } from "./cluster-shards.js";
+
+/** The parts of a client of one cluster that this file needs. */
+export interface UsersClient {
+  readonly users: {
+    read(timeoutMs: number): Promise<{ readonly users: readonly UserRecord[]; readonly status: NodeStatus }>;
+    apply(command: UserCommand, timeoutMs: number): Promise<unknown>;
+  };
+  readonly shards: Pick<ClusterShards<UsersClient>, "groups" | "connectTo">;
+  close(): Promise<void>;
+}
+
+/** A user as all clusters should have it. A null record removes the user. */
+export interface UserChange {
+  readonly name: string;
+  readonly record: UserRecord | null;
+  readonly timeoutMs: number;
+  /** Whether to change no cluster unless all reply. */
+  readonly needsAll: boolean;
+}
+
+/**
+ * Applies a change to the other clusters of the sharded stores whose maps are in the cluster with these statuses. If there is no
+ * map, it sends no request. `clientOf` returns a new client of one of that cluster's groups. Returns whether a cluster was changed.
+ * @throws KvraftError naming the groups that were missed.
+ */
+export async function spreadUser(
+  change: UserChange,
+  statuses: readonly NodeStatus[],
+  clientOf: (group: string) => UsersClient,
+): Promise<boolean> {
+  const entries = statuses.flatMap(({ groups }) => Object.entries(groups));
+  let isChanged = false;
+  for (const name of new Set(entries.flatMap(([each, { sharding }]) => (sharding?.hasMap ? each : [])))) {
+    const home = clientOf(name);
+    try {
+      isChanged = (await spreadInStore(change, home)) || isChanged;
+    } finally {
+      await home.close();
+    }
+  }
+  return isChanged;
+}
+
+async function spreadInStore({ name, record, timeoutMs, needsAll }: UserChange, home: UsersClient): Promise<boolean> {
+  const missed: { readonly place: string; readonly error: KvraftError }[] = [];
+  const note = (place: string) => (error: unknown) => {
+    if (!(error instanceof KvraftError)) throw error;
+    if (!(error instanceof NotShardedError) && error.code !== "NO_SUCH_USER") missed.push({ place, error });
+  };
+  const { store, groups = [] } =
+    (await home.shards.groups({ timeoutMs }).catch(note("the groups in the shard map"))) ?? {};
+  const clusters = groups.map((group) => ({ place: placeOf(group), client: home.shards.connectTo(group) }));
+  try {
+    const needsChange = async ({ client }: (typeof clusters)[number]): Promise<boolean> => {
+      const { users, status } = await client.users.read(timeoutMs);
+      // The caller changes the map's cluster itself, even if that cluster also holds shards.
+      if (Object.values(status.groups).some(({ sharding }) => sharding?.hasMap && sharding.store === store))
+        return false;
+      const known = users.find((user) => user.name === name);
+      return record === null ? known !== undefined : !isSameUser(record, known);
+    };
+    const needs = await Promise.all(clusters.map((cluster) => needsChange(cluster).catch(note(cluster.place))));
+    const stale = needsAll && missed.length > 0 ? [] : clusters.filter((_, i) => needs[i]);
+    const command = record === null ? removeUser(name) : setUser(record);
+    await Promise.all(stale.map(({ place, client }) => client.users.apply(command, timeoutMs).catch(note(place))));
+    const [first] = missed;
+    if (first === undefined) return stale.length > 0;
+    const places = missed.map(({ place, error }) => `${place} (${error.message})`).join(", ");
+    const what = `the change of user "${name}" has not reached ${places}`;
+    throw new KvraftError(first.error.code, `${what}; repeat it once all clusters of the store reply`);
+  } finally {
+    await Promise.all(clusters.map(({ client }) => client.close()));
+  }
+}
+
+const placeOf = ({ name, servers }: ShardGroup): string => `group ${name} at ${servers.join(",")}`;
