@@ -83,6 +83,7 @@ export function groupsOf({
   return new Map(groups.map((group) => [group.name, group]));
 }
 
+// eslint-disable-next-line typescript/no-unnecessary-type-parameters -- each key of the map has its own type
 const parse = <T>(entry: Entry | null | undefined): T | undefined =>
   entry ? (JSON.parse(String(entry.value)) as T) : undefined;
 const put = (key: string, value: unknown): TxnOp => ["put", key, JSON.stringify(value)];

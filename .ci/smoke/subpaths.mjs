@@ -9,6 +9,7 @@ const promised = {
   "kvraft/paxos": ["makePaxos", "makePaxosKV", "startAcceptor", "Acceptor", "Proposer", "compareBallots"],
   "kvraft/service": ["startService", "Client"],
   "kvraft/kvraft": ["startKVServer", "makeClerk"],
+  "kvraft/shards": ["startShardServer", "makeShardClerk", "ShardController", "rebalance"],
   "kvraft/labs": ["makeService", "Channel", "encode", "decode"],
   "kvraft/server": ["openStore", "startNode", "connect", "openStorage", "PaxosNode", "PaxosClient"],
   "kvraft/sim": [

@@ -10,7 +10,7 @@ import { forSeeds } from "./seeds.js";
 export const SHARDS = 4;
 
 /** Sees each call of a client to a group, and decides whether and when to `send` it. */
-export type Tap = (group: string, method: string, args: any, send: () => Promise<any>) => Promise<any>;
+export type Tap = (group: string, method: string, args, send) => ReturnType<typeof send>;
 
 /** A shard map and the groups "a", "b" and "c", of three servers each. Only "a" has joined at first. */
 export class ShardScene {

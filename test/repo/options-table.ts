@@ -7,6 +7,7 @@ import { makeRaft, Persister } from "../../raft/index.js";
 import type { Runtime } from "../../runtime/index.js";
 import * as server from "../../server/index.js";
 import * as service from "../../service/index.js";
+import * as shards from "../../shards/index.js";
 import * as sim from "../../sim/index.js";
 import * as labs from "../../tools/labs/index.js";
 
@@ -71,6 +72,8 @@ const paxosConfig = { nodes, myid: 1, enableDataPersistence: false };
 const ofRecorder = () => ({ title: "test", servers: 1, clients: 0 });
 const onlyRuntime = (runtime: Runtime) => ({ runtime });
 
+const ofShards = (runtime: Runtime) => ({ map: kv.makeClerk(ends(runtime), { runtime }), endsOf: () => [], runtime });
+
 const store = (runtime: Runtime) => server.openStore({ runtime });
 const client = (runtime: Runtime) => server.connect(ofConnect(runtime));
 const inTransaction =
@@ -127,6 +130,15 @@ export const TABLE: Record<string, Row> = {
     kv.makeRsm,
   ),
   ...methods("Rsm", (runtime) => kv.startRsm(ofRsm(runtime)).rsm, { submit: [1], read: [nothing] }),
+
+  startShardServer: withRequired(ofServer, shards.startShardServer),
+  makeShardClerk: withRequired(ofShards, shards.makeShardClerk),
+  "new ShardController": withRequired(ofShards, (options) => new shards.ShardController(options)),
+  ...methods("ShardController", (runtime) => new shards.ShardController(ofShards(runtime)), {
+    ...{ init: [shards.firstConfig()], propose: [shards.firstConfig()], changeTo: [shards.firstConfig()] },
+    ...{ query: [0], current: [], state: [], resume: [], run: [], whilePaused: [nothing] },
+    ...{ admit: [{ name: "a", servers: ["a"] }], reports: [{}] },
+  }),
 
   startService: withRequired(ofService, service.startService),
   "new ReplicatedService": withRequired(ofService, (options) => new service.ReplicatedService(options)),

@@ -103,7 +103,7 @@ describe("the state machine of a group with shards", () => {
     const chunks = group.snapshot();
     write([OpKind.put, "1/k", "new"]);
     const restored = new GroupStore();
-    restored.restore(copies(chunks));
+    void restored.restore(copies(chunks));
     expect(restored.serving(1, 1).query("1/k")).toEqual(["old", 1]);
     expect([restored.slots.get(0), restored.enrollment]).toEqual([{ epoch: 1, state: "gone" }, group.enrollment]);
   });

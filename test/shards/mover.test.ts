@@ -50,7 +50,8 @@ describe("the mover", () => {
         const { clerk } = await fill(scene, 6);
         let [expected, isComplete] = ["", false];
         const late = [];
-        for (let requests = 0; !isComplete; requests++) {
+        for (let requests = 0; ; requests++) {
+          if (isComplete) break;
           const to = ["b", "c", "a"][requests % 3];
           await scene.propose("acme", to);
           const died = latch();
@@ -200,7 +201,7 @@ describe("the mover", () => {
       released.resolve();
       await moving;
       expect((await controller.state()).placements.map(({ to, epoch }) => [to, epoch])).toEqual(
-        Array(SHARDS).fill([null, 1]),
+        Array.from({ length: SHARDS }, () => [null, 1]),
       );
     }),
   );
@@ -214,7 +215,7 @@ describe("the mover", () => {
       const moving = scene.move("acme", "b", tap);
       await held;
       clock.setTimeout(release, 500);
-      let next;
+      let next = Promise.resolve();
       await scene.controller().whilePaused(async ({ placements }) => {
         expect(placements[shardOf("acme", SHARDS)].owner.name).toBe("b");
         await moving;
