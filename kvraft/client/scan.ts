@@ -83,11 +83,15 @@ class Cursor {
 }
 
 async function* merge(client: StoreClient, prefix: string, options: ListOptions): AsyncGenerator<readonly KeyValue[]> {
-  const all = Array.from(
-    { length: client.router?.shardCount ?? 0 },
-    (_, shard) => new Cursor(new PageReader(client, "scan", prefix, options), shard, options),
-  );
-  const hasRows = await Promise.all(all.map((cursor) => cursor.turnPage()));
+  const all: Cursor[] = [];
+  const hasRows: boolean[] = [];
+  // A router that has not read the map yet learns the number of shards with the first page of shard 0.
+  while (all.length < (client.router?.shardCount ?? 1)) {
+    const opened = all.length;
+    for (let shard = opened; shard < (client.router?.shardCount ?? 1); shard++)
+      all.push(new Cursor(new PageReader(client, "scan", prefix, options), shard, options));
+    hasRows.push(...(await Promise.all(all.slice(opened).map((cursor) => cursor.turnPage()))));
+  }
   // The cursor with the lowest key is the last one.
   const cursors = all.filter((_, shard) => hasRows[shard]).sort((a, b) => (a.key < b.key ? 1 : -1));
   let left = options.limit || Infinity;
