@@ -17,8 +17,9 @@ async function offered(...words: string[]): Promise<string[]> {
 
 test("bash completes commands, flags and the words that a flag takes", async () => {
   needs("shell");
-  expect(await offered("s")).toEqual(["sweep", "serve", "set", "status", "snapshot"]);
-  expect(await offered("cluster", "--s")).toEqual(["--size"]);
+  expect(await offered("s")).toEqual(["sweep", "serve", "set", "status", "snapshot", "shards"]);
+  expect(await offered("shards", "")).toEqual(["status", "init", "join", "leave", "move", "where"]);
+  expect(await offered("cluster", "--s")).toEqual(["--size", "--shard-groups"]);
   expect(await offered("rm", "--time")).toEqual(["--timeout"]);
   expect(await offered("cluster", "--engine", "")).toEqual(["raft", "paxos"]);
   expect(await offered("completion", "z")).toEqual(["zsh"]);

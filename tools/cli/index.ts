@@ -16,6 +16,7 @@ const FILES: readonly (readonly [commands: string, load: () => Promise<Add>])[] 
   ["lock elect", async () => (await import("./lock.js")).lockCommands],
   ["status transfer snapshot", async () => (await import("./operate.js")).operateCommands],
   ["member", async () => (await import("./member.js")).memberCommand],
+  ["shards", async () => (await import("./shards.js")).shardsCommand],
   ["user", async () => (await import("./user.js")).userCommand],
   ["backup", async () => (await import("./backup.js")).backupCommand],
   ["restore", async () => (await import("./restore.js")).restoreCommand],

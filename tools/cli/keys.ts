@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 
 import { InvalidArgumentError, TimeoutError, setting, integer, boolean } from "../../runtime/index.js";
-import type { Change, Entry } from "../../kvraft/internal.js";
+import { CrossFolderError, type Change, type Entry } from "../../kvraft/internal.js";
 import { decodeText } from "../../server/typed-files.js";
 import { cellOf, fieldOf, rowsOf } from "./cells.js";
 import { addCommand, readFlags, type Texts } from "./command.js";
@@ -45,23 +45,15 @@ export function keyCommands(program: Command, outside: Outside): void {
   };
 
   const list = async (
-    { client, limits }: ClientContext,
+    context: ClientContext,
     [prefix = ""]: readonly string[],
     texts: Texts,
   ): Promise<CommandResult> => {
     const { limit = Infinity, keysOnly } = readFlags(listFlags, texts);
-    const entries: Entry[] = [];
-    let [revision, more] = [0, true];
-    while (more && entries.length < limit) {
-      const page = await client.clerk.list(prefix, {
-        ...limits,
-        keysOnly,
-        limit: Math.min(limit - entries.length, PAGE_KEYS),
-        ...(entries.length > 0 && { at: revision, after: (entries.at(-1) as Entry).key }),
-      });
-      entries.push(...page.entries);
-      ({ revision, more } = page);
-    }
+    const { entries, revision, more } = await listPages(context, prefix, limit, keysOnly).catch((error: unknown) => {
+      if (!(error instanceof CrossFolderError)) throw error;
+      return scanShards(context, prefix, limit, keysOnly).catch(blame("list"));
+    });
     const json = { revision, entries: entries.map((entry) => jsonOf(entry, keysOnly)), more };
     if (entries.length === 0) return { json, text: `no key begins with "${prefix}"`, isNo: true };
     const rows = texts["json"] ? [] : entries.map(({ key, value }) => (keysOnly ? [key] : [key, value]));
@@ -120,6 +112,47 @@ export function keyCommands(program: Command, outside: Outside): void {
     },
     TXN_FOOTER,
   );
+}
+
+interface Listing {
+  readonly entries: readonly Entry[];
+  /** Null if the keys come from several shards, which have no common revision. */
+  readonly revision: number | null;
+  readonly more: boolean;
+}
+
+async function listPages(
+  { client, limits }: ClientContext,
+  prefix: string,
+  limit: number,
+  keysOnly: boolean,
+): Promise<Listing> {
+  const entries: Entry[] = [];
+  let [revision, more] = [0, true];
+  while (more && entries.length < limit) {
+    const page = await client.clerk.list(prefix, {
+      ...limits,
+      keysOnly,
+      limit: Math.min(limit - entries.length, PAGE_KEYS),
+      ...(entries.length > 0 && { at: revision, after: (entries.at(-1) as Entry).key }),
+    });
+    entries.push(...page.entries);
+    ({ revision, more } = page);
+  }
+  return { entries, revision, more };
+}
+
+/** Lists a prefix that spans the folders of a sharded store. One key beyond the limit shows whether there are more. */
+async function scanShards(
+  { client, limits }: ClientContext,
+  prefix: string,
+  limit: number,
+  keysOnly: boolean,
+): Promise<Listing> {
+  const entries: Entry[] = [];
+  const options = { ...limits, keysOnly, ...(limit < Number.MAX_SAFE_INTEGER && { limit: limit + 1 }) };
+  for await (const entry of client.clerk.scan(prefix, options)) entries.push(entry);
+  return { entries: entries.slice(0, limit), revision: null, more: entries.length > limit };
 }
 
 async function watch(

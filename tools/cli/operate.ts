@@ -150,9 +150,22 @@ export function describe(samples: readonly Sample[], columns = Infinity): string
       if (group.failure !== null) notes.push(`node ${id}: group ${name} has stopped: ${group.failure}`);
     }
   }
+  notes.push(...shardingNotes(samples));
   const wide = table(rows);
   if (wide.split("\n").every(({ length }) => length <= columns)) return [wide, ...notes].join("\n");
   const [headings = []] = rows;
   const narrow = rows.map((row) => row.filter((_, i) => NARROW.has(headings[i] as string)));
   return [table(narrow), ...notes].join("\n");
+}
+
+/** The table shows one cluster, which a reader could take for the whole of a sharded store. */
+function shardingNotes(samples: readonly Sample[]): Set<string> {
+  const parts = samples.flatMap(({ status }) => Object.values(status?.groups ?? {}).flatMap((g) => g.sharding ?? []));
+  return new Set(
+    parts.map(({ hasMap, name }) =>
+      hasMap
+        ? 'this cluster holds a shard map; "kvraft shards" shows the whole store'
+        : `this cluster is group ${name} of a sharded store; see "kvraft shards" at its map`,
+    ),
+  );
 }
