@@ -29,6 +29,7 @@ const simulated: TestUserConfig = {
 const FULL_SOAK_ONLY = [
   ...["directory", "disk", "kill", "links", "pause"].map((name) => `test/system/crash-${name}.test.ts`),
   "test/system/holders.test.ts",
+  "test/system/shard-moves.test.ts",
   "test/kvraft/memory.test.ts",
   "test/kvraft/scale.test.ts",
   "test/mutants/search.test.ts",
