@@ -26,6 +26,10 @@ import type { WatchOptions } from "./watch.js";
  *
  * A write that exceeds the cluster's limits changes nothing, and rejects with `ValueTooLargeError` (`VALUE_TOO_LARGE`) or
  * `StoreFullError` (`STORE_FULL`).
+ *
+ * A sharded store places each key by its folder, the text before its first "/". Revisions and tokens then compare only within a
+ * folder, and a call that would span folders rejects with `CrossFolderError` (`CROSS_FOLDER`). A write rejects with
+ * `GroupLeftError` (`GROUP_LEFT`) if its group was switched off before it replied.
  */
 export interface Clerk {
   /**
@@ -142,6 +146,7 @@ export interface Clerk {
    * Returns the keys that start with `prefix` at one revision, sorted as JavaScript compares strings. Without `limit` it returns
    * all of them; {@link Clerk.scan} needs less memory. `more` says whether `limit` has left any out.
    * @throws CompactedError if revision `at` has been compacted, or if the range keeps changing faster than it can be read.
+   * @throws CrossFolderError in a sharded store, unless `prefix` names a folder, as "users/" does.
    *
    * @example
    * ```ts
@@ -155,6 +160,9 @@ export interface Clerk {
   /**
    * Yields the keys that start with `prefix` at one revision, in order. It holds one page of about 1 MiB at a time, and `timeoutMs`
    * limits the wait for each page. The loop may be slow, and may change the keys that it has received.
+   *
+   * In a sharded store, a prefix that spans folders merges all shards. It holds one page of each, reads each at its own revision,
+   * and refuses `at` and `onRevision`.
    * @throws CompactedError from the iterator, if the revision has been compacted and a key that was still to come has changed. With
    * `limit` or `at`, or in cluster version 1, the compaction alone is enough.
    *
@@ -167,6 +175,7 @@ export interface Clerk {
   /**
    * Deletes all keys that start with `prefix` in one revision, and returns how many there were. `from` (inclusive) and
    * `before` (exclusive) narrow the range.
+   * @throws CrossFolderError in a sharded store, unless `prefix` names a folder, as "users/" does.
    *
    * @example
    * ```ts
@@ -182,6 +191,7 @@ export interface Clerk {
    *
    * Once `body` has used a key, this clerk's later writes to that key wait for the transaction, unless `body` awaits something
    * other than `tx` for 100 ms. Transactions that keep conflicting queue up on a lock under `locks/KEY/`.
+   * @throws CrossFolderError in a sharded store, unless all keys are in one folder.
    *
    * @example
    * ```ts
@@ -198,6 +208,7 @@ export interface Clerk {
   /**
    * Atomically runs `then` if all comparisons hold, and `otherwise` if not, like etcd's `Txn`. {@link Clerk.transaction} is
    * built on this primitive. Each list may have up to 1,024 elements.
+   * @throws CrossFolderError in a sharded store, unless all keys are in one folder.
    *
    * @example
    * ```ts
@@ -220,6 +231,7 @@ export interface Clerk {
    * resumes automatically after a failover or a lost connection. It starts at revision `from`, by default the next one.
    * Leaving the loop ends it, and closing the clerk ends the loop without an error.
    * @throws CompactedError from the iterator, if a revision that the watch needs has been compacted.
+   * @throws CrossFolderError from the iterator in a sharded store, unless `prefix` names a folder, as "config/" does.
    *
    * @example
    * ```ts
@@ -233,7 +245,8 @@ export interface Clerk {
   watch(prefix: string, options?: WatchOptions): AsyncIterable<Changes>;
   /**
    * Grants a lease, and renews it automatically until it is released, the clerk is closed or the process dies. All keys
-   * attached to the lease are then deleted in one revision.
+   * attached to the lease are then deleted in one revision. A sharded store requires the option `folder`, and the lease then
+   * holds only keys of that folder.
    *
    * @example
    * ```ts
