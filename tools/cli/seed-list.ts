@@ -3,14 +3,15 @@ import { ENGINES, type EngineName } from "../sweep/index.js";
 
 /**
  * Parses a list of regression seeds and returns those for `engine`. Each line has the engine (omitted for Raft), the seed, and a
- * description of the bug that it found. Empty lines and comments after # are ignored.
+ * description of the bug that it found. The lines for a sharded sweep begin with "shards". Empty lines and comments after # are ignored.
  * @throws InvalidArgumentError naming the line
  */
-export function parseSeedList(text: string, engine: EngineName = "raft"): number[] {
+export function parseSeedList(text: string, engine: EngineName = "raft", isSharded = false): number[] {
   const seeds: number[] = [];
   for (const [i, line] of text.split("\n").entries()) {
-    const all = line.replace(/#.*/, "").trim();
-    if (all === "") continue;
+    const whole = line.replace(/#.*/, "").trim();
+    if (whole === "") continue;
+    const all = whole.replace(/^shards\s+/, "");
     const [name = ""] = all.split(/\s/);
     const isNamed = name in ENGINES;
     const words = isNamed ? all.slice(name.length).trim() : all;
@@ -20,7 +21,7 @@ export function parseSeedList(text: string, engine: EngineName = "raft"): number
       throw new InvalidArgumentError(`line ${i + 1} must begin with an integer seed, not "${first}"`);
     }
     if (words === first) throw new InvalidArgumentError(`line ${i + 1}: describe the bug that seed ${seed} found`);
-    if ((isNamed ? name : "raft") === engine) seeds.push(seed);
+    if ((isNamed ? name : "raft") === engine && (all !== whole) === isSharded) seeds.push(seed);
   }
   return seeds;
 }

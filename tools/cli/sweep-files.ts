@@ -63,8 +63,9 @@ export async function keepResults(
     writeText(join(dir, SUMMARY), `${JSON.stringify(summary, null, 2)}\n`);
     for (const { seed, violation } of failures) {
       const plan = planOf(seed, drawing);
-      const { engine, nodes } = drawing;
-      const base = join(dir, `${engine === "raft" ? "" : `${engine}-`}${nodes ? "nodes-" : ""}seed-${seed}`);
+      const { engine, nodes, shards } = drawing;
+      const mode = nodes ? "nodes-" : shards ? "shards-" : "";
+      const base = join(dir, `${engine === "raft" ? "" : `${engine}-`}${mode}seed-${seed}`);
       writePlan(`${base}.json`, plan);
       // A run that never ends cannot be recorded, and one that crashed its worker would crash this thread too.
       if (violation?.rule === STUCK || violation?.seq === 0) continue;

@@ -1,6 +1,7 @@
 import {
   describeChange,
   describeScaleLoads,
+  describeShards,
   describeViolation,
   type FaultKind,
   type Outcome,
@@ -15,6 +16,7 @@ export function describePlan(plan: Plan): string {
   const flags = (["preVote", "checkQuorum", "leaseReads"] as const).filter((name) => raft[name]).join(" ");
   const snapshots = kv.maxRaftState < 0 ? "no snapshots" : `snapshots from ${kv.maxRaftState} bytes`;
   return [
+    ...describeShards(plan),
     `${servers} servers${engine === "raft" ? "" : ` of ${engine}`}`,
     `${clients.length} clients`,
     `${operations} operations`,
@@ -40,8 +42,14 @@ export function failureLine({ seed, violation }: Outcome, plan: Plan, code: stri
   return `FAILED seed ${seed} of ${code} [${describePlan(plan)}] ${what} | replay: ${replayCommand(plan)}`;
 }
 
-export function replayCommand({ engine = "raft", nodes, seed }: Pick<Plan, "engine" | "nodes" | "seed">): string {
-  return `npx kvraft sweep ${engine === "raft" ? "" : `--engine ${engine} `}${nodes ? "--nodes " : ""}--replay ${seed}`;
+export function replayCommand({
+  engine = "raft",
+  nodes,
+  seed,
+  shards,
+}: Pick<Plan, "engine" | "nodes" | "seed" | "shards">): string {
+  const mode = nodes ? "--nodes " : shards ? "--shards " : "";
+  return `npx kvraft sweep ${engine === "raft" ? "" : `--engine ${engine} `}${mode}--replay ${seed}`;
 }
 
 /** Returns a line that says that shrinking stopped early, or "" if it finished. `before` is the original plan. */

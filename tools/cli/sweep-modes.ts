@@ -15,12 +15,14 @@ const MODES: Readonly<Record<string, readonly Mode[]>> = {
   shrink: ["--shrink"],
   engine: ["a sweep", "--replay", "--shrink"],
   nodes: ["a sweep", "--replay", "--shrink"],
+  shards: ["a sweep", "--replay", "--shrink"],
 };
 
 /** Pairs of mutually exclusive options. --inspect needs a recording, and --check-determinism does not make one. */
 const CONFLICTS = [
   ["shrink", "replay"],
   ["today", "from"],
+  ["shards", "nodes"],
   ["inspect", "checkDeterminism"],
 ] as const;
 

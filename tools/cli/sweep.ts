@@ -9,7 +9,7 @@ import type { Command } from "commander";
 import { checkWritable, recordLines, recordPlan, writeInspector, writeText } from "../inspector/index.js";
 import { InvalidArgumentError, KvraftError, nonEmpty, oneOf, setting, integer, boolean } from "../../runtime/index.js";
 import type { Resolved } from "../../runtime/index.js";
-import { ENGINE_NAMES, testOfPlan, type EngineName, type Outcome, type Plan } from "../sweep/index.js";
+import { ENGINE_NAMES, testOfPlan, type Outcome, type Plan } from "../sweep/index.js";
 import { checkPlanRun, planOf, programOf, shrinkPlan, sweep, type Drawing } from "../sweep/runner/index.js";
 import { decodeText } from "../../server/typed-files.js";
 import { addCommand, readFlags } from "./command.js";
@@ -30,6 +30,7 @@ const SEEDS_A_DAY = 1e6;
 const sweepFlags = {
   engine: setting(oneOf(ENGINE_NAMES), "raft", "<name>", "consensus algorithm"),
   nodes: setting(boolean, false, "", "run whole nodes over simulated connections; takes about four times as long"),
+  shards: setting(boolean, false, "", "run sharded stores whose shards move between groups"),
   seeds: setting(integer(1, MAX_SEEDS), 1000, "<number>", "number of seeds"),
   from: setting(integer(0, Number.MAX_SAFE_INTEGER - MAX_SEEDS), 1, "<seed>", "first seed"),
   today: setting(boolean, false, "", "derive the first seed from today's date (UTC)"),
@@ -37,7 +38,7 @@ const sweepFlags = {
     nonEmpty,
     undefined,
     "<file>",
-    'first run the seeds in this file, one per line: "SEED why" or "paxos SEED why"',
+    'first run the seeds in this file, one per line: "[shards] [paxos] SEED why"',
   ),
   workers: setting(integer(1, MAX_WORKERS), availableParallelism(), "<number>", "number of threads"),
   seconds: setting(integer(1, 1e6), undefined, "<seconds>", "start no more seeds after this time"),
@@ -80,8 +81,8 @@ export function sweepCommand(program: Command, outside: Outside): void {
 }
 
 async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<number> {
-  const { checkDeterminism, coverage, dir, engine, nodes, json, maxFailures, seeds, workers } = flags;
-  const also = flags.also === undefined ? [] : readSeedList(flags.also, engine);
+  const { checkDeterminism, coverage, dir, engine, nodes, shards, json, maxFailures, seeds, workers } = flags;
+  const also = flags.also === undefined ? [] : readSeedList(flags.also, flags);
   await makeFolder("--dir", dir);
   const firstSeed = flags.today ? seedOfToday() : flags.from;
   const code = codeName();
@@ -103,6 +104,7 @@ async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<numb
       ...{
         engine,
         nodes,
+        shards,
         checkDeterminism,
         seeds: all(),
         count,
@@ -123,7 +125,7 @@ async function sweepMany(flags: SweepFlags, { out, err }: Outside): Promise<numb
     });
     progress.clear();
     const rates = { seconds, seedsPerSecond: tally.seeds / seconds, warmSeedsPerSecond: warmRate };
-    const head = { code, engine, nodes, firstSeed, count: seeds, workers, checkDeterminism, ...rates };
+    const head = { code, engine, nodes, shards, firstSeed, count: seeds, workers, checkDeterminism, ...rates };
     const summary = { ...head, ...tally.toJson(), ...(unreached !== null && { unreachedCode: unreached }) };
     const unwritten = await keepResults(dir, flags, summary, tally.failures, (seed, file) =>
       err(`seed ${seed}: open ${file} in a browser to see what happened\n`),
@@ -218,7 +220,7 @@ function verdict({ seed, violation, hash, events, simulatedMs, operations, unans
   return `seed ${seed} violated "${violation.rule}" at ${(violation.atMs / 1000).toFixed(3)} s (#${violation.seq}): ${violation.message}\n${figures}`;
 }
 
-function readSeedList(file: string, engine: EngineName): number[] {
+function readSeedList(file: string, { engine, shards }: Drawing): number[] {
   let text: string;
   try {
     text = decodeText(readFileSync(file));
@@ -226,7 +228,7 @@ function readSeedList(file: string, engine: EngineName): number[] {
     throw new KvraftError("INVALID_ARGUMENT", `--also ${file} cannot be read: ${(cause as Error).message}`, { cause });
   }
   try {
-    return parseSeedList(text, engine);
+    return parseSeedList(text, engine, shards);
   } catch (cause) {
     throw new KvraftError("INVALID_ARGUMENT", `--also ${file}: ${(cause as Error).message}`, { cause });
   }

@@ -22,13 +22,14 @@ export type {
   ServerView,
 } from "./cluster/observer.js";
 export { ENGINES } from "./cluster/engine.js";
-export { MARKS, PAXOS_MARKS, type Mark, type PaxosMark } from "./marks.js";
+export { MARKS, PAXOS_MARKS, SHARD_MARKS, type Mark, type PaxosMark } from "./marks.js";
 export { generateShow, type ShowOptions } from "./plan/show.js";
 export type { MakeProgram, MemberCommands, MembersReport, Program, ProgramWatch } from "./cluster/program.js";
 export { INVARIANTS, type Invariant } from "./invariant-list.js";
 export { logChanges, storedLog } from "./invariants/logs.js";
 export type { ScenarioName } from "./plan/scenarios.js";
 export { runPlan, runSeed, type RunOptions } from "./run.js";
+export { describeShards, generateShardedPlan } from "./shards/generate.js";
 export { testOfPlan } from "./plan/test-text.js";
 export { keepGuard } from "../../sim/internal.js";
 export { Nemesis } from "./cluster/nemesis.js";

@@ -35,6 +35,13 @@ export const INVARIANTS = {
   etcdWrites: "an etcd write returns its own result",
   etcdReads: "an etcd read shows one revision, and no stale one",
   etcdWatches: "an etcd watch misses and repeats nothing",
+  // For sharded stores.
+  shardOwner: "a shard is served by at most one group, and is whole in at least one",
+  shardWrites: "a move loses, repeats and reorders no write",
+  shardRevisions: "no revision, version or token of a shard goes back",
+  shardWatch: "a watch sees each change once through a move",
+  shardLease: "no lease of a shard ends early",
+  shardLimits: "limits bound a whole group",
   // For scenarios without faults.
   elections: "no election without need",
   slowest: "no operation takes long",

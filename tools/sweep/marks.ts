@@ -87,7 +87,41 @@ export const MARKS = {
   twoLeaders: "two servers believed that they lead, in different terms",
 } as const;
 
-export type Mark = keyof typeof MARKS;
+/** The rare states of a sharded store. A sharded sweep counts these instead of the engine's. */
+export const SHARD_MARKS = {
+  shardMoved: "a shard moved to another group",
+  movedBack: "a shard returned to a group that had it before",
+  manyParts: "a shard travelled in more than three parts",
+  writeMoved: "a write reached a group that no longer served its shard",
+  retryAfterFreeze: "the old owner's session answered a retry after the freeze",
+  sourceLeaderChanged: "the source got a new leader during a copy",
+  targetLeaderChanged: "the target got a new leader during a copy",
+  arrivingRestored: "a snapshot with an arriving shard was restored",
+  frozenRestored: "a snapshot with a frozen shard was restored",
+  attemptSuperseded: "a part of a superseded attempt was refused",
+  attemptReplaced: "a new attempt replaced the parts of an earlier one",
+  lateInstall: "a part arrived after its shard had been installed",
+  historyDiffered: "two servers had different histories of a frozen shard",
+  moveBlocked: "a move found no capacity at its target",
+  diedBeforeRequest: "a mover died before it sent a request",
+  diedDuringRequest: "a mover died with a request in flight",
+  "diedAfter.recorded": "a mover died after it had recorded a move",
+  "diedAfter.frozen": "a mover died after the freeze",
+  "diedAfter.installed": "a mover died after the install",
+  "diedAfter.published": "a mover died after it had published the new owner",
+  "diedAfter.dropped": "a mover died after the drop",
+  moverStalled: "a mover was paused or cut off, and continued later",
+  leaseMoved: "a lease that its owner renews moved with its shard",
+  ttlMoved: "a running TTL moved with its shard",
+  watchMoved: "one watch saw changes before and after a move",
+  scanMoved: "a shard moved during a scan",
+  switchedOff: "a group was switched off after it had left",
+  switchedOn: "a group that had been switched off joined again",
+  groupLeft: "a write in doubt failed with GROUP_LEFT",
+  groupFull: "a write was refused because of its group's limits",
+} as const;
+
+export type Mark = keyof typeof MARKS | keyof typeof SHARD_MARKS;
 
 /** The marks that Paxos can reach too. For Paxos, read "term" as "ballot". */
 const SHARED = [

@@ -1,3 +1,6 @@
+import { SimulationDeadlock, SimulationTimeout } from "../../sim/internal.js";
+import { INVARIANTS } from "./invariant-list.js";
+
 export interface Violation {
   /** A short, stable name of the violated invariant. See `INVARIANTS`. */
   readonly rule: string;
@@ -26,6 +29,14 @@ export interface Outcome {
   readonly unanswered: number;
   /** How often each fault class was injected (`fault.<kind>`) and each rare state was reached. */
   readonly coverage: Readonly<Record<string, number>>;
+}
+
+/** Returns the violation for an error with which `simulate` has rejected: a deadlock, or an unexpected error. */
+export function violationOf(error: unknown, atMs: number, seq: number): Violation {
+  const isHang = error instanceof SimulationDeadlock || error instanceof SimulationTimeout;
+  const message = error instanceof Error ? error.message : String(error);
+  const isInvariant = (error as { code?: string }).code === "INVARIANT";
+  return { rule: INVARIANTS[isHang ? "hang" : isInvariant ? "invariant" : "error"], message, atMs, seq };
 }
 
 /** Formats a violation as one line. */

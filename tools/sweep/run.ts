@@ -1,13 +1,6 @@
 import { STREAM_TIMEOUT_MS } from "../../kvraft/internal.js";
 import { InvalidArgumentError } from "../../runtime/index.js";
-import {
-  checkLinearizable,
-  simulate,
-  SimulationDeadlock,
-  SimulationTimeout,
-  type Pace,
-  type SimRuntime,
-} from "../../sim/internal.js";
+import { checkLinearizable, simulate, type Pace, type SimRuntime } from "../../sim/internal.js";
 import type { Intervention, ClusterAction } from "./cluster/actions.js";
 import { Budget } from "./plan/budget.js";
 import { Coordination } from "./workload/coordination.js";
@@ -23,9 +16,10 @@ import { hasCoordination } from "./plan/scale.js";
 import { leftOver } from "./invariants/left-over.js";
 import { hashBytes } from "./hash.js";
 import type { HistoryEvent } from "../../sim/internal.js";
-import type { Outcome, Violation } from "./outcome.js";
+import { violationOf, type Outcome, type Violation } from "./outcome.js";
 import type { MakeProgram, Program } from "./cluster/program.js";
-import { INVARIANTS, type Invariant } from "./invariant-list.js";
+import type { Invariant } from "./invariant-list.js";
+import { ShardedRun } from "./shards/run.js";
 import { Upgrades } from "./cluster/upgrades.js";
 import { SimulatedCluster } from "./cluster/simulated-cluster.js";
 
@@ -67,7 +61,7 @@ export function runSeed(seed: number, options?: RunOptions): Promise<Outcome> {
  * the run; a violation is part of the outcome. Equal plans give equal outcomes and hashes, even if they run concurrently.
  */
 export async function runPlan(plan: Plan, options: RunOptions = {}): Promise<Outcome> {
-  const run = new Run(plan, options);
+  const run = plan.shards === undefined ? new Run(plan, options) : new ShardedRun(plan, plan.shards, options);
   const { pace, signal } = options;
   let report = { traceHash: "", events: 0, virtualMs: 0 };
   /** An error thrown by an observer, which is not a violation. */
@@ -242,13 +236,8 @@ class Run {
     sim.fail("liveness", `${livenessMs} ms after healing, client ${waiting.client} waits for ${kind} ${key}${more}`);
   }
 
-  /** Whether all healed servers are running, and have applied everything that any of them has committed. */
   #isSettled(sim: SimulatedCluster): boolean {
-    const servers = sim.core.servers.map((i) => sim.cluster.machine(i).kv);
-    if (servers.some((kv) => kv?.isRestoring) || this.#upgrades?.isDone === false) return false;
-    const statuses = servers.map((kv) => kv?.raft.status());
-    const commitIndex = statuses[0]?.commitIndex;
-    return statuses.every((status) => status?.appliedIndex === commitIndex && status?.commitIndex === commitIndex);
+    return sim.hasConverged && this.#upgrades?.isDone !== false;
   }
 
   #judge(sim: SimulatedCluster, load: Load): void {
@@ -269,12 +258,7 @@ class Run {
   onError(error: unknown, atMs: number): void {
     const sim = this.#sim;
     if (sim === null) throw error;
-    if (sim.violation !== null) return;
-    const isHang = error instanceof SimulationDeadlock || error instanceof SimulationTimeout;
-    const message = error instanceof Error ? error.message : String(error);
-    const isInvariant = (error as { code?: string }).code === "INVARIANT";
-    const rule = INVARIANTS[isHang ? "hang" : isInvariant ? "invariant" : "error"];
-    this.#violation = { rule, message, atMs, seq: sim.hub.seq };
+    if (sim.violation === null) this.#violation = violationOf(error, atMs, sim.hub.seq);
   }
 
   outcome(report: { traceHash: string; events: number; virtualMs: number }): Outcome {

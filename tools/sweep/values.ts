@@ -21,7 +21,7 @@ export function valueOf(operation: Operation): string {
   return bytes === undefined || !hasMark(operation) ? value : padded(textOf(operation), bytes - 1) + MARK;
 }
 
-interface Written {
+export interface Written {
   readonly operation: Operation;
   /** The Clerk that wrote the string, and the write's position among its client's operations. */
   readonly clerk: string;
@@ -42,6 +42,13 @@ export class Values {
         else this.#written.set(textOf(operation), { operation, clerk: `${client}.${clerks}`, place });
       }
     }
+  }
+
+  /** Returns the planned write that has exactly this value, if there is one. */
+  writerOf(value: string): Written | undefined {
+    if (!value.endsWith(MARK)) return undefined;
+    const padAt = value.indexOf(PAD);
+    return this.#written.get(value.slice(0, padAt < 0 ? -1 : padAt));
   }
 
   /** A value without its padding. */

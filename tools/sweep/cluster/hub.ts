@@ -8,7 +8,7 @@ const TYPES: readonly ClusterEventType[] = [
   ...(["clockChanged", "failed", "diskHealth", "stepped", "released", "writing", "durable", "applied"] as const),
   ...(["paxosStepped", "paxosReleased", "wiped", "changeRequested", "membersChanged"] as const),
   ...(["snapshotTaken", "snapshotRestored", "stateHash", "invoked", "returned"] as const),
-  ...(["faultBegan", "faultEnded", "intervened", "reached", "phase", "violation"] as const),
+  ...(["faultBegan", "faultEnded", "intervened", "reached", "noted", "phase", "violation"] as const),
 ];
 
 /**

@@ -1,5 +1,5 @@
 import { concatBytes } from "../../../runtime/index.js";
-import { startKVServer, type KVServer, type WriteOp } from "../../../kvraft/internal.js";
+import { startKVServer, type KVServer, type KVServerOptions, type WriteOp } from "../../../kvraft/internal.js";
 import { batchesIn, joinChunks, NO_LIMITS, type Results, type Replicated } from "../../../service/internal.js";
 import { resolveReplicaConfig, type ReplicaState } from "../../../consensus/index.js";
 import { openStorage, withWrite, type DurableStorage, type Storage } from "../../../storage/index.js";
@@ -31,6 +31,8 @@ export interface MachineContext extends MembersContext {
   readonly network: LinkNetwork;
   /** The program to run, or null for the bare key/value server. */
   readonly program: Program | null;
+  /** Starts the bare server in place of `startKVServer`. */
+  readonly startServer?: ((options: KVServerOptions, machine: KvMachine) => KVServer) | undefined;
   /** Called when a server has created its consensus core. */
   readonly onCore: (server: number, state: CoreState) => void;
 }
@@ -168,7 +170,7 @@ export class KvMachine extends Machine {
     const { boot } = process;
     const { limits = [], historyBytes = 0, maxReplyBytes, snapshotPartMs: _, ...settings } = plan.kv;
     const own = limits[this.number] ?? NO_LIMITS;
-    const kv = startKVServer({
+    const options: KVServerOptions = {
       servers: process.servers.slice(0, this.isJoining ? undefined : plan.members?.first),
       me: this.number,
       ...(plan.members !== undefined && memberOptions(this.number, this.#context)),
@@ -190,7 +192,8 @@ export class KvMachine extends Machine {
       sessionIdleMs: plan.chaosMs / 4,
       ...settings,
       limits: { ...own, historyBytes },
-    });
+    };
+    const kv = this.#context.startServer?.(options, this) ?? startKVServer(options);
     this.kv = kv;
     process.serve(kv.service, kv.raft.service);
     this.#reportMembers(boot, kv);

@@ -29,6 +29,7 @@ export class Nemesis {
   readonly #hooks: HookWatch;
   readonly #active = new Map<number, { readonly fault: Fault; readonly end: () => void }>();
   #isOver = false;
+  #extra = 0;
 
   constructor(sim: SimulatedCluster) {
     this.#sim = sim;
@@ -44,6 +45,11 @@ export class Nemesis {
     for (const { atMs, server } of electionTimeouts) {
       if (atMs < chaosMs) clock.setTimeout(() => cluster.machine(server).endElectionTimeout(), atMs);
     }
+  }
+
+  /** Injects a fault that is not in the plan's list. */
+  inject(fault: Fault): void {
+    this.#begin(this.#sim.plan.faults.length + this.#extra++, fault);
   }
 
   /** Heals all active faults, and injects no more. */

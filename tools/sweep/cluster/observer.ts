@@ -94,6 +94,8 @@ export interface ClusterEvents {
   intervened: { readonly intervention: ClusterIntervention };
   /** A client that coordinates with others has come to a rare state. */
   reached: { readonly mark: Mark };
+  /** A step of a sharded store, or a fault in one of its other groups, in words. */
+  noted: { readonly text: string };
   phase: { readonly phase: "chaos" | "liveness" | "reading" | "settling" | "over" };
   violation: { readonly violation: Violation };
 }

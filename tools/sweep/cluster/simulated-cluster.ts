@@ -1,4 +1,6 @@
-import type { Clock } from "../../../runtime/index.js";
+import type { Clock, Runtime } from "../../../runtime/index.js";
+import type { KVServer, KVServerOptions } from "../../../kvraft/internal.js";
+import type { Link } from "../../../sim/internal.js";
 import { Cluster, LinkNetwork, type LinkConditions, type NetMessage, type SimRuntime } from "../../../sim/internal.js";
 import { Hub } from "./hub.js";
 import { KvMachine } from "./machine.js";
@@ -10,11 +12,22 @@ import type { CorePlan, Plan } from "../plan/plan.js";
 import { BareOperator } from "./bare-operator.js";
 import { NodeOperator } from "./node-operator.js";
 import type { Operator } from "./operator.js";
-import type { Program } from "./program.js";
+import type { ClerkMaker, Program } from "./program.js";
 
 const SECOND_MS = 1000;
 /** The polling interval while waiting for all servers to be admitted. */
 const LOOK_MS = 20;
+
+/** The sharded store of which a simulated cluster is one group. */
+export interface Sharding {
+  startServer(options: KVServerOptions, machine: KvMachine): KVServer;
+  /** Returns a factory of routed clerks, for the current boot of a client's host. */
+  makeClerks(client: number, runtime: Runtime): ClerkMaker;
+  /** Returns the links between a client and the servers of all groups. */
+  clientLinks(client: number): Link[];
+  /** Whether the plan explains a client's error that an unsharded store would not give. */
+  explains(error: unknown): boolean;
+}
 
 /** The simulated cluster of one run: its servers, its network, and the first violation. */
 export class SimulatedCluster implements ClusterState {
@@ -25,6 +38,8 @@ export class SimulatedCluster implements ClusterState {
   readonly interventions: Interventions;
   /** The program that the machines run, or null for the bare key/value server. */
   readonly program: Program | null;
+  /** Null if the store is not sharded. */
+  readonly sharding: Sharding | null;
   /** Changes the members, or null if the plan has fixed ones. */
   readonly operator: Operator | null;
   /** The final states of the servers. If the members change, they are known only after the chaos phase. */
@@ -36,8 +51,15 @@ export class SimulatedCluster implements ClusterState {
   #secondEndsAt = SECOND_MS;
   #secondBeganWith = 0;
 
-  constructor(plan: Plan, runtime: SimRuntime, observers: readonly ClusterObserver[], program: Program | null = null) {
+  constructor(
+    plan: Plan,
+    runtime: SimRuntime,
+    observers: readonly ClusterObserver[],
+    program: Program | null = null,
+    sharding: Sharding | null = null,
+  ) {
     this.program = program;
+    this.sharding = sharding;
     this.plan = plan;
     this.core = plan.core;
     this.runtime = runtime;
@@ -49,6 +71,7 @@ export class SimulatedCluster implements ClusterState {
     const network = this.#makeNetwork();
     const context = {
       ...{ runtime, plan, hub: this.hub, network, program },
+      startServer: sharding?.startServer.bind(sharding),
       desiredAt: (server: number) => this.operator?.desiredAt(server) ?? null,
       machineOf: (server: number) => this.cluster.machine(server),
       onError: (server: number, error: Error) => this.failBy(`server ${server}`, error),
@@ -69,10 +92,24 @@ export class SimulatedCluster implements ClusterState {
     return this.runtime.clock;
   }
 
+  /** Whether all healed servers are running, and have applied everything that any of them has committed. */
+  get hasConverged(): boolean {
+    const servers = this.core.servers.map((i) => this.cluster.machine(i).kv);
+    if (servers.some((kv) => kv?.isRestoring)) return false;
+    const statuses = servers.map((kv) => kv?.raft.status());
+    const commitIndex = statuses[0]?.commitIndex;
+    return statuses.every((status) => status?.appliedIndex === commitIndex && status?.commitIndex === commitIndex);
+  }
+
   /** Records a violation. The first one ends the run. */
   fail(rule: Invariant, message: string): void {
+    this.report(INVARIANTS[rule], message);
+  }
+
+  /** Like `fail`, with the invariant's text. */
+  report(rule: string, message: string): void {
     if (this.violation !== null) return;
-    this.violation = { rule: INVARIANTS[rule], message, atMs: this.clock.now(), seq: this.hub.seq };
+    this.violation = { rule, message, atMs: this.clock.now(), seq: this.hub.seq };
     this.hub.emit("violation", { violation: this.violation });
     this.#break();
   }

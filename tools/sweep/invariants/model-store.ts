@@ -87,6 +87,11 @@ export class ModelStore implements StateMachine<WriteOp, WriteResult> {
     this.rules = rules;
   }
 
+  /** Moves the store to another group, whose terms have nothing to do with the earlier ones. */
+  onMoved(): void {
+    this.#leaseTerm = 0;
+  }
+
   /** Keys sort by their bytes from cluster version 2 on. */
   #precedes(key: string, other: string): boolean {
     return this.rules < 2 ? key < other : bytesOf(key) < bytesOf(other);

@@ -8,10 +8,34 @@ import type { Invariant } from "../invariant-list.js";
 import { ModelStore } from "./model-store.js";
 
 /** The maximum rate difference between healthy clocks, which leases allow for. */
-const SPEEDS = 0.04;
+export const SPEEDS = 0.04;
+
+/** The true state of one store or shard, against which clients are checked. */
+export interface StoreModel {
+  readonly store: ModelStore;
+  /** The number of owners that a shard has had. */
+  readonly epoch?: number;
+  /** Whether some server's clock may have run faster than the simulation's since `atMs`. */
+  wasFastSince(atMs: number): boolean;
+}
+
+/** Tracks the servers of one cluster whose clocks run too fast, and when the last one did so or jumped ahead. */
+export class FastClocks implements ClusterObserver {
+  readonly #fast = new Set<number>();
+  #fastUntilMs = -Infinity;
+
+  wasFastSince(atMs: number): boolean {
+    return this.#fast.size > 0 || this.#fastUntilMs >= atMs;
+  }
+
+  clockChanged({ server, rate, jumpMs, atMs }: ClusterEventOf<"clockChanged">): void {
+    if (this.#fast.delete(server) || jumpMs > 0) this.#fastUntilMs = atMs;
+    if (rate > 1 + SPEEDS) this.#fast.add(server);
+  }
+}
 
 /** Applies the committed log to a model store, and so knows what happened, when, and what the results should be. */
-export class ReferenceModel implements ClusterObserver {
+export class ReferenceModel extends FastClocks implements StoreModel {
   readonly store = new ModelStore();
   readonly #sessions: Sessions<WriteOp, WriteResult>;
   readonly #fail: (rule: Invariant, message: string) => void;
@@ -21,23 +45,11 @@ export class ReferenceModel implements ClusterObserver {
   readonly #grants = new Map<Int64, { readonly atMs: number; readonly ttlMs: number }>();
   /** The time at which each term's leader was elected. */
   readonly #terms = new Map<number, number>();
-  /** Servers whose clocks run too fast, and when the last one did so or jumped ahead. */
-  readonly #fast = new Set<number>();
-  #fastUntilMs = -Infinity;
 
   constructor({ chaosMs, kv }: Plan, fail: (rule: Invariant, message: string) => void) {
+    super();
     this.#sessions = new Sessions(this.store, { idleMs: kv.sessionIdleMs ?? chaosMs / 4 });
     this.#fail = fail;
-  }
-
-  /** Whether some server's clock may have run faster than the simulation's since `atMs`. */
-  wasFastSince(atMs: number): boolean {
-    return this.#fast.size > 0 || this.#fastUntilMs >= atMs;
-  }
-
-  clockChanged({ server, rate, jumpMs, atMs }: ClusterEventOf<"clockChanged">): void {
-    if (this.#fast.delete(server) || jumpMs > 0) this.#fastUntilMs = atMs;
-    if (rate > 1 + SPEEDS) this.#fast.add(server);
   }
 
   stepped({ state, atMs }: ClusterEventOf<"stepped">): void {

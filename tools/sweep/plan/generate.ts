@@ -146,7 +146,7 @@ function firstAnswerMs(
 
 type Settings = ReturnType<typeof generateRaft>;
 
-function generateRaft(random: Random) {
+export function generateRaft(random: Random) {
   const heartbeatMs = random.int(70, 150);
   const electionTimeoutMinMs = heartbeatMs * random.int(2, 4);
   // The narrower the range of election timeouts, the more often votes are split.
@@ -168,7 +168,7 @@ function generateRaft(random: Random) {
   };
 }
 
-function generateKv(random: Random): Plan["kv"] {
+export function generateKv(random: Random): Plan["kv"] {
   return {
     maxRaftState: pick(random, [-1, 200, 400, 800, 2000]),
     maxSessions: chance(random, 0.15) ? 3 : 10_000,
@@ -178,7 +178,7 @@ function generateKv(random: Random): Plan["kv"] {
   };
 }
 
-function generateStorage(random: Random): Plan["storage"] {
+export function generateStorage(random: Random): Plan["storage"] {
   return {
     segmentBytes: pick(random, [1024, 2048, 8192]),
     recordBytes: pick(random, [60, 200, 1 << 20]),
@@ -186,7 +186,7 @@ function generateStorage(random: Random): Plan["storage"] {
   };
 }
 
-function generateDisk(random: Random): DiskPlan {
+export function generateDisk(random: Random): DiskPlan {
   const syncMs: Range = pick<Range>(random, [
     [0.1, 0.5],
     [0.5, 3],
@@ -204,7 +204,7 @@ function generateDisk(random: Random): DiskPlan {
   };
 }
 
-function generateNetwork(random: Random): Plan["network"] {
+export function generateNetwork(random: Random): Plan["network"] {
   const minMs = pick(random, [0.2, 1, 5]);
   const noticeMs = random.int(10, 300);
   return {
@@ -220,7 +220,7 @@ function generateNetwork(random: Random): Plan["network"] {
   };
 }
 
-function generateCore(random: Random, servers: number, mayBeDeaf: boolean): CorePlan {
+export function generateCore(random: Random, servers: number, mayBeDeaf: boolean): CorePlan {
   const order = shuffled(random, servers);
   const size = random.int((servers >>> 1) + 1, servers);
   const others = order.slice(size).map((left) => {

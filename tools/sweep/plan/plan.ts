@@ -6,6 +6,7 @@ import { fault } from "./faults.js";
 import { clientPlan, REVISED_KINDS, type OperationKind } from "./load.js";
 import { membersPlan } from "./members.js";
 import { hasCoordination, scaleLoads } from "./scale.js";
+import { shardsPlan } from "../shards/plan.js";
 import { watcher, worker } from "./workers.js";
 import { MOST_SERVERS, ms, range, rate, server, type Of } from "./shape.js";
 import { storageLimits } from "../../../storage/index.js";
@@ -129,24 +130,31 @@ const limits = allOf(
 );
 export type Limits = Of<typeof limits>;
 
+/** The fields in which the groups of a sharded store differ. */
+const groupFields = {
+  servers: integer(1, MOST_SERVERS),
+  /** Settings of the engine, whichever it is. */
+  raft: settings,
+  kv,
+  storage,
+  disk,
+  network,
+  /** The majority that is healed permanently after the chaos phase, and the final state (`fate`) of each other server. */
+  core,
+  /** In any order; times count from the start of the chaos phase. */
+  faults: listOf(fault, "faults"),
+};
+const group = allOf(groupFields);
+export type GroupPlan = Of<typeof group>;
+
 const plan = allOf(
   {
     seed: integer(),
-    servers: integer(1, MOST_SERVERS),
-    /** Settings of the engine, whichever it is. */
-    raft: settings,
-    kv,
-    storage,
-    disk,
-    network,
+    ...groupFields,
     /** After `chaosMs` all faults end. */
     chaosMs: ms,
-    /** The majority that is healed permanently after the chaos phase, and the final state (`fate`) of each other server. */
-    core,
     limits,
     clients: listOf(clientPlan, "clients"),
-    /** In any order; times count from the start of the run. */
-    faults: listOf(fault, "faults"),
     /** The user's actions on this run, each tied to an event. Usually empty. */
     interventions: listOf(intervention, "interventions"),
   },
@@ -172,6 +180,8 @@ const plan = allOf(
     members: membersPlan,
     /** The CPU speed. Default: computation takes no time. */
     processor,
+    /** If set, the store is sharded. The plan's own servers are group 0, which holds the shard map. */
+    shards: shardsPlan(group),
   },
 );
 
@@ -197,7 +207,9 @@ export function checkPlan(value: unknown): Plan {
       throw new InvalidArgumentError(`interventions[${i}] changes the members; give the plan a field \`members\``);
     }
   }
-  if (checked.kv.limits !== undefined && hasCoordination(checked)) {
+  if (checked.shards !== undefined) checkShards(checked, checked.shards);
+  const groups = [checked, ...(checked.shards?.groups ?? [])];
+  if (groups.some((each) => each.kv.limits !== undefined) && hasCoordination(checked)) {
     throw new InvalidArgumentError(
       "kv.limits cannot be checked together with workers, watchers or scale loads; remove one of them",
     );
@@ -213,13 +225,38 @@ export function checkPlan(value: unknown): Plan {
       `a client's ${needy.kind} can be checked only with revisions; set hasRevisions to true`,
     );
   }
-  // Progress is guaranteed only to a majority, and a server cannot be both healed and left faulty.
+  checkCore(checked, "core");
+  return checked;
+}
+
+/** Progress is guaranteed only to a majority, and a server cannot be both healed and left faulty. */
+function checkCore({ core: healed, servers }: GroupPlan, field: string): void {
   if (healed.servers.length <= servers / 2)
-    throw new InvalidArgumentError(`core.servers is not a majority of ${servers}`);
+    throw new InvalidArgumentError(`${field}.servers is not a majority of ${servers}`);
   const named = [...healed.servers, ...healed.others.map((other) => other.server)];
   const twice = named.find((one, i) => named.indexOf(one) < i);
-  if (twice !== undefined) throw new InvalidArgumentError(`core names server ${twice} twice`);
-  return checked;
+  if (twice !== undefined) throw new InvalidArgumentError(`${field} names server ${twice} twice`);
+}
+
+const NOT_SHARDED = ["nodes", "members", "far", "electionTimeouts", ...Object.keys(scaleLoads)];
+
+function checkShards(whole: Plan, { changes, count, first, groups, map }: NonNullable<Plan["shards"]>): void {
+  const other = NOT_SHARDED.find((name) => name in whole);
+  if (other !== undefined) throw new InvalidArgumentError(`${other} cannot be used with shards; remove one of them`);
+  if (whole.upgrades?.length !== 0)
+    throw new InvalidArgumentError("shards need the newest cluster version from the start; set upgrades to []");
+  for (const [i, each] of groups.entries()) {
+    const field = `shards.groups[${i}]`;
+    checkServers({ core: each.core, faults: each.faults }, field, integer(0, each.servers - 1));
+    checkCore(each, `${field}.core`);
+  }
+  const member = integer(map === "member" ? 0 : 1, groups.length);
+  if (first.length === 0) throw mustBe("shards.first", "a list of at least one group", first);
+  for (const [i, number] of first.entries()) member(number, `shards.first[${i}]`);
+  for (const [i, change] of changes.entries()) {
+    member(change.group, `shards.changes[${i}].group`);
+    if (change.type === "move") integer(0, count - 1)(change.shard, `shards.changes[${i}].shard`);
+  }
 }
 
 const NEED_REVISIONS: readonly OperationKind[] = REVISED_KINDS;

@@ -4,7 +4,7 @@ import { Session, type Profiler } from "node:inspector";
 export type RunCode = Readonly<Record<string, Uint8Array>>;
 
 /** The modules that run inside a simulated server or client. */
-const PRODUCT = /^(raft|paxos|consensus|service|kvraft|storage)\//;
+const PRODUCT = /^(raft|paxos|consensus|service|kvraft|shards|storage)\//;
 const ROOT = new URL("../../../", import.meta.url).href;
 
 // Coverage collection starts when this file is loaded, and covers all modules that are loaded later.

@@ -1,10 +1,13 @@
-import { generatePlan, runPlan, type EngineName, type MakeProgram, type Outcome, type Plan } from "../index.js";
+import { generatePlan, generateShardedPlan, runPlan } from "../index.js";
+import type { EngineName, MakeProgram, Outcome, Plan } from "../index.js";
 
 /** Selects which plans are generated from seeds. */
 export interface Drawing {
   readonly engine: EngineName;
   /** If true, the plans run on full nodes. */
   readonly nodes?: boolean | undefined;
+  /** If true, the plans are of sharded stores. */
+  readonly shards?: boolean | undefined;
 }
 
 /** Minimum disk bandwidth. A node considers its disk hung if one write takes longer than an election timeout. */
@@ -13,7 +16,8 @@ const LEAST_BYTES_PER_MS = 4 << 10;
 /** A client notices a cut link after two pings, and may just have begun an attempt that waits as long. */
 const NOTICE_CUT_MS = 4000;
 
-export function planOf(seed: number, { engine, nodes }: Drawing): Plan {
+export function planOf(seed: number, { engine, nodes, shards }: Drawing): Plan {
+  if (shards) return generateShardedPlan(seed, engine);
   const drawn = generatePlan(seed, engine);
   if (!nodes) return drawn;
   // A whole node serves etcd's API only on real sockets.

@@ -1,4 +1,4 @@
-import { ENGINES, type Outcome } from "../index.js";
+import { ENGINES, SHARD_MARKS, type Outcome } from "../index.js";
 import type { CheckOptions } from "./judge.js";
 import { runSeeds } from "./pool.js";
 import { Tally } from "./tally.js";
@@ -35,8 +35,8 @@ export interface Swept {
 /** Runs and judges the seeds. */
 export async function sweep(options: SweepOptions): Promise<Swept> {
   const { engine, count, maxFailures, onRun, seeds, signal } = options;
-  const tally = new Tally(ENGINES[engine].marks);
-  const code = options.watchesCode ? new CodeTally(engine) : null;
+  const tally = new Tally(options.shards ? SHARD_MARKS : ENGINES[engine].marks);
+  const code = options.watchesCode ? new CodeTally(engine, options.shards) : null;
   const enough = new AbortController();
   const timer = options.seconds < Infinity ? setTimeout(() => enough.abort(), options.seconds * 1000) : undefined;
   const begun = performance.now();

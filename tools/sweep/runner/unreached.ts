@@ -24,15 +24,18 @@ function isElsewhere(file: string, engine: EngineName): boolean {
 /** Merges the code coverage of several threads. */
 export class CodeTally {
   readonly #engine: EngineName;
+  readonly #isSharded: boolean;
   readonly #ran = new Map<string, Uint8Array>();
 
-  constructor(engine: EngineName) {
+  constructor(engine: EngineName, isSharded = false) {
+    this.#isSharded = isSharded;
     this.#engine = engine;
   }
 
   add(code: RunCode): void {
     for (const [file, ran] of Object.entries(code)) {
-      if (isElsewhere(file, this.#engine)) continue;
+      // The ordinary sweep covers the layers beneath shards/.
+      if (isElsewhere(file, this.#engine) || file.startsWith("shards/") !== this.#isSharded) continue;
       const known = this.#ran.get(file);
       if (known === undefined) this.#ran.set(file, ran);
       else for (let i = 0; i < ran.length; i++) (known[i] as number) |= ran[i] as number;

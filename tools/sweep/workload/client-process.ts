@@ -13,6 +13,8 @@ export class ClientProcess {
   readonly #wallClock: Pick<Runtime, "timeOfDay"> | undefined;
   clock: Clock;
   clerk: Clerk;
+  /** The runtime of the current boot. */
+  runtime!: Runtime;
   /** Resolves when this boot is over. */
   ended: Promise<void> = Promise.resolve();
   #end: () => void = () => {};
@@ -44,9 +46,11 @@ export class ClientProcess {
     this.boot++;
     const clock = this.#machineClock.beginLife();
     const runtime = { clock, random: forkRandom(this.#random, `life ${this.boot}`), ...this.#wallClock };
-    const { cluster, program } = this.#sim;
+    this.runtime = runtime;
+    const { cluster, program, sharding } = this.#sim;
     const ends = (): Clerk => makeClerk(cluster.clientEnds(this.#number), { runtime });
-    return [clock, program?.makeClerks(this.#host, runtime).make() ?? ends()];
+    const maker = sharding?.makeClerks(this.#number, runtime) ?? program?.makeClerks(this.#host, runtime);
+    return [clock, maker?.make() ?? ends()];
   }
 
   /** Kills the process and starts a new one. All work that the old one had in flight stops. */
@@ -79,8 +83,10 @@ export class ClientProcess {
 
   /** Partitions the process from all servers for `ms`. */
   cutOff(ms: number): void {
-    const { clock, cluster } = this.#sim;
-    const links = cluster.machines.flatMap(({ number }) => cluster.clientLinks(this.#number, number));
+    const { clock, cluster, sharding } = this.#sim;
+    const links =
+      sharding?.clientLinks(this.#number) ??
+      cluster.machines.flatMap(({ number }) => cluster.clientLinks(this.#number, number));
     for (const link of links) link.cut();
     clock.setTimeout(() => {
       for (const link of links) link.heal();

@@ -4,12 +4,15 @@ import type { Mark } from "../marks.js";
 import type { Resource } from "./resource.js";
 import type { Invariant } from "../invariant-list.js";
 import type { Transfers } from "../cluster/transfers.js";
-import type { ReferenceModel } from "../invariants/reference-model.js";
+import type { StoreModel } from "../invariants/reference-model.js";
 
 /** The state that workers and watchers share: the reference model to check against, and the callbacks for violations. */
 export interface WorkloadContext {
   readonly clock: Clock;
-  readonly model: ReferenceModel;
+  /** The model of a store that is not sharded. */
+  readonly model: StoreModel;
+  /** Returns the model of the store or shard that holds a key or a prefix. */
+  modelOf(key: string): StoreModel;
   readonly transfers: Transfers;
   /** Resolves when clients should stop pausing between operations. */
   readonly hurried: Promise<void>;
@@ -24,5 +27,5 @@ export interface WorkloadContext {
   /** Checks that a list shows all keys of one revision, which is not older than the request. */
   checkList(prefix: string, found: { before: number; revision: number; entries: readonly Entry[] }): void;
   /** Checks an error saying that revision `from` is compacted and that `oldest` is the oldest available one. */
-  checkCompacted(who: string, from: number, oldest: number): void;
+  checkCompacted(who: string, prefix: string, from: number, oldest: number): void;
 }

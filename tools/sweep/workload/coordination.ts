@@ -12,33 +12,50 @@ import type { Invariant } from "../invariant-list.js";
 import type { ScaleLoad } from "./scale-load.js";
 import { Transfers } from "../cluster/transfers.js";
 import type { ModelStore } from "../invariants/model-store.js";
-import { ReferenceModel } from "../invariants/reference-model.js";
+import { ReferenceModel, type StoreModel } from "../invariants/reference-model.js";
 import { WatchLoad } from "./watch-load.js";
 import { describe, Watching } from "./watching.js";
-import { Worker } from "./worker.js";
+import { COUNTER, Worker } from "./worker.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 
 const LOOK_MS = 20;
 
+/** The models of a store: one, or one for each shard. */
+export interface Models {
+  readonly all: readonly StoreModel[];
+  /** The bytes of history that each of them must keep. */
+  readonly historyBytes: number;
+  of(key: string): StoreModel;
+  /** The invariants under which a violation is reported instead of the usual ones. */
+  readonly rules?: Readonly<Partial<Record<Invariant, Invariant>>>;
+}
+
+function plainModels(sim: SimulatedCluster): Models {
+  const model = new ReferenceModel(sim.plan, (rule, message) => sim.fail(rule, message));
+  sim.hub.add(model);
+  return { all: [model], historyBytes: sim.plan.kv.historyBytes ?? 0, of: () => model };
+}
+
 /** Runs the clients that use locks, watches and transactions, and checks what they observe. */
 export class Coordination implements WorkloadContext {
   readonly clock: Clock;
-  readonly model: ReferenceModel;
+  readonly model: StoreModel;
   readonly transfers = new Transfers();
   readonly hurried: Promise<void>;
   readonly #sim: SimulatedCluster;
+  readonly #models: Models;
   readonly #resources = new Map<string, Resource>();
   readonly #workers: readonly Worker[];
   readonly #watchers: readonly Watching[];
   readonly #loads: ScaleLoad[] = [];
   #isCalm = false;
 
-  constructor(sim: SimulatedCluster, hurried: Promise<void>) {
+  constructor(sim: SimulatedCluster, hurried: Promise<void>, models = plainModels(sim)) {
     const { clients, etcdLoad, expiryLoad, jobLoad, queueLoad, watchLoad, workers = [], watchers = [] } = sim.plan;
     this.#sim = sim;
     this.clock = sim.clock;
-    this.model = new ReferenceModel(sim.plan, this.fail);
-    sim.hub.add(this.model);
+    this.#models = models;
+    this.model = models.of("");
     this.hurried = hurried.then(() => void (this.#isCalm = true));
     // The host numbers of the ordinary clients, and of the final reader, come first.
     let host = clients.length + 1;
@@ -52,11 +69,16 @@ export class Coordination implements WorkloadContext {
     if (etcdLoad) this.#loads.push(new EtcdLoad(this, sim, etcdLoad, process(), host));
   }
 
-  readonly fail = (rule: Invariant, message: string): void => this.#sim.fail(rule, message);
+  readonly fail = (rule: Invariant, message: string): void =>
+    this.#sim.fail(this.#models.rules?.[rule] ?? rule, message);
   readonly isCalm = (): boolean => this.#isCalm;
 
+  modelOf(key: string): StoreModel {
+    return this.#models.of(key);
+  }
+
   failBy(who: string, error: unknown): void {
-    this.#sim.failBy(who, error);
+    if (this.#sim.sharding?.explains(error) !== true) this.#sim.failBy(who, error);
   }
 
   mark(mark: Mark): void {
@@ -66,7 +88,7 @@ export class Coordination implements WorkloadContext {
   resource(name: string, places: number): Resource {
     let resource = this.#resources.get(name);
     if (resource === undefined) {
-      this.#resources.set(name, (resource = new Resource(name, places, this.model, this.fail)));
+      this.#resources.set(name, (resource = new Resource(name, places, this.modelOf(`${name}/`), this.fail)));
     }
     return resource;
   }
@@ -80,7 +102,7 @@ export class Coordination implements WorkloadContext {
   /** Describes what the workload still waits for, or is null. */
   get missing(): string | null {
     for (const { missing } of this.#loads) if (missing !== null) return missing;
-    const passing = [...this.model.store.items.values()].find(({ lease }) => lease !== 0);
+    const passing = this.#models.all.flatMap(({ store }) => [...store.items.values()]).find(({ lease }) => lease !== 0);
     if (passing !== undefined) return `${passing.key} has a time to live, and is still there`;
     return this.#watchers.map(({ missing }) => missing).find((missing) => missing !== null) ?? null;
   }
@@ -93,12 +115,12 @@ export class Coordination implements WorkloadContext {
     for (const load of this.#loads) await load.finish?.();
     while (this.missing !== null) await this.clock.sleep(LOOK_MS);
     for (const one of [...this.#watchers, ...this.#loads]) one.stop?.();
-    const problem = this.transfers.check(this.model.store);
+    const problem = this.transfers.check(this.modelOf(COUNTER).store);
     if (problem !== null) this.fail("transactions", problem);
   }
 
   checkList(prefix: string, found: { before: number; revision: number; entries: readonly Entry[] }): void {
-    const { store } = this.model;
+    const { store } = this.modelOf(prefix);
     const { before, revision, entries } = found;
     if (revision < before || revision > store.revision) {
       return this.fail("lists", `a list shows revision ${revision}, asked for after ${before} of ${store.revision}`);
@@ -111,9 +133,9 @@ export class Coordination implements WorkloadContext {
     this.fail("lists", `"${prefix}" at ${revision} shows ${own[place] ?? "nothing"} in place of ${expected[place]}`);
   }
 
-  checkCompacted(who: string, from: number, oldest: number): void {
-    const { store } = this.model;
-    const { historyBytes = 0 } = this.#sim.plan.kv;
+  checkCompacted(who: string, prefix: string, from: number, oldest: number): void {
+    const { store } = this.modelOf(prefix);
+    const { historyBytes } = this.#models;
     const said = `${who} asks for revision ${from}, and is told that the oldest is ${oldest}`;
     if (oldest <= from || oldest > store.revision + 1) return this.fail("watchOldest", said);
     const bytes = bytesSince(store, oldest - 1);

@@ -1,4 +1,5 @@
 import { AbortError, forkRandom, hashString, TimeoutError, type Clock, type Random } from "../../../runtime/index.js";
+import type { KvraftError } from "../../../runtime/index.js";
 import { EntryKind } from "../../../service/internal.js";
 import { Clerks, SessionExpiredError, StoreFullError, ValueTooLargeError } from "../../../kvraft/internal.js";
 import type { Clerk, Transaction } from "../../../kvraft/internal.js";
@@ -158,10 +159,10 @@ class Client {
   }
 
   #makeClerks(): void {
-    const { cluster, program } = this.#load.sim;
+    const { cluster, program, sharding } = this.#load.sim;
     const runtime = { clock: this.#clock, random: forkRandom(this.#random, "clerk") };
     const sharing = (): ClerkMaker => new Clerks(cluster.clientEnds(this.#number), { runtime });
-    this.#maker = program?.makeClerks(this.#host, runtime) ?? sharing();
+    this.#maker = sharding?.makeClerks(this.#number, runtime) ?? program?.makeClerks(this.#host, runtime) ?? sharing();
     this.#clerks = Array.from({ length: CLERKS }, () => this.#maker.make());
   }
 
@@ -310,10 +311,12 @@ class Client {
 
   #onError(open: Open, error: unknown): void {
     const { sim, wasFull } = this.#load;
-    if (sim.plan.kv.limits !== undefined && isRefusal(error)) {
+    const isExplained = sim.sharding?.explains(error) === true;
+    if (isRefusal(error) && (sim.plan.kv.limits !== undefined || isExplained)) {
       if (error.maybeApplied) sim.fail("errorFate", `client ${this.#number}: a refused write may have happened`);
       return this.#end(open, "fail");
     }
+    if (isExplained) return this.#end(open, (error as KvraftError).maybeApplied ? "info" : "fail");
     const isLimit = error instanceof TimeoutError || error instanceof AbortError;
     if (!isLimit && !(error instanceof SessionExpiredError)) return sim.failBy(`client ${this.#number}`, error);
     const problem = isLimit ? limitProblem(open.operation, sim.clock.now() - open.atMs, error.maybeApplied) : null;

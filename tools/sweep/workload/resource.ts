@@ -1,6 +1,6 @@
 import type { Lock } from "../../../kvraft/internal.js";
 import type { ClientProcess } from "./client-process.js";
-import type { ReferenceModel } from "../invariants/reference-model.js";
+import type { StoreModel } from "../invariants/reference-model.js";
 import type { Invariant } from "../invariant-list.js";
 
 interface Holder {
@@ -19,13 +19,13 @@ interface Holder {
 export class Resource {
   readonly #prefix: string;
   readonly #places: number;
-  readonly #model: ReferenceModel;
+  readonly #model: StoreModel;
   readonly #fail: (rule: Invariant, message: string) => void;
   readonly #tokens = new Set<number>();
   #highest = 0;
   #holders: Holder[] = [];
 
-  constructor(name: string, places: number, model: ReferenceModel, fail: (rule: Invariant, message: string) => void) {
+  constructor(name: string, places: number, model: StoreModel, fail: (rule: Invariant, message: string) => void) {
     this.#prefix = `locks/${name}/`;
     this.#places = places;
     this.#model = model;
@@ -93,7 +93,7 @@ export class Resource {
  * Whether a lease that was granted after `sinceMs` may have expired without its owner knowing: either the owner is or just
  * was paused, or a leader's clock ran faster than leases allow for.
  */
-export function mayNotKnow(process: ClientProcess, model: ReferenceModel, sinceMs: number): boolean {
+export function mayNotKnow(process: ClientProcess, model: StoreModel, sinceMs: number): boolean {
   return process.isAsleep || process.wokeAtMs >= sinceMs || model.wasFastSince(sinceMs);
 }
 

@@ -98,7 +98,7 @@ export class WatchLoad implements ScaleLoad {
       }
     } catch (error) {
       if (!(error instanceof CompactedError)) throw error;
-      return this.#all.checkCompacted(name, at + 1, error.oldest);
+      return this.#all.checkCompacted(name, prefix, at + 1, error.oldest);
     }
     this.#all.checkList(prefix, { before: at, revision: at, entries });
   }

@@ -3,6 +3,7 @@ import { CompactedError, type Changes, type Entry } from "../../../kvraft/intern
 import type { ClientProcess } from "./client-process.js";
 import type { WorkloadContext } from "./context.js";
 import type { WatcherPlan } from "../plan/workers.js";
+import type { StoreModel } from "../invariants/reference-model.js";
 import { changesOf } from "../invariants/model-store.js";
 
 /**
@@ -14,6 +15,7 @@ export class Watching {
   readonly #name: string;
   readonly #plan: WatcherPlan;
   readonly #process: ClientProcess;
+  readonly #model: StoreModel;
   #over = new AbortController();
   #isOver = false;
   #iterator: AsyncIterator<Changes> | undefined;
@@ -25,6 +27,7 @@ export class Watching {
   /** `after`: it begins with the revision after this one, whatever the plan says. */
   constructor(all: WorkloadContext, name: string, plan: WatcherPlan, process: ClientProcess, after?: number) {
     this.#all = all;
+    this.#model = all.modelOf(plan.prefix);
     this.#name = name;
     this.#plan = plan;
     this.#process = process;
@@ -54,7 +57,7 @@ export class Watching {
   /** Stops the watcher once it has caught up. Describes the events that it still lacks, or is null. */
   get missing(): string | null {
     const { prefix } = this.#plan;
-    const next = this.#told < 0 ? undefined : this.#all.model.store.next(prefix, this.#told);
+    const next = this.#told < 0 ? undefined : this.#model.store.next(prefix, this.#told);
     return next === undefined ? null : `${this.#name} of "${prefix}" waits for revision ${next.revision}`;
   }
 
@@ -70,14 +73,20 @@ export class Watching {
     this.#over = new AbortController();
     const { signal } = this.#over;
     const from = this.#told + 1;
-    if (from === 0) this.#begunAt = this.#all.model.store.revision;
+    if (from === 0) this.#begunAt = this.#model.store.revision;
     else if (from > 1) this.#all.mark("watchResumed");
     const options = { signal, ...(from > 0 && { from }), ...(hearsProgress && { progress: true }) };
+    /** The shard's epoch when this watch received its last change. */
+    let epoch: number | undefined;
     try {
       const iterator = (this.#iterator = clerk.watch(prefix, options)[Symbol.asyncIterator]());
       for await (const item of { [Symbol.asyncIterator]: () => iterator }) {
         if (this.#process.boot !== boot) return;
         this.#check(item);
+        if (item.changes.length > 0) {
+          if (epoch !== undefined && epoch !== this.#model.epoch) this.#all.mark("watchMoved");
+          ({ epoch } = this.#model);
+        }
         if (paceMs > 0 && !this.#all.isCalm()) await this.#pause(clock, paceMs);
       }
     } catch (error) {
@@ -93,12 +102,12 @@ export class Watching {
   /** Handles a compaction: the events before `oldest` are lost, and the watch resumes there. */
   #onCompacted(oldest: number): void {
     this.#all.mark("watchCompacted");
-    this.#all.checkCompacted(this.#name, Math.max(this.#told, 0) + 1, oldest);
+    this.#all.checkCompacted(this.#name, this.#plan.prefix, Math.max(this.#told, 0) + 1, oldest);
     this.#told = oldest - 1;
   }
 
   #check({ revision, changes }: Changes): void {
-    const { store } = this.#all.model;
+    const { store } = this.#model;
     const { prefix } = this.#plan;
     const fail = (message: string): void =>
       this.#all.fail(

@@ -1,5 +1,6 @@
 import { AbortError, TimeoutError } from "../../../runtime/index.js";
 import { CompactedError, LeaseEndedError, type Entry, type Lock, type Transaction } from "../../../kvraft/internal.js";
+import { folderOf } from "../../../shards/internal.js";
 import type { ClientProcess } from "./client-process.js";
 import type { WorkloadContext } from "./context.js";
 import { ACCOUNTS, type Task, type WorkerPlan } from "../plan/workers.js";
@@ -100,9 +101,10 @@ export class Worker {
   /** Puts keys with a lease. They must exist until the lease says that it may end. */
   async #attach(task: Of<"attach">): Promise<void> {
     const { keys, ttlMs, holdMs } = task;
-    const { model } = this.#all;
+    const [first = ""] = keys;
+    const model = this.#all.modelOf(first);
     const { clerk, clock } = this.#process;
-    const lease = await clerk.lease({ ...limitOf(task), ttlMs });
+    const lease = await clerk.lease({ ...limitOf(task), ttlMs, folder: folderOf(first) });
     const sinceMs = this.#all.clock.now() - ttlMs;
     const check = (missing: string | undefined): void => {
       if (missing === undefined || lease.signal.aborted || mayNotKnow(this.#process, model, sinceMs)) return;
@@ -162,7 +164,7 @@ export class Worker {
   async #list(task: Of<"list">): Promise<void> {
     const { prefix, limit } = task;
     const { clerk } = this.#process;
-    const { store } = this.#all.model;
+    const { store } = this.#all.modelOf(prefix);
     const before = store.revision;
     const entries: Entry[] = [];
     let page = await clerk.list(prefix, { ...limitOf(task), limit });
@@ -174,7 +176,7 @@ export class Worker {
         page = await clerk.list(prefix, { ...limitOf(task), limit, after, at: revision });
       } catch (error) {
         if (!(error instanceof CompactedError)) throw error;
-        return this.#all.checkCompacted(`worker ${this.#number}`, revision + 1, error.oldest);
+        return this.#all.checkCompacted(`worker ${this.#number}`, prefix, revision + 1, error.oldest);
       }
       entries.push(...page.entries);
     }

@@ -1,0 +1,235 @@
+import { forkRandom, SeededRandom, type Random } from "../../../runtime/index.js";
+import { firstConfig, joinGroups, leaveGroups, moveShard } from "../../../shards/internal.js";
+import { generateFaults, type Fault } from "../plan/faults.js";
+import { generateCore, generateDisk, generateNetwork, generateRaft, generateStorage } from "../plan/generate.js";
+import { generateClient, MIXES, withRevisedKinds, type ClientPlan } from "../plan/load.js";
+import type { EngineName, GroupPlan, Plan } from "../plan/plan.js";
+import { chance, pick, shuffled } from "../plan/random.js";
+import { faultContextOf } from "../plan/scenarios.js";
+import { ACCOUNTS, generateWatchers, generateWorkers, PASSING } from "../plan/workers.js";
+import { groupName, MOVE_STEPS, type MoverFault, type MoverPlan, type ShardChange, type Strike } from "./plan.js";
+
+/** The choices that all groups of a run share. */
+interface Setting {
+  readonly chaosMs: number;
+  /** The fraction of an ordinary plan's faults that each group gets. With all of them in every group, few moves would end. */
+  readonly faultRate: number;
+  readonly hasClockFaults: boolean;
+  readonly hasLimits: boolean;
+  readonly historyBytes: number | undefined;
+}
+
+/** A copy in parts of 50 bytes over slow links takes seconds, and a run may need a dozen in a row. */
+const LIVENESS_MS = 120_000;
+
+/** Generates the plan of a sharded store from `seed`. It is the same for each engine. */
+export function generateShardedPlan(seed: number, engine: EngineName = "raft"): Plan {
+  const root = forkRandom(new SeededRandom(seed), "shards");
+  const shape = forkRandom(root, "shape");
+  const chaosMs = shape.int(3000, 6000);
+  const count = pick(shape, [1, 2, 2, 3, 4, 6]);
+  const others = pick(shape, [2, 2, 2, 3, 3, 4]);
+  const map = pick(shape, ["plain", "own", "own", "member"] as const);
+  const load = pick(shape, ["plain", "plain", "coordinated", "coordinated", "coordinated", "full"] as const);
+  const setting = {
+    ...{ chaosMs, faultRate: pick(shape, [0, 0.1, 0.1, 0.3, 0.3, 1]), hasClockFaults: chance(shape, 0.3) },
+    ...{ hasLimits: load === "full", historyBytes: pick(shape, [undefined, undefined, 3000, 1 << 20]) },
+  };
+  const groupOf = (number: number): GroupPlan =>
+    generateGroup(forkRandom(root, groupName(number)), setting, number > 0 || map === "member");
+  const groups = Array.from({ length: others }, (_, i) => groupOf(i + 1));
+  const members = Array.from({ length: others + 1 }, (_, i) => i).slice(map === "member" ? 0 : 1);
+  const first = shuffled(shape, members.length)
+    .slice(0, shape.int(1, 2))
+    .map((i) => members[i] as number);
+  const folders = Array.from({ length: shape.int(1, 4) }, (_, i) => `f${i}/`);
+  const movers = forkRandom(root, "movers");
+  return {
+    seed,
+    ...(engine !== "raft" && { engine }),
+    ...groupOf(0),
+    ...{ chaosMs, hasRevisions: true, interventions: [], upgrades: [] },
+    limits: { livenessMs: LIVENESS_MS, eventsPerSecond: 100_000 },
+    clients: generateLoad(forkRandom(root, "load"), chaosMs, folders),
+    ...(load === "coordinated" && generateCoordination(forkRandom(root, "coordination"), chaosMs, folders)),
+    shards: {
+      ...{ count, map, first, groups },
+      changes: generateChanges(forkRandom(root, "changes"), chaosMs, count, members, first),
+      movers: Array.from({ length: movers.int(1, 3) }, () => generateMover(movers)),
+      strikes: generateStrikes(forkRandom(root, "strikes")),
+      scans: Array.from({ length: shape.int(0, 3) }, () => shape.int(0, chaosMs)).sort((a, b) => a - b),
+      inDoubtMs: pick(shape, [0, 300, 2000]),
+    },
+  };
+}
+
+function generateGroup(random: Random, setting: Setting, holdsShards: boolean): GroupPlan {
+  const { chaosMs, faultRate, hasClockFaults, hasLimits, historyBytes } = setting;
+  const servers = pick(random, [1, 1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 5]);
+  // The snapshots of a group with shards take kilobytes, which would need hundreds of the ordinary sweep's tiny chunks.
+  const raft = { ...generateRaft(forkRandom(random, "raft")), snapshotChunkBytes: pick(random, [300, 64 << 10]) };
+  const core = generateCore(forkRandom(random, "core"), servers, raft.checkQuorum && raft.preVote);
+  const limits = Array.from({ length: servers }, () => ({
+    ...{ valueBytes: random.int(20, 200), stateBytes: random.int(400, 1500), keys: random.int(2, 6) },
+  }));
+  const kv: GroupPlan["kv"] = {
+    maxRaftState: pick(random, [-1, 300, 800, 2000, 5000]),
+    maxSessions: 10_000,
+    readMode: chance(random, 0.15) ? "log" : "barrier",
+    ...(chance(random, 0.2) && { snapshotPartMs: pick(random, [1, 10]) }),
+    ...(historyBytes !== undefined && { historyBytes }),
+    // A part of a shard takes half of a reply.
+    ...(holdsShards && chance(random, 0.7) && { maxReplyBytes: pick(random, [100, 200, 600]) }),
+    ...(holdsShards && hasLimits && { limits }),
+  };
+  const faults = generateFaults(forkRandom(random, "faults"), faultContextOf({ servers, chaosMs, raft, core })).filter(
+    ({ kind }) => chance(random, faultRate) && (hasClockFaults || (kind !== "clockRate" && kind !== "clockJump")),
+  );
+  return {
+    ...{ servers, raft, kv, core, faults },
+    storage: generateStorage(forkRandom(random, "storage")),
+    disk: generateDisk(forkRandom(random, "disk")),
+    network: generateNetwork(forkRandom(random, "network")),
+  };
+}
+
+/** Generates the ordinary sweep's clients, and gives each operation a folder. Pipelined ones often stay in the previous folder. */
+function generateLoad(random: Random, chaosMs: number, folders: readonly string[]): ClientPlan[] {
+  const count = random.int(2, 3);
+  const settings = {
+    ...{
+      chaosMs,
+      keys: random.int(1, 2),
+      each: random.int(8, 24),
+      mix: pick(random, [...MIXES, { append: 6, get: 1 }]),
+    },
+    ...{ gaveUpRate: pick(random, [0, 0.15]), renewRate: pick(random, [0, 0.05]) },
+    ...{ pipelinedRate: pick(random, [0, 0.5, 0.9, 0.9]), readerRate: 0.1 },
+  };
+  const clients = Array.from({ length: count }, (_, c) =>
+    generateClient(forkRandom(random, `client ${c}`), c, settings),
+  );
+  return (chance(random, 0.6) ? withRevisedKinds(random, clients) : clients).map(({ operations }) => {
+    let folder = pick(random, folders);
+    return {
+      operations: operations.map(({ key, to, before, ...rest }) => {
+        if (chance(random, 0.5)) folder = pick(random, folders);
+        const more = { ...(to && { to: folder + to }), ...(before && { before: folder + before }) };
+        return { ...rest, key: folder + key, ...more, ...(chance(random, 0.03) && { bytes: random.int(20, 300) }) };
+      }),
+    };
+  });
+}
+
+/** Generates the ordinary sweep's workers and watchers, with prefixes that stay within one folder. */
+function generateCoordination(
+  random: Random,
+  chaosMs: number,
+  folders: readonly string[],
+): Pick<Plan, "workers" | "watchers"> {
+  const prefixes = [...folders, ...folders, ACCOUNTS, PASSING, "locks/l1/"];
+  return {
+    workers: generateWorkers(random, chaosMs).map(({ rate, errands }) => ({
+      rate,
+      errands: errands.map((task) => (task.kind === "list" ? { ...task, prefix: pick(random, prefixes) } : task)),
+    })),
+    watchers: generateWatchers(random, chaosMs).map((watcher) => ({ ...watcher, prefix: pick(random, prefixes) })),
+  };
+}
+
+function generateChanges(
+  random: Random,
+  chaosMs: number,
+  count: number,
+  members: readonly number[],
+  first: readonly number[],
+): ShardChange[] {
+  const groupOf = (number: number): { name: string; servers: string[] } => ({
+    name: groupName(number),
+    servers: [groupName(number)],
+  });
+  let config = joinGroups(firstConfig(count), first.map(groupOf));
+  let previous = config;
+  const times = Array.from({ length: random.int(2, 7) }, () => random.int(200, chaosMs)).sort((a, b) => a - b);
+  return times.map((atMs): ShardChange => {
+    const before = config;
+    const inside = members.filter((number) => before.groups.some(({ name }) => name === groupName(number)));
+    const outside = members.filter((number) => !inside.includes(number));
+    const back = previous.shards.findIndex(
+      (name, shard) => name !== before.shards[shard] && inside.some((number) => groupName(number) === name),
+    );
+    const roll = random.next();
+    let change: ShardChange;
+    if (inside.length === 1 || (outside.length > 0 && roll < 0.2)) {
+      change = { type: "join", atMs, group: pick(random, outside) };
+      config = joinGroups(before, [groupOf(change.group)]);
+    } else if (roll < 0.5) {
+      change = { type: "leave", atMs, group: pick(random, inside), switchesOff: chance(random, 0.6) };
+      config = leaveGroups(before, [groupName(change.group)]);
+    } else {
+      const isBack = back >= 0 && roll < 0.75;
+      const shard = isBack ? back : random.int(0, count - 1);
+      const fits = (name: string): boolean =>
+        isBack ? name === previous.shards[shard] : name !== before.shards[shard];
+      change = {
+        type: "move",
+        atMs,
+        shard,
+        group: pick(
+          random,
+          inside.filter((number) => fits(groupName(number))),
+        ),
+      };
+      config = moveShard(before, shard, groupName(change.group));
+    }
+    previous = before;
+    return change;
+  });
+}
+
+function generateMover(random: Random): MoverPlan {
+  const generateFault = (): MoverFault => {
+    const kind = pick(random, ["dies", "dies", "dies", "sleeps", "sleeps", "cutOff"] as const);
+    const isAtStep = chance(random, 0.5);
+    const at = pick(random, isAtStep ? MOVE_STEPS : (["request", "inFlight"] as const));
+    return { kind, at, nth: random.int(1, isAtStep ? 2 : 40), forMs: random.int(0, kind === "dies" ? 300 : 2000) };
+  };
+  return { isBackground: chance(random, 0.7), faults: Array.from({ length: random.int(0, 6) }, generateFault) };
+}
+
+function generateStrikes(random: Random): Strike[] {
+  return Array.from({ length: random.int(0, 4) }, () => {
+    const at = pick(random, ["frozen", "part", "part", "installed"] as const);
+    const times = { atMs: pick(random, [0, 0, 5, 30]), forMs: random.int(0, 600) };
+    const power = chance(random, 0.5);
+    const fault = pick<Fault>(random, [
+      { kind: "crashLeader", ...times, power },
+      { kind: "crash", ...times, servers: [0, 1, 2, 3, 4], power },
+      { kind: "isolateLeader", ...times, way: "both", clients: [] },
+      { kind: "pauseLeader", ...times },
+      { kind: "transfer", ...times, forMs: 0, server: null },
+      { kind: "loss", ...times, rate: 0.5 },
+    ]);
+    const side = pick(random, ["source", "target"] as const);
+    return { at, nth: random.int(1, at === "part" ? 10 : 3), side, snapshots: chance(random, 0.5), fault };
+  });
+}
+
+/** Summarizes the sharded part of a plan, if it has one. */
+export function describeShards({ shards }: Plan): string[] {
+  if (shards === undefined) return [];
+  const { changes, count, first, groups, map, movers, strikes } = shards;
+  const faults = groups.reduce((sum, group) => sum + group.faults.length, strikes.length);
+  return [
+    `${count} shards in ${first.map(groupName).join(" and ")} at first`,
+    ...changes.map(describeShardChange),
+    `${movers.length} movers`,
+    `groups of ${groups.map(({ servers }) => servers).join(", ")} servers with ${faults} faults`,
+    `${map} map in g0`,
+  ];
+}
+
+export function describeShardChange(change: ShardChange): string {
+  const name = groupName(change.group);
+  return change.type === "move" ? `move shard ${change.shard} to ${name}` : `${name} ${change.type}s`;
+}

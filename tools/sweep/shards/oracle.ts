@@ -1,0 +1,276 @@
+// Checks the invariants of a sharded store on committed state. A group's committed state is that of the first replica to apply each
+// entry, and the engine's oracle proves that such an entry is durable on a majority. The oracle follows each command of those entries,
+// so it needs no scan. Every other replica must reach the same slots at the same index, whether by applying entries, by installing a
+// snapshot or by restarting. So an invariant of the committed state also holds for whichever replica leads next.
+
+import { decode } from "../../../runtime/index.js";
+import type { KvStore, WriteOp, WriteResult } from "../../../kvraft/internal.js";
+import { batchesIn, EntryKind, type ApplyContext, type Entry, type Results } from "../../../service/internal.js";
+import {
+  MAP_SHARD,
+  Outcome,
+  ShardKind,
+  type GroupStore,
+  type ShardCommand,
+  type ShardState,
+} from "../../../shards/internal.js";
+import { groupName, type Strike } from "./plan.js";
+import { ShardModel, type ModelContext } from "./shard-model.js";
+
+export interface OracleContext extends ModelContext {
+  note(text: string): void;
+  /** Called when a step of a move has been committed. */
+  onStep(step: Strike["at"], source: number, target: number | undefined): void;
+}
+
+/** A shard's committed state in one group. */
+export interface Copy {
+  readonly epoch: number;
+  readonly state: ShardState;
+  /** The parts of the current attempt that have been committed. */
+  parts: number;
+  readonly attempt: number;
+}
+
+/** The committed state of one group. */
+class Ledger {
+  readonly copies = new Map<number, Copy>();
+  /** A summary of all slots after each entry. */
+  readonly summaries = new Map<number, string>();
+  /** The history that the first replica had of each frozen shard, by shard and epoch. */
+  readonly histories = new Map<string, number>();
+  lastApplied = 0;
+  isOff = false;
+}
+
+export class ShardOracle {
+  readonly models: readonly ShardModel[];
+  readonly #groups: readonly Ledger[];
+  readonly #context: OracleContext;
+  /** The commands that the state machine has executed for the current entry. The session has answered its other commands. */
+  readonly #executed = new Set<unknown>();
+  /** Each shard with each group that has given it away. */
+  readonly #owned = new Set<string>();
+
+  constructor(shards: number, groups: number, context: OracleContext) {
+    this.models = Array.from({ length: shards }, (_, shard) => new ShardModel(shard, context));
+    this.#groups = Array.from({ length: groups }, () => new Ledger());
+    this.#context = context;
+  }
+
+  copiesOf(group: number): ReadonlyMap<number, Copy> {
+    return this.#ledger(group).copies;
+  }
+
+  /** Records that a group is switched off or on. A group that is off holds no shard that counts. */
+  setOff(group: number, isOff: boolean): void {
+    this.#ledger(group).isOff = isOff;
+    for (const shard of this.models.keys()) this.#checkOwner(shard);
+  }
+
+  /** Follows one command that a replica has executed, if it is the first replica to do so. */
+  onCommand(group: number, store: GroupStore, op: ShardCommand, context: ApplyContext, result: unknown): void {
+    if (context.index <= this.#ledger(group).lastApplied) return;
+    this.#executed.add(op);
+    if (op[0] === ShardKind.routed && op[1] !== MAP_SHARD) this.#onWrite(group, store, op, context, result);
+    if (op[0] === ShardKind.install) this.#onPart(group, op[2], op[3], op[6] + op[7].length, result);
+    this.#followSlots(group, store);
+  }
+
+  /** Checks a replica that has applied an entry. */
+  onEntry(
+    group: number,
+    server: number,
+    store: GroupStore,
+    index: number,
+    entry: Entry<unknown>,
+    results: Results,
+  ): void {
+    const ledger = this.#ledger(group);
+    if (index > ledger.lastApplied) {
+      ledger.lastApplied = index;
+      ledger.summaries.set(index, summarize(store));
+      this.#markRetries(ledger, entry, results);
+      this.#executed.clear();
+    } else this.#checkReplica(group, server, store, index, "has applied");
+    this.#markHistories(ledger, store);
+  }
+
+  /** Checks a replica that has restored a snapshot, from its leader or from its own disk. */
+  onRestored(group: number, server: number, store: GroupStore, index: number): void {
+    this.#checkReplica(group, server, store, index, "has restored its snapshot of");
+    for (const { state } of store.slots.values()) {
+      if (state === "arriving" || state === "frozen") this.#context.mark(`${state}Restored`);
+    }
+    this.#markHistories(this.#ledger(group), store);
+  }
+
+  onLeader(group: number): void {
+    for (const [shard, { state, epoch }] of this.copiesOf(group)) {
+      if (state === "arriving") this.#context.mark("targetLeaderChanged");
+      if (state === "frozen" && this.#groupWith(shard, epoch + 1, "arriving") >= 0)
+        this.#context.mark("sourceLeaderChanged");
+    }
+  }
+
+  // ---- commands -----------------------------------------------------------------------------------------------------------
+
+  #onWrite(
+    group: number,
+    store: GroupStore,
+    [, shard, epoch, op]: Extract<ShardCommand, { 0: typeof ShardKind.routed }>,
+    context: ApplyContext,
+    result: unknown,
+  ): void {
+    const copy = this.copiesOf(group).get(shard);
+    const isServing = copy?.state === "serving" && copy.epoch === epoch;
+    const name = groupName(group);
+    if (isServing === (typeof result === "string")) {
+      const what = isServing ? `answers "${String(result)}" to` : "applies";
+      return this.#failOwner(shard, `${name} ${what} a write at epoch ${epoch}`);
+    }
+    if (!isServing) return this.#context.mark("writeMoved");
+    const model = this.models[shard] as ShardModel;
+    const keys = model.store.items.size;
+    model.onWrite(name, op as WriteOp, context, result as WriteResult, store.slots.get(shard)?.store as KvStore);
+    if (model.store.items.size <= keys) return;
+    let total = 0;
+    for (const [each, slot] of store.slots) if (each !== MAP_SHARD) total += slot.store?.size ?? 0;
+    if (total > context.limits.keys)
+      this.#context.fail(
+        "shardLimits",
+        `a write to shard ${shard} gives ${name} ${total} keys; its limit is ${context.limits.keys}`,
+      );
+  }
+
+  #onPart(group: number, shard: number, epoch: number, end: number, result: unknown): void {
+    const copy = this.copiesOf(group).get(shard);
+    if (result === Outcome.superseded) this.#context.mark("attemptSuperseded");
+    else if (result === Outcome.damaged)
+      this.#failOwner(shard, `${groupName(group)} has received parts that are no snapshot`);
+    else if (copy !== undefined && copy.epoch >= epoch && copy.state !== "arriving") this.#context.mark("lateInstall");
+    else if (result === end && epoch > 1) {
+      if (copy?.state === "arriving") copy.parts++;
+      this.#context.onStep("part", this.#groupWith(shard, epoch - 1, "frozen"), group);
+    }
+  }
+
+  /** Records the slots that a command has changed, and checks their shards. */
+  #followSlots(group: number, { slots }: GroupStore): void {
+    const { copies } = this.#ledger(group);
+    const name = groupName(group);
+    for (const [shard, model] of this.models.entries()) {
+      const [known, slot] = [copies.get(shard), slots.get(shard)];
+      const attempt = slot?.arrival?.attempt ?? 0;
+      if (known?.epoch === slot?.epoch && known?.state === slot?.state && attempt === (known?.attempt ?? 0)) continue;
+      if (slot === undefined) return this.#failOwner(shard, `${name} has forgotten its epoch`);
+      const { epoch, state, store } = slot;
+      copies.set(shard, { epoch, state, attempt, parts: 1 });
+      this.#context.note(
+        `shard ${shard} is ${state} in ${name} at epoch ${epoch}${attempt > 0 ? `, attempt ${attempt}` : ""}`,
+      );
+      if (state === "arriving" && known?.state === "arriving") this.#context.mark("attemptReplaced");
+      if (state === "frozen") this.#context.onStep("frozen", group, undefined);
+      if (state === "serving") {
+        if (epoch !== model.epoch + 1)
+          this.#failOwner(shard, `${name} begins to serve epoch ${epoch} after epoch ${model.epoch}`);
+        model.onInstalled(name, epoch, store as KvStore);
+        if (epoch > 1) this.#onMoved(group, shard, epoch, known);
+      }
+      this.#checkOwner(shard);
+    }
+  }
+
+  #onMoved(group: number, shard: number, epoch: number, before: Copy | undefined): void {
+    const context = this.#context;
+    const source = this.#groupWith(shard, epoch - 1, "frozen");
+    context.mark("shardMoved");
+    if (before?.state === "arriving" && before.parts >= 3) context.mark("manyParts");
+    if (this.#owned.has(`${shard} ${group}`)) context.mark("movedBack");
+    this.#owned.add(`${shard} ${source}`);
+    context.onStep("installed", source, group);
+  }
+
+  // ---- owners -------------------------------------------------------------------------------------------------------------
+
+  #checkOwner(shard: number): void {
+    const { epoch } = this.models[shard] as ShardModel;
+    const serving = this.#groups.filter(({ copies }) => copies.get(shard)?.state === "serving");
+    if (serving.length > 1) return this.#failOwner(shard, `${serving.length} groups serve it`);
+    const isWhole = this.#groups.some(({ copies, isOff }) => {
+      const copy = copies.get(shard);
+      return !isOff && copy?.epoch === epoch && (copy.state === "serving" || copy.state === "frozen");
+    });
+    if (epoch > 0 && !isWhole) this.#failOwner(shard, `no running group has it whole at epoch ${epoch}`);
+  }
+
+  #checkReplica(group: number, server: number, store: GroupStore, index: number, how: string): void {
+    const [own, committed] = [summarize(store), this.#ledger(group).summaries.get(index)];
+    if (committed === undefined || own === committed) return;
+    const who = `server ${server} of ${groupName(group)} ${how} entry ${index}`;
+    this.#context.fail("shardOwner", `${who}, and holds [${own}] instead of [${committed}]`);
+  }
+
+  #failOwner(shard: number, message: string): void {
+    this.#context.fail("shardOwner", `shard ${shard}: ${message}; ${this.describe(shard)}`);
+  }
+
+  /** Lists a shard's committed state in each group. */
+  describe(shard: number): string {
+    const places = this.#groups.flatMap(({ copies, isOff }, group) => {
+      const copy = copies.get(shard);
+      return copy ? `${copy.state} in ${groupName(group)}${isOff ? " (off)" : ""} at epoch ${copy.epoch}` : [];
+    });
+    return `it is ${places.join(", ") || "in no group"}`;
+  }
+
+  /** Returns the number of the group that has the shard in this state, or -1. */
+  #groupWith(shard: number, epoch: number, state: ShardState): number {
+    return this.#groups.findIndex(
+      ({ copies }) => copies.get(shard)?.epoch === epoch && copies.get(shard)?.state === state,
+    );
+  }
+
+  #ledger(group: number): Ledger {
+    return this.#groups[group] as Ledger;
+  }
+
+  // ---- coverage -----------------------------------------------------------------------------------------------------------
+
+  #markRetries({ copies }: Ledger, entry: Entry<unknown>, results: Results): void {
+    for (const [b, batch] of batchesIn(entry as Entry<ShardCommand>).entries()) {
+      const own = entry[0] === EntryKind.bundle ? (results?.[b] as Results) : results;
+      for (const [i, op] of batch[4].entries()) {
+        if (op?.[0] !== ShardKind.routed || op[1] === MAP_SHARD || this.#executed.has(op)) continue;
+        const [copy, result = null] = [copies.get(op[1]), own?.[i]];
+        if (result === null || (copy?.state === "serving" && copy.epoch === op[2])) continue;
+        if (!(result instanceof Uint8Array) || decode(result) !== Outcome.moved) this.#context.mark("retryAfterFreeze");
+      }
+    }
+  }
+
+  #markHistories({ histories }: Ledger, { slots }: GroupStore): void {
+    for (const [shard, { epoch, state, store }] of slots) {
+      if (state !== "frozen") continue;
+      const key = `${shard} ${epoch}`;
+      const [bytes = 0, first = bytes] = [store?.historyBytes, histories.get(key)];
+      if (first >= 0 && first !== bytes) this.#context.mark("historyDiffered");
+      // A negative number keeps the same difference from being counted again.
+      histories.set(key, first === bytes ? first : -1);
+    }
+  }
+}
+
+/** Describes a replica's slots by the figures on which all replicas must agree. */
+function summarize({ slots }: GroupStore): string {
+  const parts: string[] = [];
+  for (const [shard, { epoch, state, store, arrival }] of slots) {
+    const content = store
+      ? `, revision ${store.revision}, ${store.size} keys`
+      : arrival
+        ? `, ${arrival.received} bytes of attempt ${arrival.attempt}`
+        : "";
+    parts.push(`shard ${shard} ${state} at epoch ${epoch}${content}`);
+  }
+  return parts.sort().join("; ");
+}

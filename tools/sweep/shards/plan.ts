@@ -1,0 +1,75 @@
+import { allOf, boolean, integer, listOf, oneOf, type Check } from "../../../runtime/index.js";
+import { fault } from "../plan/faults.js";
+import { kinds, ms, type Of } from "../plan/shape.js";
+
+/** A group's number: 0 is the plan's own cluster, and the others are `shards.groups` in order. */
+const group = integer();
+
+export const groupName = (number: number): string => `g${number}`;
+
+/** A change of the configuration. The operator skips one that does not apply, such as the leave of the last group. */
+const change = kinds(
+  "type",
+  {
+    join: { atMs: ms, group },
+    leave: { atMs: ms, group },
+    move: { atMs: ms, group, shard: integer() },
+  },
+  /** With `switchesOff`, the group loses power as soon as the map no longer names it, until it joins again. */
+  { leave: { switchesOff: boolean } },
+);
+export type ShardChange = Of<typeof change>;
+
+export const MOVE_STEPS = ["recorded", "frozen", "installed", "published", "dropped"] as const;
+
+/**
+ * A fault of a mover, which strikes at the `nth` occurrence of `at`, counted from the end of its previous fault. "request" is just
+ * before a request is sent, and "inFlight" just after. A mover that dies starts again after `forMs`.
+ */
+const moverFault = allOf({
+  kind: oneOf(["dies", "sleeps", "cutOff"]),
+  at: oneOf(["request", "inFlight", ...MOVE_STEPS]),
+  nth: integer(1),
+  forMs: ms,
+});
+export type MoverFault = Of<typeof moverFault>;
+
+/** A background mover follows the map as a node's does. Any other calls `resume` again and again. */
+const mover = allOf({ isBackground: boolean, faults: listOf(moverFault, "faults") });
+export type MoverPlan = Of<typeof mover>;
+
+/**
+ * A fault that is aimed at a move. It hits the source or the target when the `nth` part of any copy is committed, or the `nth` freeze
+ * or install. `fault.atMs` is the delay after that. Servers that the group does not have are left out.
+ */
+const strike = allOf({
+  at: oneOf(["frozen", "part", "installed"]),
+  nth: integer(1),
+  side: oneOf(["source", "target"]),
+  /** If true, the group's servers take a snapshot first. */
+  snapshots: boolean,
+  fault,
+});
+export type Strike = Of<typeof strike>;
+
+const fields = {
+  count: integer(1, 64),
+  /** The map is a plain store, or the map shard of its group. A "member" group holds other shards too. */
+  map: oneOf(["plain", "own", "member"]),
+  /** The groups of the first configuration. */
+  first: listOf(group, "groups"),
+  changes: listOf(change, "changes"),
+  movers: listOf(mover, "movers"),
+  strikes: listOf(strike, "strikes"),
+  /** The times at which a further client scans all shards. */
+  scans: listOf(ms, "times"),
+  /** The clients' `inDoubtMs`. */
+  inDoubtMs: ms,
+};
+const common = allOf(fields);
+export type ShardsPlan<G> = Of<typeof common> & { readonly groups: readonly G[] };
+
+/** Returns the check of a plan's `shards`, given that of one group. */
+export function shardsPlan<G>(groupPlan: Check<G>): Check<ShardsPlan<G>> {
+  return allOf({ ...fields, groups: listOf(groupPlan, "groups") });
+}

@@ -1,0 +1,272 @@
+// The groups of a simulated sharded store. Each group is an ordinary `SimulatedCluster` with its own network, faults and consensus
+// oracle. A client has a host in each network. Its host in group 0 stands for the process: if that crashes or pauses, so do the others.
+
+import { forkRandom, type Runtime } from "../../../runtime/index.js";
+import type { ClientEnd } from "../../../labrpc/internal.js";
+import { Clerks, makeClerk, StoreFullError, ValueTooLargeError } from "../../../kvraft/internal.js";
+import type { KVServer, KVServerOptions } from "../../../kvraft/internal.js";
+import { NO_LIMITS, type ApplyContext } from "../../../service/internal.js";
+import { GroupLeftError, isShardCall, makeMapClerk, makeRouter, startShardServer } from "../../../shards/internal.js";
+import type { ShardCommand, ShardOptions, ShardServer } from "../../../shards/internal.js";
+import type { Link, SimRuntime } from "../../../sim/internal.js";
+import { engineOf } from "../cluster/engine.js";
+import type { KvMachine } from "../cluster/machine.js";
+import { Nemesis } from "../cluster/nemesis.js";
+import type { ClusterObserver } from "../cluster/observer.js";
+import type { ClerkMaker } from "../cluster/program.js";
+import { SimulatedCluster, type Sharding } from "../cluster/simulated-cluster.js";
+import type { Coverage } from "../coverage/coverage.js";
+import type { Invariant } from "../invariant-list.js";
+import { FastClocks } from "../invariants/reference-model.js";
+import type { Mark } from "../marks.js";
+import { describeFault } from "../plan/faults.js";
+import type { GroupPlan, Plan } from "../plan/plan.js";
+import { Values } from "../values.js";
+import { ShardOracle } from "./oracle.js";
+import { groupName, type ShardsPlan, type Strike } from "./plan.js";
+
+export interface Group {
+  readonly name: string;
+  readonly sim: SimulatedCluster;
+  readonly nemesis: Nemesis;
+  readonly coverage: Coverage;
+  readonly clocks: FastClocks;
+  isOff: boolean;
+}
+
+/** Sees each request of a client, and calls `send` to send it. */
+export type Tap = (send: () => Promise<unknown>) => Promise<unknown>;
+
+export interface StoreOptions {
+  /** Observers of group 0, whose events include those of the clients. */
+  readonly observers?: readonly ClusterObserver[];
+  readonly oracles?: boolean;
+}
+
+export class ShardedStore {
+  readonly plan: ShardsPlan<GroupPlan>;
+  readonly groups: readonly Group[];
+  /** The cluster of group 0. It also has the clients' processes, and records the run's violation. */
+  readonly home: SimulatedCluster;
+  readonly oracle: ShardOracle;
+  readonly values: Values;
+  /** Whether the operator has begun to remove a group. */
+  hasLeft = false;
+  #isCalm = false;
+  readonly #steps = { frozen: 0, part: 0, installed: 0 };
+
+  constructor(whole: Plan, plan: ShardsPlan<GroupPlan>, runtime: SimRuntime, options: StoreOptions) {
+    this.plan = plan;
+    this.values = new Values(whole.clients);
+    this.groups = [whole, ...plan.groups].map((group, number) =>
+      this.#makeGroup(number, number === 0 ? whole : { ...whole, ...group, interventions: [] }, runtime, options),
+    );
+    this.home = this.group(0).sim;
+    this.oracle = new ShardOracle(plan.count, this.groups.length, {
+      ...{ values: this.values, now: () => runtime.clock.now(), mark: this.mark, note: this.note },
+      fail: (rule, message) => void (options.oracles !== false && this.home.fail(rule, message)),
+      wasFastSince: (atMs) => this.groups.some(({ clocks }) => clocks.wasFastSince(atMs)),
+      onStep: (step, source, target) => this.#strike(step, source, target),
+    });
+  }
+
+  readonly mark = (mark: Mark): void => this.home.hub.emit("reached", { mark });
+  readonly note = (text: string): void => this.home.hub.emit("noted", { text });
+
+  /** Whether the chaos phase is over. */
+  get isCalm(): boolean {
+    return this.#isCalm;
+  }
+
+  get hasLimits(): boolean {
+    return this.groups.some(({ sim }) => sim.plan.kv.limits !== undefined);
+  }
+
+  group(number: number): Group {
+    return this.groups[number] as Group;
+  }
+
+  /** Ends the chaos phase. Groups with limits restart without them, as an operator would do to unblock a move. */
+  heal(): void {
+    this.#isCalm = true;
+    for (const { nemesis, sim } of this.groups) {
+      nemesis.stop();
+      if (sim.plan.kv.limits !== undefined)
+        for (const machine of sim.cluster.machines) machine.crash(false, "new limits");
+      sim.settle(sim.core);
+    }
+  }
+
+  /** Cuts or restores the power of a whole group. */
+  setOff(number: number, isOff: boolean): void {
+    const group = this.group(number);
+    if (group.isOff === isOff) return;
+    group.isOff = isOff;
+    this.mark(isOff ? "switchedOff" : "switchedOn");
+    this.note(`${group.name} is switched ${isOff ? "off" : "on"}`);
+    this.oracle.setOff(number, isOff);
+    for (const machine of group.sim.cluster.machines) {
+      machine.isRetired = isOff;
+      if (isOff) machine.crash(true, "switched off");
+      else machine.start();
+    }
+  }
+
+  // ---- clients ------------------------------------------------------------------------------------------------------------
+
+  /** Returns the options of a controller or a router, for the current boot of a client. */
+  optionsOf(client: number, runtime: Runtime, tap?: Tap): ShardOptions {
+    const { boot } = this.home.cluster.client(client);
+    const endsOf = (group: number): ClientEnd[] => this.#endsOf(group, client, boot, tap);
+    const map = (this.plan.map === "plain" ? makeClerk : makeMapClerk)(endsOf(0), { runtime });
+    const numberOf = (name: string): number => this.groups.findIndex((group) => group.name === name);
+    return { runtime, map, endsOf: ({ name }) => endsOf(numberOf(name)), inDoubtMs: this.plan.inDoubtMs };
+  }
+
+  /** Clients of a map shard begin as those of a plain store do, and route once the servers have told them to. */
+  #makeClerks(client: number, runtime: Runtime): ClerkMaker {
+    const options = this.optionsOf(client, runtime);
+    const servers = this.plan.map === "plain" ? [] : this.home.cluster.clientEnds(client);
+    return new Clerks(servers, { runtime }, () => makeRouter(options, () => options.map.close()));
+  }
+
+  #endsOf(group: number, client: number, boot: number, tap: Tap = (send) => send()): ClientEnd[] {
+    const process = this.home.cluster.client(client);
+    const deliver = (act: () => void): void => {
+      if (process.boot === boot) (process.gate ?? ((now) => now()))(act);
+    };
+    return this.group(group)
+      .sim.cluster.clientEnds(client)
+      .map((end): ClientEnd => ({
+        call: (method, args, hint) =>
+          new Promise((resolve, reject) => {
+            if (process.boot !== boot) return;
+            tap(() => end.call(method, args, hint)).then(
+              (reply) => deliver(() => resolve(reply as never)),
+              (error: unknown) => deliver(() => reject(error)),
+            );
+          }),
+      }));
+  }
+
+  #clientLinks(client: number): Link[] {
+    return this.groups.flatMap(({ sim: { cluster } }) =>
+      cluster.machines.flatMap(({ number }) => cluster.clientLinks(client, number)),
+    );
+  }
+
+  #explains(error: unknown): boolean {
+    if (error instanceof StoreFullError || error instanceof ValueTooLargeError) return this.hasLimits;
+    if (!(error instanceof GroupLeftError && this.hasLeft)) return false;
+    this.mark("groupLeft");
+    return true;
+  }
+
+  // ---- servers ------------------------------------------------------------------------------------------------------------
+
+  #makeGroup(number: number, plan: Plan, parent: SimRuntime, { observers = [], oracles = true }: StoreOptions): Group {
+    const name = groupName(number);
+    const engine = engineOf(plan);
+    const [coverage, clocks] = [engine.makeCoverage(plan), new FastClocks()];
+    const fail = (rule: Invariant, message: string): void => sim.fail(rule, message);
+    const forward: ClusterObserver = {
+      violation: ({ violation }) => this.home.report(violation.rule, `${name}: ${violation.message}`),
+      faultBegan: ({ fault, servers }) => this.note(`${name}: ${describeFault(fault, servers)}`),
+    };
+    const watching = [...(oracles ? [engine.makeOracle(plan.servers, fail, plan.servers)] : []), coverage, clocks];
+    const sharding: Sharding = {
+      startServer: (options, machine) => this.#startServer(number, options, machine),
+      makeClerks: (client, runtime) => this.#makeClerks(client, runtime),
+      clientLinks: (client) => this.#clientLinks(client),
+      explains: (error) => this.#explains(error),
+    };
+    const runtime: SimRuntime = {
+      ...{ clock: parent.clock, trace: parent.trace, random: forkRandom(parent.random, name) },
+      describeWaiting: (reporter) => parent.describeWaiting(reporter),
+      note: (value) => parent.note(value),
+    };
+    const sim = new SimulatedCluster(
+      plan,
+      runtime,
+      [...watching, ...(number === 0 ? observers : [forward])],
+      null,
+      sharding,
+    );
+    return { name, sim, nemesis: new Nemesis(sim), coverage, clocks, isOff: false };
+  }
+
+  /** Starts a shard server whose commands, entries and restores the oracle sees. */
+  #startServer(group: number, options: KVServerOptions, machine: KvMachine): KVServer {
+    const { oracle } = this;
+    const { boot, number } = machine;
+    const { historyBytes, limits: planned } = this.group(group).sim.plan.kv;
+    const limits = (this.#isCalm ? undefined : planned?.[number]) ?? NO_LIMITS;
+    const { valueBytes, stateBytes, keys } = limits;
+    let server: ShardServer | undefined;
+    /** The index of a snapshot that was restored before `startShardServer` returned. */
+    let restoredAt: number | undefined;
+    const onRestored = (index: number): void => {
+      if (server === undefined) restoredAt = index;
+      else if (machine.boot === boot) oracle.onRestored(group, number, server.group, index);
+    };
+    const started = (server = startShardServer({
+      ...options,
+      // Without `historyBytes`, a snapshot keeps only part of the history, so a server that has restored one has less than the others.
+      limits: { valueBytes, stateBytes, keys, ...(historyBytes !== undefined && { historyBytes }) },
+      watch: (state) =>
+        (options.watch as NonNullable<KVServerOptions["watch"]>)({
+          hasStableSnapshots: state.hasStableSnapshots ?? false,
+          snapshot: () => state.snapshot(),
+          apply: (entry, place) => {
+            const results = state.apply(entry, place);
+            if (machine.boot === boot) oracle.onEntry(group, number, started.group, place.index, entry, results);
+            return results;
+          },
+          restore: (chunks, index) => {
+            const restoring = state.restore(chunks, index);
+            return restoring instanceof Promise ? restoring.then(() => onRestored(index)) : onRestored(index);
+          },
+        }),
+    }));
+    if (restoredAt !== undefined) onRestored(restoredAt);
+    const store = started.group;
+    const apply = store.apply.bind(store);
+    store.apply = (op, context) => {
+      const result = apply(op, context);
+      if (machine.boot === boot && isShardCall(op))
+        oracle.onCommand(group, store, op as ShardCommand, context as ApplyContext, result);
+      return result;
+    };
+    let ledTerm = 0;
+    started.raft.onStateChange(() => {
+      const { isLeader, term } = started.raft.getState();
+      if (!isLeader || term === ledTerm || machine.boot !== boot) return;
+      ledTerm = term;
+      oracle.onLeader(group);
+    });
+    return started;
+  }
+
+  /** Injects the faults that wait for this step of a move. At a freeze the target is not known yet, so the source is hit. */
+  #strike(step: Strike["at"], source: number, target = source): void {
+    const nth = ++this.#steps[step];
+    for (const { fault, side, snapshots, ...when } of this.plan.strikes) {
+      const group = this.groups[side === "source" ? source : target];
+      if (when.at !== step || when.nth !== nth || group === undefined) continue;
+      const { nemesis, sim } = group;
+      const all = sim.cluster.machines.map(({ number }) => number);
+      const named = [
+        ...("server" in fault ? [fault.server ?? 0] : []),
+        ...("links" in fault ? fault.links.flat() : []),
+        ...("groups" in fault ? fault.groups.flat() : []),
+      ];
+      if (named.some((server) => !all.includes(server))) continue;
+      const aimed =
+        "servers" in fault ? { ...fault, servers: fault.servers.filter((one) => all.includes(one)) } : fault;
+      // The timers keep the faults from interrupting the entry that is being applied.
+      for (const server of snapshots ? all : [])
+        sim.clock.setTimeout(() => nemesis.inject({ kind: "snapshot", atMs: 0, forMs: 0, server }), 0);
+      sim.clock.setTimeout(() => nemesis.inject(aimed), fault.atMs);
+    }
+  }
+}
