@@ -314,7 +314,9 @@ export class ReplicatedService<C, R, Q, A> {
     const reply = this.#batcher.add(entry).then(
       (answer) => {
         forget();
-        return this.#withReleaseRequest(answer);
+        // A new leader may have screened the request before it had applied the entry that makes the service refuse it.
+        const denials = this.screen?.(slots) ?? null;
+        return denials === null ? this.#withReleaseRequest(answer) : ([Status.denied, this.raft.id, denials] as const);
       },
       (error: unknown) => {
         forget();

@@ -117,6 +117,7 @@ export class ShardedRun {
     return {
       all: models,
       historyBytes: Math.min(...kept),
+      maxReplyBytes: Math.min(...groups.map(({ sim }) => sim.plan.kv.maxReplyBytes ?? Infinity)),
       of: (key) => models[this.#shardOf(key)] as ShardModel,
       rules: RULES,
     };

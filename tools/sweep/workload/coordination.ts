@@ -11,7 +11,7 @@ import { Resource } from "./resource.js";
 import type { Invariant } from "../invariant-list.js";
 import type { ScaleLoad } from "./scale-load.js";
 import { Transfers } from "../cluster/transfers.js";
-import type { ModelStore } from "../invariants/model-store.js";
+import { changesOf, type ModelStore, type Revision } from "../invariants/model-store.js";
 import { ReferenceModel, type StoreModel } from "../invariants/reference-model.js";
 import { WatchLoad } from "./watch-load.js";
 import { describe, Watching } from "./watching.js";
@@ -19,12 +19,16 @@ import { COUNTER, Worker } from "./worker.js";
 import type { SimulatedCluster } from "../cluster/simulated-cluster.js";
 
 const LOOK_MS = 20;
+/** An upper bound of what a change takes in a reply besides its key and value. */
+const ROW_BYTES = 48;
 
 /** The models of a store: one, or one for each shard. */
 export interface Models {
   readonly all: readonly StoreModel[];
   /** The bytes of history that each of them must keep. */
   readonly historyBytes: number;
+  /** The smallest limit on a reply. A watch is told that a larger revision is compacted. Default: no limit. */
+  readonly maxReplyBytes?: number;
   of(key: string): StoreModel;
   /** The invariants under which a violation is reported instead of the usual ones. */
   readonly rules?: Readonly<Partial<Record<Invariant, Invariant>>>;
@@ -135,9 +139,10 @@ export class Coordination implements WorkloadContext {
 
   checkCompacted(who: string, prefix: string, from: number, oldest: number): void {
     const { store } = this.modelOf(prefix);
-    const { historyBytes } = this.#models;
+    const { historyBytes, maxReplyBytes = Infinity } = this.#models;
     const said = `${who} asks for revision ${from}, and is told that the oldest is ${oldest}`;
     if (oldest <= from || oldest > store.revision + 1) return this.fail("watchOldest", said);
+    if (replyBytesOf(store.revisions[oldest - 2], prefix) > maxReplyBytes) return;
     const bytes = bytesSince(store, oldest - 1);
     if (oldest > store.rememberedFrom && bytes <= historyBytes) {
       this.fail(
@@ -146,6 +151,12 @@ export class Coordination implements WorkloadContext {
       );
     }
   }
+}
+
+/** Returns an upper bound of the bytes that a revision takes in the reply to a watch. */
+function replyBytesOf(revision: Revision | undefined, prefix: string): number {
+  const changes = revision === undefined ? [] : changesOf(revision, prefix);
+  return changes.reduce((sum, [key, item]) => sum + ROW_BYTES + key.length + (item?.value.length ?? 0), 0);
 }
 
 /** Returns the history size needed to keep all changes from this revision on. */
