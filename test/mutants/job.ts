@@ -17,7 +17,7 @@ export type PowerJob = { readonly kind: "power" } & Required<Power>;
 export interface SweepJob {
   readonly kind: "sweep" | "blackBox";
   readonly engine: EngineName;
-  readonly scenario?: ScenarioName;
+  readonly scenario?: ScenarioName | "shards";
   readonly firstSeed: number;
   readonly runs: number;
   /** Write the run that shows the bug, as a page of the inspector. */

@@ -14,8 +14,8 @@ export interface Mutant {
   readonly edits: readonly Edit[];
   /** The engine on which the sweep runs. Default "raft". */
   readonly engine?: EngineName;
-  /** The sweep runs scenarios of this kind alone. */
-  readonly scenario?: ScenarioName;
+  /** The sweep runs scenarios of this kind alone. "shards" selects the sharded sweep. */
+  readonly scenario?: ScenarioName | "shards";
   /** Test files of which at least one must fail. */
   readonly scripts?: readonly string[];
   /** The sweep, with its oracles, must catch it within this many seeds. */

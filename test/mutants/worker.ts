@@ -1,7 +1,7 @@
 import { writeFileSync } from "node:fs";
 
 import { inspectorHtml, recordPlan } from "../../tools/inspector/index.js";
-import { generatePlan, runPlan } from "../../tools/sweep/index.js";
+import { generatePlan, generateShardedPlan, runPlan } from "../../tools/sweep/index.js";
 import { runRegisters } from "../paxos/registers-sweep/run.js";
 import { runBoots } from "../storage/boots.js";
 import type { Job, PowerJob, RegistersJob, SweepJob, Told } from "./job.js";
@@ -43,10 +43,11 @@ async function findSeed({ kind, engine, firstSeed, runs, page, ...job }: SweepJo
   for (let run = 1; run <= runs; run++) {
     const seed = firstSeed + run - 1;
     tell({ run, seed });
-    const { violation } = await runPlan(generatePlan(seed, engine, scenario), { oracles: kind === "sweep" });
+    const plan = scenario === "shards" ? generateShardedPlan(seed, engine) : generatePlan(seed, engine, scenario);
+    const { violation } = await runPlan(plan, { oracles: kind === "sweep" });
     if (violation === null) continue;
     if (page !== undefined) {
-      const { record } = await recordPlan(generatePlan(seed, engine, scenario), { title: page.title });
+      const { record } = await recordPlan(plan, { title: page.title });
       writeFileSync(page.file, inspectorHtml(record, page.template));
     }
     return { caught: true, by: violation.rule, detail: violation.message };

@@ -16,6 +16,7 @@ import {
   runPlan,
   type RunOptions,
   scaleClientCount,
+  shardClientCount,
   storedLog,
   type Outcome,
   type Intervention,
@@ -77,7 +78,12 @@ class PlanRecorder {
       ...{ title: this.#title, seed: plan.seed, servers: plan.servers },
       // One more reads every key in the end.
       clients:
-        plan.clients.length + 1 + (plan.workers?.length ?? 0) + (plan.watchers?.length ?? 0) + scaleClientCount(plan),
+        plan.clients.length +
+        1 +
+        (plan.workers?.length ?? 0) +
+        (plan.watchers?.length ?? 0) +
+        scaleClientCount(plan) +
+        shardClientCount(plan),
       ...(options.replay !== undefined && { replay: options.replay }),
     });
     // Called first: what the others write down happens at the time of the event, under its number.
@@ -182,6 +188,7 @@ class PlanRecorder {
         recorder.note(server, `by hand: ${describeAction(action)}`);
       },
       changeRequested: ({ change }) => recorder.note(null, `operator: ${describeChange(change)}`),
+      noted: ({ text }) => recorder.note(null, text),
       phase: ({ phase }) => recorder.phase(phase),
       violation: ({ violation }) => recorder.violation(violation.rule, violation.message),
     };

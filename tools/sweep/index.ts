@@ -29,7 +29,7 @@ export { INVARIANTS, type Invariant } from "./invariant-list.js";
 export { logChanges, storedLog } from "./invariants/logs.js";
 export type { ScenarioName } from "./plan/scenarios.js";
 export { runPlan, runSeed, type RunOptions } from "./run.js";
-export { describeShards, generateShardedPlan } from "./shards/generate.js";
+export { describeShards, generateShardedPlan, shardClientCount } from "./shards/generate.js";
 export { testOfPlan } from "./plan/test-text.js";
 export { keepGuard } from "../../sim/internal.js";
 export { Nemesis } from "./cluster/nemesis.js";

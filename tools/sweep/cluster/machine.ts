@@ -170,7 +170,7 @@ export class KvMachine extends Machine {
     const { boot } = process;
     const { limits = [], historyBytes = 0, maxReplyBytes, snapshotPartMs: _, ...settings } = plan.kv;
     const own = limits[this.number] ?? NO_LIMITS;
-    const options: KVServerOptions = {
+    const serverOptions: KVServerOptions = {
       servers: process.servers.slice(0, this.isJoining ? undefined : plan.members?.first),
       me: this.number,
       ...(plan.members !== undefined && memberOptions(this.number, this.#context)),
@@ -193,7 +193,7 @@ export class KvMachine extends Machine {
       ...settings,
       limits: { ...own, historyBytes },
     };
-    const kv = this.#context.startServer?.(options, this) ?? startKVServer(options);
+    const kv = this.#context.startServer?.(serverOptions, this) ?? startKVServer(serverOptions);
     this.kv = kv;
     process.serve(kv.service, kv.raft.service);
     this.#reportMembers(boot, kv);

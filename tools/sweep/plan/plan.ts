@@ -252,7 +252,7 @@ function checkShards(whole: Plan, { changes, count, first, groups, map }: NonNul
   }
   const member = integer(map === "member" ? 0 : 1, groups.length);
   if (first.length === 0) throw mustBe("shards.first", "a list of at least one group", first);
-  for (const [i, number] of first.entries()) member(number, `shards.first[${i}]`);
+  for (const [i, one] of first.entries()) member(one, `shards.first[${i}]`);
   for (const [i, change] of changes.entries()) {
     member(change.group, `shards.changes[${i}].group`);
     if (change.type === "move") integer(0, count - 1)(change.shard, `shards.changes[${i}].shard`);

@@ -9,7 +9,10 @@ interface ScaleList {
   with(plan: Plan, items: readonly unknown[]): Plan;
 }
 
-function listIn<L extends LoadName>(load: L, field: keyof NonNullable<Plan[L]>): (plan: Plan) => ScaleList | undefined {
+function listIn<L extends LoadName | "shards">(
+  load: L,
+  field: keyof NonNullable<Plan[L]>,
+): (plan: Plan) => ScaleList | undefined {
   return (plan) => {
     const found = plan[load];
     if (found === undefined) return undefined;
@@ -18,6 +21,27 @@ function listIn<L extends LoadName>(load: L, field: keyof NonNullable<Plan[L]>):
       with: (latest, items) => ({ ...latest, [load]: { ...found, [field]: items } }),
     };
   };
+}
+
+type Shards = NonNullable<Plan["shards"]>;
+
+function shardList(
+  itemsOf: (shards: Shards) => readonly unknown[],
+  keep: (shards: Shards, kept: readonly unknown[]) => Shards,
+): (plan: Plan) => ScaleList | undefined {
+  return ({ shards }) =>
+    shards && { items: itemsOf(shards), with: (latest, kept) => ({ ...latest, shards: keep(shards, kept) }) };
+}
+
+/** Treats the faults of all movers, or of all groups, as one list. */
+function faultsOf(field: "movers" | "groups"): (plan: Plan) => ScaleList | undefined {
+  return shardList(
+    (shards) => shards[field].flatMap(({ faults }): readonly unknown[] => faults),
+    (shards, kept) => ({
+      ...shards,
+      [field]: shards[field].map((one) => ({ ...one, faults: one.faults.filter((fault) => kept.includes(fault)) })),
+    }),
+  );
 }
 
 /** Each finds its list in a plan, or returns undefined if the plan lacks that load. */
@@ -29,6 +53,16 @@ export const SCALE_LISTS = [
   listIn("jobLoad", "clockErrors"),
   listIn("etcdLoad", "watches"),
   listIn("etcdLoad", "calls"),
+  listIn("shards", "strikes"),
+  listIn("shards", "scans"),
+  listIn("shards", "changes"),
+  // A sharded store needs one mover, so the first one stays.
+  shardList(
+    ({ movers }) => movers.slice(1),
+    (shards, kept) => ({ ...shards, movers: shards.movers.filter((mover, i) => i === 0 || kept.includes(mover)) }),
+  ),
+  faultsOf("movers"),
+  faultsOf("groups"),
 ];
 
 function without(load: LoadName): (plan: Plan) => Plan | null {
@@ -48,6 +82,8 @@ export const SMALLER_LOADS: readonly ((plan: Plan) => Plan | null)[] = [
   without("watchLoad"),
   without("jobLoad"),
   without("etcdLoad"),
+  ({ workers, ...rest }) => (workers === undefined || rest.shards === undefined ? null : rest),
+  ({ watchers, ...rest }) => (watchers === undefined || rest.shards === undefined ? null : rest),
   (plan) => {
     const { expiryLoad } = plan;
     return expiryLoad?.leaderMs === undefined ? null : { ...plan, expiryLoad: { bursts: expiryLoad.bursts } };

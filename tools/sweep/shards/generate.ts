@@ -233,3 +233,8 @@ export function describeShardChange(change: ShardChange): string {
   const name = groupName(change.group);
   return change.type === "move" ? `move shard ${change.shard} to ${name}` : `${name} ${change.type}s`;
 }
+
+/** Returns the number of client machines that a sharded plan adds: its movers, the operator and the client that scans. */
+export function shardClientCount({ shards }: Plan): number {
+  return shards === undefined ? 0 : shards.movers.length + 2;
+}

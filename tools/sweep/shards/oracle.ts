@@ -4,7 +4,7 @@
 // snapshot or by restarting. So an invariant of the committed state also holds for whichever replica leads next.
 
 import { decode } from "../../../runtime/index.js";
-import type { KvStore, WriteOp, WriteResult } from "../../../kvraft/internal.js";
+import type { KvStore, WriteResult } from "../../../kvraft/internal.js";
 import { batchesIn, EntryKind, type ApplyContext, type Entry, type Results } from "../../../service/internal.js";
 import {
   MAP_SHARD,
@@ -132,7 +132,7 @@ export class ShardOracle {
     if (!isServing) return this.#context.mark("writeMoved");
     const model = this.models[shard] as ShardModel;
     const keys = model.store.items.size;
-    model.onWrite(name, op as WriteOp, context, result as WriteResult, store.slots.get(shard)?.store as KvStore);
+    model.onWrite(name, op, context, result as WriteResult, store.slots.get(shard)?.store as KvStore);
     if (model.store.items.size <= keys) return;
     let total = 0;
     for (const [each, slot] of store.slots) if (each !== MAP_SHARD) total += slot.store?.size ?? 0;

@@ -7,7 +7,7 @@ import { Clerks, makeClerk, StoreFullError, ValueTooLargeError } from "../../../
 import type { KVServer, KVServerOptions } from "../../../kvraft/internal.js";
 import { NO_LIMITS, type ApplyContext } from "../../../service/internal.js";
 import { GroupLeftError, isShardCall, makeMapClerk, makeRouter, startShardServer } from "../../../shards/internal.js";
-import type { ShardCommand, ShardOptions, ShardServer } from "../../../shards/internal.js";
+import type { ShardOptions, ShardServer } from "../../../shards/internal.js";
 import type { Link, SimRuntime } from "../../../sim/internal.js";
 import { engineOf } from "../cluster/engine.js";
 import type { KvMachine } from "../cluster/machine.js";
@@ -233,8 +233,7 @@ export class ShardedStore {
     const apply = store.apply.bind(store);
     store.apply = (op, context) => {
       const result = apply(op, context);
-      if (machine.boot === boot && isShardCall(op))
-        oracle.onCommand(group, store, op as ShardCommand, context as ApplyContext, result);
+      if (machine.boot === boot && isShardCall(op)) oracle.onCommand(group, store, op, context as ApplyContext, result);
       return result;
     };
     let ledTerm = 0;
