@@ -194,6 +194,25 @@ describe("the clerk of a sharded store", () => {
   );
 
   test(
+    "holds a write back until the old owner has refused the earlier ones",
+    shardStory(async (scene) => {
+      const { clock } = scene.runtime;
+      let isCut = false;
+      const clerk = scene.clerk(async (group, _method, _args, send) => (isCut && group === "a" ? null : send()));
+      await clerk.put("k", "");
+      isCut = true;
+      const calls = [clerk.append("k", "1")];
+      await scene.move("k", "b");
+      await clock.sleep(2000);
+      calls.push(clerk.append("k", "2"));
+      await clock.sleep(500);
+      isCut = false;
+      await Promise.all(calls);
+      expect(await clerk.get("k")).toBe("12");
+    }),
+  );
+
+  test(
     "goes on without the map, and a plain clerk is told that the group holds shards",
     shardStory(async (scene) => {
       const clerk = scene.clerk();

@@ -12,7 +12,10 @@ const never = new Promise<never>(() => {});
 const kindOf = (method: string, args): number | undefined =>
   method.endsWith("Request") ? args[3][0]?.[0] : method.endsWith("Ask") ? args[0][0][0] : undefined;
 const isInstall = (method: string, args): boolean => kindOf(method, args) === ShardKind.install;
-const OTHER = ["k0", "k1", "k2", "k3"].find((key) => shardOf(key, SHARDS) !== shardOf("acme", SHARDS))!;
+/** Two keys in the order in which the mover takes their shards. */
+const [FIRST, LAST] = [0, SHARDS - 1].map((shard) =>
+  ["k0", "k1", "k2", "k3"].find((key) => shardOf(key, SHARDS) === shard),
+);
 
 function latch() {
   let resolve;
@@ -147,16 +150,16 @@ describe("the mover", () => {
       const running = controller.run({ signal: stop.signal });
       await controller.admit({ name: "b", servers: ["b"] });
       scene.groups.b.shutdownAll();
-      await scene.propose("acme", "b");
-      await scene.propose(OTHER, "c");
+      await scene.propose(FIRST, "b");
+      await scene.propose(LAST, "c");
       await scene.runtime.clock.sleep(5000);
-      await clerk.put("acme/x", "1", { timeoutMs: 100 });
+      await clerk.put(FIRST, "1", { timeoutMs: 100 });
       const { placements, current } = await controller.state();
-      expect(placements[shardOf("acme", SHARDS)]).toMatchObject({
+      expect(placements[shardOf(FIRST, SHARDS)]).toMatchObject({
         to: null,
         problem: expect.stringContaining("group b"),
       });
-      expect([placements[shardOf(OTHER, SHARDS)].owner.name, current]).toEqual(["c", 1]);
+      expect([placements[shardOf(LAST, SHARDS)].owner.name, current]).toEqual(["c", 1]);
       scene.groups.b.startAll();
       await scene.runtime.clock.sleep(2000);
       expect((await controller.current()).number).toBe(3);
