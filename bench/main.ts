@@ -29,6 +29,10 @@ const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     about: "an online backup of 1 GB under writes",
     programs: [new URL("./backup.js", import.meta.url)],
   },
+  shards: {
+    about: "simulated scaling over groups, the cost of routing, and the pause of a move",
+    programs: [new URL("./shards.js", import.meta.url)],
+  },
   start: {
     about: "start-up time of a command, and memory of an idle node",
     programs: [new URL("./start.js", import.meta.url)],

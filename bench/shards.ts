@@ -1,0 +1,46 @@
+// The sharded store: simulated throughput over many groups, and on real processes the cost of routing and the pause of a move.
+
+import { writeFileSync } from "node:fs";
+import { parseArgs } from "node:util";
+
+import { measurePause } from "./shards/pause.js";
+import { measureRouting } from "./shards/routing.js";
+import { measureScaling } from "./shards/scaling.js";
+
+const HELP = `npm run bench -- shards [options]
+
+  --parts scaling,routing,pause
+  --groups 1,2,4,8,16,32   scaling: the numbers of groups
+  --clients 8              scaling: the number of client processes
+  --plot FILE              scaling: writes the plot as SVG
+  --rounds 9               routing and pause: the number of measurements, of which the median counts
+  --dir build/bench        the folder for the nodes' data, on a disk
+`;
+
+const { values: options } = parseArgs({
+  options: {
+    parts: { type: "string", default: "scaling,routing,pause" },
+    groups: { type: "string", default: "1,2,4,8,16,32" },
+    clients: { type: "string", default: "8" },
+    plot: { type: "string" },
+    rounds: { type: "string", default: "9" },
+    dir: { type: "string", default: "build/bench" },
+    help: { type: "boolean", default: false },
+  },
+});
+
+const PARTS: Readonly<Record<string, () => Promise<string>>> = {
+  scaling: async () => {
+    const { table, svg } = await measureScaling(options.groups.split(",").map(Number), Number(options.clients));
+    if (options.plot !== undefined) writeFileSync(options.plot, svg);
+    return table;
+  },
+  routing: () => measureRouting(options.dir, Number(options.rounds)),
+  pause: () => measurePause(options.dir, Number(options.rounds)),
+};
+
+const parts = options.parts.split(",");
+if (options.help || !parts.every((part) => Object.hasOwn(PARTS, part))) {
+  process.stdout.write(HELP);
+  process.exitCode = options.help ? 0 : 2;
+} else for (const part of parts) console.log(`${await PARTS[part]?.()}\n`);
