@@ -127,9 +127,10 @@ export class CommandBatcher extends Batcher {
 
   /** Asks for the version in force, and fails the calls that need a higher one. Returns false if no leader has answered. */
   async #checkVersions({ calls }: Request): Promise<boolean> {
-    const { gate, methods, servers } = this.options;
-    const reply = await this.send(methods.rules, [true]);
+    const reply = await this.send(this.options.methods.rules, [true]);
     if (reply?.[0] !== Status.ok) return false;
+    // Member discovery may have replaced the list of servers during the request.
+    const { gate, servers } = this.options;
     const [, , , rules = FIRST_RULES] = reply[2] as VersionReport;
     servers.rules = Math.max(servers.rules, rules, gate?.localRules?.() ?? 0);
     for (const call of calls.filter(this.#isTooNew)) {
